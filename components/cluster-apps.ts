@@ -13,7 +13,7 @@ import {
   prerequisitesOf,
 } from "../lib/releases/observe.ts";
 import { type AppAccess, HelmRelease } from "./helm-release.ts";
-import { KubernetesObjects } from "./kubernetes-objects.ts";
+import { manageObjects } from "./kubernetes-objects.ts";
 import { Step } from "./step.ts";
 
 /** The arguments of {@link ClusterApps}. */
@@ -55,9 +55,9 @@ export class ClusterApps extends pulumi.ComponentResource {
     // What the releases need. Each stage waits for all earlier ones.
     const stages: pulumi.Resource[] = [];
     stages.push(...this.#createOnce("flux-namespaces", fluxNamespaces, missingObjects, stages));
-    stages.push(...this.#manage(`${name}-namespaces`, namespaces, stages));
+    stages.push(...this.#manage(namespaces, stages));
     stages.push(...crdReleases.map((release) => this.#createRelease(release, stages)));
-    stages.push(...this.#manage(`${name}-manifests`, managed, stages));
+    stages.push(...this.#manage(managed, stages));
     stages.push(...this.#createOnce("flux-manifests", fluxManifests, missingObjects, stages));
 
     // The stack lists releases in dependency order.
@@ -91,7 +91,7 @@ export class ClusterApps extends pulumi.ComponentResource {
 
     const objects = objectsAfterRelease(stack, key);
     if (release.lifecycle === "managed") {
-      this.#manage(`${key}-after`, objects, [component], { wait: true });
+      this.#manage(objects, [component], { wait: true });
     } else {
       const missing = observed?.lifecycle === "managed" ? [] : observed?.missingObjects;
       this.#createOnce(`${key}-after`, objects, missing, [component]);
@@ -99,16 +99,13 @@ export class ClusterApps extends pulumi.ComponentResource {
     return component;
   }
 
-  /** Keeps objects up to date. Returns no resource if there are no objects. */
+  /** Keeps objects up to date. */
   #manage(
-    name: string,
     objects: readonly KubernetesObject[],
     after: readonly pulumi.Resource[],
     { wait = false } = {},
   ): pulumi.Resource[] {
-    if (objects.length === 0) return [];
-    const opts = { parent: this, dependsOn: [...after] };
-    return [new KubernetesObjects(name, { objects, wait }, opts)];
+    return manageObjects({ objects, wait }, { parent: this, dependsOn: after });
   }
 
   /**

@@ -77,7 +77,7 @@ export class HelmRelease extends pulumi.ComponentResource {
     const task = { kind: args.release.lifecycle === "crds" ? "crds" : "release", release } as const;
     const isMissing = observed && observed.lifecycle !== "managed" && observed.needsInstall;
     new Step(
-      `${resourceName}-install`,
+      resourceName,
       { request: { kind: "app", ...access, task }, trigger: { when: "new-or-missing", isMissing } },
       { parent: this },
     );

@@ -1,30 +1,33 @@
 import * as pulumi from "@pulumi/pulumi";
-import { identityOf, type KubernetesObject } from "../lib/config/apps/types.ts";
+import type { KubernetesObject } from "../lib/config/apps/types.ts";
 import { isCrd } from "../lib/releases/objects.ts";
 
-/** The arguments of {@link KubernetesObjects}. */
-export interface KubernetesObjectsArgs {
+/** The arguments of {@link manageObjects}. */
+interface ObjectsArgs {
   /** The objects to apply. CRDs are applied first. */
   readonly objects: readonly KubernetesObject[];
-  /** Whether to wait until they are ready, which requires the CNI. Defaults to false. */
-  readonly wait?: boolean;
+  /** Whether to wait until they are ready, which requires the CNI. */
+  readonly wait: boolean;
 }
 
 /**
- * Kubernetes objects that Pulumi updates but never deletes. Each Pulumi resource is named after the
- * Kubernetes object instead of this component, so that a manifest can move to another folder.
+ * Creates a resource for each Kubernetes object. Pulumi updates them, but never deletes them.
+ *
+ * They have no component of their own, and their names leave out the kind, which is in their type.
+ * Otherwise a long kind would push Pulumi's Status column out of a terminal with 100 columns.
  */
-export class KubernetesObjects extends pulumi.ComponentResource {
-  constructor(name: string, args: KubernetesObjectsArgs, opts?: pulumi.ComponentResourceOptions) {
-    super("phoebe:index:KubernetesObjects", name, {}, opts);
-    const { objects, wait = false } = args;
-    const definitions = objects
-      .filter(isCrd)
-      .map((object) => new ApiObject(annotate(object, true), { parent: this }));
-    for (const object of objects.filter((each) => !isCrd(each)))
-      new ApiObject(annotate(object, wait), { parent: this, dependsOn: definitions });
-    this.registerOutputs();
-  }
+export function manageObjects(
+  { objects, wait }: ObjectsArgs,
+  { parent, dependsOn }: { parent: pulumi.Resource; dependsOn: readonly pulumi.Resource[] },
+): pulumi.Resource[] {
+  const definitions = objects
+    .filter(isCrd)
+    .map((object) => new ApiObject(annotate(object, true), { parent, dependsOn: [...dependsOn] }));
+  const options = { parent, dependsOn: [...dependsOn, ...definitions] };
+  const others = objects
+    .filter((object) => !isCrd(object))
+    .map((object) => new ApiObject(annotate(object, wait), options));
+  return [...definitions, ...others];
 }
 
 function annotate(object: KubernetesObject, wait: boolean): KubernetesObject {
@@ -66,7 +69,8 @@ class ApiObject extends pulumi.CustomResource {
       key,
       secret.includes(key) ? pulumi.secret(value) : value,
     ]);
-    super(`kubernetes:${group}:${object.kind}`, identityOf(object), Object.fromEntries(inputs), {
+    const name = [object.metadata.namespace, object.metadata.name].filter(Boolean).join("/");
+    super(`kubernetes:${group}:${object.kind}`, name, Object.fromEntries(inputs), {
       ...options,
       retainOnDelete: true,
       // Offline, the provider cannot tell that a kind is cluster-scoped, and plans a replacement.

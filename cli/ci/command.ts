@@ -84,10 +84,10 @@ export async function check(
 export async function preview(resultsFolder: string, { stack }: StackOptions): Promise<number> {
   assertNoOutsideLinks(findGitRoot(projectRoot));
   const env = {
-    PHOEBE_PLAN_FILE: resolve(resultsFolder, "plan.json"),
+    PHOEBE_SAVE_PLAN: resolve(resultsFolder, "plan.json"),
     PHOEBE_ALLOWED_SECRETS_COMMAND: process.env.PHOEBE_ALLOWED_SECRETS_COMMAND || "[]",
   };
-  rmSync(env.PHOEBE_PLAN_FILE, { force: true });
+  rmSync(env.PHOEBE_SAVE_PLAN, { force: true });
   const args = ["preview", "--diff", "--non-interactive", "--color=never"];
   if (stack) args.push(`--stack=${stack}`);
   await registerSecureSettings(stack);

@@ -14,6 +14,7 @@ import {
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { registerSecrets } from "../../lib/util/redact.ts";
+import { readConfirmedPreviews } from "./binding.ts";
 import { log, throwForPulumi } from "./log.ts";
 import { createPlanner } from "./planner.ts";
 
@@ -62,11 +63,12 @@ export function loadStack(): Promise<LoadedStack> {
 }
 
 async function loadSelectedStack(): Promise<LoadedStack> {
+  const previews = readConfirmedPreviews();
   const settings = readSettings();
   const secureValues = readSecureValues();
   registerSecrets(secureValues);
   const cluster = parseCluster(settings);
-  const plan = await createPlanner(settings, cluster, secureValues);
+  const plan = await createPlanner(settings, cluster, secureValues, previews);
   return {
     clusterName: cluster.clusterName,
     endpoint: cluster.endpoint,

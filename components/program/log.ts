@@ -5,9 +5,15 @@ import * as pulumi from "@pulumi/pulumi";
 import { UserError } from "../../lib/util/errors.ts";
 import { redact } from "../../lib/util/redact.ts";
 
-/** Adds a message to the diagnostics that Pulumi prints at the end. */
+/** The warnings that the user has seen, in this evaluation or in the preview before it. */
+export const warned = new Set<string>();
+
+/** Adds a message to the diagnostics that Pulumi prints at the end. A warning is added once. */
 export function log(severity: "info" | "warn", text: string): void {
-  void pulumi.log[severity](redact(text));
+  const shown = redact(text);
+  if (severity === "warn" && warned.has(shown)) return;
+  if (severity === "warn") warned.add(shown);
+  void pulumi.log[severity](shown);
 }
 
 /** Shows a message in a resource's row, or else the stack's. Pulumi does not repeat it later. */

@@ -11,8 +11,10 @@ import type { Settings } from "../../lib/config/settings.ts";
 import { connectToObserve, type PlannedStack, planStack } from "../../lib/operations/plan-stack.ts";
 import { pendingInstalls } from "../../lib/releases/observe.ts";
 import { safeMessageOf } from "../../lib/rollout/model/events.ts";
+import { type Limits, limitsOf } from "../../lib/rollout/plan/limits.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
+import { bindUpdate, type ConfirmedPreview, limitsFrom } from "./binding.ts";
 import { log, showStatus } from "./log.ts";
 import { logRefusedRun } from "./progress.ts";
 import { reportPlan } from "./report.ts";
@@ -22,13 +24,16 @@ import { reportPlan } from "./report.ts";
  *
  * @param settings - The stack's configuration values, of which `cluster` is the validated form.
  * @param secureValues - The decrypted values among them, which the steps must not print either.
+ * @param previews - The previews that bind this run.
  * @returns A function that compares the stack with the cluster.
- * @throws {UserError} If a tool is missing, a file is invalid or the secrets cannot be read.
+ * @throws {UserError} If a tool is missing, a file is invalid, the secrets cannot be read, or the
+ *   inputs differ from those of a preview.
  */
 export async function createPlanner(
   settings: Settings,
   cluster: Cluster,
   secureValues: readonly string[],
+  previews: readonly ConfirmedPreview[],
 ) {
   await checkProgramTools(cluster);
   const declared = await readStack(projectRoot, `Pulumi.${pulumi.getStack()}.yaml`, settings);
@@ -40,7 +45,8 @@ export async function createPlanner(
   const opened = await openStack(projectRoot, declared).catch(logAndRethrow);
   for (const warning of opened.warnings) log("warn", warning);
   const stack = { ...opened, secretValues: [...opened.secretValues, ...secureValues] };
-  return () => planAndReport(stack).catch(logAndRethrow);
+  const limits = await (async () => limitsFrom(previews, stack))().catch(logAndRethrow);
+  return () => planAndReport(stack, limits).catch(logAndRethrow);
 }
 
 async function checkProgramTools(cluster: Cluster): Promise<void> {
@@ -53,13 +59,16 @@ async function checkProgramTools(cluster: Cluster): Promise<void> {
     await checkTools(tools, declaredTalosVersions(cluster).at(-1));
 }
 
-async function planAndReport(stack: OpenedStack): Promise<PlannedStack> {
+async function planAndReport(stack: OpenedStack, limits: readonly Limits[]): Promise<PlannedStack> {
   const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
-  const planned = await planStack(connectToObserve(stack, { log: showStatus }), stack, mode);
+  const context = connectToObserve(stack, { log: showStatus });
+  const planned = await planStack(context, stack, mode, limits);
   if (planned.plan.isNewCluster && planned.plan.refusals.length === 0)
     await checkNewCluster(planned);
   // A preview without refusals prints its plan later, in `reportPreview`.
   if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);
+  // `reportPreview` raises these limits. Should it not run, the update must still have some.
+  if (mode === "preview") bindUpdate(stack, limitsOf(planned.plan, new Map()));
   return planned;
 }
 

@@ -1,24 +1,25 @@
 import { writeFileSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
+import type { Binding } from "../../lib/operations/binding.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { readOverrides } from "../../lib/rollout/connect.ts";
 import { addAppFindings, type Plan } from "../../lib/rollout/model/plan.ts";
 import { formatRefusals, formatWork, noticesOf } from "../../lib/rollout/plan/format.ts";
-import { planWithRecord } from "../../lib/rollout/plan/recorded.ts";
+import { limitsOf } from "../../lib/rollout/plan/limits.ts";
+import { generationsIn, planWithRecord } from "../../lib/rollout/plan/recorded.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { redactValues } from "../../lib/util/redact.ts";
+import { bindUpdate } from "./binding.ts";
 import type { LastRun } from "./last-run.ts";
 import { log, throwForPulumi } from "./log.ts";
 
 /**
- * Prints a plan, and writes it as JSON to the file that `PHOEBE_PLAN_FILE` names.
+ * Prints a plan, and writes it as JSON to the file that `PHOEBE_SAVE_PLAN` names.
  *
  * @throws {UserError} If the plan has refusals.
  */
 export function reportPlan(plan: Plan): void {
-  const file = process.env.PHOEBE_PLAN_FILE;
-  if (file) writeFileSync(file, `${JSON.stringify(redactValues(plan), undefined, 2)}\n`);
-
+  savePlan(plan);
   if (plan.refusals.length > 0) throw new UserError(formatRefusals(plan.refusals));
   // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
   const work = pulumi.runtime.isDryRun() ? formatWork(plan) : [];
@@ -27,7 +28,13 @@ export function reportPlan(plan: Plan): void {
   for (const { text } of noticesOf(plan)) log("warn", text);
 }
 
-/** Completes a preview's plan with the last runs of the rollout's steps, and prints it. */
+function savePlan(plan: Plan, binding?: Binding): void {
+  const file = process.env.PHOEBE_SAVE_PLAN;
+  if (!file) return;
+  writeFileSync(file, `${JSON.stringify({ ...redactValues(plan), binding }, undefined, 2)}\n`);
+}
+
+/** Completes a preview's plan with the last runs of the rollout's steps, prints and saves it. */
 export function reportPreview(
   planned: PlannedStack,
   steps: readonly { readonly lastRun: pulumi.Output<LastRun | undefined> }[],
@@ -37,8 +44,12 @@ export function reportPreview(
       run?.request.kind === "rollout" ? { input: run.request.input, record: run.result } : [],
     );
     try {
-      const plan = planWithRecord(planned.declared, planned, recorded, readOverrides(process.env));
-      reportPlan(addAppFindings(plan, planned.apps));
+      const plan = addAppFindings(
+        planWithRecord(planned.declared, planned, recorded, readOverrides(process.env)),
+        planned.apps,
+      );
+      reportPlan(plan);
+      savePlan(plan, bindUpdate(planned.stack, limitsOf(plan, generationsIn(recorded))));
     } catch (error) {
       throwForPulumi(error);
     }

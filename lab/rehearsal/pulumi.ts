@@ -35,7 +35,9 @@ async function runPulumi(
     cwd: project,
     env: {
       PHOEBE_SKIP_GATES: operation === "up" ? skips.join() : "",
-      PHOEBE_PLAN_FILE: planFile,
+      PHOEBE_SAVE_PLAN: planFile,
+      // A plan for the real cluster does not fit the lab.
+      PHOEBE_PLAN: undefined,
       PULUMI_LANGUAGE_NODEJS_RUN_PATH: launcherOf(project),
       // Never run the user's own Pulumi program, which may create real machines.
       LAB_PROGRAM: undefined,

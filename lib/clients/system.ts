@@ -32,7 +32,8 @@ export function currentProcess(scope = readPidScope() ?? randomUUID()) {
   };
 }
 
-function readPidScope(): string | undefined {
+/** Identifies this boot and PID namespace. Undefined on other systems than Linux. */
+export function readPidScope(): string | undefined {
   try {
     const bootId = readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
     return `${bootId}:${readlinkSync("/proc/self/ns/pid")}`;

@@ -7,6 +7,7 @@ import { type Connection, connect, type RealContext } from "../rollout/connect.t
 import { declare, settingsOf } from "../rollout/declare.ts";
 import type { Declared } from "../rollout/model/declared.ts";
 import { addAppFindings } from "../rollout/model/plan.ts";
+import type { Limits } from "../rollout/plan/limits.ts";
 import { type PlannedRun, planRun } from "../rollout/plan/run.ts";
 
 /** The plan for a stack's nodes and apps, with its inputs. */
@@ -34,14 +35,19 @@ export function connectToObserve(stack: OpenedStack, options: Options = {}): Rea
   return connect(settingsOf(stack), { ...options, talos, kubernetes });
 }
 
-/** Plans nodes and apps, without changing them. The caller must stop if the plan has `refusals`. */
+/**
+ * Plans nodes and apps, without changing them. The caller must stop if the plan has `refusals`.
+ *
+ * @param confirmed - The limits of the previews that bind this run, oldest first.
+ */
 export async function planStack(
   context: RealContext,
   stack: OpenedStack,
   mode: "up" | "preview",
+  confirmed: readonly Limits[] = [],
 ): Promise<PlannedStack> {
   const declared = declare(stack);
-  const { plan, observed, hasSnapshot } = await planRun(context, declared, mode);
+  const { plan, observed, hasSnapshot } = await planRun(context, declared, mode, confirmed);
   const { api } = observed;
   const apps = plan.isNewCluster
     ? absentApps(stack)

@@ -332,8 +332,8 @@ function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
     return false;
   }
 
-  const unplanned = round.tasks.find(({ operation }) =>
-    exceeds(impactOf(operation), limit ?? "none"),
+  const unplanned = round.tasks.find(
+    ({ operation }) => !limit || exceeds(impactOf(operation), limit),
   );
   if (unplanned)
     throw stop(

@@ -74,7 +74,7 @@ describe("a reverted patch upgrade", () => {
     const sim = await reverted({ kubernetesVersion: "v1.35.2" }, { workers: 0 });
     sim.before("upgradeProxy", () => sim.kill());
     await sim.up(both);
-    expect((await sim.up()).error).toContain("PHOEBE_DOWNGRADE_FROM=v1.35.2 ");
+    expect((await sim.up()).plan?.warnings[0]?.message).toContain("DOWNGRADE_FROM=v1.35.2 ");
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.2");
     await converge(sim, both);
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");

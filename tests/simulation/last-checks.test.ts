@@ -212,7 +212,16 @@ describe("a Kubernetes upgrade", () => {
     const run = await sim.command(async (context) => {
       await applyStep(context, input, undefined, undefined);
     });
-    expectStopped(run, "was not in this run's plan");
+    expect(run.changes).toEqual([]);
+  });
+
+  test("that was planned for kube-proxy does not change the control plane", async () => {
+    const sim = await smallCluster();
+    sim.cluster.kubeProxyVersion = "v1.35.0";
+    sim.after("GET /apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy", () =>
+      sim.drift("c1", controlPlaneImages("v1.35.0")),
+    );
+    expectStopped(await sim.up(), "was not in this run's plan");
   });
 
   test("does not undo a later version that was configured before it got the lease", async () => {

@@ -315,7 +315,9 @@ describe("the order of a run", () => {
     sim.stack.talosVersion = "v1.14.2";
     sim.inject("drainBlocked", "c2");
     expect(disruptionsOf(await sim.up())).toEqual(["drain c1", "upgrade c1", "drain c2"]);
-    expect((await previewText(sim)).match(/^c\d/gm)).toEqual(["c2", "c3"]);
+    const text = await previewText(sim);
+    expect(text.match(/^c\d(?=.*: reboots)/gm)).toEqual(["c2", "c3"]);
+    expect(text).toMatch(/^c1 +config: applied live\n +machine.install.image/m);
   });
 
   test("a Kubernetes upgrade killed before it updated kube-proxy is finished", async () => {

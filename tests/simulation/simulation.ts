@@ -117,6 +117,11 @@ export class Simulation {
     return plan as Plan;
   }
 
+  /** Answers "yes" to the last preview. The update reads the stack and the cluster again. */
+  confirm(overrides: Partial<Overrides> = {}): Promise<RunResult> {
+    return this.#finish(this.user.up(this.stack.declare(), overrides, this.user.lastPreview));
+  }
+
   /** Runs any other entry point, such as `status`, as one process. */
   command(work: (context: Context) => Promise<void>): Promise<RunResult> {
     return this.#finish(this.user.command(this.stack.declare(), work));

@@ -13,7 +13,12 @@ import type { Plan } from "../../lib/rollout/model/plan.ts";
 import type { Approval } from "../../lib/rollout/model/step.ts";
 import { consentNameOf } from "../../lib/rollout/observe/data/loss.ts";
 import { formatPlan, formatRefusals } from "../../lib/rollout/plan/format.ts";
-import { planWithRecord, type RecordedStep } from "../../lib/rollout/plan/recorded.ts";
+import { type Limits, limitsOf } from "../../lib/rollout/plan/limits.ts";
+import {
+  generationsIn,
+  planWithRecord,
+  type RecordedStep,
+} from "../../lib/rollout/plan/recorded.ts";
 import { planRun } from "../../lib/rollout/plan/run.ts";
 import { type PlannedStep, stepsOf } from "../../lib/rollout/plan/steps.ts";
 import { UserError } from "../../lib/util/errors.ts";
@@ -42,6 +47,12 @@ interface StoredStep extends RecordedStep {
   readonly approval: Approval | undefined;
 }
 
+/** A preview's plan, and what it leaves for the update. */
+export interface Preview {
+  readonly plan: Plan;
+  readonly limits: Limits;
+}
+
 type ActiveRun = Run & RunResult;
 
 /**
@@ -57,6 +68,7 @@ export class SimulatedUser {
   askConsent: AskConsent = async () => {};
   /** The values of `--erase-data`. */
   eraseData: readonly string[] = [];
+  lastPreview: Preview | undefined;
   #restoreRecord: RestoreRecord | undefined;
   readonly #name: string;
   readonly #cluster: Cluster;
@@ -81,18 +93,22 @@ export class SimulatedUser {
     return this.#run("preview", declared, overrides, (run) =>
       this.#spawn(run, "plan", async (context) => {
         const planned = await planRun(context, declared, "preview");
-        this.#recordPlan(
-          run,
-          planWithRecord(declared, planned, [...this.state.values()], run.overrides),
-        );
+        const steps = [...this.state.values()];
+        const plan = planWithRecord(declared, planned, steps, run.overrides);
+        this.#recordPlan(run, plan);
+        this.lastPreview = { plan, limits: limitsOf(plan, generationsIn(steps)) };
       }),
     );
   }
 
-  up(declared: Declared, overrides: Partial<Overrides>): Promise<RunResult> {
+  /** @param preview - What the user has confirmed. Without it, this is `--skip-preview`. */
+  up(declared: Declared, overrides: Partial<Overrides>, preview?: Preview): Promise<RunResult> {
     return this.#run("up", declared, overrides, async (run) => {
+      run.previewLines = preview && formatPlan(preview.plan);
       await this.#spawn(run, "plan", async (context) => {
-        this.#recordPlan(run, (await planRun(context, declared, "up")).plan);
+        const { plan } = await planRun(context, declared, "up", preview ? [preview.limits] : []);
+        this.#recordPlan(run, plan);
+        run.planLines = formatPlan(plan);
       });
       if (!run.plan || run.outcome !== "succeeded") return;
 
@@ -206,7 +222,10 @@ export class SimulatedUser {
       },
       recordedSteps: new Set(this.state.keys()),
       isBringUp: !this.#cluster.exists,
-      onCall: this.#onCall,
+      onCall: (moment, call, mutates) => {
+        if (moment === "before" && mutates) this.#oracle.onMutatingCall(run, call);
+        this.#onCall(moment, call, mutates);
+      },
       outcome: "succeeded",
       error: "",
       plan: undefined,

@@ -152,7 +152,7 @@ async function outputsOf(patch: string): Promise<string> {
   const report = (name: string, planned: Plan) =>
     orFail(async () => {
       const file = join(root, `${name}.json`);
-      vi.stubEnv("PHOEBE_PLAN_FILE", file);
+      vi.stubEnv("PHOEBE_SAVE_PLAN", file);
       journal.log(formatPlan(planned).join("\n"));
       reportPlan(planned);
       printed.push(formatComment({ "plan.json": readFileSync(file, "utf8") }));

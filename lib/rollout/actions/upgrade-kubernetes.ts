@@ -4,11 +4,8 @@
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { Pod } from "../../clients/kubernetes/types.ts";
 import type { KubernetesUpgrade } from "../../clients/talos/api.ts";
-import { deploysKubeProxy } from "../../machine-config/addons.ts";
 import { versionOfImage } from "../../machine-config/kubernetes-versions.ts";
-import { documentsIn } from "../../machine-config/parse.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { findVersionPathProblem, isOlder, sortVersions } from "../../util/versions.ts";
@@ -17,6 +14,7 @@ import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import type { Approval, StepInput } from "../model/step.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
+import { readKubeProxyImage } from "../observe/kube-proxy.ts";
 import {
   anyApiServer,
   listControlPlanePods,
@@ -45,28 +43,21 @@ interface ControlPlane {
 /**
  * Upgrades the control plane components and kube-proxy, unless they are up to date.
  *
- * @param approval - Present only if the run's plan expects an upgrade, or holds it.
- * @throws {RolloutError} If the upgrade is unplanned, unsupported or incomplete.
+ * @param approval - Present only if the run's plan has an upgrade. Without it, nothing is done.
+ * @throws {RolloutError} If the upgrade exceeds the plan, is unsupported or is incomplete.
  */
 export async function upgradeKubernetes(
   context: Context,
   { kubernetesVersion: version }: Extract<StepInput, { kind: "kubernetes" }>,
   approval: Approval | undefined,
 ): Promise<void> {
-  if (approval?.held.kubernetes) return context.log("the Kubernetes upgrade is held");
+  if (!approval) return;
   const controlPlane = await observeControlPlane(context, approval);
   if (!controlPlane) return;
-  if ((await findPendingUpgrade(context, controlPlane, version)) === undefined) return;
-
-  // If the plan has no upgrade, only kube-proxy may be upgraded, to finish an interrupted run.
-  if (!approval && controlPlane.configuredVersions.some((configured) => configured !== version)) {
-    throw new RolloutError(
-      "The Kubernetes upgrade was not in this run's plan. Run pulumi up again.",
-    );
-  }
+  if ((await findPendingUpgrade(context, controlPlane, version, approval)) === undefined) return;
 
   const [node] = controlPlane.members;
-  const peers = approval?.peers ?? context.cluster.controlPlane;
+  const { peers } = approval;
   const skipScope = kubernetesSkipScopeOf(node, controlPlane.configs[0]);
   await withGates(
     context,
@@ -75,7 +66,7 @@ export async function upgradeKubernetes(
       // Read the versions again. While this run waited for the lease, another run may have upgraded
       // to this version or a later one.
       const current = (await observeControlPlane(context, approval)) ?? controlPlane;
-      const pending = await findPendingUpgrade(context, current, version);
+      const pending = await findPendingUpgrade(context, current, version, approval);
       if (!pending) return;
 
       await recheckSafety();
@@ -110,18 +101,18 @@ async function upgradeAndVerify(
 }
 
 /**
- * Reads the control plane's members and versions. Undefined if there is no cluster yet. A planned
- * upgrade waits for every unpaused node.
+ * Reads the control plane's members and versions. Undefined if there is no cluster yet. It waits for
+ * every unpaused node.
  */
 function observeControlPlane(
   context: Context,
-  approval: Approval | undefined,
+  approval: Approval,
 ): Promise<ControlPlane | undefined> {
   const nodes = context.cluster.controlPlane;
   return waitFor(context, "the control plane", async () => {
     const observed = await observe(context, nodes);
     retryIfAny(
-      (approval?.peers ?? []).flatMap(({ hostname }) => {
+      approval.peers.flatMap(({ hostname }) => {
         const observedNode = observed.nodes.get(hostname);
         return observedNode?.state === "unreachable" ? [`${hostname}: ${observedNode.reason}`] : [];
       }),
@@ -142,14 +133,28 @@ function observeControlPlane(
   });
 }
 
-async function findPendingUpgrade(context: Context, controlPlane: ControlPlane, version: string) {
+async function findPendingUpgrade(
+  context: Context,
+  controlPlane: ControlPlane,
+  version: string,
+  approval: Approval,
+) {
   const components = await withApi(context, (api) => listComponents(api, controlPlane));
-  const versions = sortVersions([
-    ...controlPlane.configuredVersions,
-    ...components.flatMap(({ image }) => versionOfImage(image) ?? []),
-  ]);
-  if (versions.every((running) => running === version)) return undefined;
+  const versionsOf = (list: readonly RunningComponent[]) =>
+    sortVersions([
+      ...controlPlane.configuredVersions,
+      ...list.flatMap(({ image }) => versionOfImage(image) ?? []),
+    ]);
+  if (versionsOf(components).every((running) => running === version)) return undefined;
 
+  const changesConfigs = controlPlane.configuredVersions.some((running) => running !== version);
+  if (changesConfigs && approval.kubernetes !== "control-plane") {
+    throw new RolloutError(
+      "The Kubernetes upgrade was not in this run's plan. Run pulumi up again.",
+    );
+  }
+  // kube-proxy keeps no data, so it may skip versions.
+  const versions = versionsOf(components.filter(({ name }) => name !== "kube-proxy"));
   const problem = versions
     .map((running) => findVersionPathProblem("Kubernetes", running, version))
     .find(Boolean);
@@ -174,25 +179,13 @@ async function listComponents(
 ): Promise<RunningComponent[]> {
   const pods = await listControlPlanePods(api);
   if (pods.length === 0) throw new RetryableError("the control plane's pods are being recreated");
-  const workloads = pods.map(({ metadata, spec }) => ({
-    name: metadata.labels?.["k8s-app"] as string,
-    pod: metadata.name,
-    spec,
-  }));
-
-  // Ignore kube-proxy unless Talos deploys it: a leftover DaemonSet would never be upgraded.
-  type DaemonSet = { spec: { template: Pick<Pod, "spec"> } };
-  const proxy =
-    deploysKubeProxy(documentsIn(config)) &&
-    (await api.find<DaemonSet>("/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"));
-  if (proxy)
-    workloads.push({ name: "kube-proxy", pod: "kube-proxy", spec: proxy.spec.template.spec });
-
-  return workloads.flatMap(({ name, pod, spec }) =>
+  const components = pods.flatMap(({ metadata, spec }) =>
     spec.containers
-      .filter((container) => container.name === name)
-      .map(({ image }) => ({ name, pod, image })),
+      .filter(({ name }) => name === metadata.labels?.["k8s-app"])
+      .map(({ name, image }) => ({ name, pod: metadata.name, image })),
   );
+  const image = await readKubeProxyImage(api, config);
+  return image ? [...components, { name: "kube-proxy", pod: "kube-proxy", image }] : components;
 }
 
 function verifyUpgrade(

@@ -108,6 +108,8 @@ export interface Plan {
     readonly to: string;
     readonly isDowngrade?: boolean;
     readonly manifests: readonly string[];
+    /** The control plane already runs `to`, and `from` is the version of kube-proxy. */
+    readonly onlyKubeProxy?: boolean;
   };
   /** How many workers change together. Each batch waits for the whole previous one. */
   readonly workerBatchSize: number;
@@ -128,6 +130,15 @@ export interface Plan {
     /** What is unknown about the node, or would prevent its operations once it is unpaused. */
     readonly notes?: readonly string[];
   }[];
+  /** The workers without an action whose labels and taints cannot be compared yet. */
+  readonly labeledLater: readonly string[];
+  /** The unpaused nodes that a preview could not read, with the most that may happen to each. */
+  readonly unread: readonly {
+    readonly hostname: string;
+    readonly impact: Impact;
+    /** The changes since its recorded state. Empty if there are none, or if that is unknown. */
+    readonly actions: readonly Action[];
+  }[];
   /** Running nodes of which Pulumi has no record, and that need no change. */
   readonly adopted: readonly string[];
   /** Nodes and apps that are no longer declared. They keep running. */
@@ -146,7 +157,7 @@ export interface Plan {
 }
 
 /** From the least to the most disruptive. */
-const impacts = ["none", "live", "restart", "reboot", "upgrade", "install"] as const;
+export const impacts = ["none", "live", "restart", "reboot", "upgrade", "install"] as const;
 
 /** How disruptive an operation is. */
 export type Impact = (typeof impacts)[number];
@@ -177,6 +188,18 @@ export const mostDisruptive = (all: readonly Impact[]) =>
 /** Whether an operation reboots a running node. */
 export const reboots = (operation: Operation) =>
   ["reboot", "upgrade"].includes(impactOf(operation));
+
+/** What a Kubernetes upgrade may change, from the least to the most. */
+export const kubernetesScopes = ["none", "kube-proxy", "control-plane"] as const;
+
+/** What a Kubernetes upgrade changes. `control-plane` includes kube-proxy. */
+export type KubernetesScope = (typeof kubernetesScopes)[number];
+
+/** Classifies a plan's Kubernetes upgrade. */
+export function kubernetesScopeOf({ kubernetesUpgrade }: Plan): KubernetesScope {
+  if (!kubernetesUpgrade) return "none";
+  return kubernetesUpgrade.onlyKubeProxy ? "kube-proxy" : "control-plane";
+}
 
 /** Creates a finding that concerns no particular node. */
 export const aboutCluster = (message: string): Finding => ({ hostnames: [], message });

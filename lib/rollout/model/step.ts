@@ -1,6 +1,6 @@
 /** The data that a step receives and returns. */
 import type { NodeImage, NodeRef, NodeSpec } from "./declared.ts";
-import type { Impact, Plan } from "./plan.ts";
+import type { Impact, KubernetesScope, Plan } from "./plan.ts";
 
 /** The part of a node's declaration that the `bootstrap` and `ready` steps need. */
 export type NodeEntry = NodeRef & Pick<NodeSpec, "generation" | "paused">;
@@ -51,6 +51,7 @@ export interface Approval {
   readonly configsAfterUpgrade: Readonly<Record<string, ConfigAfterUpgrade>>;
   /** All of the plan's for the `preflight` step, and its own for a node's step. */
   readonly pulls: Plan["pulls"];
+  readonly kubernetes: KubernetesScope;
   readonly held: Plan["held"];
   /** Whether the plan starts a new, empty cluster. */
   readonly mayBootstrap?: boolean;

@@ -109,6 +109,10 @@ export interface Observed {
   readonly api: ObservedApi;
   /** By hostname. Only a preview reads them, and only for the nodes that it plans to drain. */
   readonly evictionObstacles?: ReadonlyMap<string, readonly EvictionObstacle[]>;
+  /** Absent if Talos does not deploy kube-proxy, or the API is not ready. See `addKubeProxy`. */
+  readonly kubeProxy?:
+    | { readonly state: "deployed"; readonly version: string }
+    | { readonly state: "unknown"; readonly reason: string };
 }
 
 /** A node, with as much of its declaration as the caller has. */

@@ -1,21 +1,35 @@
 /** The first line of a plan: what it means for those who use the cluster. */
 
-import { type Action, type ApiInterruption, impactOf, type Plan, reboots } from "../model/plan.ts";
+import {
+  type Action,
+  type ApiInterruption,
+  exceeds,
+  impactOf,
+  type Plan,
+  reboots,
+} from "../model/plan.ts";
 
 /** For example `3 nodes reboot. No disk is erased. The Kubernetes API stays up.` */
 export function formatSummary(plan: Plan): string {
   return [describeReboots(plan), describeDisks(plan), describeApi(plan)].filter(Boolean).join(" ");
 }
 
-function describeReboots({ actions }: Plan): string {
-  const count = new Set(actions.filter(reboots).map(({ hostname }) => hostname)).size;
+/** The nodes that were not read, and may be rebooted. */
+const mayReboot = ({ unread }: Plan) =>
+  unread.filter(({ impact }) => impact === "reboot" || impact === "upgrade");
+
+function describeReboots(plan: Plan): string {
+  const certain = new Set(plan.actions.filter(reboots).map(({ hostname }) => hostname)).size;
+  const count = certain + mayReboot(plan).length;
   if (count === 0) return "No node reboots.";
+  if (count > certain) return count === 1 ? "1 node may reboot." : `Up to ${count} nodes reboot.`;
   return count === 1 ? "1 node reboots." : `${count} nodes reboot.`;
 }
 
-function describeDisks({ actions }: Plan): string {
-  const disks = listDisks(actions);
-  return disks ? `Erases ${disks}.` : "No disk is erased.";
+function describeDisks({ actions, unread }: Plan): string {
+  const [certain, possible] = [actions, unread.flatMap((node) => node.actions)].map(listDisks);
+  const sentences = [certain && `Erases ${certain}.`, possible && `May erase ${possible}.`];
+  return sentences.filter(Boolean).join(" ") || "No disk is erased.";
 }
 
 /** For example `/dev/sda on c1, c2; /dev/vda on w1`. */
@@ -27,13 +41,17 @@ function listDisks(actions: readonly Action[]): string {
 }
 
 /** Returns nothing for a cluster that has no API yet. */
-function describeApi({ actions, etcdMembers, apiInterruption }: Plan): string | undefined {
+function describeApi({ actions, etcdMembers, apiInterruption, unread }: Plan): string | undefined {
   if (etcdMembers.length === 0) return undefined;
   if (apiInterruption) return describeInterruption(apiInterruption);
   const mayRestartOnlyServer =
     etcdMembers.length === 1 &&
     actions.some((action) => action.hostname === etcdMembers[0] && impactOf(action) === "restart");
-  return `The Kubernetes API ${mayRestartOnlyServer ? "may be interrupted" : "stays up"}.`;
+  const mayStopUnreadServer = unread.some(
+    ({ hostname, impact }) => etcdMembers.includes(hostname) && exceeds(impact, "live"),
+  );
+  const isUncertain = mayRestartOnlyServer || mayStopUnreadServer;
+  return `The Kubernetes API ${isUncertain ? "may be interrupted" : "stays up"}.`;
 }
 
 function describeInterruption({ cause, hostnames }: ApiInterruption): string {

@@ -76,10 +76,14 @@ export function formatFinding({ hostnames, message }: Finding): string {
 
 function formatSteps(plan: Plan): string[] {
   const { actions, kubernetesUpgrade } = plan;
-  const names = [...[...actions, ...plan.paused].map(({ hostname }) => hostname), ...plan.adopted];
+  const names = [
+    ...[...actions, ...plan.unread, ...plan.paused].map(({ hostname }) => hostname),
+    ...plan.labeledLater,
+    ...plan.adopted,
+  ];
   const width = Math.max(0, ...names.map(({ length }) => length));
   const row = (subject: string, text: string) => `${subject.padEnd(width)}   ${text}`;
-  const shown = actions.filter((action) => !onlyFollowsUpgrade(action, actions));
+  const shown = withOwnLine(actions);
 
   return [
     ...(kubernetesUpgrade || actions.some(({ type }) => type === "upgrade")
@@ -97,6 +101,10 @@ function formatSteps(plan: Plan): string[] {
       row,
     ),
     ...(plan.bootstrapsOn ? [row(plan.bootstrapsOn, "bootstraps etcd: a new, empty cluster")] : []),
+    ...plan.labeledLater.map((hostname) =>
+      row(hostname, "labels and taints: set once its Node can be read, if they differ"),
+    ),
+    ...formatUnread(plan, row),
     ...plan.paused.map(({ hostname, missing, notes = [] }) =>
       row(
         hostname,
@@ -112,6 +120,27 @@ function formatSteps(plan: Plan): string[] {
   ];
 }
 
+/** Leaves out what is part of the same node's upgrade. */
+function withOwnLine(actions: readonly Action[]): Action[] {
+  const ofNode = ({ hostname }: Action) => actions.filter((other) => other.hostname === hostname);
+  return actions.filter((action) => !onlyFollowsUpgrade(action, ofNode(action)));
+}
+
+function formatUnread(plan: Plan, row: (subject: string, text: string) => string): string[] {
+  const actions = plan.unread.flatMap((node) => node.actions);
+  const atMost = (hostname: string, text: string) => row(hostname, `not read; at most: ${text}`);
+  return [
+    ...formatActions(withOwnLine(actions), { ...plan, actions }, atMost),
+    ...plan.unread
+      .filter((node) => node.actions.length === 0)
+      .map(({ hostname, impact }) =>
+        impact === "none"
+          ? row(hostname, "not read; its declaration is unchanged, so it is left as it is")
+          : atMost(hostname, "the declared Talos and config: reboots"),
+      ),
+  ];
+}
+
 /** Whether an action only updates the config's installer image after an upgrade. */
 export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): boolean {
   return (
@@ -122,8 +151,10 @@ export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): bool
 }
 
 /** Whether a change only updates an image for an upgrade that the plan already lists. */
-function isImpliedByUpgrade({ path, before, after, effect }: ShownChange, plan: Plan): boolean {
-  if (effect === "version") return plan.actions.some(({ type }) => type === "upgrade");
+function isImpliedByUpgrade(change: ShownChange, hostname: string, plan: Plan): boolean {
+  const { path, before, after, effect } = change;
+  if (effect === "version")
+    return plan.actions.some((action) => action.type === "upgrade" && action.hostname === hostname);
   const upgrade = plan.kubernetesUpgrade;
   const isUpgradedImage = Object.values(imageSettings).some(
     (name) => name !== "kubeletImage" && pathsOf(name).includes(path),
@@ -143,7 +174,7 @@ function formatActions(
     if (action.type !== "configure") return [row(action.hostname, summary)];
 
     const changes = action.changes
-      .filter((change) => !isImpliedByUpgrade(change, plan))
+      .filter((change) => !isImpliedByUpgrade(change, action.hostname, plan))
       .flatMap(formatChange)
       .map((line) => `  ${line}`);
     const first = firstWithChanges.get(changes.join());
@@ -197,12 +228,20 @@ export function describeOperation(operation: Operation): string {
   }
 }
 
-function formatKubernetesUpgrade({
-  manifests,
-  ...versions
-}: NonNullable<Plan["kubernetesUpgrade"]>): string[] {
+type KubernetesUpgrade = NonNullable<Plan["kubernetesUpgrade"]>;
+
+/** One line, such as `Kubernetes 1.35.1 → 1.36.0: API servers one by one`. */
+export function describeKubernetesUpgrade(upgrade: KubernetesUpgrade): string {
+  const versions = formatVersions(upgrade);
+  return upgrade.onlyKubeProxy
+    ? `kube-proxy ${versions}: restarts on every node`
+    : `Kubernetes ${versions}: API servers one by one`;
+}
+
+function formatKubernetesUpgrade(upgrade: KubernetesUpgrade): string[] {
+  const { manifests } = upgrade;
   return [
-    `Kubernetes ${formatVersions(versions)}: API servers one by one`,
+    describeKubernetesUpgrade(upgrade),
     ...(manifests.length > 0
       ? [`  re-applies manifests over others' changes: ${manifests.join(", ")}`]
       : []),

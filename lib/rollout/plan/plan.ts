@@ -1,9 +1,7 @@
 /** Decides what a run does. Pure: the same declaration and observation give the same plan. */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
-import { bootstrapManifests } from "../../machine-config/bootstrap-manifests.ts";
 import { usesKubeDocuments } from "../../machine-config/parse.ts";
-import { isOlder } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
 import {
   hasOurCordon,
@@ -26,6 +24,7 @@ import { findApiInterruption } from "./api-interruption.ts";
 import { planBootstrap } from "./bootstrap.ts";
 import { listRevertible } from "./downgrade.ts";
 import type { PlanInputs } from "./inputs.ts";
+import { planKubernetesUpgrade } from "./kubernetes.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
 import { type PlannedNode, planNode } from "./node.ts";
 import { describePaused } from "./paused.ts";
@@ -82,9 +81,9 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     ...members.map(({ node }) => node),
     ...unreachableMembers(declared, observed),
   ].map(({ hostname }) => hostname);
-  const kubernetesUpgrade = held.kubernetes
-    ? undefined
-    : planKubernetesUpgrade(declared, members, outdatedKubernetes);
+  const kubernetes = planKubernetesUpgrade(declared, observed, downgradeFrom);
+  warnings.push(...kubernetes.warnings);
+  const kubernetesUpgrade = held.kubernetes ? undefined : kubernetes.upgrade;
 
   return {
     comparedWith: "cluster",
@@ -97,7 +96,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
       unpaused,
       members,
       etcdMembers.length,
-      kubernetesUpgrade !== undefined,
+      kubernetesUpgrade !== undefined && !kubernetesUpgrade.onlyKubeProxy,
     ),
     workerBatchSize: declared.maxUnavailableWorkers,
     needsBootstrap:
@@ -109,6 +108,10 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     paused: all
       .filter(({ node }) => node.paused)
       .map((planned) => describePaused(planned, observed)),
+    labeledLater: unpaused
+      .filter((planned) => awaitsLabels(planned, observed))
+      .map(({ node }) => node.hostname),
+    unread: [],
     adopted: [],
     unmanaged: [],
     storageProblems: [],
@@ -151,20 +154,6 @@ function unreachableMembers({ nodes }: Declared, observed: Observed): NodeSpec[]
       observed.nodes.get(node.hostname)?.state === "unreachable" &&
       nodeObjectOf(observed, node),
   );
-}
-
-function planKubernetesUpgrade(
-  declared: Declared,
-  members: readonly RunningNode[],
-  from: string | undefined,
-) {
-  if (!from) return undefined;
-  // The upgrade precedes the config changes, so it applies the manifests of the running configs.
-  const manifests = new Set(
-    members.flatMap(({ observedNode }) => bootstrapManifests(observedNode.active)),
-  );
-  const to = declared.kubernetesVersion;
-  return { from, to, ...(isOlder(to, from) && { isDowngrade: true }), manifests: [...manifests] };
 }
 
 function orderActions(planned: readonly PlannedNode[], observed: Observed): Action[] {
@@ -232,6 +221,16 @@ function repairCategoryOf(
   if (!isUnhealthy) return "other repair";
   const halts = isUnverified(kubeNode) || isFailing(causes, "ServiceHealthy", "kubelet");
   return halts ? "repair halting" : "repair unhealthy";
+}
+
+/** Whether the `ready` step may be all that changes a worker, because its Node cannot be read. */
+function awaitsLabels({ node, tasks }: PlannedNode, observed: Observed): boolean {
+  return (
+    !isControlPlane(node) &&
+    tasks.length === 0 &&
+    observed.nodes.get(node.hostname)?.state === "configured" &&
+    !nodeObjectOf(observed, node)
+  );
 }
 
 /** Whether a node still needs its first readiness check, which records its config. */

@@ -4,12 +4,14 @@
  * resource hooks.
  */
 
-import type { Declared, NodeSpec } from "../model/declared.ts";
-import type { Finding, Plan } from "../model/plan.ts";
+import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
+import { nodeStateOf } from "../model/node-state.ts";
+import { type Finding, impactOf, mostDisruptive, type Plan } from "../model/plan.ts";
 import type { StepInput, StepRecord } from "../model/step.ts";
 import {
   type ConfiguredNode,
   isOffline,
+  nodeObjectOf,
   type Observed,
   type ObservedNode,
 } from "../observe/observe.ts";
@@ -35,25 +37,14 @@ export function planWithRecord(
   options: PlanOptions,
 ): Plan {
   const usesRecord = isOffline(run.observed);
-  const generations = new Map(
-    steps.flatMap(({ input, record }) =>
-      input.kind === "config"
-        ? [
-            [
-              input.node.hostname,
-              record ? (record.generation ?? 0) : input.node.generation,
-            ] as const,
-          ]
-        : [],
-    ),
-  );
+  const generations = generationsIn(steps);
   const observed = usesRecord ? observeRecord(declared, steps, generations) : run.observed;
   const existedBefore = run.hasSnapshot || steps.some(({ input }) => input.kind === "bootstrap");
-  const result = plan(declared, observed, {
-    ...options,
-    generations,
-    existedBefore,
-  });
+  const planFor = (state: Observed) =>
+    hideOldValues(plan(declared, state, { ...options, generations, existedBefore }), [
+      ...generations.keys(),
+    ]);
+  const result = planFor(observed);
 
   const mentioned = [...result.actions, ...result.paused].map(({ hostname }) => hostname);
   mentioned.push(...result.blocked.flatMap(({ hostnames }) => hostnames));
@@ -63,10 +54,15 @@ export function planWithRecord(
     !generations.has(hostname) &&
     !mentioned.includes(hostname);
   return {
-    ...hideOldValues(result, [...generations.keys()]),
+    ...result,
+    ...planUnread(declared, observed, result, {
+      generations,
+      plan: () => planFor(observeRecord(declared, steps, generations)),
+    }),
     // The record does not show whether its nodes have joined, only whether etcd was started.
     ...(usesRecord &&
       !existedBefore && { bootstrapsOn: declared.cluster.controlPlane[0]?.hostname }),
+    labeledLater: usesRecord ? [] : result.labeledLater,
     comparedWith: usesRecord ? "record" : "cluster",
     warnings: [
       ...result.warnings,
@@ -81,6 +77,52 @@ export function planWithRecord(
     adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
     unmanaged: findUnmanaged(declared, steps),
   };
+}
+
+/** Each node's generation when its `config` step last ran, by hostname. */
+export function generationsIn(steps: readonly RecordedStep[]): Map<string, number> {
+  return new Map(
+    steps.flatMap(({ input, record }) =>
+      input.kind === "config"
+        ? [[input.node.hostname, record ? (record.generation ?? 0) : input.node.generation]]
+        : [],
+    ),
+  );
+}
+
+/**
+ * Finds the most that may happen to the nodes that did not answer. They may do so by the time of
+ * the update.
+ *
+ * @param record.plan - Returns the plan for a cluster that runs what Pulumi has recorded.
+ */
+function planUnread(
+  declared: Declared,
+  observed: Observed,
+  { kubernetesUpgrade, held }: Plan,
+  record: { readonly generations: ReadonlyMap<string, number>; plan(): Plan },
+): Pick<Plan, "unread" | "kubernetesUpgrade"> {
+  const nodes = declared.nodes.filter(
+    ({ hostname, paused }) => !paused && observed.nodes.get(hostname)?.state === "unreachable",
+  );
+  if (nodes.length === 0) return { unread: [], kubernetesUpgrade };
+
+  const assumed = record.plan();
+  const unread = nodes.map((node): Plan["unread"][number] => {
+    const { hostname } = node;
+    const kubeNode = nodeObjectOf(observed, node);
+    // Only its Node shows that it was installed, and that does not say what it runs.
+    const isUnknown = kubeNode && !record.generations.has(hostname);
+    if (isUnknown && node.generation <= nodeStateOf(kubeNode).generation)
+      return { hostname, impact: "upgrade", actions: [] };
+    const actions = assumed.actions.filter((action) => action.hostname === hostname);
+    return { hostname, impact: mostDisruptive(actions.map(impactOf)), actions };
+  });
+  // An unread member may still run the old Kubernetes, although the others do not.
+  const mayBeOutdated = nodes.some(isControlPlane) && !held.kubernetes;
+  const isKnown = kubernetesUpgrade && !kubernetesUpgrade.onlyKubeProxy;
+  const assumedUpgrade = mayBeOutdated && !isKnown ? assumed.kubernetesUpgrade : undefined;
+  return { unread, kubernetesUpgrade: assumedUpgrade ?? kubernetesUpgrade };
 }
 
 /** Warns about nodes that were paused, whose steps recorded their input without applying it. */

@@ -8,8 +8,10 @@ import { orUnknown, retryIfAny, waitUpTo } from "../model/wait.ts";
 import { readEvictionObstacles } from "../observe/evictions.ts";
 import { messagesOf } from "../observe/health.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
+import { addKubeProxy } from "../observe/kube-proxy.ts";
 import { isOffline, nodeObjectOf, type Observed, observe } from "../observe/observe.ts";
 import { describeStorageProblems } from "../observe/storage/checks.ts";
+import { type Limits, refuseExcess } from "./limits.ts";
 import { plan } from "./plan.ts";
 import { hideOldValues } from "./show-changes.ts";
 import { addUncheckedStorage } from "./unchecked-storage.ts";
@@ -26,13 +28,19 @@ export interface PlannedRun {
  * Observes the cluster and plans a run. A preview observes once. `up` first waits for nodes that
  * are likely to be booting: no work can be planned for an unreachable node, and unplanned work is
  * refused later in the run.
+ *
+ * @param confirmed - The limits of the previews that bind this run, oldest first.
  */
 export async function planRun(
   context: ReadContext,
   declared: Declared,
   mode: "up" | "preview",
+  confirmed: readonly Limits[] = [],
 ): Promise<PlannedRun> {
-  const run = await addUncheckedStorage(context, await observeAndPlan(context, declared, mode));
+  const generations = new Map(Object.entries(confirmed.at(-1)?.generations ?? {}));
+  const planned = await observeAndPlan(context, declared, mode, generations);
+  const limited = { ...planned, plan: refuseExcess(planned.plan, confirmed) };
+  const run = await addUncheckedStorage(context, limited);
   return mode === "preview" ? addFailingChecks(context, run) : run;
 }
 
@@ -48,16 +56,17 @@ async function observeAndPlan(
   context: ReadContext,
   declared: Declared,
   mode: "up" | "preview",
+  generations: ReadonlyMap<string, number>,
 ): Promise<PlannedRun> {
   const hasSnapshot = context.snapshots.newest() !== undefined;
+  const options = { ...context.overrides, existedBefore: hasSnapshot, generations };
   const planFor = (observed: Observed) => ({
     observed,
     hasSnapshot,
-    plan: hideOldValues(
-      plan(declared, observed, { ...context.overrides, existedBefore: hasSnapshot }),
-    ),
+    plan: hideOldValues(plan(declared, observed, options)),
   });
-  let run = planFor(await observe(context, declared.nodes));
+  const observeAll = async () => addKubeProxy(context, await observe(context, declared.nodes));
+  let run = planFor(await observeAll());
   if (mode === "preview") {
     if (isOffline(run.observed)) return withoutChecks(run);
     const evictionObstacles = await observeEvictions(context, declared, run);
@@ -72,7 +81,7 @@ async function observeAndPlan(
   if (reasonsToWait().length === 0) return run;
 
   await waitUpTo(context, nodeTimeoutSeconds, "the cluster", async () => {
-    run = planFor(await observe(context, declared.nodes));
+    run = planFor(await observeAll());
     retryIfAny(reasonsToWait());
   });
   return run;
@@ -91,7 +100,7 @@ function findReasonsToWait(
 ): string[] {
   // A refusal stops the run anyway.
   if (plan.refusals.length > 0) return [];
-  const { api } = observed;
+  const { api, kubeProxy } = observed;
 
   const awaited = declared.nodes.flatMap((node) => {
     const observedNode = observed.nodes.get(node.hostname);
@@ -101,6 +110,8 @@ function findReasonsToWait(
     const isAwaited = inGracePeriod || !kubeNode || isUnverified(kubeNode);
     return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
   });
+  if (inGracePeriod && kubeProxy?.state === "unknown")
+    awaited.push(`kube-proxy: ${kubeProxy.reason}`);
   // Only the API knows which nodes an earlier run left unverified.
   const awaitsApi = inGracePeriod && api.state !== "ready" && plan.etcdMembers.length > 0;
   return awaitsApi ? [...awaited, `no API server is ready (${api.reason})`] : awaited;

@@ -11,7 +11,13 @@ import {
   refOf,
   sortByHostname,
 } from "../model/declared.ts";
-import { type Action, impactOf, mostDisruptive, type Plan } from "../model/plan.ts";
+import {
+  type Action,
+  impactOf,
+  kubernetesScopeOf,
+  mostDisruptive,
+  type Plan,
+} from "../model/plan.ts";
 import type { Approval, NodeEntry, StepInput } from "../model/step.ts";
 
 /** One step of a run, with its dependencies. */
@@ -56,6 +62,7 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedS
             peers,
             configsAfterUpgrade: findConfigsAfterUpgrade(limits, plan),
             pulls: pullsOf(input, plan),
+            kubernetes: kubernetesScopeOf(plan),
             held: plan.held,
             ...(input.kind === "bootstrap" && { mayBootstrap: plan.bootstrapsOn !== undefined }),
             blocked,
@@ -190,18 +197,6 @@ function isConfiguredAfterUpgrade(hostname: string, { actions }: Plan): boolean 
   );
 }
 
-/**
- * Whether an interrupted upgrade may have left kube-proxy outdated. The machine configs do not show
- * which version kube-proxy runs. But kubelets are upgraded after it, so a pending change to a
- * Kubernetes image indicates that the upgrade may be unfinished.
- */
-function mayHaveOutdatedKubeProxy({ actions }: Plan): boolean {
-  return actions.some(
-    (action) =>
-      action.type === "configure" && action.changes.some(({ path }) => isKubernetesImagePath(path)),
-  );
-}
-
 function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
   // A step reads only a part of the cluster, so it cannot tell that upgrades are held. It needs an
   // approval to learn that, even if it has no other work.
@@ -210,7 +205,7 @@ function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
     case "preflight":
       return plan.pulls.length > 0;
     case "kubernetes":
-      return isHeld || plan.kubernetesUpgrade !== undefined || mayHaveOutdatedKubeProxy(plan);
+      return plan.kubernetesUpgrade !== undefined;
     case "talos":
     case "config":
       return isHeld;

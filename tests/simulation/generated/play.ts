@@ -42,7 +42,8 @@ async function followAdvice(sim: Simulation, error: string, tally: Tally): Promi
   if (log.some((line) => line.includes("skipping the"))) tally("feature: a gate is skipped");
 }
 
-async function start(scenario: Scenario): Promise<Simulation> {
+/** Creates the cluster with which a scenario begins. */
+export async function start(scenario: Scenario): Promise<Simulation> {
   const { allowQuorumLoss, maxUnavailableWorkers } = scenario;
   const setup = { ...scenario, stack: { allowQuorumLoss, maxUnavailableWorkers } };
   if (scenario.start === "running") return Simulation.running(setup);

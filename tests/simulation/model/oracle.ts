@@ -9,6 +9,7 @@ import type { Cluster } from "./cluster.ts";
 import { Disruptions } from "./disruptions.ts";
 import type { Image, Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig, secretMarker } from "./machine-config.ts";
+import { findUnshownCall, findUnshownChange, findUnshownVersion } from "./plan-lines.ts";
 import type { Process, Run } from "./process.ts";
 import { findUnnamedLosses, findWipeViolations } from "./wipes.ts";
 
@@ -63,6 +64,10 @@ export class Oracle {
     if (text.includes(secretMarker)) this.report(`secret: readable in ${text}`);
   }
 
+  onMutatingCall(run: Run, call: string): void {
+    this.#reportAll(findUnshownCall(run, call));
+  }
+
   onInstall(process: Process, machine: Machine, config: MachineConfig): void {
     const { hostname } = machine;
     const generation = this.#checkManaged(process, machine)?.generation ?? 0;
@@ -97,12 +102,14 @@ export class Oracle {
     if (!isRollback && !isUnseen && !this.#disruptions.isRace(process, machine))
       this.#checkConfigChange(process, machine, active, config);
     if (isRollback) return;
+    this.#reportAll(findUnshownChange(process.run, hostname, "configure"));
     this.#disruptions.noteChange(process, machine);
     if (mode === "staged" || isUnseen) return;
 
     const parts = ["kubelet", "pods", "network"] as const;
     if (parts.some((part) => config.specs[part] !== active.specs[part])) {
       this.#disruptions.check(process, machine, "restart");
+      this.#reportAll(findUnshownChange(process.run, hostname, "restart"));
     }
     if (config.kubeletVersion !== active.kubeletVersion)
       this.#disruptions.checkSnapshot(process, machine);
@@ -147,6 +154,8 @@ export class Oracle {
         machine.active?.controlPlaneVersion ?? version,
         version,
       );
+      if ((machine.active?.controlPlaneVersion ?? version) !== version)
+        this.#reportAll(findUnshownVersion(process.run));
     }
     this.#disruptions.checkKubernetesUpgrade(process);
   }
@@ -211,6 +220,8 @@ export class Oracle {
     this.#checkMayWrite(process);
     this.#disruptions.lastWriters.set(machine, process);
     if (!patch) this.#checkRemovalRequested(process, machine);
+    if (patch?.spec || patch?.metadata?.labels)
+      this.#reportAll(findUnshownChange(process.run, machine.hostname, "touch"));
     if (patch?.spec?.unschedulable !== null) return;
     if (this.manualCordons.has(machine))
       this.report(`cordon: the manual one on ${machine.hostname} is removed`);
@@ -263,6 +274,10 @@ export class Oracle {
     const isRace = last && last.process.run !== process.run && now - last.at < 0.5;
     if (machine.pendingTry && !isRace) this.report(`try: a second one on ${machine.hostname}`);
     this.#tries.set(machine, { process, at: now });
+  }
+
+  #reportAll(violations: readonly string[]): void {
+    for (const violation of violations) this.report(violation);
   }
 
   #checkMayWrite({ name }: Process): void {

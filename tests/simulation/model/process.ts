@@ -28,6 +28,10 @@ export interface Run {
   readonly recordedSteps: ReadonlySet<string>;
   /** Whether the run began before etcd was bootstrapped. */
   readonly isBringUp: boolean;
+  /** In `pulumi up`, the text of the update's plan. */
+  planLines?: readonly string[];
+  /** In `pulumi up`, the text of the preview that the user has confirmed. */
+  previewLines?: readonly string[];
   readonly log: string[];
   /** The requests that changed a machine or evicted pods, such as `reboot c1`. */
   readonly changes: string[];

@@ -179,8 +179,8 @@ describe("the order", () => {
   });
 
   test("apps wait for the control plane", () => {
-    expectChain("bootstrap", "kubeconfig", "kubernetes (provider)", "Namespace/web");
-    expectChain("Namespace/web", "kube-system/cilium", "web/site", "Secret/s");
+    expectChain("bootstrap", "kubeconfig", "kubernetes (provider)", "web");
+    expectChain("web", "kube-system/cilium", "web/site", "s");
   });
 
   test("the etcd bootstrap does not wait for workers", () => {
@@ -264,7 +264,7 @@ test("secrets are marked wherever they go", () => {
   const holders = [...registrations]
     .filter(([, { unmaskedInputs }]) => unmaskedInputs.includes(plantedSecret))
     .map(([name]) => name);
-  expect(holders).toEqual(expect.arrayContaining(["c1-config", "Secret/s"]));
+  expect(holders).toEqual(expect.arrayContaining(["c1-config", "s"]));
   for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(plantedSecret);
 });
 
@@ -287,17 +287,17 @@ describe("the state of an adopted object", () => {
   const lastApplied = { "kubectl.kubernetes.io/last-applied-configuration": "by-hand" };
 
   test.each([
-    ["Secret/s", "kubectl's copy", { metadata: { annotations: lastApplied } }],
-    ["Secret/s", "an undeclared key", { data: { other: "by-hand" } }],
-    ["ConfigMap/m", "another tool's annotation", { metadata: { annotations: { a: "by-hand" } } }],
-    ["ConfigMap/m", "an undeclared field", { binaryData: { other: "by-hand" } }],
-    ["Namespace/web", "its status", { status: { message: "by-hand" } }],
+    ["s", "kubectl's copy", { metadata: { annotations: lastApplied } }],
+    ["s", "an undeclared key", { data: { other: "by-hand" } }],
+    ["m", "another tool's annotation", { metadata: { annotations: { a: "by-hand" } } }],
+    ["m", "an undeclared field", { binaryData: { other: "by-hand" } }],
+    ["web", "its status", { status: { message: "by-hand" } }],
   ])("%s hides %s", (name, _, foreign) => {
     expect(readableOutputs(name, foreign)).not.toContain("by-hand");
   });
 
   test("shows declared content, from which a diff takes its old values", () => {
-    expect(readableOutputs("ConfigMap/m", {})).toContain("shown");
+    expect(readableOutputs("m", {})).toContain("shown");
   });
 });
 
@@ -374,15 +374,15 @@ test("a bootstrap release and its objects are steps, which a refresh cannot reve
   expect(types.filter((type) => type.startsWith("kubernetes:"))).toEqual([
     "kubernetes:core/v1:Namespace",
   ]);
-  expect(waitsFor("ready", "kube-system/cilium-install")).toBe(true);
-  expect(waitsFor("web/site-install", "kube-system/cilium-install")).toBe(true);
-  expect(waitsFor("web/site-after", "web/site-install")).toBe(true);
+  expect(waitsFor("ready", "kube-system/cilium")).toBe(true);
+  expect(waitsFor("web/site", "kube-system/cilium")).toBe(true);
+  expect(waitsFor("web/site-after", "web/site")).toBe(true);
   expect(registrationOf("web/site-after").unmaskedInputs).toContain(plantedSecret);
   expect(registrationOf("web/site-after").inputs).not.toContain(plantedSecret);
 });
 
 test("an app's step receives the secrets to hide, except for the CAs' keys", () => {
-  const { stdin } = JSON.parse(registrationOf("web/site-install").unmaskedInputs);
+  const { stdin } = JSON.parse(registrationOf("web/site").unmaskedInputs);
   expect(JSON.parse(stdin.value).secrets).toContain(plantedSecret);
   expect(stdin.value).not.toContain(bundle.certs.os.key);
 });
@@ -391,11 +391,11 @@ test("an install step ignores input changes only while the release is known to e
   const installed = { lifecycle: "bootstrap", needsInstall: false, missingObjects: [] } as const;
   const absent = absentApps(stack);
   await register(undefined, { ...absent, releases: new Map([["web/site", installed]]) });
-  expect(registrationOf("web/site-install").ignoreChanges).toContain("stdin");
-  expect(registrationOf("kube-system/cilium-install").ignoreChanges).toEqual([]);
+  expect(registrationOf("web/site").ignoreChanges).toContain("stdin");
+  expect(registrationOf("kube-system/cilium").ignoreChanges).toEqual([]);
 
   await register(undefined, absent);
-  expect(registrationOf("web/site-install").ignoreChanges).toEqual([]);
+  expect(registrationOf("web/site").ignoreChanges).toEqual([]);
 });
 
 test("Flux's namespaces, CRDs and Secrets are created in that order, before the CNI", async () => {
@@ -410,9 +410,9 @@ test("Flux's namespaces, CRDs and Secrets are created in that order, before the 
   stack = { ...stack, namespaces: [], releases, manifests: [{ createOnly: true, objects }] };
   await register();
   expect(waitsFor("flux-namespaces", "bootstrap")).toBe(true);
-  expect(waitsFor("web/site-install", "flux-namespaces")).toBe(true);
-  expect(waitsFor("flux-manifests", "web/site-install")).toBe(true);
-  expect(waitsFor("kube-system/cilium-install", "flux-manifests")).toBe(true);
+  expect(waitsFor("web/site", "flux-namespaces")).toBe(true);
+  expect(waitsFor("flux-manifests", "web/site")).toBe(true);
+  expect(waitsFor("kube-system/cilium", "flux-manifests")).toBe(true);
 });
 
 test("a stack without apps is done when its nodes are", async () => {

@@ -27,7 +27,7 @@ test.each(["preview", "up --skip-preview"])(
     const refused = planWith({ refusals: [{ hostnames: ["c1"], message: "it keeps its role" }] });
     vi.mocked(planStack).mockResolvedValue({ plan: refused } as PlannedStack);
 
-    const plan = await createPlanner(defaultSettings, parseCluster(defaultSettings), []);
+    const plan = await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []);
 
     await expect(plan()).rejects.toThrow("c1: it keeps its role");
   },
@@ -39,7 +39,7 @@ async function planWithVerdict(isNewCluster: boolean, verdict: Rebuild["verdict"
   const planned = { plan: planWith({ isNewCluster }), stack: { releases: [] } };
   vi.mocked(planStack).mockResolvedValue(planned as unknown as PlannedStack);
   vi.mocked(checkRebuild).mockReset().mockResolvedValue({ verdict, summary: "", findings: [] });
-  return (await createPlanner(defaultSettings, parseCluster(defaultSettings), []))();
+  return (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []))();
 }
 
 test("a failed rebuild check stops a new cluster before it has a plan to install from", async () => {

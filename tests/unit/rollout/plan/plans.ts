@@ -19,6 +19,8 @@ export const planWith = (fields: Partial<Plan>): Plan => ({
   needsReadinessCheck: false,
   held: { talos: false, kubernetes: false },
   paused: [],
+  labeledLater: [],
+  unread: [],
   adopted: [],
   unmanaged: [],
   storageProblems: [],

@@ -1,0 +1,83 @@
+/**
+ * Binds an update to the previews that the user has confirmed: that of the same `pulumi up`, and
+ * the one that `PHOEBE_PLAN` names.
+ */
+
+import * as pulumi from "@pulumi/pulumi";
+import { findPulumiProcess } from "../../lib/clients/pulumi-process.ts";
+import type { OpenedStack } from "../../lib/config/load.ts";
+import {
+  assertSameInputs,
+  type Binding,
+  digestInputs,
+  readSavedPlan,
+} from "../../lib/operations/binding.ts";
+import {
+  previewFolder,
+  removeAbandonedPreviews,
+  takePreviewFile,
+  writePreviewFile,
+} from "../../lib/operations/preview-file.ts";
+import type { Limits } from "../../lib/rollout/plan/limits.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
+import { log, warned } from "./log.ts";
+
+/** A preview that binds this run. */
+export interface ConfirmedPreview {
+  /** For messages. */
+  readonly name: string;
+  readonly binding: Binding;
+}
+
+/**
+ * Reads the previews that bind this run, oldest first. Call it once, before the first warning.
+ *
+ * @throws {UserError} If a file cannot be read.
+ */
+export function readConfirmedPreviews(): ConfirmedPreview[] {
+  removeAbandonedPreviews(projectRoot);
+  const cli = pulumi.runtime.isDryRun() ? undefined : findPulumiProcess();
+  const own = cli && takePreviewFile(projectRoot, cli);
+  for (const text of own?.warned ?? []) warned.add(text);
+
+  const file = process.env.PHOEBE_PLAN;
+  return [
+    ...(file ? [{ name: `the plan in ${file}`, binding: readSavedPlan(file).binding }] : []),
+    ...(own ? [{ name: "the preview", binding: own.binding }] : []),
+  ];
+}
+
+/**
+ * Returns the limits that the previews set.
+ *
+ * @throws {UserError} If one of them was made from other files or secrets.
+ */
+export function limitsFrom(previews: readonly ConfirmedPreview[], stack: OpenedStack): Limits[] {
+  return previews.map(({ name, binding }) => {
+    assertSameInputs(binding, identify(stack), name);
+    return binding.limits;
+  });
+}
+
+/** Leaves a preview's limits for the update that may follow it, and returns what it has left. */
+export function bindUpdate(stack: OpenedStack, limits: Limits): Binding {
+  const binding = { ...identify(stack), limits };
+  const warn = (cause: string) =>
+    log("warn", `This preview does not bind an update, because ${cause}. Use PHOEBE_PLAN.`);
+
+  const cli = findPulumiProcess();
+  if (!cli) warn("no process named pulumi runs the program");
+  // No update follows `pulumi preview`.
+  if (!cli || cli.subcommand === "preview") return binding;
+  try {
+    writePreviewFile(projectRoot, cli, { binding, warned: [...warned] });
+  } catch (error) {
+    warn(`${previewFolder} cannot be written (${(error as NodeJS.ErrnoException).code})`);
+  }
+  return binding;
+}
+
+const identify = (stack: OpenedStack) => ({
+  stack: pulumi.getStack(),
+  inputs: digestInputs(stack),
+});

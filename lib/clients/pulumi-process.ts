@@ -1,0 +1,70 @@
+/** Finds the `pulumi` process that runs this program. Pulumi does not pass its ID. */
+
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { basename } from "node:path";
+
+/** A running process. */
+export interface ProcessInfo {
+  readonly pid: number;
+  readonly parent: number;
+  /** The name of its executable. Linux cuts it to 15 characters. */
+  readonly name: string;
+  /** Letters and digits that distinguish it from an earlier process with the same PID. */
+  readonly startTime: string;
+  /** Its first argument, such as `preview`. */
+  readonly subcommand: string | undefined;
+}
+
+/**
+ * The CLI's name, also with a version or as Nix wraps it. Its plugins, such as
+ * `pulumi-language-nodejs`, do not match: they are started again for each evaluation.
+ */
+const cliName = /^\.?pulumi(-wrapped|[-_.]?v?\d.*)?$/;
+
+/** Returns the nearest ancestor that is Pulumi's CLI. Undefined if there is none. */
+export function findPulumiProcess(): ProcessInfo | undefined {
+  let ancestor = describeProcess(process.ppid);
+  while (ancestor && !cliName.test(ancestor.name)) ancestor = describeProcess(ancestor.parent);
+  return ancestor;
+}
+
+/** Returns undefined if no process has this ID. */
+export function describeProcess(pid: number): ProcessInfo | undefined {
+  try {
+    if (pid < 1) return undefined;
+    return process.platform === "linux" ? readFromProc(pid) : readFromPs(pid);
+  } catch {
+    return undefined;
+  }
+}
+
+/** @see https://man7.org/linux/man-pages/man5/proc_pid_stat.5.html */
+function readFromProc(pid: number): ProcessInfo {
+  const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
+  // The name is in parentheses, and may contain any character.
+  const end = stat.lastIndexOf(")");
+  const fields = stat.slice(end + 2).split(" ");
+  return {
+    pid,
+    parent: Number(fields[1]),
+    name: stat.slice(stat.indexOf("(") + 1, end),
+    startTime: String(fields[19]),
+    subcommand: readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0")[1],
+  };
+}
+
+function readFromPs(pid: number): ProcessInfo {
+  const read = (column: string) =>
+    execFileSync("ps", ["-o", `${column}=`, "-p", String(pid)], {
+      encoding: "utf8",
+      env: { PATH: process.env.PATH, LC_ALL: "C", TZ: "UTC" },
+    }).trim();
+  return {
+    pid,
+    parent: Number(read("ppid")),
+    name: basename(read("comm")),
+    startTime: read("lstart").replace(/\W/g, ""),
+    subcommand: read("args").split(" ")[1],
+  };
+}

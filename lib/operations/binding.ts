@@ -1,0 +1,97 @@
+/** What a preview leaves for its update: digests of the declared inputs, and the plan's limits. */
+
+import { createHmac } from "node:crypto";
+import { z } from "zod";
+import { releaseKeyOf } from "../config/apps/types.ts";
+import type { OpenedStack } from "../config/load.ts";
+import { declare } from "../rollout/declare.ts";
+import { impacts, kubernetesScopes } from "../rollout/model/plan.ts";
+import { type Limits, previewAgain } from "../rollout/plan/limits.ts";
+import { UserError } from "../util/errors.ts";
+import { readArgument } from "../util/files.ts";
+
+/** The part of a saved plan that binds a later run. It holds no secret. */
+export interface Binding {
+  /** The name of the Pulumi stack. */
+  readonly stack: string;
+  /** The result of `digestInputs`. */
+  readonly inputs: Readonly<Record<string, string>>;
+  readonly limits: Limits;
+}
+
+const savedPlanSchema = z.object({
+  binding: z.object({
+    stack: z.string(),
+    inputs: z.record(z.string(), z.string()),
+    limits: z.object({
+      nodes: z.record(z.string(), z.enum(impacts)),
+      kubernetes: z.enum(kubernetesScopes),
+      generations: z.record(z.string(), z.number()),
+    }),
+  }),
+  /** The warnings that the preview has printed. */
+  warned: z.array(z.string()).default([]),
+});
+
+/** How many changed inputs an error names. */
+const maxNamed = 6;
+
+/**
+ * Returns a digest of each part of a stack, by a name such as `node c1`. They cover the resolved
+ * secrets, so they are keyed with the Talos CA's private key: without it, a weak password cannot be
+ * found by trying. A chart is covered by its reference, and not by its archive.
+ */
+export function digestInputs(stack: OpenedStack): Binding["inputs"] {
+  const { nodes, apps: _apps, localApiClients: _clients, ...settings } = declare(stack);
+  const parts: [name: string, content: unknown][] = [
+    ["the settings", [settings, nodes.map(({ hostname }) => hostname)]],
+    ...nodes.map((node): [string, unknown] => [`node ${node.hostname}`, node]),
+    ...stack.releases.map((each): [string, unknown] => [`release ${releaseKeyOf(each)}`, each]),
+    ["the namespaces", stack.namespaces],
+    ["the manifests", stack.manifests],
+  ];
+  const digest = (content: unknown) =>
+    createHmac("sha256", stack.bundle.certs.os.key).update(JSON.stringify(content)).digest("hex");
+  return Object.fromEntries(parts.map(([name, content]) => [name, digest(content)]));
+}
+
+/**
+ * Reads a file that a preview wrote.
+ *
+ * @throws {UserError} If it cannot be read, or is not from a preview that succeeded.
+ */
+export function readSavedPlan(file: string): { binding: Binding; warned: readonly string[] } {
+  const text = readArgument(file);
+  try {
+    return savedPlanSchema.parse(JSON.parse(text));
+  } catch {
+    throw new UserError(`${file} is not the plan of a successful preview. ${previewAgain}.`);
+  }
+}
+
+/**
+ * Checks that a run has the stack and the inputs of a preview.
+ *
+ * @param preview - The preview's name in messages, such as "the preview".
+ * @throws {UserError} Names the parts that differ.
+ */
+export function assertSameInputs(
+  { stack, inputs }: Binding,
+  current: Pick<Binding, "stack" | "inputs">,
+  preview: string,
+): void {
+  if (stack !== current.stack) {
+    throw new UserError(
+      `Nothing was changed: ${preview} is for the stack ${stack}, not ${current.stack}.`,
+    );
+  }
+  const changed = Object.keys({ ...inputs, ...current.inputs }).filter(
+    (name) => inputs[name] !== current.inputs[name],
+  );
+  if (changed.length === 0) return;
+  const more = changed.length > maxNamed ? ` and ${changed.length - maxNamed} more` : "";
+  throw new UserError(
+    `Nothing was changed, because a file or a secret differs from ${preview}.\n` +
+      `It affects ${changed.slice(0, maxNamed).join(", ")}${more}.\n${previewAgain}.`,
+  );
+}

@@ -1,0 +1,70 @@
+/**
+ * The private file in which the preview of a `pulumi up` waits for its update. The two are separate
+ * processes, whose only link is the `pulumi` process that starts both.
+ */
+
+import { createHash } from "node:crypto";
+import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { hostname } from "node:os";
+import { join } from "node:path";
+import { describeProcess, type ProcessInfo } from "../clients/pulumi-process.ts";
+import { readPidScope } from "../clients/system.ts";
+import { writeAtomically } from "../util/files.ts";
+import { readSavedPlan } from "./binding.ts";
+
+/** Relative to the project. */
+export const previewFolder = ".phoebe/previews";
+/** How long a file is kept whose process cannot be looked up, as in another container. */
+const maxAgeMs = 7 * 86_400_000;
+
+type SavedPlan = ReturnType<typeof readSavedPlan>;
+
+/** Names the PID namespace and the boot, outside of which a PID means nothing. */
+const pidScope = () =>
+  createHash("sha256")
+    .update(readPidScope() ?? hostname())
+    .digest("hex")
+    .slice(0, 12);
+
+const pathOf = (root: string, { pid, startTime }: ProcessInfo) =>
+  join(root, previewFolder, `${pidScope()}-${pid}-${startTime}.json`);
+
+/** Writes the file of a `pulumi` process, or replaces it. */
+export function writePreviewFile(root: string, pulumi: ProcessInfo, content: SavedPlan): void {
+  mkdirSync(join(root, previewFolder), { recursive: true, mode: 0o700 });
+  writeFileSync(join(root, previewFolder, ".gitignore"), "*\n");
+  writeAtomically(pathOf(root, pulumi), JSON.stringify(content), 0o600);
+}
+
+/**
+ * Reads and deletes the file of a `pulumi` process. Undefined if it ran no preview.
+ *
+ * @throws {UserError} If the file is damaged.
+ */
+export function takePreviewFile(root: string, pulumi: ProcessInfo): SavedPlan | undefined {
+  const path = pathOf(root, pulumi);
+  if (!existsSync(path)) return undefined;
+  try {
+    return readSavedPlan(path);
+  } finally {
+    rmSync(path, { force: true });
+  }
+}
+
+/** Deletes the files of previews that were declined or interrupted. It never throws. */
+export function removeAbandonedPreviews(root: string): void {
+  const folder = join(root, previewFolder);
+  try {
+    for (const name of readdirSync(folder)) {
+      const [, scope, pid, startTime] = /^(\w{12})-(\d+)-(\w+)\.json/.exec(name) ?? [];
+      if (!scope) continue;
+      const isAbandoned =
+        scope === pidScope()
+          ? describeProcess(Number(pid))?.startTime !== startTime
+          : Date.now() - statSync(join(folder, name)).mtimeMs > maxAgeMs;
+      if (isAbandoned) rmSync(join(folder, name), { force: true });
+    }
+  } catch {
+    // There is no folder, or another run is cleaning it. What remains matches no process.
+  }
+}

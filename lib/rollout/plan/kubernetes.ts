@@ -1,0 +1,43 @@
+/** Plans the upgrade of the control plane's components and of kube-proxy. */
+
+import { bootstrapManifests } from "../../machine-config/bootstrap-manifests.ts";
+import { isOlder } from "../../util/versions.ts";
+import { type Declared, isControlPlane } from "../model/declared.ts";
+import type { Plan } from "../model/plan.ts";
+import type { Observed } from "../observe/observe.ts";
+import { downgradeCommand, mayDowngrade } from "./downgrade.ts";
+import { findOutdatedKubernetes, runningNodes } from "./running.ts";
+
+/** Returns the upgrade that the cluster needs, if any, or warnings that say why there is none. */
+export function planKubernetesUpgrade(
+  declared: Declared,
+  observed: Observed,
+  downgradeFrom: readonly string[] | undefined,
+): { readonly upgrade?: Plan["kubernetesUpgrade"]; readonly warnings: readonly string[] } {
+  const { nodes, kubernetesVersion: to } = declared;
+  const members = runningNodes(declared, observed).filter(({ node }) => isControlPlane(node));
+  const upgradeFrom = (from: string) => {
+    // The upgrade precedes the config changes, so it applies the manifests of the running configs.
+    const manifests = new Set(
+      members.flatMap(({ observedNode }) => bootstrapManifests(observedNode.active)),
+    );
+    return { from, to, ...(isOlder(to, from) && { isDowngrade: true }), manifests: [...manifests] };
+  };
+  const outdated = findOutdatedKubernetes(nodes, observed, to);
+  if (outdated) return { upgrade: upgradeFrom(outdated), warnings: [] };
+
+  const { kubeProxy } = observed;
+  if (kubeProxy?.state === "unknown")
+    return { warnings: [`kube-proxy's version is unknown (${kubeProxy.reason}), so it is kept`] };
+  if (!kubeProxy || kubeProxy.version === to) return { warnings: [] };
+  const { version } = kubeProxy;
+  if (nodes.some((node) => node.paused && isControlPlane(node)))
+    return { warnings: [`kube-proxy stays at ${version} while a control plane node is paused`] };
+  if (isOlder(to, version) && !mayDowngrade(version, to, downgradeFrom)) {
+    const advice = mayDowngrade(version, to, [version])
+      ? `. To downgrade it, run ${downgradeCommand([version])}`
+      : "";
+    return { warnings: [`kube-proxy stays at ${version}, which is newer than ${to}${advice}`] };
+  }
+  return { upgrade: { ...upgradeFrom(version), onlyKubeProxy: true }, warnings: [] };
+}

@@ -1,0 +1,132 @@
+/** What a preview leaves for its update, and how the update finds it. */
+
+import { execFileSync } from "node:child_process";
+import { readdirSync, statSync, symlinkSync, utimesSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { describeProcess, type ProcessInfo } from "../../../lib/clients/pulumi-process.ts";
+import { type OpenedStack, readStack } from "../../../lib/config/load.ts";
+import {
+  assertSameInputs,
+  type Binding,
+  digestInputs,
+  readSavedPlan,
+} from "../../../lib/operations/binding.ts";
+import {
+  previewFolder,
+  removeAbandonedPreviews,
+  takePreviewFile,
+  writePreviewFile,
+} from "../../../lib/operations/preview-file.ts";
+import { packageScript } from "../../../lib/util/paths.ts";
+import { defaultSettings, project } from "../../project.ts";
+
+const limits = { nodes: { c1: "live" }, kubernetes: "none", generations: {} } as const;
+const binding: Binding = { stack: "home", inputs: {}, limits };
+
+describe("the digests of a stack", () => {
+  /** Loads a project from a folder of its own. Its workers' configs get `password`. */
+  async function digest({ files = {}, settings = {}, password = "a", key = "key" } = {}) {
+    const values = { ...defaultSettings, ...settings };
+    const stack = await readStack(project(files), "Pulumi.home.yaml", values);
+    const secretConfigs = new Map(stack.configs).set(
+      "w1",
+      `${stack.configs.get("w1")}#${password}`,
+    );
+    const bundle = { cluster: { id: "id" }, certs: { os: { key } } };
+    return digestInputs({ ...stack, secretConfigs, bundle } as unknown as OpenedStack);
+  }
+  const compare = (before: Binding["inputs"], inputs: Binding["inputs"]) => () =>
+    assertSameInputs({ ...binding, inputs: before }, { stack: "home", inputs }, "the preview");
+
+  test("are the same in another checkout, and after an edit of a comment", async () => {
+    const files = {
+      "patches/global/time.yaml": "# NTP\nmachine: { time: { servers: [time.example] } }\n",
+    };
+    expect(await digest({ files })).toEqual(await digest());
+  });
+
+  test.each([
+    ["node w1", { files: { "patches/worker/a.yaml": "machine: { env: { A: b } }" } }],
+    ["node w1", { password: "b" }],
+    ["the settings", { settings: { allowQuorumLoss: true } }],
+    ["release kube-system/cilium", { files: { "apps/kube-system/cilium/values.yaml": "a: 1" } }],
+  ])("name %s if it changes", async (part, change) => {
+    expect(compare(await digest(), await digest(change))).toThrow(`It affects ${part}.`);
+  });
+
+  test("cannot be computed without the cluster's key, so a guessed password cannot be tested", async () => {
+    const [own, other] = [await digest(), await digest({ key: "guess" })];
+    expect(Object.values(own).filter((each) => Object.values(other).includes(each))).toEqual([]);
+  });
+});
+
+test("a plan for another stack is refused", () => {
+  expect(() => assertSameInputs(binding, { stack: "work", inputs: {} }, "the plan")).toThrow(
+    "the plan is for the stack home, not work",
+  );
+});
+
+test.each(["", "{}", '{"binding":{"stack":"home","inputs":{},"limits":{"nodes":{"c1":"all"}}}}'])(
+  "the saved plan %j permits nothing",
+  (text) => {
+    const file = join(project({ "plan.json": text }), "plan.json");
+    expect(() => readSavedPlan(file)).toThrow("is not the plan of a successful preview");
+  },
+);
+
+describe("a preview's file", () => {
+  const running = describeProcess(process.pid) as ProcessInfo;
+  const content = { binding, warned: ["a warning"] };
+  const filesIn = (root: string) =>
+    readdirSync(join(root, previewFolder)).filter((name) => name !== ".gitignore");
+
+  test("is private, and is read only once", () => {
+    const root = project();
+    writePreviewFile(root, running, content);
+    expect(statSync(join(root, previewFolder, filesIn(root).join())).mode & 0o777).toBe(0o600);
+    expect(takePreviewFile(root, running)).toEqual(content);
+    expect(filesIn(root)).toEqual([]);
+  });
+
+  test("does not bind a later process with the same PID", () => {
+    const root = project();
+    writePreviewFile(root, { ...running, startTime: "1" }, content);
+    expect(takePreviewFile(root, running)).toBeUndefined();
+  });
+
+  test("is deleted once its process has ended, and not before", () => {
+    const root = project();
+    writePreviewFile(root, { ...running, startTime: "1" }, content);
+    writePreviewFile(root, running, content);
+    removeAbandonedPreviews(root);
+    expect(filesIn(root)).toEqual([expect.stringContaining(`-${running.startTime}.json`)]);
+  });
+
+  test("from another container is kept for a week", () => {
+    const [recent, old] = ["aaaaaaaaaaaa-7-1.json", "aaaaaaaaaaaa-7-2.json"];
+    const root = project({ [join(previewFolder, recent)]: "", [join(previewFolder, old)]: "" });
+    utimesSync(join(root, previewFolder, old), 0, 0);
+    removeAbandonedPreviews(root);
+    expect(filesIn(root)).toEqual([recent]);
+  });
+});
+
+test.runIf(process.platform === "linux").each(["pulumi", "pulumi-3.279.0", ".pulumi-wrapped"])(
+  "a CLI named %s is found behind its language host and a wrapper",
+  (cli) => {
+    const root = project();
+    const module = JSON.stringify(packageScript("lib/clients/pulumi-process.ts"));
+    const program = `console.log((await import(${module})).findPulumiProcess()?.pid)`;
+    writeFileSync(join(root, "program.mjs"), program);
+    // Each shell runs a last command, so that it does not replace itself with its child.
+    writeFileSync(join(root, "up"), "echo $$; ./pulumi-language-nodejs host; true");
+    writeFileSync(join(root, "host"), "sh wrapper; true");
+    writeFileSync(join(root, "wrapper"), `'${process.execPath}' program.mjs; true`);
+    for (const name of [cli, "pulumi-language-nodejs"]) symlinkSync("/bin/sh", join(root, name));
+
+    const output = execFileSync(`./${cli}`, ["up"], { cwd: root, encoding: "utf8" });
+    const [pid, found] = output.split("\n");
+    expect(found).toBe(pid);
+  },
+);
