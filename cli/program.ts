@@ -245,15 +245,15 @@ function defineBackup(program: PhoebeCommand): void {
 function defineRestore(program: PhoebeCommand): void {
   program
     .command("restore")
-    .summary("restore a lost cluster from an etcd snapshot")
+    .summary("restore the cluster from an etcd snapshot")
     .description(
-      "Restores etcd after it has permanently lost quorum. Verifies the snapshot and its " +
-        "encryption key, saves the remaining etcd data, wipes it on the control plane nodes, " +
-        "starts etcd from the snapshot and reboots the workers. Refuses a cluster that has " +
-        "quorum. If it is interrupted, run it again.",
+      "Takes etcd back to a snapshot. Verifies the snapshot and its encryption key, saves the " +
+        "current etcd data, wipes it on the control plane nodes, starts etcd from the snapshot " +
+        "and reboots the workers, whose disks are kept. If it is interrupted, run it again.",
     )
     .argument("<snapshot>", "the snapshot file")
     .stackOption()
+    .option("--replace", "also restore a cluster whose etcd still has quorum")
     .dryRunOption()
     .eraseDataOption()
     .yesOption()

@@ -1,4 +1,4 @@
-/** `phoebe restore`: brings back a cluster whose etcd has permanently lost quorum. */
+/** `phoebe restore`: takes a cluster back to an etcd snapshot. */
 
 import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
@@ -26,25 +26,29 @@ import { openSelectedStack } from "./stack.ts";
  *
  * @param file - An etcd snapshot, or a copy of a member's database.
  */
-export async function restore(file: string, options: WipeOptions): Promise<undefined> {
+export async function restore(
+  file: string,
+  options: WipeOptions & { readonly replace?: boolean },
+): Promise<undefined> {
   const snapshot = await verifySnapshot(resolve(file));
   const stack = await openSelectedStack(options.stack);
-  const { nodes } = declare(stack);
+  const { nodes, cluster } = declare(stack);
   const consequences = [`Kubernetes goes back to ${basename(file)}, and the workers reboot.`];
   const request = {
     nodes,
     snapshot,
+    replace: options.replace,
     eraseData: options.eraseData ?? [],
     askConsent: promptForConsent(stack.clusterName, consequences, options),
     recordStore: recordStoreAt(
-      resolve(projectRoot, stack.backupDir, `${stack.clusterName}.db.restoring`),
+      resolve(projectRoot, cluster.backupDir, `${cluster.name}-${cluster.id}.db.restoring`),
     ),
   };
   if (options.dryRun)
     return printWipePlan(stack.clusterName, await planRestore(connectStack(stack), request));
 
   const hostnames = nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
-  await withProgress(
+  const outcome = await withProgress(
     connectStack(stack, { signal: abortOnSignals() }),
     {
       command: `phoebe restore ${file}`,
@@ -54,7 +58,12 @@ export async function restore(file: string, options: WipeOptions): Promise<undef
     },
     (context) => restoreCluster(context, request),
   );
-  console.log("The cluster is restored. To apply newer changes, run pulumi up --refresh.");
+  console.log(
+    outcome === "resumed"
+      ? "The earlier restore is finished. etcd was not restored again: that needs --replace."
+      : "The cluster is restored.",
+  );
+  console.log("To apply newer changes, run pulumi up --refresh.");
 }
 
 /** Keeps a restore's progress in a file, so that an interrupted run can resume. */
@@ -73,6 +82,7 @@ function recordStoreAt(path: string): RestoreRequest["recordStore"] {
 const recordSchema = z.object({
   snapshotHash: z.string(),
   bootIds: z.record(z.string(), z.string()),
+  updatedAt: z.number(),
 });
 
 const readRecord = (path: string) =>

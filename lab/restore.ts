@@ -1,5 +1,6 @@
 /** Restores an etcd snapshot onto a lab's new machines. The next `pulumi up` adopts the cluster. */
 
+import { disarmAlarms } from "../lib/operations/restore/resynchronize.ts";
 import { type VerifiedSnapshot, verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
 import { sendConfigOnce } from "../lib/rollout/actions/send-config.ts";
 import { declare } from "../lib/rollout/declare.ts";
@@ -31,6 +32,7 @@ export function restoreSnapshot(
     const lab = await connectToLab(target, signal);
     await installControlPlane(lab);
     await recoverEtcd(lab, verified);
+    await disarmAlarms(lab.context, lab.node);
     await waitForApiServer(lab, snapshot);
 
     await retry(lab, () => removeAggregatedApis(lab));

@@ -61,7 +61,7 @@ test("a cluster is rebooted, upgraded in stages despite faults, reset and recrea
     await lab.configure({ nodes: declared });
     expect(await lab.expectUpFails()).toContain(`PHOEBE_DOWNGRADE_FROM=${newer} pulumi up`);
     const { text } = await lab.up({ PHOEBE_DOWNGRADE_FROM: newer });
-    expect(text).toMatch(/boot-w4 +Talos 1.14.2 → 1.14.1 \(downgrade\)/);
+    expect(text).toContain(`allows the downgrade of Talos from ${newer} to ${older}`);
     expect(await versions()).toEqual(Array(5).fill(older));
     await expectReady();
   });

@@ -127,6 +127,6 @@ test("a Kubernetes upgrade is summarized for the cluster", async () => {
   const sim = await smallCluster();
   sim.stack.kubernetesVersion = "v1.36.0";
   const { summary, state } = await recordUp(sim);
-  expect(summary).toMatch(/cluster +done .*Kubernetes upgraded to v1.36.0/);
+  expect(summary).toMatch(/cluster +done .*Kubernetes changed to v1.36.0/);
   expect(state).toBe("finished");
 });

@@ -134,7 +134,10 @@ export class Simulation {
   }
 
   /** Runs `phoebe restore`, by default with the cluster's first snapshot. */
-  restore(snapshot: Partial<VerifiedSnapshot> = {}, overrides: Partial<Overrides> = {}) {
+  restore(
+    { replace = false, ...snapshot }: Partial<VerifiedSnapshot> & { replace?: boolean } = {},
+    overrides: Partial<Overrides> = {},
+  ) {
     const { snapshots, machines } = this.cluster;
     const path = snapshot.path ?? snapshots[0]?.path ?? "elsewhere.db";
     const verified: VerifiedSnapshot = {
@@ -145,7 +148,7 @@ export class Simulation {
       findKeyProblem: () => undefined,
       ...snapshot,
     };
-    return this.#finish(this.user.restore(this.stack.declare(), verified, overrides));
+    return this.#finish(this.user.restore(this.stack.declare(), verified, overrides, replace));
   }
 
   reset(overrides: Partial<Overrides> = {}): Promise<RunResult> {

@@ -3,7 +3,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { removeNode } from "../../lib/operations/remove-node.ts";
 import { resetCluster } from "../../lib/operations/reset.ts";
-import { type RestoreRecord, restoreCluster } from "../../lib/operations/restore/restore.ts";
+import type { RestoreRecord } from "../../lib/operations/restore/record.ts";
+import { restoreCluster } from "../../lib/operations/restore/restore.ts";
 import type { VerifiedSnapshot } from "../../lib/operations/restore/snapshot-file.ts";
 import type { AskConsent } from "../../lib/operations/wipe.ts";
 import { applyStep } from "../../lib/rollout/apply.ts";
@@ -147,7 +148,12 @@ export class SimulatedUser {
     );
   }
 
-  restore(declared: Declared, snapshot: VerifiedSnapshot, overrides: Partial<Overrides>) {
+  restore(
+    declared: Declared,
+    snapshot: VerifiedSnapshot,
+    overrides: Partial<Overrides>,
+    replace: boolean,
+  ) {
     const recordStore = {
       read: () => this.#restoreRecord,
       write: (record: RestoreRecord | undefined) => {
@@ -156,16 +162,18 @@ export class SimulatedUser {
     };
     return this.#run("restore", declared, overrides, (run) => {
       run.isRestore = true;
+      run.mayReplace = replace;
       const askConsent = this.#consentPrompt(run, { confirmedWipe: "restore" });
-      return this.#spawn(run, "restore", (context) =>
-        restoreCluster(context, {
+      return this.#spawn(run, "restore", async (context) => {
+        await restoreCluster(context, {
+          replace,
           nodes: declared.nodes,
           snapshot,
           eraseData: this.eraseData,
           askConsent,
           recordStore,
-        }),
-      );
+        });
+      });
     });
   }
 

@@ -236,6 +236,7 @@ export interface TalosClient extends TalosQueries {
   reset(address: string, options: ResetOptions): Promise<void>;
   /** @throws {ClientError} Of the kind `rejected` if etcd was certainly not started. */
   bootstrap(address: string, recoverFrom?: SnapshotFile): Promise<void>;
+  disarmEtcdAlarms(address: string): Promise<void>;
   removeEtcdMember(address: string, memberId: string): Promise<void>;
   /**
    * Upgrades the control plane components and kube-proxy, one node at a time, by rewriting their

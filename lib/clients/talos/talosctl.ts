@@ -404,6 +404,10 @@ export class Talosctl implements TalosClient {
     });
   }
 
+  async disarmEtcdAlarms(address: string) {
+    await this.call(address, ["etcd", "alarm", "disarm"]);
+  }
+
   async removeEtcdMember(address: string, memberId: string) {
     await this.call(address, ["etcd", "remove-member", memberId]);
   }

@@ -23,26 +23,37 @@ export interface Member {
    * - `empty`: it has no data, and waits for a cluster to join.
    * - `stopped-without-data`: it has no data, and etcd has stopped.
    * - `failing-with-data`: it has data, and Talos reports that etcd is failing.
+   * - `has-quorum`: it has a leader. Only `readMembers` returns this.
    */
-  readonly etcd: "empty" | "stopped-without-data" | "failing-with-data";
+  readonly etcd: "empty" | "stopped-without-data" | "failing-with-data" | "has-quorum";
 }
 
-/** etcd works, so there is nothing to restore. */
+/** etcd works, and the user has not asked to replace it. */
 export class EtcdHasQuorumError extends RolloutError {}
 
+/** Reads the state of etcd on each control plane node. */
+export const readMembers = (context: Context, nodes: readonly NodeSpec[]) =>
+  readFromAllNodes(context, nodes, (node) => readMember(context, node));
+
 /**
- * Reads the state of etcd on each control plane node.
+ * Like `readMembers`, for a cluster that must not work.
  *
- * @throws {EtcdHasQuorumError} If any member has quorum.
+ * @throws {EtcdHasQuorumError} If any member has quorum, even while others do not answer.
  */
 export function readMembersWithoutQuorum(
   context: Context,
   nodes: readonly NodeSpec[],
 ): Promise<Member[]> {
   return readFromAllNodes(context, nodes, async (node) => {
-    const machine = await readIdentifiedMachine(context, node);
-    return { node, machine, etcd: machine ? await readEtcdState(context, node) : "empty" };
+    const member = await readMember(context, node);
+    if (member.etcd === "has-quorum") throw hasQuorumError(node);
+    return member;
   });
+}
+
+async function readMember(context: Context, node: NodeSpec): Promise<Member> {
+  const machine = await readIdentifiedMachine(context, node);
+  return { node, machine, etcd: machine ? await readEtcdState(context, node) : "empty" };
 }
 
 /**
@@ -70,7 +81,7 @@ async function readEtcdState(context: Context, node: NodeRef): Promise<Member["e
   if (etcdSatisfies(etcd, "is running")) {
     // The health check is a quorum read, but it lags and flaps under load.
     const statuses = await orUnknown(talos.etcdStatuses([address], address));
-    if (statuses?.[0]?.leaderId) throw hasQuorumError(node);
+    if (statuses?.[0]?.leaderId) return "has-quorum";
     if (etcd.failing) return "failing-with-data";
     throw new RetryableError("Talos does not report its etcd as unhealthy");
   }
@@ -87,10 +98,8 @@ async function readEtcdState(context: Context, node: NodeRef): Promise<Member["e
 
 const hasQuorumError = (node: NodeRef) =>
   new EtcdHasQuorumError(
-    `etcd on ${nameOf(node)} has quorum, and a working cluster is never restored. To repair ` +
-      `one node, ` +
-      `see ${docLink("guides/add-or-replace-a-node.md")}. To discard the cluster and its ` +
-      "volumes for a snapshot, run phoebe reset first.",
+    `etcd on ${nameOf(node)} has quorum. To take a working cluster back to the snapshot, add ` +
+      `--replace. To repair one node, see ${docLink("guides/add-or-replace-a-node.md")}.`,
   );
 
 /**

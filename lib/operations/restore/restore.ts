@@ -1,5 +1,5 @@
 /**
- * Restores etcd from a snapshot after it has permanently lost quorum.
+ * Restores etcd from a snapshot after it has permanently lost quorum, or on request.
  *
  * @see https://www.talos.dev/latest/advanced/disaster-recovery/
  */
@@ -20,7 +20,7 @@ import {
   nameOf,
   sortByHostname,
 } from "../../rollout/model/declared.ts";
-import { RolloutError, waitFor } from "../../rollout/model/wait.ts";
+import { RolloutError } from "../../rollout/model/wait.ts";
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
 import {
   type AskConsent,
@@ -40,20 +40,13 @@ import {
   confirmQuorumLost,
   EtcdHasQuorumError,
   type Member,
+  readMembers,
   readMembersWithoutQuorum,
 } from "./lost-quorum.ts";
-import { readBootIds, resynchronizeNodes } from "./resynchronize.ts";
+import { findUnfinishedRestore, type RecordStore, renewRecord } from "./record.ts";
+import { assertAllMembersReplaced, hasQuorum, wipeTogether } from "./replace.ts";
+import { finishEtcd, readBootIds, resynchronizeNodes } from "./resynchronize.ts";
 import type { VerifiedSnapshot } from "./snapshot-file.ts";
-
-/**
- * Lets an interrupted restore resume. Written just before the snapshot is sent. It never permits
- * wiping a member that has quorum.
- */
-export interface RestoreRecord {
-  readonly snapshotHash: string;
-  /** The boot IDs from before the snapshot was sent, by hostname, for the nodes that answered. */
-  readonly bootIds: Readonly<Record<string, string>>;
-}
 
 /** The arguments of `restoreCluster`. */
 export interface RestoreRequest {
@@ -63,14 +56,9 @@ export interface RestoreRequest {
   /** The data that the user agrees to lose, as `--erase-data` names it. */
   readonly eraseData: readonly string[];
   readonly askConsent: AskConsent;
-  /**
-   * Stores the `RestoreRecord` between runs. Without that record, a half-finished restore looks
-   * like a healthy cluster.
-   */
-  readonly recordStore: {
-    read(): RestoreRecord | undefined;
-    write(record: RestoreRecord | undefined): void;
-  };
+  /** Whether a cluster that has quorum may be replaced. Such a run never resumes an earlier one. */
+  readonly replace?: boolean;
+  readonly recordStore: RecordStore;
 }
 
 interface Restore extends RestoreRequest {
@@ -92,23 +80,34 @@ interface PlannedMember extends Member {
  * Wipes the remaining etcd data, bootstraps from the snapshot and reboots the workers. Can be run
  * again after a kill at any point.
  *
- * @throws {RolloutError} Before anything is erased, if etcd has or may have quorum, if the snapshot
- *   is not this cluster's, or if data would be lost without being named.
+ * @returns `resumed` if an earlier run had restored etcd, and this one only did the rest.
+ * @throws {RolloutError} Before anything is erased, if etcd has or may have quorum without `replace`,
+ *   if the snapshot is not this cluster's, or if data would be lost without being named.
  */
-export async function restoreCluster(context: Context, request: RestoreRequest): Promise<void> {
+export async function restoreCluster(
+  context: Context,
+  request: RestoreRequest,
+): Promise<"restored" | "resumed"> {
   const restore = checkRequest(request);
+  const { recordStore } = restore;
+  let outcome: "restored" | "resumed" = "restored";
   try {
     const members = await checkAndAskConsent(context, restore);
     await emptyControlPlane(context, restore, members);
     await recoverEtcd(context, restore);
   } catch (error) {
     // Quorum is expected if an interrupted run has already restored this snapshot.
-    if (!(error instanceof EtcdHasQuorumError && (await wasRecovered(context, restore))))
-      throw error;
+    if (!(error instanceof EtcdHasQuorumError)) throw error;
+    await assertResumable(context, restore, error);
     context.log("etcd already runs from this snapshot; resuming the restore");
+    outcome = "resumed";
   }
-  await resynchronizeNodes(context, request.nodes, request.recordStore.read()?.bootIds ?? {});
-  request.recordStore.write(undefined);
+
+  const renew = () => renewRecord(context, recordStore);
+  await finishEtcd(context, restore.controlPlane[0]).finally(renew);
+  await resynchronizeNodes(context, request.nodes, recordStore.read()?.bootIds ?? {}, renew);
+  recordStore.write(undefined);
+  return outcome;
 }
 
 /** Returns what `restoreCluster` would erase. It changes nothing, and saves nothing. */
@@ -125,13 +124,22 @@ function checkRequest(request: RestoreRequest): Restore {
   return restore;
 }
 
-async function wasRecovered(context: Context, { recordStore, snapshot, controlPlane }: Restore) {
-  const [first] = controlPlane;
-  const record = recordStore.read();
-  if (record?.snapshotHash !== snapshot.hash) return false;
-  const bootId = await waitFor(context, nameOf(first), () => context.talos.bootId(first.address));
-  return record.bootIds[first.hostname] === bootId;
+const findUnfinished = (context: Context, { recordStore, snapshot, controlPlane }: Restore) =>
+  findUnfinishedRestore(context, recordStore, snapshot.hash, controlPlane[0]);
+
+async function assertResumable(context: Context, restore: Restore, error: EtcdHasQuorumError) {
+  const unfinished = await findUnfinished(context, restore);
+  if (unfinished === "resumable") return;
+  if (!unfinished) throw error;
+  throw new RolloutError(
+    `${error.message} A restore from this file stopped more than an hour ago, and is not ` +
+      "resumed. To finish it, reboot the workers that have not rebooted since.",
+  );
 }
+
+/** Reads the members. Unless the cluster is being replaced, quorum is an error. */
+const readMembersFor = (context: Context, { replace, controlPlane }: Restore) =>
+  (replace ? readMembers : readMembersWithoutQuorum)(context, controlPlane);
 
 /** Checks that the snapshot belongs to the config's cluster, by its encryption key or its CA. */
 function assertKeysMatch({ snapshot }: Restore, node: NodeSpec, config: string, source: string) {
@@ -157,7 +165,12 @@ async function checkAndAskConsent(context: Context, restore: Restore): Promise<P
 
 async function planMembers(context: Context, restore: Restore): Promise<PlannedMember[]> {
   const members: PlannedMember[] = [];
-  for (const member of await confirmQuorumLost(context, restore.controlPlane)) {
+  const found = await (restore.replace ? readMembers : confirmQuorumLost)(
+    context,
+    restore.controlPlane,
+  );
+  await assertAllMembersReplaced(context, found);
+  for (const member of found) {
     const { node, machine } = member;
     const address = machine ? node.address : await maintenanceAddressOf(context, node);
     members.push({ ...member, address, partitions: partitionsToWipe(restore, member) });
@@ -191,7 +204,10 @@ async function describeWipes(
       installDisk: machine ? undefined : node.installDisk,
     })),
     losses: await listLosses(context, wipesOf(context, members)),
-    warnings: findWarnings(restore, members),
+    warnings: [
+      ...findWarnings(restore, members),
+      ...(await warnIfResumable(context, restore, members)),
+    ],
     identityWarnings: members.flatMap(({ node, address }) =>
       warnIfOnlyAtMaintenanceAddress(node, address),
     ),
@@ -202,13 +218,15 @@ async function describeWipes(
  * Selects the partition that holds a node's etcd data, if it has to be wiped. STATE is kept, so
  * that the node comes back with its config and its address.
  */
-function partitionsToWipe({ recordStore, controlPlane }: Restore, { node, machine, etcd }: Member) {
+function partitionsToWipe(restore: Restore, { node, machine, etcd }: Member) {
+  const { recordStore, controlPlane, replace } = restore;
   if (!machine) return [];
   // If an interrupted restore may have bootstrapped this node during its current boot, wipe it even
   // if it looks empty. A second bootstrap request would stop an etcd that is still starting.
   const mayBeStarting =
     node === controlPlane[0] && recordStore.read()?.bootIds[node.hostname] === machine.bootId;
-  if (etcd === "empty" && !mayBeStarting) return [];
+  // While the old cluster may work, an empty node can join it at any moment.
+  if (etcd === "empty" && !mayBeStarting && !replace) return [];
 
   const find = (wanted: string) => machine.partitions.find(({ label }) => label === wanted);
   const partition = find("ETCD") ?? find("EPHEMERAL");
@@ -229,6 +247,9 @@ function assertAllDeclared(context: Context, restore: Restore, members: readonly
 function findWarnings(restore: Restore, members: readonly PlannedMember[]): string[] {
   const withData = members.filter(({ etcd }) => etcd === "failing-with-data").length;
   return [
+    members.some(hasQuorum) &&
+      "The cluster works. Every change since the snapshot is undone, and the Kubernetes API is " +
+        "down meanwhile.",
     2 * withData > Math.max(members.length, restore.snapshot.members.length) &&
       "Most members still have their data. If the cause is the network or an etcd setting, " +
         "fix that instead: it loses nothing.",
@@ -239,14 +260,19 @@ function findWarnings(restore: Restore, members: readonly PlannedMember[]): stri
   ].filter((warning) => warning !== false);
 }
 
+async function warnIfResumable(context: Context, restore: Restore, members: readonly Member[]) {
+  if (!members.some(hasQuorum) || (await findUnfinished(context, restore)) !== "resumable")
+    return [];
+  return ["A restore from this file is unfinished. To finish it instead, omit --replace."];
+}
+
 /** Leaves every control plane node configured, and without etcd data. */
 async function emptyControlPlane(
   context: Context,
   restore: Restore,
   members: readonly PlannedMember[],
 ): Promise<void> {
-  const assertNoQuorum = () => readMembersWithoutQuorum(context, restore.controlPlane);
-  const current = await assertNoQuorum();
+  const current = await readMembersFor(context, restore);
   const changed = members.find(
     ({ machine }, index) => machine?.bootId !== current[index]?.machine?.bootId,
   );
@@ -254,10 +280,21 @@ async function emptyControlPlane(
   await assertAllDeclared(context, restore, members);
   assertLossesNamed(await findDataLosses(context, wipesOf(context, members)), restore.eraseData);
 
+  if (restore.replace) {
+    await assertAllMembersReplaced(context, current);
+    await wipeTogether(
+      context,
+      members.map((member, index) => ({ ...member, ...current[index] })),
+    );
+  }
   for (const { node, machine, partitions } of members) {
     if (!machine || partitions.length === 0) continue;
-    await persistActiveConfig(context, node);
-    await sendWipe(context, node, { ...machine, partitions }, assertNoQuorum);
+    if (!restore.replace) {
+      await persistActiveConfig(context, node);
+      await sendWipe(context, node, { ...machine, partitions }, () =>
+        readMembersFor(context, restore),
+      );
+    }
     await waitForReboot(reportingFor(context, node), node, machine.bootId);
   }
   const unconfigured = members.filter(({ machine }) => !machine);
@@ -281,13 +318,13 @@ const reportingFor = (context: Context, { hostname }: NodeSpec): Context => ({
 
 async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
   const { snapshot, controlPlane, recordStore } = restore;
-  const members = await readMembersWithoutQuorum(context, controlPlane);
+  const members = await readMembersFor(context, restore);
   const unready = members.find(({ machine, etcd }) => !machine || etcd !== "empty");
   if (unready) throw new RolloutError(`${nameOf(unready.node)} was not emptied. Run this again.`);
   await assertAllDeclared(context, restore, members);
 
   const bootIds = await readBootIds(context, restore.nodes);
-  recordStore.write({ snapshotHash: snapshot.hash, bootIds });
+  recordStore.write({ snapshotHash: snapshot.hash, bootIds, updatedAt: context.clock.now() });
   const reporting = reportingFor(context, controlPlane[0]);
   await startEtcd(reporting, controlPlane[0], snapshot);
   reporting.report({ type: "changed", change: { type: "restore" } });

@@ -4,12 +4,19 @@ import pMap from "p-map";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { recordConfig } from "../../rollout/actions/await-ready.ts";
 import { readSystemState, resumeVerification } from "../../rollout/actions/verify.ts";
+import { takeSnapshot } from "../../rollout/gates/snapshot.ts";
 import type { Context } from "../../rollout/model/context.ts";
-import { isControlPlane, type NodeSpec, nameOf } from "../../rollout/model/declared.ts";
+import {
+  isControlPlane,
+  type NodeRef,
+  type NodeSpec,
+  nameOf,
+} from "../../rollout/model/declared.ts";
 import { trackNode } from "../../rollout/model/events.ts";
 import { applyTransition, discardRestoredChange } from "../../rollout/model/node-state.ts";
-import { waitFor } from "../../rollout/model/wait.ts";
+import { attempt, waitFor } from "../../rollout/model/wait.ts";
 import { getNode, withApi } from "../../rollout/observe/kubernetes.ts";
+import { RetryableError } from "../../util/errors.ts";
 import { rebootNode, selectNodes } from "../reboot.ts";
 
 type BootIds = Readonly<Record<string, string>>;
@@ -32,16 +39,45 @@ const readBootId = (context: Context, node: NodeSpec) =>
   waitFor(context, nameOf(node), () => context.talos.bootId(node.address));
 
 /**
+ * Makes the restored etcd usable, and takes a snapshot of it. Otherwise the newest snapshot would be
+ * one of the replaced cluster, which `status` would name and the snapshot gate could accept.
+ */
+export async function finishEtcd(context: Context, node: NodeSpec): Promise<void> {
+  await disarmAlarms(context, node);
+  const path = await attempt(takeSnapshot(context, "restored"));
+  // The workers have to reboot in any case.
+  if (path instanceof RetryableError) context.log(`warning: ${path.message}. Run phoebe backup`);
+}
+
+/**
+ * Disarms the alarms that came with the snapshot, under which etcd rejects writes. They are about
+ * the old members: the new ones all start from the same data.
+ */
+export function disarmAlarms(context: Context, node: NodeRef): Promise<void> {
+  const { address } = node;
+  const disarm = async () => {
+    const [status] = await context.talos.etcdStatuses([address], address);
+    if (!status?.leaderId) throw new RetryableError("it has no leader");
+    if (!/CORRUPT|NOSPACE/.test(status.errors)) return;
+    context.log(`warning: disarming the alarm that came with the snapshot (${status.errors})`);
+    await context.talos.disarmEtcdAlarms(address);
+  };
+  return waitFor(context, `etcd on ${nameOf(node)}`, disarm, { helpTopic: "etcd" });
+}
+
+/**
  * Verifies the control plane, and reboots the workers: their kubelets and controllers have cached
  * revisions that are newer than the snapshot's, and would miss every change.
  *
  * @param bootIds - The nodes' boot IDs from before the snapshot was sent.
+ * @param onProgress - Called after each node, and after a failure.
  * @see https://etcd.io/docs/v3.6/op-guide/recovery/#revision-difference
  */
 export async function resynchronizeNodes(
   context: Context,
   nodes: readonly NodeSpec[],
   bootIds: BootIds,
+  onProgress: () => void,
 ): Promise<void> {
   // All nodes that are not paused, control plane first.
   const peers = selectNodes(nodes, []);
@@ -55,7 +91,7 @@ export async function resynchronizeNodes(
         await rebootNode(tracked, node, { peers, disruption: "resync" });
       else await resumeVerification(tracked, node);
       await recordIfDeclared(tracked, node);
-    });
+    }).finally(onProgress);
   }
 
   for (const { hostname } of nodes.filter((node) => !running.includes(node))) {

@@ -43,6 +43,10 @@ export class Cluster {
   exists = false;
   members: Member[] = [];
   hasQuorum = false;
+  /** When etcd last gained quorum. `Infinity` while it has none. */
+  quorumSince = Infinity;
+  /** An alarm of etcd, such as `CORRUPT`. It is part of the data, and so of a snapshot. */
+  alarm: string | undefined;
   /** When the Kubernetes API last became available. `Infinity` while no API server is ready. */
   apiUpSince = Infinity;
   /**
@@ -55,7 +59,13 @@ export class Cluster {
   /** The object that stores phoebe's lease. */
   lease: { object: Json; holder: Process | undefined; renewedAt: number } | undefined;
   kubeProxyVersion = "";
-  readonly snapshots: { path: string; label: string; at: number; nodes?: Map<string, Json> }[] = [];
+  readonly snapshots: {
+    path: string;
+    label: string;
+    at: number;
+    nodes?: Map<string, Json>;
+    alarm?: string;
+  }[] = [];
   /** References that no registry has. */
   readonly unpublishedImages = new Set<string>();
   /** How long each pull takes. By default it varies. */
@@ -107,6 +117,7 @@ export class Cluster {
   /** @param snapshot - The path of the snapshot to start from. */
   bootstrap(machine: Machine, snapshot?: string): void {
     const restored = this.snapshots.find(({ path }) => path === snapshot)?.nodes ?? [];
+    this.alarm = this.snapshots.find(({ path }) => path === snapshot)?.alarm;
     machine.isBootstrapping = false;
     this.exists = true;
     this.members = [];
@@ -192,6 +203,7 @@ export class Cluster {
       if (!member.learner) upMinusDown += member.machine.etcd.value ? 1 : -1;
     }
     this.hasQuorum = upMinusDown > 0;
+    this.quorumSince = this.hasQuorum ? Math.min(this.quorumSince, this.scheduler.now) : Infinity;
   }
 
   /**

@@ -63,7 +63,8 @@ function isListening({ machines, faults }: Cluster, url: string): boolean {
   return !faults.has("apiUnreachable") && machines.some(listens);
 }
 
-function snapshotStoreOf({ snapshots, scheduler, nodes }: Cluster): SnapshotStore {
+function snapshotStoreOf(cluster: Cluster): SnapshotStore {
+  const { snapshots, scheduler, nodes } = cluster;
   return {
     newest() {
       const newest = snapshots.at(-1);
@@ -74,7 +75,13 @@ function snapshotStoreOf({ snapshots, scheduler, nodes }: Cluster): SnapshotStor
     async save(label, write) {
       const path = `backups/${snapshots.length}-${label}.db`;
       await write(path);
-      snapshots.push({ path, label, at: scheduler.now, nodes: new Map(nodes) });
+      snapshots.push({
+        path,
+        label,
+        at: scheduler.now,
+        nodes: new Map(nodes),
+        alarm: cluster.alarm,
+      });
       return path;
     },
     archive: () => (snapshots.splice(0).length > 0 ? "backups/archive" : undefined),

@@ -24,6 +24,8 @@ export interface Run {
   confirmedAt?: number;
   /** The run is `phoebe restore`, which reboots workers without a drain. */
   isRestore?: boolean;
+  /** The restore has the option `--replace`. */
+  mayReplace?: boolean;
   /** The names of the steps that Pulumi's state had when the run began. */
   readonly recordedSteps: ReadonlySet<string>;
   /** Whether the run began before etcd was bootstrapped. */

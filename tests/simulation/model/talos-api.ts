@@ -218,7 +218,7 @@ class FakeTalosQueries implements TalosQueries {
       return {
         memberId: member.id,
         leaderId: cluster.hasQuorum ? leader?.id : undefined,
-        errors: "",
+        errors: cluster.alarm ? `memberID:1 alarm:${cluster.alarm}` : "",
       };
     };
     return this.#queryAll("etcdStatuses", addresses, read, through);
@@ -368,6 +368,13 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
       this.cluster.scheduler.after(2, () => {
         if (machine.isBootstrapping) this.cluster.bootstrap(machine, snapshot?.path);
       });
+    });
+  }
+
+  disarmEtcdAlarms(address: string) {
+    return this.#changeAt("disarmEtcdAlarms", address, ({ etcd }) => {
+      if (!etcd.value || !this.cluster.hasQuorum) throw etcdDown;
+      this.cluster.alarm = undefined;
     });
   }
 

@@ -6,19 +6,27 @@ import type { Run } from "./process.ts";
 /** Lists the rules broken by wiping a machine without first leaving etcd. */
 export function findWipeViolations(
   cluster: Cluster,
-  { confirmedWipe, overrides }: Run,
+  { confirmedWipe, confirmedAt = 0, mayReplace, overrides }: Run,
   machine: Machine,
 ): string[] {
   const { hostname } = machine;
   // etcd's data must be in a snapshot from this node, unless the user has skipped that check.
+  // A cluster that worked while the prompt was open has newer writes.
+  const since =
+    mayReplace && machine.etcd.value && cluster.quorumSince < confirmedAt
+      ? confirmedAt
+      : machine.joinedSince;
   const isSaved =
     overrides.skipGates.includes(`snapshot:${hostname}`) ||
-    cluster.snapshots.some(({ label, at }) => label.endsWith(hostname) && at > machine.joinedSince);
+    cluster.snapshots.some(({ label, at }) => label.endsWith(hostname) && at > since);
   const isRestore = confirmedWipe === "restore";
   return [
     !confirmedWipe && `consent: ${hostname} is wiped unasked`,
     !!machine.etcdData && !isSaved && `snapshot: the etcd data of ${hostname} was not saved`,
-    isRestore && cluster.hasQuorum && `etcd: ${hostname} is wiped although etcd has quorum`,
+    isRestore &&
+      !mayReplace &&
+      cluster.hasQuorum &&
+      `etcd: ${hostname} is wiped although etcd has quorum`,
   ].filter((violation) => violation !== false);
 }
 

@@ -17,7 +17,9 @@ vi.mock("../../../lib/operations/plan-stack.ts");
 vi.mock("../../../lib/operations/reset.ts");
 vi.mock("../../../lib/operations/restore/restore.ts");
 vi.mock("../../../lib/operations/restore/snapshot-file.ts");
-vi.mock("../../../lib/rollout/declare.ts", () => ({ declare: () => ({ nodes: [] }) }));
+vi.mock("../../../lib/rollout/declare.ts", () => ({
+  declare: () => ({ nodes: [], cluster: { name: "home", id: "0a1b2c3d", backupDir } }),
+}));
 vi.mock("../../../lib/rollout/progress/run.ts", () => ({
   withProgress: (_context: unknown, _run: unknown, work: () => Promise<void>) => work(),
 }));
@@ -77,11 +79,22 @@ describe("reset", () => {
 });
 
 describe("restore", () => {
-  const record = { snapshotHash: "abc", bootIds: { c1: "boot" } };
+  const record = { snapshotHash: "abc", bootIds: { c1: "boot" }, updatedAt: 1 };
 
   test("opens the named stack", async () => {
     await restore("snapshot.db", { stack: "named" });
     expect(openSelectedStack).toHaveBeenCalledWith("named");
+  });
+
+  test("replaces a working cluster only with --replace", async () => {
+    expect((await requestOfRestore({ yes: true })).replace).toBeFalsy();
+    expect((await requestOfRestore({ replace: true })).replace).toBe(true);
+  });
+
+  test("does not claim to have restored etcd if it only finished an earlier restore", async () => {
+    vi.mocked(restoreCluster).mockResolvedValue("resumed");
+    await restore("snapshot.db", {});
+    expect(console.log).toHaveBeenCalledWith(expect.stringContaining("not restored again"));
   });
 
   test("reads the record that an interrupted run wrote", async () => {
@@ -99,8 +112,8 @@ describe("restore", () => {
 
   test("stops at a damaged record", async () => {
     mkdirSync(backupDir);
-    writeFileSync(join(backupDir, "home.db.restoring"), '{"snapshotHash":"abc"}');
+    writeFileSync(join(backupDir, "home-0a1b2c3d.db.restoring"), '{"snapshotHash":"abc"}');
     const { recordStore } = await requestOfRestore();
-    expect(() => recordStore.read()).toThrow("home.db.restoring");
+    expect(() => recordStore.read()).toThrow("home-0a1b2c3d.db.restoring");
   });
 });

@@ -48,6 +48,7 @@ test.each<[string, () => Promise<unknown>, string]>([
     () => talos.bootstrap(node, { path: "a.db", hasChecksum: false }),
     "bootstrap --recover-from=a.db --recover-skip-hash-check=true",
   ],
+  ["disarming etcd's alarms", () => talos.disarmEtcdAlarms(node), "etcd alarm disarm"],
   ["a member's removal", () => talos.removeEtcdMember(node, "ab12"), "etcd remove-member ab12"],
   [
     "staging a config",

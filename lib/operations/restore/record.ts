@@ -1,0 +1,51 @@
+/** The record of an unfinished restore. Without it, one looks like a healthy cluster. */
+
+import type { Context } from "../../rollout/model/context.ts";
+import { type NodeRef, nameOf } from "../../rollout/model/declared.ts";
+import { waitFor } from "../../rollout/model/wait.ts";
+
+/** Written just before the snapshot is sent. It never permits wiping a member that has quorum. */
+export interface RestoreRecord {
+  readonly snapshotHash: string;
+  /** The boot IDs from before the snapshot was sent, by hostname, for the nodes that answered. */
+  readonly bootIds: Readonly<Record<string, string>>;
+  /** When the restore last made progress or failed, in seconds since the Unix epoch. */
+  readonly updatedAt: number;
+}
+
+/** Keeps the record between runs. Writing undefined deletes it. */
+export interface RecordStore {
+  read(): RestoreRecord | undefined;
+  write(record: RestoreRecord | undefined): void;
+}
+
+/**
+ * After this long, the cluster has been in use, and the same command is more likely to be a new
+ * restore than the rest of the old one. The user's consent to reboot the workers has lapsed too.
+ */
+const resumableSeconds = 3600;
+
+/**
+ * Finds an unfinished restore from this snapshot, whose etcd still runs.
+ *
+ * @param first - The node that receives the snapshot.
+ */
+export async function findUnfinishedRestore(
+  context: Context,
+  store: RecordStore,
+  snapshotHash: string,
+  first: NodeRef,
+): Promise<"resumable" | "expired" | undefined> {
+  const record = store.read();
+  if (record?.snapshotHash !== snapshotHash) return undefined;
+  const bootId = await waitFor(context, nameOf(first), () => context.talos.bootId(first.address));
+  if (record.bootIds[first.hostname] !== bootId) return undefined;
+  const age = Math.abs(context.clock.now() - record.updatedAt);
+  return age < resumableSeconds ? "resumable" : "expired";
+}
+
+/** Keeps the record from expiring while the restore is at work. */
+export function renewRecord({ clock }: Context, store: RecordStore): void {
+  const record = store.read();
+  if (record) store.write({ ...record, updatedAt: clock.now() });
+}

@@ -1,0 +1,126 @@
+/** Tests `phoebe restore` on a cluster that has quorum. */
+import { describe, expect, test } from "vitest";
+import {
+  converge,
+  declineConsent,
+  expectStopped,
+  expectSuccess,
+  giveLeaseToOtherRun,
+  rewriteTalos,
+  smallCluster,
+} from "./helpers.ts";
+import { Simulation } from "./simulation.ts";
+
+const replace = { replace: true };
+const labelsOf = ({ cluster }: Simulation) => cluster.snapshots.map(({ label }) => label);
+
+describe("restore --replace", () => {
+  test("saves a working cluster, restores it, and leaves the workers' disks alone", async () => {
+    const sim = await Simulation.running({ workers: 1 });
+    sim.machine("w1").volumePaths = ["/var/photos"];
+    expectStopped(await sim.restore(), "add --replace");
+
+    sim.user.askConsent = async () => sim.wait(600);
+    const { changes } = await expectSuccess(sim, sim.restore(replace));
+    expect(changes).toEqual(["reset c1", "reset c2", "reset c3", "bootstrap c1", "reboot w1"]);
+    expect(labelsOf(sim)).toEqual(["first", "rescued-c1", "rescued-c2", "rescued-c3", "restored"]);
+    expect(sim.machine("w1").volumePaths).toEqual(["/var/photos"]);
+    expect((await converge(sim)).changes).toEqual([]);
+  });
+
+  test.each(["POST /apis/coordination", "reset c1", "reset c2", "reset c3", "bootstrap", "reboot"])(
+    "succeeds after a kill that follows %s",
+    async (call) => {
+      const sim = await Simulation.running({ workers: 1 });
+      sim.after(call, () => sim.kill());
+      expect((await sim.restore(replace)).outcome).toBe("killed");
+      expect((await expectSuccess(sim, sim.restore(replace))).changes).toContain("bootstrap c1");
+    },
+  );
+
+  test("starts no second cluster if a wiped member has joined the old one again", async () => {
+    const sim = await Simulation.running();
+    sim.after("reset c1", () => sim.injectFor(60, "unreachable", "c2"));
+    const { error, changes } = await sim.restore(replace);
+    expect(error).toContain("c1 (192.0.2.11) was not emptied");
+    expect(changes).not.toContain("bootstrap c1");
+    await expectSuccess(sim, sim.restore(replace));
+  });
+
+  test.each<[string, (sim: Simulation) => unknown, string]>([
+    ["the user declines", declineConsent, "declined"],
+    ["the data cannot be saved", (sim) => sim.inject("snapshotFails"), "a copy of the etcd data"],
+    ["a member does not answer", (sim) => sim.inject("unreachable", "c3"), "silent node"],
+    [
+      "a member holds a volume",
+      (sim) => Object.assign(sim.machine("c2"), { volumePaths: ["/var/photos"] }),
+      "c2:/var/photos",
+    ],
+    [
+      "only etcd knows of an undeclared member",
+      (sim) => {
+        sim.stack.remove("c3");
+        sim.inject("unreachable", "c3");
+        rewriteTalos("discoveredControlPlane", () => []);
+      },
+      "not declared here: c3",
+    ],
+    [
+      "another run is changing the cluster",
+      (sim) => {
+        giveLeaseToOtherRun(sim);
+        sim.after("GET /apis/coordination", () => giveLeaseToOtherRun(sim));
+      },
+      "Another run is changing the cluster",
+    ],
+  ])("wipes nothing if %s", async (_, arrange, reason) => {
+    const sim = await Simulation.running();
+    arrange(sim);
+    expectStopped(await sim.restore(replace), reason);
+  });
+});
+
+test("an alarm that comes back with the file is disarmed", async () => {
+  const sim = await smallCluster();
+  sim.cluster.alarm = "CORRUPT";
+  await expectSuccess(sim, sim.restore(replace));
+  const rescued = sim.cluster.snapshots.find(({ label }) => label === "rescued-c1");
+  const { log } = await expectSuccess(sim, sim.restore({ ...replace, path: rescued?.path }));
+  expect(log.join()).toMatch(/disarming.*CORRUPT/);
+  expect(sim.cluster.alarm).toBeUndefined();
+});
+
+describe("after a restore has stopped before the workers", () => {
+  async function unfinishedRestore() {
+    const sim = await smallCluster({ workers: 2 });
+    const heal = sim.inject("unreachable", "w1");
+    expect((await sim.restore(replace)).error).toContain("w1");
+    heal();
+    return sim;
+  }
+
+  test("a restore a week later is not taken for the rest of it", async () => {
+    const sim = await unfinishedRestore();
+    sim.wait(7 * 86400);
+    expectStopped(await sim.restore(), /add --replace.*is not resumed/);
+  });
+
+  test("it is finished without --replace", async () => {
+    const sim = await unfinishedRestore();
+    expect((await expectSuccess(sim, sim.restore())).changes).toEqual(["reboot w2"]);
+  });
+
+  test("--replace restores etcd again, and says how to finish instead", async () => {
+    const sim = await unfinishedRestore();
+    sim.user.askConsent = async ({ warnings }) => expect(warnings.join()).toMatch("omit --replace");
+    expect((await expectSuccess(sim, sim.restore(replace))).changes).toContain("bootstrap c1");
+  });
+});
+
+test("a restore that has waited more than an hour can still be finished", async () => {
+  const sim = await smallCluster({ workers: 2, stack: { nodeTimeoutSeconds: 4000 } });
+  const heal = sim.inject("unreachable", "w1");
+  expect((await sim.restore(replace)).seconds).toBeGreaterThan(3600);
+  heal();
+  expect((await expectSuccess(sim, sim.restore())).changes).toEqual(["reboot w2"]);
+});
