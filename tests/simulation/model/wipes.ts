@@ -16,9 +16,13 @@ export function findWipeViolations(
     mayReplace && machine.etcd.value && cluster.quorumSince < confirmedAt
       ? confirmedAt
       : machine.joinedSince;
+  // A member that has joined since then has nothing but a copy of the others' data.
+  const isCopy = mayReplace && machine.joinedSince > confirmedAt;
   const isSaved =
     overrides.skipGates.includes(`snapshot:${hostname}`) ||
-    cluster.snapshots.some(({ label, at }) => label.endsWith(hostname) && at > since);
+    cluster.snapshots.some(({ label, at }) =>
+      isCopy ? at > confirmedAt : label.endsWith(hostname) && at > since,
+    );
   const isRestore = confirmedWipe === "restore";
   return [
     !confirmedWipe && `consent: ${hostname} is wiped unasked`,
