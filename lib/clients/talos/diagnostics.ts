@@ -3,6 +3,7 @@
  * texts come from the node and may quote config values, so redact them before showing them.
  */
 import {
+  blamesDependency,
   type ControllerFailure,
   findBootError,
   findControllerFailures,
@@ -204,15 +205,8 @@ async function readBootFailure(talos: TalosReader, address: string): Promise<Fin
 /** How many runs must have ended with an error before that counts as a crash loop. */
 const crashLoopRuns = 3;
 
-/**
- * Errors that blame another component, and end when that one is back. The controller manager, for
- * example, exits a few times whenever the only API server starts. They are waited for.
- */
-const blamesDependency =
-  /dial (tcp|unix)|connection re|timed? ?out|deadline|\bEOF\b|forbidden|unauthorized|unavailable|leader|etcdserver:/i;
-
 const isCrashLoop = (error: string, runs: number) =>
-  runs >= crashLoopRuns && !blamesDependency.test(error);
+  runs >= crashLoopRuns && !blamesDependency(error);
 
 async function readServiceFailure(
   talos: TalosReader,

@@ -40,6 +40,15 @@ export function findExit(log: string): { error: string; count: number } | undefi
   return { error, count: other < 0 ? errors.length : other };
 }
 
+/**
+ * Whether an error blames another component, and so may end when that one is back. The controller
+ * manager, for example, exits a few times whenever the only API server starts. Such an error is
+ * quoted like any other, but is waited for until the timeout.
+ */
+export const blamesDependency = (error: string) =>
+  /dial (tcp|unix)|connection re|timed? ?out\b|deadline exceeded|\bEOF\b/i.test(error) ||
+  /forbidden|unauthorized|unavailable|leader ?election|etcdserver:/i.test(error);
+
 /** A record's message and error, without its time and source. */
 function errorIn(record: string): string {
   if (!structuredRecord.test(record)) return record.replace(/^Error: /, "");

@@ -65,11 +65,17 @@ import {
   waitForReboot,
   warnOfUnrelated,
 } from "./verify.ts";
+import { type EffectsBefore, readEffectsBefore, watchEffects } from "./watch-effects.ts";
 
 /** A node, the config that it gets, and what that disrupts. */
 interface ConfigChange extends ChangeTarget {
   readonly config: string;
   readonly mode: ConfigMode;
+}
+
+/** A change that has been sent, with what the node was like right before that. */
+interface SentChange extends ConfigChange {
+  readonly effectsBefore: EffectsBefore;
 }
 
 /**
@@ -106,16 +112,17 @@ export async function configureNode(
   };
   await changeNode(context, target, request, async (recheckSafety) => {
     const knownFailures = mode === "live" ? undefined : await tryReadFailures(context, change);
+    const sent = { ...change, effectsBefore: await readEffectsBefore(context, node, mode) };
     const notApplied = await apply(context, change, delivery, recheckSafety);
     if (notApplied) return notApplied;
     try {
       const patience = selectPatience(mode, before, knownFailures);
-      await verify(context, change, "forward", patience, knownFailures);
+      await verify(context, sent, "forward", patience, knownFailures);
       return undefined;
     } catch (error) {
       if (!(error instanceof RolloutError) || context.signal.aborted) throw error;
       throw (await shouldRollBack(context, change, knownFailures))
-        ? await rollBackAfter(context, change, error)
+        ? await rollBackAfter(context, sent, error)
         : notRolledBack(error);
     }
   });
@@ -200,7 +207,7 @@ async function apply(
 /** Verifies the node after the change, or after its rollback. */
 async function verify(
   context: Context,
-  change: ConfigChange,
+  change: SentChange,
   direction: AppliedConfig["direction"],
   { extraSeconds, failsFast }: Patience,
   knownFailures?: readonly ComponentFailure[],
@@ -219,6 +226,10 @@ async function verify(
       ? { config, replaced: active, osSettings: changedOsSettings(active, config) }
       : { config: active, replaced: config }),
     knownFailures: failsFast ? knownFailures : undefined,
+    checkEffects: watchEffects(context, node, change.effectsBefore, {
+      failsFast: direction === "forward",
+      configs: [active, config],
+    }),
     assertMayUncordon: (kubeNode) => assertNotDrainedByOther(context, change, kubeNode),
     timeoutSeconds: context.cluster.nodeTimeoutSeconds + extraSeconds,
   };
@@ -301,7 +312,7 @@ const notRolledBack = (failure: RolloutError) =>
 /** Rolls back. Returns the error to throw, which says whether the rollback worked. */
 async function rollBackAfter(
   context: Context,
-  change: ConfigChange,
+  change: SentChange,
   failure: RolloutError,
 ): Promise<RolloutError> {
   const paths = describePaths(change);
@@ -324,7 +335,7 @@ async function rollBackAfter(
   }
 }
 
-async function rollBack(context: Context, change: ConfigChange): Promise<void> {
+async function rollBack(context: Context, change: SentChange): Promise<void> {
   const { node, observedNode, peers, config, mode } = change;
   const previous = observedNode.active;
   if (!(await waitFor(context, nameOf(node), () => isActive(context, node, config)))) {

@@ -18,6 +18,7 @@ import { repairScopeOf } from "../model/skips.ts";
 import { orUnknown, RolloutError, runbook, type WaitOptions, waitFor } from "../model/wait.ts";
 import { checkNode, type HealthOptions, readIneffectiveSettings } from "../observe/check-node.ts";
 import { checkControlPlane } from "../observe/control-plane.ts";
+import { etcdLinkConditions, readEtcdLinks } from "../observe/etcd-links.ts";
 import { type Condition, messagesOf, newlyFailing, retryUnlessMet } from "../observe/health.ts";
 import {
   configCondition,
@@ -25,6 +26,7 @@ import {
   osSettingCondition,
 } from "../observe/node-conditions.ts";
 import { conditionsOf, identify, observe } from "../observe/observe.ts";
+import { explainNode } from "../plan/causes.ts";
 import { describeWrongMachine, reinstallAdvice } from "../plan/identity.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
 
@@ -51,6 +53,8 @@ export interface ExpectedState extends ExpectedConfig, HealthOptions {
   readonly ignoreClusterProblems?: boolean;
   /** Throws if the Node must not be uncordoned, although it is healthy. */
   readonly assertMayUncordon?: (kubeNode: KubernetesNode) => void;
+  /** Reads the damage that leaves a node looking healthy (watch-effects.ts). */
+  readonly checkEffects?: () => Promise<readonly Condition[]>;
   readonly timeoutSeconds?: number;
 }
 
@@ -110,6 +114,7 @@ export function verifyNoNewProblems(
   return waitFor(context, `${nameOf(node)} to recover`, check, {
     helpTopic: "unhealthy",
     timeoutSeconds,
+    explain: () => explainNode(context, node),
   });
 }
 
@@ -139,6 +144,8 @@ export async function verifyNode(
     const osSettings = [...(expected.osSettings ?? []), ...requiredOsSettingsOf(kubeNode)];
     await assertConfigEffective(context, node, { ...expected, osSettings });
     await applyNodeMetadata(api, node, kubeNode, expected.config);
+    // After the line above: a worker's own controller fails for as long as its taints are not set.
+    retryUnlessMet((await expected.checkEffects?.()) ?? []);
 
     await applyTransition(api, kubeNode, completeChange(expected.config));
     reportUncordoned(context, node.hostname, kubeNode);
@@ -147,6 +154,7 @@ export async function verifyNode(
   await waitFor(context, `${nameOf(node)} to be healthy`, check, {
     helpTopic: "unhealthy",
     timeoutSeconds: expected.timeoutSeconds,
+    explain: () => explainNode(context, node, [expected.replaced ?? expected.config]),
   });
 }
 
@@ -194,7 +202,9 @@ export function resumeVerification(context: Context, node: NodeRef): Promise<voi
       const { active } = await waitFor(context, nameOf(node), () =>
         context.talos.configs(node.address),
       );
-      await verifyNode(context, node, { config: active });
+      const checkEffects = async () =>
+        etcdLinkConditions(node, await readEtcdLinks(context, node), []);
+      await verifyNode(context, node, { config: active, checkEffects });
     },
   );
 }
@@ -248,7 +258,7 @@ export function warnOfUnrelated(
 /** Limits how often logs are read, because that takes several calls to a node that is starting. */
 const diagnosisIntervalSeconds = 5;
 
-/** Returns a function that adds the components' own errors to a failed health check. */
+/** Returns a function that ends the wait for a failed health check if a new crash loop is why. */
 function failureExplainer(context: Context, node: NodeRef, expected: ExpectedState) {
   const { config, replaced = config, knownFailures } = expected;
   let readAt = context.clock.now();
@@ -261,12 +271,12 @@ function failureExplainer(context: Context, node: NodeRef, expected: ExpectedSta
     knownFailures?.every((known) => known.component !== component || known.instance !== instance);
 
   return async (conditions: readonly Condition[]): Promise<Error> => {
-    if (context.clock.now() - readAt >= diagnosisIntervalSeconds) {
+    if (knownFailures && context.clock.now() - readAt >= diagnosisIntervalSeconds) {
       failures = (await orUnknown(context.talos.componentFailures(node.address, node.role))) ?? [];
       readAt = context.clock.now();
     }
     if (failures.some(isNew))
       return new RolloutError(`On ${node.hostname}, ${quote(failures.filter(isNew)).join("; ")}.`);
-    return new RetryableError([...messagesOf(conditions), ...quote(failures)].join("; "));
+    return new RetryableError(messagesOf(conditions).join("; "));
   };
 }

@@ -17,7 +17,7 @@ const persistentCount = 3;
  *
  * @param localNow - Seconds since the Unix epoch. The log corrects a clock that is behind.
  */
-function unrecovered(failures: readonly ControllerFailure[], localNow: number) {
+export function unrecovered(failures: readonly ControllerFailure[], localNow: number) {
   const now = Math.max(localNow, ...failures.map(({ failedAt }) => failedAt));
   return failures.filter(
     ({ restartedAt, runSeconds }) =>

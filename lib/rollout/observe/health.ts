@@ -14,6 +14,7 @@
  * | ServiceRunning              | the kubelet, or etcd, runs               | x      | u    | o    |
  * | ServiceHealthy              | it passes Talos's health check           | x      | u c  | o    |
  * | ControllerHealthy           | no Talos controller keeps failing        | x      |      |      |
+ * | EtcdLinkOpen                | etcd's members can connect to each other | x      |      |      |
  * | NodeRegistered              | its Node has reported since this boot    | x      | u    |      |
  * | StaticPodReady              | a pod is Ready, with its current config  | x      | u    |      |
  * | NodeReady                   | its Node is Ready. Waived without a CNI  | x      | u    | x    |
@@ -96,6 +97,7 @@ export type ConditionType =
   | "ServiceRunning"
   | "ServiceHealthy"
   | "ControllerHealthy"
+  | "EtcdLinkOpen"
   | "NodeRegistered"
   | "StaticPodReady"
   | "NodeReady"

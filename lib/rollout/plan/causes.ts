@@ -1,6 +1,7 @@
 /** Quotes the components of a node that do not work, so that a failure names its cause. */
 
 import pMap from "p-map";
+import { blamesDependency } from "../../clients/talos/logs.ts";
 import { truncate } from "../../util/redact.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
@@ -37,6 +38,8 @@ export async function explainNode(
   const configs = errors.length > 0 ? await orUnknown(talos.configs(address)) : undefined;
   if (!configs) return [];
 
+  // An error that blames another component is more likely a consequence, so it comes last.
+  errors.sort((a, b) => Number(blamesDependency(a.error)) - Number(blamesDependency(b.error)));
   return errors.map(({ component, error }) => {
     const text = hideQuotedValues(error, [configs.active, configs.persisted, ...otherConfigs]);
     return `${component}: ${truncate(text.replace(/\s+/g, " ").trim(), maxErrorLength)}`;

@@ -17,6 +17,8 @@ interface Change {
   readonly process: Process;
   readonly hadDataDisk: boolean;
   readonly wasBroken: boolean;
+  /** Whether the whole control plane was healthy, and had no hidden damage. */
+  readonly wasSound: boolean;
   at: number;
   kind?: DisruptionKind;
   disruptedAt?: number;
@@ -114,7 +116,13 @@ export class Disruptions {
     const change: Change =
       last?.process === process
         ? last
-        : { process, hadDataDisk, wasBroken: machine.isBrokenByConfig, at: 0 };
+        : {
+            process,
+            hadDataDisk,
+            wasBroken: machine.isBrokenByConfig,
+            wasSound: this.#isSound,
+            at: 0,
+          };
     change.at = this.#cluster.scheduler.now;
     this.#replaced.push({ process, machine, text: machine.active?.text });
     this.#changes.set(machine, change);
@@ -209,6 +217,8 @@ export class Disruptions {
     for (const [machine, change] of this.#changes) {
       if (change.process !== process) continue;
       this.#changes.delete(machine);
+      if (change.wasSound && machine.hasHiddenDamage && machine.faultedAt < change.at)
+        this.#report(`verify: ${process.name} succeeds with hidden damage on ${machine.hostname}`);
       if (change.kind === "reset" || machine.faultedAt >= (change.disruptedAt ?? 0)) continue;
       if (machine.stage !== "running" || this.#isBroken(machine, change)) {
         this.#report(`verify: ${process.name} succeeds although ${machine.hostname} is broken`);
@@ -227,6 +237,12 @@ export class Disruptions {
 
   #isRecent(time: number): boolean {
     return this.#cluster.scheduler.now - time < graceSeconds;
+  }
+
+  get #isSound(): boolean {
+    return this.#cluster.members.every(
+      ({ machine }) => !this.#isRecent(machine.fullyHealthySince) && !machine.hasHiddenDamage,
+    );
   }
 
   get #hasStorage(): boolean {

@@ -38,7 +38,9 @@ export class FakeKubernetes implements KubernetesClient {
   request<T>(path: string, { method = "GET", body }: RequestOptions = {}): Promise<T> {
     const mutates = method !== "GET" && !path.includes("/token");
     const handle = () => (mutates ? this.#write(method, path, body) : this.#read(path));
-    return this.#call(`${method} ${path}`, handle, mutates);
+    const [, proxied] = /^\/api\/v1\/nodes\/https:(.+):2380\/proxy\//.exec(path) ?? [];
+    const proxy = proxied && (() => this.#proxyToEtcd(this.#machineNamed(proxied)));
+    return this.#call(`${method} ${path}`, proxy || handle, mutates);
   }
 
   get<T>(path: string): Promise<T> {
@@ -96,6 +98,15 @@ export class FakeKubernetes implements KubernetesClient {
 
   #machineNamed(name: string): Machine {
     return this.#cluster.machines.find(({ hostname }) => hostname === name) as Machine;
+  }
+
+  /** Fails as the API server does when it is asked to connect to a node's etcd. */
+  #proxyToEtcd(target: Machine): never {
+    if (!target.admits(this.#server as Machine)) throw noAnswer;
+    const reason = target.etcd.value
+      ? "remote error: tls: certificate required"
+      : `dial tcp ${target.address}:2380: connect: connection refused`;
+    throw new ApiError(503, `error trying to reach service: ${reason}`);
   }
 
   #read(path: string): Json {

@@ -41,6 +41,9 @@ export const patches = {
   lockOut: firewallRule("apid", 50000),
   // Talos accepts this, and keeps the old pods. After the next boot there are none.
   auditTypo: { cluster: { apiServer: { auditPolicy: { omitStage: ["RequestReceived"] } } } },
+  // With these, etcd's members cannot connect to the node, or the node and c3 to each other.
+  etcdFirewall: { ...firewallRule("etcd", 2380), ingress: [{ subnet: "198.51.100.0/24" }] },
+  blackholeRoute: { apiVersion: "v1alpha1", kind: "BlackholeRouteConfig", name: "192.0.2.13/32" },
   // Talos accepts these, and they have no effect.
   unknownSysctl: { machine: { sysctls: { "vm.unknown": "1" } } },
   unknownModule: { machine: { kernel: { modules: [{ name: "unknown" }] } } },
@@ -222,7 +225,7 @@ export class MachineConfig {
     this.specs = {
       kubelet: JSON.stringify([machine.kubelet]),
       pods: JSON.stringify([cluster.apiServer, cluster.controllerManager, cluster.scheduler]),
-      network: JSON.stringify([machine.network, rules]),
+      network: JSON.stringify([machine.network, rules, this.ofKind("BlackholeRouteConfig")]),
       boot: JSON.stringify([machine.env ?? {}, machine.files, cluster.etcd?.extraArgs ?? {}]),
       volumes: JSON.stringify(this.ofKind("UserVolumeConfig")),
       immutable: JSON.stringify([machine.type, cluster.network, cluster.serviceAccount]),
@@ -239,6 +242,18 @@ export class MachineConfig {
     this.isRejected = text.includes('"invalid"');
     this.isIneffective = /unknown"|"unmatched"/.test(text);
     this.hasVirtualIp = this.specs.network.includes(virtualIp);
+  }
+
+  /** Whether it drops the packets to an address. */
+  dropsRouteTo(address: string): boolean {
+    return this.ofKind("BlackholeRouteConfig").some(({ name }) => name === `${address}/32`);
+  }
+
+  /** Whether its firewall drops new connections from etcd's other members. */
+  get blocksEtcd(): boolean {
+    return this.ofKind("NetworkRuleConfig").some(
+      ({ name, ingress }) => name === "etcd" && ingress[0].subnet !== "192.0.2.0/24",
+    );
   }
 
   ofKind(kind: string): Json[] {

@@ -181,7 +181,11 @@ export class Machine {
   get isBrokenByConfig(): boolean {
     const { active, bootConfig } = this;
     const crashes = active?.breaks.kubelet || active?.breaks.apiServer || bootConfig?.breaks.etcd;
-    return !!(crashes || bootConfig?.breaks.boot);
+    // While Talos cannot render new pods, it keeps the old ones, which may be broken, or none.
+    const { renderedPods } = this.controllers;
+    const isStuck = active?.cannotRenderPods || renderedPods !== this.reconciledConfig.value;
+    const lacksPods = this.isControlPlane && isStuck && renderedPods?.breaks.apiServer !== false;
+    return !!(crashes || lacksPods || bootConfig?.breaks.boot);
   }
 
   hasImage({ namespace, reference }: ContainerImage): boolean {
@@ -196,6 +200,31 @@ export class Machine {
     if (this.#cluster.unpublishedImages.has(image.reference))
       throw new ClientError("unavailable", `error pulling image: ${image.reference}: not found`);
     this.#images.add(`${image.namespace} ${image.reference}`);
+  }
+
+  /** Whether another machine's new connection to this one's etcd arrives. */
+  admits(peer: Machine): boolean {
+    const isDropped =
+      this.active?.dropsRouteTo(peer.address) || peer.active?.dropsRouteTo(this.address);
+    return this.stage !== "down" && !this.active?.blocksEtcd && !isDropped;
+  }
+
+  /** Whether its config does damage that no health check shows yet. */
+  get hasHiddenDamage(): boolean {
+    const isCutOff = this.#cluster.members.some(
+      ({ machine: peer }) =>
+        peer !== this && (this.active?.blocksEtcd || this.active?.dropsRouteTo(peer.address)),
+    );
+    return this.isControlPlane && (isCutOff || !!this.active?.cannotRenderPods);
+  }
+
+  /**
+   * Whether Talos's check of its etcd fails, although etcd shows a leader. Two members can work
+   * through one's connections, so that takes a firewall on both this member and the leader.
+   */
+  get failsEtcdCheck(): boolean {
+    const leader = this.#cluster.members.find(({ machine }) => machine.etcd.value)?.machine;
+    return leader !== this && !!this.active?.blocksEtcd && !!leader?.active?.blocksEtcd;
   }
 
   /** Starts and stops the kubelet and the static pods. */

@@ -31,11 +31,13 @@ export function machineStatusOf(machine: Machine): MachineStatus {
   // Talos 1.14 retries a failed installation as a part of its boot.
   if (stage === "installing" && machine.faults.has("installFails"))
     return { stage: "booting", unmetConditions: [] };
-  if (stage !== "running" || machine.isHealthy) return { stage, unmetConditions: [] };
+  const isEtcdHealthy = etcd.value && !machine.failsEtcdCheck;
+  if (stage !== "running" || (machine.isHealthy && (isEtcdHealthy || !isControlPlane)))
+    return { stage, unmetConditions: [] };
 
   const unmetConditions = [
     !kubelet.value && { name: "services", reason: "kubelet not healthy" },
-    isControlPlane && !etcd.value && { name: "services", reason: "etcd not healthy" },
+    isControlPlane && !isEtcdHealthy && { name: "services", reason: "etcd not healthy" },
     // Talos only checks the pods that exist.
     machine.controllers.renderedPods !== undefined &&
       !apiServer.value && { name: "staticPods", reason: "kube-apiserver not ready" },
@@ -54,8 +56,8 @@ export function servicesOf(machine: Machine, hasQuorum: boolean): Service[] {
     {
       name: "etcd",
       state: etcdStateOf(machine),
-      healthy: etcd.value && hasQuorum,
-      failing: etcd.value && !hasQuorum,
+      healthy: etcd.value && hasQuorum && !machine.failsEtcdCheck,
+      failing: etcd.value && (!hasQuorum || machine.failsEtcdCheck),
     },
   ];
   return machine.isControlPlane ? services : services.slice(0, 2);

@@ -1,0 +1,95 @@
+/**
+ * Tests whether etcd's members can open new connections to each other.
+ *
+ * A member that accepts none passes every health check: its old connections last, and it can work
+ * through those that it opens itself. etcd only breaks when a second member is like that (observed
+ * on Talos 1.14). So each node's API server, which is on the host's network, is asked to connect.
+ *
+ * @see https://kubernetes.io/docs/concepts/cluster-administration/proxies/
+ */
+
+import { ApiError, RetryableError } from "../../util/errors.ts";
+import type { ReadContext } from "../model/context.ts";
+import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import { attempt, orUnknown } from "../model/wait.ts";
+import { type Condition, condition, nodeSubject } from "./health.ts";
+import { anyApiServer, findNode, listNodes, readyApiServer } from "./kubernetes.ts";
+
+const peerPort = 2380;
+const connectTimeoutMs = 5000;
+
+/** One direction between two control plane nodes, by hostname. */
+export interface EtcdLink {
+  readonly from: string;
+  readonly to: string;
+  /** `unknown` is also the state if etcd does not listen on the address of the Node. */
+  readonly state: "open" | "blocked" | "unknown";
+}
+
+/** Tests both directions between a node and each other control plane node. A worker has none. */
+export async function readEtcdLinks(context: ReadContext, node: NodeRef): Promise<EtcdLink[]> {
+  const peers = context.cluster.controlPlane.filter(({ hostname }) => hostname !== node.hostname);
+  if (!isControlPlane(node) || peers.length === 0) return [];
+
+  const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  const test = async (from: NodeRef, to: NodeRef): Promise<EtcdLink> => {
+    const name = findNode(kubeNodes, to)?.metadata.name;
+    const state = name ? await orUnknown(connect(context, from, to, name)) : undefined;
+    return { from: from.hostname, to: to.hostname, state: state ?? "unknown" };
+  };
+  return Promise.all(peers.flatMap((peer) => [test(peer, node), test(node, peer)]));
+}
+
+async function connect(
+  context: ReadContext,
+  from: NodeRef,
+  to: NodeRef,
+  nodeName: string,
+): Promise<EtcdLink["state"]> {
+  const path = `/api/v1/nodes/https:${nodeName}:${peerPort}/proxy/version`;
+  const answer = await attempt(context.kubernetes(from.address).get(path, connectTimeoutMs));
+  if (!(answer instanceof RetryableError)) return "open";
+  if (answer instanceof ApiError) {
+    // etcd rejects the API server's certificate, which proves that it was reached.
+    if (/tls:|\bEOF\b|connection reset|broken pipe/.test(answer.message)) return "open";
+    if (!/dial tcp/.test(answer.message) || /refused/.test(answer.message)) return "unknown";
+  }
+  // Dropped packets only show as a timeout. That is about the link if both nodes answer otherwise.
+  await Promise.all([from, to].map(({ address }) => readyApiServer(context, address)));
+  return "blocked";
+}
+
+/**
+ * `EtcdLinkOpen`, for the links of a changed node that have to be open and are not: those that were
+ * open before. Where that is not known, a link to the node counts if it is blocked while the other
+ * direction is open.
+ */
+export function etcdLinkConditions(
+  node: NodeRef,
+  links: readonly EtcdLink[],
+  before: readonly EtcdLink[],
+): Condition[] {
+  const stateIn = (list: readonly EtcdLink[], from: string, to: string) =>
+    list.find((link) => link.from === from && link.to === to)?.state ?? "unknown";
+  const isRequired = ({ from, to, state }: EtcdLink) =>
+    stateIn(before, from, to) === "unknown"
+      ? to === node.hostname && state === "blocked" && stateIn(links, to, from) === "open"
+      : stateIn(before, from, to) === "open";
+
+  return links
+    .filter((link) => link.state !== "open" && isRequired(link))
+    .map(({ from, to, state }) => {
+      const target = `etcd on ${to} (port ${peerPort})`;
+      return condition(
+        nodeSubject(node, `${from} to ${to}`),
+        "EtcdLinkOpen",
+        state === "blocked"
+          ? { reason: "Blocked", message: `${from} cannot connect to ${target}` }
+          : {
+              status: "Unknown",
+              reason: "NotTested",
+              message: `it is unknown whether ${from} can connect to ${target}`,
+            },
+      );
+    });
+}
