@@ -107,7 +107,14 @@ func (c *ControlPlane) Run(ctx context.Context) {
 }
 
 // Update restarts the static pods that cfg changes. etcd uses cfg only at its next start.
+// If Talos cannot render the pods, the old ones keep running, and after a boot there are none.
 func (c *ControlPlane) Update(cfg config.Config) error {
+	if CheckAuditPolicy(cfg) != nil {
+		c.config.Store(&cfg)
+
+		return nil
+	}
+
 	pods := make([]*renderedPod, len(c.components))
 
 	for i, component := range c.components {

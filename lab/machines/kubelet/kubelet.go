@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/netip"
 	"os"
@@ -32,6 +33,8 @@ const Device = "example.com/device"
 const (
 	syncPeriod  = 250 * time.Millisecond
 	leasePeriod = 3 * time.Second
+	// restartDelay is the time between the runs of a crash loop. Talos waits for five seconds.
+	restartDelay = time.Second
 )
 
 // Options describe the kubelet's node.
@@ -49,6 +52,8 @@ type Options struct {
 	IsDeviceLost func() bool
 	// DaemonSetsFail reports whether DaemonSet pods, except the CNI's, are unready. Optional.
 	DaemonSetsFail func() bool
+	// Lifetime is the time after which it exits, and cannot start again. Zero means never.
+	Lifetime time.Duration
 }
 
 // Kubelet is one node's kubelet.
@@ -92,45 +97,62 @@ func (k *Kubelet) setStatus(state controlplane.State, healthy bool, message stri
 }
 
 // Run syncs the Node and its pods until ctx is canceled. Like a power cut, stopping leaves their
-// objects unchanged.
-func (k *Kubelet) Run(ctx context.Context) {
+// objects unchanged. It calls exited once the kubelet no longer runs, which may be earlier.
+func (k *Kubelet) Run(ctx context.Context, exited func()) {
 	log, err := os.OpenFile(
 		filepath.Join(k.LogDir, "kubelet.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600,
 	)
 	if err != nil {
 		k.setStatus(controlplane.Failed, false, err.Error())
+		exited()
 
 		return
 	}
 	defer log.Close()
 
-	if err := k.CheckFlags(); err != nil {
-		stamp := time.Now().Format("0102 15:04:05.000000")
-		fmt.Fprintf(log, "E%s       1 run.go:72] \"command failed\" err=%q\n", stamp, err)
-		k.setStatus(controlplane.Failed, false, "exit status 1")
+	if err = k.CheckFlags(); err == nil {
+		err = k.serve(ctx, log)
+	}
+
+	exited()
+
+	if err == nil {
+		k.setStatus(controlplane.Finished, false, "Service finished successfully")
 
 		return
 	}
 
+	k.setStatus(controlplane.Failed, false, "exit status 1")
+
+	for again := true; again; again = controlplane.Sleep(ctx, restartDelay) {
+		stamp := time.Now().Format("0102 15:04:05.000000")
+		fmt.Fprintf(log, "E%s       1 run.go:72] \"command failed\" err=%q\n", stamp, err)
+	}
+}
+
+// serve returns nil once ctx is canceled, or an error at the end of the kubelet's lifetime.
+func (k *Kubelet) serve(ctx context.Context, log io.Writer) error {
 	fmt.Fprintf(log, `{"ts":%d,"msg":"Started kubelet"}`+"\n", time.Now().UnixMilli())
 	k.setStatus(controlplane.Running, false, "Waiting for an API server")
 
-	last := ""
+	defer func() {
+		if k.client != nil {
+			k.client.Close()
+		}
+	}()
 
-	for ctx.Err() == nil {
+	for last, start := "", time.Now(); ctx.Err() == nil; controlplane.Sleep(ctx, syncPeriod) {
+		if k.Lifetime > 0 && time.Since(start) > k.Lifetime {
+			return errors.New("failed to run Kubelet: cgroup controller cpuset is missing")
+		}
+
 		if text := fmt.Sprint(k.sync(ctx)); text != last && ctx.Err() == nil {
 			last = text
 			fmt.Fprintf(log, "%s sync: %s\n", time.Now().Format(time.RFC3339), text)
 		}
-
-		controlplane.Sleep(ctx, syncPeriod)
 	}
 
-	if k.client != nil {
-		k.client.Close()
-	}
-
-	k.setStatus(controlplane.Finished, false, "Service finished successfully")
+	return nil
 }
 
 // CheckFlags fails if the kubelet cannot start. It rejects only flags that begin with "no-such",

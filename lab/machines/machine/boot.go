@@ -38,6 +38,7 @@ type runningTalos struct {
 
 	state       state.State // the resources that `talosctl get` reads
 	events      events
+	controllers failingControllers
 	localServer *grpc.Server
 	localConn   *grpc.ClientConn
 

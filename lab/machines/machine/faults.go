@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"phoebe.dev/lab/machines/kubelet"
 )
@@ -35,6 +36,7 @@ const (
 	faultLoseDisk         Fault = "lose-disk"
 	faultLoseDevice       Fault = "lose-device"
 	faultDaemonSetsFail   Fault = "driver-fails"
+	faultKubeletDies      Fault = "kubelet-dies"
 )
 
 // FaultInfo is one line of `phoebe lab fault --list`.
@@ -68,6 +70,10 @@ var Faults = []FaultInfo{
 	{faultLoseDisk, "after the next boot, a data disk is missing"},
 	{faultLoseDevice, "after the next boot, the Node has no " + kubelet.Device},
 	{faultDaemonSetsFail, "after the next boot, DaemonSet pods other than the CNI's are not ready"},
+	{
+		faultKubeletDies + "@<time>",
+		"its next kubelet crash-loops after a while (once): kubelet-dies@20s",
+	},
 	{faultClear, "clear all faults and power the machine on"},
 }
 
@@ -75,10 +81,10 @@ var Faults = []FaultInfo{
 func (m *Machine) InjectFault(fault Fault) error {
 	m.logLab("fault: %s", fault)
 
-	kind, version, _ := strings.Cut(string(fault), "@")
-	if (Fault(kind) == faultUsedDisk) != (version != "") {
+	kind, value, _ := strings.Cut(string(fault), "@")
+	if (Fault(kind) == faultUsedDisk || Fault(kind) == faultKubeletDies) != (value != "") {
 		return fmt.Errorf("invalid fault %q: used needs a version, as in used@v1.13.3, "+
-			"and other faults take none", fault)
+			"kubelet-dies a time, as in kubelet-dies@20s, and other faults take none", fault)
 	}
 
 	switch Fault(kind) {
@@ -87,11 +93,19 @@ func (m *Machine) InjectFault(fault Fault) error {
 	case FaultOn:
 		m.powerOn()
 	case faultWipe, faultUsedDisk:
-		return m.replaceDisk(version)
+		return m.replaceDisk(value)
+	case faultKubeletDies:
+		lifetime, err := time.ParseDuration(value)
+		if err != nil || lifetime <= 0 {
+			return fmt.Errorf("invalid fault %q: expected a time such as 20s", fault)
+		}
+
+		m.nextKubeletLifetime.Store(int64(lifetime))
 	case faultClear:
 		m.mutex.Lock()
 		clear(m.faults)
 		m.mutex.Unlock()
+		m.nextKubeletLifetime.Store(0)
 		m.powerOn()
 
 		if t := m.currentTalos(); t != nil {

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/cosi-project/runtime/pkg/resource"
 	"github.com/siderolabs/talos/pkg/machinery/config"
@@ -112,19 +111,4 @@ func (t *runningTalos) procModules() (content []byte) {
 	}
 
 	return content
-}
-
-// logController records one run of a controller for `talosctl logs controller-runtime`.
-func (t *runningTalos) logController(name string, failures []string) {
-	now := time.Now().UTC().Format("2006-01-02T15:04:05.000Z")
-	fields := fmt.Sprintf(`"component": "controller-runtime", "controller": %q`, name)
-	t.appendLog("controller-runtime", fmt.Sprintf("%s DEBUG controller starting {%s}", now, fields))
-
-	if len(failures) > 0 {
-		line := fmt.Sprintf(
-			`controller failed {%s, "error": %q}`, fields, strings.Join(failures, "\n"),
-		)
-		t.appendLog("controller-runtime", now+" ERROR "+line)
-		t.logKernel("%s", line)
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"phoebe.dev/lab/machines/controlplane"
@@ -32,6 +33,8 @@ type Machine struct {
 	powerMutex sync.Mutex
 	cancel     context.CancelFunc
 	stopped    chan struct{}
+
+	nextKubeletLifetime atomic.Int64 // a time.Duration, set by faultKubeletDies
 
 	mutex           sync.Mutex
 	current         *runningTalos // nil while the machine is off, or in its firmware

@@ -248,6 +248,7 @@ func (t *runningTalos) activateConfig(cfg config.Provider) (restartKubelet bool,
 
 	if t.isControlPlane() {
 		all = append(all, controlPlaneResources(cfg)...)
+		t.renderPodConfigs(cfg)
 
 		if err := t.publishManifests(cfg); err != nil {
 			return false, err

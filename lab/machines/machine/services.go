@@ -98,6 +98,7 @@ func (t *runningTalos) startKubelet() {
 		NewClient:      t.kubernetesClient,
 		IsDeviceLost:   func() bool { return t.bootedWithFault(faultLoseDevice) },
 		DaemonSetsFail: func() bool { return t.bootedWithFault(faultDaemonSetsFail) },
+		Lifetime:       time.Duration(t.nextKubeletLifetime.Swap(0)),
 	}
 	if controlPlane, _ := t.controlPlaneAndKubelet(); controlPlane != nil {
 		options.StaticPods = controlPlane.StaticPodStatuses
@@ -109,27 +110,22 @@ func (t *runningTalos) startKubelet() {
 	t.kubelet = nodeKubelet
 	t.mutex.Unlock()
 
-	stop := startBackground(nodeKubelet.Run)
-	if nodeKubelet.CheckFlags() != nil {
-		t.stopKubelet = stop
-
-		return
-	}
-
 	service := v1alpha1.NewService("kubelet") // talosctl rotate-ca watches it for the restart
 	service.TypedSpec().Running, service.TypedSpec().Healthy = true, true
 
-	if _, err := t.publish(service); err != nil {
-		t.logKernel("kubelet: %v", err)
-	}
-
-	t.stopKubelet = func() {
-		stop()
-
-		if err := t.unpublish(service); err != nil {
+	if nodeKubelet.CheckFlags() == nil {
+		if _, err := t.publish(service); err != nil {
 			t.logKernel("kubelet: %v", err)
 		}
 	}
+
+	t.stopKubelet = startBackground(func(ctx context.Context) {
+		nodeKubelet.Run(ctx, func() {
+			if err := t.unpublish(service); err != nil {
+				t.logKernel("kubelet: %v", err)
+			}
+		})
+	})
 }
 
 func (t *runningTalos) stopServices() {

@@ -32,6 +32,7 @@ func (t *runningTalos) runStatusLoop(ctx context.Context) {
 
 	for controlplane.Sleep(ctx, pollPeriod) {
 		t.setDisconnected(t.hasFault(faultNetworkDown))
+		t.retryControllers()
 
 		if t.config() != nil {
 			if err := errors.Join(

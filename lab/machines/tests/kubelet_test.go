@@ -286,7 +286,7 @@ func startKubelet(
 	go func() {
 		defer close(done)
 
-		started.Run(ctx)
+		started.Run(ctx, func() {})
 	}()
 
 	stop := func() {

@@ -59,6 +59,20 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
     await lab.expectNoChanges();
   });
 
+  await step("a typo in the audit policy, which only a log shows, is rolled back", async () => {
+    const controlPlane = await lab.machine("plan-c1");
+    const before = await lab.machineConfig(controlPlane.address);
+    const configuration = { apiVersion: "audit.k8s.io/v1", kind: "Policy", omitStage: ["Panic"] };
+    lab.write(
+      "patches/controller/api.yaml",
+      configDocument("KubeAuditPolicyConfig", { configuration }),
+    );
+    expect(await lab.expectUpFails(600)).toMatch(
+      /was rolled back.*RenderConfigsStaticPodController: .*unknown field "omitStage"/,
+    );
+    expect(await lab.machineConfig(controlPlane.address)).toBe(before);
+  });
+
   await step("an edit that crashes the only API server is rolled back", async () => {
     lab.write(
       "patches/controller/api.yaml",
