@@ -1,6 +1,6 @@
 /**
- * Finds every node of a running cluster, and detects Cilium's Helm release and the tuppr upgrade
- * controller.
+ * Finds every node of a running cluster, and detects the CNI's Helm release, Argo CD and the tuppr
+ * upgrade controller.
  */
 
 import { isIP } from "node:net";
@@ -8,8 +8,15 @@ import pMap from "p-map";
 import type { KubernetesClient } from "../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode, Metadata } from "../../lib/clients/kubernetes/types.ts";
 import { shortName } from "../../lib/config/machines/patch-checks.ts";
+import { hostnamePattern } from "../../lib/config/schema.ts";
 import { virtualIpsIn } from "../../lib/machine-config/network.ts";
 import { roleIn } from "../../lib/machine-config/parse.ts";
+import { mayBeCni } from "../../lib/releases/rebuild/workloads.ts";
+import { parseRendered } from "../../lib/releases/rendered.ts";
+import { decodeRevision } from "../../lib/releases/revisions.ts";
+import { cniName } from "../../lib/setup/discover-flux.ts";
+import type { RunningRelease } from "../../lib/setup/import/apps.ts";
+import type { Note } from "../../lib/setup/import/notes.ts";
 import type { FoundConfig } from "../../lib/setup/import/read.ts";
 import { normalizeAddress } from "../../lib/util/address.ts";
 import { ErrorCollector, type Problem } from "../../lib/util/config-error.ts";
@@ -43,9 +50,10 @@ export interface ClusterReader {
 /** What an import has read from the running cluster or from files. */
 export interface Findings {
   readonly configs: readonly FoundConfig[];
-  readonly notes: readonly Problem[];
-  /** Cilium's Helm release as `namespace/name`, if there is one that Flux does not manage. */
-  readonly ciliumRelease?: string;
+  readonly notes: readonly Note[];
+  /** The CNI's Helm release, if there is one that Flux does not manage. */
+  readonly cni?: RunningRelease;
+  readonly runsArgoCd?: boolean;
 }
 
 const onlyHint = "To import just the nodes whose addresses you list, add --only.";
@@ -85,8 +93,12 @@ export async function readCluster(
     throw new UserError(`Cannot list the cluster's nodes: ${error.message}\n${onlyHint}`);
   });
   const nodes = await readMembers(reader, members, listedNodes.filter(hasStableAddress));
-  const [notes, ciliumRelease] = await Promise.all([findTuppr(kubernetes), findCilium(kubernetes)]);
-  return { ...toFindings(nodes, notes), ciliumRelease };
+  const [notes, cni, runsArgoCd] = await Promise.all([
+    findTuppr(kubernetes),
+    findCni(kubernetes),
+    findArgoCd(kubernetes),
+  ]);
+  return { ...toFindings(nodes, notes), cni, runsArgoCd };
 }
 
 function toFindings(nodes: readonly ReportedNode[], notes: readonly Problem[]): Findings {
@@ -209,10 +221,38 @@ async function findTuppr(kubernetes: KubernetesReader): Promise<Problem[]> {
   return (await Promise.all(lists)).flat();
 }
 
-async function findCilium(kubernetes: KubernetesReader): Promise<string | undefined> {
+type SecretList = { items: { metadata: Metadata; data?: { release?: string } }[] };
+
+/** Returns the release of a well-known CNI, or else the only one that installs a CNI plugin. */
+async function findCni(kubernetes: KubernetesReader): Promise<RunningRelease | undefined> {
   const selector = encodeURIComponent("owner=helm,status=deployed");
-  const { items } = await kubernetes.get<ObjectList>(`/api/v1/secrets?labelSelector=${selector}`);
-  const release = items.find(({ metadata }) => metadata.labels?.name?.endsWith("cilium"))?.metadata;
-  const isFlux = release?.managedFields?.some(({ manager }) => manager === "helm-controller");
-  return release && !isFlux ? `${release.namespace}/${release.labels?.name}` : undefined;
+  const { items } = await kubernetes.get<SecretList>(`/api/v1/secrets?labelSelector=${selector}`);
+  const releases = items.flatMap(({ metadata, data }) => {
+    try {
+      const content = decodeRevision({ encoded: data?.release ?? "" });
+      const objects = parseRendered(content.manifest ?? "", "/etc/cni");
+      return [{ metadata, content, hasPlugin: objects.some(({ object }) => mayBeCni(object)) }];
+    } catch {
+      // The error may quote values. If this was the CNI, the rebuild check reports that it lacks one.
+      return [];
+    }
+  });
+  const [plugin, second] = releases.filter(({ hasPlugin }) => hasPlugin);
+  const wellKnown = releases.find(({ content }) => cniName.test(content.chart.metadata.name));
+  const release = wellKnown ?? (second ? undefined : plugin);
+  if (!release) return undefined;
+
+  const { metadata, content } = release;
+  if (metadata.managedFields?.some(({ manager }) => manager === "helm-controller"))
+    return undefined;
+  const { name: chart, version } = content.chart.metadata;
+  const [namespace, name] = [content.namespace, metadata.labels?.name ?? chart];
+  // They become folder names.
+  if (!hostnamePattern.test(namespace) || !/^[a-z0-9][a-z0-9.-]*$/.test(name)) return undefined;
+  return { namespace, name, chart, version, values: content.config ?? {} };
+}
+
+async function findArgoCd(kubernetes: KubernetesReader): Promise<boolean> {
+  const path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/applications.argoproj.io";
+  return (await kubernetes.find(path)) !== undefined;
 }

@@ -5,22 +5,32 @@ import { join } from "node:path";
 import { httpFetch } from "../../lib/clients/net/http.ts";
 import { runProgram } from "../../lib/clients/process.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
-import { hostnamePattern } from "../../lib/config/schema.ts";
+import { hostnamePattern, type Node } from "../../lib/config/schema.ts";
+import { patchSecretsFile, privateValuesOf } from "../../lib/config/secrets/bundle.ts";
+import { readStackFile } from "../../lib/config/settings.ts";
 import { pathOf } from "../../lib/machine-config/lookup.ts";
-import { clusterNameOf, type FoundConfig, readConfigs } from "../../lib/setup/import/read.ts";
-import { importStack } from "../../lib/setup/import/stack.ts";
+import { importApps } from "../../lib/setup/import/apps.ts";
+import { groupsIn } from "../../lib/setup/import/groups.ts";
+import {
+  clusterNameOf,
+  type FoundConfig,
+  type ImportSource,
+  readConfigs,
+} from "../../lib/setup/import/read.ts";
+import { type ImportedStack, importStack } from "../../lib/setup/import/stack.ts";
 import { inspectTarget } from "../../lib/setup/import/target.ts";
 import { writeStack } from "../../lib/setup/import/write.ts";
-import { fluxApps } from "../../lib/setup/new-apps.ts";
 import { proposeHealthChecks } from "../../lib/setup/tuppr.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { explainFailure, readArgument } from "../../lib/util/files.ts";
-import { projectRoot } from "../../lib/util/paths.ts";
+import { docLink, projectRoot } from "../../lib/util/paths.ts";
 import { parseDocuments } from "../../lib/util/yaml.ts";
 import { exitCodes } from "../exit-codes.ts";
+import { argoCdNote, hasApplications } from "./argo-cd.ts";
 import { type Findings, readCluster } from "./cluster.ts";
 import { connectReader } from "./connect.ts";
-import { appsNotes, formatReport } from "./report.ts";
+import { formatReport } from "./report.ts";
+import { verifyStack } from "./verify.ts";
 
 interface Options {
   stack?: string;
@@ -53,41 +63,65 @@ export async function importCluster(sources: string[], options: Options): Promis
     throw new UserError("Name the stack with lowercase letters, digits and dashes: --stack <name>");
   const target = await inspectTarget(projectRoot, name, source.bundle.cluster.id);
 
+  const isNew = target === "new";
+  const previous = isNew ? {} : readStackFile(projectRoot, `Pulumi.${name}.yaml`);
+  const secrets = options.encrypted ? await decryptValues(options.encrypted) : [];
   const imported = await importStack(name, source, {
     addresses: options.address,
     installDisks: options.installDisk,
     talosVersion: options.talosVersion,
     kubernetesVersion: options.kubernetesVersion,
     imageFactoryUrl: options.imageFactory,
-    secrets: options.encrypted ? await decryptValues(options.encrypted) : [],
+    groups: groupsIn((previous.nodes ?? []) as Node[]),
+    secrets,
     download,
   });
-  const isNew = target === "new";
-  const flux = isNew ? fluxApps(projectRoot, name) : undefined;
-  const needsCni = isNew && !imported.talosDeploysNetwork && !flux?.hasCni;
-  const ciliumRelease = needsCni ? findings.ciliumRelease : undefined;
-  const files = new Map([...imported.files, ...(flux?.files ?? [])]);
-  const tuppr = isNew ? await proposeHealthChecks(projectRoot, name) : undefined;
-  const checks = tuppr?.healthChecks.length ? { healthChecks: tuppr.healthChecks } : {};
-  writeStack(
-    projectRoot,
-    name,
-    { ...imported, stack: { ...imported.stack, ...checks }, files },
-    target,
-    ciliumRelease,
-  );
+  const added = isNew
+    ? await proposeAdditions(name, source, findings, secrets)
+    : { settings: {}, files: [], notes: [] };
+  const stack = { ...imported.stack, ...added.settings };
+  const files = new Map([...imported.files, ...added.files]);
+  writeStack(projectRoot, name, { ...imported, stack, files }, target);
 
-  const notes = [
-    ...findings.notes,
-    ...(tuppr?.notes ?? []),
-    ...(flux ? appsNotes(name, flux, ciliumRelease) : []),
-  ];
-  console.log(formatReport(name, imported, notes));
+  const verified = await verifyStack(name, imported, target);
+  const backup = isNew ? [backupNote(name, imported)] : [];
+  const notes = [...verified.notes, ...backup, ...findings.notes, ...added.notes];
+  console.log(formatReport(name, imported, notes, verified.rebuild));
+  if (imported.missingSchematics.length > 0) return exitCodes.error;
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }
 
+/** Returns what only a new stack gets: apps and health checks, which the user maintains. */
+async function proposeAdditions(
+  name: string,
+  source: ImportSource,
+  findings: Findings,
+  secrets: readonly string[],
+) {
+  const apps = importApps(projectRoot, name, {
+    config: source.primary.documents,
+    cni: findings.cni,
+    secrets: [...secrets, ...privateValuesOf(source.bundle)],
+  });
+  const { healthChecks, notes } = await proposeHealthChecks(projectRoot, name);
+  const usesArgoCd = findings.runsArgoCd || hasApplications(projectRoot);
+  return {
+    settings: healthChecks.length > 0 ? { healthChecks } : {},
+    files: apps.files,
+    notes: [...notes, ...apps.notes, ...(usesArgoCd ? [argoCdNote] : [])],
+  };
+}
+
+const backupNote = (name: string, { stack, values }: ImportedStack) => ({
+  path: [stack.secrets, ...(values.size > 0 ? [`stacks/${name}/${patchSecretsFile}`] : [])].join(
+    " and ",
+  ),
+  detail: `is not in git, and a rebuild needs it. Back it up: ${docLink("guides/secrets.md")}`,
+});
+
 const fileImportNote = {
   path: "assumed",
+  isInformation: true,
   detail:
     "these are all the nodes, they are amd64, and they run the Talos version, schematic and " +
     "platform of their configs' installer images. Importing from a node's address checks that",

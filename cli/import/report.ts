@@ -2,38 +2,34 @@
 
 import { isLabShell } from "../../lab/shell.ts";
 import { patchSecretsFile } from "../../lib/config/secrets/bundle.ts";
+import { formatVerdict, type Rebuild } from "../../lib/releases/rebuild/check.ts";
+import type { Note } from "../../lib/setup/import/notes.ts";
 import type { ImportedStack } from "../../lib/setup/import/stack.ts";
-import type { NewApps } from "../../lib/setup/new-apps.ts";
-import type { Problem } from "../../lib/util/config-error.ts";
 import { pluralize } from "../../lib/util/strings.ts";
 import { createStackCommands, formatNextSteps } from "../next-steps.ts";
 
-/** Says which apps a new stack declares. */
-export function appsNotes(name: string, flux: NewApps, ciliumRelease?: string): Problem[] {
-  const notes = [...flux.notes];
-  if (ciliumRelease)
-    notes.push(`declares ${ciliumRelease} as a bootstrap release, installed only if missing`);
-  if (notes.length === 0)
-    return [
-      { path: "phoebe:apps", detail: "is empty, so phoebe leaves the CNI and all apps alone" },
-    ];
-  return notes.map((detail) => ({ path: `stacks/${name}/apps`, detail }));
-}
-
-/** Formats what was written, what the user should check, and the result of the comparison. */
+/** Formats what was written, the comparison, the rebuild's verdict, and what is left to do. */
 export function formatReport(
   name: string,
-  { stack, values: patchSecrets, differences, followUps }: ImportedStack,
-  notes: readonly Problem[],
+  imported: ImportedStack,
+  notes: readonly Note[],
+  rebuild: Rebuild,
 ): string {
+  const { stack, values: patchSecrets, differences, followUps } = imported;
   const folder = `stacks/${name}`;
+  const all = [...followUps, ...notes];
   const details = [
-    ...[...followUps, ...notes].map(({ path, detail }) => `${path}: ${detail}`),
+    ...all.filter(({ isInformation }) => isInformation).map(formatNote),
     ...[...patchSecrets.keys()].map(
       (reference) => `${reference}: a secret, kept out of git in ${folder}/${patchSecretsFile}`,
     ),
     ...[...differences].map(([hostname, paths]) => `${hostname}: differs in ${paths.join(", ")}`),
   ];
+  const steps = [
+    ...all.filter(({ isInformation }) => !isInformation),
+    ...rebuildSteps(name, rebuild),
+  ];
+
   const nodes = pluralize((stack.nodes as unknown[]).length, "node");
   const differenceCount = new Set([...differences.values()].flat()).size;
   const meaning =
@@ -47,6 +43,22 @@ export function formatReport(
     ...details.map((line) => `  ${line}`),
     "",
     `${nodes}, ${pluralize(differenceCount, "difference")}: ${meaning}`,
+    formatVerdict(rebuild),
+    ...(steps.length > 0 ? ["Left to do:", ...steps.map(formatStep)] : []),
     formatNextSteps([`npx phoebe validate --stack ${name}`, ...pulumiCommands]),
   ].join("\n");
+}
+
+const formatNote = ({ path, detail }: Note) => `${path}: ${detail}`;
+const formatStep = (step: Note) => `  - ${formatNote(step).replaceAll("\n", "\n    ")}`;
+
+/** Returns the check's findings. Unchecked charts usually have one cause, and become one step. */
+function rebuildSteps(name: string, { findings }: Rebuild): Note[] {
+  const unchecked = findings.filter(({ severity }) => severity === "unchecked");
+  const steps: Note[] = findings.filter((finding) => !unchecked.includes(finding));
+  if (!unchecked[0]) return steps;
+  const detail =
+    `could not be checked, so this list may be incomplete. Run npx phoebe check-rebuild ` +
+    `--stack ${name}\n${formatNote(unchecked[0])}`;
+  return [...steps, { path: pluralize(unchecked.length, "chart"), detail }];
 }

@@ -18,6 +18,7 @@ import { identityOf } from "./apps/types.ts";
 import { clusterWarnings, parseCluster } from "./cluster.ts";
 import { assertChecksCompile } from "./health-checks.ts";
 import { checkTalosApps } from "./machines/addon-checks.ts";
+import { installerWarnings } from "./machines/patch-checks.ts";
 import { type Patch, patchWarnings, readPatches } from "./machines/patches.ts";
 import {
   checkRemovedApis,
@@ -107,6 +108,7 @@ export async function readStack(
     ...(values.apps === undefined ? [noAppsWarning] : []),
     ...patchWarnings(root, cluster),
     ...searchPatches(patches, plainSecretsIn),
+    ...searchPatches(patches, installerWarnings),
     ...schematicSecretWarnings(schematics.values()),
     ...kernelArgumentWarnings(cluster, configs),
     ...versionWarnings(cluster.kubernetesVersion),

@@ -135,6 +135,14 @@ const nodeSchema = z.strictObject(
         "Set to `kexec` to bypass the firmware when Talos is upgraded, for machines that hang " +
           "in it. By default, the node is power-cycled.",
       ),
+    groups: z
+      .array(hostname(), { error: "expected a list of names, such as [gpu, storage]" })
+      .refine((names) => new Set(names).size === names.length, { error: "names a group twice" })
+      .default([])
+      .describe(
+        "The groups whose patches this node gets, in this order. Each is a folder " +
+          "`groups/<name>/` in the directory of patches.",
+      ),
     schematic: path()
       .optional()
       .describe("An Image Factory schematic file that replaces the cluster's for this node."),
@@ -270,8 +278,8 @@ export const clusterSchema = z.strictObject({
     .optional()
     .describe(
       "The directory of machine config patches. A node gets the files in `global/`, then " +
-        "`controller/` or `worker/`, then `nodes/<hostname>/`, each in alphabetical order. By " +
-        "default, there are no patches.",
+        "`controller/` or `worker/`, then `groups/<name>/` for each of its groups, then " +
+        "`nodes/<hostname>/`, each in alphabetical order. By default, there are no patches.",
     ),
   apps: z
     .union([path(), z.array(path())], {

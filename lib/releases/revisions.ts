@@ -24,6 +24,8 @@ export interface RevisionContent {
   readonly namespace: string;
   /** The values that the user supplied. */
   readonly config?: Record<string, unknown>;
+  /** The objects that the chart rendered, as YAML. */
+  readonly manifest?: string;
   readonly chart: {
     readonly metadata: { readonly name: string; readonly version: string };
     readonly values?: Record<string, unknown>;
@@ -82,7 +84,7 @@ async function listAt(api: ApiReader, path: string, name: string): Promise<Revis
 }
 
 /** Decodes a revision: gzipped JSON, in base64 once for Helm and once for the Secret. */
-export function decodeRevision({ encoded }: Revision): RevisionContent {
+export function decodeRevision({ encoded }: Pick<Revision, "encoded">): RevisionContent {
   return JSON.parse(gunzipSync(Buffer.from(atob(encoded), "base64")).toString("utf8"));
 }
 

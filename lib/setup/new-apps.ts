@@ -15,13 +15,18 @@ export interface NewApps {
   readonly hasCni: boolean;
 }
 
-/** Returns references to the repository's Flux manifests, if it has any. */
-export function fluxApps(root: string, clusterName: string): NewApps {
+/**
+ * Returns references to the repository's Flux manifests, if it has any.
+ *
+ * @param edit - Changes the proposal before it is formatted.
+ */
+export function fluxApps(
+  root: string,
+  clusterName: string,
+  edit = (proposal: FluxProposal) => proposal,
+): NewApps {
   const proposal = discoverFlux(root, clusterName);
-  const apps = formatProposal(root, proposal);
-  if (!proposal || proposal.found.some((name) => name.includes("flux"))) return apps;
-  const note = "No release installs Flux itself. After a rebuild, bootstrap it as you did before.";
-  return { ...apps, notes: [...apps.notes, note] };
+  return formatProposal(root, proposal && edit(proposal));
 }
 
 /** Like {@link fluxApps}, plus a CNI, CoreDNS and Flux where the repository declares none. */

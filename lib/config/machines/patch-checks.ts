@@ -9,8 +9,9 @@ import {
 } from "../../machine-config/forms.ts";
 import { pathOf, pathsOf, settingsWith } from "../../machine-config/lookup.ts";
 import { type SettingName, settings } from "../../machine-config/settings.ts";
+import type { Problem } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
-import { isMapping } from "../../util/yaml.ts";
+import { isMapping, parseDocuments } from "../../util/yaml.ts";
 import type { Node } from "../schema.ts";
 
 /** A setting that a patch writes or deletes, with the file of that patch. */
@@ -99,6 +100,19 @@ export function findIdentityProblems(
           `${apiServerPort}. To give clients another port, set phoebe:endpoint to a load balancer`,
     ),
   ];
+}
+
+/** Warns of a patch that sets the installer image, which then no longer follows the stack file. */
+export function installerWarnings(file: string, text: string): Problem[] {
+  // Parsing is slow, and few patches mention an image.
+  if (!text.includes("image")) return [];
+  const documents = parseDocuments(file, text).map(({ content }) => content);
+  const image = findLastValue([{ file, documents }], pathsOf("installerImage"))?.value;
+  if (typeof image !== "string") return [];
+  const detail =
+    "sets the installer image, so a new or reinstalled node ignores talosVersion and its " +
+    "schematic. Remove it from the patch";
+  return [{ path: file, detail }];
 }
 
 /** Returns the last value that the patches set at any of the dotted paths, and its file. */

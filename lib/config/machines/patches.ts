@@ -42,9 +42,14 @@ export interface ParsedPatch extends Patch {
 export const controlPlaneTaint = "node-role.kubernetes.io/control-plane";
 
 /** Returns the folders of a node's patches, in merge order. */
-export const patchFoldersOf = ({ role, hostname }: Pick<Node, "role" | "hostname">) => [
+export const patchFoldersOf = ({
+  role,
+  groups,
+  hostname,
+}: Pick<Node, "role" | "groups" | "hostname">) => [
   "global",
   role === "controlplane" ? "controller" : "worker",
+  ...groups.map((name) => `groups/${name}`),
   `nodes/${hostname}`,
 ];
 
@@ -84,7 +89,10 @@ export function readPatches(
 
 /** Lists the patches that apply to a declared node, relative to the patches folder. */
 function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): string[] {
-  if (folder === undefined) return [];
+  if (folder === undefined) {
+    assertGroupsExist(nodes, []);
+    return [];
+  }
   if (!exists(join(root, folder))) {
     throw new ConfigError("configuration", [
       { path: "patches", value: folder, detail: "there is no such folder" },
@@ -93,19 +101,37 @@ function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): stri
   const files = listTree(root, folder)
     .filter((file) => /\.(ya?ml|json)$/.test(file))
     .sort();
+  assertGroupsExist(nodes, listSubfolders(root, join(folder, "groups")));
   const layers = [...new Set([...nodes.flatMap(patchFoldersOf), "worker"])];
 
   const problems = files.flatMap((file): Problem[] => {
     const [path, layer] = [join(folder, file), dirname(file)];
     if (file.endsWith(".json")) return [{ path, detail: "a patch must be a YAML file" }];
-    // Allow folders of undeclared nodes: an entry may be commented out during a repair.
-    if (layers.includes(layer) || /^nodes\/[^/]+$/.test(layer)) return [];
+    // Allow folders that no node uses: an entry may be commented out during a repair.
+    if (layers.includes(layer) || /^(nodes|groups)\/[^/]+$/.test(layer)) return [];
     const hint = didYouMean(layer, layers, `; use one of ${layers.join(", ")}`);
     return [{ path, detail: `no node takes patches from this folder${hint}` }];
   });
   if (problems.length > 0) throw new ConfigError("patches", problems);
   return files.filter((file) => layers.includes(dirname(file)));
 }
+
+/** Refuses a group without a folder, because a misspelled name would silently remove patches. */
+function assertGroupsExist(nodes: readonly Node[], folders: readonly string[]): void {
+  const problems = nodes.flatMap(({ groups }, index) =>
+    groups
+      .filter((name) => !folders.includes(name))
+      .map((name) => ({
+        path: `nodes[${index}].groups`,
+        value: name,
+        detail: `has no folder groups/${name}/ in phoebe:patches${didYouMean(name, folders)}`,
+      })),
+  );
+  if (problems.length > 0) throw new ConfigError("configuration", problems);
+}
+
+const listSubfolders = (root: string, folder: string) =>
+  exists(join(root, folder)) ? listFolder(root, folder).map(({ name }) => name) : [];
 
 /** Lists everything below a folder, by relative path. */
 function listTree(root: string, folder: string, depth = 1): string[] {
@@ -134,19 +160,22 @@ export function parsePatch({ file, text }: Patch): ParsedPatch {
   };
 }
 
-/** Warns of patch folders for nodes that are not declared. */
+/** Warns of patch folders for nodes and groups that are not declared. */
 export function patchWarnings(root: string, { patches, nodes }: Cluster): Problem[] {
   if (patches === undefined) return [];
-  const folder = join(patches, "nodes");
-  if (!exists(join(root, folder))) return [];
+  const findUnused = (folder: string, declared: readonly string[], problem: string) =>
+    listSubfolders(root, join(patches, folder))
+      .filter((name) => !declared.includes(name))
+      .map((name) => ({
+        path: join(patches, folder, name),
+        detail: `${problem} ${name}${didYouMean(name, declared)}`,
+      }));
   const hostnames = nodes.map(({ hostname }) => hostname);
-  return listFolder(root, folder)
-    .map(({ name }) => name)
-    .filter((name) => !hostnames.includes(name))
-    .map((name) => ({
-      path: join(folder, name),
-      detail: `no node is called ${name}${didYouMean(name, hostnames)}`,
-    }));
+  const groups = nodes.flatMap((node) => node.groups);
+  return [
+    ...findUnused("nodes", hostnames, "no node is called"),
+    ...findUnused("groups", groups, "no node is in the group"),
+  ];
 }
 
 /**

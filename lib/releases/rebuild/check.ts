@@ -128,7 +128,7 @@ function conclude(all: readonly Finding[]): Rebuild {
 const labels = { error: "Error", warning: "Warning", unchecked: "Unchecked" };
 
 /** Formats a verdict and its summary as one line. */
-const formatVerdict = ({ verdict, summary }: Rebuild) =>
+export const formatVerdict = ({ verdict, summary }: Rebuild) =>
   `Rebuild check: ${verdict.replace("-", " ")}. ${summary}`;
 
 /** Formats a result: the verdict, one indented line per finding, and the way around an error. */

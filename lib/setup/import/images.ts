@@ -88,7 +88,11 @@ export async function findSchematics(
     const known = ["customization: {}\n", ...members.map(({ schematic }) => schematic?.text)];
     const text = known.find(matches) ?? (await download(url));
     if (text && matches(text)) files.set(path, text);
-    else missing.push({ path, detail: `is missing. Copy your schematic there, or save ${url}` });
+    else
+      missing.push({
+        path,
+        detail: `is missing, and the stack is invalid without it. Copy your schematic there, or save ${url}`,
+      });
   }
   return { paths, files, missing };
 }

@@ -13,16 +13,17 @@ import {
   type TwoFormSetting,
   twoFormSettings,
 } from "../../machine-config/forms.ts";
-import type { KeyPath } from "../../machine-config/lookup.ts";
+import { factAbout, type KeyPath } from "../../machine-config/lookup.ts";
 import { normalizeDocuments } from "../../machine-config/parse.ts";
 import { type Documents, kindInKey, readByDocument } from "../../machine-config/read.ts";
 import type { Form } from "../../machine-config/settings.ts";
 import { diffTrees } from "../../util/diff.ts";
 import { isMapping } from "../../util/yaml.ts";
+import { type Groups, groupsOf, nameGroups, type SharedValue } from "./groups.ts";
 import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sharing.ts";
 
 /** A node's imported config (`wanted`), and what the stack file alone would render (`base`). */
-export interface ComparedNode extends Pick<Node, "hostname" | "role"> {
+export interface ComparedNode extends Pick<Node, "hostname" | "role" | "groups"> {
   readonly wanted: Documents;
   readonly base: Documents;
   /** The form in which the node has a setting. */
@@ -66,6 +67,8 @@ const isWithin = (path: Path, outer: Path) => path === outer || path.startsWith(
 /** A document, or a section such as `machine.kubelet`: the most that a patch deletes at once. */
 const isOutermost = (path: Path) => path.split("\n").length <= (path.startsWith("\n") ? 3 : 1);
 
+const sectionOf = (path: Path): Path => (isOutermost(path) ? path : sectionOf(parentOf(path)));
+
 /** Formats a path as `machine.kubelet.image` or `LinkConfig eth0.mtu`. */
 export const toDottedPath = (path: Path) => path.trimStart().replaceAll("\n", ".");
 
@@ -76,12 +79,16 @@ function toKeyPath(path: Path): KeyPath {
 
 /** Searches for patches: call `layers`, render them, and `escalate` the `differences`. */
 export class PatchSolver {
-  readonly #nodes: readonly ComparedNode[];
+  #nodes: readonly ComparedNode[];
   readonly #futureWorker: Documents | undefined;
   /** Default documents that are deleted and written again, to change their position. */
   readonly #reordered: readonly string[];
   /** Paths whose whole value is written at once, instead of key by key. */
   readonly #atomic = new Set<Path>();
+  /** The documents and sections that only the nodes' own layers may edit. */
+  readonly #unshared = new Set<Path>();
+  /** The groups' folders, in merge order. */
+  #groupFolders: readonly string[] = [];
   /** How often a value did not render as wanted, by folder and path. */
   readonly #failures = new Map<string, number>();
   /** The edits of the current attempt, by folder and path. */
@@ -100,6 +107,51 @@ export class PatchSolver {
       if (!this.#nodes.some(({ base }) => base.has(id))) this.#atomic.add(id);
   }
 
+  /** Adds a layer for each set of nodes whose own layers would otherwise repeat a value. */
+  findGroups(existing: Groups): Groups {
+    this.layers();
+    const edits = this.#nodes.flatMap((node) =>
+      [...(this.#edits.get(`nodes/${node.hostname}`) ?? [])].map(([path, { value }]) => ({
+        node,
+        path,
+        value,
+      })),
+    );
+    const alike = Map.groupBy(edits, ({ path, value }) => JSON.stringify([path, value]));
+    const shared = [...alike.values()].flatMap((copies): SharedValue[] => {
+      const members = copies.map(({ node }) => node);
+      const { path, value } = copies[0] as (typeof edits)[number];
+      if (members.length < 2 || !this.#isAllowedIn("groups/", members, path, value)) return [];
+      const topic = factAbout(toKeyPath(path), "topic") ?? "machine";
+      return [{ hostnames: members.map(({ hostname }) => hostname), topic }];
+    });
+
+    const hostnames = this.#nodes.map(({ hostname }) => hostname);
+    const groups = nameGroups(shared, hostnames, existing);
+    this.#groupFolders = [...groups.keys()].map((name) => `groups/${name}`);
+    this.#nodes = this.#nodes.map((node) => ({ ...node, groups: groupsOf(groups, node.hostname) }));
+    return groups;
+  }
+
+  /** Lists the sections that a node's layers edit. Those that other layers edit too come first. */
+  sharedSections(node: Pick<Node, "hostname" | "role" | "groups">): Path[] {
+    const folders = patchFoldersOf(node);
+    const sectionsWhere = (isOwn: boolean) =>
+      [...this.#edits]
+        .filter(([folder]) => folders.includes(folder) === isOwn)
+        .flatMap(([, edits]) => [...edits.keys()].map(sectionOf));
+    const [own, others] = [sectionsWhere(true), sectionsWhere(false)];
+    return [...new Set([...own.filter((section) => others.includes(section)), ...own])].filter(
+      (section) => !this.#unshared.has(section),
+    );
+  }
+
+  /** Sets whether layers with several nodes may edit one of the `sharedSections`. */
+  setSharing(section: Path, isAllowed: boolean): void {
+    if (isAllowed) this.#unshared.delete(section);
+    else this.#unshared.add(section);
+  }
+
   /** Returns the current attempt, in merge order. */
   layers(): Layer[] {
     const nodes = this.#nodes.map((node) => ({
@@ -107,7 +159,13 @@ export class PatchSolver {
       current: this.#leavesOf(node.base),
       target: this.#leavesOf(node.wanted),
     }));
-    const folders = new Set(["global", "controller", "worker", ...nodes.flatMap(patchFoldersOf)]);
+    const folders = new Set([
+      "global",
+      "controller",
+      "worker",
+      ...this.#groupFolders,
+      ...nodes.flatMap(patchFoldersOf),
+    ]);
     return [...folders].map((folder) => {
       const members = nodes.filter((node) => patchFoldersOf(node).includes(folder));
       const edits = this.#applyLayer(folder, members);
@@ -187,7 +245,7 @@ export class PatchSolver {
     const edits = new Map<Path, Edit>();
     const paths = members.flatMap(({ target, current }) => [...target.keys(), ...current.keys()]);
     for (const path of new Set(paths)) {
-      const edit = findEdit(path, members);
+      const edit = findEdit(path, members, folder);
       if (!edit) continue;
       const edited = edit.value === undefined ? widenDeletion(path, members) : path;
       if (![path, edited].every((part) => this.#isAllowedIn(folder, members, part, edit.value)))
@@ -202,11 +260,12 @@ export class PatchSolver {
 
   #isAllowedIn(
     folder: string,
-    members: readonly PatchedNode[],
+    members: readonly ComparedNode[],
     path: Path,
     value: unknown,
   ): boolean {
     if (folder.startsWith("nodes/")) return true;
+    if (this.#unshared.has(sectionOf(path))) return false;
     const keys = toKeyPath(path);
     if (isNodeIdentity(keys, value) || (members.length === 1 && isHardware(keys, value)))
       return false;
@@ -247,12 +306,17 @@ const isEncodingArtifact = (path: Path, value: unknown) =>
 const isWanted = (path: Path, members: readonly PatchedNode[]) =>
   members.some(({ target }) => [...target.keys()].some((leaf) => isWithin(leaf, path)));
 
-function findEdit(path: Path, members: readonly PatchedNode[]): Edit | undefined {
+function findEdit(path: Path, members: readonly PatchedNode[], folder: string): Edit | undefined {
   const common = commonValue(
     members.map(({ role, target }) => ({ role, value: target.get(path) })),
   );
   const before = members.map(({ current }) => current.get(path));
   if (!common || before.every((value) => equal(value, common.value))) return undefined;
+  // A majority's value is of no use if each member already has its own. In a group, all must agree.
+  const differs = ({ target }: PatchedNode, value: unknown) => !equal(target.get(path), value);
+  if (!members.some((member, index) => differs(member, before[index]))) return undefined;
+  if (folder.startsWith("groups/") && members.some((member) => differs(member, common.value)))
+    return undefined;
   // Skip a deletion if a member lacks the value, which Talos would refuse, or if the path is an
   // empty section that other edits will fill.
   if (common.value === undefined && (before.includes(undefined) || isWanted(path, members)))

@@ -10,12 +10,20 @@ import { installerIn, talosImageOf } from "./images.ts";
 import type { SourceNode } from "./read.ts";
 import { endpointOf } from "./stack-values.ts";
 
+/** Something that the user has to do after an import, unless it is only information. */
+export interface Note extends Problem {
+  readonly isInformation?: boolean;
+}
+
+const installerNote =
+  "pulumi up updates the config's installer image, which does not affect a running node";
+
 /** Returns notes about the nodes. Those with the same note are listed together. */
 export function nodeNotes(
   cluster: Cluster,
   nodes: readonly SourceNode[],
   installerImages: ReadonlyMap<string, string>,
-): Problem[] {
+): Note[] {
   const notes = nodes.flatMap((node) =>
     [
       ...talosNotes(cluster, node, installerImages.get(node.hostname)),
@@ -25,6 +33,7 @@ export function nodeNotes(
   return [...Map.groupBy(notes, ({ note }) => note)].map(([detail, group]) => ({
     path: group.map(({ hostname }) => hostname).join(", "),
     detail,
+    isInformation: detail === installerNote,
   }));
 }
 
@@ -42,8 +51,7 @@ function* talosNotes(
   }
   if (!readSetting(node.documents, "install"))
     yield "a patch deletes the install section, so installDisk has no effect";
-  else if (image !== declaredImage)
-    yield "pulumi up updates the config's installer image, which does not affect a running node";
+  else if (image !== declaredImage) yield installerNote;
 
   if (!readSetting(node.documents, "hostname")) {
     yield "its config does not set the hostname, so a reinstall may change it. To pin it, remove " +

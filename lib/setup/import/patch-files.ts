@@ -30,7 +30,7 @@ export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] 
   const written = new Map<string, readonly object[]>();
   return layers.flatMap((layer) => {
     const documents = layer.documents.map((document) =>
-      unpinImages(document, cluster.kubernetesVersion),
+      withoutInstaller(unpinImages(document, cluster.kubernetesVersion)),
     );
     written.set(layer.folder, documents);
     const selectors = formSelectors(layer, written, cluster.talosContract);
@@ -39,7 +39,7 @@ export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] 
     const byName: Record<string, readonly object[] | undefined> = {
       clear: layer.resets,
       forms: selectors,
-      ...Object.groupBy(documents.flatMap(splitSections), topicOf),
+      ...byTopic(layer.folder, documents),
     };
     return Object.keys(byName)
       .filter((name) => byName[name]?.length)
@@ -49,6 +49,27 @@ export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] 
         text: (headers[name] ?? "") + encode(byName[name] ?? []),
       }));
   });
+}
+
+/** Below this many lines, a node's or group's layer is easier to read as one file. */
+const linesWorthSplitting = 30;
+
+function byTopic(folder: string, documents: readonly object[]) {
+  const topics = Object.groupBy(documents.flatMap(splitSections), topicOf);
+  const isShort = encode(documents).split("\n").length < linesWorthSplitting;
+  const isCombined = folder.includes("/") && isShort && Object.keys(topics).length > 1;
+  return isCombined ? { settings: documents } : topics;
+}
+
+/** Removes the installer image from a section that is written as a whole. The stack file sets it. */
+function withoutInstaller(document: object): object {
+  const copy = structuredClone(document);
+  for (const path of pathsOf("installerImage")) {
+    if (typeof valueInDocument(copy, path) !== "string") continue;
+    const [, section = "", key = ""] = /^(.*)\.(\w+)$/.exec(path) ?? [];
+    Reflect.deleteProperty(valueInDocument(copy, section) as object, key);
+  }
+  return copy;
 }
 
 /**
@@ -61,7 +82,8 @@ function formSelectors(
   contract: string,
 ): object[] {
   const [first] = members;
-  if (!first) return [];
+  // A group's members may have different roles and other groups, so their own layers select.
+  if (!first || folder.startsWith("groups/")) return [];
   const selected = formsOf(
     settingUsagesIn(patchFoldersOf(first).flatMap((layer) => written.get(layer) ?? [])),
   );

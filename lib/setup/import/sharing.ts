@@ -3,7 +3,12 @@ import { isDeepStrictEqual } from "node:util";
 import { factAbout, isWithin, type KeyPath, overlaps } from "../../machine-config/lookup.ts";
 
 /** What a node's entry in the stack file sets. */
-const entrySettings = ["hostname", "installDevice", "installDiskSelector"] as const;
+const entrySettings = [
+  "hostname",
+  "installerImage",
+  "installDevice",
+  "installDiskSelector",
+] as const;
 
 /**
  * Whether a value, which is undefined for a deletion, must stay in a node's own patch folder. If it

@@ -5,21 +5,13 @@
  * Cluster-wide settings come from one control plane node, the `primary`.
  */
 
-import { dirname } from "node:path";
 import { parseCluster } from "../../config/cluster.ts";
-import {
-  basePatch,
-  type Patch,
-  parsePatch,
-  patchFoldersOf,
-  withBasePatch,
-} from "../../config/machines/patches.ts";
+import { basePatch, type Patch, parsePatch, withBasePatch } from "../../config/machines/patches.ts";
 import { renderConfigs } from "../../config/machines/render.ts";
 import { installerImage } from "../../config/machines/schematic.ts";
 import { type Cluster, type Node, officialFactory } from "../../config/schema.ts";
 import { type Bundle, privateValuesOf } from "../../config/secrets/bundle.ts";
 import { secretsByPlaceholder } from "../../config/secrets/placeholders.ts";
-import { deploysCni, deploysKubeProxy } from "../../machine-config/addons.ts";
 import {
   defaultForm,
   documentsWith,
@@ -29,16 +21,18 @@ import {
 import { bothForms } from "../../machine-config/lookup.ts";
 import { documentId, rawDocumentsIn } from "../../machine-config/parse.ts";
 import { type Documents, readSetting } from "../../machine-config/read.ts";
-import type { Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { findContract } from "./contract.ts";
+import { type Groups, groupsOf } from "./groups.ts";
 import { type Download, findImageFactory, findSchematics, talosImageOf } from "./images.ts";
 import { type ComparedNode, PatchSolver, toDottedPath } from "./layers.ts";
-import { nodeNotes, plaintextNotes } from "./notes.ts";
+import { type ImportedSecrets, patchesFor, suitNewNodes } from "./new-nodes.ts";
+import { type Note, nodeNotes, plaintextNotes } from "./notes.ts";
 import { patchFiles } from "./patch-files.ts";
 import type { ImportSource, SourceNode } from "./read.ts";
 import { SecretExtractor } from "./secrets.ts";
 import { type SettingOptions, stackValuesOf } from "./stack-values.ts";
+import { assertNodesValid } from "./validate.ts";
 
 /** A stack that has not been written yet. */
 export interface ImportedStack {
@@ -51,10 +45,10 @@ export interface ImportedStack {
   readonly values: ReadonlyMap<string, string>;
   /** The dotted paths in which rendered configs differ from the imported ones, by hostname. */
   readonly differences: ReadonlyMap<string, readonly string[]>;
-  /** Whether Talos deploys the CNI or kube-proxy. */
-  readonly talosDeploysNetwork: boolean;
+  /** The schematic files that the settings name, and that the user has to supply. */
+  readonly missingSchematics: readonly string[];
   /** What the user should check or complete. */
-  readonly followUps: Problem[];
+  readonly followUps: Note[];
 }
 
 /** The user's options, and the function that downloads schematics. */
@@ -63,6 +57,8 @@ export interface ImportOptions extends SettingOptions {
   /** Values that are secret wherever they appear. */
   readonly secrets?: readonly string[];
   readonly download: Download;
+  /** The groups of an earlier import, whose names are kept. */
+  readonly groups?: Groups;
 }
 
 /** Installer images by hostname. */
@@ -77,42 +73,69 @@ const maxRounds = 12;
 /**
  * Builds the stack `name` in memory.
  *
- * @throws {UserError} The configs are ambiguous, or describe something that a stack cannot.
+ * @throws {UserError} The configs are ambiguous, or describe something that a valid stack cannot.
  */
 export async function importStack(
   name: string,
   source: ImportSource,
   options: ImportOptions,
 ): Promise<ImportedStack> {
-  const { nodes, primary, bundle } = source;
-  const { stack, schematics } = await declareStack(name, source, options);
-  const cluster = parseCluster(stack);
+  const { nodes, bundle } = source;
+  const { stack: declared, schematics } = await declareStack(name, source, options);
+  const cluster = parseCluster(declared);
   const images = installerImagesOf(cluster, nodes);
 
   const secrets = [...(options.secrets ?? []), ...privateValuesOf(bundle)];
   const extractor = new SecretExtractor(name, secrets, secretsByPlaceholder(bundle));
   const solver = await createSolver(cluster, source, images, extractor);
-  const { patches, differences } = await solve(cluster, images, solver);
+  const groups = solver.findGroups(options.groups ?? new Map());
+  const { patches, differences, problems } = await solveForNewNodes(
+    parseCluster(withGroups(declared, groups)),
+    images,
+    solver,
+    { bundle, values: extractor.values },
+  );
+  // Solving can move all of a group's values to its nodes.
+  const hasPatches = (group: string) =>
+    patches.some(({ file }) => file.startsWith(`groups/${group}/`));
+  const stack = withGroups(declared, new Map([...groups].filter(([group]) => hasPatches(group))));
 
   const files = new Map(schematics.files);
   for (const { file, text } of patches) files.set(`patches/${file}`, text);
   const filesToCommit = new Map([[`Pulumi.${name}.yaml`, JSON.stringify(stack)]]);
   for (const [path, text] of files) filesToCommit.set(`stacks/${name}/${path}`, text);
+  const missing = schematics.missing.map((note) => ({
+    ...note,
+    path: `stacks/${name}/${note.path}`,
+  }));
   const followUps = [
-    ...schematics.missing.map((note) => ({ ...note, path: `stacks/${name}/${note.path}` })),
+    ...missing,
+    ...problems,
     ...nodeNotes(cluster, nodes, images),
     ...plaintextNotes(filesToCommit, secrets),
   ];
-  const talosDeploysNetwork = deploysCni(primary.documents) || deploysKubeProxy(primary.documents);
+  const missingSchematics = missing.map(({ path }) => path);
+  await assertNodesValid(name, { stack, files, missingSchematics });
   return {
     stack,
     files,
     bundle,
     values: extractor.values,
     differences,
-    talosDeploysNetwork,
+    missingSchematics,
     followUps,
   };
+}
+
+function withGroups<Settings extends { nodes: object[] }>(
+  stack: Settings,
+  groups: Groups,
+): Settings {
+  const nodes = (stack.nodes as Node[]).map((node) => {
+    const names = groupsOf(groups, node.hostname);
+    return names.length > 0 ? { ...node, groups: names } : node;
+  });
+  return { ...stack, nodes };
 }
 
 function installerImagesOf(cluster: Cluster, nodes: readonly SourceNode[]): Images {
@@ -198,6 +221,21 @@ function withInstaller(documents: Documents, image: string | undefined): Documen
   return new Map(merged.map((document) => [documentId(document), document]));
 }
 
+/** Solves until the patches reproduce the configs, and the shared ones also suit a new node. */
+async function solveForNewNodes(
+  cluster: Cluster,
+  images: Images,
+  solver: PatchSolver,
+  secrets: ImportedSecrets,
+) {
+  // This ends, because each further round has one section fewer to share.
+  for (;;) {
+    const solution = await solve(cluster, images, solver);
+    const { hasChanged, problems } = await suitNewNodes(cluster, solver, secrets);
+    if (!hasChanged) return { ...solution, problems };
+  }
+}
+
 /**
  * Renders the solver's attempts exactly as a preview would, until nothing differs. After a failed
  * attempt, the solver escalates: it tries a broader patch for the values that are still wrong.
@@ -206,7 +244,7 @@ async function solve(cluster: Cluster, images: Images, solver: PatchSolver) {
   for (let round = 1; ; round++) {
     const patches = patchFiles(solver.layers(), cluster).map(parsePatch);
     const rendered = await renderNodes(cluster, (node) => {
-      const layered = patches.filter(({ file }) => patchFoldersOf(node).includes(dirname(file)));
+      const layered = patchesFor(node, patches);
       return withBasePatch(cluster, node, images.get(node.hostname) ?? "", layered);
     }).catch((error) => {
       if (!(error instanceof UserError)) throw error;

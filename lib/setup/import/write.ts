@@ -11,15 +11,15 @@ import { readStackFile } from "../../config/settings.ts";
 import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";
 import { addIgnorePatterns, listFiles, matchesIndex } from "../../util/git.ts";
-import { readExternalFile, readOptionalText } from "../../util/reader.ts";
+import { readExternalFile, readOptionalText, readText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
 import { parseYaml, valueAt } from "../../util/yaml.ts";
-import { schemaComment, starterApps, writeProject } from "../project.ts";
+import { schemaComment, writeProject } from "../project.ts";
 import type { ImportedStack } from "./stack.ts";
 import { identityFile, type Target } from "./target.ts";
 
 /** Keys to delete from an existing stack file if the import omits them, meaning "the default". */
-const imageKeys = ["talosVersion", "schematic", "platform", "secureBoot"];
+const defaultedKeys = ["talosVersion", "schematic", "platform", "secureBoot", "groups"];
 
 const secretsFile = "talsecret.yaml";
 const regeneratedFolders = ["patches", "schematics"];
@@ -28,21 +28,18 @@ const regeneratedFolders = ["patches", "schematics"];
  * Writes an imported stack. It replaces only files that git can restore.
  *
  * @param target - Whether the stack is new, or already belongs to this cluster.
- * @param ciliumRelease - Cilium's `namespace/name`, to declare it with default values.
  */
 export function writeStack(
   root: string,
   name: string,
   imported: ImportedStack,
   target: Target,
-  ciliumRelease?: string,
 ): void {
   const [stackFile, folder] = [`Pulumi.${name}.yaml`, `stacks/${name}`];
   const previous = target === "same-cluster" ? readStackFile(root, stackFile) : {};
   const secrets = secretFiles(root, folder, imported, previous.secrets);
   const files = new Map([
     ...imported.files,
-    ...(ciliumRelease ? ciliumFiles(root, ciliumRelease) : []),
     [identityFile, `${sha256(imported.bundle.cluster.id)}\n`],
   ]);
   const inFolder = (file: string) => `${folder}/${file}`;
@@ -125,10 +122,11 @@ function updateStackFile(
   const known = new Map(((previous.nodes ?? []) as Node[]).map((node) => [node.hostname, node]));
   const nodes = (stack.nodes as Node[]).map((node) => {
     const entry = Object.entries({ ...known.get(node.hostname), ...node });
-    return Object.fromEntries(entry.filter(([key]) => key in node || !imageKeys.includes(key)));
+    return Object.fromEntries(entry.filter(([key]) => key in node || !defaultedKeys.includes(key)));
   });
 
-  for (const key of imageKeys) if (!(key in stack)) document.deleteIn(["config", `phoebe:${key}`]);
+  for (const key of defaultedKeys)
+    if (!(key in stack)) document.deleteIn(["config", `phoebe:${key}`]);
   for (const [key, value] of Object.entries({ ...stack, nodes })) {
     const isUsersChoice = key === "secrets" && previous[key] !== undefined;
     if (!isUsersChoice && !isDeepStrictEqual(previous[key], value))
@@ -156,11 +154,10 @@ function assertNoneIgnored(root: string, paths: readonly string[]): void {
     );
 }
 
-/** Declares Cilium with `lifecycle: bootstrap`, which never changes an installed release. */
-const ciliumFiles = (root: string, ciliumRelease: string) =>
-  starterApps(root, "apps/kube-system/cilium/{release,values}.yaml").map(
-    ([path, text]): [path: string, text: string] => [
-      path.replace("kube-system/cilium", ciliumRelease),
-      text.replace("lifecycle: managed", "lifecycle: bootstrap"),
-    ],
-  );
+/** Sets `phoebe:apps` to `[]`, and keeps the folder. */
+export function disableApps(root: string, name: string): void {
+  const file = `Pulumi.${name}.yaml`;
+  const document = parseDocument(readText(root, file));
+  document.setIn(["config", "phoebe:apps"], document.createNode([]));
+  writeAtomically(join(root, file), document.toString({ lineWidth: 0 }));
+}

@@ -16,7 +16,8 @@ test("import suggests logging in before creating the stack", () => {
     differences: new Map(),
     followUps: [],
   };
-  expect(formatReport("home", imported as unknown as ImportedStack, [])).toMatch(
+  const rebuild = { verdict: "passes", summary: "", findings: [] } as const;
+  expect(formatReport("home", imported as unknown as ImportedStack, [], rebuild)).toMatch(
     /phoebe validate.*pulumi login.*stack init home.*pulumi preview$/s,
   );
 });

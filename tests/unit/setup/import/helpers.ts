@@ -71,13 +71,7 @@ export async function importFixture(fixture: Fixture, root = newProject()) {
   const source = await readConfigs(fixture.configs);
   const target = await inspectTarget(root, "home", source.bundle.cluster.id);
   const result = await importStack("home", source, { download: async () => undefined, ...fixture });
-  writeStack(
-    root,
-    "home",
-    result,
-    target,
-    result.talosDeploysNetwork ? undefined : "kube-system/cilium",
-  );
+  writeStack(root, "home", result, target);
   return {
     ...result,
     root,

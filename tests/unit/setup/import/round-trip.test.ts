@@ -11,7 +11,6 @@ import {
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse, stringify } from "yaml";
-import { releaseKeyOf } from "../../../../lib/config/apps/types.ts";
 import { openStack, readStack } from "../../../../lib/config/load.ts";
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import { fillConfig } from "../../../../lib/config/machines/render.ts";
@@ -136,11 +135,8 @@ test.each([
   "importing %s reproduces its configs, with patches no longer than the hand-written ones",
   async (name, read, handWrittenLines) => {
     const cluster = await read(name, handWrittenLines);
-    const { files, notes, declared, talosDeploysNetwork } = await expectFaithfulImport(cluster);
+    const { files, notes } = await expectFaithfulImport(cluster);
     expect(notes.filter((note) => !/installer image|not set the hostname/.test(note))).toEqual([]);
-    expect(declared.releases.map(releaseKeyOf)).toEqual(
-      talosDeploysNetwork ? [] : ["kube-system/cilium"],
-    );
     const patches = [...files]
       .filter(([path]) => path.startsWith("patches/"))
       .map(([, text]) => text);

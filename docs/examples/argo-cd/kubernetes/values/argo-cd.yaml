@@ -1,0 +1,4 @@
+dex:
+  enabled: false
+notifications:
+  enabled: false

@@ -1,0 +1,25 @@
+# Cilium on Talos: it replaces kube-proxy. Talos mounts cgroups and loads kernel modules.
+kubeProxyReplacement: true
+# KubePrism, the API server load balancer that Talos runs on every node.
+k8sServiceHost: localhost
+k8sServicePort: 7445
+ipam:
+  mode: kubernetes
+cgroup:
+  autoMount:
+    enabled: false
+  hostRoot: /sys/fs/cgroup
+# The chart's defaults without SYS_MODULE, because Talos does not let pods load kernel modules.
+securityContext:
+  capabilities:
+    ciliumAgent:
+      [CHOWN, KILL, NET_ADMIN, NET_RAW, IPC_LOCK, SYS_ADMIN, SYS_RESOURCE, DAC_OVERRIDE,
+       FOWNER, SETGID, SETUID, SYSLOG]
+    cleanCiliumState: [NET_ADMIN, SYS_ADMIN, SYS_RESOURCE]
+# Restart the agents when their configuration changes, so that it takes effect.
+rollOutCiliumPods: true
+operator:
+  replicas: 1
+  rollOutPods: true
+hubble:
+  enabled: false

@@ -1,0 +1,6 @@
+chart: cilium
+version: 1.20.1
+repository: https://helm.cilium.io
+lifecycle: bootstrap
+cni: true
+valuesFiles: [../kubernetes/values/cilium.yaml]

@@ -1,0 +1,4 @@
+# Argo CD needs DNS to reach the repository.
+apiVersion: v1alpha1
+kind: KubeCoreDNSConfig
+enabled: true

@@ -1,0 +1,142 @@
+/** The apps folder of an imported stack. */
+import { join } from "node:path";
+import { stringify } from "yaml";
+import { releaseKeyOf } from "../../config/apps/types.ts";
+import { isReference } from "../../config/secrets/references.ts";
+import { deploysCni, deploysCoreDns } from "../../machine-config/addons.ts";
+import type { Documents } from "../../machine-config/read.ts";
+import { isMapping } from "../../util/yaml.ts";
+import type { FluxProposal } from "../discover-flux.ts";
+import { fluxApps } from "../new-apps.ts";
+import { schemaComment } from "../project.ts";
+import type { Note } from "./notes.ts";
+import { SecretExtractor } from "./secrets.ts";
+
+/** The deployed revision of a Helm release. Its values may hold secrets. */
+export interface RunningRelease {
+  readonly namespace: string;
+  readonly name: string;
+  readonly chart: string;
+  readonly version: string;
+  readonly values: Record<string, unknown>;
+}
+
+/** The files of an apps folder by path in `stacks/<name>/`, and what to tell the user. */
+interface ImportedApps {
+  readonly files: readonly [path: string, text: string][];
+  readonly notes: readonly Note[];
+}
+
+/** What an import knows about the cluster's apps, besides the repository. */
+interface Cluster {
+  /** A control plane node's machine config. */
+  readonly config: Documents;
+  /** The CNI's release, if Helm installed one. */
+  readonly cni?: RunningRelease;
+  /** Values that are secret wherever they appear. */
+  readonly secrets: readonly string[];
+}
+
+/** Declares the repository's bootstrap releases, and the running CNI if they lack one. */
+export function importApps(root: string, name: string, cluster: Cluster): ImportedApps {
+  const path = `stacks/${name}/apps`;
+  const redundant: string[] = [];
+  const apps = fluxApps(root, name, (proposal) => {
+    redundant.push(...findTalosAddons(proposal, cluster.config));
+    return withoutReleases(proposal, redundant);
+  });
+  const notes = [
+    ...redundant.map((key) => ({
+      path: key,
+      detail: "is left out, because Talos deploys this add-on",
+      isInformation: true,
+    })),
+    ...apps.notes.map((detail) => ({ path, detail })),
+  ];
+  if (!cluster.cni || apps.hasCni || deploysCni(cluster.config))
+    return { files: apps.files, notes };
+
+  const cni = declareRunningCni(root, name, cluster.cni, cluster.secrets);
+  return { files: [...apps.files, ...cni.files], notes: [...notes, ...cni.notes] };
+}
+
+/** Returns the keys of the proposed releases that would repeat one of Talos's add-ons. */
+function findTalosAddons({ releases }: FluxProposal, config: Documents): string[] {
+  return [...releases]
+    .filter(([key, { cni, lifecycle }]) => {
+      const isCoreDns = lifecycle !== "crds" && key.endsWith("coredns");
+      return cni ? deploysCni(config) : isCoreDns && deploysCoreDns(config);
+    })
+    .map(([key]) => key);
+}
+
+function withoutReleases(proposal: FluxProposal, keys: readonly string[]): FluxProposal {
+  const releases = [...proposal.releases]
+    .filter(([key]) => !keys.includes(key))
+    .map(([key, release]) => {
+      const after = ((release.after ?? []) as string[]).filter((other) => !keys.includes(other));
+      return [key, { ...release, after: after.length > 0 ? after : undefined }] as const;
+    });
+  const isKept = (name: string) => !keys.some((key) => key.endsWith(`/${name}`));
+  return { ...proposal, releases: new Map(releases), found: proposal.found.filter(isKept) };
+}
+
+/** Helm does not record where a chart came from. */
+const repositories = new Map([["cilium", "https://helm.cilium.io"]]);
+
+/** Declares a release with `lifecycle: bootstrap`, which never changes the running one. */
+function declareRunningCni(
+  root: string,
+  stack: string,
+  release: RunningRelease,
+  secrets: readonly string[],
+): ImportedApps {
+  const { chart, version } = release;
+  const folder = `apps/${releaseKeyOf(release)}`;
+  const repository = repositories.get(chart);
+  const { values, secretPaths } = withoutSecrets(release.values, secrets);
+  const steps = [
+    ...(repository ? [] : ["Add the chart's repository."]),
+    ...(secretPaths.length > 0
+      ? [
+          `Provide these values, which may be secret, and are not in values.yaml: ${secretPaths.join(", ")}.`,
+        ]
+      : []),
+  ];
+  const todo = steps.join(" ") || undefined;
+  const declared = { chart, version, repository, lifecycle: "bootstrap", cni: true, todo };
+  const header = schemaComment(root, join("stacks", stack, folder, "release.yaml"), "release");
+  const detail =
+    `has the values that ${chart} ${version} runs with. Check them for secrets before you ` +
+    "commit them, and keep them up to date";
+  return {
+    files: [
+      [`${folder}/release.yaml`, header + stringify(declared, { lineWidth: 0 })],
+      // Helm reads YAML 1.1, in which "on" and "no" need quotes.
+      [`${folder}/values.yaml`, stringify(values, { lineWidth: 0, compat: "yaml-1.1" })],
+    ],
+    notes: [{ path: `stacks/${stack}/${folder}/values.yaml`, detail }],
+  };
+}
+
+/** Removes the values that look secret by the same rules as in patches, and lists their paths. */
+function withoutSecrets(values: Record<string, unknown>, known: readonly string[]) {
+  const extractor = new SecretExtractor("helm", known, new Map());
+  const marked = extractor.extract(new Map([["values", values]]), new Map()).get("values");
+  const secretPaths: string[] = [];
+  const prune = (value: unknown, path: readonly string[]): unknown => {
+    if (isReference(value)) {
+      secretPaths.push(path.join("."));
+      return undefined;
+    }
+    if (Array.isArray(value))
+      return value
+        .map((item, index) => prune(item, [...path, `${index}`]))
+        .filter((item) => item !== undefined);
+    if (!isMapping(value)) return value;
+    return Object.fromEntries(
+      Object.entries(value).map(([key, child]) => [key, prune(child, [...path, key])]),
+    );
+  };
+  return { values: prune(marked, []), secretPaths };
+}
