@@ -77,6 +77,8 @@ async function declareStack(project: Project, lab: Lab): Promise<void> {
   project.edit(stackFile, /talosVersion: .*/, "talosVersion: v1.14.0");
   project.edit(stackFile, /kubernetesVersion: .*/, "kubernetesVersion: v1.36.3");
   project.edit(stackFile, /endpoint: .*/, "endpoint: https://api.home.invalid:6443");
+  // As in an imported stack whose nodes get their names from DHCP.
+  project.patch("worker", "HostnameConfig", { auto: "stable", hostname: { $patch: "delete" } });
   project.patch("controller", "KubeProxyConfig", { enabled: true });
   project.patch("controller", "KubeAPIServerConfig", {
     extraArgs: { "runtime-config": "storage.k8s.io/v1beta1=true", "bind-address": "::" },
