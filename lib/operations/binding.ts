@@ -26,6 +26,7 @@ const savedPlanSchema = z.object({
     limits: z.object({
       nodes: z.record(z.string(), z.enum(impacts)),
       kubernetes: z.enum(kubernetesScopes),
+      bootstraps: z.boolean(),
       generations: z.record(z.string(), z.number()),
     }),
   }),

@@ -159,6 +159,13 @@ describe("without Pulumi's state or a snapshot", () => {
     return sim;
   }
 
+  test("no cluster is bootstrapped that the confirmed preview did not show", async () => {
+    const sim = await lostControlPlane();
+    await sim.preview();
+    sim.inject("unreachable", "w1");
+    expect((await sim.confirm()).error).toContain("does not start a new cluster");
+  });
+
   test("no empty cluster is bootstrapped under a worker that has joined", async () => {
     const sim = await lostControlPlane();
     expect(await previewText(sim)).toMatch(/w1 joined this cluster before.*not bootstrapped again/);
@@ -194,6 +201,13 @@ test("a new node that joins under another hostname fails at once, with both name
 
 describe("the preview shows the bootstrap", () => {
   const line = /c1 +bootstraps etcd: a new, empty cluster/;
+
+  test("of a new cluster whose control plane is still booting", async () => {
+    const sim = new Simulation({ controlPlane: 1, workers: 1 });
+    sim.injectFor(60, "unreachable", "c1");
+    expect(await previewText(sim)).toMatch(line);
+    expect((await sim.confirm()).outcome).toBe("succeeded");
+  });
 
   test.each(["reachable", "unreachable"])(
     "of %s nodes that a killed run installed",

@@ -22,7 +22,8 @@ describe("restore --replace", () => {
 
     sim.user.askConsent = async () => sim.wait(600);
     const { changes } = await expectSuccess(sim, sim.restore(replace));
-    expect(changes).toEqual(["reset c1", "reset c2", "reset c3", "bootstrap c1", "reboot w1"]);
+    expect(changes.slice(0, 3).sort()).toEqual(["reset c1", "reset c2", "reset c3"]);
+    expect(changes.slice(3)).toEqual(["bootstrap c1", "reboot w1"]);
     expect(labelsOf(sim)).toEqual(["first", "rescued-c1", "rescued-c2", "rescued-c3", "restored"]);
     expect(sim.machine("w1").volumePaths).toEqual(["/var/photos"]);
     expect((await converge(sim)).changes).toEqual([]);
@@ -38,13 +39,13 @@ describe("restore --replace", () => {
     },
   );
 
-  test("starts no second cluster if a wiped member has joined the old one again", async () => {
+  test("wipes a member again that has joined the old cluster before the others were wiped", async () => {
     const sim = await Simulation.running();
-    sim.after("reset c1", () => sim.injectFor(60, "unreachable", "c2"));
-    const { error, changes } = await sim.restore(replace);
-    expect(error).toContain("c1 (192.0.2.11) was not emptied");
-    expect(changes).not.toContain("bootstrap c1");
-    await expectSuccess(sim, sim.restore(replace));
+    sim.after("snapshotEtcd c3", () => {
+      for (const hostname of ["c2", "c3"]) sim.injectFor(60, "unreachable", hostname);
+    });
+    const { changes } = await expectSuccess(sim, sim.restore(replace));
+    expect(changes.slice(3)).toEqual(["reset c1", "bootstrap c1"]);
   });
 
   test.each<[string, (sim: Simulation) => unknown, string]>([

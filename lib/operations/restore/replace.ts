@@ -7,7 +7,7 @@ import type { Context } from "../../rollout/model/context.ts";
 import { waitFor } from "../../rollout/model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../../rollout/observe/etcd.ts";
 import { saveEtcdData, sendWipe } from "../wipe.ts";
-import type { Member } from "./lost-quorum.ts";
+import { type Member, readMembers } from "./lost-quorum.ts";
 
 /** Whether a member's etcd works. */
 export const hasQuorum = ({ etcd }: Member) => etcd === "has-quorum";
@@ -27,27 +27,57 @@ export async function assertAllMembersReplaced(context: Context, members: readon
   );
 }
 
+/** A member, and what the user has agreed to erase on it. */
+type Target = Member & { readonly partitions: readonly Partition[] };
+
+/** A member only joins again while most others work, so the second round normally is the last. */
+const maxRounds = 3;
+
 /**
- * Saves the working members' data, and sends all wipes without waiting for a reboot in between: a
- * member that came back empty would join the others again, and the old cluster would live on.
+ * Saves the working members' data, and wipes all members. One that comes back empty while the
+ * others still work joins them again, so the wipes are sent together, and repeated for such a member.
  *
- * @param members - As they are after the prompt, so that the copies have the latest writes.
+ * @param targets - As they are after the prompt, so that the copies have the latest writes.
+ * @param awaitReboot - Waits until a member no longer has the boot ID of its `machine`.
  */
 export async function wipeTogether(
   context: Context,
-  members: readonly (Member & { readonly partitions: readonly Partition[] })[],
+  targets: readonly Target[],
+  awaitReboot: (member: Member) => Promise<void>,
 ): Promise<void> {
+  let pending = targets.filter(({ machine }) => machine);
   const saveAndWipe = async (recheckLease?: () => Promise<void>) => {
-    for (const { node, machine } of members) if (machine) await persistActiveConfig(context, node);
+    for (const { node } of pending) await persistActiveConfig(context, node);
     // After a CORRUPT alarm the members' data differs, so each is saved.
-    for (const { node } of members.filter(hasQuorum)) await saveEtcdData(context, node, "rescued");
+    for (const { node } of pending.filter(hasQuorum)) await saveEtcdData(context, node, "rescued");
     await recheckLease?.();
-    for (const { node, machine, partitions } of members) {
-      if (machine && partitions.length > 0)
-        await sendWipe(context, node, { ...machine, partitions });
-    }
+    await sendWipes(context, pending);
   };
   // Like a reset, it never queues for the lease, which a rollout releases between two nodes.
-  if (members.some(hasQuorum)) await withLeaseIfAvailable(context, "a restore", saveAndWipe);
+  if (pending.some(hasQuorum)) await withLeaseIfAvailable(context, "a restore", saveAndWipe);
   else await saveAndWipe();
+
+  for (let round = 1; ; round++) {
+    for (const member of pending) await awaitReboot(member);
+    const current = await readMembers(
+      context,
+      targets.map(({ node }) => node),
+    );
+    pending = targets
+      .map((target, index) => ({ ...target, ...current[index] }))
+      .filter(({ etcd, partitions }) => etcd !== "empty" && partitions.length > 0);
+    if (pending.length === 0 || round === maxRounds) return;
+    await saveAndWipe();
+  }
+}
+
+/** Sends the wipes in parallel, and lets all of them end before it reports a failure. */
+async function sendWipes(context: Context, targets: readonly Target[]): Promise<void> {
+  const results = await Promise.allSettled(
+    targets.map(({ node, machine, partitions }) =>
+      sendWipe(context, node, { bootId: machine?.bootId, partitions }),
+    ),
+  );
+  const failure = results.find((result) => result.status === "rejected");
+  if (failure) throw failure.reason;
 }

@@ -280,22 +280,20 @@ async function emptyControlPlane(
   await assertAllDeclared(context, restore, members);
   assertLossesNamed(await findDataLosses(context, wipesOf(context, members)), restore.eraseData);
 
+  const awaitReboot = ({ node, machine }: Member) =>
+    waitForReboot(reportingFor(context, node), node, machine?.bootId);
   if (restore.replace) {
     await assertAllMembersReplaced(context, current);
-    await wipeTogether(
-      context,
-      members.map((member, index) => ({ ...member, ...current[index] })),
-    );
-  }
-  for (const { node, machine, partitions } of members) {
-    if (!machine || partitions.length === 0) continue;
-    if (!restore.replace) {
+    const targets = members.map((member, index) => ({ ...member, ...current[index] }));
+    await wipeTogether(context, targets, awaitReboot);
+  } else {
+    const assertNoQuorum = () => readMembersFor(context, restore);
+    for (const member of members.filter(({ partitions }) => partitions.length > 0)) {
+      const { node, machine, partitions } = member;
       await persistActiveConfig(context, node);
-      await sendWipe(context, node, { ...machine, partitions }, () =>
-        readMembersFor(context, restore),
-      );
+      await sendWipe(context, node, { bootId: machine?.bootId, partitions }, assertNoQuorum);
+      await awaitReboot(member);
     }
-    await waitForReboot(reportingFor(context, node), node, machine.bootId);
   }
   const unconfigured = members.filter(({ machine }) => !machine);
   for (const { node, address } of unconfigured) {

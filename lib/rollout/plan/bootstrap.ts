@@ -1,7 +1,7 @@
 /** Decides whether a run starts a new, empty cluster. */
 import type { Declared } from "../model/declared.ts";
 import { runbook } from "../model/wait.ts";
-import { mayHaveJoined, type Observed } from "../observe/observe.ts";
+import { mayHaveJoined, type Observed, type ObservedNode } from "../observe/observe.ts";
 
 interface BootstrapPlan {
   /** The hostname of the node that starts etcd, unless the step finds data after all. */
@@ -9,6 +9,13 @@ interface BootstrapPlan {
   /** Set if the cluster has lost its etcd data. */
   readonly warning?: string;
 }
+
+const isKnownToHaveJoined = (machine: ObservedNode | undefined) =>
+  machine?.state === "configured" && machine.details?.joined === true;
+
+/** Whether an API server or a node shows that the cluster has been bootstrapped. */
+export const showsCluster = ({ api, nodes }: Observed) =>
+  api.state === "ready" || [...nodes.values()].some(isKnownToHaveJoined);
 
 /**
  * Plans the bootstrap, unless something shows that the cluster exists or has existed. A lost
@@ -21,10 +28,7 @@ export function planBootstrap(
   observed: Observed,
   existedBefore: boolean,
 ): BootstrapPlan {
-  const joined = nodes.filter(({ hostname }) => {
-    const machine = observed.nodes.get(hostname);
-    return machine?.state === "configured" && machine.details?.joined;
-  });
+  const joined = nodes.filter(({ hostname }) => isKnownToHaveJoined(observed.nodes.get(hostname)));
   const controlPlane = cluster.controlPlane.map(({ hostname }) => observed.nodes.get(hostname));
   const isEmpty = controlPlane.every((machine) =>
     machine?.state === "configured" ? !mayHaveJoined(machine) : machine?.state === "maintenance",

@@ -23,6 +23,8 @@ export interface Limits {
   /** By hostname. A node that is absent may only get operations whose impact is `none`. */
   readonly nodes: Readonly<Record<string, Impact>>;
   readonly kubernetes: KubernetesScope;
+  /** Whether a new, empty cluster may start. */
+  readonly bootstraps: boolean;
   /**
    * The nodes' generations in Pulumi's state, which only a preview can read. Without them, the
    * update would plan to install a node that the preview showed as blocked.
@@ -39,6 +41,7 @@ export function limitsOf(plan: Plan, generations: ReadonlyMap<string, number>): 
       ...plan.unread.map(({ hostname, impact }) => [hostname, impact]),
     ]),
     kubernetes: kubernetesScopeOf(plan),
+    bootstraps: plan.bootstrapsOn !== undefined,
     generations: Object.fromEntries(generations),
   };
 }
@@ -63,7 +66,9 @@ export function refuseExcess(plan: Plan, confirmed: readonly Limits[]): Plan {
     const upgrade = describeKubernetesUpgrade(plan.kubernetesUpgrade);
     excess.push(aboutCluster(`The preview did not show this upgrade (${upgrade})`));
   }
-  if (excess.length === 0) return plan;
+  // This is no refusal, because only the preview knows from Pulumi's state that a cluster existed.
+  const mayBootstrap = confirmed.every(({ bootstraps }) => bootstraps);
+  if (excess.length === 0) return mayBootstrap ? plan : { ...plan, bootstrapsOn: undefined };
   return { ...plan, refusals: [...plan.refusals, ...excess, aboutCluster(previewAgain)] };
 }
 

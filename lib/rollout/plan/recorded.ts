@@ -16,6 +16,7 @@ import {
   type ObservedNode,
 } from "../observe/observe.ts";
 import { describeMove } from "./addresses.ts";
+import { showsCluster } from "./bootstrap.ts";
 import { type PlanOptions, plan } from "./plan.ts";
 import type { PlannedRun } from "./run.ts";
 import { hideOldValues } from "./show-changes.ts";
@@ -59,9 +60,9 @@ export function planWithRecord(
       generations,
       plan: () => planFor(observeRecord(declared, steps, generations)),
     }),
-    // The record does not show whether its nodes have joined, only whether etcd was started.
-    ...(usesRecord &&
-      !existedBefore && { bootstrapsOn: declared.cluster.controlPlane[0]?.hostname }),
+    // Without a recorded bootstrap, nodes that do not answer may be new.
+    ...(!existedBefore &&
+      !showsCluster(run.observed) && { bootstrapsOn: declared.cluster.controlPlane[0]?.hostname }),
     labeledLater: usesRecord ? [] : result.labeledLater,
     comparedWith: usesRecord ? "record" : "cluster",
     warnings: [

@@ -21,7 +21,12 @@ import {
 import { packageScript } from "../../../lib/util/paths.ts";
 import { defaultSettings, project } from "../../project.ts";
 
-const limits = { nodes: { c1: "live" }, kubernetes: "none", generations: {} } as const;
+const limits = {
+  nodes: { c1: "live" },
+  kubernetes: "none",
+  bootstraps: false,
+  generations: {},
+} as const;
 const binding: Binding = { stack: "home", inputs: {}, limits };
 
 describe("the digests of a stack", () => {
