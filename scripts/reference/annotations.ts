@@ -12,6 +12,8 @@ export const annotations: Record<string, Record<string, string>> = {
       "Hashes of the machine configs that phoebe applied. Any other running config is drift",
     "phoebe.dev/image":
       "The schematic ID and Talos version that the node ran when it last matched the stack",
+    "phoebe.dev/installed":
+      "A boot ID, and the image that an upgrade began to install during that boot",
     "phoebe.dev/generation": "The node's `generation` at its last installation. Defaults to 1",
   },
   "Lease annotations": {

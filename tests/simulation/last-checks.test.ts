@@ -197,11 +197,10 @@ describe("a Talos upgrade", () => {
     expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
   });
 
-  test("uncordons the node if the request is lost", async () => {
+  test("asks for its reboot again if the request is lost", async () => {
     const sim = await pendingUpgrade();
     sim.before("upgrade w1", throwing(noAnswer));
-    expect((await sim.up()).error).toContain("keeps running as before");
-    expect(sim.isCordoned("w1")).toBe(false);
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
   });
 });
 

@@ -229,9 +229,17 @@ export interface TalosClient extends TalosQueries {
   applyConfig(address: string, config: string, options: ApplyOptions): Promise<void>;
   /** Makes one attempt, and returns at once if the node already has the image. */
   pullImage(address: string, image: Image): Promise<void>;
+  /**
+   * Installs an image for the next boot, without rebooting. Talos 1.12 and older reboot regardless.
+   *
+   * @returns False, without sending anything, if talosctl is older than 1.14 and cannot do that.
+   * @throws {ClientError} Of the kind `rejected` if the installer has certainly not finished.
+   */
+  install(address: string, image: string): Promise<boolean>;
   /** Installs and reboots. `force` skips the etcd check of Talos 1.12 and older. */
   upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }): Promise<void>;
-  reboot(address: string): Promise<void>;
+  /** Talos uses kexec by default, which skips the firmware. */
+  reboot(address: string, how?: { kexec: boolean }): Promise<void>;
   /** Wipes partitions, and reboots. */
   reset(address: string, options: ResetOptions): Promise<void>;
   /** @throws {ClientError} Of the kind `rejected` if etcd was certainly not started. */

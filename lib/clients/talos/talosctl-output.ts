@@ -205,6 +205,7 @@ function kindOf(output: string): FailureKind {
   // "unavailable" means temporary: the request can succeed once the other operation has ended.
   if (/already in progress/.test(output)) return "unavailable";
   if (/code = (InvalidArgument|FailedPrecondition)/.test(output)) return "rejected";
+  if (/upgrade failed with exit code|error pulling upgrade image/.test(output)) return "rejected";
   if (/unknown (certificate )?authority|certificate required|bad certificate/.test(output))
     return "untrusted";
   return /x509:|tls:/.test(output) ? "certificate" : "unavailable";

@@ -372,6 +372,17 @@ export class Talosctl implements TalosClient {
     });
   }
 
+  async install(address: string, image: string) {
+    const args = ["upgrade", "--image", image, "--drain=false", "--wait=false", "--no-reboot"];
+    try {
+      await this.call(address, args, { timeout: hourInSeconds });
+      return true;
+    } catch (error) {
+      if ((error as Error).message.includes("unknown flag: --no-reboot")) return false;
+      throw error;
+    }
+  }
+
   async upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }) {
     const args = ["upgrade", "--image", image, "--drain=false", "--wait=false"];
     if (!how.kexec) args.push("--reboot-mode=powercycle");
@@ -379,8 +390,8 @@ export class Talosctl implements TalosClient {
     await this.call(address, args, { timeout: hourInSeconds });
   }
 
-  async reboot(address: string) {
-    await this.call(address, ["reboot", "--wait=false"]);
+  async reboot(address: string, { kexec } = { kexec: true }) {
+    await this.call(address, ["reboot", "--wait=false", ...(kexec ? [] : ["--mode=powercycle"])]);
   }
 
   async reset(address: string, { partitions, graceful }: ResetOptions) {

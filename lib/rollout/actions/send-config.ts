@@ -209,6 +209,7 @@ export async function sendReboot(
   node: NodeSpec,
   bootId: string | undefined,
   recheckSafety: RecheckSafety,
+  how?: { kexec: boolean },
 ): Promise<void> {
   let wasSent = false;
   await waitFor(context, `${nameOf(node)} to reboot`, async () => {
@@ -216,7 +217,7 @@ export async function sendReboot(
     await recheckSafety();
     context.log(`rebooting ${node.hostname}`);
     wasSent = true;
-    await context.talos.reboot(node.address);
+    await context.talos.reboot(node.address, how);
   });
 }
 

@@ -1,23 +1,17 @@
 /** Brings a running node to the declared Talos version and schematic. */
 
 import { isOlder } from "../../util/versions.ts";
-import type { RecheckSafety } from "../gates/gates.ts";
+import { StalePlanError } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
-import { isControlPlane, nameOf } from "../model/declared.ts";
+import { isControlPlane, type NodeSpec, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
-import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { selectDisruption, selectRebootVerification } from "../plan/change-verification.ts";
-import {
-  beforeChangeOf,
-  type ChangeTarget,
-  changeNode,
-  type NotApplied,
-  tryTransition,
-} from "./change.ts";
+import { beforeChangeOf, type ChangeTarget, changeNode, tryTransition } from "./change.ts";
+import { type Installation, installAndReboot } from "./install-upgrade.ts";
 import { pullInstaller } from "./pull-images.ts";
-import { isRebooting, persistActiveConfig } from "./send-config.ts";
 import { readSystemState, verifyNode, waitForReboot } from "./verify.ts";
 
 /**
@@ -53,45 +47,22 @@ export async function upgradeTalos(context: Context, target: ChangeTarget): Prom
     configs: [], // An upgrade applies no machine config.
   };
   await changeNode(context, target, request, async (recheckSafety) => {
-    const notApplied = await installAndReboot(context, target, recheckSafety);
-    if (!notApplied) await verifyUpgrade(context, target);
-    return notApplied;
+    const installation = await installAndReboot(context, target, recheckSafety);
+    if (installation.outcome === "refused")
+      return { message: `${notInstalled(node, installation.cause)} It keeps running as before.` };
+    await verifyUpgrade(context, target, installation);
+    return undefined;
   });
 }
 
-async function installAndReboot(
+const notInstalled = (node: NodeSpec, cause: string) =>
+  `${nameOf(node)} did not install ${node.installerImage}: ${cause}.`;
+
+async function verifyUpgrade(
   context: Context,
-  { node, observedNode }: ChangeTarget,
-  recheckSafety: RecheckSafety,
-): Promise<NotApplied | undefined> {
-  // `force` skips Talos's own etcd quorum check.
-  const force = context.cluster.allowQuorumLoss || !mayHaveJoined(observedNode);
-  await persistActiveConfig(context, node);
-  await recheckSafety();
-
-  context.report({ type: "phase", phase: "upgrading" });
-  context.log(`installing Talos ${node.talosVersion} on ${node.hostname}, then rebooting`);
-  // Unlike a config change, an upgrade reboots through the firmware by default. Otherwise a version
-  // that boots only by kexec would be discovered at the next power failure, on all nodes at once.
-  // Never retried: a second installation without a reboot overwrites the rollback image.
-  const error = await attempt(
-    context.talos.upgrade(node.address, node.installerImage, { kexec: node.kexec, force }),
-  );
-  if (
-    !error ||
-    (await waitFor(context, nameOf(node), () =>
-      isRebooting(context, node, observedNode.details?.bootId),
-    ))
-  )
-    return undefined;
-  return {
-    message:
-      `${nameOf(node)} did not install ${node.installerImage}: ${error.message}. It keeps ` +
-      "running as before.",
-  };
-}
-
-async function verifyUpgrade(context: Context, target: ChangeTarget): Promise<void> {
+  target: ChangeTarget,
+  installation: Installation,
+): Promise<void> {
   const { node, observedNode, configAfterUpgrade } = target;
   await waitForReboot(context, node, observedNode.details?.bootId, {
     // Servers spend minutes in their firmware.
@@ -111,6 +82,13 @@ async function verifyUpgrade(context: Context, target: ChangeTarget): Promise<vo
     if (mayHaveJoined(observedNode)) await tryTransition(context, node, recordImage(node));
     return;
   }
+  if (installation.outcome === "inherited")
+    throw new StalePlanError(`An earlier run did not finish installing on ${nameOf(node)}.`);
+  if (installation.outcome === "unanswered")
+    throw new RolloutError(
+      `${notInstalled(node, installation.cause)} It has rebooted into its previous system. Run ` +
+        "pulumi up again.",
+    );
   throw new RolloutError(
     `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, ` +
       `schematic ${system.schematicId.slice(0, 12)}. Either the new one did not boot, or Talos ` +

@@ -109,6 +109,7 @@ const keys = {
   unverified: "phoebe.dev/unverified",
   configHashes: "phoebe.dev/config-hashes",
   image: "phoebe.dev/image",
+  installed: "phoebe.dev/installed",
   generation: "phoebe.dev/generation",
 } as const;
 
@@ -146,7 +147,9 @@ function parseChange(text: string | undefined): PendingChange | undefined {
 
 const changeIn = (node: NodeState) => ("change" in node ? node.change : undefined);
 
-const imageIdOf = ({ schematicId, talosVersion }: TalosImage) => `${schematicId}:${talosVersion}`;
+/** Identifies an image in annotations. */
+export const imageIdOf = ({ schematicId, talosVersion }: TalosImage) =>
+  `${schematicId}:${talosVersion}`;
 
 /** Whether phoebe has started to drain or change a node, and has not verified it since. */
 export const isUnverified = (node: KubernetesNode | undefined) =>
@@ -181,6 +184,18 @@ export function hasConfigDrifted(node: KubernetesNode | undefined, active: strin
 /** Whether this is the image that a node ran when it last matched its declaration. */
 export const isRecordedImage = (node: KubernetesNode | undefined, image: TalosImage) =>
   nodeStateOf(node).imageId === imageIdOf(image);
+
+/**
+ * The ID of the image that phoebe may have installed since this boot began, and that the next boot
+ * would start. It is independent of the states above, and ends with any reboot.
+ */
+export function pendingInstallationOf(
+  node: KubernetesNode | undefined,
+  bootId = node?.status.nodeInfo.bootID,
+): string | undefined {
+  const [recordedBootId, imageId] = node?.metadata.annotations?.[keys.installed]?.split(" ") ?? [];
+  return recordedBootId === bootId ? imageId : undefined;
+}
 
 /** The IDs of the volumes, kernel modules and sysctls that a Node's pending change affects. */
 export const unverifiedOsSettingsOf = (node: KubernetesNode | undefined) =>
@@ -332,9 +347,17 @@ export function recordOutageRepair(config: string): Transition {
   return () => ({ configHashes: hashProtectedSettings(config) });
 }
 
+/** Before an upgrade's installation. Without an image, it records that none is pending. */
+export function recordInstallation(
+  bootId: string | undefined,
+  imageId: string | undefined,
+): Transition {
+  return () => ({ installed: imageId ? `${bootId} ${imageId}` : null });
+}
+
 /** After an upgrade has passed verification. */
 export function recordImage(image: TalosImage): Transition {
-  return () => ({ image: imageIdOf(image) });
+  return () => ({ image: imageIdOf(image), installed: null });
 }
 
 /** Before a reinstall. The machine may boot another Talos from its disk, which is not drift. */

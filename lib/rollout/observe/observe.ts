@@ -11,7 +11,7 @@ import { hostOf } from "../../util/address.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "../model/declared.ts";
-import { isUnverified } from "../model/node-state.ts";
+import { isUnverified, pendingInstallationOf } from "../model/node-state.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
@@ -361,6 +361,7 @@ function needsDetails(
     !kubeNode ||
     !isNodeReady(kubeNode) ||
     isUnverified(kubeNode) ||
+    pendingInstallationOf(kubeNode) ||
     runsOtherImage(node, observedNode)
   )
     return true;

@@ -5,7 +5,7 @@
  *
  *               config change                         Talos upgrade               phoebe reboot
  *   gates       selectDisruption, selectGating        selectGating                selectGating
- *   send        selectDelivery                        install, reboot             reboot
+ *   send        selectDelivery                        install, recheck, reboot    reboot
  *   verify      selectVerification, selectPatience    selectRebootVerification    the same
  *   roll back   selectRollbackRule, selectRollback    never                       never
  *

@@ -11,6 +11,7 @@ import {
   hasRebooted,
   isUnverified,
   pendingChangeOf,
+  pendingInstallationOf,
   unverifiedOsSettingsOf,
 } from "../model/node-state.ts";
 import type { Operation, Phase } from "../model/plan.ts";
@@ -148,7 +149,7 @@ function findOrderWarnings([first, second]: readonly Task[]): string[] {
 
 /** Plans repair, upgrade and config change, each against the state after the previous one. */
 function planTasks(node: NodeSpec, observedNode: ConfiguredNode, inputs: PlanInputs): Task[] {
-  const upgrade = inputs.held.talos ? undefined : planUpgrade(node, observedNode);
+  const upgrade = inputs.held.talos ? undefined : planUpgrade(node, observedNode, inputs);
   const repair = planRepair(node, observedNode, upgrade, inputs);
   const config = repair?.config ?? observedNode.active;
 
@@ -178,8 +179,14 @@ function planTasks(node: NodeSpec, observedNode: ConfiguredNode, inputs: PlanInp
   return tasks;
 }
 
-function planUpgrade(node: NodeSpec, observedNode: ConfiguredNode): Operation | undefined {
-  if (!runsOtherImage(node, observedNode)) return undefined;
+function planUpgrade(
+  node: NodeSpec,
+  observedNode: ConfiguredNode,
+  { observed }: PlanInputs,
+): Operation | undefined {
+  // After a revert, the node runs the declared image, but its next boot may start another.
+  const pending = pendingInstallationOf(nodeObjectOf(observed, node), observedNode.details?.bootId);
+  if (!runsOtherImage(node, observedNode) && !pending) return undefined;
   return {
     type: "upgrade",
     from: observedNode.talosVersion,

@@ -73,6 +73,8 @@ export class Machine {
   image: Image;
   /** The Talos image on the disk. */
   installed: Image | undefined;
+  /** Counts the upgrades that were installed. */
+  installations = 0;
   /** The config in use. Undefined in maintenance mode. */
   active: MachineConfig | undefined;
   /** The config on the disk, which the next boot uses. */
@@ -291,6 +293,12 @@ export class Machine {
       this.installed = parseInstaller(this.active?.machine.install.image);
       this.reboot();
     });
+  }
+
+  /** Writes an upgrade to the disk, for the next boot. */
+  install(image: Image): void {
+    this.installations++;
+    if (!this.faults.has("upgradeFallsBack")) this.installed = image;
   }
 
   apply(config: MachineConfig, mode: "no-reboot" | "staged"): void {

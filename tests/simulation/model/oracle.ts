@@ -7,7 +7,7 @@
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import type { Cluster } from "./cluster.ts";
 import { Disruptions } from "./disruptions.ts";
-import type { Image, Machine } from "./machine.ts";
+import { type Image, installerOf, type Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig, secretMarker } from "./machine-config.ts";
 import { findUnshownCall, findUnshownChange, findUnshownVersion } from "./plan-lines.ts";
 import type { Process, Run } from "./process.ts";
@@ -48,6 +48,7 @@ export class Oracle {
   readonly #cluster: Cluster;
   readonly #disruptions: Disruptions;
   readonly #tries = new Map<Machine, { process: Process; at: number }>();
+  readonly #installations = new Map<Machine, string>();
   readonly #bootstrappers = new Set<Process>();
 
   constructor(cluster: Cluster) {
@@ -132,8 +133,8 @@ export class Oracle {
     }
   }
 
-  onUpgrade(process: Process, machine: Machine, { talosVersion }: Image): void {
-    this.#checkNextBoot(process, machine);
+  onUpgradeInstall(process: Process, machine: Machine, { talosVersion }: Image): void {
+    this.#checkManaged(process, machine);
     if (!this.#hasJoined(machine)) return;
     this.#checkVersionPath(
       process.run,
@@ -141,6 +142,23 @@ export class Oracle {
       machine.image.talosVersion,
       talosVersion,
     );
+  }
+
+  /** Reports a repeated installation, which overwrites the system that the machine runs. */
+  onInstalled({ run }: Process, machine: Machine, image: Image): void {
+    // Without the API, or outside a cluster, phoebe has nowhere to record the first one.
+    if (!this.#hasJoined(machine) || run.isBringUp || this.#disruptions.isOutage) return;
+    if (installerOf(image) === installerOf(machine.image)) return;
+    const installation = `${machine.bootId} ${installerOf(image)}`;
+    if (this.#installations.get(machine) === installation)
+      this.report(`install: ${machine.hostname} gets the same image twice without a reboot`);
+    this.#installations.set(machine, installation);
+  }
+
+  /** The reboot of an upgrade. */
+  onUpgrade(process: Process, machine: Machine): void {
+    this.#checkNextBoot(process, machine);
+    if (!this.#hasJoined(machine)) return;
     this.#disruptions.check(process, machine, "reboot");
     this.#disruptions.checkSnapshot(process, machine);
   }
@@ -248,6 +266,8 @@ export class Oracle {
       const differences = [
         machine.image.talosVersion !== node.talosVersion && "Talos version",
         machine.image.schematicId !== node.schematicId && "schematic",
+        installerOf(machine.installed ?? machine.image) !== installerOf(machine.image) &&
+          "image on its disk",
         machine.active?.text !== config.text && "active config",
         machine.persisted?.text !== config.text && "persisted config",
         machine.bootConfig?.specs.boot !== config.specs.boot && "config at boot",

@@ -19,7 +19,7 @@ import {
   parseConfig,
   patchConfig,
 } from "./machine-config.ts";
-import type { Oracle } from "./oracle.ts";
+import { isOlder, type Oracle } from "./oracle.ts";
 import { noAnswer, type Process } from "./process.ts";
 import * as status from "./talos-status.ts";
 
@@ -329,20 +329,52 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
     return this.query("pullImage", address, (machine) => machine.pull(image));
   }
 
+  /** Tests match its start by `install c1`, and its end by `installed c1`. */
+  async install(address: string, installer: string) {
+    const { cluster, process } = this;
+    const seconds = cluster.scheduler.randomBetween(20, 40);
+    const begin = () => {
+      const machine = this.#beginInstallation(this.connect(address), installer);
+      if (isOlder(machine.image.talosVersion, "v1.13.0"))
+        this.#oracle.report("install: it reboots");
+      const { boots } = machine;
+      // Talos stops the installer when the client exits, but does not notice a silent drop.
+      cluster.scheduler.after(seconds, () => {
+        if (process.exitedAt || machine.boots !== boots || machine.stage !== "running") return;
+        this.#oracle.onInstalled(process, machine, parseInstaller(installer));
+        machine.install(parseInstaller(installer));
+      });
+      return boots;
+    };
+    const boots = await process.call(this.callName("install", address), begin, true);
+    await process.sleep(seconds);
+    return this.query("installed", address, (machine) => {
+      if (machine.boots !== boots || machine.stage !== "running") throw noAnswer;
+      return true;
+    });
+  }
+
+  #beginInstallation(machine: Machine, installer: string): Machine {
+    if (!machine.runsServices) throw new ClientError("rejected", "cri is not running");
+    machine.pull({ reference: installer, namespace: "system" });
+    this.#oracle.onUpgradeInstall(this.process, machine, parseInstaller(installer));
+    return machine;
+  }
+
   upgrade(address: string, installer: string) {
     return this.#changeAt("upgrade", address, (machine) => {
-      if (!machine.runsServices) throw new ClientError("rejected", "cri is not running");
-      machine.pull({ reference: installer, namespace: "system" });
-      const image = parseInstaller(installer);
-      this.#oracle.onUpgrade(this.process, machine, image);
-      if (!machine.faults.has("upgradeFallsBack")) machine.installed = image;
+      this.#beginInstallation(machine, installer);
+      this.#oracle.onUpgrade(this.process, machine);
+      machine.install(parseInstaller(installer));
       machine.reboot();
     });
   }
 
-  reboot(address: string) {
-    return this.#changeAt("reboot", address, (machine) => {
-      this.#oracle.onReboot(this.process, machine);
+  /** Only an upgrade says `how`. Its reboot is named `upgrade c1`. */
+  reboot(address: string, how?: { kexec: boolean }) {
+    return this.#changeAt(how ? "upgrade" : "reboot", address, (machine) => {
+      if (how) this.#oracle.onUpgrade(this.process, machine);
+      else this.#oracle.onReboot(this.process, machine);
       machine.reboot();
     });
   }

@@ -1,6 +1,6 @@
 /** The exact talosctl commands that reboot a node, erase its data or change etcd. */
 import { beforeEach, expect, test, vi } from "vitest";
-import { runProgram } from "../../../../lib/clients/process.ts";
+import { ProgramError, runProgram } from "../../../../lib/clients/process.ts";
 import { Talosctl } from "../../../../lib/clients/talos/talosctl.ts";
 
 vi.mock("../../../../lib/clients/process.ts", async (original) => ({
@@ -17,6 +17,16 @@ beforeEach(() => void vi.mocked(runProgram).mockReset().mockResolvedValue(""));
 
 test.each<[string, () => Promise<unknown>, string]>([
   ["a reboot", () => talos.reboot(node), "reboot --wait=false"],
+  [
+    "a reboot through the firmware",
+    () => talos.reboot(node, { kexec: false }),
+    "reboot --wait=false --mode=powercycle",
+  ],
+  [
+    "an installation",
+    () => talos.install(node, "installer"),
+    "upgrade --image installer --drain=false --wait=false --no-reboot",
+  ],
   [
     "an upgrade",
     () => talos.upgrade(node, "installer", { kexec: true, force: false }),
@@ -70,4 +80,17 @@ test("a reset without partitions is not sent, because it would wipe the whole di
 test("a directory that cannot be listed does not count as empty", async () => {
   vi.mocked(runProgram).mockRejectedValue(new Error("permission denied"));
   await expect(talos.listFiles(node, "/var/lib/rook")).rejects.toThrow("permission denied");
+});
+
+test("talosctl 1.13 cannot install without a reboot", async () => {
+  vi.mocked(runProgram).mockRejectedValue(new ProgramError("unknown flag: --no-reboot"));
+  expect(await talos.install(node, "installer")).toBe(false);
+});
+
+test.each([
+  ["rejected", "error during upgrade: node 192.0.2.1: upgrade failed with exit code 1"],
+  ["unavailable", "error during upgrade: rpc error: code = Unavailable desc = EOF"],
+])("an installation is %s after %s", async (kind, output) => {
+  vi.mocked(runProgram).mockRejectedValue(new ProgramError(output));
+  await expect(talos.install(node, "installer")).rejects.toMatchObject({ kind });
 });

@@ -1,0 +1,127 @@
+/**
+ * Installs another Talos on a running node, and reboots it. These are two requests, because an
+ * installation takes a minute or more, and the gates must hold at the reboot.
+ *
+ * Talos does not say whether an installation awaits its reboot, and a second one overwrites the
+ * system that the node could fall back to. So each is recorded on the Node before it begins, and
+ * one that may have finished is never repeated: the reboot shows whether it had.
+ */
+
+import { failedAs, RetryableError } from "../../util/errors.ts";
+import { isOlder } from "../../util/versions.ts";
+import { type RecheckSafety, StalePlanError } from "../gates/gates.ts";
+import type { Context } from "../model/context.ts";
+import { nameOf } from "../model/declared.ts";
+import {
+  applyTransition,
+  imageIdOf,
+  pendingInstallationOf,
+  recordInstallation,
+} from "../model/node-state.ts";
+import { attempt, RolloutError, sleep, waitFor } from "../model/wait.ts";
+import { getNode, withApi } from "../observe/kubernetes.ts";
+import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
+import { type ChangeTarget, tryTransition } from "./change.ts";
+import { isRebooting, persistActiveConfig, sendReboot } from "./send-config.ts";
+
+/** What is known about an installation. Unless it was `refused`, the node is rebooting. */
+export type Installation =
+  | { readonly outcome: "finished" }
+  /** An earlier run began it, and may have been killed before it had finished. */
+  | { readonly outcome: "inherited" }
+  /** `refused` certainly installed nothing. `unanswered` may have. */
+  | { readonly outcome: "refused" | "unanswered"; readonly cause: string };
+
+/** How long an installer may go on after its connection has dropped, at most. */
+const installerSeconds = 60;
+
+/**
+ * Installs the node's declared image, checks the gates again, and asks for the reboot.
+ *
+ * @throws {RolloutError} If a gate does not pass. It says if the next boot starts the new image.
+ */
+export async function installAndReboot(
+  context: Context,
+  target: ChangeTarget,
+  recheckSafety: RecheckSafety,
+): Promise<Installation> {
+  const { node, observedNode } = target;
+  const bootId = observedNode.details?.bootId;
+  await persistActiveConfig(context, node);
+  await recheckSafety();
+  context.report({ type: "phase", phase: "upgrading" });
+
+  const earlier = await replaceRecord(context, target, imageIdOf(node));
+  // A revert is always installed: a reboot alone could start the image that it replaces.
+  const isInherited = earlier === imageIdOf(node) && runsOtherImage(node, observedNode);
+  const installation = isInherited
+    ? ({ outcome: "inherited" } as const)
+    : await install(context, target);
+  if (installation === "rebooting") return { outcome: "finished" };
+  if (installation.outcome === "refused") {
+    await tryTransition(context, node, recordInstallation(bootId, earlier));
+    return installation;
+  }
+
+  try {
+    await persistActiveConfig(context, node);
+    // Unlike a config change, an upgrade reboots through the firmware by default. Otherwise a
+    // version that boots only by kexec would be found at the next power failure, on all nodes.
+    await sendReboot(context, node, bootId, recheckSafety, { kexec: node.kexec });
+  } catch (error) {
+    if (!(error instanceof RolloutError) || error instanceof StalePlanError) throw error;
+    const state = installation.outcome === "finished" ? "has" : "may have";
+    throw new RolloutError(
+      `${nameOf(node)} ${state} Talos ${node.talosVersion} installed for its next boot, and was ` +
+        `not rebooted. The next pulumi up finishes or reverts that. ${error.message}`,
+    );
+  }
+  return installation;
+}
+
+/** Records the installation, if there is a Node to hold it. Returns the earlier one's image ID. */
+async function replaceRecord(context: Context, target: ChangeTarget, imageId: string) {
+  const { node, observedNode, api } = target;
+  if (api !== "ready" || !mayHaveJoined(observedNode)) return undefined;
+  const bootId = observedNode.details?.bootId;
+  const kubeNode = await withApi(context, (client) => getNode(client, node));
+  if (!kubeNode) return undefined;
+  const earlier = pendingInstallationOf(kubeNode, bootId);
+  await withApi(context, (client) =>
+    applyTransition(client, kubeNode, recordInstallation(bootId, imageId)),
+  );
+  return earlier;
+}
+
+/** Sends the installation once. It is never retried. */
+async function install(
+  context: Context,
+  { node, observedNode }: ChangeTarget,
+): Promise<Installation | "rebooting"> {
+  const { talos, cluster } = context;
+  const send = async () => {
+    const canSeparate = !isOlder(observedNode.talosVersion, "v1.13.0");
+    if (canSeparate && (await talos.install(node.address, node.installerImage))) return "installed";
+    context.log(
+      `${node.hostname} reboots as soon as it has installed. Checking again in between needs ` +
+        "Talos 1.13 and talosctl 1.14",
+    );
+    // `force` skips Talos's own etcd quorum check.
+    const force = cluster.allowQuorumLoss || !mayHaveJoined(observedNode);
+    await talos.upgrade(node.address, node.installerImage, { kexec: node.kexec, force });
+    return "rebooting";
+  };
+
+  context.log(`installing Talos ${node.talosVersion} on ${node.hostname}`);
+  const result = await attempt(send());
+  if (!(result instanceof RetryableError))
+    return result === "installed" ? { outcome: "finished" } : result;
+  if (failedAs(result, "rejected")) return { outcome: "refused", cause: result.message };
+
+  context.log(`it is unknown whether ${node.hostname} has installed it: ${result.message}`);
+  await sleep(context, Math.min(installerSeconds, cluster.nodeTimeoutSeconds / 2));
+  const hasRebooted = await waitFor(context, nameOf(node), () =>
+    isRebooting(context, node, observedNode.details?.bootId),
+  );
+  return hasRebooted ? "rebooting" : { outcome: "unanswered", cause: result.message };
+}
