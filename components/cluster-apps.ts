@@ -24,8 +24,8 @@ export interface ClusterAppsArgs {
   readonly observed: ObservedApps;
   /** How steps reach the cluster. */
   readonly access: AppAccess;
-  /** The steps that configure the nodes. Every release except the CNI waits for them. */
-  readonly nodesConfigured: readonly pulumi.Resource[];
+  /** The rollout's steps that the CNI's release, and that the other releases, wait for. */
+  readonly waitsFor: Readonly<Record<"cni" | "others", readonly pulumi.Resource[]>>;
 }
 
 /**
@@ -40,7 +40,7 @@ export class ClusterApps extends pulumi.ComponentResource {
   constructor(name: string, args: ClusterAppsArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:ClusterApps", name, {}, opts);
     this.#args = args;
-    const { stack, nodesConfigured } = args;
+    const { stack, waitsFor } = args;
     const { missingObjects } = args.observed;
     const { managed, createOnly } = prerequisitesOf(stack);
     const fluxNamespaces = createOnly.filter(({ kind }) => kind === "Namespace");
@@ -65,7 +65,7 @@ export class ClusterApps extends pulumi.ComponentResource {
     for (const release of stack.releases.filter(({ lifecycle }) => lifecycle !== "crds")) {
       const component = this.#createRelease(release, [
         ...stages,
-        ...(release.cni ? [] : nodesConfigured),
+        ...(release.cni ? waitsFor.cni : waitsFor.others),
         ...(this.cni ? [this.cni] : []),
         ...release.after.flatMap((other) => releases.get(other) ?? []),
       ]);

@@ -7,14 +7,17 @@
  *      └─ control plane: Talos version, one node at a time
  *         └─ Kubernetes version
  *            └─ control plane: machine config, one node at a time
- *               ├─ workers, in batches of `maxUnavailableWorkers` ───────┐
- *               └─ bootstrap                                             ├─ other releases
- *                  └─ kubeconfig ── namespaces, CRDs, manifests ── CNI ──┤
- *                                                                        └─ ready ── backup
+ *               ├─ workers, in batches of `maxUnavailableWorkers` ──┬─ ready ── backup
+ *               └─ bootstrap ───────────────────────────────────────┘    │
+ *                  └─ kubeconfig ── namespaces, CRDs, manifests ──────── CNI ── other releases
  * ```
  *
  * A worker gets its Talos version and its config in one step. In a new cluster, the nodes' steps
  * wait only for the schematics and secrets, except that workers keep to `maxUnavailableWorkers`.
+ *
+ * No node is Ready without a CNI. So unless it is known to be healthy, `ready` waits for the CNI,
+ * and the other releases wait for it and for the nodes' configs. If the CNI of a running cluster is
+ * missing or unhealthy, its release may be the repair, and does not even wait for `bootstrap`.
  */
 
 import { Provider as CommandProvider } from "@pulumi/command/provider.js";
@@ -25,7 +28,7 @@ import { type ClusterSettings, isControlPlane } from "../lib/rollout/model/decla
 import { workerBatchesOf } from "../lib/rollout/plan/steps.ts";
 import { snapshotsIn } from "../lib/rollout/snapshot-store.ts";
 import { Bootstrap } from "./bootstrap.ts";
-import { ClusterApps } from "./cluster-apps.ts";
+import { ClusterApps, type ClusterAppsArgs } from "./cluster-apps.ts";
 import { ClusterSecrets } from "./cluster-secrets.ts";
 import { Kubeconfig } from "./kubeconfig.ts";
 import { KubernetesProvider } from "./kubernetes-provider.ts";
@@ -108,6 +111,7 @@ export class TalosCluster extends pulumi.ComponentResource {
       dependsOn: configStepsOf(controlPlane),
     });
 
+    const apiAvailable = planned.cniState === "missing-or-unhealthy" ? [] : [bootstrap];
     // A preview of a running cluster has nothing to wait for. Starting the Kubernetes plugin at
     // once makes it up to a tenth faster (`npm run bench`).
     const isLivePreview = pulumi.runtime.isDryRun() && observed.api.state === "ready";
@@ -121,7 +125,7 @@ export class TalosCluster extends pulumi.ComponentResource {
         talosCredentials: secrets.talosCredentials,
         previewCredentials: secrets.kubernetesCredentials,
       },
-      { parent: this, dependsOn: isLivePreview ? [] : bootstrap },
+      { parent: this, dependsOn: isLivePreview ? [] : apiAvailable },
     );
 
     const provider = new KubernetesProvider(
@@ -134,21 +138,31 @@ export class TalosCluster extends pulumi.ComponentResource {
       },
       { parent: this },
     );
-    const { cni } = new ClusterApps(
-      "apps",
-      {
-        stack,
-        observed: planned.apps,
-        access: { cluster, kubeconfig: kubeconfig.forStack, secrets: secretsToHide(stack) },
-        nodesConfigured: configStepsOf([...controlPlane, ...workers]),
-      },
-      { parent: this, providers: [provider], dependsOn: bootstrap },
-    );
+    const createApps = (waitsFor: ClusterAppsArgs["waitsFor"]) =>
+      new ClusterApps(
+        "apps",
+        {
+          stack,
+          observed: planned.apps,
+          access: { cluster, kubeconfig: kubeconfig.forStack, secrets: secretsToHide(stack) },
+          waitsFor,
+        },
+        { parent: this, providers: [provider], dependsOn: apiAvailable },
+      );
+    const createReady = (cni?: pulumi.Resource) =>
+      new Step("ready", step("ready"), {
+        parent: this,
+        dependsOn: [bootstrap, ...configStepsOf(workers), ...(cni ? [cni] : [])],
+      });
 
-    const ready = new Step("ready", step("ready"), {
-      parent: this,
-      dependsOn: [bootstrap, ...configStepsOf(workers), ...(cni ? [cni] : [])],
-    });
+    let ready: Step;
+    if (planned.cniState === "healthy") {
+      ready = createReady();
+      createApps({ cni: [ready], others: [ready] });
+    } else {
+      const { cni } = createApps({ cni: [], others: configStepsOf([...controlPlane, ...workers]) });
+      ready = createReady(cni);
+    }
     // This takes only the first etcd snapshot. Upgrades take their own.
     const backup = new Step("backup", step("backup"), { parent: this, dependsOn: ready });
 

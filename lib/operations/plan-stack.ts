@@ -7,6 +7,8 @@ import { type Connection, connect, type RealContext } from "../rollout/connect.t
 import { declare, settingsOf } from "../rollout/declare.ts";
 import type { Declared } from "../rollout/model/declared.ts";
 import { addAppFindings } from "../rollout/model/plan.ts";
+import { orUnknown } from "../rollout/model/wait.ts";
+import { isCniHealthy } from "../rollout/observe/cni.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
 import { type PlannedRun, planRun } from "../rollout/plan/run.ts";
 
@@ -16,6 +18,11 @@ export interface PlannedStack extends PlannedRun {
   readonly stack: OpenedStack;
   readonly declared: Declared;
   readonly apps: ObservedApps;
+  /**
+   * Decides whether the releases wait for the nodes. Undefined if no node changes, or if there is
+   * no Kubernetes API to ask, as in a new cluster.
+   */
+  readonly cniState?: "healthy" | "missing-or-unhealthy";
 }
 
 type Options = Pick<Connection, "log" | "signal">;
@@ -52,5 +59,25 @@ export async function planStack(
   const apps = plan.isNewCluster
     ? absentApps(stack)
     : await observeApps(api.state === "ready" ? context.kubernetes(api.address) : undefined, stack);
-  return { stack, declared, observed, hasSnapshot, apps, plan: addAppFindings(plan, apps) };
+  const cniState = await readCniState(context, { plan, observed });
+  return {
+    stack,
+    declared,
+    observed,
+    hasSnapshot,
+    apps,
+    cniState,
+    plan: addAppFindings(plan, apps),
+  };
+}
+
+async function readCniState(
+  context: RealContext,
+  { plan, observed: { api } }: PlannedRun,
+): Promise<PlannedStack["cniState"]> {
+  if (api.state !== "ready" || (plan.actions.length === 0 && !plan.kubernetesUpgrade))
+    return undefined;
+  // Without an answer, the releases wait.
+  const isHealthy = await orUnknown(isCniHealthy(context.kubernetes(api.address), api.nodes));
+  return isHealthy === false ? "missing-or-unhealthy" : "healthy";
 }

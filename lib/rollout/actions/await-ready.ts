@@ -12,13 +12,13 @@ import {
 } from "../model/node-state.ts";
 import type { NodeEntry } from "../model/step.ts";
 import { attempt, orUnknown, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
+import { hasCni } from "../observe/cni.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
 import { messagesOf } from "../observe/health.ts";
 import {
   anyApiServer,
   findNode,
   getNode,
-  hasCni,
   listNodes,
   readyApiServer,
   withApi,

@@ -16,11 +16,11 @@ import {
   pendingChangeOf,
   requiredOsSettingsOf,
 } from "../model/node-state.ts";
+import { hasCni } from "./cni.ts";
 import { type Condition, nodeSubject, type Reading, readStages, type Stages } from "./health.ts";
 import {
   anyApiServer,
   getNode,
-  hasCni,
   isNodeReady,
   isPodReady,
   listPodsOn,

@@ -97,17 +97,6 @@ export const isNodeReady = ({ status }: KubernetesNode) =>
 export const isPodReady = (pod: Pod) =>
   pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;
 
-/** Whether a CNI plugin is installed. Until then no Node can be Ready. */
-export async function hasCni(api: KubernetesClient): Promise<boolean> {
-  type DaemonSet = {
-    spec: { template: { spec: { volumes?: { hostPath?: { path: string } }[] } } };
-  };
-  const daemonSets = await listItems<DaemonSet>(api, "/apis/apps/v1/daemonsets");
-  return daemonSets.some(({ spec }) =>
-    spec.template.spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni")),
-  );
-}
-
 /**
  * Whether a kubelet has ever reported this Node's status. The object's existence does not prove
  * that, because users can create a Node in advance to give it labels.

@@ -17,6 +17,7 @@ import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { fillConfig, renderConfigs } from "../../../lib/config/machines/render.ts";
 import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
 import { type Bundle, bundleValues, privateValuesOf } from "../../../lib/config/secrets/bundle.ts";
+import type { PlannedStack } from "../../../lib/operations/plan-stack.ts";
 import { absentApps, type ObservedApps } from "../../../lib/releases/observe.ts";
 import { declare } from "../../../lib/rollout/declare.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
@@ -131,10 +132,11 @@ function observedCluster(drifted?: string): Observed {
 async function register(
   observed = observedCluster(),
   apps: ObservedApps = { releases: new Map(), warnings: [], refusals: [] },
+  cniState?: PlannedStack["cniState"],
 ): Promise<void> {
   registrations.clear();
   const declared = declare(stack);
-  const planned = { stack, declared, observed, apps, plan: plan(declared, observed) };
+  const planned = { stack, declared, observed, apps, cniState, plan: plan(declared, observed) };
   const loaded = { ...stack, plan: async () => planned };
   const { talosconfig } = new TalosCluster("home", { stack: loaded });
   // The outputs resolve only after all of the children have been constructed.
@@ -196,6 +198,20 @@ describe("the order", () => {
     expect(waitsFor("w3-config", "w2-config")).toBe(true);
     for (const name of ["ready", "web/site"]) expect(waitsFor(name, "w3-config"), name).toBe(true);
     expect(waitsFor("ready", "kube-system/cilium")).toBe(true);
+  });
+
+  test("while the CNI is healthy, every release waits until the nodes are done", async () => {
+    onTestFinished(() => register());
+    await register(observedCluster("w1"), undefined, "healthy");
+    expectChain("w3-config", "ready", "kube-system/cilium", "web/site");
+  });
+
+  test("a missing or unhealthy CNI waits for no node, unlike the other releases", async () => {
+    onTestFinished(() => register());
+    await register(observedCluster("w1"), undefined, "missing-or-unhealthy");
+    expect(waitsFor("kube-system/cilium", "repair")).toBe(false);
+    expectChain("kube-system/cilium", "ready");
+    expectChain("w3-config", "web/site");
   });
 });
 

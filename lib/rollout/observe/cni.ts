@@ -1,0 +1,38 @@
+/** Reads the state of the pod network, from the DaemonSets that install a CNI plugin. */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { listItems } from "./kubernetes.ts";
+
+interface DaemonSet {
+  readonly spec: { template: { spec: { volumes?: { hostPath?: { path: string } }[] } } };
+  readonly status?: { readonly desiredNumberScheduled: number; readonly numberReady: number };
+}
+
+async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
+  const daemonSets = await listItems<DaemonSet>(api, "/apis/apps/v1/daemonsets");
+  return daemonSets.filter(({ spec }) =>
+    spec.template.spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni")),
+  );
+}
+
+/** Whether a CNI plugin is installed. Until then no Node can be Ready. */
+export const hasCni = async (api: KubernetesClient) => (await listCniDaemonSets(api)).length > 0;
+
+/**
+ * Whether a CNI plugin is installed, and ready wherever a kubelet runs. A node that is switched off
+ * says nothing about the plugin.
+ */
+export async function isCniHealthy(
+  api: KubernetesClient,
+  nodes: readonly KubernetesNode[],
+): Promise<boolean> {
+  const reporting = nodes.filter(({ status }) =>
+    status.conditions?.some((each) => each.type === "Ready" && each.status !== "Unknown"),
+  );
+  const isReady = ({ status }: DaemonSet) =>
+    status !== undefined &&
+    status.numberReady >= Math.min(status.desiredNumberScheduled, reporting.length);
+  const daemonSets = await listCniDaemonSets(api);
+  return daemonSets.length > 0 && daemonSets.every(isReady);
+}
