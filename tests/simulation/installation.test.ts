@@ -66,7 +66,7 @@ test("a revert replaces an installation that awaits its reboot", async () => {
   sim.after("installed w1", () => sim.kill());
   await sim.up();
   sim.stack.node("w1").talosVersion = undefined;
-  expect(await previewText(sim)).toContain("replaces an unfinished upgrade: reboots");
+  expect(await previewText(sim)).toContain("replaces an unfinished Talos upgrade: reboots");
   await converge(sim);
 
   sim.powerCycle("w1");

@@ -212,7 +212,7 @@ export function describeOperation(operation: Operation): string {
         from !== to && `Talos ${formatVersions(operation)}`,
         newSchematic && "new schematic",
       ];
-      return `${parts.filter(Boolean).join(", ") || "replaces an unfinished upgrade"}: reboots`;
+      return `${parts.filter(Boolean).join(", ") || "replaces an unfinished Talos upgrade"}: reboots`;
     }
     case "configure": {
       const note = operation.tryFirst ? ", in try mode first" : "";

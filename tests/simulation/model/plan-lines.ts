@@ -20,6 +20,7 @@ export type NodeChange = keyof typeof wording;
 
 const nodeCalls: Record<string, NodeChange> = {
   reset: "erase",
+  install: "upgrade",
   upgrade: "upgrade",
   reboot: "reboot",
   drain: "reboot",
