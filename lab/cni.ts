@@ -6,7 +6,8 @@ import { readApps } from "../lib/config/apps/read.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { bootstrapManifests } from "../lib/machine-config/bootstrap-manifests.ts";
 import { retryIfAny, waitFor } from "../lib/rollout/model/wait.ts";
-import { hasCni, isNodeReady, listNodes } from "../lib/rollout/observe/kubernetes.ts";
+import { hasCni } from "../lib/rollout/observe/cni.ts";
+import { isNodeReady, listNodes } from "../lib/rollout/observe/kubernetes.ts";
 import { connectToLab, type LabConnection, type LabStack } from "./connect.ts";
 
 /** A simulated node becomes Ready once a pod that mounts this folder runs on it. */
