@@ -4,9 +4,16 @@ import { isDeepStrictEqual } from "node:util";
 import { normalizeAddress } from "../util/address.ts";
 import { docLink } from "../util/paths.ts";
 import { stringsIn } from "../util/yaml.ts";
+import {
+  describeKey,
+  describeResource,
+  findMissingKeys,
+  keysFor,
+  type MissingKey,
+} from "./encryption.ts";
 import { pathOf, pathsOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";
-import { type Documents, readAll, readSetting, valueAtPath } from "./read.ts";
+import { type Documents, readSetting, valueAtPath } from "./read.ts";
 import { type SettingWith, settings } from "./settings.ts";
 
 type ImmutableSetting = SettingWith<"immutable">;
@@ -104,12 +111,8 @@ export function findImmutableChanges(
     const source = file ? ` in ${file}` : "";
     return `${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}`;
   });
-  const keyRefusals = [
-    ...checkEncryptionKey(before, declared),
-    ...(rotateSecrets.includes(aescbcKey) ? [] : checkAescbcKey(before, declared)),
-  ];
-  // Where the AES-CBC key is also the primary one, consent would not help.
-  return [...refusals, ...keyRefusals.slice(0, 1), ...checkIssuer(before, after)];
+  const keyRefusals = checkEncryptionKeys(before, after, rotateSecrets.includes(aescbcKey));
+  return [...refusals, ...keyRefusals, ...checkIssuer(before, after)];
 }
 
 /**
@@ -145,29 +148,40 @@ function normalizeSubnets(value: unknown): unknown {
   return value.map((subnet) => String(subnet).replace(/^[^/]+/, normalizeAddress));
 }
 
-/** Refuses a config that drops the key which encrypts Secrets in etcd. It may become secondary. */
-function checkEncryptionKey(before: Documents, declared: string): string[] {
-  const primaryKey = stringsIn(readAll(before, "secretEncryption")).find((text) =>
-    /^[\w+/]{43}=$/.test(text),
-  ); // 32 bytes in base64
-  if (!primaryKey || declared.includes(primaryKey) || !/secretbox|aescbc/.test(declared)) return [];
-  return [
-    "Secrets are encrypted with a key that is no longer declared, and would become unreadable. " +
-      `To rotate it, see ${docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key")}`,
-  ];
-}
-
 /**
- * Refuses a config that drops the AES-CBC key of a cluster from before Talos 1.3. Once it has a
- * secretbox key too, each Secret keeps its old encryption until it is written again.
+ * Refuses a config that drops the key with which objects are written to etcd. It may become
+ * secondary. The AES-CBC key of a cluster from before Talos 1.3 stays in use even then, because
+ * each Secret keeps its old encryption until it is written again.
  */
-function checkAescbcKey(before: Documents, declared: string): string[] {
-  const keys = stringsIn(readAll(before, "aescbcKeys"));
-  if (keys.every((key) => declared.includes(key))) return [];
+function checkEncryptionKeys(
+  before: Documents,
+  after: Documents,
+  mayDropAescbc: boolean,
+): string[] {
+  const missing = findMissingKeys(before, after);
+  const primary = missing.find(({ isPrimary }) => isPrimary);
+  if (primary) return [describeLostKey(primary, after)];
+  if (mayDropAescbc || !missing.some(({ key }) => key.provider === "aescbc")) return [];
   return [
     "older Secrets may be encrypted with an AES-CBC key that is no longer declared. " +
       rotationHint(aescbcKey),
   ];
+}
+
+function describeLostKey({ resource, key }: MissingKey, after: Documents): string {
+  const objects = describeResource(resource);
+  if (key.provider === "identity") {
+    return (
+      `${objects} are stored unencrypted, and would become unreadable. Add identity: {} as ` +
+      "their last provider"
+    );
+  }
+  const renamed = keysFor(after, resource).find(({ secret }) => secret && secret === key.secret);
+  const problem = renamed
+    ? `would become unreadable as ${describeKey(renamed)}: each one names its key. Keep the name`
+    : "would become unreadable, because that key is no longer declared. To rotate it, see " +
+      docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key");
+  return `${objects} are encrypted with ${describeKey(key)}, and ${problem}`;
 }
 
 /**

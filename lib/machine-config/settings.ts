@@ -515,6 +515,32 @@ const table = {
     legacy: ["machine.network.interfaces.dhcp", "machine.network.interfaces.vlans.dhcp"],
     document: "DHCP*",
   },
+  // DHCP runs on each physical link that is not configured, until a config has any of these.
+  endsDefaultDhcp: {
+    document: [
+      "BondConfig",
+      "BridgeConfig",
+      "DHCP*",
+      "DummyLinkConfig",
+      "LinkConfig",
+      "VethConfig",
+      "VLANConfig",
+      "VRFConfig",
+      "WireguardConfig",
+    ],
+  },
+  // Addresses that do not connect a node to its network.
+  localAddresses: {
+    document: [
+      "LinkConfig lo.addresses.address",
+      "DummyLinkConfig.addresses.address",
+      "VethConfig.addresses.address",
+      "WireguardConfig.addresses.address",
+    ],
+  },
+  legacyLinks: { legacy: "machine.network.interfaces" },
+  firewallDefault: { document: "NetworkDefaultActionConfig.ingress" },
+  firewallRules: { document: "NetworkRuleConfig" },
   virtualIps: { document: "*VIPConfig", forControlPlane: true, topic: "network" },
   virtualIpAddresses: {
     legacy: ["machine.network.interfaces.vip.ip", "machine.network.interfaces.vlans.vip.ip"],
@@ -526,6 +552,10 @@ const table = {
     document: "KubeSpan*",
     keepsConnections: false,
     forControlPlane: false,
+  },
+  kubeSpanEnabled: {
+    legacy: "machine.network.kubespan.enabled",
+    document: "KubeSpanConfig.enabled",
   },
   hostDns: {
     legacy: [
@@ -674,12 +704,13 @@ const table = {
     },
     protected: true,
   },
-  encryptionProviders: { document: "KubeEtcdEncryptionConfig.config.resources.providers" },
-  secretboxKey: { legacy: "cluster.secretboxEncryptionSecret" },
-  aescbcKeys: {
-    legacy: "cluster.aescbcEncryptionSecret",
-    document: "KubeEtcdEncryptionConfig.config.resources.providers.aescbc.keys.secret",
+  encryptedResources: { document: "KubeEtcdEncryptionConfig.config.resources" },
+  encryptionKeyNames: {
+    document: "KubeEtcdEncryptionConfig.config.resources.providers.*.keys.name",
+    public: true,
   },
+  secretboxKey: { legacy: "cluster.secretboxEncryptionSecret" },
+  aescbcKey: { legacy: "cluster.aescbcEncryptionSecret" },
 
   // etcd
 

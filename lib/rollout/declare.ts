@@ -80,6 +80,13 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
     ...(node.pin && { pin: node.pin }),
     generation: node.generation,
     installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
+    ...(hasImageNetwork(stack, node) && { hasImageNetwork: true }),
     machineConfig,
   };
 }
+
+/** On `metal`, that takes the kernel argument `ip=`, or values in the META partition. */
+const hasImageNetwork = (
+  stack: OpenedStack,
+  { platform = stack.platform, schematic }: DeclaredNode,
+) => platform !== "metal" || /\bip=|^\s*meta:/m.test(schematic.text);

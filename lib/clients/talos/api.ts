@@ -1,4 +1,5 @@
 /** The Talos API as the rollout uses it. `talosctl.ts` implements it. */
+import type { Disk } from "../../machine-config/install-disk.ts";
 import type {
   ComponentError,
   ComponentFailure,
@@ -216,6 +217,8 @@ export interface TalosQueries {
    * has a config, this rejects with an `untrusted` error.
    */
   maintenanceStage(address: string): Promise<string>;
+  /** Lists all block devices of a machine in maintenance mode, in the order of their names. */
+  maintenanceDisks(address: string): Promise<Disk[]>;
   /** Looks for Talos on the disks of a machine in maintenance mode. Undefined if there is none. */
   existingInstallation(address: string): Promise<ExistingInstallation | undefined>;
 }

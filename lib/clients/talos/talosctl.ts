@@ -340,6 +340,10 @@ export class Talosctl implements TalosClient {
     }
   }
 
+  async maintenanceDisks(address: string) {
+    return (await this.getInMaintenance<DiskSpec>(address, "disks")).map(({ spec }) => spec);
+  }
+
   async existingInstallation(address: string) {
     const [meta] = await this.getInMaintenance<{ phase?: string }>(address, "volumestatus", "META");
     if (meta?.spec.phase === "missing") return undefined;

@@ -6,9 +6,8 @@
  */
 import { createDecipheriv } from "node:crypto";
 import { xsalsa20poly1305 } from "@noble/ciphers/salsa.js";
+import { keysFor } from "../../machine-config/encryption.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
-import { readAll, readSetting } from "../../machine-config/read.ts";
-import { valueAt } from "../../util/yaml.ts";
 
 /**
  * Decryption functions by provider. Each throws, or returns garbage, if the key is wrong. The data
@@ -49,8 +48,9 @@ export function parseEncryptedValue(value: Buffer): EncryptedValue | undefined {
 
 /** Whether the API server of a node with this machine config could read the Secret. */
 export function canDecrypt(machineConfig: string, { provider, keyName, data }: EncryptedValue) {
-  return keysIn(machineConfig, provider).some(({ name, secret }) => {
-    if (name !== keyName || typeof secret !== "string") return false;
+  return keysFor(documentsIn(machineConfig), "secrets").some(({ secret, ...key }) => {
+    if (key.provider !== provider || key.name !== keyName || typeof secret !== "string")
+      return false;
     try {
       const plain = ciphers[provider](Buffer.from(secret, "base64"), data);
       const start = Buffer.from(plain.subarray(0, 4)).toString("latin1");
@@ -60,23 +60,4 @@ export function canDecrypt(machineConfig: string, { provider, keyName, data }: E
       return false;
     }
   });
-}
-
-interface Key {
-  readonly name: string;
-  readonly secret: unknown;
-}
-
-function keysIn(machineConfig: string, provider: Provider): Key[] {
-  const documents = documentsIn(machineConfig);
-  const providers = readAll(documents, "encryptionProviders");
-  if (providers.length > 0)
-    return providers.flatMap((entry) => (valueAt(entry, provider, "keys") ?? []) as Key[]);
-
-  // In the legacy form, the keys have fixed names that Talos assigns.
-  return {
-    secretbox: [{ name: "key2", secret: readSetting(documents, "secretboxKey") }],
-    aescbc: [{ name: "key1", secret: readSetting(documents, "aescbcKeys", "legacy") }],
-    aesgcm: [],
-  }[provider];
 }

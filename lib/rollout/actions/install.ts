@@ -33,6 +33,7 @@ import {
 import { findMachine, identify } from "../observe/observe.ts";
 import { assertPinnedMachine } from "../observe/pin.ts";
 import { otherClusterMessage } from "../plan/identity.ts";
+import { wipeCommand } from "../plan/install-disk.ts";
 import { tryTransition } from "./change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
 
@@ -186,9 +187,6 @@ async function inspectDisks(
       "generation in the stack file, and run pulumi up.",
   );
 }
-
-const wipeCommand = (address: string, disk: string) =>
-  `talosctl -n ${address} wipe disk ${disk} --insecure --skip-volume-check`;
 
 /**
  * Waits until all other etcd members are healthy. A control plane node joins etcd as soon as it has

@@ -30,8 +30,10 @@ export interface NodeImage extends NodeRef {
 export interface NodeSpec extends NodeImage {
   /** A counter that the user raises to allow reinstalling a node that was installed before. */
   readonly generation: number;
-  /** A device or a selector, for display. */
+  /** A device, a CEL expression, or a legacy selector as JSON. */
   readonly installDisk: string;
+  /** Present if its platform or its schematic can configure the network, besides its config. */
+  readonly hasImageNetwork?: true;
   /** YAML, with secrets. */
   readonly machineConfig: string;
 }

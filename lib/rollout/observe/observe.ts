@@ -17,6 +17,7 @@ import { attempt, orUnknown } from "../model/wait.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
 import type { EvictionObstacle } from "./evictions.ts";
 import { type Condition, condition, failing, nodeSubject } from "./health.ts";
+import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import {
   findNode,
   hasRegistered,
@@ -81,6 +82,8 @@ interface MaintenanceNode {
   readonly address?: string;
   /** Whether both of the node's addresses answer in maintenance mode. */
   readonly isAmbiguous?: boolean;
+  /** Only read for a node whose config is known. */
+  readonly disks?: InstallDisks;
   /** Only read for a node with a pin. */
   readonly hardware?: HardwareIds;
 }
@@ -119,6 +122,7 @@ export interface Observed {
 export type NodeToObserve = NodeRef &
   Partial<NodeImage> & {
     readonly machineConfig?: string;
+    readonly installDisk?: string;
     /** Read its details even if it runs what is declared. */
     readonly inDetail?: boolean;
   };
@@ -281,6 +285,8 @@ async function addDetails(
       if (found.state === "unreachable")
         return [node.hostname, await explainUnreachable(context, node, found, kubeNode)];
       const observedNode = node.pin ? await addHardware(context, node, found) : found;
+      if (observedNode.state === "maintenance")
+        return [node.hostname, await addDisks(context, node, observedNode)];
       if (observedNode.state !== "configured" || !needsDetails(node, observedNode, kubeNode))
         return [node.hostname, observedNode];
 
@@ -318,6 +324,21 @@ async function addHardware(
   return hardware instanceof RetryableError
     ? unreachable(`its pin cannot be checked: ${hardware.message}`)
     : { ...found, hardware };
+}
+
+/** Likewise, a machine whose disks cannot be read is not installed. */
+async function addDisks(
+  context: ReadContext,
+  { address, machineConfig, installDisk }: NodeToObserve,
+  found: MaintenanceNode,
+): Promise<ObservedNode> {
+  if (!machineConfig || !installDisk) return found;
+  const disks = await attempt(
+    readInstallDisks(context, found.address ?? address, machineConfig, installDisk),
+  );
+  return disks instanceof RetryableError
+    ? unreachable(`its disks cannot be read: ${disks.message}`)
+    : { ...found, disks };
 }
 
 /** A node's Node object; undefined if there is none, or if the API did not answer. */

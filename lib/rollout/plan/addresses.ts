@@ -3,7 +3,10 @@
 import { isIP } from "node:net";
 import {
   addressOfCidr,
+  configuresLegacyLink,
   enablesDhcp,
+  endsDefaultDhcp,
+  providesAddress,
   staticAddressesIn,
   staticCidrsIn,
 } from "../../machine-config/network.ts";
@@ -12,6 +15,7 @@ import { subnetContains } from "../../util/address.ts";
 import { docLink } from "../../util/paths.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
+import type { ConfigEdit, Findings } from "./config-edit.ts";
 
 /** The page that explains how to change a node's address. */
 export const moveGuide = docLink("guides/static-addresses.md#move-a-running-node");
@@ -79,6 +83,32 @@ export function findMoveRefusals({ machineConfig, address }: NodeSpec, active: s
   // A DHCP reservation may still provide the address. If not, try mode reverts the change.
   if (!replacement || enablesDhcp(machineConfig)) return [];
   return [describeMove(address, addressOfCidr(replacement))];
+}
+
+/** Checks that a config which turns off Talos's default DHCP gives the node an address instead. */
+export function checkAddressSource({ node, active, config }: ConfigEdit): Findings {
+  const { address } = node;
+  if (staticAddressesIn(config).includes(address)) return {};
+  const fix =
+    "Add a DHCPv4Config for the node's link, or a static address. " +
+    `See ${docLink("guides/static-addresses.md")}`;
+  // A node that answers with such a config has another source, such as its platform.
+  const becomes = (test: (text: string) => boolean) => test(config) && !(active && test(active));
+
+  if (becomes((text) => endsDefaultDhcp(text) && !providesAddress(text))) {
+    const message = `its link documents turn off DHCP on all links, and none gives it an address. ${fix}`;
+    // IPv6 addresses also come from router advertisements.
+    const hasOtherSource = node.hasImageNetwork || isIP(address) === 6;
+    return hasOtherSource ? { warnings: [message] } : { refusals: [message] };
+  }
+  // checkFirstAddress says this of a first config.
+  if (active && becomes((text) => endsDefaultDhcp(text) && !enablesDhcp(text)))
+    return { warnings: [`its link documents turn off DHCP, and none assigns ${address}. ${fix}`] };
+  if (!becomes((text) => configuresLegacyLink(text) && !providesAddress(text))) return {};
+  const warning =
+    "a link in its config has neither an address nor dhcp: true, which turns off DHCP on that " +
+    `link. Check that ${address} is on another one`;
+  return { warnings: [warning] };
 }
 
 /** Refuses a new endpoint of the Kubernetes API that does not accept connections yet. */

@@ -29,6 +29,7 @@ import { checkFirstAddress, describeStaleDhcpLease } from "./addresses.ts";
 import { describeDowngrades, mayDowngrade } from "./downgrade.ts";
 import { findDeclaredDrift } from "./drift.ts";
 import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
+import { checkInstallDisk } from "./install-disk.ts";
 import { judgeNode } from "./refusals.ts";
 import { findRemovalWarnings } from "./removals.ts";
 import { hideQuotedValues, showChanges } from "./show-changes.ts";
@@ -67,7 +68,7 @@ export function planNode(node: NodeSpec, inputs: PlanInputs): NodePlan {
     case "foreign":
       return emptyPlan;
     case "maintenance":
-      return planInstall(node, observedNode.address ?? node.address, inputs);
+      return planInstall(node, observedNode, inputs);
     case "configured":
       return planConfigured(node, observedNode, inputs);
   }
@@ -76,11 +77,16 @@ export function planNode(node: NodeSpec, inputs: PlanInputs): NodePlan {
 const unreachableWarning = (reason: string) =>
   `unreachable (${reason}). No healthy node is disrupted until it is back, or has paused: true`;
 
-function planInstall(node: NodeSpec, address: string, inputs: PlanInputs): NodePlan {
+function planInstall(
+  node: NodeSpec,
+  { address = node.address, disks }: Extract<ObservedNode, { state: "maintenance" }>,
+  inputs: PlanInputs,
+): NodePlan {
   const reinstall = installedGenerationOf(node, inputs) > 0;
   const addressWarning =
     reinstall && address !== node.address ? describeStaleDhcpLease(node) : undefined;
   const { warning } = checkFirstAddress(node, address);
+  const diskWarning = checkInstallDisk(node, address, disks).warning;
   const operation: Operation = {
     type: "install",
     ...(address !== node.address && { maintenanceAddress: address }),
@@ -90,7 +96,7 @@ function planInstall(node: NodeSpec, address: string, inputs: PlanInputs): NodeP
   return {
     ...emptyPlan,
     tasks: firstConfigTasks(node, operation, inputs),
-    warnings: [warning, addressWarning].filter((message) => message !== undefined),
+    warnings: [warning, addressWarning, diskWarning].filter((message) => message !== undefined),
   };
 }
 

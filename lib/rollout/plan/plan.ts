@@ -22,6 +22,7 @@ import {
 } from "../observe/observe.ts";
 import { findApiInterruption } from "./api-interruption.ts";
 import { planBootstrap } from "./bootstrap.ts";
+import { mergeFindings } from "./config-edit.ts";
 import { listRevertible } from "./downgrade.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { planKubernetesUpgrade } from "./kubernetes.ts";
@@ -29,7 +30,7 @@ import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
 import { type PlannedNode, planNode } from "./node.ts";
 import { describePaused } from "./paused.ts";
 import { planPulls } from "./pulls.ts";
-import { findClusterRefusals, findHolds, findStackRefusals } from "./refusals.ts";
+import { checkAgainstStack, findClusterRefusals, findHolds } from "./refusals.ts";
 import { findOutdatedKubernetes, type RunningNode, runningNodes } from "./running.ts";
 import { describeSkips } from "./skips.ts";
 
@@ -133,8 +134,11 @@ function planEachNode(declared: Declared, inputs: PlanInputs, options: PlanOptio
   return declared.nodes.map((node) => {
     const recordedGeneration = options.generations?.get(node.hostname);
     const planned = planNode(node, { ...inputs, recordedGeneration });
-    const refusals = [...planned.refusals, ...findStackRefusals(node, declared, inputs.observed)];
-    const warnings = [...planned.warnings, ...findDrainWarnings(node, inputs.observed)];
+    const { refusals, warnings } = mergeFindings([
+      planned,
+      checkAgainstStack(node, declared, inputs),
+      { warnings: findDrainWarnings(node, inputs.observed) },
+    ]);
     return { node, ...planned, refusals, warnings };
   });
 }

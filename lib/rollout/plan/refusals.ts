@@ -4,14 +4,15 @@
  *
  * 1. `findClusterRefusals`: all nodes together.
  * 2. `judgeNode`: each node against its machine. Its step repeats this just before it acts.
- * 3. `findStackRefusals`: each node's config against the rest of the stack.
+ * 3. `checkAgainstStack`: each node's config against the rest of the stack.
  * 4. `findHolds`: the upgrades that are held.
  *
  * What the plan cannot know is checked elsewhere:
  *
  * - Before it, `readStack` and `openStack` (config/load.ts) reject invalid files and secrets.
  * - Beside it, `observeApps` (releases/observe.ts) refuses a change of the CNI's pod network.
- * - After it, a step stops if it needs more than its approval (`mayProceed` in apply.ts), if Talos
+ * - After it, the `preflight` step stops if an image cannot be pulled (actions/pull-images.ts).
+ * - Later, a step stops if it needs more than its approval (`mayProceed` in apply.ts), if Talos
  *   rejects the config in a dry run (actions/configure.ts), if a disk cannot be reused
  *   (actions/install.ts), or if a gate does not pass (model/gate-table.ts).
  */
@@ -27,12 +28,14 @@ import {
 } from "../observe/observe.ts";
 import { findPinRefusal } from "../observe/pin.ts";
 import {
+  checkAddressSource,
   checkFirstAddress,
   describeAmbiguity,
   describeMove,
   findMoveRefusals,
   findUnreachableEndpoint,
 } from "./addresses.ts";
+import { configEditOf, type Findings, mergeFindings } from "./config-edit.ts";
 import {
   findControlPlanePins,
   findJoinRefusals,
@@ -41,13 +44,17 @@ import {
 } from "./consistency.ts";
 import { findNewerVersions } from "./downgrade.ts";
 import { findImageDrift, findProtectedDrift } from "./drift.ts";
+import { checkEncryption } from "./encryption.ts";
+import { checkFirewall } from "./firewall.ts";
 import {
   describeWrongMachine,
   findRoleChange,
   findUnapprovedReinstall,
   otherClusterMessage,
 } from "./identity.ts";
+import { checkImageVersions } from "./image-versions.ts";
 import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
+import { checkInstallDisk } from "./install-disk.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
 import { findLostVolumeKeys, findVolumeFormatChanges } from "./removals.ts";
 import { type RunningNode, runningNodes } from "./running.ts";
@@ -108,8 +115,12 @@ export function judgeNode(node: NodeSpec, inputs: PlanInputs): Objection | undef
         refuse(machine.isAmbiguous ? describeAmbiguity(node) : undefined) ??
         // It was installed before, and its generation was not raised.
         block(...findUnapprovedReinstall(node, address, installedGenerationOf(node, inputs))) ??
-        // Its first config would not give it its declared address.
-        refuse(checkFirstAddress(node, address).refusal)
+        refuse(
+          // Its first config would not give it its declared address.
+          checkFirstAddress(node, address).refusal,
+          // Talos would not end up on its declared disk.
+          checkInstallDisk(node, address, machine.disks).refusal,
+        )
       );
     }
     case "configured":
@@ -180,26 +191,36 @@ function findConfigRefusals(
   ];
 }
 
-/** Lists the refusals of a node's new config that involve the rest of the stack. */
-export function findStackRefusals(
+/** Checks a node's new config against the rest of the stack. What is uncertain is a warning. */
+export function checkAgainstStack(
   node: NodeSpec,
   declared: Declared,
-  observed: Observed,
-): string[] {
-  const machine = observed.nodes.get(node.hostname);
-  if (machine?.state !== "configured" && machine?.state !== "maintenance") return [];
-  const active =
-    machine.state === "configured" && mayHaveJoined(machine) ? machine.active : undefined;
-  if (active === node.machineConfig) return [];
+  { observed, outdatedKubernetes }: PlanInputs,
+): Required<Findings> {
+  const edit = configEditOf(node, declared, observed);
+  if (!edit) return mergeFindings([]);
+  const active = edit.isMember ? edit.active : undefined;
+  const { kubernetesVersion } = declared;
 
-  return [
+  const refusals = [
     // A patch changes the kubelet's version to another than kubernetesVersion.
-    ...findKubeletPin(node, active, declared.kubernetesVersion),
+    ...findKubeletPin(node, active, kubernetesVersion),
     // A member gets a Kubernetes image whose tag has no version.
     ...(active ? findUnversionedImages(node, active) : []),
     // A joining control plane node differs from the members in a cluster-wide setting.
     ...(active ? [] : findJoinRefusals(node, declared, observed)),
   ];
+  return mergeFindings([
+    { refusals },
+    // A digest or a patch would make it run another version than the declared one.
+    checkImageVersions(edit, kubernetesVersion, outdatedKubernetes !== undefined),
+    // It cannot read the Secrets that another API server writes, or the reverse.
+    checkEncryption(edit),
+    // It turns off DHCP without getting an address instead.
+    checkAddressSource(edit),
+    // A firewall closes a port that the cluster or phoebe needs.
+    checkFirewall(edit),
+  ]);
 }
 
 /**

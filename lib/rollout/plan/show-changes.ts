@@ -40,7 +40,9 @@ const harmlessText = anyOf([
 /** Describes changes with their old and new values, as JSON with the secrets redacted. */
 export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
   const canShowNewValue = (text: string, path: string) =>
-    !secretPath.test(path) && !secretText.test(text) && !containsSecret(text);
+    (!secretPath.test(path) || isWithin(path.split("."), "encryptionKeyNames")) &&
+    !secretText.test(text) &&
+    !containsSecret(text);
 
   return changes.map((change) => {
     const path = change.path.join(".");

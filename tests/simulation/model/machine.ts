@@ -75,6 +75,8 @@ export class Machine {
   installed: Image | undefined;
   /** Counts the upgrades that were installed. */
   installations = 0;
+  /** The disk that `installed` is on. Talos stays there, whichever disk a config names. */
+  systemDisk = "sda";
   /** The config in use. Undefined in maintenance mode. */
   active: MachineConfig | undefined;
   /** The config on the disk, which the next boot uses. */

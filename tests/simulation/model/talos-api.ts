@@ -263,11 +263,20 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
+  maintenanceDisks(address: string) {
+    return this.process.call(this.callName("maintenanceDisks", address), () => {
+      const { systemDisk } = this.connectInsecurely(address);
+      return [...new Set([systemDisk, "sda", "sdb"])]
+        .sort()
+        .map((name) => ({ dev_path: `/dev/${name}`, transport: "sata" }));
+    });
+  }
+
   existingInstallation(address: string) {
     return this.process.call(this.callName("existingInstallation", address), () => {
-      const { installed, etcdData } = this.connectInsecurely(address);
+      const { installed, etcdData, systemDisk } = this.connectInsecurely(address);
       const dataPartition = etcdData && "sda6";
-      return installed && { ...installed, disk: "sda", dataPartition, bootable: true };
+      return installed && { ...installed, disk: systemDisk, dataPartition, bootable: true };
     });
   }
 }

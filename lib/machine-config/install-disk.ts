@@ -1,0 +1,128 @@
+/**
+ * Works out which disks a config selects for the installation of Talos.
+ *
+ * @see `DiskMatchExpression` and `celenv.DiskLocator` in Talos's pkg/machinery
+ */
+import { isMapping } from "../util/yaml.ts";
+import { documentsIn } from "./parse.ts";
+import { readSetting } from "./read.ts";
+
+/** The spec of a block device, from `talosctl get disks`. Talos omits empty fields. */
+export interface Disk {
+  readonly dev_path: string;
+  /** In bytes. */
+  readonly size?: number;
+  readonly pretty_size?: string;
+  readonly model?: string;
+  readonly transport?: string;
+  readonly rotational?: boolean;
+  readonly readonly?: boolean;
+  readonly cdrom?: boolean;
+  readonly symlinks?: readonly string[];
+}
+
+/** A device's path, a CEL expression, or the fields of a legacy selector. */
+export type DiskSelector = string | Readonly<Record<string, unknown>>;
+
+/** Returns a config's selector. In the legacy form, a selector takes precedence over a device. */
+export function diskSelectorIn(config: string): DiskSelector | undefined {
+  const documents = documentsIn(config);
+  const selector =
+    readSetting(documents, "installDiskSelector") ?? readSetting(documents, "installDevice");
+  return typeof selector === "string" || isMapping(selector) ? selector : undefined;
+}
+
+/**
+ * Returns the matching disks. Talos installs on the first.
+ *
+ * @returns Undefined if phoebe cannot evaluate the selector.
+ */
+export async function selectDisks(
+  selector: DiskSelector,
+  disks: readonly Disk[],
+): Promise<Disk[] | undefined> {
+  const matches = await matcherOf(selector);
+  const results = disks.map(matches);
+  return results.includes(undefined) ? undefined : disks.filter((_, index) => results[index]);
+}
+
+type Matcher = (disk: Disk) => boolean | undefined;
+
+async function matcherOf(selector: DiskSelector): Promise<Matcher> {
+  if (typeof selector !== "string") return (disk) => matchesLegacy(selector, disk);
+  if (!selector.startsWith("/")) return celMatcher(selector);
+  return ({ dev_path, symlinks = [] }) => [dev_path, ...symlinks].includes(selector);
+}
+
+const emptyDisk = {
+  ...{ model: "", serial: "", modalias: "", wwid: "", uuid: "", firmware_version: "" },
+  ...{ bus_path: "", sub_system: "", transport: "", pretty_size: "" },
+  ...{ readonly: false, cdrom: false, rotational: false, symlinks: [], secondary_disks: [] },
+};
+
+const prefixes = ["k", "M", "G", "T", "P", "E"];
+
+async function celMatcher(expression: string): Promise<Matcher> {
+  const { Environment } = await import("@marcbachmann/cel-js");
+  const environment = new Environment({ unlistedVariablesAreDyn: true }).registerFunction(
+    "glob(string, string): bool",
+    glob,
+  );
+  const uint = (value: number | bigint) => environment.evaluate(`${value}u`);
+  const units = prefixes.flatMap((prefix, index) => [
+    [`${prefix}B`, uint(1000n ** BigInt(index + 1))],
+    [`${prefix.toUpperCase()}iB`, uint(1024n ** BigInt(index + 1))],
+  ]);
+  return (found) => {
+    const fields = Object.entries({ ...emptyDisk, ...found }).map(([key, value]) => [
+      key,
+      typeof value === "number" ? uint(value) : value,
+    ]);
+    const disk = Object.fromEntries(fields);
+    try {
+      const variables = { ...Object.fromEntries(units), disk, system_disk: false };
+      return environment.evaluate(expression, variables) === true;
+    } catch {
+      // Talos has validated the expression, so it uses something that only Talos knows.
+      return undefined;
+    }
+  };
+}
+
+/** Talos's patterns have only the wildcard `*`. */
+function glob(pattern: string, text: string): boolean {
+  const parts = pattern.split("*").map((part) => part.replace(/[^\w\s]/g, "\\$&"));
+  return new RegExp(`^${parts.join(".*")}$`, "s").test(text);
+}
+
+function matchesLegacy(selector: Readonly<Record<string, unknown>>, found: Disk) {
+  const disk = { ...emptyDisk, ...found };
+  if (disk.transport === "" || disk.readonly || disk.cdrom) return false;
+  const types: Record<string, boolean> = {
+    nvme: disk.transport === "nvme",
+    sd: disk.transport === "mmc",
+    hdd: disk.rotational,
+    ssd: !disk.rotational,
+  };
+  const { uuid, wwid, model, serial, modalias, bus_path: busPath } = disk;
+  const texts: Record<string, string> = { uuid, wwid, model, serial, modalias, busPath };
+
+  const results = Object.entries(selector).map(([field, value]) => {
+    if (field === "size") return matchesSize(String(value), disk.size ?? 0);
+    if (field === "type") return types[String(value)];
+    const text = texts[field];
+    return text === undefined ? undefined : glob(String(value), text);
+  });
+  return results.includes(undefined) ? undefined : results.every(Boolean);
+}
+
+/** @param condition - For example `>= 500GB` or `2 TiB`. */
+function matchesSize(condition: string, size: number): boolean | undefined {
+  const match = /^([<>]=?|==)?\s*([\d.]+)\s*(?:([kmgtpe])(i?))?b?$/i.exec(condition.trim());
+  if (!match) return undefined;
+  const [, operator = "==", amount, prefix = "", binary] = match;
+  const power = prefixes.findIndex((each) => each.toLowerCase() === prefix.toLowerCase()) + 1;
+  const limit = Math.floor(Number(amount) * (binary ? 1024 : 1000) ** power);
+  if (size === limit) return operator.endsWith("=");
+  return operator.startsWith(size < limit ? "<" : ">");
+}

@@ -1,0 +1,48 @@
+/** Reads where Talos would be installed on a machine in maintenance mode. */
+
+import {
+  type Disk,
+  type DiskSelector,
+  diskSelectorIn,
+  selectDisks,
+} from "../../machine-config/install-disk.ts";
+import type { ReadContext } from "../model/context.ts";
+
+/** A machine's disks, compared with its declaration. Disks are named by path, such as `/dev/sda`. */
+export interface InstallDisks {
+  readonly all: readonly Disk[];
+  /** Those that the config selects, in Talos's order. Undefined if that cannot be evaluated. */
+  readonly selected: readonly string[] | undefined;
+  /** The same for `installDisk`, which a patch may override. */
+  readonly declared: readonly string[] | undefined;
+  /** The disk that has Talos already. Talos then installs nothing, whatever the config says. */
+  readonly talosOn: string | undefined;
+}
+
+/**
+ * Reads a machine's disks. Undefined if the config has no install section.
+ *
+ * @param installDisk - As `NodeSpec` has it: a legacy selector is JSON.
+ * @throws {ClientError} If a request fails.
+ */
+export async function readInstallDisks(
+  { talos }: ReadContext,
+  address: string,
+  machineConfig: string,
+  installDisk: string,
+): Promise<InstallDisks | undefined> {
+  const selector = diskSelectorIn(machineConfig);
+  if (!selector) return undefined;
+  // This fails until Talos has discovered the disks, so the list comes second.
+  const existing = await talos.existingInstallation(address);
+  const all = await talos.maintenanceDisks(address);
+
+  const select = async (by: DiskSelector) =>
+    (await selectDisks(by, all))?.map(({ dev_path }) => dev_path);
+  return {
+    all,
+    selected: await select(selector),
+    declared: await select(installDisk.startsWith("{") ? JSON.parse(installDisk) : installDisk),
+    talosOn: existing && `/dev/${existing.disk}`,
+  };
+}

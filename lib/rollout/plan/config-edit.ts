@@ -1,0 +1,64 @@
+/** The input and the result of the checks that compare a node's new config with the whole stack. */
+
+import type { Declared, NodeSpec } from "../model/declared.ts";
+import { internalAddressesOf } from "../observe/kubernetes.ts";
+import { mayHaveJoined, nodeObjectOf, type Observed } from "../observe/observe.ts";
+
+/** What a check has found. What is certain to break is refused, and the rest is a warning. */
+export interface Findings {
+  readonly refusals?: readonly string[];
+  readonly warnings?: readonly string[];
+}
+
+/** A declared node before and after the run. */
+export interface NodeConfigs {
+  readonly node: NodeSpec;
+  /** Undefined unless the machine is configured and answers. */
+  readonly active: string | undefined;
+  /** The config that it has after the run, which is the active one if it is paused. */
+  readonly config: string;
+  /** Whether it is, or may be, part of the cluster already. */
+  readonly isMember: boolean;
+  /** Those that the stack file and Kubernetes name. It may have others. */
+  readonly addresses: readonly string[];
+}
+
+/** A node that joins, or gets another config. */
+export interface ConfigEdit extends NodeConfigs {
+  /** The other declared nodes. */
+  readonly peers: readonly NodeConfigs[];
+}
+
+/** Undefined for a member that keeps its config, and for a machine that could not be read. */
+export function configEditOf(
+  node: NodeSpec,
+  declared: Declared,
+  observed: Observed,
+): ConfigEdit | undefined {
+  const state = observed.nodes.get(node.hostname)?.state;
+  if (state !== "configured" && state !== "maintenance") return undefined;
+  const own = configsOf(node, observed);
+  if (own.isMember && own.active === node.machineConfig) return undefined;
+  const others = declared.nodes.filter(({ hostname }) => hostname !== node.hostname);
+  const peers = others.map((other) => configsOf(other, observed));
+  return { ...own, config: node.machineConfig, peers };
+}
+
+function configsOf(node: NodeSpec, observed: Observed): NodeConfigs {
+  const machine = observed.nodes.get(node.hostname);
+  const active = machine?.state === "configured" ? machine.active : undefined;
+  const kubeNode = nodeObjectOf(observed, node);
+  return {
+    node,
+    active,
+    config: (node.paused && active) || node.machineConfig,
+    isMember: machine?.state === "unreachable" ? kubeNode !== undefined : mayHaveJoined(machine),
+    addresses: [node.address, ...(kubeNode ? internalAddressesOf(kubeNode) : [])],
+  };
+}
+
+/** Combines the findings of several checks. */
+export const mergeFindings = (all: readonly Findings[]): Required<Findings> => ({
+  refusals: all.flatMap(({ refusals = [] }) => refusals),
+  warnings: all.flatMap(({ warnings = [] }) => warnings),
+});

@@ -1,0 +1,71 @@
+/**
+ * Checks that the API servers can read what each other writes. `findImmutableChanges` checks that
+ * each can read what it has written itself.
+ */
+
+import {
+  describeKey,
+  describeResource,
+  findMissingKeys,
+  type MissingKey,
+} from "../../machine-config/encryption.ts";
+import { isWithin } from "../../machine-config/lookup.ts";
+import { changesBetween, documentsIn, type SettingChange } from "../../machine-config/parse.ts";
+import { docLink } from "../../util/paths.ts";
+import { isControlPlane } from "../model/declared.ts";
+import type { ConfigEdit, Findings } from "./config-edit.ts";
+
+const guide = docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key");
+
+const missing = (writer: string, reader: string) =>
+  findMissingKeys(documentsIn(writer), documentsIn(reader));
+const unreadable = (writer: string, reader: string) =>
+  missing(writer, reader).filter(({ isPrimary }) => isPrimary);
+
+/** Compares a control plane node's new keys with its old ones, and with the other nodes'. */
+export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): Findings {
+  if (!isControlPlane(node)) return {};
+  const declared = node.machineConfig;
+  const others = peers.filter((peer) => isControlPlane(peer.node));
+  const before = isMember ? active : undefined;
+  // Nodes that disagree already, as after an import, are not the fault of another edit.
+  const changesKeys = ({ path }: SettingChange) => isWithin(path, "secretEncryption");
+  if (before && !changesBetween(before, declared).some(changesKeys)) return {};
+
+  const describe = ({ resource, key }: MissingKey, writer: string, reader: string) =>
+    `${reader} cannot read the ${describeResource(resource)} that ${writer} writes, because it ` +
+    `lacks ${describeKey(key)}`;
+  const refusals = others.flatMap(({ node: { hostname }, config }) => [
+    ...unreadable(declared, config).map((key) => describe(key, "this node", hostname)),
+    ...unreadable(config, declared).map((key) => describe(key, hostname, "this node")),
+  ]);
+  if (refusals.length > 0)
+    return {
+      refusals: [`${refusals[0]}. All control plane nodes need the same keys. See ${guide}`],
+    };
+
+  const early = others.flatMap((peer) =>
+    peer.isMember && peer.active ? unreadable(declared, peer.active) : [],
+  );
+  // Talos's generated document has no `identity`, and no Secret of a Talos cluster needs it.
+  const dropped = (before ? missing(before, declared) : []).filter(
+    ({ isPrimary, resource, key }) =>
+      !isPrimary && !(resource === "secrets" && key.provider === "identity"),
+  );
+  return {
+    warnings: [
+      ...early
+        .slice(0, 1)
+        .map(
+          ({ resource, key }) =>
+            `it writes ${describeResource(resource)} with ${describeKey(key)} before all API ` +
+            `servers can read them. Add it after the current key first. See ${guide}`,
+        ),
+      ...dropped.map(
+        ({ resource, key }) =>
+          `${describeKey(key)} is removed. ${describeResource(resource)} that were last written ` +
+          `with it become unreadable, also in snapshots. See ${guide}`,
+      ),
+    ],
+  };
+}

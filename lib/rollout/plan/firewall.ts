@@ -1,0 +1,169 @@
+/**
+ * Checks that the nodes' firewalls admit the connections that the cluster and phoebe need.
+ *
+ * Only a port that is closed to everyone is refused. A rule that seems to leave a node out is a
+ * warning, because the node may connect from an address that phoebe does not know.
+ *
+ * @see https://docs.siderolabs.com/talos/v1.14/networking/ingress-firewall
+ */
+
+import { isIPv6 } from "node:net";
+import { accessTo, type Port } from "../../machine-config/firewall.ts";
+import { staticAddressesIn, usesKubeSpan } from "../../machine-config/network.ts";
+import { isControlPlane } from "../model/declared.ts";
+import type { ConfigEdit, Findings, NodeConfigs } from "./config-edit.ts";
+
+type Nodes = "controlplane" | "worker" | "all";
+
+/** Connections from one node to another. */
+interface Need {
+  readonly purpose: string;
+  /** Any one of them is enough. */
+  readonly ports: readonly Port[];
+  readonly from: Nodes;
+  readonly to: Nodes;
+  /** When the cluster breaks without it: always, when the source joins, or if no target has it. */
+  readonly vital?: "always" | "to-join" | "somewhere";
+}
+
+const tcp = (number: number): Port => ({ protocol: "tcp", number });
+const udp = (number: number): Port => ({ protocol: "udp", number });
+const [talosApi, kubernetesApi] = [tcp(50000), tcp(6443)];
+
+const needs: readonly Need[] = [
+  {
+    purpose: "etcd's peers",
+    ports: [tcp(2380)],
+    from: "controlplane",
+    to: "controlplane",
+    vital: "always",
+  },
+  {
+    purpose: "etcd's clients",
+    ports: [tcp(2379)],
+    from: "controlplane",
+    to: "controlplane",
+    vital: "to-join",
+  },
+  {
+    purpose: "trustd, which issues the workers' certificates",
+    ports: [tcp(50001)],
+    from: "worker",
+    to: "controlplane",
+    vital: "somewhere",
+  },
+  { purpose: "the Kubernetes API", ports: [kubernetesApi], from: "all", to: "controlplane" },
+  { purpose: "the Talos API", ports: [talosApi], from: "controlplane", to: "all" },
+  { purpose: "the kubelet's logs and exec", ports: [tcp(10250)], from: "controlplane", to: "all" },
+  // The default ports of Cilium's VXLAN, Flannel's and Calico's, Geneve, and Cilium's WireGuard.
+  {
+    purpose: "the CNI, if it uses a tunnel",
+    ports: [8472, 4789, 6081, 51871].map(udp),
+    from: "all",
+    to: "all",
+  },
+];
+
+/** KubeSpan carries the traffic between nodes past the firewall. */
+const kubeSpanNeeds: readonly Need[] = [
+  { purpose: "KubeSpan", ports: [udp(51820)], from: "all", to: "all" },
+];
+
+/** Reports what a node's new firewall blocks, and what the others' block of a node that joins. */
+export function checkFirewall(edit: ConfigEdit): Findings {
+  const own = checkOwnAccess(edit);
+  const all = [edit, ...edit.peers];
+  // A peer whose config changes reports its own firewall.
+  const unchanged = edit.isMember
+    ? []
+    : edit.peers.filter(({ isMember, active, config }) => isMember && active === config);
+  const blocked = [
+    ...findBlocked(edit, edit.peers, all).map((found) => ({ ...found, owner: "its firewall" })),
+    ...unchanged.flatMap((peer) =>
+      findBlocked(peer, [edit], all).map((found) => ({
+        ...found,
+        owner: `the firewall of ${peer.node.hostname}`,
+      })),
+    ),
+  ];
+
+  const describe = ({ need, owner, sources, isClosed }: (typeof blocked)[number]) => {
+    const ports = `${formatPorts(need.ports)} (${need.purpose})`;
+    if (isClosed) return `${owner} closes ${ports} to the other nodes. ${advice}`;
+    const names = sources.map(({ node }) => `${node.hostname} (${node.address})`).join(", ");
+    return `${owner} does not admit ${names} to ${ports}. ${advice}`;
+  };
+  return {
+    refusals: [...(own.refusals ?? []), ...blocked.filter(({ isFatal }) => isFatal).map(describe)],
+    warnings: [...(own.warnings ?? []), ...blocked.filter(({ isFatal }) => !isFatal).map(describe)],
+  };
+}
+
+const advice = "Allow that in a NetworkRuleConfig";
+
+const formatPorts = (ports: readonly Port[]) =>
+  `${ports[0]?.protocol.toUpperCase()} port ${ports.map(({ number }) => number).join(" or ")}`;
+
+/** phoebe connects to each node directly, from an address that NAT or a proxy may hide. */
+function checkOwnAccess({ node, active, config }: ConfigEdit): Findings {
+  const isClosed = (text: string | undefined, port: Port) =>
+    text !== undefined && accessTo(text, port).from === "nowhere";
+  const refusals = (isControlPlane(node) ? [talosApi, kubernetesApi] : [talosApi])
+    .filter((port) => isClosed(config, port) && !isClosed(active, port))
+    .map(
+      (port) => `its firewall closes ${formatPorts([port])}, at which phoebe connects. ${advice}`,
+    );
+
+  // Try mode reverts a later config that locks phoebe out.
+  const access = accessTo(config, talosApi);
+  const everywhere = isIPv6(node.address) ? "::/0" : "0.0.0.0/0";
+  if (active || access.from !== "subnets" || access.subnets.includes(everywhere))
+    return { refusals };
+  const warning =
+    `its firewall admits only ${access.subnets.join(", ")} to the Talos API. Check that this ` +
+    "computer connects from there, because a first config cannot be reverted";
+  return { refusals, warnings: [warning] };
+}
+
+const isAmong = (nodes: Nodes, { node }: NodeConfigs) => nodes === "all" || nodes === node.role;
+
+/** Lists the needs that a target's firewall keeps from some sources, and has not kept so far. */
+function findBlocked(
+  target: NodeConfigs,
+  candidates: readonly NodeConfigs[],
+  all: readonly NodeConfigs[],
+) {
+  const applicable = usesKubeSpan(target.config) ? kubeSpanNeeds : needs;
+  return applicable.flatMap((need) => {
+    const isClosedBy = (config: string) =>
+      need.ports.every((port) => accessTo(config, port).from === "nowhere");
+    const isClosed = isClosedBy(target.config);
+    const before = target.isMember && target.active;
+    // A cluster that runs with a connection blocked evidently has another way.
+    const wasBlocked = (source: NodeConfigs) =>
+      before &&
+      source.isMember &&
+      usesKubeSpan(before) === usesKubeSpan(target.config) &&
+      (isClosed ? isClosedBy(before) : !admits(before, need, source));
+    const sources = candidates
+      .filter((source) => isAmong(need.to, target) && isAmong(need.from, source))
+      .filter((source) => !admits(target.config, need, source) && !wasBlocked(source));
+    if (sources.length === 0) return [];
+
+    const isVital = {
+      always: true,
+      "to-join": sources.some(({ isMember }) => !isMember),
+      somewhere: all.every((other) => !isAmong(need.to, other) || isClosedBy(other.config)),
+      never: false,
+    }[need.vital ?? "never"];
+    return [{ need, sources, isClosed, isFatal: isClosed && isVital }];
+  });
+}
+
+function admits(config: string, { ports }: Need, source: NodeConfigs): boolean {
+  return ports.some((port) => {
+    const access = accessTo(config, port);
+    if (access.from !== "subnets") return access.from === "anywhere";
+    return [...source.addresses, ...staticAddressesIn(source.config)].some(access.admits);
+  });
+}

@@ -1,0 +1,90 @@
+/** Checks that the images in a node's new config are the versions that the stack declares. */
+
+import { deploysKubeProxy } from "../../machine-config/addons.ts";
+import {
+  type Component,
+  imageIn,
+  staticPodComponents,
+  versionOfImage,
+} from "../../machine-config/kubernetes-versions.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { readSetting } from "../../machine-config/read.ts";
+import { isControlPlane } from "../model/declared.ts";
+import { type ConfigEdit, type Findings, mergeFindings } from "./config-edit.ts";
+
+const digestOf = (image: string | undefined) => image?.split("@")[1];
+
+/**
+ * Checks each image. A digest overrides its tag, and only the registry knows its version.
+ *
+ * @param upgradesKubernetes - Whether the control plane runs another version than `version`.
+ */
+export function checkImageVersions(
+  edit: ConfigEdit,
+  version: string,
+  upgradesKubernetes: boolean,
+): Findings {
+  const components: Component[] = ["kubelet"];
+  if (isControlPlane(edit.node)) {
+    components.push(...staticPodComponents);
+    if (deploysKubeProxy(documentsIn(edit.config))) components.push("kube-proxy");
+  }
+  return mergeFindings([
+    ...components.map((name) => checkComponent(edit, name, version, upgradesKubernetes)),
+    checkInstaller(edit),
+  ]);
+}
+
+function checkComponent(
+  { config, active, isMember, peers }: ConfigEdit,
+  component: Component,
+  version: string,
+  upgradesKubernetes: boolean,
+): Findings {
+  const image = imageIn(config, component);
+  const [tag, digest] = [versionOfImage(image), digestOf(image)];
+  const running = isMember && active ? imageIn(active, component) : undefined;
+  if (!image || (image === running && !upgradesKubernetes)) return {};
+
+  const known = [running, ...peers.map((peer) => peer.active && imageIn(peer.active, component))];
+  const actual = known
+    .filter((other) => digest && digestOf(other) === digest)
+    .map((other) => versionOfImage(other))
+    .find((other) => other && tag && other !== tag);
+  // After a run that was stopped, a peer may already have the stale digest under the new tag.
+  if (actual && image !== running) {
+    const refusal =
+      `the image of ${component} is tagged ${tag}, but keeps the digest of ${actual}, which ` +
+      "would run instead. Update the digest, or remove it";
+    return { refusals: [refusal] };
+  }
+
+  if (tag === version) {
+    if (!digest || image === running) return {};
+    return {
+      warnings: [`the digest of ${component}'s image decides its version. Check that it is ${tag}`],
+    };
+  }
+  // consistency.ts refuses other versions of the static pods, and new images without a version.
+  const pinned = `a patch pins ${component} to ${tag ?? "an image without a version"}`;
+  const fix = "Use <kubernetesVersion> as the image's tag";
+  const isStaticPod = staticPodComponents.some((name) => name === component);
+  return isStaticPod && !tag && image === running
+    ? { refusals: [`${pinned}, which would undo its upgrade to ${version}. ${fix}`] }
+    : { warnings: [`${pinned}, while kubernetesVersion is ${version}. ${fix}`] };
+}
+
+/** An upgrade names its image itself, but an installation uses the one in the config. */
+function checkInstaller({ node, config, active }: ConfigEdit): Findings {
+  const image = readSetting(documentsIn(config), "installerImage");
+  if (active || typeof image !== "string" || image === node.installerImage) return {};
+  const tag = versionOfImage(image);
+  const fix = "Remove the installer image from the patch";
+  return tag && tag !== node.talosVersion
+    ? {
+        refusals: [
+          `a patch installs Talos ${tag}, but talosVersion is ${node.talosVersion}. ${fix}`,
+        ],
+      }
+    : { warnings: [`a patch installs ${image}, which may not be the declared Talos. ${fix}`] };
+}

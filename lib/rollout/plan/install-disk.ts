@@ -1,0 +1,81 @@
+/** Checks that Talos will end up on a new node's declared disk. */
+
+import type { Disk } from "../../machine-config/install-disk.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { readAll } from "../../machine-config/read.ts";
+import type { NodeSpec } from "../model/declared.ts";
+import type { InstallDisks } from "../observe/install-disk.ts";
+
+/** The command that empties a disk, such as `sda`, of a machine in maintenance mode. */
+export const wipeCommand = (address: string, disk: string) =>
+  `talosctl -n ${address} wipe disk ${disk} --insecure --skip-volume-check`;
+
+/**
+ * Compares the disk that Talos would use with `installDisk`.
+ *
+ * @param address - Where the machine answers in maintenance mode.
+ * @param disks - Undefined if they were not read, as in a preview without access to the cluster.
+ */
+export function checkInstallDisk(
+  node: NodeSpec,
+  address: string,
+  disks: InstallDisks | undefined,
+): { refusal?: string; warning?: string } {
+  if (!disks) return {};
+  if (disks.talosOn) return checkExisting(node, address, disks.talosOn, disks);
+
+  const { installDisk } = node;
+  const { all, selected, declared } = disks;
+  if (!selected)
+    return { warning: `phoebe cannot tell which disk its config selects. It has ${list(all)}` };
+  const [first, ...others] = selected;
+  if (!first) {
+    const message = `its config selects no disk (installDisk is ${installDisk}). It has ${list(all)}`;
+    return mayAddDisks(node) ? { warning: message } : { refusal: message };
+  }
+
+  if (declared && !declared.includes(first)) {
+    const refusal =
+      `a patch overrides installDisk (${installDisk}), and would erase ${first}. Remove the disk ` +
+      "from the patch, or make them agree";
+    return { refusal };
+  }
+  if (!all.filter(isWritable).some(({ dev_path }) => dev_path === first))
+    return { refusal: `installDisk selects ${first}, which is read-only. It has ${list(all)}` };
+  if (others.length === 0) return {};
+  return {
+    warning: `installDisk matches ${selected.join(", ")}. Talos erases the first, ${first}`,
+  };
+}
+
+function checkExisting(
+  { installDisk }: NodeSpec,
+  address: string,
+  talosOn: string,
+  { declared }: InstallDisks,
+) {
+  if (declared?.includes(talosOn)) return {};
+  const fact = `Talos is already on ${talosOn}, and would stay there`;
+  if (!declared) return { warning: `${fact}. Check that installDisk means that disk` };
+  const refusal =
+    `${fact}, although installDisk is ${installDisk}. To keep it, set installDisk: ${talosOn}. ` +
+    `Otherwise remove that disk, or erase it (${wipeCommand(address, talosOn.slice("/dev/".length))}), ` +
+    "and boot the machine from an ISO image, the network or the declared disk";
+  return { refusal };
+}
+
+/** A RAID array or a disk's driver may appear only once the machine has its config. */
+function mayAddDisks({ machineConfig }: NodeSpec): boolean {
+  const documents = documentsIn(machineConfig);
+  return [...readAll(documents, "virtualDisks"), ...readAll(documents, "kernelModules")].length > 0;
+}
+
+const isWritable = ({ readonly, cdrom }: Disk) => !readonly && !cdrom;
+
+function list(disks: readonly Disk[]): string {
+  const described = disks.filter(isWritable).map(({ dev_path, pretty_size, model }) => {
+    const details = [pretty_size, model].filter(Boolean).join(", ");
+    return details ? `${dev_path} (${details})` : dev_path;
+  });
+  return described.join(", ") || "no writable disk";
+}
