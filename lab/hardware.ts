@@ -48,9 +48,10 @@ export function assignMachines(
   for (const machine of machines) machine.off = machine.stack !== stack;
 }
 
-/** Returns the disk properties that a selector, or a CEL expression's equality tests, require. */
+/** Returns the disk properties that a device, a selector or a CEL expression's equalities need. */
 function diskPropertiesOf(installDisk: Node["installDisk"]): MachineSpec["disk"] {
   if (typeof installDisk !== "string") return installDisk;
+  if (installDisk.startsWith("/dev/")) return { dev_path: installDisk };
   const tests = [...installDisk.matchAll(/\bdisk\.(\w+) *== *(["'])(.*?)\2/g)];
   return Object.fromEntries(tests.map(([, property, , value]) => [property, value]));
 }

@@ -67,7 +67,9 @@ async function readRevision(project: string, options: RevisionOptions): Promise<
   const declared = await readDeclaredSettings(rehearsalFolder, { ...options, project });
   const { cluster } = deriveStack(rehearsalFolder, lab, declared.settings);
   // Disk selectors describe hardware that the lab does not have.
-  const nodes = cluster.nodes.map((node) => ({ ...node, installDisk: "/dev/sda" }));
+  const nodes = cluster.nodes.map((node) =>
+    String(node.installDisk).startsWith("/dev/") ? node : { ...node, installDisk: "/dev/sda" },
+  );
   set.set("nodes", JSON.stringify(nodes));
   // The copy stands for a running cluster, which has a CNI even if its stack installs none.
   set.set("ignoreRebuildErrors", JSON.stringify([...cluster.ignoreRebuildErrors, "cni"]));

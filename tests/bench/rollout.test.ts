@@ -118,3 +118,21 @@ test("a Talos upgrade", async () => {
   report("4 nodes upgraded by pulumi up", `${upgrade.toFixed(1)} s`);
   report("  overhead per node", `${((upgrade - reboots) / 4).toFixed(1)} s`);
 });
+
+test("a rollout with a slow registry", async () => {
+  const lab = await startFourMachines();
+  await lab.up(fromPackage);
+  await lab.writeCredentials();
+  await lab.configure({ talosVersion: "v1.14.2" });
+  const fast = await measureSeconds(() => lab.up(fromPackage));
+
+  for (const { name } of await lab.machines()) await lab.fault(name, "slow-pull");
+  const pull = await measureSeconds(() => lab.talosctl(firstNode, "image", "pull", "example/a:1"));
+  await lab.configure({ talosVersion: "v1.14.3" });
+  const slow = await measureSeconds(() => lab.up(fromPackage));
+
+  report("one pull from a slow registry", `${pull.toFixed(1)} s`);
+  report("4 nodes upgraded, fast registry", `${fast.toFixed(1)} s`);
+  report("4 nodes upgraded, slow registry", `${slow.toFixed(1)} s`);
+  report("  pulls waited for (target: 1)", ((slow - fast) / pull).toFixed(2));
+});

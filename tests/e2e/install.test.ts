@@ -44,8 +44,15 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
     await lab.power("new-c1", "on");
   });
 
-  await step("a wrong install disk is reported", async () => {
+  await step("a wrong install disk is refused", async () => {
     await lab.configure({ nodes: [{ ...node, generation: 2, installDisk: "/dev/sdz" }] });
+    expect(await lab.expectUpFails(15, env)).toMatch(/new-c1: its config selects no disk/);
+    expect((await lab.machine("new-c1")).stage).toBe("maintenance");
+  });
+
+  await step("a disk that might have needed a driver is reported by Talos", async () => {
+    const driver = { apiVersion: "v1alpha1", kind: "KernelModuleConfig", name: "nvme_tcp" };
+    lab.write("patches/global/driver.yaml", JSON.stringify(driver));
     expect(await lab.expectUpFails(15, env)).toMatch(
       /new-c1 .*it cannot install Talos: no disk matched the selector/,
     );
@@ -53,6 +60,7 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
   });
 
   const { text } = await step("the install disk can be corrected", async () => {
+    lab.remove("patches/global/driver.yaml");
     await lab.configure({ nodes: [{ ...node, generation: 2 }] });
     return lab.up(env);
   });

@@ -212,3 +212,6 @@ func probe(ctx context.Context, url, dir string) error {
 
 	return nil
 }
+
+// PreStageFailure begins the message of a service whose image cannot be pulled.
+const PreStageFailure = "Failed to run pre stage: "

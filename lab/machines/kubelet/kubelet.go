@@ -54,6 +54,8 @@ type Options struct {
 	DaemonSetsFail func() bool
 	// Lifetime is the time after which it exits, and cannot start again. Zero means never.
 	Lifetime time.Duration
+	// PullImage has to succeed before the kubelet starts. Optional.
+	PullImage func(context.Context) error
 }
 
 // Kubelet is one node's kubelet.
@@ -96,9 +98,32 @@ func (k *Kubelet) setStatus(state controlplane.State, healthy bool, message stri
 	})
 }
 
+// awaitImage pulls the kubelet's image, which Talos does only after it has stopped the previous
+// kubelet. It reports false if ctx is canceled first.
+func (k *Kubelet) awaitImage(ctx context.Context) bool {
+	for k.PullImage != nil {
+		err := k.PullImage(ctx)
+		if err == nil {
+			break
+		}
+
+		k.setStatus(controlplane.Failed, false, controlplane.PreStageFailure+err.Error())
+
+		if !controlplane.Sleep(ctx, time.Second) {
+			return false
+		}
+	}
+
+	return true
+}
+
 // Run syncs the Node and its pods until ctx is canceled. Like a power cut, stopping leaves their
 // objects unchanged. It calls exited once the kubelet no longer runs, which may be earlier.
 func (k *Kubelet) Run(ctx context.Context, exited func()) {
+	if !k.awaitImage(ctx) {
+		return
+	}
+
 	log, err := os.OpenFile(
 		filepath.Join(k.LogDir, "kubelet.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600,
 	)

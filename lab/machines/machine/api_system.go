@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/cosi-project/runtime/pkg/safe"
@@ -56,43 +53,7 @@ func (s *server) Reboot(
 	return &machine.RebootResponse{Messages: []*machine.Reboot{{ActorId: actor}}}, nil
 }
 
-// pullInstaller simulates pulling an installer image, and returns the build that it would install.
-func (t *runningTalos) pullInstaller(ctx context.Context, image string) (talosBuild, error) {
-	tagged, _, _ := strings.Cut(image, "@")
-	if err := t.checkPull(ctx, tagged); err != nil {
-		return talosBuild{}, err
-	}
-
-	return parseInstallerImage(tagged)
-}
-
-// checkPull returns a NotFound error if the node cannot pull an image.
-func (t *runningTalos) checkPull(ctx context.Context, image string) error {
-	var err error
-
-	name, _, _ := strings.Cut(path.Base(image), ":")
-	executables := []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"}
-
-	if slices.Contains(executables, name) { // these run as real processes, so fetch them
-		_, err = t.lab.options.EnsureKubernetes(
-			ctx, "v"+strings.TrimPrefix(controlplane.ImageTag(image), "v"),
-		)
-	} else {
-		err = t.lab.options.Factory.CheckPull(image)
-	}
-
-	if t.hasFault(faultRefusePull) {
-		err = errors.New("the registry refused the request")
-	}
-
-	if err != nil {
-		return status.Errorf(codes.NotFound, "error pulling image %s: %v", image, err)
-	}
-
-	return nil
-}
-
-// ImagePull checks that an image can be pulled.
+// ImagePull pulls an image. This legacy call is the only one up to Talos 1.12.
 func (s *server) ImagePull(
 	ctx context.Context, in *machine.ImagePullRequest,
 ) (*machine.ImagePullResponse, error) {
@@ -100,7 +61,7 @@ func (s *server) ImagePull(
 		return nil, errNoCRI
 	}
 
-	err := s.checkPull(ctx, in.GetReference())
+	err := s.pull(ctx, in.GetNamespace(), in.GetReference())
 
 	return &machine.ImagePullResponse{Messages: []*machine.ImagePull{{}}}, err
 }
@@ -111,7 +72,7 @@ type imageService struct {
 	*runningTalos
 }
 
-// Pull checks that an image can be pulled.
+// Pull pulls an image.
 func (s imageService) Pull(
 	in *machine.ImageServicePullRequest,
 	stream grpc.ServerStreamingServer[machine.ImageServicePullResponse],
@@ -120,7 +81,8 @@ func (s imageService) Pull(
 		return errNoCRI
 	}
 
-	if err := s.checkPull(stream.Context(), in.GetImageRef()); err != nil {
+	namespace := in.GetContainerd().GetNamespace()
+	if err := s.pull(stream.Context(), namespace, in.GetImageRef()); err != nil {
 		return err
 	}
 
@@ -237,7 +199,7 @@ func (s lifecycleService) Upgrade(
 		return status.Error(codes.FailedPrecondition, "machine is not installed")
 	}
 
-	if err := s.checkPull(stream.Context(), in.GetSource().GetImageName()); err != nil {
+	if _, err := s.pullInstaller(stream.Context(), in.GetSource().GetImageName()); err != nil {
 		return err
 	}
 

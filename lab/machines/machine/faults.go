@@ -31,6 +31,8 @@ const (
 	faultFallback         Fault = "fallback"
 	faultWipeOnBoot       Fault = "wipe-on-boot"
 	faultRefusePull       Fault = "refuse-pull"
+	faultSlowPull         Fault = "slow-pull"
+	faultNoKubeletImage   Fault = "no-kubelet-image"
 	faultInstallerFails   Fault = "installer-fails"
 	faultBusyVolume       Fault = "busy-volume"
 	faultLoseDisk         Fault = "lose-disk"
@@ -65,6 +67,8 @@ var Faults = []FaultInfo{
 	{faultFallback, "the next boot falls back to the Talos from before the last upgrade (once)"},
 	{faultWipeOnBoot, "the disk is empty at the next boot (once)"},
 	{faultRefusePull, "image pulls fail, so Talos cannot be installed or upgraded"},
+	{faultSlowPull, "pulling an image that the node does not have takes 20 seconds"},
+	{faultNoKubeletImage, "the registry has no kubelet image, so another version cannot start"},
 	{faultInstallerFails, "the next upgrade's installer fails (once)"},
 	{faultBusyVolume, "the shutdown after an upgrade fails, so Talos reverts the upgrade (once)"},
 	{faultLoseDisk, "after the next boot, a data disk is missing"},

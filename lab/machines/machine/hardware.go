@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"os"
+	"path"
 	"slices"
 	"strings"
 
@@ -173,7 +174,20 @@ func (t *runningTalos) publishSelectedDisk() error {
 	spec.UUID = selector["uuid"]
 	spec.SetSize(64 << 30)
 
-	if !t.hasDefaultHardware() || spec.Serial+spec.WWID+spec.BusPath+spec.Model+spec.UUID == "" {
+	device := selector["dev_path"]
+	if strings.HasPrefix(device, "/dev/disk/") {
+		spec.Symlinks = []string{device}
+	} else if device != "" {
+		*disk.Metadata() = *block.NewDisk(block.NamespaceName, path.Base(device)).Metadata()
+		spec.DevPath = device
+	}
+
+	isDefaultDisk := slices.ContainsFunc(t.defaultDisks(), func(other resource.Resource) bool {
+		return other.Metadata().ID() == disk.Metadata().ID()
+	})
+	properties := device + spec.Serial + spec.WWID + spec.BusPath + spec.Model + spec.UUID
+
+	if !t.hasDefaultHardware() || isDefaultDisk || properties == "" {
 		return nil
 	}
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/siderolabs/talos/pkg/machinery/api/common"
 	"github.com/siderolabs/talos/pkg/machinery/config"
 	"github.com/siderolabs/talos/pkg/machinery/resources/runtime"
 	"github.com/siderolabs/talos/pkg/machinery/resources/v1alpha1"
@@ -100,6 +101,11 @@ func (t *runningTalos) startKubelet() {
 		DaemonSetsFail: func() bool { return t.bootedWithFault(faultDaemonSetsFail) },
 		Lifetime:       time.Duration(t.nextKubeletLifetime.Swap(0)),
 	}
+	image := options.Config.K8sKubeletConfig().Image()
+	options.PullImage = func(ctx context.Context) error {
+		return t.pull(ctx, common.ContainerdNamespace_NS_SYSTEM, image)
+	}
+
 	if controlPlane, _ := t.controlPlaneAndKubelet(); controlPlane != nil {
 		options.StaticPods = controlPlane.StaticPodStatuses
 	}

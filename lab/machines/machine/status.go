@@ -129,7 +129,8 @@ func (t *runningTalos) services() []controlplane.Status {
 	}
 
 	for i, service := range all {
-		if service.State == controlplane.Failed { // Talos restarts a service that exits
+		hasRun := !strings.HasPrefix(service.Message, controlplane.PreStageFailure)
+		if service.State == controlplane.Failed && hasRun { // Talos restarts a service that exits
 			all[i].State = controlplane.Waiting
 			all[i].Message = fmt.Sprintf(
 				"Error running Containerd(%s), going to restart forever: %s",

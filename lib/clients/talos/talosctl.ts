@@ -345,13 +345,16 @@ export class Talosctl implements TalosClient {
   }
 
   async existingInstallation(address: string) {
-    const [meta] = await this.getInMaintenance<{ phase?: string }>(address, "volumestatus", "META");
+    type Status = { phase?: string; parentLocation?: string };
+    const [meta] = await this.getInMaintenance<Status>(address, "volumestatus", "META");
     if (meta?.spec.phase === "missing") return undefined;
     required(meta?.spec.phase === "ready", "META partition");
 
     const volumes = await this.getInMaintenance<DiscoveredVolume>(address, "discoveredvolumes");
     const [version] = await this.getInMaintenance<{ version?: string }>(address, "version");
-    return readInstallation(volumes, required(version?.spec.version, "Talos version"));
+    const found = readInstallation(volumes, required(version?.spec.version, "Talos version"));
+    // Other disks may have partitions with the same labels.
+    return { ...found, disk: meta?.spec.parentLocation?.replace("/dev/", "") ?? found.disk };
   }
 
   /**

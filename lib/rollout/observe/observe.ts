@@ -5,7 +5,6 @@
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts";
-import { staticAddressesIn } from "../../machine-config/network.ts";
 import { changesBetween, endpointIn, roleIn } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
@@ -18,14 +17,7 @@ import { holdsEtcdData, isUp } from "./etcd.ts";
 import type { EvictionObstacle } from "./evictions.ts";
 import { type Condition, condition, failing, nodeSubject } from "./health.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
-import {
-  findNode,
-  hasRegistered,
-  internalAddressesOf,
-  isNodeReady,
-  listNodes,
-  readyApiServer,
-} from "./kubernetes.ts";
+import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
 import {
   componentsCondition,
   machineConditions,
@@ -33,6 +25,7 @@ import {
   serviceConditions,
 } from "./node-conditions.ts";
 import { readPinnedHardware } from "./pin.ts";
+import { explainUnreachable, type UnreachableNode } from "./unreachable.ts";
 
 /** How many nodes are queried at a time where a call cannot be batched. */
 const concurrency = 8;
@@ -65,14 +58,6 @@ export interface ConfiguredNode extends SystemState {
   readonly details?: NodeDetails;
   /** Only read for a node with a pin. */
   readonly hardware?: HardwareIds;
-}
-
-/** A node that does not answer, is shutting down, or gives contradictory answers. */
-interface UnreachableNode {
-  readonly state: "unreachable";
-  readonly reason: string;
-  /** The node's old address, if it still answers there and a new static address is declared. */
-  readonly movesFrom?: string;
 }
 
 /** A machine without a config. Only its address and its hardware say which node it is. */
@@ -482,30 +467,4 @@ function probeNewEndpoint(
   const endpoint = machineConfig && endpointIn(machineConfig);
   if (!endpoint || endpoint === endpointIn(active)) return undefined;
   return mayProbe(context, hostOf(endpoint)) ? context.canConnect(endpoint) : undefined;
-}
-
-/** Looks for an unreachable node at its other known addresses, to report the likely cause. */
-async function explainUnreachable(
-  { talos }: ReadContext,
-  node: NodeToObserve,
-  observedNode: UnreachableNode,
-  kubeNode: KubernetesNode | undefined,
-): Promise<UnreachableNode> {
-  const registered = kubeNode ? internalAddressesOf(kubeNode) : [];
-  if (registered.includes(node.address)) return observedNode;
-  const assignsAddress = (config = "") => staticAddressesIn(config).includes(node.address);
-  const isStatic = assignsAddress(node.machineConfig);
-
-  for (const other of registered.concat(node.maintenanceAddress ?? [])) {
-    if ((await talos.probe(other)) !== "trusted") continue;
-    if ((await orUnknown(talos.hostname(other))) !== node.hostname) continue;
-    const configs = await orUnknown(talos.configs(other));
-    const isMove = isStatic && configs && !assignsAddress(configs.active);
-    const reason = `${observedNode.reason}; it answers at ${other}`;
-    return { ...observedNode, reason, movesFrom: isMove ? other : undefined };
-  }
-
-  if (kubeNode || node.maintenanceAddress || !isStatic) return observedNode;
-  const hint = "if it is a new machine, set maintenanceAddress to its DHCP address";
-  return { ...observedNode, reason: `${observedNode.reason}; ${hint}` };
 }

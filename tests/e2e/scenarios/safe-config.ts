@@ -26,7 +26,9 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
   });
 
   await step("an edit that cuts the connection is reverted", async () => {
-    edit(configDocument("NetworkDefaultActionConfig", { ingress: "block" }));
+    const portSelector = { ports: [50000], protocol: "tcp" };
+    const ingress = [{ subnet: "198.51.100.0/24" }];
+    edit(configDocument("NetworkRuleConfig", { name: "apid", portSelector, ingress }));
     expect(await lab.expectUpFails(20)).toMatch(/plan-w1 .* has reverted to its previous one/);
     expect(await workerConfig()).toBe(original);
   });

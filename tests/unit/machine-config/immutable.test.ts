@@ -33,7 +33,10 @@ const documentConfig = ({
     {
       kind: "KubeEtcdEncryptionConfig",
       config: {
-        resources: [{ providers: keys.map((key) => ({ secretbox: `${key.repeat(43)}=` })) }],
+        resources: keys.map((key) => ({
+          resources: ["secrets"],
+          providers: [{ secretbox: { keys: [{ name: "key2", secret: `${key.repeat(43)}=` }] } }],
+        })),
       },
     },
   );
@@ -94,7 +97,7 @@ describe("changing the endpoint", () => {
 
 test("the encryption key of Secrets can be rotated, but not replaced in one step", () => {
   expect(findImmutableChanges(legacyConfig(), legacyConfig({ key: "b" }))).toEqual([
-    expect.stringContaining("Secrets are encrypted with a key"),
+    expect.stringContaining("that key is no longer declared"),
   ]);
   expect(findImmutableChanges(documentConfig(), documentConfig({ keys: ["b", "a"] }))).toEqual([]);
   expect(
@@ -185,7 +188,17 @@ test.each([
   (secret?: string) =>
     yaml({
       kind: "KubeEtcdEncryptionConfig",
-      config: { resources: [{ providers: [secretbox, { aescbc: { keys: [{ secret }] } }] }] },
+      config: {
+        resources: [
+          {
+            resources: ["secrets"],
+            providers: [
+              { secretbox: { keys: [{ secret: "a" }] } },
+              { aescbc: { keys: [{ secret }] } },
+            ],
+          },
+        ],
+      },
     }),
 ])("a secondary AES-CBC key is replaced or dropped only with consent (%#)", (config) => {
   const rotateSecrets = ["secrets.aescbcencryptionsecret"];

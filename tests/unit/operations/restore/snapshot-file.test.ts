@@ -88,6 +88,7 @@ const configWith = (provider: string, key: Buffer) =>
 
 const documentWith = (name: string, key: Buffer) =>
   "apiVersion: v1alpha1\nkind: KubeEtcdEncryptionConfig\nconfig:\n  resources:\n    - " +
+  "resources: [secrets]\n      " +
   `providers: [secretbox: { keys: [{ name: ${name}, secret: ${key.toString("base64")} }] }]\n`;
 
 test("a snapshot has a checksum, and a copied database file has none", async () => {

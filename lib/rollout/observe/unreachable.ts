@@ -1,0 +1,40 @@
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { staticAddressesIn } from "../../machine-config/network.ts";
+import type { ReadContext } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { orUnknown } from "../model/wait.ts";
+import { internalAddressesOf } from "./kubernetes.ts";
+
+/** A node that does not answer, is shutting down, or gives contradictory answers. */
+export interface UnreachableNode {
+  readonly state: "unreachable";
+  readonly reason: string;
+  /** The node's old address, if it still answers there and a new static address is declared. */
+  readonly movesFrom?: string;
+}
+
+/** Looks for an unreachable node at its other known addresses, to report the likely cause. */
+export async function explainUnreachable(
+  { talos }: ReadContext,
+  node: NodeRef & { readonly machineConfig?: string },
+  observedNode: UnreachableNode,
+  kubeNode: KubernetesNode | undefined,
+): Promise<UnreachableNode> {
+  const registered = kubeNode ? internalAddressesOf(kubeNode) : [];
+  if (registered.includes(node.address)) return observedNode;
+  const assignsAddress = (config = "") => staticAddressesIn(config).includes(node.address);
+  const isStatic = assignsAddress(node.machineConfig);
+
+  for (const other of registered.concat(node.maintenanceAddress ?? [])) {
+    if ((await talos.probe(other)) !== "trusted") continue;
+    if ((await orUnknown(talos.hostname(other))) !== node.hostname) continue;
+    const configs = await orUnknown(talos.configs(other));
+    const isMove = isStatic && configs && !assignsAddress(configs.active);
+    const reason = `${observedNode.reason}; it answers at ${other}`;
+    return { ...observedNode, reason, movesFrom: isMove ? other : undefined };
+  }
+
+  if (kubeNode || node.maintenanceAddress || !isStatic) return observedNode;
+  const hint = "if it is a new machine, set maintenanceAddress to its DHCP address";
+  return { ...observedNode, reason: `${observedNode.reason}; ${hint}` };
+}
