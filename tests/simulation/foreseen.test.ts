@@ -72,7 +72,7 @@ describe("the install disk", () => {
   });
 
   test("a machine whose disks cannot be read gets no work", async () => {
-    const sim = new Simulation({ controlPlane: 1 });
+    const sim = new Simulation({ controlPlane: 1, workers: 1 });
     sim.before("maintenanceDisks", throwing(noAnswer));
     expect(await findingsOf(sim)).toContain("its disks cannot be read");
   });

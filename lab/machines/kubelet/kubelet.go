@@ -121,6 +121,8 @@ func (k *Kubelet) awaitImage(ctx context.Context) bool {
 // objects unchanged. It calls exited once the kubelet no longer runs, which may be earlier.
 func (k *Kubelet) Run(ctx context.Context, exited func()) {
 	if !k.awaitImage(ctx) {
+		exited()
+
 		return
 	}
 
