@@ -3,23 +3,10 @@
  *
  * @see `DiskMatchExpression` and `celenv.DiskLocator` in Talos's pkg/machinery
  */
+import type { Disk } from "../clients/talos/api.ts";
 import { isMapping } from "../util/yaml.ts";
 import { documentsIn } from "./parse.ts";
 import { readSetting } from "./read.ts";
-
-/** The spec of a block device, from `talosctl get disks`. Talos omits empty fields. */
-export interface Disk {
-  readonly dev_path: string;
-  /** In bytes. */
-  readonly size?: number;
-  readonly pretty_size?: string;
-  readonly model?: string;
-  readonly transport?: string;
-  readonly rotational?: boolean;
-  readonly readonly?: boolean;
-  readonly cdrom?: boolean;
-  readonly symlinks?: readonly string[];
-}
 
 /** A device's path, a CEL expression, or the fields of a legacy selector. */
 export type DiskSelector = string | Readonly<Record<string, unknown>>;

@@ -1,5 +1,4 @@
 /** The Talos API as the rollout uses it. `talosctl.ts` implements it. */
-import type { Disk } from "../../machine-config/install-disk.ts";
 import type {
   ComponentError,
   ComponentFailure,
@@ -98,6 +97,23 @@ export interface EtcdStatus {
   readonly leaderId: string | undefined;
   /** Alarms and errors; empty if there are none. */
   readonly errors: string;
+}
+
+/** The spec of a block device, from `talosctl get disks`. Talos omits empty fields. */
+export interface Disk {
+  readonly dev_path: string;
+  /** In bytes. */
+  readonly size?: number;
+  readonly pretty_size?: string;
+  readonly model?: string;
+  readonly serial?: string;
+  readonly wwid?: string;
+  readonly bus_path?: string;
+  readonly transport?: string;
+  readonly rotational?: boolean;
+  readonly readonly?: boolean;
+  readonly cdrom?: boolean;
+  readonly symlinks?: readonly string[];
 }
 
 /** The Talos installation on the disk of a machine in maintenance mode. */

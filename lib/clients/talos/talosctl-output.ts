@@ -5,6 +5,7 @@ import { hostOf } from "../../util/address.ts";
 import { ClientError, type FailureKind } from "../../util/errors.ts";
 import { redacted } from "../../util/redact.ts";
 import {
+  type Disk,
   type EtcdMember,
   type EtcdStatus,
   type ExistingInstallation,
@@ -211,19 +212,8 @@ function kindOf(output: string): FailureKind {
   return /x509:|tls:/.test(output) ? "certificate" : "unavailable";
 }
 
-/** The spec of a block device, from `talosctl get disks`. */
-export interface DiskSpec {
-  dev_path: string;
-  model?: string;
-  serial?: string;
-  wwid?: string;
-  bus_path?: string;
-  readonly?: boolean;
-  cdrom?: boolean;
-}
-
 /** Describes the local, writable disks, by WWID or serial number. */
-export function describePhysicalDisks(disks: readonly DiskSpec[]): Record<string, string> {
+export function describePhysicalDisks(disks: readonly Disk[]): Record<string, string> {
   // Linux also lists attached network volumes as disks.
   const physical = disks.filter(
     (disk) =>

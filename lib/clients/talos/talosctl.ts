@@ -11,6 +11,7 @@ import { inspectTls, isTlsError, requiresClientCertificate, tlsOptionsOf } from 
 import { ProgramError, type ProgramOptions, runProgram } from "../process.ts";
 import type {
   ApplyOptions,
+  Disk,
   Image,
   KubernetesUpgrade,
   MachineStatus,
@@ -30,7 +31,6 @@ import {
 import {
   configsIn,
   type DiscoveredVolume,
-  type DiskSpec,
   describePhysicalDisks,
   type ExtensionSpec,
   type Link,
@@ -226,7 +226,7 @@ export class Talosctl implements TalosClient {
   }
 
   async disks(address: string) {
-    const disks = (await this.get<DiskSpec>(address, "disks")).map(({ spec }) => spec);
+    const disks = (await this.get<Disk>(address, "disks")).map(({ spec }) => spec);
     return describePhysicalDisks(disks);
   }
 
@@ -341,7 +341,7 @@ export class Talosctl implements TalosClient {
   }
 
   async maintenanceDisks(address: string) {
-    return (await this.getInMaintenance<DiskSpec>(address, "disks")).map(({ spec }) => spec);
+    return (await this.getInMaintenance<Disk>(address, "disks")).map(({ spec }) => spec);
   }
 
   async existingInstallation(address: string) {

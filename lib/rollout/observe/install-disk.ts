@@ -1,7 +1,7 @@
 /** Reads where Talos would be installed on a machine in maintenance mode. */
 
+import type { Disk } from "../../clients/talos/api.ts";
 import {
-  type Disk,
   type DiskSelector,
   diskSelectorIn,
   selectDisks,

@@ -1,6 +1,6 @@
 /** Checks that Talos will end up on a new node's declared disk. */
 
-import type { Disk } from "../../machine-config/install-disk.ts";
+import type { Disk } from "../../clients/talos/api.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll } from "../../machine-config/read.ts";
 import type { NodeSpec } from "../model/declared.ts";
