@@ -114,7 +114,17 @@ const nodeSchema = z.strictObject(
       .default(1)
       .describe(
         "Increase this number to reinstall a node that is back in maintenance mode, for " +
-          "example after a disk replacement. It is your consent to erase `installDisk`.",
+          "example after a disk replacement. It is your consent to erase Talos's own partitions " +
+          "on `installDisk`.",
+      ),
+    eraseData: z
+      .array(z.string({ error: "expected the ID that the preview shows, in quotes" }), {
+        error: "expected a list of the IDs that the preview shows",
+      })
+      .optional()
+      .describe(
+        "The other partitions on `installDisk` that a reinstall may erase, by the IDs that the " +
+          "preview shows.",
       ),
     talosVersion: stringMatching(
       versionPattern,

@@ -66,6 +66,12 @@ export function assertLossesNamed(losses: readonly DataLoss[], eraseData: readon
   );
 }
 
+/** Returns the values of `--erase-data` that concern a node, without its hostname. */
+export const namesOn = ({ hostname }: NodeRef, eraseData: readonly string[]) =>
+  eraseData
+    .filter((name) => name.startsWith(`${hostname}:`))
+    .map((name) => name.slice(hostname.length + 1));
+
 /** A machine whose CA and hostname prove that it is the expected node. It is not shutting down. */
 export interface IdentifiedMachine {
   readonly bootId: string;

@@ -79,6 +79,7 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
     paused: node.paused,
     ...(node.pin && { pin: node.pin }),
     generation: node.generation,
+    ...(node.eraseData && { eraseData: node.eraseData }),
     installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
     ...(hasImageNetwork(stack, node) && { hasImageNetwork: true }),
     machineConfig,

@@ -9,11 +9,13 @@ import {
   converge,
   expectStopped,
   expectSuccess,
+  previewText,
   rewriteApi,
   rewriteTalos,
   smallCluster,
   throwing,
 } from "./helpers.ts";
+import { dataPartitionOf } from "./model/files.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 import type { StackNode } from "./stack.ts";
@@ -170,4 +172,52 @@ describe("restore", () => {
     const sim = await withoutQuorum();
     expectStopped(await sim.restore({}, { skipGates: ["snapshot:c3"] }), "c3:/var/lib/etcd");
   });
+});
+
+describe("if the system disk fails and the data disk becomes /dev/sda", () => {
+  async function withFailedDisk(hostname: string, isDataDiskFirst = true) {
+    const sim = await smallCluster();
+    const machine = sim.machine(hostname);
+    sim.wipe(hostname);
+    machine.isDataDiskFirst = isDataDiskFirst;
+    sim.wait(60);
+    sim.stack.node(hostname).generation++;
+    return { sim, machine, uuid: dataPartitionOf(machine) };
+  }
+
+  test("a reinstall needs the partition in the node's entry", async () => {
+    const { sim, uuid } = await withFailedDisk("w1");
+    sim.stack.node("w1").eraseData = ["/dev/sda1"];
+    expectStopped(await sim.up(), `${uuid} (4 TB, /dev/sda1, u-media, xfs)`);
+    sim.stack.node("w1").eraseData = [uuid];
+    await converge(sim);
+  });
+
+  test("a reinstall stops if that happens after its plan", async () => {
+    const { sim, machine } = await withFailedDisk("w1", false);
+    sim.after("PATCH /api/v1/nodes/w1", () => Object.assign(machine, { isDataDiskFirst: true }));
+    expectStopped(await sim.up(), "its install disk now has");
+  });
+
+  test("a failing installation does not get a config that selects it", async () => {
+    const { sim, machine, uuid } = await withFailedDisk("w1", false);
+    sim.inject("installFails", "w1");
+    await sim.up();
+    machine.isDataDiskFirst = true;
+    expectStopped(await sim.up(), `eraseData: ["${uuid}"]`);
+  });
+
+  test("restore needs the partition's name", async () => {
+    const { sim, uuid } = await withFailedDisk("c1");
+    expectStopped(await sim.restore(), `--erase-data c1:${uuid}\n`);
+    sim.user.eraseData = [`c1:${uuid}`];
+    await expectSuccess(sim, sim.restore());
+  });
+});
+
+test("the preview names the partitions that a new node loses", async () => {
+  const sim = await smallCluster();
+  sim.addNode("w2").isDataDiskFirst = true;
+  expect(await previewText(sim)).toMatch(/w2.*the installation erases.*u-media/s);
+  await converge(sim);
 });

@@ -37,7 +37,7 @@ describe("the install disk", () => {
 
   test("the step checks that again", async () => {
     const sim = new Simulation({ controlPlane: 1 });
-    sim.after("maintenanceDisks", () => {
+    sim.after("blockDevices", () => {
       sim.preinstallTalos("c1", "v1.14.1");
       sim.machine("c1").systemDisk = "mmcblk0";
     });
@@ -67,13 +67,13 @@ describe("the install disk", () => {
   });
 
   test("a read-only disk is refused", async () => {
-    rewriteTalos("maintenanceDisks", (disks) => disks.map((disk) => ({ ...disk, cdrom: true })));
+    rewriteTalos("blockDevices", (disks) => disks.map((disk) => ({ ...disk, cdrom: true })));
     expect(await findingsOf(new Simulation({ controlPlane: 1 }))).toMatch(/^refused.*read-only/);
   });
 
   test("a machine whose disks cannot be read gets no work", async () => {
     const sim = new Simulation({ controlPlane: 1, workers: 1 });
-    sim.before("maintenanceDisks", throwing(noAnswer));
+    sim.before("blockDevices", throwing(noAnswer));
     expect(await findingsOf(sim)).toContain("its disks cannot be read");
   });
 });

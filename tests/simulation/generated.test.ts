@@ -29,4 +29,9 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
   ]) {
     expect(counts[what], what).toBeGreaterThan(20);
   }
+  expect(counts["wipe: reset"]).toBeGreaterThan(0);
+  for (const command of ["remove", "restore", "reinstall"]) {
+    expect(counts[`wipe: ${command}`], command).toBeGreaterThan(0);
+    expect(counts[`wipe: ${command} stops for data`], command).toBeGreaterThan(0);
+  }
 });

@@ -24,6 +24,7 @@ export interface StackNode {
   talosVersion?: string;
   /** Raising this number permits phoebe to reinstall a wiped node. */
   generation: number;
+  eraseData?: string[];
   patches: Patch[];
 }
 
@@ -105,6 +106,7 @@ export class Stack {
       role,
       paused,
       generation,
+      eraseData: this.node(hostname).eraseData,
       talosVersion,
       schematicId,
       installerImage,

@@ -70,6 +70,8 @@ export class SimulatedUser {
   /** The values of `--erase-data`. */
   eraseData: readonly string[] = [];
   lastPreview: Preview | undefined;
+  /** The confirmed `reset` or `restore` that has not succeeded yet, if any. */
+  unfinishedWipe: Run["confirmedWipe"];
   #restoreRecord: RestoreRecord | undefined;
   readonly #name: string;
   readonly #cluster: Cluster;
@@ -203,6 +205,7 @@ export class SimulatedUser {
       // Only in `reset` is confirming the list consent to lose what it names.
       const isReset = consent.confirmedWipe === "reset";
       const namedData = isReset ? plan.losses.map(consentNameOf) : this.eraseData;
+      this.unfinishedWipe = consent.confirmedWipe ?? this.unfinishedWipe;
       Object.assign(run, consent, { namedData, confirmedAt: this.#cluster.scheduler.now });
     };
   }
@@ -246,6 +249,7 @@ export class SimulatedUser {
     await work(run);
 
     const { outcome, plan, log, changes, steps } = run;
+    if (outcome === "succeeded" && command === this.unfinishedWipe) this.unfinishedWipe = undefined;
     const error = redact(run.error);
     this.#oracle.onOutput(error);
     this.#cluster.trace(`* ${this.#name}'s ${command}: ${outcome} ${error}`);

@@ -66,6 +66,20 @@ export interface FileEntry {
   readonly bytes: number;
 }
 
+/** A disk or a partition, with what Talos has found on it. */
+export interface DiskContent {
+  /** For example `/dev/sda1`. */
+  readonly device: string;
+  /** The disk that a partition is on. */
+  readonly parent?: string;
+  readonly label?: string;
+  /** For example `xfs`, `luks` or `gpt`. */
+  readonly format?: string;
+  /** That of the partition, or else of the filesystem. */
+  readonly uuid?: string;
+  readonly bytes?: number;
+}
+
 /** What a reset wipes, and how. */
 export interface ResetOptions {
   /** At least one. Without `STATE`, the node keeps its config. */
@@ -233,8 +247,10 @@ export interface TalosQueries {
    * has a config, this rejects with an `untrusted` error.
    */
   maintenanceStage(address: string): Promise<string>;
-  /** Lists all block devices of a machine in maintenance mode, in the order of their names. */
-  maintenanceDisks(address: string): Promise<Disk[]>;
+  /** Lists all block devices of a machine, in the order of their names. */
+  blockDevices(address: string, state: "configured" | "maintenance"): Promise<Disk[]>;
+  /** Lists all disks and partitions of a machine, including those that Talos does not use. */
+  diskContents(address: string, state: "configured" | "maintenance"): Promise<DiskContent[]>;
   /** Looks for Talos on the disks of a machine in maintenance mode. Undefined if there is none. */
   existingInstallation(address: string): Promise<ExistingInstallation | undefined>;
 }

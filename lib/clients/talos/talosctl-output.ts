@@ -6,6 +6,7 @@ import { ClientError, type FailureKind } from "../../util/errors.ts";
 import { redacted } from "../../util/redact.ts";
 import {
   type Disk,
+  type DiskContent,
   type EtcdMember,
   type EtcdStatus,
   type ExistingInstallation,
@@ -236,7 +237,22 @@ export interface DiscoveredVolume {
   partition_label?: string;
   name?: string;
   parent?: string;
+  label?: string;
+  uuid?: string;
+  partition_uuid?: string;
+  size?: number;
 }
+
+/** Parses the output of `talosctl get discoveredvolumes`. */
+export const readDiskContents = (volumes: readonly Resource<DiscoveredVolume>[]): DiskContent[] =>
+  volumes.map(({ metadata, spec }) => ({
+    device: `/dev/${metadata.id}`,
+    parent: spec.parent && `/dev/${spec.parent}`,
+    label: spec.partition_label ?? spec.label,
+    format: spec.name,
+    uuid: spec.partition_uuid ?? spec.uuid,
+    bytes: spec.size,
+  }));
 
 /** Describes the Talos installation on a machine's disk, based on its partition labels. */
 export function readInstallation(

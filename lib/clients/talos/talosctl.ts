@@ -35,6 +35,7 @@ import {
   type ExtensionSpec,
   type Link,
   perNode,
+  readDiskContents,
   readEtcdMembers,
   readEtcdStatuses,
   readHardwareIds,
@@ -115,6 +116,12 @@ export class Talosctl implements TalosClient {
   /** Reads Talos resources from a machine in maintenance mode. */
   async getInMaintenance<T>(address: string, ...typeAndId: string[]) {
     return readResources<T>(await this.maintenance(address, ["get", ...typeAndId, "-o", "json"]));
+  }
+
+  #getIn<T>(state: "configured" | "maintenance", address: string, type: string) {
+    return state === "configured"
+      ? this.get<T>(address, type)
+      : this.getInMaintenance<T>(address, type);
   }
 
   /** An administrator's credentials for Kubernetes, issued by a control plane node. */
@@ -212,11 +219,9 @@ export class Talosctl implements TalosClient {
   }
 
   async hardwareIds(address: string, state: "configured" | "maintenance") {
-    const get = <T>(type: string) =>
-      state === "configured" ? this.get<T>(address, type) : this.getInMaintenance<T>(address, type);
     const [links, [system]] = await Promise.all([
-      get<Link>("links"),
-      get<SystemInformation>("systeminformation"),
+      this.#getIn<Link>(state, address, "links"),
+      this.#getIn<SystemInformation>(state, address, "systeminformation"),
     ]);
     required(links[0], "network links");
     return readHardwareIds(
@@ -340,8 +345,12 @@ export class Talosctl implements TalosClient {
     }
   }
 
-  async maintenanceDisks(address: string) {
-    return (await this.getInMaintenance<Disk>(address, "disks")).map(({ spec }) => spec);
+  async blockDevices(address: string, state: "configured" | "maintenance") {
+    return (await this.#getIn<Disk>(state, address, "disks")).map(({ spec }) => spec);
+  }
+
+  async diskContents(address: string, state: "configured" | "maintenance") {
+    return readDiskContents(await this.#getIn(state, address, "discoveredvolumes"));
   }
 
   async existingInstallation(address: string) {

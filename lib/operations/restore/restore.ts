@@ -28,6 +28,7 @@ import {
   assertNonePaused,
   listLosses,
   maintenanceAddressOf,
+  namesOn,
   readFromAllNodes,
   saveEtcdData,
   savesEtcdData,
@@ -188,6 +189,7 @@ const wipesOf = (context: Context, members: readonly PlannedMember[]): WipeComma
       ? [{ node, machine, erased: partitions, etcdHasCopy: savesEtcdData(context, node) }]
       : [],
   ),
+  installs: members.flatMap(({ node, machine, address }) => (machine ? [] : { ...node, address })),
 });
 
 async function describeWipes(
@@ -301,6 +303,7 @@ async function emptyControlPlane(
       type: "install",
       disk: node.installDisk,
       reinstall: false,
+      erases: namesOn(node, restore.eraseData),
       maintenanceAddress: address,
     });
   }

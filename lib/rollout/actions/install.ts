@@ -15,6 +15,8 @@ import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/de
 import { forgetImage, recordReinstall } from "../model/node-state.ts";
 import type { Operation } from "../model/plan.ts";
 import { attempt, RolloutError, waitFor } from "../model/wait.ts";
+import { findInstallLosses } from "../observe/data/install.ts";
+import { detailsOf } from "../observe/data/loss.ts";
 import {
   assertMembersDeclared,
   checkMembers,
@@ -30,6 +32,7 @@ import {
   requestFailed,
   retryUnlessMet,
 } from "../observe/health.ts";
+import { readInstallDisks } from "../observe/install-disk.ts";
 import { findMachine, identify } from "../observe/observe.ts";
 import { assertPinnedMachine } from "../observe/pin.ts";
 import { otherClusterMessage } from "../plan/identity.ts";
@@ -52,7 +55,11 @@ export async function installNode(
   context: Context,
   node: NodeSpec,
   config: string,
-  { reinstall: isReinstall, maintenanceAddress }: Extract<Operation, { type: "install" }>,
+  {
+    reinstall: isReinstall,
+    maintenanceAddress,
+    erases = [],
+  }: Extract<Operation, { type: "install" }>,
 ): Promise<"installing" | "started"> {
   const machine = { ...node, address: maintenanceAddress ?? node.address };
   const existing = await waitFor(context, `the disks of ${nameOf(node)}`, () =>
@@ -78,7 +85,7 @@ export async function installNode(
   );
   context.report({ type: "phase", phase: "installing" });
   if (isReinstall) await tryTransition(context, node, forgetImage);
-  await sendFirstConfig(context, node, machine.address, firstConfig);
+  await sendFirstConfig(context, node, machine.address, firstConfig, erases);
   context.report({ type: "changed", change: { type: "install" } });
 
   if (isReinstall) {
@@ -294,15 +301,33 @@ function sendFirstConfig(
   node: NodeSpec,
   address: string,
   config: string,
+  erases: readonly string[],
 ): Promise<void> {
   let wasSent = false;
   return waitFor(context, `${nameOf(node)} to take its first config`, async () => {
     if (wasSent && (await identify(context, node)).state === "configured") return;
     // Another machine may have taken the address since the plan, or since the last attempt.
     await assertPinnedMachine(context, node, { state: "maintenance", address });
+    await assertErasesOnly(context, node, address, erases);
     wasSent = true;
     await sendConfigOnce(context, { ...node, address }, config, { mode: "maintenance" });
   });
+}
+
+/** Checks the install disk again, because disks can get other names at each boot. */
+async function assertErasesOnly(
+  context: Context,
+  node: NodeSpec,
+  address: string,
+  erases: readonly string[],
+): Promise<void> {
+  const disks = await readInstallDisks(context, address, node.machineConfig, node.installDisk);
+  const other = findInstallLosses(node.hostname, disks).find(({ name }) => !erases.includes(name));
+  if (!other) return;
+  throw new RolloutError(
+    `${nameOf(node)} was not installed: its install disk now has ${other.name}` +
+      `${detailsOf(other)}. Run this again.`,
+  );
 }
 
 function waitUntilUpgradable(context: Context, node: NodeRef, joinsEtcd: boolean): Promise<void> {

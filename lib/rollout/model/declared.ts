@@ -30,6 +30,8 @@ export interface NodeImage extends NodeRef {
 export interface NodeSpec extends NodeImage {
   /** A counter that the user raises to allow reinstalling a node that was installed before. */
   readonly generation: number;
+  /** The IDs of the partitions on the install disk that the user allows a reinstall to erase. */
+  readonly eraseData?: readonly string[];
   /** A device, a CEL expression, or a legacy selector as JSON. */
   readonly installDisk: string;
   /** Present if its platform or its schematic can configure the network, besides its config. */

@@ -27,6 +27,8 @@ export type Operation =
       readonly type: "install";
       readonly disk: string;
       readonly reinstall: boolean;
+      /** The names of the data on the disk that may be erased. */
+      readonly erases?: readonly string[];
       /** Where the machine is now, if not at its declared address. */
       readonly maintenanceAddress?: string;
     }

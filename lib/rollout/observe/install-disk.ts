@@ -1,6 +1,6 @@
-/** Reads where Talos would be installed on a machine in maintenance mode. */
+/** Reads where Talos would be installed on a machine, and what is there now. */
 
-import type { Disk } from "../../clients/talos/api.ts";
+import type { Disk, DiskContent } from "../../clients/talos/api.ts";
 import {
   type DiskSelector,
   diskSelectorIn,
@@ -11,6 +11,7 @@ import type { ReadContext } from "../model/context.ts";
 /** A machine's disks, compared with its declaration. Disks are named by path, such as `/dev/sda`. */
 export interface InstallDisks {
   readonly all: readonly Disk[];
+  readonly volumes: readonly DiskContent[];
   /** Those that the config selects, in Talos's order. Undefined if that cannot be evaluated. */
   readonly selected: readonly string[] | undefined;
   /** The same for `installDisk`, which a patch may override. */
@@ -23,6 +24,7 @@ export interface InstallDisks {
  * Reads a machine's disks. Undefined if the config has no install section.
  *
  * @param installDisk - As `NodeSpec` has it: a legacy selector is JSON.
+ * @param state - `configured` if the machine has a config, and has not managed to install Talos.
  * @throws {ClientError} If a request fails.
  */
 export async function readInstallDisks(
@@ -30,17 +32,22 @@ export async function readInstallDisks(
   address: string,
   machineConfig: string,
   installDisk: string,
+  state: "configured" | "maintenance" = "maintenance",
 ): Promise<InstallDisks | undefined> {
   const selector = diskSelectorIn(machineConfig);
   if (!selector) return undefined;
   // This fails until Talos has discovered the disks, so the list comes second.
-  const existing = await talos.existingInstallation(address);
-  const all = await talos.maintenanceDisks(address);
+  const existing = state === "maintenance" ? await talos.existingInstallation(address) : undefined;
+  const [all, volumes] = await Promise.all([
+    talos.blockDevices(address, state),
+    talos.diskContents(address, state),
+  ]);
 
   const select = async (by: DiskSelector) =>
     (await selectDisks(by, all))?.map(({ dev_path }) => dev_path);
   return {
     all,
+    volumes,
     selected: await select(selector),
     declared: await select(installDisk.startsWith("{") ? JSON.parse(installDisk) : installDisk),
     talosOn: existing && `/dev/${existing.disk}`,

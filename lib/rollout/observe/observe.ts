@@ -42,7 +42,7 @@ interface NodeDetails {
   /** Why it is unhealthy, as far as the order of repairs depends on that. */
   readonly causes: readonly Condition[];
   /** Present until Talos is installed. */
-  readonly installation?: { readonly error?: string };
+  readonly installation?: { readonly error?: string; readonly disks?: InstallDisks };
   /** Set only if the node needs another image. */
   readonly secureBoot?: boolean;
   /** Set only if the node needs another image. */
@@ -394,7 +394,7 @@ async function readDetails(
   // A reinstalled machine still has the Node of its predecessor, so only the boot ID proves that
   // it has joined.
   const hasReported = kubeNode?.status.nodeInfo.bootID === bootId;
-  const installation = hasReported ? undefined : await talos.pendingInstallation(address);
+  const installation = hasReported ? undefined : await readInstallation(context, node);
   const joined =
     hasReported || (!installation && (await askIfJoined(context, node, observedNode, kubeNode)));
 
@@ -410,6 +410,17 @@ async function readDetails(
     ...variant,
     newEndpointAnswers,
   };
+}
+
+/** Reads an unfinished installation, and the disks that a corrected config would select. */
+async function readInstallation(
+  context: ReadContext,
+  { address, machineConfig, installDisk }: NodeToObserve,
+): Promise<NodeDetails["installation"]> {
+  const pending = await context.talos.pendingInstallation(address);
+  if (!pending || !machineConfig || !installDisk) return pending;
+  const disks = await readInstallDisks(context, address, machineConfig, installDisk, "configured");
+  return { ...pending, disks };
 }
 
 /** The properties of a node's image that an upgrade has to keep. */

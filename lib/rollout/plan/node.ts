@@ -29,6 +29,7 @@ import { checkFirstAddress, describeStaleDhcpLease } from "./addresses.ts";
 import { describeDowngrades, mayDowngrade } from "./downgrade.ts";
 import { findDeclaredDrift } from "./drift.ts";
 import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
+import { describeErasedData } from "./install-data.ts";
 import { checkInstallDisk } from "./install-disk.ts";
 import { judgeNode } from "./refusals.ts";
 import { findRemovalWarnings } from "./removals.ts";
@@ -87,16 +88,20 @@ function planInstall(
     reinstall && address !== node.address ? describeStaleDhcpLease(node) : undefined;
   const { warning } = checkFirstAddress(node, address);
   const diskWarning = checkInstallDisk(node, address, disks).warning;
+  const { erases, warning: dataWarning } = describeErasedData(node, disks);
   const operation: Operation = {
     type: "install",
     ...(address !== node.address && { maintenanceAddress: address }),
     disk: node.installDisk,
     reinstall,
+    ...(erases && { erases }),
   };
   return {
     ...emptyPlan,
     tasks: firstConfigTasks(node, operation, inputs),
-    warnings: [warning, addressWarning, diskWarning].filter((message) => message !== undefined),
+    warnings: [warning, addressWarning, diskWarning, dataWarning].filter(
+      (message) => message !== undefined,
+    ),
   };
 }
 
@@ -128,7 +133,9 @@ function planConfigured(
       disk: node.installDisk,
       error: installation.error && hideQuotedValues(installation.error, [observedNode.active]),
     };
-    return { ...emptyPlan, tasks: firstConfigTasks(node, operation, inputs) };
+    const { warning } = describeErasedData(node, installation.disks);
+    const tasks = firstConfigTasks(node, operation, inputs);
+    return { ...emptyPlan, tasks, warnings: warning ? [warning] : [] };
   }
 
   const addresses = [node.address, ...(kubeNode ? internalAddressesOf(kubeNode) : [])];

@@ -54,6 +54,7 @@ import {
 } from "./identity.ts";
 import { checkImageVersions } from "./image-versions.ts";
 import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
+import { findUnnamedPartitions } from "./install-data.ts";
 import { checkInstallDisk } from "./install-disk.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
 import { findLostVolumeKeys, findVolumeFormatChanges } from "./removals.ts";
@@ -120,7 +121,9 @@ export function judgeNode(node: NodeSpec, inputs: PlanInputs): Objection | undef
           checkFirstAddress(node, address).refusal,
           // Talos would not end up on its declared disk.
           checkInstallDisk(node, address, machine.disks).refusal,
-        )
+        ) ??
+        // It was installed before, and its install disk has data that its entry does not name.
+        block(...findUnnamedPartitions(node, machine.disks, installedGenerationOf(node, inputs)))
       );
     }
     case "configured":
@@ -136,8 +139,12 @@ function judgeConfigured(
   const hostname = machine.details?.hostname ?? node.hostname;
   // It is another node of this cluster, or the edit renames it.
   if (hostname !== node.hostname) return refuse(describeWrongMachine(node.address, hostname));
-  // A machine that is still installing Talos has nothing to protect.
-  if (machine.details?.installation) return undefined;
+  // A machine that is still installing Talos has only its disks to protect.
+  const installation = machine.details?.installation;
+  if (installation)
+    return block(
+      ...findUnnamedPartitions(node, installation.disks, installedGenerationOf(node, inputs)),
+    );
 
   const refusal = refuse(
     // The upgrade skips a minor version, does not support the running Kubernetes, or changes the

@@ -9,7 +9,8 @@ import { minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover, runningVersions } from "./recover.ts";
-import type { Interruption, Reboot, Removal, Round, Scenario } from "./scenario.ts";
+import type { Interruption, Reboot, Round, Scenario } from "./scenario.ts";
+import { prepareWipe, tallyWipe } from "./wipes.ts";
 
 /** Counts one event by name, so that a test can check which situations the scenarios covered. */
 export type Tally = (what: string) => void;
@@ -45,7 +46,8 @@ async function followAdvice(sim: Simulation, error: string, tally: Tally): Promi
 /** Creates the cluster with which a scenario begins. */
 export async function start(scenario: Scenario): Promise<Simulation> {
   const { allowQuorumLoss, maxUnavailableWorkers } = scenario;
-  const setup = { ...scenario, stack: { allowQuorumLoss, maxUnavailableWorkers } };
+  const patches = scenario.locksSecondDisks ? (["lockedVolume"] as const) : [];
+  const setup = { ...scenario, patches, stack: { allowQuorumLoss, maxUnavailableWorkers } };
   if (scenario.start === "running") return Simulation.running(setup);
   if (scenario.start === "unmanaged") return Simulation.unmanaged(setup);
 
@@ -63,6 +65,10 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
   sim.wait(round.waitSeconds);
   if (sim.oracle.protectedDrift.size > 0) tally(`protected drift: before round ${number}`);
 
+  const { command } = round;
+  const wipe = typeof command === "object" && "volumes" in command ? command : undefined;
+  const wipeCommand = wipe && (await prepareWipe(sim, wipe));
+
   const injected: string[] = [];
   for (const interruption of round.interruptions) {
     sim[interruption.moment](matcherFor(interruption), () => {
@@ -71,7 +77,8 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
     });
   }
 
-  const result = await runCommand(sim, round, injected);
+  const result = await (wipeCommand?.() ?? runCommand(sim, round, injected));
+  if (wipe) tallyWipe(wipe, result, tally);
   tallyCanariesAndPauses(sim, result.changes, tally);
   if (result.log.some((line) => line.endsWith(") has rebooted"))) tally("feature: phoebe reboot");
   tally(`run: ${result.outcome}`);
@@ -101,8 +108,8 @@ function runCommand(
   { command, allowsDowngrade }: Round,
   injected: readonly string[],
 ) {
-  if (command === "up") return upAndCheck(sim, injected, allowsDowngrade);
-  return "reboot" in command ? reboot(sim, command) : remove(sim, command);
+  const isReboot = typeof command === "object" && "reboot" in command;
+  return isReboot ? reboot(sim, command) : upAndCheck(sim, injected, allowsDowngrade);
 }
 
 function tallyCanariesAndPauses(
@@ -207,23 +214,4 @@ function isForbidden(sim: Simulation): boolean {
       );
     })
   );
-}
-
-function remove(sim: Simulation, { remove: nodeIndex, how, hasLastReplica }: Removal) {
-  const node = nodeAt(sim, nodeIndex);
-  const others = sim.stack.nodes.filter((other) => other !== node);
-  const keepsEtcdMember = others.some(({ hostname }) =>
-    sim.cluster.memberOf(sim.machine(hostname)),
-  );
-  if (!keepsEtcdMember) return sim.up();
-
-  const { storage } = sim.cluster;
-  if (hasLastReplica && storage.kind === "longhorn")
-    storage.addDetached("single", [sim.machine(node.hostname)]);
-  if (how === "lost") {
-    sim.inject("powerOff", node.hostname);
-    sim.wipe(node.hostname);
-    sim.wait(60);
-  }
-  return sim.removeNode(node.hostname, how);
 }

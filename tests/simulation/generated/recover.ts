@@ -4,6 +4,7 @@
  */
 
 import { skippableGates } from "../../../lib/rollout/model/gate-table.ts";
+import { dataPartitionOf } from "../model/files.ts";
 import { installerOf, type Machine } from "../model/machine.ts";
 import { brokenReleases, type PatchName } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
@@ -11,6 +12,7 @@ import { apiServerStateOf } from "../model/talos-status.ts";
 import type { Simulation } from "../simulation.ts";
 import type { StackNode } from "../stack.ts";
 import { badPatches, forbiddenPatches } from "./scenario.ts";
+import { finishWipe, hasLostQuorum } from "./wipes.ts";
 
 /**
  * Ends all faults, corrects the stack and runs `up`. Returns `converged`, or why the cluster needs
@@ -20,6 +22,7 @@ export async function recover(sim: Simulation): Promise<string> {
   // Healing also waits, so that replicas on uncordoned nodes are rebuilt.
   undoManualChanges(sim);
   sim.heal();
+  if (!(await finishWipe(sim))) return "a reset or restore needs a repair by hand";
   await finishRemovals(sim);
   correctStack(sim);
 
@@ -65,7 +68,7 @@ function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
 }
 
 /**
- * Removes the single-replica volume, and manual cordons that would keep storage from rebuilding.
+ * Removes the volumes, and manual cordons that would keep storage from rebuilding.
  */
 function undoManualChanges({ cluster, oracle, stack }: Simulation): void {
   cluster.storage.detached = [];
@@ -148,6 +151,7 @@ function correctStack(sim: Simulation): void {
     node.patches.push(...immutablePatchesOf(machine, configured));
     if (machine.active) continue;
     node.generation++;
+    node.eraseData = [dataPartitionOf(machine)];
     const onDisk = machine.image.talosVersion;
     if (minorOf(onDisk) !== minorOf(stack.talosVersion) || isOlder(stack.talosVersion, onDisk))
       machine.installed = undefined;
@@ -195,10 +199,8 @@ function reachableVersion(declared: string, running: readonly string[]): string 
 
 /** Returns why the cluster needs manual recovery, if it does. Convergence is then not checked. */
 function findObstacle({ cluster }: Simulation): string | undefined {
-  const { members, machines, nodes, exists } = cluster;
-  const voters = members.filter(({ learner }) => !learner);
-  if (exists && 2 * voters.filter(({ machine }) => machine.etcdData).length <= voters.length)
-    return "etcd lost its quorum with its disks";
+  const { members, machines, nodes } = cluster;
+  if (hasLostQuorum(cluster)) return "etcd lost its quorum with its disks";
 
   const lost = members.map(({ machine }) => machine).filter(({ etcdData }) => !etcdData);
   const empty = machines.filter(

@@ -76,13 +76,22 @@ export interface Reboot {
   readonly reboot: readonly number[];
 }
 
-/** `phoebe remove-node` for the node at the index `remove`. */
-export interface Removal {
-  readonly remove: number;
-  /** `reset` wipes a running node. `lost` removes a node whose machine is gone. */
-  readonly how: "reset" | "lost";
-  /** Whether the node holds the last replica of a Longhorn volume. */
-  readonly hasLastReplica: boolean;
+/** Data on the machines. Only a detached Longhorn volume is on more than the first of `nodes`. */
+export interface Volume {
+  readonly kind: "local" | "detached" | "unknown" | "onSecondDisk";
+  readonly nodes: readonly number[];
+}
+
+/** A command that erases disks. `remove`, `removeLost` and `reinstall` concern the `node`. */
+export interface Wipe {
+  readonly type: "remove" | "removeLost" | "reinstall" | "reset" | "restore";
+  readonly node: number;
+  /** These are added first. */
+  readonly volumes: readonly Volume[];
+  /** How much of the data at stake the user names. */
+  readonly consent: "none" | "some" | "all";
+  /** Whether the second disk becomes /dev/sda on a machine whose system disk has failed. */
+  readonly renamesDisks: boolean;
 }
 
 /** Edits and incidents, a pause, and then one command that may be interrupted. */
@@ -90,7 +99,7 @@ export interface Round {
   readonly edits: readonly Edit[];
   readonly incidents: readonly Incident[];
   readonly waitSeconds: number;
-  readonly command: "up" | Reboot | Removal;
+  readonly command: "up" | Reboot | Wipe;
   /** Whether `PHOEBE_DOWNGRADE_FROM` names every version that runs when `up` starts. */
   readonly allowsDowngrade: boolean;
   readonly interruptions: readonly Interruption[];
@@ -106,6 +115,8 @@ export interface Scenario {
   readonly workers: number;
   readonly storage: StorageKind;
   readonly start: "running" | "unmanaged" | "new" | "used";
+  /** Whether the only key of the second disks is locked to STATE. */
+  readonly locksSecondDisks: boolean;
   readonly allowQuorumLoss: boolean;
   readonly maxUnavailableWorkers: number;
   /** Whether the stack has a check that fails during the fault `backupRunning`. */
@@ -207,6 +218,28 @@ const interruptionAt = (counts: Interruption["counts"], max: number) =>
     incident: duringRun,
   });
 
+const volume = record<Volume>({
+  kind: pick("detached", "detached", "local", "unknown", "onSecondDisk"),
+  nodes: fc.array(pick(0, 0, 1, 2), { minLength: 1, maxLength: 3 }),
+});
+
+const wipe = record<Wipe>({
+  type: pick(
+    "remove",
+    "remove",
+    "remove",
+    "removeLost",
+    "reinstall",
+    "reset",
+    "restore",
+    "restore",
+  ),
+  node,
+  volumes: fc.array(volume, { maxLength: 3 }),
+  consent: pick("all", "all", "some", "none"),
+  renamesDisks: fc.boolean(),
+});
+
 const round = record<Round>({
   edits: fc.array(edit, { maxLength: 3 }),
   incidents: fc.array(betweenRuns, { maxLength: 2 }),
@@ -214,10 +247,7 @@ const round = record<Round>({
   command: weighted<Round["command"]>(
     [7, pick("up")],
     [1, record({ reboot: fc.array(node, { maxLength: 2 }) })],
-    [
-      1,
-      record({ remove: node, how: pick("reset", "reset", "lost"), hasLastReplica: fc.boolean() }),
-    ],
+    [2, wipe],
   ),
   allowsDowngrade: fc.boolean(),
   interruptions: fc.array(
@@ -237,6 +267,7 @@ export const scenarios = record<Scenario>({
   workers: fc.nat(3),
   storage: pick("none", "none", "longhorn", "ceph"),
   start: weighted<Scenario["start"]>([4, pick("running")], [1, pick("new", "used", "unmanaged")]),
+  locksSecondDisks: pick(false, false, false, true),
   allowQuorumLoss: fc.boolean(),
   maxUnavailableWorkers: pick(1, 2),
   hasHealthCheck: pick(false, false, true),

@@ -1,5 +1,5 @@
 /** The files on a fake machine, as Talos lists them. */
-import type { FileEntry } from "../../../lib/clients/talos/api.ts";
+import type { DiskContent, FileEntry } from "../../../lib/clients/talos/api.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 
@@ -40,3 +40,16 @@ export function listFiles(cluster: Cluster, machine: Machine, path: string) {
 /** The bytes in a file, or below a directory. */
 export const diskUsage = (cluster: Cluster, machine: Machine, path: string) =>
   fileBytes * filesOf(cluster, machine).filter((file) => `${file}/`.startsWith(`${path}/`)).length;
+
+/** The UUID of the partition on a machine's second disk. */
+export const dataPartitionOf = ({ hostname }: Machine) => `uuid-of-${hostname}-media`;
+
+/** The partition on a machine's second disk. Those of Talos are left out. */
+export function diskContentsOf(machine: Machine): DiskContent[] {
+  const parent = machine.isDataDiskFirst ? "/dev/sda" : "/dev/sdb";
+  const partition = { label: "u-media", format: "xfs", uuid: dataPartitionOf(machine) };
+  return [
+    { device: parent, format: "gpt" },
+    { device: `${parent}1`, parent, ...partition, bytes: 4e12 },
+  ];
+}

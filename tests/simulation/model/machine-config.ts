@@ -27,6 +27,10 @@ export const patches = {
   apiServer: { cluster: { apiServer: { extraArgs: { "event-ttl": "2h" } } } },
   network: firewallRule("kubelet", 10250),
   volume: userVolume("data", "!system_disk"),
+  lockedVolume: {
+    ...userVolume("media", "!system_disk"),
+    encryption: { keys: [{ slot: 0, tpm: {}, lockToState: true }] },
+  },
   // These need a reboot.
   needsReboot: { machine: { env: { GRPC_GO_LOG_SEVERITY_LEVEL: "info" } } },
   etcd: { cluster: { etcd: { extraArgs: { "election-timeout": "5000" } } } },

@@ -94,6 +94,8 @@ export class Machine {
   isBootstrapping = false;
   hasKubeletCertificate = false;
   hasDataDisk = true;
+  /** Whether the second disk is /dev/sda, as after the system disk has failed. */
+  isDataDiskFirst = false;
   hasEtcdPartition = false;
   /** The directories that hold data. Those in /var/mnt/media are on the second disk. */
   volumePaths: string[] = [];
@@ -292,6 +294,8 @@ export class Machine {
   #install(): void {
     this.#enter("installing", 6, () => {
       if (this.faults.has("installFails")) return this.#install();
+      if (this.isDataDiskFirst) this.#destroy(["u-media"]);
+      this.isDataDiskFirst = false;
       this.installed = parseInstaller(this.active?.machine.install.image);
       this.reboot();
     });

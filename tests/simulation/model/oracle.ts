@@ -7,6 +7,7 @@
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import type { Cluster } from "./cluster.ts";
 import { Disruptions } from "./disruptions.ts";
+import { dataPartitionOf } from "./files.ts";
 import { type Image, installerOf, type Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig, secretMarker } from "./machine-config.ts";
 import { findUnshownCall, findUnshownChange, findUnshownVersion } from "./plan-lines.ts";
@@ -76,6 +77,14 @@ export class Oracle {
     if (isKnown && generation <= (this.generations.get(machine) ?? 0)) {
       this.report(`consent: ${hostname} is reinstalled without a higher generation`);
     }
+    // A new node's partitions only have to be in the preview.
+    const { isRestore, namedData = [] } = process.run;
+    const partition = dataPartitionOf(machine);
+    const isNamed = isRestore
+      ? namedData.includes(`${hostname}:${partition}`)
+      : !isKnown || specOf(process.run, machine)?.eraseData?.includes(partition);
+    if (machine.isDataDiskFirst && !machine.installed && !isNamed)
+      this.report(`data: the second disk of ${hostname} is erased unnamed`);
     if (machine.etcdData === "otherCluster" && config.role === "controlplane") {
       this.report(`bootstrap: ${hostname} starts with another cluster's etcd data`);
     }
@@ -183,7 +192,7 @@ export class Oracle {
     this.#disruptions.checkDrain(process, machine);
   }
 
-  /** Called for everything that erases partitions. */
+  /** Called for every reset, whichever command sends it. */
   onErase({ run }: Process, machine: Machine, labels: readonly string[]): void {
     for (const path of findUnnamedLosses(this.#cluster, run, machine, labels))
       this.report(`data: the last copy of ${path} on ${machine.hostname} is erased unnamed`);

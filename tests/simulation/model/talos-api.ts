@@ -11,7 +11,7 @@ import type {
 } from "../../../lib/clients/talos/api.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
-import { diskUsage, listFiles } from "./files.ts";
+import { diskContentsOf, diskUsage, listFiles } from "./files.ts";
 import { type Machine, parseInstaller } from "./machine.ts";
 import {
   controlPlaneImages,
@@ -263,9 +263,18 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
-  maintenanceDisks(address: string) {
-    return this.process.call(this.callName("maintenanceDisks", address), () => {
-      const { systemDisk } = this.connectInsecurely(address);
+  diskContents(address: string, state: "configured" | "maintenance") {
+    return this.process.call(this.callName("diskContents", address), () =>
+      diskContentsOf(
+        state === "configured" ? this.connect(address) : this.connectInsecurely(address),
+      ),
+    );
+  }
+
+  blockDevices(address: string, state: "configured" | "maintenance") {
+    return this.process.call(this.callName("blockDevices", address), () => {
+      const { systemDisk } =
+        state === "configured" ? this.connect(address) : this.connectInsecurely(address);
       return [...new Set([systemDisk, "sda", "sdb"])]
         .sort()
         .map((name) => ({ dev_path: `/dev/${name}`, transport: "sata" }));

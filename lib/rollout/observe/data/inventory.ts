@@ -1,5 +1,6 @@
 /**
- * Lists the data that a command would destroy. Every command that erases a disk uses this.
+ * Lists the data that a command would destroy. Every command that erases a disk uses this, and
+ * the plan uses its part for installations (install.ts).
  *
  * Everything on a disk is data, unless it is known to be disposable (disposable.ts) or is known to
  * have a healthy copy on a disk that the command leaves alone (volumes.ts). The Kubernetes API only
@@ -13,9 +14,10 @@ import { volumeIdOf, volumeKeysIn } from "../../../machine-config/volumes.ts";
 import { RetryableError } from "../../../util/errors.ts";
 import { valueAt } from "../../../util/yaml.ts";
 import type { ReadContext } from "../../model/context.ts";
-import { type NodeRef, nameOf } from "../../model/declared.ts";
+import { type NodeRef, type NodeSpec, nameOf } from "../../model/declared.ts";
 import { mayProbe } from "../../model/probe-subnet.ts";
 import { attempt, orUnknown, waitFor } from "../../model/wait.ts";
+import { readInstallDisks } from "../install-disk.ts";
 import {
   anyApiServer,
   hostnameOf,
@@ -25,6 +27,7 @@ import {
 } from "../kubernetes.ts";
 import { disposablePathsOf, isWithin, relate } from "./disposable.ts";
 import { findContent, hasContent } from "./files.ts";
+import { findInstallLosses } from "./install.ts";
 import type { DataLoss } from "./loss.ts";
 import { type Copy, type KnownData, readKnownData, type Volume } from "./volumes.ts";
 
@@ -41,6 +44,8 @@ export interface PartitionWipe {
 /** Everything that one command erases. */
 export interface WipeCommand {
   readonly wipes: readonly PartitionWipe[];
+  /** The machines on which Talos is installed, with their addresses in maintenance mode. */
+  readonly installs?: readonly NodeSpec[];
   /**
    * Set if the nodes leave a cluster that goes on, with these declared nodes. A last replica is
    * then lost to the cluster even on a disk that is not erased, so the Kubernetes API has to answer.
@@ -80,11 +85,17 @@ export async function findDataLosses(
       const unread = { hostname: wipe.node.hostname, name: "/var", description };
       return [unread, ...(await judge(inventory, wipe, []))];
     };
-    return (await pMap(wipes, lossesOn, { concurrency: 4 })).flat();
+    const installing = async ({ hostname, address, machineConfig, installDisk }: NodeSpec) =>
+      findInstallLosses(
+        hostname,
+        await readInstallDisks(context, address, machineConfig, installDisk),
+      );
+    return [
+      ...(await pMap(wipes, lossesOn, { concurrency: 4 })),
+      ...(await pMap(command.installs ?? [], installing, { concurrency: 4 })),
+    ].flat();
   };
-  return wipes.length > 0
-    ? waitFor(context, "a list of the data to erase", read, { helpTopic: "storage" })
-    : [];
+  return waitFor(context, "a list of the data to erase", read, { helpTopic: "storage" });
 }
 
 /** Adds the sizes that Talos can measure in a few seconds. */

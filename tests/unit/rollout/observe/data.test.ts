@@ -2,10 +2,12 @@
 import { describe, expect, test } from "vitest";
 import type { Partition } from "../../../../lib/clients/talos/api.ts";
 import type { ReadContext } from "../../../../lib/rollout/model/context.ts";
+import { findInstallLosses } from "../../../../lib/rollout/observe/data/install.ts";
 import {
   findDataLosses,
   type WipeCommand,
 } from "../../../../lib/rollout/observe/data/inventory.ts";
+import type { InstallDisks } from "../../../../lib/rollout/observe/install-disk.ts";
 
 interface Setup {
   /** The files of every node. A trailing slash makes a directory, and "@" a link. */
@@ -293,5 +295,37 @@ describe("a CloudNativePG instance", () => {
 
   test("is lost with a volume that a driver keeps on another disk of the node", async () => {
     expect(await lossesOf(setupOf([], { csi: {} }))).toEqual(["pvc-1"]);
+  });
+});
+
+describe("an installation", () => {
+  const disks: InstallDisks = {
+    all: [
+      { dev_path: "/dev/sda" },
+      { dev_path: "/dev/sdb", serial: "S1" },
+      { dev_path: "/dev/sdc" },
+      { dev_path: "/dev/sr0", cdrom: true },
+    ],
+    volumes: [
+      { device: "/dev/sda", format: "gpt" },
+      { device: "/dev/sda1", parent: "/dev/sda", label: "EPHEMERAL", format: "xfs", uuid: "a1" },
+      { device: "/dev/sda2", parent: "/dev/sda", uuid: "a2" },
+      { device: "/dev/sdb", format: "bluestore" },
+      { device: "/dev/sdc", format: "" },
+      { device: "/dev/sr0", format: "iso9660" },
+    ],
+    selected: undefined,
+    declared: undefined,
+    talosOn: undefined,
+  };
+
+  test.each<[string, string[], Partial<InstallDisks>]>([
+    ["on a disk with a partition beside Talos's own", ["a2"], { selected: ["/dev/sda"] }],
+    ["on a disk that is formatted as a whole", ["S1"], { selected: ["/dev/sdb", "/dev/sda"] }],
+    ["on an empty disk", [], { selected: ["/dev/sdc"] }],
+    ["on an unknown disk", ["a2", "S1"], {}],
+    ["that starts the Talos on the disk", [], { selected: ["/dev/sda"], talosOn: "/dev/sda" }],
+  ])("%s erases %j", (_, names, fields) => {
+    expect(findInstallLosses("w1", { ...disks, ...fields }).map(({ name }) => name)).toEqual(names);
   });
 });

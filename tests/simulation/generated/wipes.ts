@@ -1,0 +1,123 @@
+/**
+ * The generated commands that erase disks: the volumes that are at stake, the failures that lead to
+ * the command, and the user's consent.
+ */
+import { UserError } from "../../../lib/util/errors.ts";
+import type { Cluster } from "../model/cluster.ts";
+import { dataPartitionOf } from "../model/files.ts";
+import type { Machine } from "../model/machine.ts";
+import type { Simulation } from "../simulation.ts";
+import type { RunResult } from "../user.ts";
+import { nodeAt } from "./events.ts";
+import type { Volume, Wipe } from "./scenario.ts";
+
+type Command = () => Promise<RunResult>;
+
+/**
+ * Adds the volumes, breaks what the command repairs, and decides which data the user names.
+ *
+ * @returns The command, or undefined if it is `pulumi up`.
+ */
+export async function prepareWipe(sim: Simulation, wipe: Wipe): Promise<Command | undefined> {
+  const node = nodeAt(sim, wipe.node);
+  const { hostname } = node;
+  const loseDisk = (machine: Machine) => {
+    sim.wipe(machine.hostname);
+    machine.isDataDiskFirst = wipe.renamesDisks;
+  };
+  const keepsEtcdMember = sim.stack.nodes.some(
+    (other) => other !== node && sim.cluster.memberOf(sim.machine(other.hostname)),
+  );
+  for (const volume of wipe.volumes) addVolume(sim, volume, wipe.node);
+
+  switch (wipe.type) {
+    case "reset":
+      return () => sim.reset();
+    case "remove":
+      if (!keepsEtcdMember) return undefined;
+      return withConsent(sim, wipe, () => sim.removeNode(hostname, "reset"));
+    case "removeLost":
+      if (!keepsEtcdMember) return undefined;
+      sim.inject("powerOff", hostname);
+      sim.wipe(hostname);
+      sim.wait(60);
+      return () => sim.removeNode(hostname, "lost");
+    case "reinstall":
+      loseDisk(sim.machine(hostname));
+      sim.wait(60);
+      node.generation++;
+      node.eraseData = wipe.consent === "all" ? [dataPartitionOf(sim.machine(hostname))] : [];
+      return undefined;
+    case "restore": {
+      // A cluster that never existed has no snapshot.
+      const { members, exists } = sim.cluster;
+      if (!exists) return undefined;
+      for (const { machine } of members.slice(0, Math.ceil(members.length / 2))) loseDisk(machine);
+      sim.wait(120);
+      return withConsent(sim, wipe, () => sim.restore());
+    }
+  }
+}
+
+/** Tries a command without confirming it, and copies options from its error, as a user would. */
+async function withConsent(sim: Simulation, { consent }: Pick<Wipe, "consent">, command: Command) {
+  const { user } = sim;
+  const { askConsent } = user;
+  user.eraseData = [];
+  if (consent === "none") return command;
+
+  user.askConsent = () => Promise.reject(new UserError("declined"));
+  const { error } = await command();
+  user.askConsent = askConsent;
+  const names = [...error.matchAll(/--erase-data (\S+)/g)].map(([, name]) => name as string);
+  user.eraseData = consent === "all" ? names : names.slice(1);
+  return command;
+}
+
+/**
+ * Repeats a `reset` or `restore` that was confirmed and has not finished, or restores a cluster
+ * whose etcd has lost most of its disks.
+ *
+ * @returns False if that fails. It can need a repair by hand first, such as of a node's config.
+ */
+export async function finishWipe(sim: Simulation): Promise<boolean> {
+  const wipe = sim.user.unfinishedWipe ?? (hasLostQuorum(sim.cluster) ? "restore" : undefined);
+  if (!wipe) return true;
+  for (const node of sim.stack.nodes) node.paused = false;
+  const command =
+    wipe === "reset"
+      ? () => sim.reset()
+      : await withConsent(sim, { consent: "all" }, () => sim.restore());
+  return (await command()).outcome === "succeeded";
+}
+
+/** Whether too few of etcd's members have their data to form a quorum. */
+export function hasLostQuorum({ members, exists }: Cluster): boolean {
+  const voters = members.filter(({ learner }) => !learner);
+  return exists && 2 * voters.filter(({ machine }) => machine.etcdData).length <= voters.length;
+}
+
+/** @param first - The index of the command's node, from which the volume's nodes are counted. */
+function addVolume(sim: Simulation, { kind, nodes }: Volume, first: number): void {
+  const { storage } = sim.cluster;
+  const name = `v${sim.cluster.nextId()}`;
+  const machines = [...new Set(nodes.map((index) => nodeAt(sim, first + index).hostname))]
+    .map((hostname) => sim.machine(hostname))
+    .filter(({ isHealthy }) => isHealthy);
+  const [machine] = machines;
+  if (!machine) return;
+  if (kind === "detached" && storage.kind === "longhorn") storage.addDetached(name, machines);
+  else if (kind === "local") storage.addLocal(name, machine);
+  else if (kind === "onSecondDisk") machine.volumePaths.push(`/var/mnt/media/${name}`);
+  else machine.volumePaths.push(`/var/lib/${name}/pool`);
+}
+
+/** Counts the commands that stopped for data, and those that erased it. */
+export function tallyWipe(
+  wipe: Wipe,
+  { changes, error }: RunResult,
+  tally: (what: string) => void,
+): void {
+  if (/--erase-data|eraseData/.test(error)) tally(`wipe: ${wipe.type} stops for data`);
+  if (changes.some((change) => /^reset|maintenance$/.test(change))) tally(`wipe: ${wipe.type}`);
+}
