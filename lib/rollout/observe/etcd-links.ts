@@ -50,9 +50,10 @@ async function connect(
   const answer = await attempt(context.kubernetes(from.address).get(path, connectTimeoutMs));
   if (!(answer instanceof RetryableError)) return "open";
   if (answer instanceof ApiError) {
-    // etcd rejects the API server's certificate, which proves that it was reached.
-    if (/tls:|\bEOF\b|connection reset|broken pipe/.test(answer.message)) return "open";
-    if (!/dial tcp/.test(answer.message) || /refused/.test(answer.message)) return "unknown";
+    const [, reason] = /error trying to reach service: (.*)/.exec(answer.message) ?? [];
+    if (!reason || /connection refused/.test(reason)) return "unknown";
+    // etcd rejects the API server's certificate, so a later error proves that it was reached.
+    if (!reason.startsWith("dial tcp")) return "open";
   }
   // Dropped packets only show as a timeout. That is about the link if both nodes answer otherwise.
   await Promise.all([from, to].map(({ address }) => readyApiServer(context, address)));
