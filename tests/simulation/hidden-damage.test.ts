@@ -1,7 +1,7 @@
 /** Config changes that leave a node looking healthy, and failures that have to name their cause. */
 import { describe, expect, test } from "vitest";
 import { converge, expectStopped, rewriteTalos, smallCluster } from "./helpers.ts";
-import type { PatchName } from "./model/machine-config.ts";
+import { brokenReleases, type PatchName } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 
 /** Applies a patch to all nodes, and asserts that only c1 got it, and was rolled back. */
@@ -122,4 +122,10 @@ test("verification quotes a component that fails for another reason than its con
   sim.stack.node("w1").talosVersion = "v1.14.2";
   sim.after("upgrade w1", () => sim.inject("kubeletDown", "w1"));
   expect((await sim.up()).error).toContain("kubelet: cgroup mount is read-only");
+});
+
+test("a Kubernetes upgrade quotes the API server that does not start", async () => {
+  const sim = await smallCluster();
+  sim.stack.kubernetesVersion = brokenReleases.apiServer;
+  expect((await sim.up()).error).toContain("on c1, kube-apiserver: unknown flag");
 });

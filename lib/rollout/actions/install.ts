@@ -35,6 +35,7 @@ import {
 import { readInstallDisks } from "../observe/install-disk.ts";
 import { findMachine, identify } from "../observe/observe.ts";
 import { assertPinnedMachine } from "../observe/pin.ts";
+import { explainNode } from "../plan/causes.ts";
 import { otherClusterMessage } from "../plan/identity.ts";
 import { wipeCommand } from "../plan/install-disk.ts";
 import { tryTransition } from "./change.ts";
@@ -331,11 +332,13 @@ async function assertErasesOnly(
 }
 
 function waitUntilUpgradable(context: Context, node: NodeRef, joinsEtcd: boolean): Promise<void> {
-  return waitFor(context, `${nameOf(node)} to start`, async () => {
+  const check = async () => {
     const services = await context.talos.services(node.address);
     if (!services.some(({ name, healthy }) => name === "cri" && healthy))
       throw new RetryableError("its container runtime is not healthy yet");
     if (joinsEtcd && !(await holdsEtcdData(context, node)))
       throw new RetryableError("it has not joined etcd yet");
-  });
+  };
+  const explain = () => explainNode(context, node);
+  return waitFor(context, `${nameOf(node)} to start`, check, { explain });
 }

@@ -22,6 +22,7 @@ import {
   withApi,
 } from "../observe/kubernetes.ts";
 import { type ConfiguredNode, mayHaveJoined, observe } from "../observe/observe.ts";
+import { explainNodes } from "../plan/causes.ts";
 import { downgradeCommand, mayDowngrade } from "../plan/downgrade.ts";
 import { runningKubernetesVersions } from "../plan/running.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
@@ -90,8 +91,9 @@ async function upgradeAndVerify(
   const error = await attempt(context.talos.upgradeKubernetes(address, { ...upgrade, onProgress }));
   if (error) {
     const reason = truncate(quote(error.message), 1000);
+    const causes = [reason, ...(await explainNodes(context, controlPlane.members))].join("; ");
     throw new RolloutError(
-      `The upgrade to Kubernetes ${version} is incomplete: ${reason}. Run pulumi up again to ` +
+      `The upgrade to Kubernetes ${version} is incomplete: ${causes}. Run pulumi up again to ` +
         "resume it.",
     );
   }
@@ -204,5 +206,6 @@ function verifyUpgrade(
   };
   return waitFor(context, `the control plane to run Kubernetes ${version}`, check, {
     helpTopic: "api",
+    explain: () => explainNodes(context, controlPlane.members),
   });
 }
