@@ -102,6 +102,12 @@ describe("an edit that cuts off an etcd member", () => {
   });
 });
 
+test("a firewall that every etcd member has can be reverted", async () => {
+  const sim = await Simulation.running();
+  for (const hostname of ["c1", "c2", "c3"]) sim.drift(hostname, "etcdFirewall");
+  await converge(sim);
+});
+
 describe("a bring-up quotes", () => {
   test.each<[PatchName, string, string]>([
     ["crashKubelet", "c1", "kubelet: unknown flag"],

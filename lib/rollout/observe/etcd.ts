@@ -141,11 +141,11 @@ function findMemberFault(
   // A member whose node was told to reboot stays healthy for some seconds more.
   if (!machine) return requestFailed("is unreachable");
   if (!isUp(machine.stage)) return { reason: "GoingDown", message: `is ${machine.stage}` };
+  if (leaderCount > 1)
+    return { reason: "OtherLeader", message: "disagrees with others about the leader" };
   // A member that is cut off from some others can show a leader and no error, but serves no read.
   if (failsTalosCheck(machine))
     return { reason: "CheckFails", message: "fails Talos's health check" };
-  if (leaderCount > 1)
-    return { reason: "OtherLeader", message: "disagrees with others about the leader" };
   return undefined;
 }
 
@@ -177,7 +177,11 @@ export async function assertQuorumWithout(
 
   const { members, talosEndpoint } = await readMembership(context, isRunning ? node : undefined);
   const others = members.filter((member) => !isMemberOf(node, member));
-  retryUnlessMet(await checkMembers(context, { members: others, talosEndpoint }));
+  const conditions = await checkMembers(context, { members: others, talosEndpoint });
+  // Members that are cut off from each other all fail Talos's check, and one has to be fixed first.
+  // That is allowed if its etcd keeps running.
+  const mayBeRepair = etcd.failing && !stopsEtcd;
+  retryUnlessMet(conditions.filter(({ reason }) => !mayBeRepair || reason !== "CheckFails"));
 
   if (
     stopsEtcd &&
