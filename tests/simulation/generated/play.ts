@@ -70,7 +70,10 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
   const wipeCommand = wipe && (await prepareWipe(sim, wipe));
 
   const injected: string[] = [];
+  // These commands take the Kubernetes API down, so no lease can keep a second operator out.
+  const runsAlone = wipe?.type === "reset" || wipe?.type === "restore";
   for (const interruption of round.interruptions) {
+    if (runsAlone && interruption.incident.type === "concurrentUp") continue;
     sim[interruption.moment](matcherFor(interruption), () => {
       injected.push(interruption.incident.type);
       applyIncident(sim, interruption.incident);

@@ -337,7 +337,10 @@ export class Machine {
     this.#enter("resetting", 3, () => {
       this.#destroy(labels);
       if (labels.includes("STATE")) return this.wipe({ keepTalos: true });
-      if (labels.includes(this.hasEtcdPartition ? "ETCD" : "EPHEMERAL")) this.etcdData = undefined;
+      if (labels.includes(this.hasEtcdPartition ? "ETCD" : "EPHEMERAL")) {
+        this.etcdData = undefined;
+        if (this.isControlPlane) this.joinedSince = Infinity;
+      }
       this.powerCycle();
     });
   }
