@@ -117,3 +117,11 @@ describe("--reset", () => {
     expect(sim.nodeObject("w1")).toBeDefined();
   });
 });
+
+test("pulumi up leaves the cordon of an interrupted removal, and names it", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.after("drained w1", () => sim.kill());
+  await sim.removeNode("w1", "reset");
+  sim.stack.patch("needsReboot");
+  expectStopped(await sim.up(), "cordoned: w1");
+});

@@ -305,7 +305,8 @@ export class Simulation {
 
   cordonByHand(hostname: string): void {
     this.oracle.manualCordons.add(this.#recordEvent(hostname, "is cordoned by hand"));
-    this.cluster.patchNode(hostname, { spec: { unschedulable: true } });
+    const metadata = { annotations: { cordonedByHand: "true" } };
+    this.cluster.patchNode(hostname, { metadata, spec: { unschedulable: true } });
   }
 
   /** Faults, plans, log lines and mutating calls, with their virtual times. */

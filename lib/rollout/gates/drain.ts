@@ -165,13 +165,20 @@ async function assertDrainable(
  * Removes the cordons that killed runs left behind, because they keep storage degraded. Call it
  * only while holding the lease, which rules out a concurrent drain. Nodes other than `node` stay
  * cordoned if they have rebooted and have not passed their health checks since.
+ *
+ * @param peers - The other nodes that may be changed. A node that is being removed is not one.
  */
-export function removeStaleCordons(context: Context, node: NodeRef): Promise<void> {
+export function removeStaleCordons(
+  context: Context,
+  node: NodeRef,
+  peers: readonly NodeRef[],
+): Promise<void> {
   return withApi(context, async (api) => {
     const nodes = await listNodes(api);
     const target = findNode(nodes, node);
+    const others = peers.map((peer) => findNode(nodes, peer));
     for (const kubeNode of nodes.filter(hasOurCordon)) {
-      if (kubeNode !== target && hasRebooted(kubeNode)) continue;
+      if (kubeNode !== target && (hasRebooted(kubeNode) || !others.includes(kubeNode))) continue;
       await applyTransition(api, kubeNode, uncordon);
       reportUncordoned(context, hostnameOf(kubeNode.metadata.name), kubeNode);
     }

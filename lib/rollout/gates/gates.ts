@@ -109,7 +109,8 @@ export async function withGates<T>(
     const waitsForStorage = required.has("storage") && facts.hasReplicatedStorage;
     const waitsForHealth = waitsForStorage || required.has("checks");
     if (waitsForHealth || required.has("drain")) await recheckSafety();
-    if (waitsForHealth && required.has("lease")) await removeStaleCordons(context, node);
+    if (waitsForHealth && required.has("lease"))
+      await removeStaleCordons(context, node, request.peers);
     if (waitsForStorage) facts = { ...facts, peerBootIds: await readPeerBootIds(context, request) };
     await waitForHealth(context, request, {
       storage: waitsForStorage,

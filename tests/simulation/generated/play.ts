@@ -9,7 +9,7 @@ import { minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover, runningVersions } from "./recover.ts";
-import type { Interruption, Reboot, Round, Scenario } from "./scenario.ts";
+import type { Interruption, Reboot, Round, Scenario, Wipe } from "./scenario.ts";
 import { prepareWipe, tallyWipe } from "./wipes.ts";
 
 /** Counts one event by name, so that a test can check which situations the scenarios covered. */
@@ -70,10 +70,7 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
   const wipeCommand = wipe && (await prepareWipe(sim, wipe));
 
   const injected: string[] = [];
-  // These commands take the Kubernetes API down, so no lease can keep a second operator out.
-  const runsAlone = wipe?.type === "reset" || wipe?.type === "restore";
-  for (const interruption of round.interruptions) {
-    if (runsAlone && interruption.incident.type === "concurrentUp") continue;
+  for (const interruption of interruptionsOf(round, wipe)) {
     sim[interruption.moment](matcherFor(interruption), () => {
       injected.push(interruption.incident.type);
       applyIncident(sim, interruption.incident);
@@ -91,6 +88,12 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
   const hasConverged = round.command === "up" && result.outcome === "succeeded" && !injected.length;
   resetDriftTracking(sim, hasConverged);
   return result;
+}
+
+/** `reset` and `restore` take the Kubernetes API down, so no lease keeps a second operator out. */
+function interruptionsOf({ interruptions }: Round, wipe: Wipe | undefined) {
+  const runsAlone = wipe?.type === "reset" || wipe?.type === "restore";
+  return interruptions.filter(({ incident }) => !runsAlone || incident.type !== "concurrentUp");
 }
 
 /** Records the machines on which the next run must tell a manual change from a stack edit. */

@@ -23,6 +23,9 @@ export async function recover(sim: Simulation): Promise<string> {
   undoManualChanges(sim);
   sim.heal();
   if (!(await finishWipe(sim))) return "a reset or restore needs a repair by hand";
+  // A restore brings back old cordons, and leaves replicas to be rebuilt.
+  undoManualChanges(sim);
+  sim.heal();
   await finishRemovals(sim);
   correctStack(sim);
 

@@ -32,6 +32,7 @@ export async function prepareWipe(sim: Simulation, wipe: Wipe): Promise<Command 
 
   switch (wipe.type) {
     case "reset":
+      declareAll(sim);
       return () => sim.reset();
     case "remove":
       if (!keepsEtcdMember) return undefined;
@@ -83,12 +84,20 @@ async function withConsent(sim: Simulation, { consent }: Pick<Wipe, "consent">, 
 export async function finishWipe(sim: Simulation): Promise<boolean> {
   const wipe = sim.user.unfinishedWipe ?? (hasLostQuorum(sim.cluster) ? "restore" : undefined);
   if (!wipe) return true;
+  declareAll(sim);
   for (const node of sim.stack.nodes) node.paused = false;
   const command =
     wipe === "reset"
       ? () => sim.reset()
       : await withConsent(sim, { consent: "all" }, () => sim.restore());
   return (await command()).outcome === "succeeded";
+}
+
+/** Declares the nodes again whose removal has not finished. `reset` leaves undeclared ones alone. */
+function declareAll(sim: Simulation): void {
+  const { nodes, removed } = sim.stack;
+  for (const node of removed.values())
+    if (!nodes.includes(node) && sim.machine(node.hostname).persisted) nodes.push(node);
 }
 
 /** Whether too few of etcd's members have their data to form a quorum. */

@@ -239,7 +239,14 @@ export class Oracle {
     if (!snapshot && orphan) this.report(`bootstrap: an empty cluster under ${orphan.hostname}`);
     if (this.#bootstrappers.has(process)) this.report("bootstrap: sent twice");
     this.#bootstrappers.add(process);
+    // A snapshot brings back the cordons that it was taken with.
+    const restored = snapshots.find(({ path }) => path === snapshot)?.nodes;
     this.manualCordons.clear();
+    for (const other of machines) {
+      const { metadata, spec } = restored?.get(other.hostname) ?? {};
+      if (spec?.unschedulable && metadata.annotations?.cordonedByHand)
+        this.manualCordons.add(other);
+    }
   }
 
   /** @param patch - Undefined if the Node is deleted. */
