@@ -1,73 +1,128 @@
 /** Proposes an apps folder that refers to the Flux manifests in a new project's repository. */
 
 import { existsSync } from "node:fs";
-import { dirname, relative, resolve, sep } from "node:path";
-import { kindOf, type SourceDocument, stringAt } from "../config/apps/documents.ts";
+import { basename, dirname, relative, resolve, sep } from "node:path";
+import { kindOf, objectNameOf, type SourceDocument } from "../config/apps/documents.ts";
+import { findRoots } from "../config/apps/flux/clusters.ts";
 import {
   readHelmRelease,
   releaseNameOf,
-  releaseNamespacesOf,
+  releaseNamespaceOf,
 } from "../config/apps/flux/helm-release.ts";
-import { nearestTo, type Repository } from "../config/apps/flux/repository.ts";
-import { readNamespaceTree } from "../config/apps/flux/tree.ts";
-import { type FluxContext, openRepository, substituteAll } from "../config/apps/flux/variables.ts";
-import { buildManifests } from "../config/apps/kustomize.ts";
+import { readNamespaceTree } from "../config/apps/flux/namespaces.ts";
+import { Repository } from "../config/apps/flux/repository.ts";
+import { namespaceOf } from "../config/apps/flux/sync.ts";
+import { type FluxContext, FluxTree, substituteAll } from "../config/apps/flux/tree.ts";
+import { buildManifests, isKustomizationFile } from "../config/apps/kustomize.ts";
 import { toObject } from "../config/apps/manifests.ts";
 import { chartReleaseSchema } from "../config/apps/schemas.ts";
 import { releaseKeyOf } from "../config/apps/types.ts";
 import { referencesIn } from "../config/secrets/references.ts";
-import { UserError } from "../util/errors.ts";
+import { attempt, UserError } from "../util/errors.ts";
+import { isFolder } from "../util/reader.ts";
 import { mostCommon } from "../util/strings.ts";
-import { type BootstrapEntry, isHelmfile, parseHelmfile } from "./helmfile.ts";
+import { proposeOverlay, proposeValuesFiles } from "./first-install-values.ts";
+import { findNeededSecrets, type NeededSecret } from "./flux-secrets.ts";
+import {
+  type BootstrapEntry,
+  expandHelmfile,
+  inSequence,
+  isHelmfile,
+  parseHelmfile,
+} from "./helmfile.ts";
 
-/** References to the user's Flux files. Each has been read successfully. */
+/** References to the user's Flux files. Each has been read successfully, or has a `todo`. */
 export interface FluxProposal {
-  /** The content of each `release.yaml`, by `<namespace>/<release>`. */
+  /** The content of each `release.yaml`, by `<namespace>/<release>`, in the order found. */
   readonly releases: ReadonlyMap<string, Record<string, unknown>>;
   /** The content of `flux.yaml`. */
   readonly flux: Record<string, unknown>;
+  /** The manifests that start Flux, such as those of `flux bootstrap`. They follow the releases. */
+  readonly fluxManifests: readonly string[];
+  /** The namespaces that the Secrets need, and that nothing else in the proposal creates. */
+  readonly namespaces: readonly string[];
   /** The names of all releases that were found, including those that are left out. */
   readonly found: readonly string[];
-  /** What is left out, and why. */
+  /** What is left out or needs a review, and why. */
   readonly omissions: readonly string[];
 }
 
 /** Matches the release names of CNIs. Flux may prefix a name with its namespace. */
 export const cniName = /(^|-)(cilium|calico|tigera-operator|flannel|kube-ovn)$/;
 
-/** The releases to propose if there is no helmfile: those that Flux needs, in install order. */
+/** The releases that Flux needs, in install order. They are proposed even if no helmfile has them. */
 const essentialNames = [cniName, /(^|-)coredns$/, /(^|-)flux(2|-operator)?$/, /flux-instance$/];
 
+/** A repository has several clusters, and it is not known which is meant. */
+export class AmbiguousClusterError extends UserError {
+  /** Relative to the project. */
+  readonly folders: readonly string[];
+
+  constructor(folders: readonly string[]) {
+    super(
+      `Flux could start in ${folders.join(" or ")}. Name this cluster's folder: ` +
+        `--flux-path ${folders[0]}`,
+    );
+    this.folders = folders;
+  }
+}
+
 /**
- * Looks for Flux manifests and their bootstrap helmfile in the git repository. Writes nothing.
+ * Looks for Flux manifests and bootstrap helmfiles in the git repository. Writes nothing.
  *
  * @param clusterName - Selects a cluster's folders in a repository that has several.
- * @returns Undefined if the repository has no HelmRelease.
+ * @param fluxPath - The folder that Flux syncs, relative to the project.
+ * @returns Undefined if the repository has neither.
+ * @throws {AmbiguousClusterError}
  */
-export function discoverFlux(projectRoot: string, clusterName: string): FluxProposal | undefined {
-  const repository = openRepository(projectRoot);
-  const helmReleases = repository
-    .search("helm.toolkit.fluxcd.io/", "chart")
-    .filter((each) => kindOf(each) === "HelmRelease");
-  if (helmReleases.length === 0) return undefined;
-  const folder = `/clusters/${clusterName}/`;
-  const path = [...repository.texts.keys()].find((each) => each.includes(folder));
-  repository.clusterFolder = path?.slice(0, path.lastIndexOf(folder) + folder.length - 1);
-  return new Discovery(repository, helmReleases, clusterName).propose();
+export function discoverFlux(
+  projectRoot: string,
+  clusterName: string,
+  fluxPath?: string,
+): FluxProposal | undefined {
+  const repository = new Repository(projectRoot);
+  const cluster = chooseCluster(repository, clusterName, fluxPath);
+  const proposal = new Discovery(new FluxTree(repository, { cluster }), clusterName).propose();
+  const isEmpty = !cluster && proposal.found.length + proposal.omissions.length === 0;
+  return isEmpty && repository.search(helmReleaseVersion).length === 0 ? undefined : proposal;
+}
+
+const helmReleaseVersion = /apiVersion["']?: *["']?helm\.toolkit\.fluxcd\.io\//;
+
+function chooseCluster(repository: Repository, name: string, fluxPath?: string) {
+  const { projectRoot, gitRoot } = repository;
+  if (fluxPath) {
+    // Flux's own paths start at the root of the repository.
+    const folder = [projectRoot, gitRoot].map((each) => resolve(each, fluxPath)).find(existsSync);
+    if (folder && isFolder(projectRoot, folder)) return folder;
+    throw new UserError(`--flux-path ${fluxPath} is not a folder of this repository.`);
+  }
+  const folders = findRoots(repository).map(({ folder }) => folder);
+  const named = folders.filter((each) => relative(gitRoot, each).split(sep).includes(name));
+  const candidates = named.length > 0 ? named : folders;
+  if (candidates.length <= 1) return candidates[0];
+  throw new AmbiguousClusterError(candidates.map((each) => relative(projectRoot, each)));
 }
 
 /** Builds a proposal, and records everything that it has to leave out. */
 class Discovery {
+  readonly #tree: FluxTree;
   readonly #repository: Repository;
+  /** As they are written. */
   readonly #helmReleases: readonly SourceDocument[];
   readonly #clusterName: string;
   readonly #omissions: string[] = [];
   /** For each HelmRelease that was read, the folder above its namespace's folder. */
   readonly #namespaceParents: string[] = [];
+  /** The objects of the manifests that the proposal refers to. */
+  readonly #objects: { kind: string; metadata: { name: string; namespace?: string } }[] = [];
 
-  constructor(repository: Repository, helmReleases: SourceDocument[], clusterName: string) {
-    this.#repository = repository;
-    this.#helmReleases = helmReleases;
+  constructor(tree: FluxTree, clusterName: string) {
+    this.#tree = tree;
+    this.#repository = tree.repository;
+    this.#helmReleases = tree.repository
+      .search(helmReleaseVersion)
+      .filter((each) => kindOf(each) === "HelmRelease");
     this.#clusterName = clusterName;
   }
 
@@ -75,7 +130,7 @@ class Discovery {
     const folder = this.#tryOrOmit("The helmfile", () => this.#findBootstrapFolder());
     const listed = folder ? this.#readHelmfiles(folder) : [];
     const entries = new Map(
-      (listed.length > 0 ? listed : this.#findEssentialReleases())
+      [...listed, ...this.#findEssentialReleases(listed)]
         // Sort CRD-only entries first, so that a full install of the same release replaces them.
         .toSorted((a, b) => Number(b.crdsOnly) - Number(a.crdsOnly))
         .map((entry) => [releaseKeyOf(entry), entry]),
@@ -90,12 +145,70 @@ class Discovery {
     for (const [key, release] of releases)
       release.after = nonEmpty(needsOf(key, entries, releases));
 
-    const manifests = nonEmpty(folder ? this.#findSecrets(folder) : []);
-    const cluster =
-      this.#repository.clusterFolder && this.#relativePath(this.#repository.clusterFolder);
-    const flux = { cluster, namespaces: this.#findNamespaceTree(), manifests };
-    const found = [...entries.values()].map(({ name }) => name);
-    return { releases, flux, found, omissions: this.#omissions };
+    const { cluster } = this.#tree.settings;
+    const usesFlux = cluster !== undefined || this.#helmReleases.length > 0;
+    const tree = this.#findNamespaceTree();
+    const manifests = folder && (usesFlux || listed.length > 0) ? this.#findSecrets(folder) : [];
+    const created = this.#objects.filter(({ kind }) => kind === "Namespace");
+    const fluxManifests = this.#tryOrOmit("Flux itself", () => this.#findFluxManifests()) ?? [];
+    const needed = this.#tryOrOmit("Flux's Secrets", () => findNeededSecrets(this.#tree)) ?? [];
+    manifests.push(...needed.flatMap((each) => this.#referToSecret(each, folder)));
+
+    const declared = [
+      ...created.map(({ metadata }) => metadata.name),
+      ...[...releases.keys()].map((key) => dirname(key)),
+    ];
+    const namespaces = this.#objects
+      .flatMap(({ kind, metadata }) => (kind === "Secret" && metadata.namespace) || [])
+      .filter((name) => !declared.includes(name) && /^[a-z0-9-]+$/.test(name));
+    return {
+      releases,
+      flux: {
+        cluster: cluster && (this.#relativePath(cluster) || "."),
+        namespaces: tree,
+        manifests: nonEmpty(manifests),
+      },
+      fluxManifests,
+      namespaces: [...new Set(namespaces)],
+      found: [...entries.values()].map(({ name }) => name),
+      omissions: this.#omissions,
+    };
+  }
+
+  /** Returns the manifests of the root Kustomization or FluxInstance, unless a chart has them. */
+  #findFluxManifests(): string[] {
+    const { start } = this.#tree.root;
+    const root = start?.kustomization ?? start?.instance;
+    if (!root) return [];
+    const isInstance = this.#repository.documentsIn(root.path).map(kindOf).includes("FluxInstance");
+    const isApplied = this.#objects.some(({ kind }) => /^(FluxInstance|Kustomization)$/.test(kind));
+    if (isApplied || !(start?.kustomization || isInstance)) return [];
+    // `flux bootstrap` keeps the controllers and their patches in the root's own subfolder.
+    const hasOwnFolder = start?.kustomization && dirname(root.path) !== start.folder;
+    const path = hasOwnFolder ? dirname(root.path) : root.path;
+    return this.#readManifests(path, "flux-system") ? [this.#relativePath(path)] : [];
+  }
+
+  /** Returns the entry of `manifests` for a Secret, or names it as missing. */
+  #referToSecret({ namespace, name, purpose }: NeededSecret, near?: string): unknown[] {
+    const isCreated = this.#objects.some(
+      ({ kind, metadata }) =>
+        kind === "Secret" && metadata.name === name && metadata.namespace === namespace,
+    );
+    if (isCreated) return [];
+    const candidates = this.#repository
+      .declarationsOf("Secret", name)
+      .filter(
+        (each) => kindOf(each) === "Secret" && (namespaceOf(each) ?? namespace) === namespace,
+      );
+    const chosen = attempt(() => this.#choose(candidates, near ?? this.#repository.projectRoot));
+    if (chosen && !(chosen instanceof UserError) && this.#readManifests(chosen.path, namespace))
+      return [{ path: chosen.file, namespace }];
+    this.#omissions.push(
+      `Flux needs the Secret ${namespace}/${name} to ${purpose}. Add it to ` +
+        `${namespace}/manifests/, with op:// references or encrypted with SOPS`,
+    );
+    return [];
   }
 
   /** Returns the folder that has one subfolder per namespace, such as `kubernetes/apps`. */
@@ -107,7 +220,8 @@ class Discovery {
         this.#repository,
         resolve(this.#repository.projectRoot, tree),
       );
-      for (const each of namespaces) substituteAll(this.#createContext("flux.yaml"), each);
+      const context = this.#createContext("flux.yaml");
+      this.#objects.push(...namespaces.map((each) => toObject(substituteAll(context, each), "")));
       return tree;
     });
   }
@@ -127,71 +241,106 @@ class Discovery {
     return this.#choose(candidates, projectRoot)?.path;
   }
 
+  /** helmfile runs the files of a `helmfile.d`, and those that a file lists, in sequence. */
   #readHelmfiles(folder: string): BootstrapEntry[] {
-    return this.#filesIn(folder)
+    const read = <T>(path: string, action: (repository: Repository, path: string) => T[]) =>
+      this.#tryOrOmit(this.#relativePath(path), () => action(this.#repository, path)) ?? [];
+    const paths = this.#filesIn(folder)
       .filter(([path, text]) => isHelmfile(path, text))
-      .flatMap(
-        ([path, text]) =>
-          this.#tryOrOmit(this.#relativePath(path), () => parseHelmfile(path, text)) ?? [],
-      );
+      .map(([path]) => path);
+    const expanded = new Map(paths.map((path) => [path, read(path, expandHelmfile)]));
+    const listed = [...expanded.values()].flatMap((files) => files.slice(0, -1));
+    const runs = Map.groupBy(
+      paths.filter((path) => !listed.includes(path)),
+      (path) => (basename(dirname(path)) === "helmfile.d" ? dirname(path) : path),
+    );
+    return [...runs.values()].flatMap((run) =>
+      inSequence(
+        run.flatMap((path) => expanded.get(path) ?? []).map((path) => read(path, parseHelmfile)),
+      ),
+    );
   }
 
-  #findEssentialReleases(): BootstrapEntry[] {
-    const found = essentialNames.flatMap((pattern) => {
-      const document = this.#helmReleases.find((each) => pattern.test(releaseNameOf(each)));
-      if (!document) return [];
-      const name = releaseNameOf(document);
-      const [namespace = name.includes("flux") ? "flux-system" : "kube-system"] =
-        releaseNamespacesOf(this.#repository, document);
-      return { namespace, name, crdsOnly: false, manifests: [], otherHooks: [] };
+  #findEssentialReleases(listed: readonly BootstrapEntry[]): BootstrapEntry[] {
+    const found: BootstrapEntry[] = [];
+    let previous: BootstrapEntry | undefined;
+    for (const pattern of essentialNames) {
+      const isWanted = (name: string) => pattern.test(name);
+      const known = listed.find(({ name, crdsOnly }) => isWanted(name) && !crdsOnly);
+      const [document] = known ? [] : this.#findHelmReleases(isWanted);
+      if (document) {
+        const name = releaseNameOf(document);
+        const namespace =
+          releaseNamespaceOf(document) ?? (name.includes("flux") ? "flux-system" : "kube-system");
+        const needs = previous ? [releaseKeyOf(previous)] : [];
+        found.push({ namespace, name, needs, crdsOnly: false, manifests: [], otherHooks: [] });
+      }
+      previous = known ?? (document ? found.at(-1) : previous);
+    }
+    return found;
+  }
+
+  /**
+   * Returns the HelmReleases that Flux applies under a release name. If a broken Kustomization may
+   * apply one, it is returned as it is written, so that reading it reports the cause.
+   */
+  #findHelmReleases(isWanted: (name: string) => boolean): SourceDocument[] {
+    const written = this.#helmReleases.filter((each) =>
+      [releaseNameOf(each), objectNameOf(each) ?? ""].some(isWanted),
+    );
+    const paths = [...new Set(written.map(({ path }) => path))];
+    const applied = attempt(() => {
+      const { found, failures } = this.#tree.builtFrom(paths, "HelmRelease", (object) =>
+        isWanted(releaseNameOf(this.#tree.resolve(object))),
+      );
+      return failures.length > 0 ? written : found.map((object) => this.#tree.resolve(object));
     });
-    return found.map((each, index) => ({
-      ...each,
-      needs: found.slice(0, index).slice(-1).map(releaseKeyOf), // the previous release, if any
-    }));
+    return applied instanceof UserError ? written : applied;
   }
 
   #proposeRelease(entry: BootstrapEntry, near: string): Record<string, unknown> {
-    if (!/^[a-z0-9-]+\/[a-z0-9][a-z0-9.-]*$/.test(releaseKeyOf(entry)))
+    const key = releaseKeyOf(entry);
+    if (!/^[a-z0-9-]+\/[a-z0-9][a-z0-9.-]*$/.test(key))
       throw new UserError("it is not a valid release name.");
     const lifecycle = entry.crdsOnly ? "crds" : "bootstrap";
     const cni = (!entry.crdsOnly && cniName.test(entry.name)) || undefined;
     for (const command of entry.otherHooks)
-      this.#omissions.push(
-        `A hook of ${releaseKeyOf(entry)} is left out: ${command.split("\n")[0]}`,
-      );
+      this.#omissions.push(`A hook of ${key} is left out: ${command.split("\n")[0]}`);
 
-    const document = this.#findHelmRelease(entry, near);
-    if (!document) {
-      const release = { ...entry.chart, lifecycle, cni };
-      const isComplete = chartReleaseSchema.safeParse(release).success;
-      if (isComplete && entry.manifests.length === 0) return release;
-      throw new UserError("it has no HelmRelease file. Declare its chart in a release.yaml.");
-    }
-
-    const context = this.#createContext(`${releaseKeyOf(entry)}/release.yaml`);
-    readHelmRelease(context, document.path, { ...entry, lifecycle });
-    // Matches `…/apps/<namespace>/…` and `…/apps/<subfolder>/<namespace>/…`.
-    const namespace = entry.namespace.replace(/[^\w-]/g, "\\$&");
-    const [, tree] =
-      new RegExp(`^(.*?\\bapps(/[^/]+)??)/${namespace}/.+/`).exec(document.file) ?? [];
-    if (tree) this.#namespaceParents.push(tree);
+    const named = this.#findHelmReleases((name) => name === entry.name);
+    const inNamespace = named.filter((each) => releaseNamespaceOf(each) === entry.namespace);
+    const document = this.#choose(inNamespace.length > 0 ? inNamespace : named, near);
+    if (!document) return this.#proposeChart(entry, { lifecycle, cni });
 
     const manifests = entry.manifests
-      .filter((path) => this.#readManifests(context, path))
+      .filter((path) => this.#readManifests(path, entry.namespace))
       .map((path) => this.#relativePath(path));
-    return { helmRelease: document.file, lifecycle, cni, manifests: nonEmpty(manifests) };
+    const release = { helmRelease: document.file, lifecycle, cni, manifests: nonEmpty(manifests) };
+    // Matches `…/apps/<namespace>/…` and `…/apps/<subfolder>/<namespace>/…`.
+    const [, tree] =
+      new RegExp(`^(.*?\\bapps(/[^/]+)??)/${entry.namespace}/.+/`).exec(document.file) ?? [];
+    if (tree) this.#namespaceParents.push(tree);
+
+    const context = this.#createContext(`${key}/release.yaml`);
+    const read = attempt(() => readHelmRelease(context, document.path, { ...entry, lifecycle }));
+    if (read instanceof UserError) return { ...release, todo: read.message };
+    // A CRD-only helmfile rarely has values, and the HelmRelease's decide which CRDs Flux installs.
+    const own = entry.crdsOnly ? undefined : entry.values;
+    const { keys, note } = proposeOverlay(this.#repository, own, read.values);
+    if (note) this.#omissions.push(`${key} ${note}`);
+    return { ...release, ...keys };
   }
 
-  #findHelmRelease({ name, namespace }: BootstrapEntry, near: string) {
-    const named = this.#helmReleases.filter((each) => releaseNameOf(each) === name);
-    const inNamespace = named.filter((each) =>
-      releaseNamespacesOf(this.#repository, each).includes(namespace),
-    );
-    return this.#choose(
-      this.#repository.inCluster(inNamespace.length > 0 ? inNamespace : named),
-      near,
-    );
+  /** Declares the chart of a release that has no HelmRelease. */
+  #proposeChart(entry: BootstrapEntry, settings: object): Record<string, unknown> {
+    const values = proposeValuesFiles(this.#repository, entry.values ?? { kind: "unknown" });
+    const release = { ...entry.chart, ...settings, ...values };
+    for (const path of entry.manifests)
+      this.#omissions.push(`Copy ${this.#relativePath(path)} to ${releaseKeyOf(entry)}/after/`);
+    if (chartReleaseSchema.safeParse(release).success) return release;
+    const todo =
+      "No HelmRelease that Flux applies has this name. Add the chart, version and values.";
+    return { ...settings, ...values, todo };
   }
 
   /** Returns the files with Secrets, or the outermost kustomizations that include them. */
@@ -200,31 +349,32 @@ class Discovery {
     if (!folder.endsWith(`${sep}bootstrap`)) return [];
     const paths = this.#filesIn(folder)
       .filter(([, text]) => /^kind: Secret\b/m.test(text))
-      .map(([path]) => {
-        const [includedBy = []] = this.#repository.chainsTo(path);
-        const outermost = includedBy.findLast((each) => each.path.startsWith(folder + sep));
-        return outermost ? dirname(outermost.path) : path;
-      });
+      .map(([path]) => this.#repository.outermostIncluding(path, folder))
+      .map((path) => (isKustomizationFile(path) ? dirname(path) : path));
 
     return [...new Set(paths)].flatMap((location): unknown[] => {
-      const documents = this.#readManifests(this.#createContext("flux.yaml"), location);
+      const documents = this.#readManifests(location, "flux-system");
       if (!documents) return [];
       const path = this.#relativePath(location);
       const lacksNamespace = documents.some(
-        (each) => kindOf(each) === "Secret" && !stringAt(each.content, "metadata.namespace"),
+        (each) => kindOf(each) === "Secret" && !namespaceOf(each),
       );
       return [lacksNamespace ? { path, namespace: "flux-system" } : path];
     });
   }
 
-  #readManifests(context: FluxContext, path: string): readonly SourceDocument[] | undefined {
+  #readManifests(path: string, namespace: string): readonly SourceDocument[] | undefined {
     return this.#tryOrOmit(this.#relativePath(path), () => {
       if (!existsSync(path)) throw new UserError("it does not exist.");
       if (/\{[{%]/.test(this.#repository.texts.get(path) ?? "") && !/\.ya?ml$/.test(path))
         throw new UserError("it is a template. Write plain YAML with op:// or SOPS values.");
       const { objects, sources } = buildManifests(this.#repository.projectRoot, path);
-      for (const { file, text } of sources) referencesIn(file, text);
-      for (const document of objects) toObject(substituteAll(context, document), "default");
+      for (const [file, text] of new Map(sources.map(({ file, text }) => [file, text])))
+        referencesIn(file, text);
+      const context = this.#createContext("flux.yaml");
+      this.#objects.push(
+        ...objects.map((each) => toObject(substituteAll(context, each), namespace)),
+      );
       return objects;
     });
   }
@@ -234,7 +384,11 @@ class Discovery {
     const named = candidates.filter(({ path }) =>
       relative(this.#repository.gitRoot, path).split(sep).includes(this.#clusterName),
     );
-    const best = nearestTo(near, named.length > 0 ? named : candidates);
+    const distance = ({ path }: T) => relative(near, path).split(`..${sep}`).length;
+    const pool = named.length > 0 ? named : candidates;
+    const shortest = Math.min(...pool.map(distance));
+    const nearest = pool.filter((each) => distance(each) === shortest);
+    const best = [...new Map(nearest.map((each) => [each.path, each])).values()];
     if (best.length <= 1) return best[0];
     throw new UserError(
       `it could be ${best.map(({ path }) => this.#relativePath(path)).join(" or ")}.`,
@@ -243,18 +397,15 @@ class Discovery {
 
   /** Records a UserError as an omission instead of throwing it. */
   #tryOrOmit<T>(subject: string, action: () => T): T | undefined {
-    try {
-      return action();
-    } catch (error) {
-      if (!(error instanceof UserError)) throw error;
-      this.#omissions.push(`${subject} is left out: ${error.message}`);
-      return undefined;
-    }
+    const result = attempt(action);
+    if (!(result instanceof UserError)) return result;
+    this.#omissions.push(`${subject} is left out: ${result.message}`);
+    return undefined;
   }
 
   /** Creates a context that discards warnings. Validating the new stack shows them later. */
   #createContext(file: string): FluxContext {
-    return { repository: this.#repository, file, substitute: {}, warn: () => {} };
+    return { tree: this.#tree, file, substitute: {}, warn: () => {} };
   }
 
   /** Returns the path and text of the YAML files in a folder. */

@@ -43,3 +43,13 @@ export class ApiError extends ClientError {
 /** Whether an error is a failed request of the given kind. */
 export const failedAs = (error: unknown, kind: FailureKind): boolean =>
   error instanceof ClientError && error.kind === kind;
+
+/** Returns a function's result, or the UserError that it throws. Any other error is a bug. */
+export function attempt<T>(action: () => T): T | UserError {
+  try {
+    return action();
+  } catch (error) {
+    if (error instanceof UserError) return error;
+    throw error;
+  }
+}

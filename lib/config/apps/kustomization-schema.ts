@@ -106,7 +106,7 @@ const pluginSchema = z.strictObject({
 });
 
 /** @throws {ConfigError} Lists the keys that are unknown or malformed. */
-export const parseKustomization = (document: SourceDocument): object =>
+export const parseKustomization = (document: SourceDocument) =>
   parseWith(kustomizationSchema, document.content, locate(document), { secret: true });
 
 /** @throws {ConfigError} Unless the document configures a supported built-in plugin. */

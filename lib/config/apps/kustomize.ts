@@ -42,8 +42,10 @@ const refersToNamespaces = /RoleBinding|WebhookConfiguration|APIService|CustomRe
 export const isKustomizationFile = (path: string) => kustomizationFiles.includes(basename(path));
 
 /** Returns the absolute paths that a kustomization includes. Remote ones do not exist on disk. */
-export const includedPaths = ({ path, content }: SourceDocument, keys = includeKeys) =>
-  keys.flatMap((key) => listAt(content, key)).map((entry) => resolve(dirname(path), String(entry)));
+export const includedPaths = ({ path, content }: SourceDocument) =>
+  includeKeys
+    .flatMap((key) => listAt(content, key))
+    .map((entry) => resolve(dirname(path), String(entry)));
 
 /** The state of one {@link buildManifests}. */
 interface Walk {
@@ -105,7 +107,7 @@ function buildKustomization(walk: Walk, path: string): Build {
   const sources = [kustomization, ...included.sources];
   // Components cannot be built alone, so only the outermost kustomization runs kustomize.
   if (parents.length === 0 && sources.some(needsKustomize))
-    return { objects: runKustomize(root, kustomization), sources };
+    return { objects: runKustomize(root, kustomization).map((each) => each.read()), sources };
 
   const namespace = stringAt(kustomization.content, "namespace");
   const objects = included.objects.map((each) => (namespace ? inNamespace(each, namespace) : each));

@@ -8,20 +8,21 @@
  *   <namespace>/<release>/after/   objects that are applied once the release is ready
  */
 
-import { join, resolve } from "node:path";
+import { join, relative, resolve } from "node:path";
 import { z } from "zod";
 import { ConfigError, ErrorCollector, parseWith } from "../../util/config-error.ts";
 import { UnreadableError } from "../../util/files.ts";
 import { docLink } from "../../util/paths.ts";
 import { exists, isFolder, readText } from "../../util/reader.ts";
-import { isMapping, parseYaml } from "../../util/yaml.ts";
+import { deepMerge, isMapping, parseYaml } from "../../util/yaml.ts";
 import { referencesIn } from "../secrets/references.ts";
 import { manifestSecretWarnings } from "../secrets/warnings.ts";
 import { fieldError, kindOf, locate, type SourceDocument } from "./documents.ts";
 import { readHelmRelease } from "./flux/helm-release.ts";
-import type { Repository } from "./flux/repository.ts";
-import { listFolders, readNamespaceTree, syncedProjectWarnings } from "./flux/tree.ts";
-import { type FluxContext, openRepository, substituteAll } from "./flux/variables.ts";
+import { listFolders, readNamespaceTree } from "./flux/namespaces.ts";
+import { Repository } from "./flux/repository.ts";
+import { type FluxContext, FluxTree, substituteAll } from "./flux/tree.ts";
+import { applyOverlay } from "./flux/values.ts";
 import { buildManifests } from "./kustomize.ts";
 import { toObject } from "./manifests.ts";
 import { sortReleases } from "./release-order.ts";
@@ -66,7 +67,7 @@ type Placement = Omit<Manifests, "objects"> & { readonly namespace: string };
 /** Accumulates the declarations and errors of several app folders. */
 class AppsReader {
   readonly #root: string;
-  readonly #repository: Repository;
+  #tree: FluxTree;
   readonly #errors = new ErrorCollector();
   readonly #warnings = new Set<string>();
   /** The namespaces that come from the user's Flux files. phoebe never updates them. */
@@ -82,13 +83,16 @@ class AppsReader {
 
   constructor(root: string) {
     this.#root = root;
-    this.#repository = openRepository(root);
+    this.#tree = new FluxTree(new Repository(root));
   }
 
   read(folders: readonly string[]): void {
-    // Read every flux.yaml first: its `cluster` key selects the Flux manifests for all folders.
-    for (const folder of folders)
-      this.#errors.collect(() => this.#readFluxFile(join(folder, "flux.yaml")));
+    // Read every flux.yaml first: its `cluster` and `substitute` apply to all folders.
+    const fluxFiles = folders.flatMap(
+      (folder) => this.#errors.collect(() => this.#parseFluxFile(join(folder, "flux.yaml"))) ?? [],
+    );
+    for (const { file, declared } of fluxFiles)
+      this.#errors.collect(() => this.#readFluxManifests(file, declared));
     for (const folder of folders) this.#readFolder(folder);
   }
 
@@ -115,7 +119,8 @@ class AppsReader {
         after: release.after.filter((key) => !skipped.includes(key)),
       })),
     );
-    return { ...this.#apps, namespaces, releases, warnings: [...this.#warnings] };
+    const warnings = [...this.#warnings, ...this.#tree.warnings];
+    return { ...this.#apps, namespaces, releases, warnings };
   }
 
   #readNamespaceFolder(folder: string, namespace: string): void {
@@ -178,8 +183,13 @@ class AppsReader {
       releases.push(this.#readFluxRelease(file, content, location));
       return;
     }
-    const declared = parseWith(chartReleaseSchema, content, file);
-    const values = this.#readPlainYaml(join(location.folder, "values.yaml"));
+    const { valuesFiles, ...declared } = parseWith(chartReleaseSchema, content, file);
+    const values = [
+      ...valuesFiles.map((path) => this.#resolve(file, "valuesFiles", path, "file")),
+      join(location.folder, "values.yaml"),
+    ]
+      .map((path) => this.#readPlainYaml(relative(this.#root, resolve(this.#root, path))))
+      .reduce(deepMerge);
     releases.push({ ...declared, ...location, values });
   }
 
@@ -187,7 +197,7 @@ class AppsReader {
     const declared = parseWith(fluxReleaseSchema, content, file);
     const { helmRelease, lifecycle, cni, after, timeout } = declared;
     if (this.#exists(join(location.folder, "values.yaml"))) {
-      const detail = `is not used with helmRelease. Move its values to ${helmRelease}`;
+      const detail = `is not used with helmRelease. Move its values to ${helmRelease}, or to values in release.yaml`;
       throw new ConfigError(location.folder, [{ path: "values.yaml", detail }]);
     }
     const context = this.#createFluxContext(file, declared);
@@ -197,19 +207,29 @@ class AppsReader {
     const path = this.#resolve(file, "helmRelease", helmRelease, "file");
     const release = readHelmRelease(context, path, { ...location, lifecycle });
     this.#declareNamespace(release.storageNamespace);
-    return { ...release, ...location, lifecycle, cni, after, timeout: timeout ?? release.timeout };
+    const values = applyOverlay(release.values, declared.values);
+    const settings = { lifecycle, cni, after, timeout: timeout ?? release.timeout };
+    return { ...release, ...location, ...settings, values };
   }
 
-  #readFluxFile(file: string): void {
-    if (!this.#exists(file)) return;
+  #parseFluxFile(file: string) {
+    if (!this.#exists(file)) return undefined;
     const declared = parseWith(fluxFileSchema, this.#readPlainYaml(file), file);
+    const { repository, settings } = this.#tree;
+    const cluster = declared.cluster && this.#resolve(file, "cluster", declared.cluster, "folder");
+    this.#tree = new FluxTree(repository, {
+      cluster: cluster ?? settings.cluster,
+      substitute: { ...settings.substitute, ...declared.substitute },
+    });
+    return { file, declared };
+  }
+
+  #readFluxManifests(file: string, declared: z.output<typeof fluxFileSchema>): void {
     const context = this.#createFluxContext(file, declared);
     const placement = { namespace: "default", createOnly: true };
-    if (declared.cluster)
-      this.#repository.clusterFolder = this.#resolve(file, "cluster", declared.cluster, "folder");
     if (declared.namespaces) {
       const tree = this.#resolve(file, "namespaces", declared.namespaces, "folder");
-      const namespaces = readNamespaceTree(this.#repository, tree);
+      const namespaces = readNamespaceTree(this.#tree.repository, tree);
       const documents = namespaces.map((each) => substituteAll(context, each));
       this.#addObjects(documents, placement);
     }
@@ -217,10 +237,8 @@ class AppsReader {
   }
 
   #createFluxContext(file: string, { substitute }: ManifestReferences): FluxContext {
-    const repository = this.#repository;
-    for (const warning of syncedProjectWarnings(repository)) this.#warnings.add(warning);
     const warn = (location: string, text: string) => this.#warnings.add(`${location}: ${text}`);
-    return { repository, file, substitute, warn };
+    return { tree: this.#tree, file, substitute, warn };
   }
 
   #readReferencedManifests(

@@ -19,6 +19,7 @@ import { UserError } from "../../util/errors.ts";
 import { UnreadableError } from "../../util/files.ts";
 import { exists, isFolder, readBytes, resolveInRepository } from "../../util/reader.ts";
 import { parseDocuments, toPortableJson } from "../../util/yaml.ts";
+import { type BuiltObject, splitOutput } from "./built-objects.ts";
 import { fieldError, readDocuments, type SourceDocument } from "./documents.ts";
 import { PathEntry, parseKustomization, parsePluginConfig } from "./kustomization-schema.ts";
 
@@ -28,6 +29,9 @@ export const kustomizationFiles = ["kustomization.yaml", "kustomization.yml", "K
 /** Returns the path of a folder's kustomization file, if it has one. */
 export const findKustomization = (folder: string) =>
   kustomizationFiles.map((name) => join(folder, name)).find(exists);
+
+/** Whether a kustomization's entry looks like a URL or a git repository. */
+export const looksRemote = (entry: string) => /:\/\/|^[\w-]+@|^github\.com\//.test(entry);
 
 /**
  * Returns the absolute path of an existing file or folder that a kustomization names.
@@ -51,16 +55,24 @@ export function resolveEntry(
   } catch (error) {
     throw error instanceof UnreadableError ? refuse(error.reason) : error;
   }
-  const looksRemote = /:\/\/|^[\w-]+@|^github\.com\//.test(entry);
   throw refuse(
-    looksRemote ? "is remote, and is not fetched. Copy it into the repository" : "does not exist",
+    looksRemote(entry)
+      ? "is remote, and is not fetched. Copy it into the repository"
+      : "does not exist",
   );
 }
 
 /** Splits a generator's `[<key>=]<file>`. The key defaults to the file's name. */
-export function splitFileSource(source: string): [key: string, file: string] {
+function splitFileSource(source: string): [key: string, file: string] {
   const [, key, file = source] = /^([^=]*)=(.*)$/s.exec(source) ?? [];
   return [key ?? basename(file), file];
+}
+
+interface BuildOptions {
+  /** Resources that are in no file. */
+  readonly objects?: readonly object[];
+  /** Leaves out remote resources, which only add objects. A remote component is still refused. */
+  readonly skipRemoteResources?: boolean;
 }
 
 /**
@@ -68,12 +80,16 @@ export function splitFileSource(source: string): [key: string, file: string] {
  *
  * @throws {UserError} If a key or path is not allowed, or kustomize fails.
  */
-export function runKustomize(root: string, kustomization: SourceDocument): SourceDocument[] {
+export function runKustomize(
+  root: string,
+  kustomization: SourceDocument,
+  options: BuildOptions = {},
+): BuiltObject[] {
   const { file } = kustomization;
   const folder = mkdtempSync(join(tmpdir(), "phoebe-kustomize-"));
   try {
-    const copy = new Copy(root, folder);
-    const target = join(folder, copy.addKustomization(kustomization));
+    const copy = new Copy(root, folder, options);
+    const target = join(folder, copy.addKustomization(kustomization, { isOutermost: true }));
     const { status, stdout, stderr, error } = spawnSync("kubectl", ["kustomize", target], {
       encoding: "utf8",
       env: kubectlEnvironment(),
@@ -84,8 +100,7 @@ export function runKustomize(root: string, kustomization: SourceDocument): Sourc
     if (status !== 0)
       throw new UserError(`${file}: kubectl kustomize failed: ${copy.restoreNames(stderr.trim())}`);
 
-    const documents = parseDocuments(file, stdout, { kubernetes: true, secret: true });
-    return documents.map(({ content }) => ({ ...kustomization, content }));
+    return splitOutput(stdout, (origin) => copy.findSource(origin) ?? kustomization);
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
@@ -116,21 +131,39 @@ class Copy {
   readonly #originals = new Map<string, string>();
   /** The generated names of the kustomizations, by their files. kustomize reports any cycle. */
   readonly #kustomizations = new Map<string, string>();
+  /** The kustomizations and resource files, by their generated names. */
+  readonly #sources = new Map<string, SourceDocument>();
+  readonly #options: BuildOptions;
 
-  constructor(root: string, folder: string) {
+  constructor(root: string, folder: string, options: BuildOptions) {
     this.#root = root;
     this.#folder = folder;
+    this.#options = options;
   }
 
   /** Returns the name of the new folder. */
-  addKustomization(kustomization: SourceDocument): string {
+  addKustomization(kustomization: SourceDocument, { isOutermost = false } = {}): string {
     const name = this.#generateName(dirname(kustomization.file));
     this.#kustomizations.set(kustomization.path, name);
     const folder = join(this.#folder, name);
     mkdirSync(folder);
-    const json = this.#encode({ kustomization, folder }, parseKustomization(kustomization));
-    writeFileSync(join(folder, "kustomization.yaml"), json);
+    this.#sources.set(name, kustomization);
+    const owner = { kustomization, folder };
+    const content = parseKustomization(kustomization);
+    if (isOutermost) {
+      const objects = (this.#options.objects ?? []).map((object) =>
+        this.#write(owner, kustomization.file, toPortableJson(object)),
+      );
+      content.resources = [...(content.resources ?? []), ...objects];
+      content.buildMetadata = [...(content.buildMetadata ?? []), "originAnnotations"];
+    }
+    writeFileSync(join(folder, "kustomization.yaml"), this.#encode(owner, content));
     return name;
+  }
+
+  /** Returns the file that kustomize's annotation names as the origin of an object. */
+  findSource(origin: string): SourceDocument | undefined {
+    return this.#sources.get(origin.match(/phoebe-copy-\d+/g)?.at(-1) ?? "");
   }
 
   /** Replaces the paths of copies in a message with those of their originals. */
@@ -165,6 +198,8 @@ class Copy {
       case "file":
         return this.#addFile(owner, locate(text));
       case "include":
+        if (this.#options.skipRemoteResources && key !== "components" && looksRemote(text))
+          return this.#write(owner, text, "");
         return this.#addInclude(owner, key, locate(text));
       case "source": {
         const [name, file] = splitFileSource(text);
@@ -197,7 +232,10 @@ class Copy {
   }
 
   #addFile(owner: Owner, path: string): string {
-    return this.#write(owner, relative(this.#root, path), readBytes(this.#root, path));
+    const [file, bytes] = [relative(this.#root, path), readBytes(this.#root, path)];
+    const name = this.#write(owner, file, bytes);
+    this.#sources.set(name, { path, file, text: bytes.toString(), line: 1, content: undefined });
+    return name;
   }
 
   #write({ folder }: Owner, original: string, content: string | Buffer): string {

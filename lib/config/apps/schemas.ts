@@ -75,6 +75,10 @@ export const chartReleaseSchema = z.strictObject({
     .regex(/^sha256:[0-9a-f]{64}$/, { error: "expected sha256: and 64 hexadecimal digits" })
     .optional()
     .describe("The SHA-256 of the chart archive (not of an OCI manifest). A mismatch is an error"),
+  valuesFiles: z
+    .array(path)
+    .default([])
+    .describe("Files of values, relative to Pulumi.yaml. They merge in order, before values.yaml"),
   lifecycle: z
     .enum(["managed", "bootstrap", "crds"])
     .describe(`\`managed\`: changes are rolled out. ${installOnceDescription}`),
@@ -90,6 +94,10 @@ export const fluxReleaseSchema = z.strictObject({
   manifests: manifests.describe(
     "Files, folders or kustomizations whose objects are created, if absent, after the release",
   ),
+  values: z
+    .record(z.string(), z.unknown())
+    .default({})
+    .describe("Overrides the HelmRelease's values for the first install. `null` removes a key"),
   substitute,
   ...installKeys,
 });

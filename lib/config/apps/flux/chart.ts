@@ -10,15 +10,9 @@ import {
 } from "../documents.ts";
 import { exactVersion } from "../schemas.ts";
 import type { ChartRef } from "../types.ts";
-import { assertUnpatched } from "./checks.ts";
-import { chooseTarget } from "./lookup.ts";
-import { declareChartHint } from "./patches.ts";
-import type { ReleaseContext } from "./values.ts";
-import { substituteAll } from "./variables.ts";
+import { declareChartHint, type ReleaseContext } from "./values.ts";
 
-const unpatchableFields = ["url", "ref", "chart", "version", "sourceRef", "valuesFiles"].map(
-  (key) => `spec.${key}`,
-);
+const chartFields = ["url", "ref", "chart", "version", "sourceRef"].map((key) => `spec.${key}`);
 
 /**
  * Returns the name, version and repository of a HelmRelease's chart.
@@ -42,21 +36,24 @@ function findSource(
   field: string,
   kinds: readonly string[],
 ): SourceDocument {
-  const { repository } = context;
+  const { tree } = context;
   const [kind = "", name = "", namespace = context.namespace] = ["kind", "name", "namespace"].map(
     (key) => stringAt(from.content, `${field}.${key}`),
   );
   if (!kinds.includes(kind))
     throw fieldError(from, `${field}.kind`, `use ${kinds.join(" or ")}, ${declareChartHint}`);
 
-  const candidates = repository.find(kind, name, from, namespace);
-  const source = chooseTarget(repository, { from, field, namespace }, candidates);
-  if (!source) {
-    const missing = `the ${kind} ${namespace}/${name} is not in the repository`;
+  const found = tree.find({ kind, name, namespace }, context.object);
+  if (!found) {
+    const missing = `the ${kind} ${namespace}/${name} is not among the objects that Flux applies`;
     throw fieldError(from, field, `${missing}. Add its manifest, ${declareChartHint}`);
   }
-  assertUnpatched(repository, source, unpatchableFields);
-  return substituteAll(context, source);
+  const source = tree.resolve(found, context);
+  tree.substitution.assertKnown(
+    context.file,
+    chartFields.map((key) => fieldAt(source.content, key)),
+  );
+  return source;
 }
 
 function readChartSpec(

@@ -18,19 +18,15 @@ import {
 } from "../documents.ts";
 import type { Release } from "../types.ts";
 import { readChart } from "./chart.ts";
-import { assertKnownPaths, assertUnpatched } from "./checks.ts";
-import { readInstallOptions } from "./install-options.ts";
-import type { Repository } from "./repository.ts";
-import { readValues } from "./values.ts";
-import { type FluxContext, Substitution } from "./variables.ts";
+import { type Applied, namespaceOf } from "./sync.ts";
+import { chooseOne, type FluxContext } from "./tree.ts";
+import { declareChartHint, readValues } from "./values.ts";
 
 /** What phoebe's `<namespace>/<name>/release.yaml` says about the release. */
 type Declared = Pick<Release, "namespace" | "name" | "lifecycle">;
 
 /** The fields that decide what is installed, and under which name. */
 const identityFields = ["chart", "chartRef", "releaseName", "targetNamespace", "storageNamespace"];
-const valuesFields = ["values", "valuesFrom"];
-const inSpec = (key: string) => `spec.${key}`;
 
 /** Returns the name that Flux gives the Helm release. */
 export function releaseNameOf(document: SourceDocument): string {
@@ -43,11 +39,9 @@ export function releaseNameOf(document: SourceDocument): string {
   return `${name.slice(0, 40)}-${sha256(name).slice(0, 12)}`;
 }
 
-/** Returns the namespaces into which Flux installs the release. Empty if no file names one. */
-export function releaseNamespacesOf(repository: Repository, document: SourceDocument): string[] {
-  const target = stringAt(document.content, "spec.targetNamespace");
-  return target ? [target] : repository.namespacesOf(document);
-}
+/** Returns the namespace into which Flux installs the release, unless no file names one. */
+export const releaseNamespaceOf = (document: SourceDocument) =>
+  stringAt(document.content, "spec.targetNamespace") ?? namespaceOf(document);
 
 /**
  * Returns the chart, values and install options of the HelmRelease at an absolute path.
@@ -55,63 +49,86 @@ export function releaseNamespacesOf(repository: Repository, document: SourceDocu
  * @throws {UserError} With the file and line of everything that cannot be evaluated.
  */
 export function readHelmRelease(flux: FluxContext, path: string, declared: Declared) {
-  const { repository } = flux;
-  const unsubstituted = selectDocument(flux, path, declared.name);
-  assertKnownPaths(repository, unsubstituted);
-  const substitution = new Substitution(flux, unsubstituted);
-  const document = { ...unsubstituted, content: substitution.inValue(unsubstituted.content) };
-  const fields = (keys: string[]) => keys.map((key) => fieldAt(document.content, inSpec(key)));
-  substitution.assertResolved([objectNameOf(document), fields(identityFields)]);
-  assertSameRelease(flux, document, declared);
+  const { tree } = flux;
+  const object = findHelmRelease(flux, path, declared);
+  const document = tree.resolve(object, flux);
+  const read = (field: string) => {
+    const value = fieldAt(document.content, field);
+    tree.substitution.assertKnown(flux.file, value);
+    return value;
+  };
+  if (read("spec.kubeConfig"))
+    throw fieldError(document, "spec.kubeConfig", `targets another cluster. Remove ${flux.file}`);
+  for (const key of identityFields) read(`spec.${key}`);
 
-  const namespaces = repository.namespacesOf(document);
-  const namespace = namespaces.includes(declared.namespace)
-    ? declared.namespace
-    : (namespaces[0] ?? declared.namespace);
-  const crdsOnly = declared.lifecycle === "crds";
-  const context = { ...flux, document, namespace, crdsOnly };
-
+  const namespace = namespaceOf(document) ?? declared.namespace;
+  const context = { ...flux, object, document, namespace, crdsOnly: declared.lifecycle === "crds" };
   const errors = new ErrorCollector();
   const chart = errors.collect(() => readChart(context));
   const values = errors.collect(() => readValues(context));
-  if (!crdsOnly) errors.collect(() => substitution.assertResolved(fields(valuesFields)));
-  const specFields = [...identityFields, ...valuesFields, "kubeConfig"].map(inSpec);
-  const unpatchableFields = ["metadata.name", "metadata.namespace", ...specFields];
-  errors.collect(() => assertUnpatched(repository, unsubstituted, unpatchableFields));
+  const install = errors.collect(() => readInstallOptions(read));
   errors.throwIfAny();
   if (!chart || !values) throw new Error("an unreadable HelmRelease was not reported");
 
   if (fieldAt(document.content, "spec.postRenderers"))
     flux.warn(locate(document, "postRenderers:"), "the first install does not run postRenderers");
   const storageNamespace = stringAt(document.content, "spec.storageNamespace") ?? namespace;
-  const install = readInstallOptions(repository, unsubstituted, substitution);
   return { ...chart, values, storageNamespace, ...install };
 }
 
-function selectDocument({ repository, file }: FluxContext, path: string, name: string) {
-  const all = readDocuments(repository.projectRoot, path).filter(
-    (each) => kindOf(each) === "HelmRelease",
-  );
-  const document = all.length === 1 ? all[0] : all.find((each) => releaseNameOf(each) === name);
-  if (document) return document;
-  const detail = `that file has no HelmRelease for the release ${name}`;
+/**
+ * Finds the HelmRelease that matches the `<namespace>/<name>` folder of its `release.yaml`. With any
+ * other name, Flux would install a second release instead of adopting phoebe's.
+ */
+function findHelmRelease(flux: FluxContext, path: string, declared: Declared): Applied {
+  const { tree, file } = flux;
+  // This reports the file's syntax errors with their lines, unlike kustomize.
+  const written = readDocuments(tree.repository.projectRoot, path);
+  const others: SourceDocument[] = [];
+  const search = tree.builtFrom([path], "HelmRelease", (object) => {
+    const document = tree.resolve(object, { ...flux, warn: () => {} });
+    const namespace = releaseNamespaceOf(document) ?? declared.namespace;
+    if (releaseNameOf(document) === declared.name && namespace === declared.namespace) return true;
+    if (document.path === path) others.push(document);
+    return false;
+  });
+  const [other, ...more] = others;
+  if (search.found.length === 0 && other && more.length === 0) {
+    const key = `${releaseNamespaceOf(other) ?? declared.namespace}/${releaseNameOf(other)}`;
+    tree.substitution.assertKnown(file, key);
+    const detail = `Flux calls this release ${key}. Move ${file} to ${key}/release.yaml`;
+    throw fieldError(other, "metadata.name", detail);
+  }
+  const found = chooseOne(`HelmRelease of ${file}`, search);
+  if (found) return found;
+
+  const isUnused = !other && written.some((each) => kindOf(each) === "HelmRelease");
+  const detail = isUnused
+    ? `no Flux Kustomization of this cluster applies that file. List it in one, ${declareChartHint}`
+    : `that file has no HelmRelease for the release ${declared.namespace}/${declared.name}`;
   throw new ConfigError(file, [{ path: "helmRelease", detail }]);
 }
 
-/**
- * Checks that the HelmRelease matches the `<namespace>/<name>` folder of its `release.yaml`.
- * Otherwise Flux would install a second release instead of adopting phoebe's.
- */
-function assertSameRelease(flux: FluxContext, document: SourceDocument, declared: Declared): void {
-  if (fieldAt(document.content, "spec.kubeConfig"))
-    throw fieldError(document, "spec.kubeConfig", `targets another cluster. Remove ${flux.file}`);
+/** The timeout is in seconds. */
+function readInstallOptions(
+  read: (field: string) => unknown,
+): Pick<Release, "timeout" | "options"> {
+  const install = (key: string) => read(`spec.install.${key}`);
+  const options = {
+    skipCrds: install("crds") === "Skip" || install("skipCRDs") === true,
+    skipHooks: install("disableHooks") === true,
+    skipWait: install("disableWait") === true,
+    skipSchemaValidation: install("disableSchemaValidation") === true,
+  };
+  const timeout = toSeconds(String(install("timeout") ?? read("spec.timeout") ?? ""));
+  return { options, timeout: timeout || undefined };
+}
 
-  const name = releaseNameOf(document);
-  const namespaces = releaseNamespacesOf(flux.repository, document);
-  const isInNamespace = namespaces.length === 0 || namespaces.includes(declared.namespace);
-  if (name === declared.name && isInNamespace) return;
-
-  const key = `${isInNamespace ? declared.namespace : namespaces[0]}/${name}`;
-  const detail = `Flux calls this release ${key}. Move ${flux.file} to ${key}/release.yaml`;
-  throw fieldError(document, "metadata.name", detail);
+function toSeconds(duration: string): number {
+  const units: Record<string, number> = { h: 3600, m: 60, s: 1, ms: 0.001 };
+  const seconds = [...duration.matchAll(/([\d.]+)(ms|[hms])/g)].reduce(
+    (sum, [, count, unit = ""]) => sum + Number(count) * (units[unit] ?? 0),
+    0,
+  );
+  return Math.ceil(seconds);
 }

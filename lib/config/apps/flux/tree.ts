@@ -1,77 +1,295 @@
 /**
- * Reads namespaces from a tree of Flux manifests that has one subfolder per namespace. Also checks
- * that Flux does not sync the Pulumi project's folder.
+ * The objects that Flux applies in one cluster. A search starts at the root Kustomization and goes
+ * down level by level. It runs kustomize only for the Kustomizations that include a wanted file or
+ * further Kustomizations, so the others cost nothing and may be broken.
  */
-import { basename, join, relative } from "node:path";
-import { exists, listFolder, readOptionalText } from "../../../util/reader.ts";
-import { kindOf, locate, objectNameOf, type SourceDocument, stringAt } from "../documents.ts";
-import { includedPaths, inNamespace } from "../kustomize.ts";
-import { findKustomization } from "../run-kustomize.ts";
-import { hasVariablePath, type Repository } from "./repository.ts";
+import { relative } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { attempt, UserError } from "../../../util/errors.ts";
+import type { BuiltObject } from "../built-objects.ts";
+import {
+  fieldAt,
+  kindOf,
+  listAt,
+  objectNameOf,
+  type SourceDocument,
+  stringAt,
+} from "../documents.ts";
+import { buildManifests } from "../kustomize.ts";
+import { runKustomize } from "../run-kustomize.ts";
+import { type FluxRoot, findRoots, generateRoot, rootAt } from "./clusters.ts";
+import type { Repository } from "./repository.ts";
+import {
+  type Applied,
+  namespaceOf,
+  type ObjectReference,
+  qualifiedNameOf,
+  Sync,
+  type SyncContext,
+} from "./sync.ts";
+import { hasVariables, type Overrides, Substitution, type Variable } from "./variables.ts";
 
-const namespaceName = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
-
-/** Returns the names of a folder's subfolders, except hidden ones. */
-export function listFolders(root: string, folder: string): string[] {
-  return listFolder(root, folder)
-    .filter((entry) => entry.isDirectory())
-    .map(({ name }) => name);
+/** The context for reading Flux's files for one `release.yaml` or `flux.yaml`. */
+export interface FluxContext extends Required<Overrides> {
+  readonly tree: FluxTree;
 }
 
-/** Returns a Namespace for each subfolder, with the labels and annotations of its manifest. */
-export function readNamespaceTree(repository: Repository, tree: string): SourceDocument[] {
-  return listFolders(repository.projectRoot, tree)
-    .filter((name) => namespaceName.test(name))
-    .map((name) => readNamespace(repository, join(tree, name)));
+/** What `flux.yaml` says about the whole tree. */
+interface TreeSettings {
+  /** The absolute path of the folder that Flux syncs. It is optional if there is only one. */
+  readonly cluster?: string;
+  readonly substitute?: Readonly<Record<string, string>>;
 }
 
-function readNamespace(repository: Repository, folder: string): SourceDocument {
-  const path = findKustomization(folder);
-  const [kustomization] = path ? repository.documentsIn(path) : [];
-  const manifest = findNamespaceManifest(repository, folder) ?? {
-    path: folder,
-    file: relative(repository.projectRoot, folder),
-    text: "",
-    line: 1,
-    content: { apiVersion: "v1", kind: "Namespace" },
-  };
-  // The manifest's name is often a placeholder such as "_" or "not-used", which kustomize replaces.
-  const names = [stringAt(kustomization?.content, "namespace"), objectNameOf(manifest)];
-  const name = names.find((each) => each && each !== "not-used" && namespaceName.test(each));
-  return inNamespace(manifest, name ?? basename(folder));
+/** The result of a search. */
+interface Search<T> {
+  readonly found: T[];
+  /** If nothing was found, the errors of the Kustomizations that could not be followed. */
+  readonly failures: string[];
 }
 
-/** Finds a Namespace manifest in a folder, or else in what its kustomization includes. */
-function findNamespaceManifest(repository: Repository, folder: string) {
-  const entries = listFolder(repository.projectRoot, folder);
-  const paths = new Set(entries.map(({ name }) => join(folder, name)));
-  for (const path of paths) {
-    const isOutsideFolder = !path.startsWith(`${folder}/`);
-    const file = (isOutsideFolder && findKustomization(path)) || path;
-    if (!/\.ya?ml$/.test(file)) continue;
-    const documents = repository.documentsIn(file);
-    const manifest = documents.find((each) => kindOf(each) === "Namespace");
-    if (manifest) return manifest;
-    for (const included of documents.flatMap((each) => includedPaths(each))) paths.add(included);
+/** A Kustomization whose name prefix grows with each level would otherwise never end. */
+const maxSyncs = 5000;
+
+/** The Flux Kustomizations of one cluster. */
+export class FluxTree {
+  readonly repository: Repository;
+  readonly settings: TreeSettings;
+  readonly substitution: Substitution;
+  readonly warnings = new Set<string>();
+  #root: { start?: FluxRoot; sync?: Sync } | undefined;
+  readonly #builds = new Map<string, BuiltObject[] | UserError>();
+
+  constructor(repository: Repository, settings: TreeSettings = {}) {
+    this.repository = repository;
+    this.settings = settings;
+    this.substitution = new Substitution(repository);
   }
-  return undefined;
+
+  /**
+   * Where Flux starts, and the root Kustomization. Neither is set if the repository has no Flux
+   * Kustomization.
+   *
+   * @throws {UserError} If the repository has several clusters, and none is selected.
+   */
+  get root(): { readonly start?: FluxRoot; readonly sync?: Sync } {
+    if (this.#root) return this.#root;
+    const { repository, settings } = this;
+    const roots = settings.cluster ? [rootAt(repository, settings.cluster)] : findRoots(repository);
+    const [start, other] = roots;
+    if (other) {
+      const folders = roots.map(({ folder }) => relative(repository.projectRoot, folder));
+      throw new UserError(
+        `Flux could start in ${folders.join(" or ")}. Set cluster in flux.yaml to this cluster's.`,
+      );
+    }
+    this.#root = { start };
+    try {
+      if (start) this.#createRoot(this.#root, start);
+      return this.#root;
+    } catch (error) {
+      this.#root = undefined;
+      throw error;
+    }
+  }
+
+  #createRoot(root: { sync?: Sync }, start: FluxRoot): void {
+    const { repository } = this;
+    const file = relative(repository.projectRoot, start.folder);
+    // The variables of a FluxInstance belong to a Kustomization that comes after it.
+    const instance = start.instance
+      ? this.substituteAlone(start.instance, { status: "unseen" })
+      : { path: start.folder, file, text: "", line: 1, content: {} };
+    const document = start.kustomization ?? generateRoot(repository, start, instance);
+    const context: SyncContext = {
+      repository,
+      substitution: this.substitution,
+      source: { root: start.sourceRoot, name: stringAt(document.content, "spec.sourceRef.name") },
+      resolve: (object) => this.resolve(object),
+      find: (reference, from) => this.find(reference, from),
+      findArtifactGenerator: (artifact, from) => this.#findArtifactGenerator(artifact, from),
+      build: (kustomization) => this.#build(kustomization),
+      warn: (message) => this.warnings.add(message),
+    };
+    root.sync = new Sync(context, { document });
+    if (!start.kustomization) return;
+    // A root that applies itself also gets its own patches.
+    const built = root.sync
+      .objects("Kustomization", ({ path }) => path === document.path)
+      .find((each) => objectNameOf(each.document) === objectNameOf(document));
+    if (built) root.sync = new Sync(context, { document: this.resolve(built) });
+  }
+
+  get #overrides(): Overrides {
+    return { file: "flux.yaml", substitute: {} };
+  }
+
+  /** Substitutes an object's variables. Unknown ones become markers. */
+  resolve({ document, sync }: Applied, overrides = this.#overrides): SourceDocument {
+    if (!sync) return this.substituteAlone(document, { status: "unset" }, overrides);
+    return sync.substitute(document, this.#withSettings(overrides));
+  }
+
+  /** Substitutes in a document that no Kustomization applies. `variable` stands for all of them. */
+  substituteAlone(document: SourceDocument, variable: Variable, overrides = this.#overrides) {
+    const scope = { isOutsideFlux: true, lookUp: () => variable };
+    return this.substitution.apply(document, scope, this.#withSettings(overrides));
+  }
+
+  #withSettings(overrides: Overrides): Overrides {
+    return { ...overrides, substitute: { ...this.settings.substitute, ...overrides.substitute } };
+  }
+
+  #build(kustomization: SourceDocument): BuiltObject[] {
+    const key = JSON.stringify([kustomization.path, kustomization.content]);
+    const { projectRoot } = this.repository;
+    const result =
+      this.#builds.get(key) ??
+      attempt(() => runKustomize(projectRoot, kustomization, { skipRemoteResources: true }));
+    this.#builds.set(key, result);
+    if (result instanceof UserError) throw result;
+    return result;
+  }
+
+  /**
+   * Returns what `select` finds in the highest level of Kustomizations in which it finds anything.
+   *
+   * @throws {UserError} What `select` throws, such as the error of a build that it needs.
+   */
+  search<T>(select: (sync: Sync) => T[]): Search<T> {
+    const failures = new Set<string>();
+    const follow = <R>(action: () => R[]): R[] => {
+      const result = attempt(action);
+      if (!(result instanceof UserError)) return result;
+      failures.add(result.message);
+      return [];
+    };
+    let level = this.root.sync ? [this.root.sync] : [];
+    for (let count = 0; level.length > 0; count += level.length) {
+      if (count > maxSyncs) throw new UserError(`Flux's tree has over ${maxSyncs} Kustomizations.`);
+      const usable = level.flatMap((sync) => follow(() => (sync.files.size > 0 ? [sync] : [])));
+      const found = usable.flatMap(select);
+      if (found.length > 0) return { found, failures: [] };
+      level = usable.flatMap((sync) => follow(() => sync.children));
+    }
+    return { found: [], failures: [...failures] };
+  }
+
+  /**
+   * Returns the objects of a kind that are built from some files, and that match. If the repository
+   * has no Flux Kustomization, each file is read with the kustomization files that include it.
+   */
+  builtFrom(
+    paths: readonly string[],
+    kind: string,
+    matches: (object: Applied) => boolean,
+  ): Search<Applied> {
+    if (paths.length === 0) return { found: [], failures: [] };
+    if (!this.root.sync) {
+      const found = paths.flatMap((path) => this.#readAlone(path, kind)).filter(matches);
+      return { found, failures: [] };
+    }
+    // A patch that replaces all annotations erases an object's origin.
+    const mayComeFrom = ({ path, yaml }: BuiltObject) =>
+      paths.includes(path) || !yaml.includes("config.kubernetes.io/origin:");
+    return this.search((sync) =>
+      paths.some((path) => sync.files.has(path))
+        ? sync.objects(kind, mayComeFrom).filter(matches)
+        : [],
+    );
+  }
+
+  #readAlone(path: string, kind: string): Applied[] {
+    const { repository } = this;
+    return buildManifests(repository.projectRoot, repository.outermostIncluding(path))
+      .objects.filter((document) => kindOf(document) === kind)
+      .map((document) => ({ document }));
+  }
+
+  /**
+   * Finds an object that Flux applies.
+   *
+   * @param from - The object or Kustomization that refers to it. Its build is searched first,
+   *   which also finds a name that has a generator's hash or a variable.
+   * @throws {UserError} If different objects match, or a Kustomization that may apply it is broken.
+   */
+  find({ kind, name, namespace }: ObjectReference, from?: Applied | Sync): Applied | undefined {
+    const matches = (object: Applied) => {
+      const { metadata } = object.document.content as { metadata: unknown };
+      const identity = hasVariables(metadata)
+        ? this.resolve({ ...object, document: { ...object.document, content: { metadata } } })
+        : object.document;
+      return objectNameOf(identity) === name && mayBeIn(namespace, identity);
+    };
+    const nearby = this.#objectsNear(kind, name, from).find(matches);
+    if (nearby) return nearby;
+    const paths = this.repository.declarationsOf(kind, name).map(({ path }) => path);
+    return chooseOne(`${kind} ${name}`, this.builtFrom(paths, kind, matches));
+  }
+
+  #objectsNear(kind: string, name: string, from: Applied | Sync | undefined): Applied[] {
+    if (!from) return [];
+    const sync = from instanceof Sync ? from.parent : from.sync;
+    if (!sync) return from instanceof Sync ? [] : this.#readAlone(from.document.path, kind);
+    return sync.objects(kind, ({ yaml }) => yaml.includes(name) || /^ {2}name: .*\$/m.test(yaml));
+  }
+
+  #findArtifactGenerator({ name, namespace }: ObjectReference, from: Sync): Applied | undefined {
+    const kind = "ArtifactGenerator";
+    const matches = ({ document }: Applied) =>
+      mayBeIn(namespace, document) &&
+      listAt(document.content, "spec.artifacts").some((each) => stringAt(each, "name") === name);
+    const paths = this.repository.search(/kind: *ArtifactGenerator/).map(({ path }) => path);
+    return (
+      this.#objectsNear(kind, name, from).find(matches) ??
+      chooseOne(`artifact ${name}`, { ...this.builtFrom(paths, kind, matches), failures: [] })
+    );
+  }
 }
 
-/** Warns if Flux would read the project's YAML files as manifests, which fails its build. */
-export function syncedProjectWarnings(repository: Repository): string[] {
-  const { projectRoot, gitRoot } = repository;
-  const ignoreFile = join(gitRoot, ".sourceignore");
-  const isIgnored =
-    exists(join(projectRoot, ".sourceignore")) ||
-    readOptionalText(projectRoot, ignoreFile)?.includes(basename(projectRoot));
-  const syncing = isIgnored
-    ? []
-    : repository.fluxKustomizationsFor(join(projectRoot, "Pulumi.yaml"));
-  return syncing
-    .filter((each) => !hasVariablePath(each))
-    .map(
-      (kustomization) =>
-        `${locate(kustomization, "path:")}: Flux syncs this project's folder, and fails on its ` +
-        "YAML files. Move the project out of that path, or list it in .sourceignore",
+const mayBeIn = (namespace: string | undefined, document: SourceDocument) =>
+  !namespace || (namespaceOf(document) ?? namespace) === namespace;
+
+/**
+ * Returns the object that a search has found.
+ *
+ * @throws {UserError} If it found different ones, or none while a Kustomization is broken.
+ */
+export function chooseOne(what: string, { found, failures }: Search<Applied>): Applied | undefined {
+  if (failures.length > 0)
+    throw new UserError(
+      `The ${what} may be applied by a Kustomization that cannot be evaluated:\n${failures.join("\n")}`,
     );
+  const [first, ...others] = found;
+  const bodyOf = ({ document: { content }, sync }: Applied) => [
+    fieldAt(content, "spec") ?? fieldAt(content, "data"),
+    hasVariables(content) && fieldAt(sync?.kustomization.content, "spec.postBuild"),
+  ];
+  const other = first && others.find((each) => !isDeepStrictEqual(bodyOf(each), bodyOf(first)));
+  if (!other) return first;
+  const [a, b] = [first, other].map(({ document, sync }) =>
+    sync
+      ? `${document.file} in the Kustomization ${qualifiedNameOf(sync.kustomization)}`
+      : document.file,
+  );
+  throw new UserError(`The ${what} matches both ${a} and ${b}, which differ. Remove one.`);
+}
+
+/**
+ * Substitutes the variables in a manifest as the Kustomization that applies its file does.
+ *
+ * @throws {UserError} If a variable is unknown.
+ */
+export function substituteAll(context: FluxContext, document: SourceDocument): SourceDocument {
+  if (!hasVariables(document.content)) return document;
+  const { tree } = context;
+  const { found, failures } = tree.search((sync) => (sync.files.has(document.path) ? [sync] : []));
+  // A default is safe only if it is certain that no Kustomization sets the variable.
+  const reason = `may be set by a Kustomization that cannot be evaluated: ${failures[0]}`;
+  const variable: Variable = failures[0] ? { status: "unknown", reason } : { status: "unset" };
+  const resolved = found[0]
+    ? tree.resolve({ document, sync: found[0] }, context)
+    : tree.substituteAlone(document, variable, context);
+  tree.substitution.assertKnown(context.file, resolved.content);
+  return resolved;
 }

@@ -14,15 +14,19 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
-import { assertUnpatched } from "./checks.ts";
-import { type ConfigMap, chooseTarget, findConfigMaps } from "./lookup.ts";
-import { declareChartHint } from "./patches.ts";
-import { type FluxContext, Substitution } from "./variables.ts";
+import type { Applied } from "./sync.ts";
+import type { FluxContext } from "./tree.ts";
+
+/** The workaround that ends each error about a Flux feature that phoebe cannot evaluate. */
+export const declareChartHint =
+  "or replace helmRelease in release.yaml with chart, version, repository and a values.yaml";
 
 type Values = Record<string, unknown>;
 
 /** A HelmRelease that is being read. */
 export interface ReleaseContext extends FluxContext {
+  readonly object: Applied;
+  /** The same object, with its variables substituted. */
   readonly document: SourceDocument;
   /** The namespace of the HelmRelease object, which may differ from the release's. */
   readonly namespace: string;
@@ -41,8 +45,10 @@ export function readValues(context: ReleaseContext): Values {
     ),
     mappingAt(document.content, "spec.values"),
   ].reduce(deepMerge, {});
+  if (context.crdsOnly) return context.tree.substitution.restore(values);
 
-  if (!context.crdsOnly && JSON.stringify(values).includes("ENC[AES256_GCM,")) {
+  context.tree.substitution.assertKnown(context.file, values);
+  if (JSON.stringify(values).includes("ENC[AES256_GCM,")) {
     const detail = `has encrypted values. Have the chart read a Secret, ${declareChartHint}`;
     throw fieldError(document, "spec", detail);
   }
@@ -66,41 +72,38 @@ function readReference(context: ReleaseContext, reference: unknown): Values {
   }
   if (fieldAt(reference, "targetPath")) throw refuse(`targetPath of ${name} is not supported`);
 
-  const configMap = findValuesConfigMap(context, name);
-  if (configMap) return parseValues(context, configMap, stringAt(reference, "valuesKey"));
-  const missing = `the ConfigMap ${name} is not in the repository`;
+  const { tree, namespace } = context;
+  tree.substitution.assertKnown(context.file, reference);
+  const configMap = tree.find({ kind, name, namespace }, context.object);
+  if (configMap)
+    return parseValues(context, tree.resolve(configMap, context), stringAt(reference, "valuesKey"));
+  const missing = `the ConfigMap ${namespace}/${name} is not among the objects that Flux applies`;
   if (fieldAt(reference, "optional") !== true) throw refuse(missing);
   context.warn(locate(document, "valuesFrom:"), `${missing}. It is optional, and is left out`);
   return {};
 }
 
-function findValuesConfigMap({ repository, document, namespace }: ReleaseContext, name: string) {
-  const candidates = findConfigMaps(repository, name, document, namespace);
-  const overlay = candidates.find(({ isOverlay }) => isOverlay);
-  if (overlay) {
-    const detail = `is not supported. Make it a second valuesFrom entry, ${declareChartHint}`;
-    throw fieldError(overlay, "configMapGenerator.behavior", detail);
-  }
-  const configMap = chooseTarget(
-    repository,
-    { from: document, field: valuesFromField, namespace },
-    candidates,
-  );
-  if (configMap) assertUnpatched(repository, configMap, ["data"]);
-  return configMap;
-}
-
-function parseValues(context: ReleaseContext, configMap: ConfigMap, key = "values.yaml"): Values {
-  const written = mappingAt(configMap.content, "data")[key];
-  if (typeof written !== "string") {
+function parseValues(context: ReleaseContext, configMap: SourceDocument, key = "values.yaml") {
+  const text = mappingAt(configMap.content, "data")[key];
+  if (typeof text !== "string") {
     const detail = `the ConfigMap in ${configMap.file} has no key ${key}. Correct valuesKey`;
     throw fieldError(context.document, valuesFromField, detail);
   }
-  const source = configMap.files?.get(key) ?? configMap;
-  const substitution = new Substitution(context, configMap);
-  const text = substitution.inText(written, source);
-  const values = parseYaml(source.file, text, { kubernetes: true }) ?? {};
-  if (!isMapping(values)) throw fieldError(source, key, "expected a mapping of Helm values");
-  if (!context.crdsOnly) substitution.assertResolved(values);
+  const values = parseYaml(`${key} in ${configMap.file}`, text, { kubernetes: true }) ?? {};
+  if (!isMapping(values)) throw fieldError(configMap, key, "expected a mapping of Helm values");
   return values;
+}
+
+/**
+ * Merges an overlay into values. `null` removes a key, so that the chart's default applies.
+ *
+ * @see https://www.rfc-editor.org/rfc/rfc7386
+ */
+export function applyOverlay(values: unknown, overlay: Values): Values {
+  const result = isMapping(values) ? { ...values } : {};
+  for (const [key, value] of Object.entries(overlay)) {
+    if (value === null) delete result[key];
+    else result[key] = isMapping(value) ? applyOverlay(result[key], value) : value;
+  }
+  return result;
 }

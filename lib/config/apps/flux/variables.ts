@@ -1,223 +1,137 @@
 /**
- * Flux's post-build variable substitution. A chain is the list of kustomizations through which a
- * file is included. An owner is the Flux Kustomization, or the patch to one, that declares a field.
+ * Flux's post-build variable substitution. A variable whose value cannot be known becomes a marker.
+ * It passes through patches and other variables like any value, and is refused only if it ends up
+ * in something that phoebe uses.
  *
- * @see https://fluxcd.io/flux/components/kustomize/kustomizations/#post-build-variable-substitution
+ * @see https://github.com/fluxcd/pkg/blob/main/kustomize/kustomize_varsub.go
  */
-
+import { dirname } from "node:path";
 import { ConfigError, type Problem } from "../../../util/config-error.ts";
-import { isMapping, parseYaml, stringsIn } from "../../../util/yaml.ts";
-import { fieldAt, listAt, locate, mappingAt, type SourceDocument } from "../documents.ts";
-import { findPathChange } from "./patched-paths.ts";
-import { changesField, fluxKustomizationIn, type KustomizePatch } from "./patches.ts";
-import { hasVariablePath, Repository } from "./repository.ts";
-import {
-  commonValueOf,
-  type Lookup,
-  lastValueIn,
-  readSource,
-  type VariableSource,
-} from "./substitute-from.ts";
+import { isMapping, parseYaml } from "../../../util/yaml.ts";
+import { locate, mappingAt, type SourceDocument } from "../documents.ts";
+import type { Repository } from "./repository.ts";
 
-/** The context for reading Flux's files for one `release.yaml` or `flux.yaml`. */
-export interface FluxContext {
-  readonly repository: Repository;
-  /** The `release.yaml` or `flux.yaml`, for messages. */
-  readonly file: string;
-  /** The variables in that file's `substitute` key, which override those in the repository. */
-  readonly substitute: Readonly<Record<string, string>>;
-  readonly warn: (location: string, message: string) => void;
+/** What is known about a variable. */
+export type Variable =
+  | { readonly status: "set"; readonly value: string }
+  | { readonly status: "unknown"; readonly reason: string }
+  /** `unseen`: a source that is not in the repository may set it. */
+  | { readonly status: "unset" | "unseen" };
+
+/** The variables of one Flux Kustomization. */
+export interface Scope {
+  lookUp(name: string): Variable;
+  /** Whether no Kustomization applies the document. In a bootstrap Secret, "pa$$word" is literal. */
+  readonly isOutsideFlux?: boolean;
 }
 
-/** A Flux Kustomization, followed by the patches that change it. */
-type Scope = readonly KustomizePatch[];
-
-const substituteFrom = "spec.postBuild.substituteFrom";
+/** What a `release.yaml` or `flux.yaml` contributes to a substitution. */
+export interface Overrides {
+  /** That file, for messages. */
+  readonly file: string;
+  /** Its `substitute` key, which overrides the variables in the repository. */
+  readonly substitute: Readonly<Record<string, string>>;
+  /** Reports a default that the cluster may override. Without it, such a variable is unknown. */
+  readonly warn?: (location: string, message: string) => void;
+}
 
 const expressions = /\$\$|\$\{([^}]*)\}/g;
+const markers = /phoebe_unknown_(\d+)_/g;
 
 /** Strings that YAML emitters quote. Flux substitutes in text, so unquoted ones can change type. */
 const needsQuotes = /^[\s!"#%&'*,>@[\]`{|}]|^[-?] |: | #|[:\s]$|\n/;
 
-/** Substitutes the variables that apply to one document. */
+/** Whether a value has anything that Flux would substitute. */
+export const hasVariables = (value: unknown) => /\$[{$]/.test(JSON.stringify(value) ?? "");
+
+/** Substitutes variables, and remembers what each marker stands for. */
 export class Substitution {
-  readonly #context: FluxContext;
-  readonly #document: SourceDocument;
-  /** For each way in which the document is included, its Flux Kustomization and the patches. */
-  readonly #scopes: readonly Scope[];
-  readonly #pending: readonly string[];
-  readonly #unresolved = new Map<string, Problem>();
+  readonly #repository: Repository;
+  readonly #unknowns: { expression: string; document: SourceDocument; detail: string }[] = [];
 
-  /** @param pending - The inline variables that are being evaluated, to detect cycles. */
-  constructor(context: FluxContext, document: SourceDocument, pending: readonly string[] = []) {
-    const { repository } = context;
-    this.#pending = pending;
-    this.#context = context;
-    this.#document = document;
-    this.#scopes = repository
-      .chainsTo(document.path)
-      .map((chain) => fluxKustomizationIn(repository, chain))
-      .filter((scope) => scope.length > 0);
+  constructor(repository: Repository) {
+    this.#repository = repository;
   }
 
-  /** Substitutes in the keys and strings of a value. Unknown variables stay as written. */
-  inValue(value: unknown): unknown {
-    if (Array.isArray(value)) return value.map((item) => this.inValue(item));
-    if (isMapping(value))
-      return Object.fromEntries(
-        Object.entries(value).map(([key, item]) => [this.inText(key), this.inValue(item)]),
-      );
-    if (typeof value !== "string") return value;
-
-    const text = this.inText(value);
-    if (text === value || needsQuotes.test(value)) return text;
-    return parseYaml(locate(this.#document, value), text, { kubernetes: true }) ?? null;
-  }
-
-  /** Substitutes the variables in a string that comes from `source`. */
-  inText(text: string, source = this.#document): string {
-    if (!text.includes("$") || !this.#isEnabled()) return text;
-    return text.replace(expressions, (expression, body: string | undefined, offset: number) => {
-      // In a file that Flux does not apply, such as a bootstrap Secret, "pa$$word" is literal.
-      const isEscape = this.#scopes.length > 0 || text[offset + 2] === "{";
-      if (body === undefined) return isEscape ? "$" : expression;
-      const location = locate(source, expression);
-      const value = this.#evaluate(body, location);
-      if (typeof value === "string") return value;
-      this.#unresolved.set(expression, {
-        path: `${location}: ${expression}`,
-        detail: value.detail,
-      });
-      return expression;
-    });
-  }
-
-  /** @throws {ConfigError} Names the unknown variables that remain in a result. */
-  assertResolved(result: unknown): void {
-    const text = JSON.stringify(result ?? null);
-    const problems = [...this.#unresolved]
-      .filter(([expression]) => text.includes(JSON.stringify(expression).slice(1, -1)))
-      .map(([, problem]) => problem);
-    if (problems.length > 0) throw new ConfigError(this.#context.file, problems);
-  }
-
-  #isEnabled(): boolean {
+  /** Returns a document with its variables substituted. */
+  apply(document: SourceDocument, scope: Scope, overrides: Overrides): SourceDocument {
     const isDisabled = ["metadata.labels", "metadata.annotations"]
-      .map((path) => mappingAt(this.#document.content, path))
+      .map((path) => mappingAt(document.content, path))
       .some((entries) => entries["kustomize.toolkit.fluxcd.io/substitute"] === "disabled");
-    if (isDisabled) return false;
-    if (this.#scopes.length === 0 || Object.keys(this.#context.substitute).length > 0) return true;
-    // Without any variable, Flux does not even apply defaults.
-    return this.#scopes
-      .flat()
-      .some(({ content }) => stringsIn(fieldAt(content, "spec.postBuild")).length > 0);
+    if (isDisabled) return document;
+
+    const inText = (text: string) =>
+      text.replace(expressions, (expression, body: string | undefined, offset: number) => {
+        if (body === undefined) return scope.isOutsideFlux && text[offset + 2] !== "{" ? "$$" : "$";
+        const result = evaluate(body, scope, overrides, () => this.#locate(document, expression));
+        if (typeof result === "string") return result;
+        return `phoebe_unknown_${this.#unknowns.push({ expression, document, ...result }) - 1}_`;
+      });
+    const inValue = (value: unknown): unknown => {
+      if (Array.isArray(value)) return value.map(inValue);
+      if (isMapping(value))
+        return Object.fromEntries(
+          Object.entries(value).map(([key, item]) => [inText(key), inValue(item)]),
+        );
+      if (typeof value !== "string") return value;
+      const text = inText(value);
+      if (text === value || needsQuotes.test(value)) return text;
+      return parseYaml(locate(document, value), text, { kubernetes: true }) ?? null;
+    };
+    return { ...document, content: inValue(document.content) };
   }
 
-  #evaluate(body: string, location: string): string | { detail: string } {
-    const [, name, fallback] = /^(\w+)(?:(?::=|:-|=)([^$]*))?$/.exec(body) ?? [];
-    if (!name) return { detail: "is not supported. Use a plain variable, or one with a default" };
-
-    const { substitute } = this.#context;
-    const value = Object.hasOwn(substitute, name) ? substitute[name] : this.#lookUp(name);
-    const advice = `Add substitute: { ${name}: <value> } to ${this.#context.file}`;
-    if (typeof value === "object") return { detail: `${value.unknown}. ${advice}` };
-    if (value?.includes("${")) return { detail: `depends on another variable. ${advice}` };
-    if (value !== undefined) return value.replaceAll("\n", "") || (fallback ?? "");
-    if (fallback === undefined) return { detail: `has no value in the repository. ${advice}` };
-
-    const sources = this.#scopes.flatMap((scope) => this.#sourcesFor(name, scope));
-    if (sources.some(({ isExternal }) => isExternal)) {
-      const message = `${name} gets its default, but substituteFrom may set it in the cluster`;
-      this.#context.warn(location, `${message}. ${advice}`);
+  /** @throws {ConfigError} Names the unknown variables that a value depends on. */
+  assertKnown(subject: string, value: unknown): void {
+    const problems = new Map<string, Problem>();
+    for (const [, index] of JSON.stringify(value ?? null).matchAll(markers)) {
+      const unknown = this.#unknowns[Number(index)];
+      if (!unknown) continue;
+      const path = `${this.#locate(unknown.document, unknown.expression)}: ${unknown.expression}`;
+      problems.set(path, { path, detail: unknown.detail });
     }
-    return fallback;
+    if (problems.size > 0) throw new ConfigError(subject, [...problems.values()]);
   }
 
-  #lookUp(name: string): Lookup {
-    const chains = this.#context.repository.chainsTo(this.#document.path);
-    const withUnknownPath = chains.flat().find(hasVariablePath);
-    if (withUnknownPath)
-      return { unknown: `depends on the unknown path at ${locate(withUnknownPath, "path:")}` };
-    const change = findPathChange(this.#context.repository, this.#document);
-    if (change)
-      return { unknown: `depends on the path set at ${locate(change.owner, `${change.key}:`)}` };
-
-    return commonValueOf(
-      this.#scopes.map((scope) => {
-        const removal = scope.find((patch, index) =>
-          removesVariables(patch, scope.slice(0, index)),
-        );
-        if (removal) return { unknown: `may be changed by ${locate(removal, "patches:")}` };
-        const inline = scope.map((owner) => this.#readInline(owner, name));
-        return (
-          inline.findLast((value) => value !== undefined) ??
-          lastValueIn(this.#sourcesFor(name, scope))
-        );
-      }),
+  /** Replaces the markers in a value with the expressions that they stand for. */
+  restore<T extends object>(value: T): T {
+    const json = JSON.stringify(value).replace(markers, (marker, index: string) =>
+      JSON.stringify(this.#unknowns[Number(index)]?.expression ?? marker).slice(1, -1),
     );
+    return JSON.parse(json);
   }
 
-  /**
-   * Reads a variable from a Kustomization's `postBuild.substitute`. The value may itself contain
-   * variables, which the parent Kustomization substitutes.
-   */
-  #readInline(owner: SourceDocument, name: string): string | undefined {
-    const value = fieldAt(owner.content, `spec.postBuild.substitute.${name}`)?.toString();
-    const key = `${locate(owner)} ${name}`;
-    if (!value?.includes("${") || this.#pending.includes(key)) return value;
-    return new Substitution(this.#context, owner, [...this.#pending, key]).inText(value);
-  }
-
-  #sourcesFor(name: string, scope: Scope): VariableSource[] {
-    const { repository } = this.#context;
-    const kustomization = scope[0] as KustomizePatch;
-    // A merge patch replaces a custom resource's list instead of adding to it.
-    const start = scope.findLastIndex(
-      ({ content, operation }) => !operation && fieldAt(content, substituteFrom),
-    );
-    return scope
-      .slice(Math.max(start, 0))
-      .flatMap((owner) =>
-        listAt(owner.content, substituteFrom).map((reference) =>
-          readSource(repository, { kustomization, owner, reference }, name),
-        ),
-      );
+  /** An expression that is not in the object's file comes from a generator's file, or a patch. */
+  #locate(document: SourceDocument, expression: string): string {
+    if (document.text.includes(expression)) return locate(document, expression);
+    const found = this.#repository
+      .search(expression)
+      .filter(({ content }) => JSON.stringify(content).includes(expression));
+    const nearby = found.find(({ path }) => path.startsWith(dirname(document.path)));
+    return locate(nearby ?? (found.length === 1 ? found[0] : undefined) ?? document, expression);
   }
 }
 
-/** Whether a patch may remove variables or sources from a Flux Kustomization's `postBuild`. */
-function removesVariables(patch: KustomizePatch, earlier: Scope): boolean {
-  if (earlier.length === 0 || !changesField(patch, "spec.postBuild")) return false;
-  if (patch.isUncertain) return true;
-  const postBuild = JSON.stringify(fieldAt(patch.content, "spec.postBuild") ?? null);
-  if (/(^|[:[])null|"\$patch"/.test(postBuild)) return true;
+function evaluate(
+  body: string,
+  scope: Scope,
+  { file, substitute, warn }: Overrides,
+  locateExpression: () => string,
+): string | { detail: string } {
+  const [, name, fallback] = /^(\w+)(?:(?::=|:-|=)([^$]*))?$/.exec(body) ?? [];
+  if (!name) return { detail: "is not supported. Use a plain variable, or one with a default" };
 
-  const [path] = patch.operation?.paths ?? [];
-  if (!path || /\.(substitute\.\w+|substituteFrom\.-)$/.test(path)) return false;
-  return earlier.some(({ content }) => fieldAt(content, path.replace(/\.\d.*/, "")));
-}
+  const variable: Variable = Object.hasOwn(substitute, name)
+    ? { status: "set", value: String(substitute[name]) }
+    : scope.lookUp(name);
+  const advice = `Add substitute: { ${name}: <value> } to ${file}`;
+  if (variable.status === "set") return variable.value.replaceAll("\n", "") || (fallback ?? "");
+  if (variable.status === "unknown") return { detail: `${variable.reason}. ${advice}` };
+  if (fallback === undefined) return { detail: `has no value in the repository. ${advice}` };
+  if (variable.status === "unset") return fallback;
 
-/** Opens the repository around the project in `root`. */
-export const openRepository = (root: string) => new Repository(root, substituteInPath);
-
-function substituteInPath(repository: Repository, owner: SourceDocument, path: string): string {
-  const warnings: string[] = [];
-  const warn = (location: string) => warnings.push(location);
-  const context = { repository, file: owner.file, substitute: {}, warn };
-  const substituted = new Substitution(context, owner).inText(path);
-  // A warning means that the cluster may override a default, so leave the path unresolved.
-  return warnings.length > 0 ? path : substituted;
-}
-
-/**
- * Returns a document as Flux applies it.
- *
- * @throws {ConfigError} If a variable is unknown.
- */
-export function substituteAll(context: FluxContext, document: SourceDocument): SourceDocument {
-  if (!JSON.stringify(document.content).includes("$")) return document;
-  const substitution = new Substitution(context, document);
-  const content = substitution.inValue(document.content);
-  substitution.assertResolved(content);
-  return { ...document, content };
+  const risk = "but substituteFrom may set it in the cluster";
+  if (!warn) return { detail: `has a default, ${risk}. ${advice}` };
+  warn(locateExpression(), `${name} gets its default, ${risk}. ${advice}`);
+  return fallback;
 }
