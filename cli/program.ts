@@ -111,6 +111,7 @@ function defineImport(program: PhoebeCommand): void {
     .option("--talos-version <version>", "the running Talos version, when importing files")
     .option("--kubernetes-version <version>", "the Kubernetes version, if the configs disagree")
     .option("--image-factory <url>", "the Image Factory, if it cannot be detected")
+    .option("--flux-path <folder>", "the folder that Flux syncs, if the repository has several")
     .option("--only", "import only the listed addresses, without looking for other nodes")
     .option(
       "--encrypted <file>",

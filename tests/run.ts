@@ -2,11 +2,18 @@
  * Runs a suite's stages and prints a summary: `node tests/run.ts <suite> [stage...]`.
  * Each stage gets only the tools that it uses.
  */
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { execa } from "execa";
 import { goEnvironment } from "../lab/go.ts";
 import { ensureTools } from "../lab/install-tools.ts";
-import { helmCli, programOf, talosctl, toolCache } from "../lab/tools.ts";
+import {
+  folderOf,
+  helmCli,
+  kubernetes,
+  kubernetesVersions,
+  talosctl,
+  toolCache,
+} from "../lab/tools.ts";
 import { projectRoot as root } from "../lib/util/paths.ts";
 
 interface Stage {
@@ -21,8 +28,9 @@ interface Stage {
   readonly background?: boolean;
 }
 
+const fastTools = [talosctl(), helmCli(), kubernetes(kubernetesVersions().at(-1) as string)];
 const toolFolders = {
-  fast: [programOf(talosctl()), programOf(helmCli(), "helm")].map(dirname).join(":"),
+  fast: fastTools.map(folderOf).join(":"),
   lab: join(root, ".lab/commands"),
 };
 
@@ -90,7 +98,7 @@ function exitIfSignaled(): void {
 }
 
 async function prepareTools(stages: readonly Stage[]): Promise<void> {
-  if (stages.some(({ tools }) => tools === "fast")) await ensureTools([talosctl(), helmCli()]);
+  if (stages.some(({ tools }) => tools === "fast")) await ensureTools(fastTools);
   if (!stages.some(({ tools }) => tools === "lab")) return;
   const isBuilt = await execute({ command: ["node", "cli/main.ts", "lab", "build", "--all"] });
   exitIfSignaled();

@@ -42,6 +42,8 @@ interface Options {
   talosVersion?: string;
   kubernetesVersion?: string;
   imageFactory?: string;
+  /** The folder that Flux syncs for this cluster. */
+  fluxPath?: string;
   /** A SOPS file whose values are treated as secrets wherever they appear in the configs. */
   encrypted?: string;
 }
@@ -77,7 +79,7 @@ export async function importCluster(sources: string[], options: Options): Promis
     download,
   });
   const added = isNew
-    ? await proposeAdditions(name, source, findings, secrets)
+    ? await proposeAdditions(name, source, findings, secrets, options.fluxPath)
     : { settings: {}, files: [], notes: [] };
   const stack = { ...imported.stack, ...added.settings };
   const files = new Map([...imported.files, ...added.files]);
@@ -97,10 +99,12 @@ async function proposeAdditions(
   source: ImportSource,
   findings: Findings,
   secrets: readonly string[],
+  fluxPath: string | undefined,
 ) {
   const apps = importApps(projectRoot, name, {
     config: source.primary.documents,
     cni: findings.cni,
+    fluxPath,
     secrets: [...secrets, ...privateValuesOf(source.bundle)],
   });
   const { healthChecks, notes } = await proposeHealthChecks(projectRoot, name);

@@ -293,7 +293,15 @@ class Discovery {
       const { found, failures } = this.#tree.builtFrom(paths, "HelmRelease", (object) =>
         isWanted(releaseNameOf(this.#tree.resolve(object))),
       );
-      return failures.length > 0 ? written : found.map((object) => this.#tree.resolve(object));
+      if (failures.length > 0) return written;
+      return found.map((object) => {
+        const document = this.#tree.resolve(object);
+        // A patch can erase an object's origin.
+        const origin = written.find(({ path }) => object.sync?.files.has(path));
+        return paths.includes(document.path) || !origin
+          ? document
+          : { ...origin, content: document.content };
+      });
     });
     return applied instanceof UserError ? written : applied;
   }

@@ -1,9 +1,15 @@
 /** The apps folder that `phoebe init` and `phoebe import` write in a Flux repository. */
 
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { stringify } from "yaml";
+import { attempt, UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
-import { cniName, discoverFlux, type FluxProposal } from "./discover-flux.ts";
+import {
+  AmbiguousClusterError,
+  cniName,
+  discoverFlux,
+  type FluxProposal,
+} from "./discover-flux.ts";
 import { schemaComment, starterApps } from "./project.ts";
 
 /** The files of a new apps folder, and what to tell the user about them. */
@@ -19,19 +25,28 @@ export interface NewApps {
  * Returns references to the repository's Flux manifests, if it has any.
  *
  * @param edit - Changes the proposal before it is formatted.
+ * @param fluxPath - The folder that Flux syncs for this cluster.
  */
 export function fluxApps(
   root: string,
   clusterName: string,
   edit = (proposal: FluxProposal) => proposal,
+  fluxPath?: string,
 ): NewApps {
-  const proposal = discoverFlux(root, clusterName);
+  const proposal = discoverFlux(root, clusterName, fluxPath);
   return formatProposal(root, proposal && edit(proposal));
 }
 
 /** Like {@link fluxApps}, plus a CNI, CoreDNS and Flux where the repository declares none. */
 export function appsForNewCluster(root: string, clusterName: string): NewApps {
-  const proposal = discoverFlux(root, clusterName);
+  const proposal = attempt(() => discoverFlux(root, clusterName));
+  if (proposal instanceof AmbiguousClusterError) {
+    const note =
+      `None of Flux's folders (${proposal.folders.join(", ")}) is named ${clusterName}, so the ` +
+      `stack gets phoebe's default apps. See ${docLink("guides/use-your-flux-repository.md")}`;
+    return { files: starterApps(root), notes: [note], hasCni: false };
+  }
+  if (proposal instanceof UserError) throw proposal;
   const apps = formatProposal(root, proposal);
   if (!proposal) return { ...apps, files: starterApps(root) };
 
@@ -41,7 +56,7 @@ export function appsForNewCluster(root: string, clusterName: string): NewApps {
     "flux-system/flux2": /flux/,
   };
   const missing = Object.entries(starters)
-    .filter(([, pattern]) => !proposal.found.some((name) => pattern.test(name)))
+    .filter(([, pattern]) => !namesIn(proposal).some((name) => pattern.test(name)))
     .map(([key]) => key);
   const isDeclared = (key: string) => missing.includes(key) || proposal.releases.has(key);
   // Drop a default release's `after` dependency if the stack will not have that release.
@@ -57,20 +72,38 @@ export function appsForNewCluster(root: string, clusterName: string): NewApps {
   return { ...apps, files: [...apps.files, ...files], notes: [...apps.notes, ...notes] };
 }
 
+/** Returns the names of the releases, and `flux-system` for the manifests of `flux bootstrap`. */
+const namesIn = ({ found, fluxManifests }: FluxProposal) => [
+  ...found,
+  ...fluxManifests.map((path) => basename(path)).filter((name) => name === "flux-system"),
+];
+
 function formatProposal(root: string, proposal: FluxProposal | undefined): NewApps {
   if (!proposal) return { files: [], notes: [], hasCni: false };
-  const { releases, flux, found, omissions } = proposal;
+  const { releases, flux, fluxManifests, namespaces, found, omissions } = proposal;
   const format = (path: string, schema: "release" | "flux", content: object): [string, string] => [
     path,
-    schemaComment(root, join("stacks/<name>", path), schema) + stringify(content, { lineWidth: 0 }),
+    schemaComment(root, join("stacks/<name>", path), schema) +
+      stringify(content, { lineWidth: 0, compat: "yaml-1.1" }),
   ];
 
+  // Flux starts last. Otherwise it could take a release over while Helm is still installing it.
+  const complete = [...releases.values()].filter(({ todo }) => !todo);
+  const last = complete.findLast((each) => each.helmRelease && each.lifecycle !== "crds") ?? flux;
+  const withFlux = (content: Record<string, unknown>) =>
+    content === last && fluxManifests.length > 0
+      ? { ...content, manifests: [content.manifests ?? [], fluxManifests].flat() }
+      : content;
+
   const files = [...releases].map(([key, release]) =>
-    format(`apps/${key}/release.yaml`, "release", release),
+    format(`apps/${key}/release.yaml`, "release", withFlux(release)),
   );
-  if (Object.values(flux).some(Boolean)) files.push(format("apps/flux.yaml", "flux", flux));
+  if (Object.values(flux).some(Boolean))
+    files.push(format("apps/flux.yaml", "flux", withFlux(flux)));
+  for (const name of namespaces)
+    files.push([`apps/${name}/namespace.yaml`, stringify({ metadata: { name } })]);
   const summary =
-    `Found Flux's files, and read ${releases.size} of ${found.length} bootstrap releases. ` +
+    `Found Flux's files, and read ${complete.length} of ${found.length} bootstrap releases. ` +
     `Review the stack's apps/ folder: see ${docLink("guides/use-your-flux-repository.md")}`;
   return {
     files,

@@ -11,6 +11,7 @@
  * kustomize has none, and namespaces need Linux.
  */
 import { spawnSync } from "node:child_process";
+import { createHash } from "node:crypto";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { devNull, tmpdir } from "node:os";
 import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
@@ -22,6 +23,7 @@ import { parseDocuments, toPortableJson } from "../../util/yaml.ts";
 import { type BuiltObject, splitOutput } from "./built-objects.ts";
 import { fieldError, readDocuments, type SourceDocument } from "./documents.ts";
 import { PathEntry, parseKustomization, parsePluginConfig } from "./kustomization-schema.ts";
+import { cachedOutput } from "./kustomize-cache.ts";
 
 /** The file names that kustomize looks for. */
 export const kustomizationFiles = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
@@ -90,20 +92,24 @@ export function runKustomize(
   try {
     const copy = new Copy(root, folder, options);
     const target = join(folder, copy.addKustomization(kustomization, { isOutermost: true }));
-    const { status, stdout, stderr, error } = spawnSync("kubectl", ["kustomize", target], {
-      encoding: "utf8",
-      env: kubectlEnvironment(),
-      maxBuffer: 2 ** 28,
-      timeout: 120_000,
-    });
-    if (error) throw new UserError(`${file} needs kubectl, which cannot be run: ${error.message}`);
-    if (status !== 0)
-      throw new UserError(`${file}: kubectl kustomize failed: ${copy.restoreNames(stderr.trim())}`);
-
+    const stdout = cachedOutput(copy.digest(), () => runKubectl(file, copy, target));
     return splitOutput(stdout, (origin) => copy.findSource(origin) ?? kustomization);
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
+}
+
+function runKubectl(file: string, copy: Copy, target: string): string {
+  const { status, stdout, stderr, error } = spawnSync("kubectl", ["kustomize", target], {
+    encoding: "utf8",
+    env: kubectlEnvironment(),
+    maxBuffer: 2 ** 28,
+    timeout: 120_000,
+  });
+  if (error) throw new UserError(`${file} needs kubectl, which cannot be run: ${error.message}`);
+  if (status === 0) return stdout;
+  const message = copy.restoreNames(stderr.replace(/^# Warning: .*\n/gm, "").trim());
+  throw new UserError(`${file}: kubectl kustomize failed: ${message}`);
 }
 
 /**
@@ -134,6 +140,7 @@ class Copy {
   /** The kustomizations and resource files, by their generated names. */
   readonly #sources = new Map<string, SourceDocument>();
   readonly #options: BuildOptions;
+  readonly #hash = createHash("sha256");
 
   constructor(root: string, folder: string, options: BuildOptions) {
     this.#root = root;
@@ -157,13 +164,18 @@ class Copy {
       content.resources = [...(content.resources ?? []), ...objects];
       content.buildMetadata = [...(content.buildMetadata ?? []), "originAnnotations"];
     }
-    writeFileSync(join(folder, "kustomization.yaml"), this.#encode(owner, content));
+    this.#writeFile(join(folder, "kustomization.yaml"), this.#encode(owner, content));
     return name;
   }
 
   /** Returns the file that kustomize's annotation names as the origin of an object. */
   findSource(origin: string): SourceDocument | undefined {
     return this.#sources.get(origin.match(/phoebe-copy-\d+/g)?.at(-1) ?? "");
+  }
+
+  /** Returns a hash of all copies, once they are written. */
+  digest(): string {
+    return this.#hash.digest("hex");
   }
 
   /** Replaces the paths of copies in a message with those of their originals. */
@@ -240,7 +252,13 @@ class Copy {
 
   #write({ folder }: Owner, original: string, content: string | Buffer): string {
     const name = this.#generateName(original);
-    writeFileSync(join(folder, name), content);
+    this.#writeFile(join(folder, name), content);
     return name;
+  }
+
+  #writeFile(path: string, content: string | Buffer): void {
+    this.#hash.update(`${relative(this.#folder, path)} ${Buffer.byteLength(content)}\n`);
+    this.#hash.update(content);
+    writeFileSync(path, content);
   }
 }

@@ -33,6 +33,8 @@ interface Cluster {
   readonly config: Documents;
   /** The CNI's release, if Helm installed one. */
   readonly cni?: RunningRelease;
+  /** The folder that Flux syncs, from `--flux-path`. */
+  readonly fluxPath?: string;
   /** Values that are secret wherever they appear. */
   readonly secrets: readonly string[];
 }
@@ -41,10 +43,11 @@ interface Cluster {
 export function importApps(root: string, name: string, cluster: Cluster): ImportedApps {
   const path = `stacks/${name}/apps`;
   const redundant: string[] = [];
-  const apps = fluxApps(root, name, (proposal) => {
+  const edit = (proposal: FluxProposal) => {
     redundant.push(...findTalosAddons(proposal, cluster.config));
     return withoutReleases(proposal, redundant);
-  });
+  };
+  const apps = fluxApps(root, name, edit, cluster.fluxPath);
   const notes = [
     ...redundant.map((key) => ({
       path: key,

@@ -2,7 +2,7 @@
  * Tests how phoebe's apps folder is generated from a Flux repository. `fluxProject` always adds the
  * HelmRelease tools/greeter, in the folder `app`. All HelmReleases use chart version 1.2.3.
  */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { readApps } from "../../../lib/config/apps/read.ts";
 import { identityOf, releaseKeyOf } from "../../../lib/config/apps/types.ts";
 import { appsForNewCluster, fluxApps } from "../../../lib/setup/new-apps.ts";
@@ -10,8 +10,12 @@ import { project } from "../../project.ts";
 import {
   app,
   type Files,
+  fluxKustomization,
   fluxProject,
   helmRelease,
+  joined,
+  manifest,
+  source,
   variable,
 } from "../config/apps/flux/fixtures.ts";
 
@@ -76,15 +80,182 @@ test("namespaces, Secrets and objects from helmfile hooks become create-only man
   ]);
   expect(manifests[0]?.objects[1]?.metadata.labels).toEqual({ a: "b" });
   expect(manifests.every(({ createOnly }) => createOnly)).toBe(true);
-  expect(namespaces).toEqual([]);
+  // Nothing else would create the namespace of the first Secret.
+  expect(namespaces).toMatchObject([{ name: "flux-system" }]);
   expect(references[0]?.file).toBe("../bootstrap/age.yaml");
 });
 
-test("an unreadable release is reported, and its dependents keep their order", () => {
+test("an unreadable release gets a todo", () => {
   const broken = helmRelease({ values: { a: variable("DOMAIN") } });
-  const { releases, notes } = propose({ ...repositoryFiles, [`${app}/helmrelease.yaml`]: broken });
-  expect(notes).toContainEqual(expect.stringMatching(/tools\/greeter is left out.*DOMAIN/s));
-  expect(releases.at(-1)).toMatchObject({ name: "flux", after: ["kube-system/cilium"] });
+  const files = { ...repositoryFiles, [`${app}/helmrelease.yaml`]: broken };
+  const { incompleteReleases, notes } = propose(files);
+  expect(notes).toEqual([expect.stringContaining("3 of 4")]);
+  expect(incompleteReleases).toMatchObject([
+    { name: "greeter", problem: { detail: expect.stringContaining("DOMAIN") } },
+  ]);
+});
+
+test("the CNI is proposed even if the helmfile lacks it", () => {
+  const helmfile = { "bootstrap/helmfile.yaml": "releases: [{ name: greeter, namespace: tools }]" };
+  expect(propose({ ...cilium, ...helmfile }).releases).toMatchObject([{ cni: true }, {}]);
+});
+
+describe("helmfiles run in sequence", () => {
+  const release = (name: string, needs = "") =>
+    `- { name: ${name}, namespace: a, chart: "oci://a.example/b", version: 1.0.0, needs: [${needs}] }\n`;
+  const first = `releases:\n${release("one")}${release("two", "one")}${release("other")}`;
+  const second = `releases:\n${release("one")}${release("three")}${release("four", "three")}`;
+
+  test.each<[string, Files]>([
+    [
+      "in helmfile.d",
+      { "bootstrap/helmfile.d/1.yaml": first, "bootstrap/helmfile.d/2.yaml": second },
+    ],
+    [
+      "as a helmfile lists them",
+      {
+        "bootstrap/helmfile.yaml": "helmfiles: [z.yaml, { path: parts/*.yaml }]",
+        "bootstrap/z.yaml": first,
+        "bootstrap/parts/a.yaml": second,
+      },
+    ],
+  ])("%s", (_, files) => {
+    expect(
+      Object.fromEntries(propose(files).releases.map(({ name, after }) => [name, after])),
+    ).toEqual({
+      one: [],
+      two: ["a/one"],
+      other: [],
+      three: ["a/two", "a/other"],
+      four: ["a/three"],
+    });
+  });
+});
+
+describe("a helmfile's values", () => {
+  const values = { mode: "a", metrics: { enabled: true } };
+  const proposeWith = (keys: string, files: Files = {}, name = "greeter") =>
+    propose({
+      [`${app}/helmrelease.yaml`]: helmRelease({ values }),
+      "bootstrap/helmfile.yaml": `templates: { small: { values: [greeter.yaml] } }
+releases:
+  - { name: ${name}, namespace: tools, chart: "oci://a.example/b", version: 1.0.0, ${keys} }`,
+      "bootstrap/greeter.yaml": "mode: 'on'",
+      ...files,
+    });
+
+  test.each([
+    'values: ["{{ .Release.Name }}.yaml"]',
+    "values: [{ mode: x }, { mode: 'on' }]",
+    "inherit: [{ template: small }]",
+  ])("from %s apply to the first install", (keys) => {
+    const { releases, notes } = proposeWith(keys);
+    expect(releases[0]?.values).toEqual({ mode: "on" });
+    expect(notes).toContainEqual(expect.stringContaining("has other values in the helmfile"));
+  });
+
+  const reading = { "bootstrap/a.yaml.gotmpl": '{{ readFile "helmrelease.yaml" }}' };
+  test.each<[string, string, Files, boolean]>([
+    ["are the same", `values: [${JSON.stringify(values)}]`, {}, false],
+    ["are read from the HelmRelease", "values: [a.yaml.gotmpl]", reading, false],
+    ["come from another template", "values: [b.yaml.gotmpl]", {}, true],
+    ["are set one by one", "set: [{ name: a, value: b }]", {}, true],
+    ["have a secret", 'values: [{ a: "ref+op://a/b/c" }]', {}, true],
+    ["are absent", "", {}, true],
+  ])("leave the HelmRelease's if they %s", (_, keys, files, hasNote) => {
+    const { releases, notes } = proposeWith(keys, files);
+    expect(releases[0]?.values).toEqual(values);
+    expect(notes.join().includes("gets the HelmRelease's values")).toBe(hasNote);
+  });
+
+  test("are referred to if the release has no HelmRelease", () => {
+    const { releases, files } = proposeWith("values: [greeter.yaml]", {}, "lone");
+    expect(releases).toMatchObject([{ name: "lone", values: { mode: "on" } }]);
+    expect(files.join()).toContain("../bootstrap/greeter.yaml");
+  });
+});
+
+describe("a repository from flux bootstrap", () => {
+  const inFluxSystem = (name: string) => ({ name, namespace: "flux-system" });
+  const cluster = (name: string, gitSpec: object = { secretRef: { name: "git" } }) => ({
+    [`clusters/${name}/flux-system/kustomization.yaml`]: "resources: [components.yaml, sync.yaml]",
+    [`clusters/${name}/flux-system/components.yaml`]: joined(
+      manifest("Namespace", { name: "flux-system" }),
+      manifest("ConfigMap", inFluxSystem("help"), { data: { text: variable("var:=default") } }),
+    ),
+    [`clusters/${name}/flux-system/sync.yaml`]: joined(
+      source(gitSpec, "GitRepository").replace("name: greeter", "name: flux-system"),
+      fluxKustomization(
+        { path: `./clusters/${name}`, sourceRef: { kind: "GitRepository", name: "flux-system" } },
+        inFluxSystem("flux-system"),
+      ),
+    ),
+    [`clusters/${name}/base.yaml`]: fluxKustomization(
+      {
+        path: "./base",
+        targetNamespace: "kube-system",
+        decryption: { secretRef: { name: "key" } },
+        postBuild: { substitute: { CLUSTER: name } },
+      },
+      inFluxSystem("base"),
+    ),
+    "base/cilium.yaml": joined(
+      source(),
+      helmRelease({ values: { cluster: variable("CLUSTER") } }, { name: "cilium" }),
+    ),
+  });
+
+  test("starts Flux after the releases, from its own manifests", () => {
+    const { manifests, releases } = propose(cluster("main"), appsForNewCluster);
+    expect(releases.map(({ name }) => name)).toEqual(["cilium", "coredns"]);
+    expect(manifests).toMatchObject([
+      {
+        release: "kube-system/cilium",
+        createOnly: true,
+        objects: [
+          { kind: "Namespace" },
+          { data: { text: variable("var:=default") } },
+          { kind: "GitRepository" },
+          { kind: "Kustomization" },
+        ],
+      },
+    ]);
+  });
+
+  test("refers to the Secrets that Flux needs, or names them as missing", () => {
+    const { manifests, namespaces, notes } = propose({
+      ...cluster("main"),
+      "scripts/key.yaml": secret,
+    });
+    expect(manifests[0]?.objects.map(identityOf)).toEqual(["Secret/flux-system/key"]);
+    expect(namespaces.map(({ name }) => name)).toContain("flux-system");
+    expect(notes.filter((note) => note.includes("Secret"))).toEqual([
+      expect.stringContaining("the Secret flux-system/git to fetch the repository"),
+    ]);
+    expect(propose(cluster("main", {})).notes.filter((note) => note.includes("Secret"))).toEqual([
+      expect.stringContaining("the Secret flux-system/key to decrypt"),
+    ]);
+  });
+
+  test("with several clusters needs --flux-path, unless one has the cluster's name", () => {
+    const files = { ...cluster("main"), ...cluster("test") };
+    expect(() => propose(files)).toThrow("--flux-path ../clusters/main");
+    const chosen = propose(files, (root, name) => fluxApps(root, name, undefined, "clusters/test"));
+    expect(chosen.releases[0]?.values).toEqual({ cluster: "test" });
+    const named = propose({ ...files, ...cluster("home") });
+    expect(named.releases[0]?.values).toEqual({ cluster: "home" });
+  });
+});
+
+test("a FluxInstance's manifest and its pull secret are proposed", () => {
+  const { manifests, notes } = propose({
+    "cluster/instance.yaml": `apiVersion: fluxcd.controlplane.io/v1
+kind: FluxInstance
+metadata: { name: flux, namespace: flux-system }
+spec: { sync: { path: cluster, pullSecret: git } }`,
+  });
+  expect(manifests).toMatchObject([{ objects: [{ kind: "FluxInstance" }] }]);
+  expect(notes).toContainEqual(expect.stringContaining("the Secret flux-system/git to fetch"));
 });
 
 test("the cluster's name selects among several helmfiles", () => {

@@ -94,7 +94,7 @@ export function generateKustomization(
   const [written] = file ? readDocuments(repository.projectRoot, file) : [];
   const base = written ?? {
     ...flux,
-    path: join(folder, "kustomization.yaml"),
+    path: join(folder, "(generated)"),
     content: { resources: resources.map((each) => `./${relative(folder, each)}`) },
   };
   const components = listAt(spec, "components").flatMap((entry) => {

@@ -32,17 +32,21 @@ export function scopeOf(
     lookUp(name) {
       const value = valueAt(inline, name);
       if (value !== undefined) return { status: "set", value: String(value ?? "") };
-      // The last source that sets the variable wins.
-      let unseen: unknown;
-      for (const reference of references.toReversed()) {
-        const variable = readSource(repository, reference, name, find);
-        if (variable.status === "unseen") unseen ??= reference;
-        else if (variable.status === "set" && unseen) return mayBeOverridden(unseen);
-        else if (variable.status !== "unset") return variable;
-      }
-      return { status: unseen ? "unseen" : "unset" };
+      return lastValueIn(references, (reference) => readSource(repository, reference, name, find));
     },
   };
+}
+
+/** The last source that sets a variable wins. */
+function lastValueIn(references: unknown[], read: (reference: unknown) => Variable): Variable {
+  let unseen: unknown;
+  for (const reference of references.toReversed()) {
+    const variable = read(reference);
+    if (variable.status === "set" && unseen) return mayBeOverridden(unseen);
+    if (variable.status === "set" || variable.status === "unknown") return variable;
+    if (variable.status === "unseen") unseen ??= reference;
+  }
+  return { status: unseen ? "unseen" : "unset" };
 }
 
 const unknown = (reason: string): Variable => ({ status: "unknown", reason });

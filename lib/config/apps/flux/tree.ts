@@ -189,9 +189,9 @@ export class FluxTree {
       const found = paths.flatMap((path) => this.#readAlone(path, kind)).filter(matches);
       return { found, failures: [] };
     }
-    // A patch that replaces all annotations erases an object's origin.
+    // After a patch that replaces all annotations, an object's origin is the patch's kustomization.
     const mayComeFrom = ({ path, yaml }: BuiltObject) =>
-      paths.includes(path) || !yaml.includes("config.kubernetes.io/origin:");
+      paths.includes(path) || yaml.includes("configuredIn:");
     return this.search((sync) =>
       paths.some((path) => sync.files.has(path))
         ? sync.objects(kind, mayComeFrom).filter(matches)

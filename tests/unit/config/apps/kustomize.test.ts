@@ -1,5 +1,5 @@
 /** Checks what kubectl is given. The end-to-end tests check what the real one makes of it. */
-import { existsSync, symlinkSync } from "node:fs";
+import { existsSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { writeScript } from "../../../../lab/shell.ts";
@@ -7,7 +7,7 @@ import { buildManifests } from "../../../../lib/config/apps/kustomize.ts";
 import { readApps } from "../../../../lib/config/apps/read.ts";
 import { valueAt } from "../../../../lib/util/yaml.ts";
 import { project } from "../../../project.ts";
-import { app, fluxKustomization, fluxProject, helmRelease, variable } from "./flux/fixtures.ts";
+import { app, fluxKustomization, fluxProject } from "./flux/fixtures.ts";
 
 /** Prints an object with its arguments, its environment and the files that it was given. */
 const reportInput = `
@@ -19,6 +19,7 @@ function useKubectl(script: string): void {
   const folder = project();
   writeScript(join(folder, "kubectl"), [script]);
   vi.stubEnv("PATH", `${folder}:${process.env.PATH}`);
+  vi.stubEnv("XDG_CACHE_HOME", folder);
   vi.stubEnv("SOPS_AGE_KEY", "canary");
   onTestFinished(() => void vi.unstubAllEnvs());
 }
@@ -111,17 +112,24 @@ test("kustomize's errors name the original files", () => {
   );
 });
 
-test("a ConfigMap that is generated for a Flux variable is confined too", () => {
-  const outside = join(project(), "schematic.yaml");
+test("a Flux Kustomization's build is confined too", () => {
   const root = fluxProject({
     "talos/apps/tools/greeter/release.yaml": `helmRelease: ../${app}/helmrelease.yaml`,
-    [`${app}/helmrelease.yaml`]: helmRelease({ values: { leak: variable("A") } }),
-    "sync.yaml": fluxKustomization({
-      postBuild: { substituteFrom: [{ kind: "ConfigMap", name: "vars" }] },
-    }),
-    // Up to the second "=", the path leads outside. As a whole, it does not.
-    "kustomization.yaml": `configMapGenerator: [{ name: vars, files: [A=link=/../a] }]`,
+    "cluster/sync.yaml": fluxKustomization({ components: ["link"] }),
   });
-  symlinkSync(outside, join(root, "../link"));
-  expect(() => readApps(root, "apps")).toThrow("link=/../a does not exist");
+  symlinkSync(project({ "kustomization.yaml": "kind: Component" }), join(root, "..", app, "link"));
+  expect(() => readApps(root, "apps")).toThrow("link leads outside the git repository");
+});
+
+test("kustomize runs again only if its input changes, or its output has a plain Secret", () => {
+  const root = project({ "app/kustomization.yaml": "{ namePrefix: a-, resources: [a.yaml] }" });
+  const log = join(root, "log");
+  useKubectl(`echo >> ${log}; cat "$2"/phoebe-*`);
+  vi.stubEnv("XDG_CACHE_HOME", join(root, "cache"));
+  const countRuns = (kind: string) => {
+    writeFileSync(join(root, "app/a.yaml"), `kind: ${kind}\n`);
+    expect(buildManifests(root, join(root, "app")).objects).toMatchObject([{ content: { kind } }]);
+    return statSync(log).size;
+  };
+  expect(["One", "One", "Two", "Secret", "Secret"].map(countRuns)).toEqual([1, 1, 2, 3, 4]);
 });

@@ -58,7 +58,7 @@ resources: [../../../../../bootstrap/secrets]
 patches: [{ path: patch.yaml, target: { kind: Secret } }]
 configMapGenerator: [{ name: a, files: [a=patch.yaml] }]
 transformers: [labels.yaml]`,
-  "talos/apps/kube-system/cilium/after/patch.yaml": "[{ op: add, path: /type, value: Opaque }]",
+  "talos/apps/kube-system/cilium/after/patch.yaml": "- { op: add, path: /type, value: Opaque }",
   "talos/apps/kube-system/cilium/after/labels.yaml": `
 { apiVersion: builtin, kind: LabelTransformer, metadata: { name: a }, labels: { a: b } }`,
   "talos/apps/tools/greeter/release.yaml": `
@@ -87,7 +87,7 @@ spec:
   kustomize:
     patches:
       - target: { kind: Kustomization }
-        patch: "[{ op: add, path: /spec/wait, value: true }]"`,
+        patch: "- { op: add, path: /spec/wait, value: true }"`,
   "cluster/apps.yaml": `
 apiVersion: kustomize.toolkit.fluxcd.io/v1
 kind: Kustomization
@@ -95,13 +95,14 @@ metadata: { name: apps, namespace: flux-system }
 spec:
   path: ./apps
   sourceRef: { kind: GitRepository, name: flux-system }
-  components: [../common]
+  components: [../absent]
+  ignoreMissingComponents: true
   postBuild:
     substitute: { SIZE: "2" }
     substituteFrom: [{ kind: ConfigMap, name: settings }, { kind: Secret, name: key }]
   patches:
     - target: { kind: HelmRelease, name: greeter, labelSelector: "tier in (a, b)" }
-      patch: "{ kind: HelmRelease, metadata: { name: _ }, spec: { install: { crds: Create } } }"`,
+      patch: "- { op: add, path: /spec/install/crds, value: Create }"`,
   "cluster/settings.yaml": `
 apiVersion: v1
 kind: ConfigMap
@@ -119,9 +120,12 @@ images: [{ name: other, newTag: a }]
 patches: [{ path: interval.yaml }]
 replacements:
   - source: { kind: Namespace }
-    targets: [{ select: { kind: HelmRelease }, fieldPaths: [metadata.annotations.a] }]`,
+    targets: [{ select: { kind: HelmRelease }, fieldPaths: [spec.a], options: { create: true } }]`,
   "apps/tools/interval.yaml": `
-{ kind: HelmRelease, metadata: { name: monitor }, spec: { interval: 1h } }`,
+apiVersion: helm.toolkit.fluxcd.io/v2
+kind: HelmRelease
+metadata: { name: monitor }
+spec: { interval: 1h }`,
   "apps/tools/monitor.yaml": `
 apiVersion: helm.toolkit.fluxcd.io/v2
 kind: HelmRelease
@@ -129,9 +133,13 @@ metadata: { name: monitor }
 spec:
   chart: { spec: { chart: monitor, version: 1.0.0, sourceRef: { kind: HelmRepository, name: a } } }
 ---
-{ kind: HelmRepository, metadata: { name: a }, spec: { url: "https://helm.example" } }`,
+apiVersion: source.toolkit.fluxcd.io/v1
+kind: HelmRepository
+metadata: { name: a }
+spec: { url: "https://helm.example" }`,
   "apps/tools/greeter/kustomization.yaml": `
 resources: [release.yaml]
+generatorOptions: { disableNameSuffixHash: true }
 configMapGenerator: [{ name: values, files: [values.yaml], literals: ["more={ a: 1 }"] }]`,
   "apps/tools/greeter/values.yaml": `host: "${variable("DOMAIN")}"`,
   "apps/tools/greeter/release.yaml": `
@@ -148,6 +156,7 @@ spec:
     - { kind: ConfigMap, name: values }
     - { kind: ConfigMap, name: values, valuesKey: more, optional: true }
 ---
+apiVersion: source.toolkit.fluxcd.io/v1
 kind: OCIRepository
 metadata: { name: greeter }
 spec: { url: "oci://registry.example/greeter", ref: { tag: 1.2.3 } }`,

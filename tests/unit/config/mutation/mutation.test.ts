@@ -26,11 +26,11 @@ async function load(root: string) {
   return readStack(root, file, settings);
 }
 
-/** Creates the repository. Its kubectl builds nothing, and its Pulumi has no backend. */
+/** Creates the repository. Its Pulumi has no backend. */
 function createRepository(): string {
   const repository = project({ ...original, "apps/kube-system/cilium/release.yaml": undefined });
   git(repository, "init", "--quiet");
-  writeScript(join(repository, "bin/kubectl"), []);
+  vi.stubEnv("XDG_CACHE_HOME", join(repository, ".cache"));
   writeScript(join(repository, "bin/pulumi"), ["exit 1"]);
   vi.stubEnv("PATH", `${join(repository, "bin")}:${process.env.PATH}`);
   onTestFinished(() => void vi.unstubAllEnvs());

@@ -21,6 +21,7 @@ export const helmRelease = (spec: object = {}, metadata: object = {}) =>
 /** Returns the YAML of a source called "greeter". */
 export const source = (spec: object = {}, kind = "OCIRepository") =>
   stringify({
+    apiVersion: "source.toolkit.fluxcd.io/v1",
     kind,
     metadata: { name: "greeter" },
     spec: { url: "oci://registry.example/charts/greeter", ref: { tag: "1.2.3" }, ...spec },
@@ -34,6 +35,13 @@ export const fluxKustomization = (spec: object = {}, metadata: object = {}) =>
     metadata: { name: "sync", ...metadata },
     spec: { path: `./${app}`, sourceRef: { name: "flux-system" }, ...spec },
   });
+
+/** Returns the YAML of a core object such as a ConfigMap. */
+export const manifest = (kind: string, metadata: object, rest: object = {}) =>
+  stringify({ apiVersion: "v1", kind, metadata, ...rest });
+
+/** Joins documents into one file. */
+export const joined = (...documents: string[]) => documents.join("---\n");
 
 /** Returns a reference to a post-build variable. */
 export const variable = (expression: string) => `\${${expression}}`;

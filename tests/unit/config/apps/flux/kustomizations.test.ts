@@ -1,7 +1,7 @@
 /**
- * Tests how Flux Kustomizations affect a HelmRelease's values. phoebe refuses a release if it
- * cannot tell what Flux would install. By default, `fluxKustomization` is named "sync" and applies
- * `app`, the HelmRelease's folder. `variable("A")` returns `${A}`.
+ * Tests that a HelmRelease is read as Flux's Kustomizations build it, or is refused. By default,
+ * Flux starts in `cluster/`. Its Kustomization "parent" applies `flux/`, where "sync" applies `app`,
+ * the folder of the HelmRelease and its source. `variable("A")` returns `${A}`.
  */
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
@@ -12,339 +12,425 @@ import {
   fluxKustomization,
   fluxProject,
   helmRelease,
+  joined,
+  manifest,
+  source,
   variable,
 } from "./fixtures.ts";
 
 const helmReleasePath = `${app}/helmrelease.yaml`;
-const appKs = "flux/apps/ks.yaml";
-const parentKs = "flux/root/ks.yaml";
-// phoebe's release.yaml and its content, which points to the HelmRelease.
 const releaseFilePath = "talos/apps/tools/greeter/release.yaml";
 const releaseFileText = `helmRelease: ../${helmReleasePath}\n`;
-const release = helmRelease({ values: { a: variable("A:=default") }, install: { crds: "Skip" } });
+const unsubstituted = variable("A:=default");
+
+const kustomization = (name: string, spec: object) =>
+  fluxKustomization(spec, { name, namespace: "flux-system" });
+const withSync = (spec: object = {}) => ({ "flux/sync.yaml": kustomization("sync", spec) });
+const withParent = (spec: object = {}) => ({
+  "cluster/parent.yaml": kustomization("parent", { path: "./flux", ...spec }),
+});
+const withValues = (values: object) => ({ [helmReleasePath]: helmRelease({ values }) });
 
 const read = (files: Files) =>
   readApps(
-    fluxProject({ [releaseFilePath]: releaseFileText, [helmReleasePath]: release, ...files }),
+    fluxProject({
+      [releaseFilePath]: releaseFileText,
+      "apps/tools/sources.yaml": undefined,
+      [`${app}/source.yaml`]: source(),
+      ...withValues({ a: unsubstituted }),
+      ...withSync(),
+      ...withParent(),
+      ...files,
+    }),
     "apps",
   );
 const readValue = (files: Files) => read(files).releases[0]?.values.a;
-const manifest = (kind: string, name: string, rest: object) =>
-  stringify({ kind, metadata: { name }, ...rest });
-// These two build parts of a Flux Kustomization's spec.
+
+// These build parts of a Flux Kustomization's spec.
 const substituting = (substitute: object) => ({ postBuild: { substitute } });
-const patching = (kind: string, patch: unknown, target = {}) => ({
-  patches: [{ target: { kind, ...target }, patch: stringify(patch) }],
+const substitutingFrom = (...substituteFrom: object[]) => ({ postBuild: { substituteFrom } });
+const patching = (kind: string, spec: object, target = {}) => ({
+  patches: [
+    { target: { kind, ...target }, patch: stringify({ kind, metadata: { name: "_" }, spec }) },
+  ],
 });
-const withParent = (spec: object) => ({
-  [parentKs]: fluxKustomization({ path: "flux/apps", ...spec }),
-});
+const patchingValue = (a: string) => patching("HelmRelease", { values: { a } });
+const listing = (rest: object) =>
+  stringify({ resources: ["helmrelease.yaml", "source.yaml"], ...rest });
+
 const secret = { kind: "Secret", name: "private" };
-const valuesPatch = { spec: { values: { a: "patched" } } };
+const configMap = { kind: "ConfigMap", name: "vars" };
+const vars = (A: string, namespace = "flux-system") =>
+  manifest("ConfigMap", { name: "vars", namespace }, { data: { A } });
 
-describe("a variable from substituteFrom", () => {
-  const configMap = { kind: "ConfigMap", name: "vars" };
-  const substitutingFrom = (substituteFrom: object[], substitute = {}) => ({
-    [appKs]: fluxKustomization({ postBuild: { substituteFrom, substitute } }),
-    "vars.yaml": manifest("ConfigMap", "vars", { data: { A: "public" } }),
-  });
-  const otherKeys = { "secret.yaml": manifest("Secret", "private", { data: { B: "b" } }) };
-  const external = manifest("ExternalSecret", "a", { spec: { target: { name: "private" } } });
-  const encrypted = manifest("ConfigMap", "vars", { data: { A: "ENC[AES256_GCM,data:a]" } });
-
+describe("the release gets what kustomize builds", () => {
   test.each<[string, Files]>([
-    ["a later Secret is missing", {}],
     [
-      "a later ConfigMap is missing",
-      substitutingFrom([configMap, { ...configMap, name: "other" }]),
+      "a kustomization file's patch",
+      { [`${app}/kustomization.yaml`]: listing(patchingValue("b")) },
     ],
-    ["an ExternalSecret fills a later Secret", { ...otherKeys, "external.yaml": external }],
-    ["it is encrypted", { ...substitutingFrom([configMap]), "vars.yaml": encrypted }],
-  ])("is refused if %s", (_, files) => {
-    expect(() => read({ ...substitutingFrom([configMap, secret]), ...files })).toThrow(
-      /helmrelease.yaml:10: .*(overridden|encrypted).*substitute: \{ A:/,
+    [
+      "Flux's patch, which follows the file's",
+      {
+        [`${app}/kustomization.yaml`]: listing(patchingValue("x")),
+        ...withSync(patchingValue("b")),
+      },
+    ],
+    [
+      "a component",
+      {
+        ...withSync({ components: ["../shared", "../absent"], ignoreMissingComponents: true }),
+        [`${app}/../shared/kustomization.yaml`]: stringify({
+          kind: "Component",
+          ...patchingValue("b"),
+        }),
+      },
+    ],
+    [
+      "a patch that the parent passes down",
+      withParent(patching("Kustomization", patchingValue("b"))),
+    ],
+    [
+      "a path that the parent patches",
+      {
+        ...withSync({ path: "./absent", ...patchingValue("b") }),
+        ...withParent(patching("Kustomization", { path: app })),
+      },
+    ],
+    [
+      "a path with the parent's variable",
+      {
+        ...withSync({ path: variable("P"), ...patchingValue("b") }),
+        ...withParent(substituting({ P: app })),
+      },
+    ],
+    [
+      "a patch that erases the annotations",
+      withSync({
+        patches: [
+          {
+            target: { kind: "HelmRelease" },
+            patch: stringify([
+              { op: "add", path: "/metadata/annotations", value: {} },
+              { op: "add", path: "/spec/values/a", value: "b" },
+            ]),
+          },
+        ],
+      }),
+    ],
+    [
+      "a generated ConfigMap that an overlay replaces",
+      {
+        [helmReleasePath]: helmRelease({ valuesFrom: [{ kind: "ConfigMap", name: "values" }] }),
+        [`${app}/kustomization.yaml`]: listing({
+          configMapGenerator: [{ name: "values", literals: ["values.yaml=a: x"] }],
+          configurations: ["names.yaml"],
+        }),
+        [`${app}/names.yaml`]: `nameReference:
+          - { kind: ConfigMap, fieldSpecs: [{ kind: HelmRelease, path: spec/valuesFrom/name }] }`,
+        "overlay/kustomization.yaml": stringify({
+          resources: [`../${app}`],
+          configMapGenerator: [
+            { name: "values", behavior: "replace", literals: ["values.yaml=a: b"] },
+          ],
+        }),
+        ...withSync({ path: "overlay" }),
+      },
+    ],
+    [
+      "a FluxInstance's patch",
+      {
+        "instance.yaml": stringify({
+          instance: {
+            sync: { path: "cluster" },
+            kustomize: patching(
+              "Kustomization",
+              patching("Kustomization", patching("Kustomization", patchingValue("b"))),
+            ),
+          },
+        }),
+      },
+    ],
+    [
+      "a patch that flux bootstrap's root applies to itself",
+      {
+        "cluster/flux-system/sync.yaml": kustomization("flux-system", { path: "./cluster" }),
+        "cluster/flux-system/kustomization.yaml": stringify({
+          resources: ["sync.yaml"],
+          ...patching(
+            "Kustomization",
+            patching("Kustomization", patching("Kustomization", patchingValue("b")), {
+              name: "parent",
+            }),
+          ),
+        }),
+      },
+    ],
+  ])("with %s", (_, files) => {
+    expect(readValue(files)).toBe("b");
+  });
+
+  test("with targetNamespace, images, and a patched source and install options", () => {
+    const { releases } = read({
+      ...withValues({ containers: [{ image: "shell:1" }] }),
+      [`${app}/kustomization.yaml`]: listing({
+        namespace: "other",
+        images: [{ name: "shell", newName: "mirror/shell", newTag: "2" }],
+      }),
+      ...withSync({
+        targetNamespace: "tools",
+        images: [{ name: "shell", newTag: "3" }],
+        patches: [
+          ...patching("OCIRepository", { ref: { tag: "2.0.0" } }).patches,
+          ...patching("HelmRelease", { timeout: "2m", install: { disableHooks: true } }).patches,
+        ],
+      }),
+    });
+    expect(releases).toMatchObject([
+      {
+        version: "2.0.0",
+        timeout: 120,
+        options: { skipHooks: true },
+        values: { containers: [{ image: "mirror/shell:3" }] },
+      },
+    ]);
+  });
+
+  test("without the files that .sourceignore lists", () => {
+    const files = {
+      [`${app}/notes/a.yaml`]: "not: a manifest",
+      ".sourceignore": "/*\n!/apps\n!/cluster\n!/flux\nnotes/\n",
+    };
+    expect(readValue(files)).toBe(unsubstituted);
+  });
+});
+
+describe("a variable", () => {
+  const fromBoth = {
+    ...withSync(substitutingFrom(configMap, secret)),
+    "flux/vars.yaml": vars("b"),
+  };
+  const withSecret = (data: object) => ({
+    "flux/secret.yaml": manifest("Secret", { name: "private" }, { data }),
+  });
+
+  test.each<[string, Files, unknown]>([
+    ["stays if Flux has none", withSync({ postBuild: {} }), unsubstituted],
+    ["gets its default", withSync({ postBuild: { substituteStrategy: "Always" } }), "default"],
+    ["gets YAML's type, and loses line breaks", withSync(substituting({ A: "1\n2" })), 12],
+    [
+      "is passed on by the parent",
+      { ...withSync(substituting({ A: variable("B") })), ...withParent(substituting({ B: "b" })) },
+      "b",
+    ],
+    [
+      "comes from a patched ConfigMap that a sibling applies",
+      {
+        ...withSync(substitutingFrom(secret, configMap)),
+        "settings/vars.yaml": vars("x"),
+        "flux/settings.yaml": kustomization("settings", {
+          path: "settings",
+          patches: [{ patch: vars("b") }],
+        }),
+      },
+      "b",
+    ],
+    [
+      "comes from the Kustomization's own namespace",
+      {
+        ...withSync(substitutingFrom(configMap)),
+        "flux/a.yaml": vars("x", "other"),
+        "cluster/b.yaml": vars("b"),
+      },
+      "b",
+    ],
+    ["is not in the later Secret", { ...fromBoth, ...withSecret({ B: "eA==" }) }, "b"],
+    [
+      "is set in release.yaml",
+      { ...fromBoth, [releaseFilePath]: `${releaseFileText}substitute: { A: own }` },
+      "own",
+    ],
+    [
+      "of the parent is set in flux.yaml",
+      {
+        ...withSync(patchingValue(variable("B"))),
+        ...withParent(substitutingFrom(secret)),
+        "talos/apps/flux.yaml": "substitute: { B: b }",
+      },
+      "b",
+    ],
+  ])("%s", (_, files, expected) => {
+    expect(readValue(files)).toBe(expected);
+  });
+
+  const external = stringify({
+    apiVersion: "external-secrets.io/v1",
+    kind: "ExternalSecret",
+    metadata: { name: "private" },
+  });
+  test.each<[string, Files, string]>([
+    ["a later Secret is missing", {}, "may be overridden"],
+    [
+      "an ExternalSecret fills it",
+      { ...withSecret({}), "flux/a.yaml": external },
+      "may be overridden",
+    ],
+    ["a Secret has it", withSecret({ A: "eA==" }), "comes from the Secret"],
+    ["it is encrypted", { "flux/vars.yaml": vars("ENC[AES256_GCM,data:a]") }, "is encrypted"],
+    ["only another namespace has it", { "flux/vars.yaml": vars("x", "other") }, "flux/vars.yaml:1"],
+  ])("is refused if %s", (_, files, reason) => {
+    expect(() => read({ ...fromBoth, ...files })).toThrow(
+      new RegExp(`helmrelease.yaml:10: .*${reason}.*substitute: \\{ A:`),
     );
   });
 
-  test.each<[string, Files, string]>([
-    ["the missing source is earlier", substitutingFrom([secret, configMap]), "public"],
-    ["the later Secret has other keys", otherKeys, "public"],
-    [
-      "postBuild.substitute sets it",
-      substitutingFrom([configMap, secret], { A: "inline" }),
-      "inline",
-    ],
-    [
-      "release.yaml sets it",
-      { [releaseFilePath]: `${releaseFileText}substitute: { A: own }` },
-      "own",
-    ],
-  ])("is known if %s", (_, files, expected) => {
-    expect(readValue({ ...substitutingFrom([configMap, secret]), ...files })).toBe(expected);
+  test("that the parent does not know is not filled in by the child", () => {
+    const files = {
+      ...withSync({ ...patchingValue(variable("B")), ...substituting({ B: "child" }) }),
+      ...withParent(substitutingFrom(secret)),
+    };
+    expect(() => read(files)).toThrow(/flux\/sync.yaml:\d+: \$\{B\}: has no value.*flux.yaml/);
   });
 
   test("gets its default with a warning if the only source is missing", () => {
-    expect(read(substitutingFrom([secret]))).toMatchObject({
+    expect(read(withSync(substitutingFrom(secret)))).toMatchObject({
       releases: [{ values: { a: "default" } }],
       warnings: [expect.stringContaining("gets its default")],
     });
   });
 });
 
-describe("the namespace of a substituteFrom source", () => {
-  const vars = (namespace: string, kind = "ConfigMap", data: object = { A: namespace }) =>
-    stringify({ kind, metadata: { name: "vars", namespace }, data });
-  const kustomizationIn = (namespace?: string, kind = "ConfigMap") =>
-    fluxKustomization({ postBuild: { substituteFrom: [{ kind, name: "vars" }] } }, { namespace });
-  const near = "flux/apps/vars.yaml";
-  // The Kustomization is in the namespace "own". Each ConfigMap sets A to its namespace.
-  const files = { [appKs]: kustomizationIn("own"), [near]: vars("other"), "far.yaml": vars("own") };
-  const withKustomizeFile = (rest: object) => ({
-    [appKs]: kustomizationIn("other"),
-    "flux/apps/kustomization.yaml": stringify({ resources: ["ks.yaml"], ...rest }),
-    "flux/vars.yaml": vars("other"),
-  });
-  const move = [{ op: "replace", path: "/metadata/namespace", value: "own" }];
-
-  test.each<[string, Files]>([
-    ["another namespace's source is in a nearer folder", {}],
-    [
-      "another namespace's source is in the same file",
-      { [appKs]: `${kustomizationIn("own")}---\n${vars("other")}` },
-    ],
-    ["kustomize sets it", withKustomizeFile({ namespace: "own" })],
-  ])("is the Kustomization's if %s", (_, overrides) => {
-    expect(readValue({ ...files, ...overrides })).toBe("own");
-  });
-
-  test.each<[string, Files, string]>([
-    ["only another namespace has the source", { "far.yaml": undefined }, "but Flux reads own/vars"],
-    ["the Kustomization declares none", { [appKs]: kustomizationIn() }, "different values"],
-    ["it is a variable", { [appKs]: kustomizationIn(variable("N")) }, "different values"],
-    ["it is patched", withKustomizeFile(patching("Kustomization", move)), "different values"],
-    [
-      "only its Secret has the variable",
-      {
-        [appKs]: kustomizationIn("own", "Secret"),
-        [near]: vars("other", "Secret", {}),
-        "far.yaml": vars("own", "Secret"),
+describe("an ArtifactGenerator", () => {
+  const withArtifact = (path: string, ...copy: object[]) => ({
+    ...withSync({
+      path,
+      sourceRef: { kind: "ExternalArtifact", name: "part" },
+      ...substituting({ A: "b" }),
+    }),
+    "cluster/artifacts.yaml": stringify({
+      apiVersion: "source.extensions.fluxcd.io/v1beta1",
+      kind: "ArtifactGenerator",
+      metadata: { name: "split", namespace: "flux-system" },
+      spec: {
+        sources: [{ alias: "git", kind: "GitRepository", name: "flux-system" }],
+        artifacts: [{ name: "part", copy }],
       },
-      "comes from the Secret",
-    ],
-  ])("causes a refusal if %s", (_, overrides, reason) => {
-    expect(() => read({ ...files, ...overrides })).toThrow(
-      new RegExp(`helmrelease.yaml:10: .*${reason}.*Add substitute`),
-    );
+    }),
   });
-});
-
-describe("a Kustomization's path", () => {
-  const withUnsetPath = {
-    [appKs]: fluxKustomization({ path: "unset", ...substituting({ A: "set" }) }),
-  };
-  const patchingPath = (path: string) => patching("Kustomization", { spec: { path } });
-  const jsonPatchingPath = (rest: object) =>
-    patching("Kustomization", [{ path: "/spec/path", ...rest }]);
-  const overlay = (rest: object) => ({
-    "flux/apps/kustomization.yaml": stringify({ resources: ["ks.yaml"], ...rest }),
-  });
-  const replacements = [{ targets: [{ select: { name: "sync" }, fieldPaths: ["spec.path"] }] }];
-  const instance = { sync: { path: "unset" }, kustomize: patchingPath(app) };
-  const withClusterFolder = (path: string) => ({
-    "talos/apps/flux.yaml": `cluster: ../${path}`,
-    [`${path}/empty.yaml`]: "",
-  });
-
-  test.each<[string, Files]>([
-    ["a parent's patch", withParent(patchingPath(app))],
-    [
-      "a patch in this cluster",
-      { ...withParent(patchingPath(app)), ...withClusterFolder("flux/root") },
-    ],
-    ["a JSON patch", overlay(jsonPatchingPath({ op: "replace", value: app }))],
-    [
-      "a patch file",
-      {
-        ...overlay({ patches: [{ path: "patch.yaml" }] }),
-        "flux/apps/patch.yaml": manifest("Kustomization", "sync", { spec: { path: app } }),
-      },
-    ],
-    ["a nested patch", withParent(patching("Kustomization", { spec: patchingPath(app) }))],
-    ["a patch with a variable", withParent(patchingPath(`apps/${variable("P")}`))],
-    [
-      "a patch that leads to an overlay",
-      {
-        ...withParent(patchingPath("overlay")),
-        "overlay/kustomization.yaml": `resources: [../${helmReleasePath}]`,
-      },
-    ],
-    [
-      "a JSON patch's copy operation",
-      overlay(jsonPatchingPath({ op: "copy", from: "/metadata/name" })),
-    ],
-    ["a replacement", overlay({ replacements })],
-    ["a FluxInstance", { "instance.yaml": stringify({ instance }) }],
-  ])("is refused if it comes from %s", (_, files) => {
-    expect(() => read({ ...withUnsetPath, ...files })).toThrow(
-      /yaml:\d+.*\n.*changes the path of the Kustomization sync.*Write the path in/,
-    );
-  });
-
-  test.each<[string, Files]>([
-    ["leads elsewhere", withParent(patchingPath("elsewhere"))],
-    [
-      "is another cluster's",
-      { ...withParent(patchingPath(app)), ...withClusterFolder("flux/other") },
-    ],
-    ["is for another kind", withParent(patching("Terraform", { spec: { path: app } }))],
-    ["deletes the Kustomization", withParent(patching("Kustomization", { $patch: "delete" }))],
-    ["is invalid", overlay({ patches: [{ patch: "{" }] })],
-  ])("is ignored if its patch %s", (_, files) => {
-    expect(readValue({ ...withUnsetPath, ...files })).toBe("default");
-  });
-
-  test("is followed if the sourceRef is left to a patch", () => {
-    const spec = { sourceRef: undefined, ...substituting({ A: "set" }) };
-    expect(readValue({ [appKs]: fluxKustomization(spec) })).toBe("set");
-  });
-});
-
-describe("a variable in a Kustomization's path", () => {
-  const withPath = (path: string) => ({
-    [appKs]: fluxKustomization({ path, ...substituting({ A: "set" }) }),
-  });
+  const tools = { from: "@git/apps/tools/**", to: "@artifact/" };
 
   test.each([
-    [app, "set"],
-    ["elsewhere", "default"],
-  ])("is evaluated to %s", (P, expected) => {
-    expect(readValue({ ...withPath(variable("P")), ...withParent(substituting({ P })) })).toBe(
-      expected,
+    ["./greeter/app", tools],
+    ["./a/greeter/app", { from: "@git/apps/tools/greeter", to: "@artifact/a/" }],
+    ["./", { from: `@git/${app}/`, to: "@artifact/a/" }],
+  ])("is followed to %s through %j", (path, copy) => {
+    const files = { ...withArtifact(path, copy), [`${app}/kustomization.yaml`]: listing({}) };
+    expect(readValue(files)).toBe("b");
+  });
+
+  test.each<[string, object[]]>([
+    ["excludes files", [{ ...tools, exclude: ["*.md"] }]],
+    ["merges files", [{ ...tools, strategy: "Merge" }]],
+    ["copies one folder over another", [tools, { from: "@git/flux/**", to: "@artifact/" }]],
+    ["has a pattern", [{ ...tools, from: "@git/apps/*/greeter/**" }]],
+  ])("is refused if it %s", (_, copy) => {
+    expect(() => read(withArtifact("./greeter/app", ...copy))).toThrow(
+      /artifacts.yaml:\d+.*\n.*phoebe follows part only if/,
     );
   });
-
-  test.each(["P", "P:=other"])("is refused if %s is unknown", (expression) => {
-    const parent = withParent({ postBuild: { substituteFrom: [secret] } });
-    const files = { ...withPath(`apps/${variable(expression)}/app`), ...parent };
-    expect(() => read(files)).toThrow(/apps\/ks.yaml:6.*\n.*Write the path in full/);
-  });
-
-  test("is ignored if the path cannot lead to the release", () => {
-    expect(readValue(withPath(`apps/${variable("P")}/config`))).toBe("default");
-  });
 });
 
-test.each<[string, Files]>([
-  ["a variable in components", { [appKs]: fluxKustomization({ components: [variable("C")] }) }],
-  [
-    "a variable in a patch's target",
-    { [appKs]: fluxKustomization(patching("HelmRelease", valuesPatch, { name: variable("N") })) },
-  ],
-  [
-    "a patched path",
-    {
-      [appKs]: fluxKustomization(),
-      ...withParent(patching("Kustomization", { spec: { path: "a" } })),
-    },
-  ],
-])("%s is refused", (_, files) => {
-  expect(() => read(files)).toThrow("changes the HelmRelease");
-});
-
-describe("install options", () => {
-  const patched = (patch: unknown) => ({
-    [appKs]: fluxKustomization(patching("HelmRelease", patch)),
-  });
-  const noHooks = { spec: { timeout: "2m", install: { disableHooks: true } } };
-
-  test.each<[unknown, object]>([
-    [noHooks, { timeout: 120, options: { skipCrds: true, skipHooks: true } }],
-    [{ spec: { install: null } }, { options: { skipCrds: false } }],
-    [[{ op: "remove", path: "/spec/install/crds" }], { options: { skipCrds: false } }],
-    [
-      [{ op: "add", path: "/spec/install", value: { disableWait: true } }],
-      { options: { skipCrds: false, skipWait: true } },
-    ],
-  ])("follow the patch %j", (patch, expected) => {
-    expect(read(patched(patch)).releases).toMatchObject([expected]);
-  });
-
-  const replacements = [{ targets: [{ select: {}, fieldPaths: ["spec.install.crds"] }] }];
-  test.each<[string, Files]>([
-    ["are copied", patched([{ op: "copy", from: "/spec/upgrade", path: "/spec/install" }])],
-    ["are patched with a variable", patched({ spec: { install: { crds: variable("C") } } })],
-    [
-      "have an unknown variable",
-      { [helmReleasePath]: helmRelease({ install: { crds: variable("C") } }) },
-    ],
-    ["differ between clusters", { ...patched(noHooks), "other/ks.yaml": fluxKustomization() }],
-    [
-      "come from a patch that the parent replaces",
-      { ...patched(noHooks), ...withParent(patching("Kustomization", { spec: { patches: [] } })) },
-    ],
-    [
-      "come from a replacement",
-      {
-        [`${app}/kustomization.yaml`]: stringify({ resources: ["helmrelease.yaml"], replacements }),
-      },
-    ],
-  ])("are refused if they %s", (_, files) => {
-    expect(() => read(files)).toThrow(/yaml:\d+.*(changes the|different ways|has no value)/s);
-  });
-});
-
-// A target matches an object's original namespace ("default") or its current one ("inner").
-// kustomize sets "outer" only after it has applied the patch.
-test.each([
-  ["default", "patched"],
-  ["inn.*", "patched"],
-  ["outer", "original"],
-  ["other", "original"],
-])("a patch that targets the namespace %s results in the %s value", (namespace, expected) => {
-  const patches = patching(
-    "Kustomization",
-    { spec: substituting({ A: "patched" }) },
-    { namespace },
-  );
+describe("a repository with two clusters", () => {
   const files = {
-    "flux/apps/a/ks.yaml": fluxKustomization(substituting({ A: "original" })),
-    "flux/apps/a/kustomization.yaml": "{ namespace: inner, resources: [ks.yaml] }",
-    "flux/apps/kustomization.yaml": "{ namespace: outer, resources: [a] }",
+    ...withParent(patching("Kustomization", substituting({ A: "one" }))),
+    "second/sync.yaml": kustomization("sync", substituting({ A: "two" })),
   };
-  expect(readValue({ ...files, ...withParent(patches) })).toBe(expected);
+
+  test("needs the cluster's folder", () => {
+    expect(() => read(files)).toThrow("could start in ../cluster or ../second. Set cluster");
+  });
+
+  test.each([
+    ["cluster", "one"],
+    ["second", "two"],
+  ])("is read from %s", (folder, expected) => {
+    expect(readValue({ ...files, "talos/apps/flux.yaml": `cluster: ../${folder}` })).toBe(expected);
+  });
 });
 
-describe("a FluxInstance's patch", () => {
-  /** Returns a FluxInstance spec whose root Kustomization patches `spec` into its children. */
-  const passingDown = (spec: object, path = "flux/apps") => ({
-    sync: { path },
-    kustomize: patching("Kustomization", [
-      { op: "add", path: "/spec/patches", value: patching("Kustomization", { spec }).patches },
-    ]),
-  });
-  const instance = passingDown(patching("HelmRelease", valuesPatch));
-  const withFile = (text: string) => ({ [appKs]: fluxKustomization(), "instance.yaml": text });
+test.each<[string, Files, RegExp]>([
+  [
+    "a HelmRelease that nothing applies",
+    { [`${app}/kustomization.yaml`]: "resources: [source.yaml]" },
+    /no Flux Kustomization of this cluster applies that file/,
+  ],
+  [
+    "a path with an unknown variable",
+    { ...withSync({ path: variable("P:=other") }), ...withParent(substitutingFrom(secret)) },
+    /flux\/sync.yaml:7: \$\{P:=other\}/,
+  ],
+  [
+    "a patch whose target has an unknown variable",
+    {
+      ...withSync(patching("HelmRelease", { values: {} }, { name: variable("N") })),
+      ...withParent(substitutingFrom(secret)),
+    },
+    /flux\/sync.yaml:\d+: \$\{N\}/,
+  ],
+  [
+    "a source that is not this repository",
+    withSync({ sourceRef: { kind: "OCIRepository", name: "other" } }),
+    /no Flux Kustomization/,
+  ],
+  [
+    "a remote component",
+    { [`${app}/kustomization.yaml`]: listing({ components: ["https://a.example/b"] }) },
+    /flux\/sync.yaml:1: .*\n.*app\/kustomization.yaml:4.*\n.*is remote/,
+  ],
+  [
+    "a broken file in the same Kustomization",
+    { [`${app}/broken.yaml`]: "a: [" },
+    /Kustomization flux-system\/sync cannot be built.*app\/broken.yaml/s,
+  ],
+  ["a broken parent", { "flux/broken.yaml": "a: [" }, /flux-system\/parent cannot be built/],
+  [
+    "a release that two Kustomizations apply differently",
+    { "flux/twin.yaml": kustomization("twin", patchingValue("b")) },
+    /matches both/,
+  ],
+  [
+    "an error in the second document of a file",
+    { [`${app}/source.yaml`]: joined(vars("a"), source({ ref: { semver: "1.x" } })) },
+    /app\/source.yaml:16: /,
+  ],
+])("%s is refused", (_, files, message) => {
+  expect(() => read(files)).toThrow(message);
+});
 
-  test.each([
-    ["a manifest", manifest("FluxInstance", "flux", { spec: instance })],
-    ["a HelmRelease", helmRelease({ values: { instance } }, { name: "flux-instance" })],
-    ["a values file", stringify({ instance })],
-    ["a ConfigMap", manifest("ConfigMap", "a", { data: { values: stringify({ instance }) } })],
-  ])("in %s is refused if it changes values", (_, text) => {
-    expect(() => read(withFile(text))).toThrow(/instance.yaml:\d+.*\n.*changes the HelmRelease/);
+test("Kustomizations that have nothing to do with the release may be broken", () => {
+  const { releases, warnings } = read({
+    ...withParent(substitutingFrom(secret)),
+    "flux/others.yaml": joined(
+      kustomization("invalid", { path: "invalid" }),
+      kustomization("missing", { path: "missing" }),
+      kustomization("unknown", { path: variable("P") }),
+      kustomization("artifact", { sourceRef: { kind: "ExternalArtifact", name: "a" } }),
+    ),
+    "invalid/kustomization.yaml": "resources: [nested.yaml, missing.yaml]",
+    "invalid/nested.yaml": kustomization("nested", { path: "missing" }),
+    // A remote resource only adds objects.
+    [`${app}/kustomization.yaml`]: stringify({
+      resources: ["helmrelease.yaml", "source.yaml", "https://a.example/crds.yaml"],
+    }),
   });
+  expect([releases.length, warnings]).toEqual([1, []]);
+});
 
-  test.each([
-    ["flux/apps", "set"],
-    ["other", variable("A:=default")],
-  ])("sets variables only below its path %s", (path, expected) => {
-    const text = stringify({ instance: passingDown(substituting({ A: "set" }), path) });
-    expect(readValue(withFile(text))).toBe(expected);
-  });
-
-  test("is refused if a variable refers to itself", () => {
-    const text = stringify({ instance: passingDown(substituting({ A: variable("A") })) });
-    const files = { [appKs]: fluxKustomization(), [`${app}/instance.yaml`]: text };
-    expect(() => read(files)).toThrow("depends on another variable");
-  });
+test("a warning says that Flux syncs the project's folder", () => {
+  const files = {
+    "cluster/parent.yaml": undefined,
+    "flux/sync.yaml": kustomization("flux-system", { path: "./" }),
+    ".sourceignore": "/schematic.yaml\n/Pulumi.*\n/talsecret.yaml\n/patches\n/apps/kube-system\n",
+  };
+  expect(read(files).warnings).toEqual([expect.stringContaining("syncs this project's folder")]);
 });
