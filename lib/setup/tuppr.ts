@@ -2,7 +2,7 @@
 
 import { relative } from "node:path";
 import { kindOf } from "../config/apps/documents.ts";
-import { openRepository } from "../config/apps/flux/variables.ts";
+import { Repository } from "../config/apps/flux/repository.ts";
 import { compileCheck, type HealthCheck, healthCheckSchema } from "../config/health-checks.ts";
 import { type Problem, parseWith } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
@@ -20,7 +20,7 @@ export async function proposeHealthChecks(
   root: string,
   clusterName: string,
 ): Promise<{ healthChecks: HealthCheck[]; notes: Problem[] }> {
-  const repository = openRepository(root);
+  const repository = new Repository(root);
   const all = repository
     .search("tuppr.home-operations.com/", "healthChecks")
     .filter((document) => /^(Talos|Kubernetes)Upgrade$/.test(kindOf(document) ?? ""));

@@ -9,6 +9,7 @@ import { buildManifests } from "../../lib/config/apps/kustomize.ts";
 import { parseDocuments } from "../../lib/util/yaml.ts";
 import { project } from "../project.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
+import { importAndRebuild, layouts } from "./scenarios/flux-layouts.ts";
 
 const crd = (kind: string, properties = "") => `
 apiVersion: apiextensions.k8s.io/v1
@@ -148,6 +149,10 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
     await lab.run("helm", "install", "watcher", chart, "--namespace=tools", "--set=alarms=true");
   });
 });
+
+test.each(layouts)("a repository that uses %s is imported, and rebuilds its cluster", (_, layout) =>
+  importAndRebuild(layout),
+);
 
 test("kustomize builds the same objects from phoebe's copy as from the original files", () => {
   const folder = project({

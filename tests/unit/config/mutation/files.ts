@@ -55,6 +55,7 @@ items:
   - { apiVersion: v1, kind: Secret, metadata: { name: a, namespace: b }, data: { a: YQ== } }`,
   "talos/apps/kube-system/cilium/after/kustomization.yaml": `
 resources: [../../../../../bootstrap/secrets]
+nameSuffix: -copy
 patches: [{ path: patch.yaml, target: { kind: Secret } }]
 configMapGenerator: [{ name: a, files: [a=patch.yaml] }]
 transformers: [labels.yaml]`,
