@@ -26,6 +26,7 @@ import {
   requestFailed,
   unmet,
 } from "../rollout/observe/health.ts";
+import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
 import { findNode, isNodeReady, readyApiServer } from "../rollout/observe/kubernetes.ts";
 import { nodeObjectOf, type Observed, type ObservedNode } from "../rollout/observe/observe.ts";
 import { readNodeConditions } from "../rollout/observe/read-node.ts";
@@ -60,6 +61,8 @@ interface CheckedNode extends Omit<NodeStatus, "problems"> {
   readonly conditions: readonly Condition[];
   /** The failing components' own errors. */
   readonly causes?: readonly string[];
+  /** What `pulumi up` cannot change, and so does not affect the verdict. */
+  readonly notes?: readonly string[];
 }
 
 /** Adds health checks to a plan. Paused nodes do not affect the verdict. */
@@ -107,10 +110,10 @@ export async function readStatus(
     plan.kubernetesUpgrade !== undefined || differences.some(({ length }) => length > 0);
   return {
     verdict: isUnknown && !isOutage ? "unknown" : isDifferent ? "different" : "as declared",
-    nodes: nodes.map(({ conditions, causes = [], ...node }) => ({
+    nodes: nodes.map(({ conditions, causes = [], notes = [], ...node }) => ({
       ...node,
       kubernetes: isOutage ? "no API" : node.kubernetes,
-      problems: [...new Set([...messagesOf(conditions), ...causes])],
+      problems: [...new Set([...messagesOf(conditions), ...causes, ...notes])],
     })),
     // Each API server reports the problems that they share.
     problems: [...new Set(messagesOf(clusterConditions))],
@@ -157,7 +160,10 @@ async function readNodeStatus(
     };
   }
 
-  const own = await readNodeConditions(context, node, kubeNode);
+  const [own, otherDisk] = await Promise.all([
+    readNodeConditions(context, node, kubeNode),
+    findUndeclaredSystemDisk(context, node),
+  ]);
   const etcd = isControlPlane(node)
     ? await readEtcdState(context, node, membership, own)
     : undefined;
@@ -172,6 +178,7 @@ async function readNodeStatus(
       ...(etcd?.conditions ?? []),
     ],
     causes: failing(own).length > 0 ? await explainNode(context, node, [node.machineConfig]) : [],
+    notes: otherDisk ? [`Talos is on ${otherDisk}, but installDisk is ${node.installDisk}`] : [],
   };
 }
 

@@ -129,10 +129,14 @@ test("a rollout with a slow registry", async () => {
   for (const { name } of await lab.machines()) await lab.fault(name, "slow-pull");
   const pull = await measureSeconds(() => lab.talosctl(firstNode, "image", "pull", "example/a:1"));
   await lab.configure({ talosVersion: "v1.14.3" });
-  const slow = await measureSeconds(() => lab.up(fromPackage));
+  let output = "";
+  const slow = await measureSeconds(async () => {
+    output = (await lab.up(fromPackage)).text;
+  });
 
   report("one pull from a slow registry", `${pull.toFixed(1)} s`);
   report("4 nodes upgraded, fast registry", `${fast.toFixed(1)} s`);
   report("4 nodes upgraded, slow registry", `${slow.toFixed(1)} s`);
+  report("  the step preflight", `${/ preflight updated \(([\d.]+)s\)/.exec(output)?.[1]} s`);
   report("  pulls waited for (target: 1)", ((slow - fast) / pull).toFixed(2));
 });

@@ -182,7 +182,7 @@ describe("the firewall", () => {
     ["no rule for the Kubernetes API", rules({ api: null }), /^refused.*6443, at which phoebe/],
     ["no rule for the kubelet", rules({ kubelet: null }), /^warned.*10250/],
     ["no rule for the CNI", rules({ cni: null }), /^warned.*UDP port 8472/],
-    ["a rule for another subnet", [rule("e", 2380, [office])], /^warned.*admit c2 .*2380/],
+    ["a rule for another subnet", [rule("e", 2380, [office])], /^warned c1, c2, c3: .*2380/],
     [
       "two rules that each drop the other's subnet",
       [rule("a", 10250, [cluster]), rule("b", 10250, [office])],

@@ -181,3 +181,15 @@ test("the only etcd member's own error is quoted", async () => {
   expect([verdict, nodes[0]?.etcd]).toEqual(["different", "unhealthy"]);
   expect(nodes[0]?.problems).toContain("etcd: wal: crc mismatch");
 });
+
+test("a system disk that is not the declared one is named, without affecting the verdict", async () => {
+  const sim = await smallCluster();
+  sim.machine("w1").systemDisk = "mmcblk0";
+  expect(await statusOf(sim)).toMatchObject({
+    verdict: "as declared",
+    nodes: [
+      { problems: [] },
+      { problems: ["Talos is on /dev/mmcblk0, but installDisk is /dev/sda"] },
+    ],
+  });
+});

@@ -211,6 +211,8 @@ export interface TalosQueries {
   hardwareIds(address: string, state: "configured" | "maintenance"): Promise<HardwareIds>;
   /** Descriptions of the local physical disks, by WWID or serial number. */
   disks(address: string): Promise<Record<string, string>>;
+  /** The disk that Talos is installed on. Undefined if it runs from memory. */
+  systemDisk(address: string): Promise<Disk | undefined>;
   /** Lists the node's partitions. Rejects if Talos has not reported the STATE partition yet. */
   partitions(address: string): Promise<Partition[]>;
   /** The entries of a directory on the node. Undefined if it does not exist. */

@@ -235,6 +235,14 @@ export class Talosctl implements TalosClient {
     return describePhysicalDisks(disks);
   }
 
+  async systemDisk(address: string) {
+    const [[system], disks] = await Promise.all([
+      this.get<{ diskID?: string }>(address, "systemdisk"),
+      this.get<Disk>(address, "disks"),
+    ]);
+    return disks.find(({ metadata }) => metadata.id === system?.spec.diskID)?.spec;
+  }
+
   async partitions(address: string) {
     const partitions = readPartitions(await this.get(address, "volumestatus"));
     required(

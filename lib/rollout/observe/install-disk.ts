@@ -7,6 +7,8 @@ import {
   selectDisks,
 } from "../../machine-config/install-disk.ts";
 import type { ReadContext } from "../model/context.ts";
+import type { NodeSpec } from "../model/declared.ts";
+import { orUnknown } from "../model/wait.ts";
 
 /** A machine's disks, compared with its declaration. Disks are named by path, such as `/dev/sda`. */
 export interface InstallDisks {
@@ -49,7 +51,20 @@ export async function readInstallDisks(
     all,
     volumes,
     selected: await select(selector),
-    declared: await select(installDisk.startsWith("{") ? JSON.parse(installDisk) : installDisk),
+    declared: await select(selectorOf(installDisk)),
     talosOn: existing && `/dev/${existing.disk}`,
   };
+}
+
+const selectorOf = (installDisk: string): DiskSelector =>
+  installDisk.startsWith("{") ? JSON.parse(installDisk) : installDisk;
+
+/** Returns the path of a running node's system disk, if `installDisk` certainly is another. */
+export async function findUndeclaredSystemDisk(
+  { talos }: ReadContext,
+  { address, installDisk }: NodeSpec,
+): Promise<string | undefined> {
+  const disk = await orUnknown(talos.systemDisk(address));
+  const selected = disk && (await selectDisks(selectorOf(installDisk), [disk]));
+  return selected?.length === 0 ? disk?.dev_path : undefined;
 }

@@ -4,7 +4,7 @@
  * Only a port that is closed to everyone is refused. A rule that seems to leave a node out is a
  * warning, because the node may connect from an address that phoebe does not know.
  *
- * @see https://docs.siderolabs.com/talos/v1.14/networking/ingress-firewall
+ * @see https://docs.siderolabs.com/talos/v1.13/networking/ingress-firewall
  */
 
 import { isIPv6 } from "node:net";
@@ -87,9 +87,11 @@ export function checkFirewall(edit: ConfigEdit): Findings {
     ),
   ];
 
-  const describe = ({ need, owner, sources, isClosed }: (typeof blocked)[number]) => {
+  const describe = ({ need, owner, sources, isClosed, blocksAll }: (typeof blocked)[number]) => {
     const ports = `${formatPorts(need.ports)} (${need.purpose})`;
     if (isClosed) return `${owner} closes ${ports} to the other nodes. ${advice}`;
+    // The same words for each node make it one warning.
+    if (blocksAll) return `${owner} admits no other node's address to ${ports}. ${advice}`;
     const names = sources.map(({ node }) => `${node.hostname} (${node.address})`).join(", ");
     return `${owner} does not admit ${names} to ${ports}. ${advice}`;
   };
@@ -145,9 +147,12 @@ function findBlocked(
       source.isMember &&
       usesKubeSpan(before) === usesKubeSpan(target.config) &&
       (isClosed ? isClosedBy(before) : !admits(before, need, source));
-    const sources = candidates
-      .filter((source) => isAmong(need.to, target) && isAmong(need.from, source))
-      .filter((source) => !admits(target.config, need, source) && !wasBlocked(source));
+    const needy = candidates.filter(
+      (source) => isAmong(need.to, target) && isAmong(need.from, source),
+    );
+    const sources = needy.filter(
+      (source) => !admits(target.config, need, source) && !wasBlocked(source),
+    );
     if (sources.length === 0) return [];
 
     const isVital = {
@@ -156,7 +161,8 @@ function findBlocked(
       somewhere: all.every((other) => !isAmong(need.to, other) || isClosedBy(other.config)),
       never: false,
     }[need.vital ?? "never"];
-    return [{ need, sources, isClosed, isFatal: isClosed && isVital }];
+    const blocksAll = sources.length > 1 && sources.length === needy.length;
+    return [{ need, sources, isClosed, blocksAll, isFatal: isClosed && isVital }];
   });
 }
 

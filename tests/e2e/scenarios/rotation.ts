@@ -84,7 +84,7 @@ export async function rotateEncryptionKey(lab: Lab): Promise<void> {
 
   await step("replacing the encryption key at once is refused", async () => {
     putNewKeyInSecretsFile();
-    expect(await lab.expectUpFails()).toMatch(/Secrets are encrypted with a key/);
+    expect(await lab.expectUpFails()).toMatch(/that key is no longer declared/);
     writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(newKey, oldKey));
   });
 

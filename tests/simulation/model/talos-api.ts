@@ -152,6 +152,12 @@ class FakeTalosQueries implements TalosQueries {
     }));
   }
 
+  systemDisk(address: string) {
+    return this.query("systemDisk", address, ({ systemDisk }) => ({
+      dev_path: `/dev/${systemDisk}`,
+    }));
+  }
+
   partitions(address: string) {
     return this.query("partitions", address, status.partitionsOf);
   }
