@@ -23,6 +23,13 @@ export type Tally = (what: string) => void;
 export async function play(scenario: Scenario, tally: Tally = () => {}): Promise<void> {
   const sim = await start(scenario);
   if (scenario.hasHealthCheck) sim.stack.healthChecks = [backupCheck];
+  if (scenario.hasOldSkips) {
+    const gates = ["storage", "checks", "drain"] as const;
+    const skipGates = sim.stack.nodes.flatMap(({ hostname }) =>
+      gates.map((gate): Skip => `${gate}:${hostname}`),
+    );
+    sim.user.exported = { skipGates };
+  }
   if (scenario.hasUnknownDriver) sim.cluster.addons.driver = "new.example.com";
   for (const [index, round] of scenario.rounds.entries()) {
     const { error } = await playRound(sim, round, index + 1, tally);

@@ -128,6 +128,8 @@ export interface Scenario {
    * the lease, halt and etcd gates are left out, because they permit damage that lasts.
    */
   readonly followsAdvice?: boolean;
+  /** Whether skips from earlier repairs of all nodes are still exported. */
+  readonly hasOldSkips?: boolean;
   readonly rounds: readonly Round[];
   /** Whether the user finally declares the initial versions again. */
   readonly revertsAtEnd: boolean;
@@ -273,6 +275,7 @@ export const scenarios = record<Scenario>({
   hasHealthCheck: pick(false, false, true),
   hasUnknownDriver: pick(false, false, true),
   followsAdvice: fc.boolean(),
+  hasOldSkips: pick(false, false, false, true),
   rounds: fc.array(round, { minLength: 1, maxLength: 3 }),
   revertsAtEnd: fc.boolean(),
   seed: fc.noShrink(fc.nat(9999)),
