@@ -81,11 +81,12 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
   expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(
     machines.map(() => newer.talosVersion),
   );
-  // A kill between installation and reboot repeats the installation, so count downtimes instead.
+  // After a kill during its installation, a node reboots to show whether that had finished.
+  const onceOrTwice = expect.toBeOneOf([1, 2]);
   expect(
     machines.map(({ outages }) => outages.length),
-    "each node was down once",
-  ).toEqual([1, 1, 1, 1]);
+    "how often each node was down",
+  ).toEqual([onceOrTwice, 1, 1, onceOrTwice]);
   expect(overlappingDowntimes(machines)).toEqual([]);
   expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
   const versions = await lab.kubectl(

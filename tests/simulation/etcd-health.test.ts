@@ -1,5 +1,5 @@
 /** Which states of etcd forbid a reboot, an upgrade, a new member or a bootstrap. */
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import {
   converge,
   disruptionsOf,
@@ -13,6 +13,7 @@ import {
 } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
 import { noAnswer } from "./model/process.ts";
+import { FakeTalos } from "./model/talos-api.ts";
 import { Simulation } from "./simulation.ts";
 
 describe("a control plane node is not rebooted while another member", () => {
@@ -95,6 +96,9 @@ describe("one of two members", () => {
 
 describe("Talos's own quorum check before an upgrade", () => {
   async function forceFlagsOf(sim: Simulation): Promise<boolean[]> {
+    // Only the combined request has the flag. It is sent if talosctl cannot install separately.
+    const install = vi.spyOn(FakeTalos.prototype, "install").mockResolvedValue(false);
+    onTestFinished(() => install.mockRestore());
     const flags: boolean[] = [];
     rewriteTalos("upgrade", (_answer, _address, _image, { force }) => void flags.push(force));
     await converge(sim);
