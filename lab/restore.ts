@@ -4,6 +4,7 @@ import { disarmAlarms } from "../lib/operations/restore/resynchronize.ts";
 import { type VerifiedSnapshot, verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
 import { sendConfigOnce } from "../lib/rollout/actions/send-config.ts";
 import { declare } from "../lib/rollout/declare.ts";
+import { discardBaseline } from "../lib/rollout/gates/baseline.ts";
 import { isControlPlane, nameOf } from "../lib/rollout/model/declared.ts";
 import { waitFor } from "../lib/rollout/model/wait.ts";
 import { listItems, listNodes } from "../lib/rollout/observe/kubernetes.ts";
@@ -166,6 +167,8 @@ async function removePodsAndLeases(
     await deleteCollection(lab, `/api/v1/namespaces/${namespace}/pods?gracePeriodSeconds=0`);
   const leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
   await deleteCollection(lab, `${leases}?fieldSelector=metadata.name%3Dphoebe`);
+  // A snapshot that was taken during a rollout has its baseline, which describes the real machines.
+  await discardBaseline(lab.context);
 }
 
 function deleteCollection(lab: LabConnection, path: string): Promise<unknown> {

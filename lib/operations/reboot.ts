@@ -9,12 +9,14 @@ import {
   verifyNode,
   waitForReboot,
 } from "../rollout/actions/verify.ts";
+import { finishRollout, namingChangedNodes } from "../rollout/gates/baseline.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { trackNode } from "../rollout/model/events.ts";
 import { isUnverified } from "../rollout/model/node-state.ts";
 import { partsOf } from "../rollout/model/skips.ts";
 import { RolloutError, waitFor, waitUpTo } from "../rollout/model/wait.ts";
+import { readBaseline } from "../rollout/observe/baseline.ts";
 import { checkNodeAndSettings } from "../rollout/observe/check-node.ts";
 import { retryUnlessMet } from "../rollout/observe/health.ts";
 import { findNode, isNodeReady, listNodes, withApi } from "../rollout/observe/kubernetes.ts";
@@ -22,6 +24,7 @@ import { nodeObjectOf, observe } from "../rollout/observe/observe.ts";
 import { findPinRefusal } from "../rollout/observe/pin.ts";
 import { selectRebootVerification } from "../rollout/plan/change-verification.ts";
 import { describeWrongMachine, otherClusterMessage } from "../rollout/plan/identity.ts";
+import { toleranceOf } from "../rollout/plan/regressions.ts";
 import { RetryableError, UserError } from "../util/errors.ts";
 import { assertNonePaused } from "./wipe.ts";
 
@@ -69,11 +72,16 @@ export async function rebootNodes(
 
   // Unhealthy nodes go first: a reboot may fix them, and they would halt the other reboots.
   const first = selected.filter((node) => unhealthy.includes(node));
-  for (const node of new Set([...first, ...selected])) {
-    await trackNode(context, node.hostname, (tracked) =>
-      rebootNode(tracked, node, { peers, disruption: "reboot" }),
-    );
-  }
+  const runId = context.thisProcess.id;
+  await namingChangedNodes(context, async () => {
+    for (const node of new Set([...first, ...selected])) {
+      const batch = { id: `${runId}/${node.hostname}`, runId, revisions: {} };
+      await trackNode(context, node.hostname, (tracked) =>
+        rebootNode(tracked, node, { peers, batch, disruption: "reboot" }),
+      );
+    }
+    if (!skipsLease) await finishRollout(context, peers);
+  });
 }
 
 /**
@@ -82,6 +90,8 @@ export async function rebootNodes(
  */
 async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]) {
   const kubeNodes = await withApi(context, listNodes);
+  const baseline = await withApi(context, readBaseline);
+  const tolerates = toleranceOf(baseline?.faults ?? [], context.overrides);
   const unhealthy: NodeSpec[] = [];
   for (const node of nodes) {
     const kubeNode = findNode(kubeNodes, node);
@@ -90,7 +100,7 @@ async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]
       continue;
     }
     const seconds = context.cluster.nodeTimeoutSeconds / 2;
-    const check = async () => retryUnlessMet(await checkNodeAndSettings(context, node));
+    const check = async () => retryUnlessMet(await checkNodeAndSettings(context, node, tolerates));
     if (await waitUpTo(context, seconds, `${nameOf(node)} to be healthy`, check))
       await trackNode(
         context,
@@ -103,7 +113,7 @@ async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]
   return unhealthy;
 }
 
-interface RebootOptions extends Pick<ChangeTarget, "peers"> {
+interface RebootOptions extends Pick<ChangeTarget, "peers" | "batch"> {
   /** `resync` is a worker's reboot after an etcd restore, which skips the drain. */
   readonly disruption: "reboot" | "resync";
 }
@@ -112,11 +122,12 @@ interface RebootOptions extends Pick<ChangeTarget, "peers"> {
 export async function rebootNode(
   context: Context,
   node: NodeSpec,
-  { peers, disruption }: RebootOptions,
+  { peers, batch, disruption }: RebootOptions,
 ): Promise<void> {
-  const target = await waitFor(context, nameOf(node), () => readTarget(context, node, peers), {
+  const observed = await waitFor(context, nameOf(node), () => readTarget(context, node, peers), {
     hint: "To go on without it, set paused: true in its entry.",
   });
+  const target = { ...observed, batch };
   const { observedNode } = target;
   const bootId = observedNode.details?.bootId;
 
@@ -124,13 +135,16 @@ export async function rebootNode(
     context,
     target,
     { disruption, reboots: true, configs: [] },
-    async (recheckSafety) => {
+    async (recheckSafety, earlier) => {
       await persistActiveConfig(context, node);
       await sendReboot(context, node, bootId, recheckSafety);
       await waitForReboot(context, node, bootId);
       await assertSameImage(context, target);
       if (selectRebootVerification(beforeChangeOf(target), "nothing") !== "image-only")
-        await verifyNode(context, node, { config: observedNode.active });
+        await verifyNode(context, node, {
+          config: observedNode.active,
+          tolerates: toleranceOf(earlier, context.overrides),
+        });
     },
   );
   context.log(`${nameOf(node)} has rebooted`);

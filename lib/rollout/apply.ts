@@ -17,6 +17,7 @@ import { persistActiveConfig } from "./actions/send-config.ts";
 import { upgradeKubernetes } from "./actions/upgrade-kubernetes.ts";
 import { upgradeTalos } from "./actions/upgrade-talos.ts";
 import { assertComponentsStart, resumeVerification, verifyConfig } from "./actions/verify.ts";
+import { finishRollout, namingChangedNodes } from "./gates/baseline.ts";
 import { StalePlanError } from "./gates/gates.ts";
 import { takeSnapshot } from "./gates/snapshot.ts";
 import type { Context } from "./model/context.ts";
@@ -49,7 +50,8 @@ export function applyStep(
   passedApproval: Approval | undefined,
   previous: StepRecord | undefined,
 ): Promise<StepRecord> {
-  const run = (tracked: Context) => runStep(tracked, input, passedApproval, previous);
+  const run = (tracked: Context) =>
+    namingChangedNodes(tracked, () => runStep(tracked, input, passedApproval, previous));
   // The `repair` step fixes all unhealthy nodes, and reports the progress of each separately.
   if (input.kind === "repair") return run(context);
   return trackNode(context, "node" in input ? input.node.hostname : undefined, run, input.kind);
@@ -95,7 +97,12 @@ async function runStep(
     case "ready":
       if (approval?.blocked.length)
         throw new RolloutError(approval.blocked.map(formatFinding).join("\n"));
-      await awaitReadyNodes(context, input.nodes, input.expectsCni);
+      if (approval?.checksReadiness ?? true)
+        await awaitReadyNodes(context, input.nodes, input.expectsCni);
+      await finishRollout(
+        context,
+        input.nodes.filter(({ paused }) => !paused),
+      );
       break;
     case "backup":
       context.report({ type: "phase", phase: "backing up" });
@@ -146,8 +153,9 @@ async function repairNodes(
   const repairNext = async () => {
     const hostname = queue.shift()?.hostname;
     const node = input.nodes.find((declared) => declared.hostname === hostname);
-    if (!node) return;
-    const step = { ...input, node, approval, afterInstall };
+    if (!node || !approval) return;
+    const batch = { ...approval.batch, id: `${approval.batch.id}/${hostname}` };
+    const step = { ...input, node, approval: { ...approval, batch }, afterInstall };
     await trackNode(context, hostname, (tracked) => reconcileNode(tracked, step), "repair");
   };
   while (queue.length > 0) await repairNext();
@@ -407,6 +415,7 @@ function targetOf({ approval }: NodeStep, { node, observed }: Round): ChangeTarg
     pulls: approval?.pulls.find(({ hostname }) => hostname === node.hostname),
     peers: approval?.peers ?? [],
     runId: approval?.runId,
+    batch: approval?.peers.length ? approval.batch : undefined,
   };
 }
 

@@ -105,6 +105,7 @@ export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
     overwriteDrift: list(env.PHOEBE_OVERWRITE_DRIFT),
     rotateSecrets: choices("PHOEBE_ROTATE_SECRETS", "change", rotatableSecrets),
     downgradeFrom: list(env.PHOEBE_DOWNGRADE_FROM).map(readRunningVersion),
+    acceptRegressions: list(env.PHOEBE_ACCEPT_REGRESSIONS),
     storageTimeoutSeconds: readSeconds(env, "PHOEBE_STORAGE_TIMEOUT", 3600),
     probeSubnet: readSubnet(env, "PHOEBE_PROBE_SUBNET"),
   };

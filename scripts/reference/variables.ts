@@ -7,6 +7,9 @@ export const variables: Record<string, Record<string, string>> = {
     PHOEBE_SKIP_GATES:
       "[Safety checks to skip](../guides/troubleshoot.md#skip-a-safety-check) for named nodes, " +
       "such as `drain:w1`, separated by commas",
+    PHOEBE_ACCEPT_REGRESSIONS:
+      "[Regressions](../guides/troubleshoot.md#a-regression-halts-the-rollout) that do not halt a " +
+      "rollout, such as `deployment/media/plex`, separated by commas",
     PHOEBE_OVERWRITE_DRIFT:
       "Hostnames whose [manual changes](../guides/drift.md) may be reverted, separated by commas",
     PHOEBE_DOWNGRADE_FROM:

@@ -228,11 +228,17 @@ describe("an old, unrelated fault", () => {
     expect((await converge(sim)).log.join("\n")).toMatch(/warning: c1.*scheduler has no leader/);
   });
 
-  test("does not fail later runs once an unverifiable edit is reverted", async () => {
+  test("is a warning for an edit that restarts a worker's kubelet", async () => {
     const sim = await withKubeletDown();
     sim.stack.patch("kubelet", "w1");
-    expect((await sim.up()).error).toContain("was rolled back");
-    sim.stack.revert("kubelet");
+    expect((await converge(sim)).log.join("\n")).toContain("w1 has an earlier problem");
+  });
+
+  test("does not hide a config that the kubelet rejects, nor fail the run after its revert", async () => {
+    const sim = await withKubeletDown();
+    sim.stack.patch("crashKubelet", "w1");
+    expect((await sim.up()).error).toMatch(/was rolled back.*unknown flag/);
+    sim.stack.revert("crashKubelet");
     await converge(sim);
   });
 

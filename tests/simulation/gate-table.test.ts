@@ -13,7 +13,13 @@ import { backupCheck } from "./model/addons.ts";
 import { Simulation } from "./simulation.ts";
 
 /** Unsafe situations that a gate must block. The lease, drain and snapshot gates need none. */
-const hazards: Partial<Record<Gate, (sim: Simulation) => void>> = {
+const hazards: Partial<Record<Gate, (sim: Simulation) => unknown>> = {
+  // An earlier run was killed after it had broken w2's pods.
+  baseline: async (sim) => {
+    sim.stack.patch("breakPods", "w2");
+    sim.later(100, () => sim.kill());
+    await sim.up();
+  },
   // The rollout must halt while another node is down.
   halt: (sim) => sim.inject("unreachable", "w1"),
   etcd: (sim) => sim.inject("etcdDown", "c5"),
@@ -42,7 +48,8 @@ const upAfter =
   };
 
 /** For each row of the gate table, starts a run that causes that kind of disruption. */
-const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
+const triggers: Record<Disruption, Trigger> = {
+  live: upAfter(({ stack }) => stack.patch("label", "c1")),
   restart: upAfter(outdateKubelet),
   reboot: upAfter((sim) => {
     outdateKubelet(sim);
@@ -108,7 +115,9 @@ test.each(cells)("$row needs the $gate gate", async ({ gate, rules, trigger }) =
   const run = async () => {
     const sim = await Simulation.running({ controlPlane: 5, workers: 2, storage: "longhorn" });
     if (gate === "checks") sim.stack.healthChecks = [backupCheck];
-    await trigger(sim, () => hazards[gate]?.(sim));
+    // This hazard takes a run of its own, so it cannot be injected in the middle of another.
+    if (gate === "baseline") await hazards.baseline?.(sim);
+    await trigger(sim, () => gate !== "baseline" && hazards[gate]?.(sim));
   };
   await run();
 

@@ -227,6 +227,8 @@ describe("storage", () => {
       const times: number[] = [];
       // The health check lists the volumes that lack the label phoebe.dev/ignore.
       rewriteApi(/volumes\?.*!phoebe/, (answer) => {
+        // The comparisons with the baseline come before the gate's readings, and after the drain.
+        if (!sim.cluster.baseline || sim.history().includes("> drain")) return answer;
         if (times.push(sim.cluster.scheduler.now) === failing) throw new ApiError(429, "slow down");
         return answer;
       });
@@ -302,7 +304,9 @@ describe("storage", () => {
     sim.stack.patch("needsReboot", "w1", "w2");
     sim.after("drained w1", () => sim.kill());
     await sim.up();
-    await converge(sim);
+    // The replica on w2 does not come back for as long as w2 is cordoned.
+    expect((await sim.up()).error).toContain("These nodes are cordoned: w2.");
+    expect(sim.differences()).toEqual([]);
     expect([sim.isCordoned("w1"), sim.isCordoned("w2")]).toEqual([false, true]);
   });
 });

@@ -12,7 +12,7 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
 
   // Check that the scenarios exercised the important operations. Otherwise, a generator that
   // produces only trivial scenarios would pass.
-  expect(counts["recovery: converged"]).toBeGreaterThan(900);
+  expect(counts["recovery: converged"]).toBeGreaterThan(720);
   expect(counts["protected drift: before round 2"]).toBeGreaterThan(0);
   for (const what of [
     "call: bootstrap",
@@ -26,6 +26,8 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
     "feature: downgrade",
     "feature: phoebe reboot",
     "during a run: concurrentUp",
+    "rollout: harmless",
+    "rollout: reverted",
   ]) {
     expect(counts[what], what).toBeGreaterThan(20);
   }

@@ -265,9 +265,13 @@ test("storage that was degraded between two healthy readings is read once more",
   const sim = await smallCluster({ storage: "longhorn" });
   let readings = 0;
   // The health check lists the volumes that lack the label phoebe.dev/ignore.
-  rewriteApi(/volumes\?.*!phoebe/, ({ items }) => ({
-    items: ++readings === 2 ? [{ ...items[0], status: { robustness: "degraded" } }] : items,
-  }));
+  rewriteApi(/volumes\?.*!phoebe/, ({ items }) => {
+    // The comparisons with the baseline come before the gate's readings, and after the drain.
+    if (!sim.cluster.baseline || sim.history().includes("> drain")) return { items };
+    return {
+      items: ++readings === 2 ? [{ ...items[0], status: { robustness: "degraded" } }] : items,
+    };
+  });
   await expectSuccess(sim, sim.reboot("w1"));
   expect(readings).toBe(4);
 });

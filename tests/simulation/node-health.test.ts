@@ -86,16 +86,6 @@ test.each<[string, (machine: Machine) => unknown, string]>([
     "kube-scheduler is not ready",
   ],
   [
-    "a DaemonSet's pod is not ready",
-    () => rewritePod("cni-c1", notReady),
-    "a ready pod of kube-system/cni",
-  ],
-  [
-    "a DaemonSet's pod is ready only from the previous boot",
-    ({ bootId }) => rewritePod("cni-c1", { containerStatuses: [{ containerID: bootId }] }),
-    "a ready pod of kube-system/cni",
-  ],
-  [
     "another node answers at its address",
     () => rewriteTalos("hostname", () => "c9"),
     "is the node c9",

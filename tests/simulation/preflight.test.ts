@@ -158,7 +158,9 @@ describe("a drain that may not finish", () => {
   test("is not mentioned if no other node could take the pods", async () => {
     const sim = await smallCluster();
     addBarePod();
-    sim.cordonByHand("c1");
+    sim.cluster.patchNode("c1", {
+      spec: { taints: [{ key: "control-plane", effect: "NoSchedule" }] },
+    });
     sim.stack.patch("needsReboot", "w1");
     expect((await sim.preview()).warnings).toEqual([]);
   });

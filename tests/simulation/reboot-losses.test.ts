@@ -1,9 +1,11 @@
 /** What a node had before a reboot, such as a volume or a GPU, it must have again afterwards. */
+
 import { describe, expect, test } from "vitest";
 import type { OsSettingsStatus } from "../../lib/clients/talos/diagnostics.ts";
-import { converge, disruptionsOf, rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
-import type { Json, Patch } from "./model/machine-config.ts";
-import { Simulation } from "./simulation.ts";
+import { converge, disruptionsOf, rewriteNode, rewriteTalos, smallCluster } from "./helpers.ts";
+import type { Patch } from "./model/machine-config.ts";
+import { merge } from "./model/machine-config.ts";
+import { type Setup, Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
 
 const drbd = { machine: { kernel: { modules: [{ name: "drbd" }] } } };
@@ -70,25 +72,26 @@ describe.each<{ patch: Patch; fault: OsSettingsStatus; cause: string }>([
   });
 });
 
-test("an edit that removes a GPU on purpose is accepted by following the message", async () => {
-  const sim = await smallCluster();
-  const withGpu = (node: Json) => ({
-    ...node,
-    status: { ...node.status, allocatable: { "nvidia.com/gpu": "1" } },
-  });
-  rewriteApi(/^\/api\/v1\/nodes/, (answer) => {
-    if (sim.machine("w1").boots > 1) return answer;
-    return answer.items ? { items: answer.items.map(withGpu) } : withGpu(answer);
-  });
-  const annotations = { "phoebe.dev/unverified": null };
-  sim.after("reboot w1", () =>
-    sim.later(60, () => sim.cluster.patchNode("w1", { metadata: { annotations } })),
-  );
+describe("a node that has no GPU after its reboot", () => {
+  async function losingGpu(setup?: Setup) {
+    const sim = await smallCluster(setup);
+    rewriteNode("w1", (node) =>
+      sim.machine("w1").boots > 1 ? merge(node, { status: { allocatable: { gpu: "0" } } }) : node,
+    );
+    sim.stack.patch("needsReboot", "w1");
+    return sim;
+  }
 
-  sim.stack.patch("needsReboot", "w1");
-  expect((await converge(sim)).log.join("\n")).toContain(
-    "lacks the resource nvidia.com/gpu (if that is intended, run this before the wait ends: " +
-      "kubectl annotate node w1 phoebe.dev/unverified-)",
-  );
-  expect(sim.isCordoned("w1")).toBe(false);
+  test("fails verification, with the setting that accepts it", async () => {
+    const sim = await losingGpu();
+    expect((await sim.up()).error).toMatch(/lacks the resource gpu.*\n.*=node\/w1\/hardware/);
+    await converge(sim, { acceptRegressions: ["node/w1/hardware"] });
+    expect(sim.isCordoned("w1")).toBe(false);
+  });
+
+  test("passes if the edit removes a sysctl or kernel module, which may have provided it", async () => {
+    const sim = await losingGpu({ patches: ["sysctl"] });
+    sim.stack.revert("sysctl");
+    await converge(sim);
+  });
 });

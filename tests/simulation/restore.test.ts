@@ -112,7 +112,7 @@ describe("restore succeeds", () => {
 
   test("although a change in the snapshot expects a disk that is gone", async () => {
     const sim = await clusterWithoutQuorum();
-    const inventory = { bootId: "old", disks: { a: "sdz" }, resources: [], daemonSets: {} };
+    const inventory = { bootId: "old", disks: { a: "sdz" }, resources: [] };
     const annotations = { "phoebe.dev/unverified": JSON.stringify({ inventory }) };
     sim.after("GET /api/v1/nodes/c1", () =>
       sim.cluster.patchNode("w1", { metadata: { annotations } }),

@@ -13,7 +13,6 @@
  * rejects. To see what happened, print `sim.history()`.
  */
 
-import { rebootNodes, selectNodes } from "../../lib/operations/reboot.ts";
 import type { VerifiedSnapshot } from "../../lib/operations/restore/snapshot-file.ts";
 import type { Context, Overrides } from "../../lib/rollout/model/context.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
@@ -129,8 +128,7 @@ export class Simulation {
 
   /** Runs `phoebe reboot` for the named nodes, or for all. */
   reboot(...hostnames: string[]): Promise<RunResult> {
-    const { nodes } = this.stack.declare();
-    return this.command((context) => rebootNodes(context, nodes, selectNodes(nodes, hostnames)));
+    return this.#finish(this.user.reboot(this.stack.declare(), hostnames, {}));
   }
 
   /** Runs `phoebe restore`, by default with the cluster's first snapshot. */

@@ -1,6 +1,7 @@
 /** A simulated user of phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. */
 
 import { isDeepStrictEqual } from "node:util";
+import { rebootNodes, selectNodes } from "../../lib/operations/reboot.ts";
 import { removeNode } from "../../lib/operations/remove-node.ts";
 import { resetCluster } from "../../lib/operations/reset.ts";
 import type { RestoreRecord } from "../../lib/operations/restore/record.ts";
@@ -126,6 +127,7 @@ export class SimulatedUser {
       await Promise.all(started.values());
 
       if (run.outcome !== "succeeded") return;
+      this.#oracle.onRolloutSuccess(run);
       for (const name of this.state.keys()) if (!started.has(name)) this.state.delete(name);
     });
   }
@@ -208,6 +210,16 @@ export class SimulatedUser {
       this.unfinishedWipe = consent.confirmedWipe ?? this.unfinishedWipe;
       Object.assign(run, consent, { namedData, confirmedAt: this.#cluster.scheduler.now });
     };
+  }
+
+  reboot(declared: Declared, hostnames: readonly string[], overrides: Partial<Overrides>) {
+    const { nodes } = declared;
+    return this.#run("reboot", declared, overrides, async (run) => {
+      await this.#spawn(run, "reboot", async (context) =>
+        rebootNodes(context, nodes, selectNodes(nodes, hostnames)),
+      );
+      if (run.outcome === "succeeded") this.#oracle.onRolloutSuccess(run);
+    });
   }
 
   command(declared: Declared, work: (context: Context) => Promise<void>): Promise<RunResult> {

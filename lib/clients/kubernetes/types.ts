@@ -50,12 +50,31 @@ export interface Pod {
   };
   readonly status: {
     readonly phase?: string;
-    readonly conditions?: { readonly type: string; readonly status: string }[];
-    readonly containerStatuses?: {
-      readonly containerID?: string;
-      readonly restartCount?: number;
-      readonly state?: { readonly running?: { readonly startedAt?: string } };
+    readonly conditions?: {
+      readonly type: string;
+      readonly status: string;
+      readonly message?: string;
     }[];
+    readonly containerStatuses?: ContainerStatus[];
+    readonly initContainerStatuses?: ContainerStatus[];
+  };
+}
+
+/** A core/v1 ContainerStatus. */
+export interface ContainerStatus {
+  readonly containerID?: string;
+  readonly restartCount?: number;
+  readonly state?: {
+    readonly running?: { readonly startedAt?: string };
+    readonly waiting?: { readonly reason?: string; readonly message?: string };
+  };
+  readonly lastState?: {
+    readonly terminated?: {
+      readonly reason?: string;
+      readonly exitCode?: number;
+      readonly startedAt?: string;
+      readonly finishedAt?: string;
+    };
   };
 }
 

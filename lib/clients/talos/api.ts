@@ -199,6 +199,8 @@ export interface TalosQueries {
   /** Returns one status per node, in the order of `addresses`. Fails if any node fails. */
   machineStatuses(addresses: readonly string[], through?: string): Promise<MachineStatus[]>;
   services(address: string): Promise<Service[]>;
+  /** When each running service last started, by its name. */
+  serviceStarts(address: string): Promise<Record<string, string>>;
   /** The running Talos platform, such as `metal` or `nocloud`. */
   platform(address: string): Promise<string>;
   usesSecureBoot(address: string): Promise<boolean>;

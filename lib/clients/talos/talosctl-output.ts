@@ -22,7 +22,7 @@ import {
 export interface Resource<T> {
   /** The node's address, as it was passed to talosctl. */
   readonly node: string;
-  readonly metadata: { readonly id: string; readonly version: string };
+  readonly metadata: { readonly id: string; readonly version: string; readonly created?: string };
   readonly spec: T;
 }
 

@@ -194,6 +194,14 @@ export class Talosctl implements TalosClient {
     return services;
   }
 
+  // Talos creates a service's resource when the service starts, and destroys it when it stops.
+  async serviceStarts(address: string) {
+    const services = await this.get(address, "services");
+    return Object.fromEntries(
+      services.map(({ metadata }) => [metadata.id, metadata.created ?? ""]),
+    );
+  }
+
   async platform(address: string) {
     const [metadata] = await this.get<{ platform?: string }>(address, "platformmetadata");
     if (metadata?.spec.platform) return metadata.spec.platform;

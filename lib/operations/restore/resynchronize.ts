@@ -4,6 +4,7 @@ import pMap from "p-map";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { recordConfig } from "../../rollout/actions/await-ready.ts";
 import { readSystemState, resumeVerification } from "../../rollout/actions/verify.ts";
+import { discardBaseline } from "../../rollout/gates/baseline.ts";
 import { takeSnapshot } from "../../rollout/gates/snapshot.ts";
 import type { Context } from "../../rollout/model/context.ts";
 import {
@@ -82,14 +83,15 @@ export async function resynchronizeNodes(
   // All nodes that are not paused, control plane first.
   const peers = selectNodes(nodes, []);
   const running = peers.filter(({ hostname }) => bootIds[hostname]);
+  await discardBaseline(context);
   for (const node of running) await discardOldChange(context, node, bootIds);
 
   for (const node of running) {
     await trackNode(context, node.hostname, async (tracked) => {
       if (!isControlPlane(node) && (await readBootId(context, node)) === bootIds[node.hostname])
         // "resync" skips the drain, because the kubelet would not notice the evictions.
-        await rebootNode(tracked, node, { peers, disruption: "resync" });
-      else await resumeVerification(tracked, node);
+        await rebootNode(tracked, node, { peers, batch: undefined, disruption: "resync" });
+      else await resumeVerification(tracked, node, "restore");
       await recordIfDeclared(tracked, node);
     }).finally(onProgress);
   }

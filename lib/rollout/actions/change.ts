@@ -3,7 +3,9 @@
  * can tell that it failed or was interrupted.
  */
 
+import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
+import type { RolloutChange } from "../gates/baseline.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import {
   adviseSkipping,
@@ -28,10 +30,12 @@ import {
 } from "../model/node-state.ts";
 import type { NodePulls } from "../model/plan.ts";
 import { skippedGates } from "../model/skips.ts";
-import type { ConfigAfterUpgrade } from "../model/step.ts";
+import type { Batch, ConfigAfterUpgrade } from "../model/step.ts";
 import { orUnknown, RolloutError, waitFor } from "../model/wait.ts";
+import type { Baseline, KnownFault } from "../observe/baseline.ts";
 import { takeInventory } from "../observe/check-node.ts";
 import { isUp } from "../observe/etcd.ts";
+import { failing } from "../observe/health.ts";
 import { anyApiServer, getNode, isNodeReady, listNodes, withApi } from "../observe/kubernetes.ts";
 import {
   type ConfiguredNode,
@@ -40,6 +44,7 @@ import {
   mayHaveJoined,
   type ObservedApi,
 } from "../observe/observe.ts";
+import { readNodeConditions } from "../observe/read-node.ts";
 import { type BeforeChange, type Gating, selectGating } from "../plan/change-verification.ts";
 import { skipScopeOf } from "../plan/skips.ts";
 
@@ -57,6 +62,8 @@ export interface ChangeTarget {
   readonly peers: readonly NodeRef[];
   /** The ID of the `pulumi up` or the command that makes the change. */
   readonly runId: string | undefined;
+  /** Undefined outside a rollout: in a new cluster, and during a restore. */
+  readonly batch: Batch | undefined;
 }
 
 /** Reduces a target to what decides how its change is gated, verified and rolled back. */
@@ -103,7 +110,8 @@ interface Attempt {
  * must end with a verification, which completes the change.
  *
  * @param act - Must call `recheckSafety`, which checks the gates again, before each disruptive
- *   request. If it throws after that, the node counts as changed.
+ *   request. If it throws after that, the node counts as changed. `earlier` are the faults that
+ *   this rollout has not caused.
  * @throws {RolloutError} If `act` returns `NotApplied`.
  * @throws {StalePlanError} If the node, or the Kubernetes API, is no longer as it was planned.
  */
@@ -111,7 +119,10 @@ export async function changeNode(
   context: Context,
   target: ChangeTarget,
   request: ChangeRequest,
-  act: (recheckSafety: RecheckSafety) => Promise<NotApplied | undefined>,
+  act: (
+    recheckSafety: RecheckSafety,
+    earlier: readonly KnownFault[],
+  ) => Promise<NotApplied | undefined>,
 ): Promise<void> {
   const { node, peers, runId } = target;
   const scope = skipScopeOf(node, target.observedNode, target.api);
@@ -134,28 +145,49 @@ export async function changeNode(
   const attempt: Attempt = { gating, wasRecorded: false, hasBegun: false };
   const assertUnchanged = () => assertAsPlanned(context, target, request, attempt);
   const cleanUp = () => recordFailure(context, target, request, attempt);
-  const run = async (recheckSafety: RecheckSafety) => {
+  const run = async (recheckSafety: RecheckSafety, baseline?: Baseline) => {
+    const earlier = baseline?.faults ?? (await readEarlierFaults(context, target));
     if (gating === "gated-and-recorded")
       await recordPendingChange(context, target, request, attempt);
     const notApplied = await act(async () => {
       await recheckSafety();
       attempt.hasBegun = true;
-    });
+    }, earlier);
     if (!notApplied) return;
     attempt.hasBegun = false;
     throw new RolloutError(notApplied.message);
   };
 
+  const rollout = gating === "gated-and-recorded" ? rolloutChangeOf(target, request) : undefined;
   if (gating !== "ungated")
     return withGates(
       context,
-      { ...request, node, skipScope, peers, runId, assertUnchanged, cleanUp },
+      { ...request, node, skipScope, peers, runId, rollout, assertUnchanged, cleanUp },
       run,
     );
   await run(() => waitFor(context, nameOf(node), assertUnchanged)).catch(async (error) => {
     if (!context.signal.aborted) await cleanUp();
     throw error;
   });
+}
+
+function rolloutChangeOf(
+  { node, batch, configAfterUpgrade }: ChangeTarget,
+  { disruption, configs }: ChangeRequest,
+): RolloutChange | undefined {
+  const isUpgrade = disruption === "upgrade";
+  const kind = isUpgrade ? "talos" : configs.length > 0 ? "config" : "reboot";
+  const awaitsConfig = isUpgrade && configAfterUpgrade !== undefined;
+  return batch && { nodes: [node], batch, kind, disrupts: disruption !== "live", awaitsConfig };
+}
+
+/** Stands in for the baseline. An unverified node's faults may be those of its last change. */
+async function readEarlierFaults(
+  context: Context,
+  { node, observedNode, wasUnverified }: ChangeTarget,
+): Promise<KnownFault[]> {
+  if (wasUnverified || !mayHaveJoined(observedNode)) return [];
+  return failing(await readNodeConditions(context, node, undefined));
 }
 
 /**
@@ -237,10 +269,16 @@ async function recordPendingChange(
     const options = {
       config: observedNode.active,
       replacedOsSettings: configAfterUpgrade?.replacedOsSettings,
+      mayRemoveResources:
+        request.disruption === "upgrade"
+          ? node.schematicId !== observedNode.schematicId
+          : request.configs.some(
+              (config) => changedOsSettings(config, observedNode.active).length > 0,
+            ),
     };
     const inventory =
       inherited?.inventory ??
-      (canTakeInventory ? await takeInventory(context, api, node, kubeNode, options) : undefined);
+      (canTakeInventory ? await takeInventory(context, node, kubeNode, options) : undefined);
     const change = ownChangeOf(context, target, request);
     await applyTransition(api, kubeNode, beginChange(change, { runId, inherited, inventory }));
     attempt.wasRecorded = true;

@@ -2,6 +2,7 @@
  * Changes the machine config of a running node. `plan/change-verification.ts` decides how, and this
  * file carries that out.
  */
+
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
@@ -21,12 +22,15 @@ import {
   recordOutageRepair,
 } from "../model/node-state.ts";
 import { skippedGates } from "../model/skips.ts";
-import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
-import { failing } from "../observe/health.ts";
+import { orUnknown, RolloutError, runbook, sleep, TimeoutError, waitFor } from "../model/wait.ts";
+import type { KnownFault } from "../observe/baseline.ts";
+import { failing, unmetAtTimeout } from "../observe/health.ts";
 import { anyApiServer, getNode, hasRegistered } from "../observe/kubernetes.ts";
 import { conditionsOf, hasJoined, mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
+import { readNodeConditions } from "../observe/read-node.ts";
 import {
   type AppliedConfig,
+  blamesNode,
   type Delivery,
   isOnlyWorse,
   type Patience,
@@ -38,6 +42,7 @@ import {
   selectRollbackRule,
   selectVerification,
 } from "../plan/change-verification.ts";
+import { isEssential, toleranceOf } from "../plan/regressions.ts";
 import { skipScopeOf } from "../plan/skips.ts";
 import {
   beforeChangeOf,
@@ -76,6 +81,10 @@ interface ConfigChange extends ChangeTarget {
 /** A change that has been sent, with what the node was like right before that. */
 interface SentChange extends ConfigChange {
   readonly effectsBefore: EffectsBefore;
+  /** Only read if it had problems. */
+  readonly faultsBefore: readonly KnownFault[];
+  /** The faults that are older than the rollout. */
+  readonly earlier: readonly KnownFault[];
 }
 
 /**
@@ -110,9 +119,14 @@ export async function configureNode(
     newVersion: findNewVersion(observedNode.active, config),
     configs: delivery.method === "try-then-reboot" ? [delivery.livePart, config] : [config],
   };
-  await changeNode(context, target, request, async (recheckSafety) => {
+  await changeNode(context, target, request, async (recheckSafety, earlier) => {
     const knownFailures = mode === "live" ? undefined : await tryReadFailures(context, change);
-    const sent = { ...change, effectsBefore: await readEffectsBefore(context, node, mode) };
+    const sent = {
+      ...change,
+      earlier,
+      faultsBefore: before.hadProblems ? await readFaults(context, change) : [],
+      effectsBefore: await readEffectsBefore(context, node, mode),
+    };
     const notApplied = await apply(context, change, delivery, recheckSafety);
     if (notApplied) return notApplied;
     try {
@@ -121,9 +135,8 @@ export async function configureNode(
       return undefined;
     } catch (error) {
       if (!(error instanceof RolloutError) || context.signal.aborted) throw error;
-      throw (await shouldRollBack(context, change, knownFailures))
-        ? await rollBackAfter(context, sent, error)
-        : notRolledBack(error);
+      const objection = await findRollbackObjection(context, change, error, knownFailures);
+      throw objection ? notRolledBack(error, objection) : await rollBackAfter(context, sent, error);
     }
   });
   if (request.disruption === "outage")
@@ -220,8 +233,14 @@ async function verify(
     isHarmless: leavesServicesAlone(changesBetween(active, config)),
     hasJoined: await hasJoinedByNow(context, change),
     followsUpgrade: configAfterUpgrade !== undefined && !runsOtherImage(node, observedNode),
+    wasBroken: change.earlier.some(
+      (fault) => isEssential(fault) && fault.subject.name === node.hostname,
+    ),
   };
   const expected: ExpectedState = {
+    tolerates: toleranceOf(change.earlier, context.overrides),
+    // A live edit restarts nothing, and the previous config has already proved itself.
+    holdSeconds: mode === "live" || direction === "rollback" ? 0 : undefined,
     ...(direction === "forward"
       ? { config, replaced: active, osSettings: changedOsSettings(active, config) }
       : { config: active, replaced: config }),
@@ -238,17 +257,16 @@ async function verify(
   switch (verification) {
     case "full":
       return verifyNode(context, node, expected);
-    case "full-except-cluster":
-      return verifyNode(context, node, { ...expected, ignoreClusterProblems: true });
     case "config-only":
       return verifyConfig(context, node, expected);
     case "no-new-problems":
     case "config-with-warnings": {
-      const problems = failing(conditionsOf(node, observedNode));
       await verifyConfig(context, node, expected);
+      const { faultsBefore } = change;
+      const options = { ...expected, mustStart: direction === "forward" };
       if (verification === "no-new-problems")
-        await verifyNoNewProblems(context, node, problems, expected.timeoutSeconds);
-      warnOfUnrelated(context, node, problems);
+        await verifyNoNewProblems(context, node, faultsBefore, options);
+      else warnOfUnrelated(context, node, failing(conditionsOf(node, observedNode)));
       return tryTransition(context, node, completeOwnChange(context.thisProcess.id));
     }
     default:
@@ -266,6 +284,12 @@ async function hasJoinedByNow(context: Context, change: ConfigChange): Promise<b
     }));
   // It may also have joined between the last check and its reboot.
   return joined || (mode === "reboot" && hasRegistered(await tryGetNode(context, change)));
+}
+
+async function readFaults(context: Context, change: ChangeTarget): Promise<KnownFault[]> {
+  const { node, observedNode } = change;
+  const current = await readNodeConditions(context, node, await tryGetNode(context, change));
+  return failing([...current, ...conditionsOf(node, observedNode)]);
 }
 
 /** Reads which components cannot start. Undefined if the node does not answer. */
@@ -291,22 +315,31 @@ function assertNotDrainedByOther(
   if (operatorId !== thisProcess.id) throw takenOverError(node);
 }
 
-/** @throws {RolloutError} If another run has taken the node over. */
-async function shouldRollBack(
+/**
+ * Says why a failed config is not rolled back. Undefined if it is.
+ *
+ * @throws {RolloutError} If another run has taken the node over.
+ */
+async function findRollbackObjection(
   context: Context,
   change: ConfigChange,
+  failure: RolloutError,
   knownFailures: readonly ComponentFailure[] | undefined,
-): Promise<boolean> {
+): Promise<string | undefined> {
   assertNotDrainedByOther(context, change, await tryGetNode(context, change));
+  if (failure instanceof TimeoutError && !blamesNode(unmetAtTimeout(failure), change.node.hostname))
+    return "nothing shows that the fault is this node's";
   const rule = selectRollbackRule(beforeChangeOf(change), knownFailures);
-  if (rule !== "if-only-worse") return rule === "always";
-  return isOnlyWorse(knownFailures, await tryReadFailures(context, change));
+  const isWorse =
+    rule === "always" ||
+    (rule === "if-only-worse" &&
+      isOnlyWorse(knownFailures, await tryReadFailures(context, change)));
+  return isWorse ? undefined : "it was failing with its previous config too";
 }
 
-const notRolledBack = (failure: RolloutError) =>
+const notRolledBack = (failure: RolloutError, objection: string) =>
   new RolloutError(
-    `${failure.message}\nIt was not rolled back, because it was failing with its previous config ` +
-      `too. See ${runbook.halted}.`,
+    `${failure.message}\nIt was not rolled back, because ${objection}. See ${runbook.halted}.`,
   );
 
 /** Rolls back. Returns the error to throw, which says whether the rollback worked. */

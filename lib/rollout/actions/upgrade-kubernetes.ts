@@ -9,11 +9,12 @@ import { versionOfImage } from "../../machine-config/kubernetes-versions.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { findVersionPathProblem, isOlder, sortVersions } from "../../util/versions.ts";
+import type { RolloutChange } from "../gates/baseline.ts";
 import { withGates } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import type { Approval, StepInput } from "../model/step.ts";
-import { attempt, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
+import { attempt, RolloutError, retryIfAny, sleep, waitFor } from "../model/wait.ts";
 import { readKubeProxyImage } from "../observe/kube-proxy.ts";
 import {
   anyApiServer,
@@ -60,9 +61,22 @@ export async function upgradeKubernetes(
   const [node] = controlPlane.members;
   const { peers } = approval;
   const skipScope = kubernetesSkipScopeOf(node, controlPlane.configs[0]);
+  const rollout: RolloutChange = {
+    nodes: controlPlane.members,
+    batch: approval.batch,
+    kind: "kubernetes",
+    disrupts: true,
+  };
   await withGates(
     context,
-    { disruption: "kubernetes", node, skipScope, peers, newVersion: `kubernetes-${version}` },
+    {
+      disruption: "kubernetes",
+      node,
+      skipScope,
+      peers,
+      rollout,
+      newVersion: `kubernetes-${version}`,
+    },
     async (recheckSafety) => {
       // Read the versions again. While this run waited for the lease, another run may have upgraded
       // to this version or a later one.
@@ -98,6 +112,8 @@ async function upgradeAndVerify(
     );
   }
   context.report({ type: "phase", phase: "verifying" });
+  await verifyUpgrade(context, controlPlane, version);
+  await sleep(context, context.cluster.minReadySeconds);
   await verifyUpgrade(context, controlPlane, version);
   context.report({ type: "changed", change: { type: "kubernetes", to: version } });
 }

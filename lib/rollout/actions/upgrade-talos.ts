@@ -6,9 +6,11 @@ import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
 import { RolloutError, runbook, waitFor } from "../model/wait.ts";
+import type { KnownFault } from "../observe/baseline.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { selectDisruption, selectRebootVerification } from "../plan/change-verification.ts";
+import { toleranceOf } from "../plan/regressions.ts";
 import { beforeChangeOf, type ChangeTarget, changeNode, tryTransition } from "./change.ts";
 import { type Installation, installAndReboot } from "./install-upgrade.ts";
 import { pullInstaller } from "./pull-images.ts";
@@ -46,11 +48,11 @@ export async function upgradeTalos(context: Context, target: ChangeTarget): Prom
     newVersion: `talos-${node.talosVersion}`,
     configs: [], // An upgrade applies no machine config.
   };
-  await changeNode(context, target, request, async (recheckSafety) => {
+  await changeNode(context, target, request, async (recheckSafety, earlier) => {
     const installation = await installAndReboot(context, target, recheckSafety);
     if (installation.outcome === "refused")
       return { message: `${notInstalled(node, installation.cause)} It keeps running as before.` };
-    await verifyUpgrade(context, target, installation);
+    await verifyUpgrade(context, target, installation, earlier);
     return undefined;
   });
 }
@@ -62,6 +64,7 @@ async function verifyUpgrade(
   context: Context,
   target: ChangeTarget,
   installation: Installation,
+  earlier: readonly KnownFault[],
 ): Promise<void> {
   const { node, observedNode, configAfterUpgrade } = target;
   await waitForReboot(context, node, observedNode.details?.bootId, {
@@ -75,8 +78,9 @@ async function verifyUpgrade(
   const verification = selectRebootVerification(beforeChangeOf(target), next);
   // A node that booted its previous image is verified too, so that it is uncordoned.
   if (verification !== "image-only") {
-    const ignoreExtensions = verification === "full-except-extensions";
-    await verifyNode(context, node, { config: observedNode.active, ignoreExtensions });
+    const awaitsConfig = verification === "full-except-extensions";
+    const tolerates = toleranceOf(earlier, { ...context.overrides, awaitsConfig });
+    await verifyNode(context, node, { config: observedNode.active, tolerates });
   }
   if (!runsOtherImage(node, system)) {
     if (mayHaveJoined(observedNode)) await tryTransition(context, node, recordImage(node));

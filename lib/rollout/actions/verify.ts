@@ -12,22 +12,56 @@ import { failedAs, RetryableError } from "../../util/errors.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import { withGates } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
-import { isControlPlane, type NodeRef, type NodeSpec, nameOf, refOf } from "../model/declared.ts";
+import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
 import { applyTransition, completeChange, requiredOsSettingsOf } from "../model/node-state.ts";
 import { repairScopeOf } from "../model/skips.ts";
-import { orUnknown, RolloutError, runbook, type WaitOptions, waitFor } from "../model/wait.ts";
-import { checkNode, type HealthOptions, readIneffectiveSettings } from "../observe/check-node.ts";
+import {
+  orUnknown,
+  RolloutError,
+  runbook,
+  sleep,
+  type WaitOptions,
+  waitFor,
+} from "../model/wait.ts";
+import { type KnownFault, readBaseline } from "../observe/baseline.ts";
+import {
+  checkNode,
+  type HealthyNode,
+  readIneffectiveSettings,
+  readStarts,
+} from "../observe/check-node.ts";
 import { checkControlPlane } from "../observe/control-plane.ts";
 import { etcdLinkConditions, readEtcdLinks } from "../observe/etcd-links.ts";
-import { type Condition, messagesOf, newlyFailing, retryUnlessMet } from "../observe/health.ts";
 import {
+  type Condition,
+  conditionId,
+  messagesOf,
+  retryUnlessMet,
+  type Tolerance,
+  UnmetError,
+  unmet,
+  unmetAtTimeout,
+} from "../observe/health.ts";
+import { anyApiServer, getNode, withApi } from "../observe/kubernetes.ts";
+import {
+  componentsCondition,
   configCondition,
   kubeletVersionCondition,
   osSettingCondition,
+  restartConditions,
 } from "../observe/node-conditions.ts";
-import { conditionsOf, identify, observe } from "../observe/observe.ts";
+import { identify } from "../observe/observe.ts";
+import { readControllerConditions, readNodeConditions } from "../observe/read-node.ts";
 import { explainNode } from "../plan/causes.ts";
 import { describeWrongMachine, reinstallAdvice } from "../plan/identity.ts";
+import {
+  acceptAdvice,
+  isEssential,
+  severitiesOf,
+  toleranceOf,
+  withoutAccepted,
+  worseThan,
+} from "../plan/regressions.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
 
 /** A config that has to be active and effective. */
@@ -41,7 +75,11 @@ interface ExpectedConfig {
  * What a node must satisfy to pass full verification, besides what its pending change lists.
  * plan/change-verification.ts selects the verification for each change.
  */
-export interface ExpectedState extends ExpectedConfig, HealthOptions {
+export interface ExpectedState extends ExpectedConfig {
+  /** The faults that do not fail it. */
+  readonly tolerates: Tolerance;
+  /** How much later it has to pass again. The default is `phoebe:minReadySeconds`. */
+  readonly holdSeconds?: number;
   /** The config that `config` replaces. A component's error may still quote its secrets. */
   readonly replaced?: string;
   /**
@@ -49,11 +87,9 @@ export interface ExpectedState extends ExpectedConfig, HealthOptions {
    * the list fails verification immediately instead of at the timeout.
    */
   readonly knownFailures?: readonly ComponentFailure[];
-  /** Whether the change cannot have caused cluster-wide problems, which are then only warnings. */
-  readonly ignoreClusterProblems?: boolean;
   /** Throws if the Node must not be uncordoned, although it is healthy. */
   readonly assertMayUncordon?: (kubeNode: KubernetesNode) => void;
-  /** Reads the damage that leaves a node looking healthy (watch-effects.ts). */
+  /** Reads the damage that leaves a node looking healthy. The default reads its controllers. */
   readonly checkEffects?: () => Promise<readonly Condition[]>;
   readonly timeoutSeconds?: number;
 }
@@ -98,28 +134,40 @@ export async function readSystemState(context: Context, node: NodeRef): Promise<
 /**
  * Waits until a node that was already unhealthy has no False conditions other than the known ones.
  * Its Node's readiness may stay Unknown, because this has to work without the Kubernetes API.
+ *
+ * @param expected.mustStart - Whether a component that rejects its config fails it in any case.
  */
-export function verifyNoNewProblems(
+export async function verifyNoNewProblems(
   context: Context,
   node: NodeRef,
-  known: readonly Condition[],
-  timeoutSeconds: number | undefined,
+  known: readonly KnownFault[],
+  expected: Pick<ExpectedState, "tolerates" | "timeoutSeconds"> & { readonly mustStart: boolean },
 ): Promise<void> {
   const check = async () => {
-    const { nodes } = await observe(context, [{ ...refOf(node), inDetail: true }]);
-    const current = nodes.get(node.hostname);
-    if (current?.state !== "configured") throw new RetryableError(`it is ${current?.state}`);
-    retryUnlessMet(newlyFailing(known, conditionsOf(node, current)));
+    const kubeNode = await orUnknown(anyApiServer(context).then((api) => getNode(api, node)));
+    const conditions = await readNodeConditions(context, node, kubeNode);
+    const faults = unmet(conditions).filter(({ type }) => kubeNode || type !== "NodeReady");
+    if (expected.mustStart)
+      faults.push(
+        componentsCondition(node, await context.talos.componentFailures(node.address, node.role)),
+      );
+    retryUnlessMet(
+      worseThan(severitiesOf(known), faults).filter((fault) => !expected.tolerates(fault)),
+    );
+    warnOfUnrelated(context, node, faults);
   };
-  return waitFor(context, `${nameOf(node)} to recover`, check, {
+  if (expected.mustStart) await sleep(context, context.cluster.minReadySeconds);
+  await waitFor(context, `${nameOf(node)} to recover`, check, {
     helpTopic: "unhealthy",
-    timeoutSeconds,
+    timeoutSeconds: expected.timeoutSeconds,
     explain: () => explainNode(context, node),
   });
 }
 
 /**
- * Waits until a node is healthy and its config has taken effect. Then uncordons it.
+ * Waits until a node is healthy and its config has taken effect, and until that is so again after
+ * the hold, without a restart in between. Then uncordons it. The hold need not be unbroken, because
+ * real health checks flap under load.
  *
  * @throws {RolloutError} Quotes the failing component. The node stays annotated as unverified.
  */
@@ -128,34 +176,79 @@ export async function verifyNode(
   node: NodeRef,
   expected: ExpectedState,
 ): Promise<void> {
+  const { config, holdSeconds = context.cluster.minReadySeconds } = expected;
   context.report({ type: "phase", phase: "verifying" });
-  const explain = failureExplainer(context, node, expected);
+  const tolerated = new Map<string, Condition>();
+  const tolerates = (fault: Condition) => {
+    if (!expected.tolerates(fault)) return false;
+    tolerated.set(conditionId(fault), fault);
+    return true;
+  };
+  const pass = nodeChecker(context, node, { ...expected, tolerates });
+  let starts: Record<string, string> | undefined;
+
   const check = async () => {
-    const { conditions, passed } = await checkNode(context, node, expected);
+    tolerated.clear();
+    let healthy = await pass();
+    if (holdSeconds > 0 && !starts) {
+      starts = await readStarts(context, node, healthy);
+      context.log(`${node.hostname} is healthy; checking again in ${holdSeconds} s`);
+      await sleep(context, holdSeconds);
+      healthy = await pass();
+    }
+    if (starts) {
+      const faulty = [...tolerated.values()].map(({ subject }) => subject.part);
+      const restarts = restartConditions(
+        node,
+        starts,
+        await readStarts(context, node, healthy),
+      ).filter((restart) => !faulty.includes(restart.subject.part ?? "") && !tolerates(restart));
+      if (restarts.length > 0) starts = undefined;
+      retryUnlessMet(restarts);
+    }
+    await applyTransition(healthy.api, healthy.kubeNode, completeChange(config));
+    reportUncordoned(context, node.hostname, healthy.kubeNode);
+  };
+  await waitFor(context, `${nameOf(node)} to be healthy`, check, {
+    helpTopic: "unhealthy",
+    timeoutSeconds: (expected.timeoutSeconds ?? context.cluster.nodeTimeoutSeconds) + holdSeconds,
+    explain: () => explainNode(context, node, [expected.replaced ?? config]),
+  }).catch((error: Error) => {
+    const faults = unmetAtTimeout(error);
+    if (faults.length > 0 && !faults.some(isEssential))
+      error.message += `
+${acceptAdvice(faults, context.overrides.acceptRegressions)}`;
+    throw error;
+  });
+  warnOfUnrelated(context, node, [...tolerated.values()]);
+}
+
+/** Returns a function that reads all of a node's conditions once, and throws unless they pass. */
+function nodeChecker(context: Context, node: NodeRef, expected: ExpectedState) {
+  const {
+    config,
+    tolerates,
+    checkEffects = () => readControllerConditions(context, node),
+  } = expected;
+  const explain = failureExplainer(context, node, expected);
+  const demand = (conditions: readonly Condition[]) =>
+    retryUnlessMet(unmet(conditions).filter((fault) => !tolerates(fault)));
+
+  return async (): Promise<HealthyNode> => {
+    const { conditions, passed } = await checkNode(context, node, tolerates);
     if (!passed) throw await explain(conditions);
 
     const { api, kubeNode } = passed;
     expected.assertMayUncordon?.(kubeNode);
-    retryUnlessMet([kubeletVersionCondition(node, kubeNode, expected.config)]);
-    const controlPlane = isControlPlane(node)
-      ? await checkControlPlane(api, node, context.clock.now())
-      : [];
-    if (!expected.ignoreClusterProblems) retryUnlessMet(controlPlane);
+    demand([kubeletVersionCondition(node, kubeNode, config)]);
+    if (isControlPlane(node)) demand(await checkControlPlane(api, node, context.clock.now()));
     const osSettings = [...(expected.osSettings ?? []), ...requiredOsSettingsOf(kubeNode)];
     await assertConfigEffective(context, node, { ...expected, osSettings });
-    await applyNodeMetadata(api, node, kubeNode, expected.config);
+    await applyNodeMetadata(api, node, kubeNode, config);
     // After the line above: a worker's own controller fails for as long as its taints are not set.
-    retryUnlessMet((await expected.checkEffects?.()) ?? []);
-
-    await applyTransition(api, kubeNode, completeChange(expected.config));
-    reportUncordoned(context, node.hostname, kubeNode);
-    warnOfUnrelated(context, node, controlPlane);
+    demand(await checkEffects());
+    return passed;
   };
-  await waitFor(context, `${nameOf(node)} to be healthy`, check, {
-    helpTopic: "unhealthy",
-    timeoutSeconds: expected.timeoutSeconds,
-    explain: () => explainNode(context, node, [expected.replaced ?? expected.config]),
-  });
 }
 
 /**
@@ -192,8 +285,14 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
 /**
  * Verifies and uncordons a node whose change an earlier run did not finish verifying. It checks the
  * node against its active config, which may differ from the declared one.
+ *
+ * @param after - A restore changes no config, and so cannot have caused an inessential fault.
  */
-export function resumeVerification(context: Context, node: NodeRef): Promise<void> {
+export function resumeVerification(
+  context: Context,
+  node: NodeRef,
+  after: "change" | "restore" = "change",
+): Promise<void> {
   // Takes the lease if needed, so as not to uncordon a node that another run is draining.
   return withGates(
     context,
@@ -202,9 +301,17 @@ export function resumeVerification(context: Context, node: NodeRef): Promise<voi
       const { active } = await waitFor(context, nameOf(node), () =>
         context.talos.configs(node.address),
       );
-      const checkEffects = async () =>
-        etcdLinkConditions(node, await readEtcdLinks(context, node), []);
-      await verifyNode(context, node, { config: active, checkEffects });
+      if (after === "restore") {
+        const tolerates = (fault: Condition) => !isEssential(fault);
+        return verifyNode(context, node, { config: active, tolerates, holdSeconds: 0 });
+      }
+      const baseline = await withApi(context, readBaseline);
+      const tolerates = toleranceOf(baseline?.faults ?? [], context.overrides);
+      const checkEffects = async () => [
+        ...(await readControllerConditions(context, node)),
+        ...etcdLinkConditions(node, await readEtcdLinks(context, node), []),
+      ];
+      await verifyNode(context, node, { config: active, tolerates, checkEffects });
     },
   );
 }
@@ -234,7 +341,9 @@ async function assertConfigEffective(
   const settings = (await readIneffectiveSettings(context, node, config)).map((setting) =>
     osSettingCondition(node, setting, hideQuotedValues(setting.message, [config])),
   );
-  const required = settings.filter(({ subject }) => osSettings.some((id) => id === subject.part));
+  const required = withoutAccepted(settings, context.overrides.acceptRegressions).filter(
+    ({ subject }) => osSettings.some((id) => id === subject.part),
+  );
   if (required.some(({ reason }) => reason === "Failed")) {
     throw new RolloutError(
       `${nameOf(node)} has its config, but a part of it has not taken effect: ` +
@@ -277,6 +386,6 @@ function failureExplainer(context: Context, node: NodeRef, expected: ExpectedSta
     }
     if (failures.some(isNew))
       return new RolloutError(`On ${node.hostname}, ${quote(failures.filter(isNew)).join("; ")}.`);
-    return new RetryableError(messagesOf(conditions).join("; "));
+    return new UnmetError(conditions);
   };
 }

@@ -14,6 +14,7 @@ import {
 } from "../model/gate-table.ts";
 import { type SkipScope, skipAdvice, skippedGates } from "../model/skips.ts";
 import { orUnknown, RolloutError, type WaitOptions, waitFor } from "../model/wait.ts";
+import type { Baseline } from "../observe/baseline.ts";
 import {
   assertMembersDeclared,
   assertQuorumWithout,
@@ -32,6 +33,13 @@ import {
 } from "../observe/kubernetes.ts";
 import { areAllApiServersDown } from "../observe/observe.ts";
 import { findStorageSystems } from "../observe/storage/checks.ts";
+import {
+  type Admitted,
+  compareAroundRemoval,
+  passBaselineGate,
+  RegressionError,
+  type RolloutChange,
+} from "./baseline.ts";
 import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
 import { assertNotHalted } from "./halt.ts";
 import { waitForHealthChecks } from "./health-checks.ts";
@@ -50,6 +58,8 @@ export interface GateRequest {
   readonly peers: readonly NodeRef[];
   /** The ID of the current `pulumi up`, if any. */
   readonly runId?: string;
+  /** Absent for a change that is not a part of a rollout, or that is made without the API. */
+  readonly rollout?: RolloutChange;
   /** The version being upgraded to, such as `talos-v1.14.2`. It labels the etcd snapshot. */
   readonly newVersion?: string;
   /** Whether the node reboots, which stops its etcd member temporarily. */
@@ -77,6 +87,7 @@ type PeerBootIds = ReadonlyMap<NodeRef, string | undefined>;
 interface GateFacts {
   readonly hasReplicatedStorage: boolean;
   readonly isReportedNotReady: boolean;
+  readonly baseline?: Baseline;
   readonly drain?: Drain;
   /** The boot IDs of the other nodes before storage was found healthy. */
   readonly peerBootIds?: PeerBootIds;
@@ -93,7 +104,7 @@ interface GateFacts {
 export async function withGates<T>(
   context: Context,
   request: GateRequest,
-  act: (recheckSafety: RecheckSafety) => Promise<T>,
+  act: (recheckSafety: RecheckSafety, baseline?: Baseline) => Promise<T>,
 ): Promise<T> {
   const { node, disruption } = request;
   if (disruption !== "rollback") context.report({ type: "phase", phase: "checking" });
@@ -104,11 +115,13 @@ export async function withGates<T>(
   const required = selectGates(context, request, facts);
   const recheckSafety = () =>
     passTogether(context, checksFor(context, request, required, facts), advise);
+  const waitsForStorage = required.has("storage") && facts.hasReplicatedStorage;
 
-  const prepareAndAct = async () => {
-    const waitsForStorage = required.has("storage") && facts.hasReplicatedStorage;
+  const prepare = async () => {
     const waitsForHealth = waitsForStorage || required.has("checks");
-    if (waitsForHealth || required.has("drain")) await recheckSafety();
+    // What follows evicts pods, or lists the whole control plane as changed.
+    if (waitsForHealth || required.has("drain") || disruption === "kubernetes")
+      await recheckSafety();
     if (waitsForHealth && required.has("lease"))
       await removeStaleCordons(context, node, request.peers);
     if (waitsForStorage) facts = { ...facts, peerBootIds: await readPeerBootIds(context, request) };
@@ -124,13 +137,30 @@ export async function withGates<T>(
       facts = { ...facts, drain };
       context.report({ type: "phase", phase: "checking" });
     }
-    return act(recheckSafety);
   };
-  const run = () =>
-    prepareAndAct().catch(async (error) => {
-      if (!context.signal.aborted) await request.cleanUp?.();
+  const prepareAndAct = async (admitted?: Admitted) => {
+    try {
+      facts = { ...facts, baseline: admitted?.baseline };
+      await prepare();
+      await admitted?.recordChange();
+      return await act(recheckSafety, admitted?.baseline);
+    } catch (error) {
+      if (context.signal.aborted) throw error;
+      await request.cleanUp?.();
+      await admitted?.forgetUndoneChange();
       throw error;
-    });
+    }
+  };
+  // The comparison comes first and is never repeated, because a drain makes workloads unavailable.
+  const run = async () => {
+    const { rollout, peers } = request;
+    if (!required.has("baseline")) return prepareAndAct();
+    if (disruption === "reset") return compareAroundRemoval(context, peers, prepareAndAct);
+    const admission = rollout && { ...rollout, peers, precedesStorageGate: waitsForStorage };
+    return prepareAndAct(
+      admission && (await passBaselineGate(context, admission).catch(advise("baseline"))),
+    );
+  };
   if (!required.has("lease")) return run();
   await acquireLease(context, node.hostname).catch(advise("lease"));
   return whileHoldingLease(context, run);
@@ -169,7 +199,8 @@ export function adviseSkipping(
 ) {
   const skippable = failed.filter((gate) => skippableGates.includes(gate));
   return (error: unknown): never => {
-    const isFailure = error instanceof RolloutError && !(error instanceof StalePlanError);
+    const hasOwnAdvice = error instanceof StalePlanError || error instanceof RegressionError;
+    const isFailure = error instanceof RolloutError && !hasOwnAdvice;
     if (isFailure && skippable.length > 0)
       error.message += `\n${skipAdvice(overrides.skipGates, skipScope, skippable)}`;
     throw error;
@@ -258,7 +289,14 @@ function checksFor(
       what: "the other nodes",
       helpTopic: "halted",
       hint: "To go on without a node, set paused: true in its entry.",
-      run: () => assertNotHalted(context, { node: disruptedNode, peers, runId }),
+      run: () =>
+        assertNotHalted(context, {
+          node: disruptedNode,
+          peers,
+          runId,
+          reboots: request.reboots || disruption === "reset",
+          baseline: facts.baseline,
+        }),
     },
     facts.peerBootIds !== undefined && {
       gate: "storage",

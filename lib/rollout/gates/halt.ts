@@ -1,15 +1,18 @@
 /**
- * Blocks further disruptions while a node is down, or is unverified and unhealthy. Pulumi's
- * `dependsOn` cannot do this across runs, because Pulumi skips the resources that are up to date.
+ * Blocks further disruptions while a node is down, or is unverified and unhealthy, and reboots
+ * while one is NotReady. Unlike the baseline gate, it does not ask how old the fault is, and it is
+ * checked again right before each request.
  */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
-import { hasRebooted, isChangingInRun, isUnverified } from "../model/node-state.ts";
+import { isChangingInRun, isUnverified } from "../model/node-state.ts";
 import { attempt } from "../model/wait.ts";
+import type { Baseline } from "../observe/baseline.ts";
 import { checkNodeAndSettings } from "../observe/check-node.ts";
+import { canNodesBeReady } from "../observe/cluster-health.ts";
 import {
   type Condition,
   condition,
@@ -18,11 +21,13 @@ import {
   nodeSubject,
   requestFailed,
   retryUnlessMet,
+  type Tolerance,
   unmet,
 } from "../observe/health.ts";
 import { anyApiServer, findNode, hasRegistered, listNodes } from "../observe/kubernetes.ts";
-import { serviceConditions } from "../observe/node-conditions.ts";
+import { readyCondition, serviceConditions } from "../observe/node-conditions.ts";
 import { findMachine } from "../observe/observe.ts";
+import { isEssential, toleranceOf } from "../plan/regressions.ts";
 
 interface Scope {
   /**
@@ -34,6 +39,9 @@ interface Scope {
   readonly peers: readonly NodeRef[];
   /** The ID of the current `pulumi up`, if any. */
   readonly runId?: string;
+  /** Whether the disruption takes the node's pods away. */
+  readonly reboots?: boolean;
+  readonly baseline?: Baseline;
 }
 
 /**
@@ -44,9 +52,12 @@ interface Scope {
  */
 export async function assertNotHalted(
   context: ReadContext,
-  { node, peers, runId }: Scope,
+  { node, peers, runId, reboots, baseline }: Scope,
 ): Promise<void> {
-  const kubeNodes = await listNodes(await anyApiServer(context));
+  const api = await anyApiServer(context);
+  const kubeNodes = await listNodes(api);
+  const needsReadyPeers = reboots && (await canNodesBeReady(api, kubeNodes));
+  const tolerates = toleranceOf(baseline?.faults ?? [], context.overrides);
   // The workers of one run go down together, as far as maxUnavailableWorkers allows.
   const isParallelWorker = (peer: NodeRef) =>
     runId !== undefined &&
@@ -58,11 +69,17 @@ export async function assertNotHalted(
     (peer) => peer.hostname !== node?.hostname && !isParallelWorker(peer),
   );
   const byPeer = await Promise.all(
-    others.map((peer) => checkPeer(context, peer, findNode(kubeNodes, peer))),
+    others.map(async (peer) => {
+      const kubeNode = findNode(kubeNodes, peer);
+      const conditions = unmet(await checkPeer(context, peer, kubeNode, tolerates));
+      if (conditions.length > 0 || !needsReadyPeers || !hasRegistered(kubeNode)) return conditions;
+      const ready = readyCondition(peer, kubeNode);
+      return [{ ...ready, message: `${nameOf(peer)}: ${ready.message}` }];
+    }),
   );
   const halting = unmet(byPeer.flat());
   if (halting.length === 0) return;
-  if (node && (await needsRepair(context, node, findNode(kubeNodes, node)))) return;
+  if (node && (await needsRepair(context, node, findNode(kubeNodes, node), tolerates))) return;
   retryUnlessMet(halting);
 }
 
@@ -71,6 +88,7 @@ async function checkPeer(
   context: ReadContext,
   peer: NodeRef,
   kubeNode: KubernetesNode | undefined,
+  tolerates: Tolerance,
 ): Promise<Condition[]> {
   const probe = await context.talos.probe(peer.address);
   // "trusted" means that the node answers with a certificate from this cluster's CA.
@@ -85,7 +103,7 @@ async function checkPeer(
   }
 
   if (isUnverified(kubeNode))
-    return [verifiedCondition(peer, await checkNodeAndSettings(context, peer))];
+    return [verifiedCondition(peer, await checkNodeAndSettings(context, peer, tolerates))];
   return isControlPlane(peer) && hasRegistered(kubeNode) ? [await checkKubelet(context, peer)] : [];
 }
 
@@ -119,9 +137,14 @@ async function needsRepair(
   context: ReadContext,
   node: NodeRef,
   kubeNode: KubernetesNode | undefined,
+  tolerates: Tolerance,
 ): Promise<boolean> {
-  // Between a node's upgrade and its config change, its extension services may still be waiting for
-  // their config. The node runs pods nevertheless, so that does not make it unhealthy.
-  const ignoreExtensions = !kubeNode || !hasRebooted(kubeNode);
-  return failing(await checkNodeAndSettings(context, node, { ignoreExtensions })).length > 0;
+  // A verified node with an inessential fault still runs pods, and has them to lose.
+  const isHarmless = (fault: Condition) => !isUnverified(kubeNode) && !isEssential(fault);
+  const conditions = await checkNodeAndSettings(
+    context,
+    node,
+    (fault) => isHarmless(fault) || (!isEssential(fault) && tolerates(fault)),
+  );
+  return failing(conditions).length > 0;
 }

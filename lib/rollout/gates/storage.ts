@@ -90,6 +90,10 @@ function findStale(earlier: StorageReport, later: StorageReport): Problems {
 const stateOf = (problem: StorageCondition) =>
   JSON.stringify([conditionId(problem), problem.reason, problem.progress]);
 
+/** How long an `until-stalled` problem may go without progress, given the storage timeout. */
+export const stallSecondsOf = ({ delaySeconds = 0 }: StorageCondition, timeoutSeconds: number) =>
+  Math.min(300, timeoutSeconds / 12) + delaySeconds;
+
 /** Returns a function that logs the current problems, and throws when it is time to give up. */
 function trackProgress(context: ReadContext, node: NodeRef) {
   const { clock, log, report, overrides } = context;
@@ -112,7 +116,7 @@ function trackProgress(context: ReadContext, node: NodeRef) {
 
     const isStalled = mayStall.some((problem) => {
       const seconds = now - (unchangedSince.get(stateOf(problem)) ?? now);
-      return seconds >= Math.min(300, limit / 12) + (problem.delaySeconds ?? 0);
+      return seconds >= stallSecondsOf(problem, limit);
     });
     if (isStalled || now - start >= limit) {
       throw new TimeoutError(
@@ -128,7 +132,7 @@ function trackProgress(context: ReadContext, node: NodeRef) {
 }
 
 /** Names the cordoned nodes, whose replicas are often the ones that are missing. */
-async function cordonAdvice(context: ReadContext): Promise<string> {
+export async function cordonAdvice(context: ReadContext): Promise<string> {
   const nodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
   const names = nodes.filter(({ spec }) => spec.unschedulable).map(({ metadata }) => metadata.name);
   if (names.length === 0) return "";

@@ -49,6 +49,8 @@ export interface Overrides {
   readonly rotateSecrets?: readonly string[];
   /** The running versions of Talos and Kubernetes that may be downgraded, such as `v1.14.2`. */
   readonly downgradeFrom?: readonly string[];
+  /** The names of the regressions that do not halt a rollout, such as `deployment/media/plex`. */
+  readonly acceptRegressions?: readonly string[];
   readonly storageTimeoutSeconds: number;
   /**
    * A CIDR that limits which hosts other than declared nodes are contacted, such as a new cluster

@@ -8,6 +8,7 @@
  * The gates, in the order of the table's columns.
  *
  * - `lease`: this run holds the lease.
+ * - `baseline`: nothing that was healthy when the rollout began is unhealthy.
  * - `halt`: no other node is down, or still unhealthy after its last change.
  * - `etcd`: all other etcd members are healthy.
  * - `storage`: replicated storage is healthy.
@@ -18,6 +19,7 @@
  */
 export const gates = [
   "lease",
+  "baseline",
   "halt",
   "etcd",
   "storage",
@@ -43,7 +45,7 @@ export const skippableGates: readonly Gate[] = gates.filter((gate) => gate !== "
  */
 export type Rule = "-" | "always" | "cp" | "shared" | "ready" | "version";
 
-const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
+const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
   Object.fromEntries(gates.map((gate, index) => [gate, rules[index]])) as Record<Gate, Rule>;
 
 /**
@@ -53,24 +55,24 @@ const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
  */
 // biome-ignore format: a table
 export const gateTable = {
-  //              lease     halt      etcd      storage  checks   data      drain     snapshot
-  live:       row("-",      "-",      "-",      "-",     "-",     "-",      "-",      "-"),
-  restart:    row("cp",     "always", "cp",     "-",     "-",     "-",      "-",      "version"),
-  reboot:     row("shared", "always", "cp",     "ready", "ready", "-",      "ready",  "version"),
-  upgrade:    row("shared", "always", "cp",     "ready", "ready", "-",      "ready",  "always"),
-  kubernetes: row("always", "always", "always", "-",     "-",     "-",      "-",      "always"),
-  reset:      row("shared", "always", "cp",     "ready", "ready", "always", "always", "cp"),
+  //              lease     baseline  halt      etcd      storage  checks   data      drain     snapshot
+  live:       row("-",      "always", "-",      "-",      "-",     "-",     "-",      "-",      "-"),
+  restart:    row("cp",     "always", "always", "cp",     "-",     "-",     "-",      "-",      "version"),
+  reboot:     row("shared", "always", "always", "cp",     "ready", "ready", "-",      "ready",  "version"),
+  upgrade:    row("shared", "always", "always", "cp",     "ready", "ready", "-",      "ready",  "always"),
+  kubernetes: row("always", "always", "always", "always", "-",     "-",     "-",      "-",      "always"),
+  reset:      row("shared", "always", "always", "cp",     "ready", "ready", "always", "always", "cp"),
   // A worker's reboot after a restore. No drain: its kubelet ignores evictions until the reboot.
-  resync:     row("shared", "always", "-",      "ready", "-",     "-",      "-",      "-"),
+  resync:     row("shared", "-",      "always", "-",      "ready", "-",     "-",      "-",      "-"),
   // Removing the etcd member of a lost machine. remove-node.ts does its own quorum check.
-  forget:     row("cp",     "-",      "-",      "-",     "-",     "-",      "-",      "cp"),
+  forget:     row("cp",     "-",      "-",      "-",      "-",     "-",     "-",      "-",      "cp"),
   // Rebooting into the previous config. The failed change already took the lease and drained.
-  rollback:   row("-",      "-",      "cp",     "-",     "-",     "-",      "-",      "-"),
+  rollback:   row("-",      "-",      "-",      "cp",     "-",     "-",     "-",      "-",      "-"),
   // A control plane config change or downgrade while Talos reports every API server as down.
-  outage:     row("-",      "-",      "cp",     "-",     "-",     "-",      "-",      "version"),
+  outage:     row("-",      "-",      "-",      "cp",     "-",     "-",     "-",      "-",      "version"),
   // Finishing the health checks of an interrupted change. That uncordons the node, which must not
   // happen while another run is draining it.
-  verify:     row("shared", "-",      "-",      "-",     "-",     "-",      "-",      "-"),
+  verify:     row("shared", "-",      "-",      "-",      "-",     "-",     "-",      "-",      "-"),
 };
 
 /** A kind of change to a running cluster: one row of the table. */

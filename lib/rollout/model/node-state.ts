@@ -93,8 +93,6 @@ export interface Inventory {
   readonly disks: Readonly<Record<string, string>>;
   /** The names in the Node's `allocatable`: GPUs, hugepages and so on. */
   readonly resources: readonly string[];
-  /** The container ID of each ready DaemonSet pod, which changes with a reboot. */
-  readonly daemonSets: Readonly<Record<string, string>>;
   /** The IDs of the volumes, kernel modules and sysctls that were in effect. */
   readonly osSettings: readonly string[];
 }
@@ -209,10 +207,6 @@ export function requiredOsSettingsOf(node: KubernetesNode): string[] {
   const working = hasRebooted(node) ? pendingChangeOf(node)?.inventory?.osSettings : undefined;
   return [...unverifiedOsSettingsOf(node), ...(working ?? [])];
 }
-
-/** The command with which a user discards a Node's pending change, and so its inventory. */
-export const discardChangeCommand = ({ metadata }: KubernetesNode) =>
-  `kubectl annotate node ${metadata.name} ${keys.unverified}-`;
 
 // Transitions
 

@@ -123,6 +123,8 @@ export interface Plan {
   /** The hostname of the node on which a new, empty cluster starts. Without it, none does. */
   readonly bootstrapsOn?: string;
   readonly needsReadinessCheck: boolean;
+  /** Whether the run ends with a comparison: it changes a running node, or an earlier run did. */
+  readonly needsComparison: boolean;
   /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */
   readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
   /** Paused nodes, and their pending operations. */
@@ -147,6 +149,8 @@ export interface Plan {
   readonly unmanaged: readonly string[];
   /** What the planned reboots would have to wait for now. */
   readonly storageProblems: readonly string[];
+  /** What is unhealthy now, as sentences. Only a preview with work has them. */
+  readonly healthWarnings?: readonly string[];
   /** The health checks that they would have to wait for now. */
   readonly failingChecks?: readonly string[];
   /** The storage that no gate checks before a reboot. */

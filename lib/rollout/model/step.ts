@@ -39,6 +39,15 @@ export interface ConfigAfterUpgrade {
   readonly replacedOsSettings: readonly string[];
 }
 
+/** The changes that share one comparison with the baseline: a node's, or a batch of workers'. */
+export interface Batch {
+  /** Unique among all batches of all runs. */
+  readonly id: string;
+  readonly runId: string;
+  /** The revision of each node's declaration (`revisionOf`). A plain reboot rolls out none. */
+  readonly revisions: Readonly<Record<string, string>>;
+}
+
 /** What the run's plan allows a step to do, and what the step cannot observe by itself. */
 export interface Approval {
   /** Unique per run, so that Pulumi runs the step although its input is unchanged. */
@@ -52,6 +61,9 @@ export interface Approval {
   /** All of the plan's for the `preflight` step, and its own for a node's step. */
   readonly pulls: Plan["pulls"];
   readonly kubernetes: KubernetesScope;
+  readonly batch: Batch;
+  /** Whether the `ready` step waits for all nodes, besides the last comparison with the baseline. */
+  readonly checksReadiness?: boolean;
   readonly held: Plan["held"];
   /** Whether the plan starts a new, empty cluster. */
   readonly mayBootstrap?: boolean;

@@ -8,7 +8,7 @@ import type { Clock, ReadContext } from "./context.ts";
 /** An error that stops the rollout and is not retried. It says what is wrong and what to do. */
 export class RolloutError extends UserError {}
 
-/** A wait reached its limit. */
+/** A wait reached its limit. Its `cause` is the check's last error. */
 export class TimeoutError extends RolloutError {}
 
 /** The troubleshooting section for each way in which a wait can end. */
@@ -19,6 +19,7 @@ export const runbook = {
   etcd: docLink("guides/troubleshoot.md#etcd-is-unhealthy"),
   lease: docLink("guides/troubleshoot.md#another-run-holds-the-lease"),
   halted: docLink("guides/troubleshoot.md#the-rollout-is-halted"),
+  regression: docLink("guides/troubleshoot.md#a-regression-halts-the-rollout"),
   storage: docLink("guides/troubleshoot.md#storage-is-degraded"),
   checks: docLink("guides/health-checks.md"),
   drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
@@ -90,6 +91,7 @@ export async function waitFor<T>(
       const advice = [hint, `See ${runbook[helpTopic]}.`].filter(Boolean).join(" ");
       throw new TimeoutError(
         `Timed out after ${elapsed} s waiting for ${what}: ${cause}. ${advice}`,
+        { cause: result },
       );
     }
     const reason = truncate(cause, 400);

@@ -8,6 +8,7 @@ import {
   type IneffectiveSetting,
   osSettingKindsIn,
 } from "../../machine-config/os-settings.ts";
+import { RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import {
@@ -16,52 +17,44 @@ import {
   pendingChangeOf,
   requiredOsSettingsOf,
 } from "../model/node-state.ts";
+import { attempt } from "../model/wait.ts";
 import { hasCni } from "./cni.ts";
-import { type Condition, nodeSubject, type Reading, readStages, type Stages } from "./health.ts";
 import {
-  anyApiServer,
-  getNode,
-  isNodeReady,
-  isPodReady,
-  listPodsOn,
-  readyApiServer,
-} from "./kubernetes.ts";
+  type Condition,
+  condition,
+  nodeSubject,
+  type Reading,
+  readStages,
+  type Stages,
+  type Tolerance,
+} from "./health.ts";
+import { anyApiServer, getNode, isNodeReady, listPodsOn, readyApiServer } from "./kubernetes.ts";
 import {
-  containerIdOf,
-  daemonSetOf,
   inventoryCondition,
-  machineConditions,
   osSettingCondition,
   readyCondition,
   registrationCondition,
   resourcesOf,
-  serviceConditions,
   staticPodConditions,
-  withoutExtensions,
 } from "./node-conditions.ts";
-
-/** What a health check tolerates. */
-export interface HealthOptions {
-  /** Tolerates extension services that have not started, because they wait for their config. */
-  readonly ignoreExtensions?: boolean;
-}
+import { readServiceConditions } from "./read-node.ts";
 
 /** A healthy node's Node object, and the API server that it was read from. */
-interface HealthyNode {
+export interface HealthyNode {
   readonly api: KubernetesClient;
   readonly kubeNode: KubernetesNode;
 }
 
 /**
  * Reads the conditions that do not depend on a config, up to the first that is not True: Talos, the
- * services, the static pods, the Node, and that a reboot lost no hardware or DaemonSet pods.
+ * services, the static pods, the Node, and that a reboot lost no hardware.
  */
 export function checkNode(
   context: ReadContext,
   node: NodeRef,
-  options: HealthOptions = {},
+  tolerates?: Tolerance,
 ): Promise<Reading<HealthyNode>> {
-  return readStages(nodeSubject(node), nodeStages(context, node, options));
+  return readStages(nodeSubject(node), nodeStages(context, node), tolerates);
 }
 
 /**
@@ -71,10 +64,10 @@ export function checkNode(
 export async function checkNodeAndSettings(
   context: ReadContext,
   node: NodeRef,
-  options: HealthOptions = {},
+  tolerates?: Tolerance,
 ): Promise<readonly Condition[]> {
   async function* stages(): Stages<void> {
-    const healthy = yield* nodeStages(context, node, options);
+    const healthy = yield* nodeStages(context, node);
     const required = healthy ? requiredOsSettingsOf(healthy.kubeNode) : [];
     if (required.length === 0) return;
 
@@ -83,55 +76,62 @@ export async function checkNodeAndSettings(
       .filter(({ id }) => required.includes(id))
       .map((setting) => osSettingCondition(node, setting));
   }
-  return (await readStages(nodeSubject(node), stages())).conditions;
+  return (await readStages(nodeSubject(node), stages(), tolerates)).conditions;
 }
 
 /** `MachineStatus` is not enough: it is "ready" during a shutdown, and before static pods exist. */
-async function* nodeStages(
-  context: ReadContext,
-  node: NodeRef,
-  options: HealthOptions,
-): Stages<HealthyNode> {
+async function* nodeStages(context: ReadContext, node: NodeRef): Stages<HealthyNode> {
   const { talos } = context;
   const { address } = node;
-  yield* talosStages(context, node, options);
+  yield await readServiceConditions(context, node);
 
-  const api = await (isControlPlane(node)
-    ? readyApiServer(context, address)
-    : anyApiServer(context));
+  const own = isControlPlane(node) ? await attempt(readyApiServer(context, address)) : undefined;
+  if (own instanceof RetryableError) {
+    // If no other API server answers either, the fault may be this computer's network.
+    if (context.cluster.controlPlane.length > 1) await anyApiServer(context);
+    yield condition(nodeSubject(node), "ApiServerReady", {
+      reason: "NotReady",
+      message: own.message,
+    });
+  }
+  const api = own && !(own instanceof RetryableError) ? own : await anyApiServer(context);
   const [kubeNode, bootId] = await Promise.all([getNode(api, node), talos.bootId(address)]);
   yield registrationCondition(node, kubeNode, bootId);
   if (!kubeNode) return undefined;
 
-  const listPods = () => listPodsOn(api, kubeNode.metadata.name);
   if (isControlPlane(node)) {
-    const [wanted, pods] = await Promise.all([talos.staticPods(address), listPods()]);
-    yield* staticPodConditions(node, kubeNode, wanted, pods);
+    const [wanted, pods] = await Promise.all([
+      talos.staticPods(address),
+      listPodsOn(api, kubeNode.metadata.name),
+    ]);
+    yield staticPodConditions(node, kubeNode, wanted, pods);
   }
   if (isNodeReady(kubeNode) || (await hasCni(api))) yield readyCondition(node, kubeNode);
   if (hasRebooted(kubeNode)) {
     const before = pendingChangeOf(kubeNode)?.inventory as Inventory;
-    const [disks, pods] = await Promise.all([talos.disks(address), listPods()]);
-    yield inventoryCondition(node, before, { kubeNode, disks, pods });
+    yield inventoryCondition(node, before, { kubeNode, disks: await talos.disks(address) });
   }
   return { api, kubeNode };
 }
 
-async function* talosStages(
+/**
+ * Reads what identifies the current run of the machine, of each service and of each static pod. A
+ * value changes with a restart. The keys are the parts' names, and empty for the machine.
+ */
+export async function readStarts(
   { talos }: ReadContext,
-  node: NodeRef,
-  { ignoreExtensions }: HealthOptions,
-): Stages<void> {
-  for (const machine of await talos.machineStatuses([node.address])) {
-    const needsServices = ignoreExtensions && machine.stage === "booting";
-    const services = needsServices ? await talos.services(node.address) : [];
-    const status = ignoreExtensions ? withoutExtensions(machine, services) : machine;
-    yield machineConditions(node, status);
-  }
-
-  const services = await talos.services(node.address);
-  yield* serviceConditions(node, "kubelet", services);
-  if (isControlPlane(node)) yield* serviceConditions(node, "etcd", services);
+  { address }: NodeRef,
+  { api, kubeNode }: HealthyNode,
+): Promise<Record<string, string>> {
+  const { name } = kubeNode.metadata;
+  const [services, pods] = await Promise.all([talos.serviceStarts(address), listPodsOn(api, name)]);
+  const staticPods = pods
+    .filter(({ metadata }) => metadata.annotations?.["kubernetes.io/config.mirror"])
+    .map(({ metadata, status }) => [
+      metadata.name.replace(`-${name}`, ""),
+      (status.containerStatuses ?? []).map(({ restartCount }) => restartCount).join(),
+    ]);
+  return { "": kubeNode.status.nodeInfo.bootID, ...services, ...Object.fromEntries(staticPods) };
 }
 
 /**
@@ -140,25 +140,22 @@ async function* talosStages(
  * @param options.config - Its active config.
  * @param options.replacedOsSettings - The IDs of settings that may stop working, because a config
  *   change after the reboot removes or replaces them.
+ * @param options.mayRemoveResources - Whether the change may take a GPU or hugepages away on
+ *   purpose. The workloads that need them are still compared with the baseline.
  */
 export async function takeInventory(
   context: ReadContext,
-  api: KubernetesClient,
   node: NodeRef,
   kubeNode: KubernetesNode,
-  options: { config: string; replacedOsSettings?: readonly string[] },
+  options: { config: string; replacedOsSettings?: readonly string[]; mayRemoveResources: boolean },
 ): Promise<Inventory> {
   const { config, replacedOsSettings = [] } = options;
   const ineffective = await readIneffectiveSettings(context, node, config);
   const exempt = [...ineffective.map(({ id }) => id), ...replacedOsSettings];
-  const pods = (await listPodsOn(api, kubeNode.metadata.name))
-    .filter(daemonSetOf)
-    .filter(isPodReady);
   return {
     bootId: kubeNode.status.nodeInfo.bootID,
     disks: await context.talos.disks(node.address),
-    resources: resourcesOf(kubeNode),
-    daemonSets: Object.fromEntries(pods.map((pod) => [daemonSetOf(pod), containerIdOf(pod)])),
+    resources: options.mayRemoveResources ? [] : resourcesOf(kubeNode),
     osSettings: changedOsSettings("", config).filter((id) => !exempt.includes(id)),
   };
 }

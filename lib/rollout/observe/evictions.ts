@@ -8,7 +8,6 @@ import pMap from "p-map";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { hasOurCordon } from "../model/node-state.ts";
 import { findNode, isNodeReady, isPodReady, listItems, listPodsOn } from "./kubernetes.ts";
 import { storageSystems } from "./storage/checks.ts";
 
@@ -127,16 +126,15 @@ export function describeObstacle(obstacle: EvictionObstacle): string {
   }
 }
 
-/** Whether another Node could run the pods of a drained one. */
+/**
+ * Whether another Node's taints let it run the pods of a drained one. A Node that is NotReady or
+ * cordoned counts too: otherwise the last working one would reboot past its disruption budgets.
+ */
 export function canAcceptPods(other: KubernetesNode, drained: KubernetesNode): boolean {
   const taintsOf = ({ spec }: KubernetesNode) =>
     (spec.taints ?? []).filter(({ effect }) => effect !== "PreferNoSchedule").map(({ key }) => key);
-  if (other === drained) return false;
-
-  // A node that phoebe has cordoned counts as available, so that this drain is not skipped.
-  const isAvailable = hasOurCordon(other) || (!other.spec.unschedulable && isNodeReady(other));
   return (
-    isAvailable &&
+    other !== drained &&
     taintsOf(other).every(
       (key) => key.startsWith("node.kubernetes.io/") || taintsOf(drained).includes(key),
     )

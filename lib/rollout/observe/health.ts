@@ -11,25 +11,27 @@
  * | Configured                  | it has a config of this cluster          |        | x    |      |
  * | MachineRunning              | Talos is in the stage `running`          | x      | u    | x    |
  * | TalosCheckPassed            | Talos lists no unmet condition           | x      | u    | x    |
- * | ServiceRunning              | the kubelet, or etcd, runs               | x      | u    | o    |
+ * | ServiceRunning              | a service runs, or has finished          | x      | u    | o    |
  * | ServiceHealthy              | it passes Talos's health check           | x      | u c  | o    |
  * | ControllerHealthy           | no Talos controller keeps failing        | x      |      |      |
  * | EtcdLinkOpen                | etcd's members can connect to each other | x      |      |      |
+ * | ApiServerReady              | its own API server is ready              | x      | u    |      |
  * | NodeRegistered              | its Node has reported since this boot    | x      | u    |      |
  * | StaticPodReady              | a pod is Ready, with its current config  | x      | u    |      |
  * | NodeReady                   | its Node is Ready. Waived without a CNI  | x      | u    | x    |
- * | InventoryComplete           | a reboot lost no disk, resource or pod   | x      | u    |      |
+ * | InventoryComplete           | a reboot lost no disk or resource        | x      | u    |      |
  * | OsSettingEffective          | a volume, module or sysctl took effect   | x      | u    |      |
  * | KubeletCurrent              | the kubelet has the config's version     | x      |      |      |
  * | ConfigActive                | the expected config is the active one    | x      |      |      |
+ * | Stable                      | nothing restarted within minReadySeconds | x      |      |      |
  * | ComponentsStart             | no component is in a crash loop          |        |      | o    |
  *
- * - verify (actions/verify.ts) waits until they are True after a change. Of a node that was already
- *   unhealthy, it may only require that the column "plan" has no new False condition
+ * - verify (actions/verify.ts) waits until they are True after a change, and again after
+ *   `phoebe:minReadySeconds`. Faults that are older than the rollout may only be warnings
  *   (plan/change-verification.ts says when).
  * - halt (gates/halt.ts) requires them of every other node: `u` only of an unverified one, summed
- *   up as `Verified`, and `c` of a control plane node's kubelet. It lets a node pass regardless if
- *   one of that node's own `u` conditions is False, because the change may be its repair.
+ *   up as `Verified`, `c` of a control plane node's kubelet, and `NodeReady` before a reboot. It
+ *   lets a node pass regardless if the change may be its repair.
  * - plan (observe.ts, plan/) repairs a node first if one is False. `o` is only read for such a
  *   node, and orders the repairs. A node that has not joined is only repaired if `ComponentsStart`
  *   is False, and a joined worker only while the Kubernetes API answers. The conditions of a
@@ -47,7 +49,7 @@
  * | EtcdMemberHealthy (etcd.ts)          | it votes, has the common leader, has no alarm, and   |
  * |                                      | passes Talos's health check                          |
  *
- * Verifying a control plane node requires the first three, unless the change cannot affect them.
+ * Verifying a control plane node requires the first three.
  * The etcd gate and a new member require `EtcdMemberHealthy` of all other members, and
  * `remove-node` of a majority. etcd-rules.ts says what the state of a node's own etcd allows.
  *
@@ -63,6 +65,11 @@
  * The storage gate (gates/storage.ts) requires them before a drain, and the preview warns of them.
  * It takes a change in Ceph's summary text as progress, because Rook publishes no other counts.
  *
+ * A Deployment, StatefulSet, DaemonSet or APIService has `ReplicasAvailable` (workloads.ts).
+ *
+ * The comparison with the baseline (plan/regressions.ts) reads all nodes' own conditions, those of
+ * the control plane and of storage, and the workloads' (cluster-health.ts).
+ *
  * Each of `phoebe:healthChecks` is a condition `CheckPassed` (health-checks.ts). Only the checks
  * gate and the preview read them.
  *
@@ -76,14 +83,14 @@
  */
 
 import { RetryableError } from "../../util/errors.ts";
-import { attempt, retryIfAny } from "../model/wait.ts";
+import { attempt } from "../model/wait.ts";
 
 /** What a condition is about. */
 export interface Subject {
-  readonly kind: "node" | "etcd member" | "control plane" | "storage" | "health check";
-  /** A hostname, a control plane component or pod, or a storage system. */
+  readonly kind: "node" | "etcd member" | "control plane" | "workload" | "storage" | "health check";
+  /** A hostname, a control plane component or pod, a workload's kind, or a storage system. */
   readonly name: string;
-  /** One of its services, pods, settings or volumes. */
+  /** One of its services, pods, settings or volumes, or the workload's name. */
   readonly part?: string;
 }
 
@@ -106,6 +113,8 @@ export type ConditionType =
   | "KubeletCurrent"
   | "ConfigActive"
   | "ComponentsStart"
+  | "ApiServerReady"
+  | "Stable"
   | "Verified"
   | "Schedulable"
   | "Declared"
@@ -115,6 +124,7 @@ export type ConditionType =
   | "PodStable"
   | "EtcdMemberListed"
   | "EtcdMemberHealthy"
+  | "ReplicasAvailable"
   | "VolumeReplicated"
   | "RebuildsFinished"
   | "VolumesAvailable"
@@ -137,16 +147,20 @@ export interface Condition {
   readonly reason: string;
   /** The same for a person. In a node's conditions, "it" is the node. */
   readonly message: string;
+  /** How many replicas or volumes are affected, if there can be several. More is worse. */
+  readonly count?: number;
 }
 
 /** Why a condition is not True. The default status is False. */
-export type Fault = Pick<Condition, "reason" | "message"> & { readonly status?: "Unknown" };
+export type Fault = Pick<Condition, "reason" | "message" | "count"> & {
+  readonly status?: "Unknown";
+};
 
 /** Builds a condition, which is True if there is no fault. */
 export function condition(subject: Subject, type: ConditionType, fault?: Fault | false): Condition {
   if (!fault) return { subject, type, status: "True", reason: "", message: "" };
-  const { status = "False", reason, message } = fault;
-  return { subject, type, status, reason, message };
+  const { status = "False", reason, message, count } = fault;
+  return { subject, type, status, reason, message, ...(count && { count }) };
 }
 
 /** The fault that stands for a request without a usable answer. */
@@ -178,22 +192,37 @@ export const isFailing = (conditions: readonly Condition[], type: ConditionType,
   );
 
 /** A string that is the same for two readings of one condition. */
-export const conditionId = ({ subject: { kind, name, part }, type }: Condition) =>
-  JSON.stringify([kind, name, part, type]);
-
-/** The False conditions that were not False before, or were so for another reason. */
-export function newlyFailing(before: readonly Condition[], after: readonly Condition[]) {
-  const reasons = new Map(failing(before).map((old) => [conditionId(old), old.reason]));
-  return failing(after).filter((current) => reasons.get(conditionId(current)) !== current.reason);
-}
+export const conditionId = ({
+  subject: { kind, name, part },
+  type,
+}: Pick<Condition, "subject" | "type">) => JSON.stringify([kind, name, part, type]);
 
 /** The messages of the conditions that are not True. */
-export const messagesOf = (conditions: readonly Condition[]) =>
-  unmet(conditions).map(({ message }) => message);
+export const messagesOf = (conditions: readonly Condition[]) => [
+  ...new Set(unmet(conditions).map(({ message }) => message)),
+];
+
+/** A check has failed because of these conditions. */
+export class UnmetError extends RetryableError {
+  readonly conditions: readonly Condition[];
+
+  constructor(conditions: readonly Condition[]) {
+    super(messagesOf(conditions).join("; "));
+    this.conditions = unmet(conditions);
+  }
+}
 
 /** Makes `waitFor` retry, with the conditions' messages, unless all of them are True. */
-export const retryUnlessMet = (conditions: readonly Condition[]) =>
-  retryIfAny(messagesOf(conditions));
+export function retryUnlessMet(conditions: readonly Condition[]): void {
+  if (unmet(conditions).length > 0) throw new UnmetError(conditions);
+}
+
+/** The conditions that were still not True when a wait timed out. Empty if a request failed. */
+export const unmetAtTimeout = ({ cause }: Error) =>
+  cause instanceof UnmetError ? cause.conditions : [];
+
+/** Says whether a condition that is not True may be passed over. */
+export type Tolerance = (fault: Condition) => boolean;
 
 /**
  * Reads conditions in stages. Each `yield` is one stage, so `yield*` makes a stage of each element
@@ -210,16 +239,23 @@ export interface Reading<T> {
 /**
  * Runs stages until one has a condition that is not True. The later ones would only report its
  * consequences, after waiting for their requests to time out. A failed request ends the list with
- * `Reachable` as Unknown.
+ * `Reachable` as Unknown. Tolerated conditions are left out.
  */
-export async function readStages<T>(subject: Subject, stages: Stages<T>): Promise<Reading<T>> {
+export async function readStages<T>(
+  subject: Subject,
+  stages: Stages<T>,
+  tolerates: Tolerance = () => false,
+): Promise<Reading<T>> {
   const conditions: Condition[] = [];
   while (unmet(conditions).length === 0) {
     const stage = await attempt(stages.next());
     if (stage instanceof RetryableError)
       conditions.push(condition(subject, "Reachable", requestFailed(stage.message)));
     else if (stage.done) return { conditions, passed: stage.value };
-    else conditions.push(...[stage.value].flat());
+    else
+      conditions.push(
+        ...[stage.value].flat().filter((each) => each.status === "True" || !tolerates(each)),
+      );
   }
   return { conditions };
 }

@@ -7,7 +7,7 @@ import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import type { IneffectiveSetting } from "../../machine-config/os-settings.ts";
 import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { discardChangeCommand, type Inventory } from "../model/node-state.ts";
+import type { Inventory } from "../model/node-state.ts";
 import { type Condition, condition, nodeSubject, requestFailed } from "./health.ts";
 import { isNodeReady, isPodReady } from "./kubernetes.ts";
 
@@ -35,27 +35,6 @@ export function machineConditions(
         }),
       ),
   ];
-}
-
-/**
- * The status that a machine would have without its extension services. Talos stays in the stage
- * `booting` while one of them waits for its config.
- *
- * @param services - Only needed in the stage `booting`.
- */
-export function withoutExtensions(
-  { stage, unmetConditions }: MachineStatus,
-  services: readonly Service[],
-): MachineStatus {
-  const isExtension = (service: string) => service.startsWith("ext-");
-  const awaited = services.filter(
-    ({ state }) => !["Running", "Finished", "Skipped"].includes(state),
-  );
-  const awaitsOnlyExtensions = awaited.length > 0 && awaited.every(({ name }) => isExtension(name));
-  return {
-    stage: stage === "booting" && awaitsOnlyExtensions ? "running" : stage,
-    unmetConditions: unmetConditions.filter(({ reason }) => !reason.split(", ").every(isExtension)),
-  };
 }
 
 /** `ServiceRunning` and `ServiceHealthy`. Both are Unknown if `services` could not be read. */
@@ -151,15 +130,6 @@ export function staticPodConditions(
   });
 }
 
-/** The `<namespace>/<name>` of a pod's DaemonSet. Empty if it has none. */
-export function daemonSetOf({ metadata }: Pod): string {
-  const owner = metadata.ownerReferences?.find(({ kind }) => kind === "DaemonSet");
-  return owner ? `${metadata.namespace}/${owner.name}` : "";
-}
-
-/** The ID of a pod's first container, which changes with a reboot. */
-export const containerIdOf = ({ status }: Pod) => status.containerStatuses?.[0]?.containerID ?? "";
-
 /** The names of the resources that a Node offers, such as GPUs. */
 export const resourcesOf = ({ status }: KubernetesNode) =>
   Object.entries(status.allocatable ?? {}).flatMap(([name, amount]) =>
@@ -170,14 +140,9 @@ export const resourcesOf = ({ status }: KubernetesNode) =>
 export function inventoryCondition(
   node: NodeRef,
   before: Inventory,
-  now: { kubeNode: KubernetesNode; disks: Inventory["disks"]; pods: readonly Pod[] },
+  now: { kubeNode: KubernetesNode; disks: Inventory["disks"] },
 ): Condition {
-  const { kubeNode, disks, pods } = now;
-  // A DaemonSet that was deleted meanwhile has no pod, and is not waited for.
-  const isAwaited = (pod: Pod) => {
-    const previousId = before.daemonSets[daemonSetOf(pod)];
-    return previousId && (!isPodReady(pod) || containerIdOf(pod) === previousId);
-  };
+  const { kubeNode, disks } = now;
   const missing = [
     ...Object.entries(before.disks).flatMap(([id, disk]) =>
       disks[id] ? [] : [`the disk ${disk}`],
@@ -185,13 +150,10 @@ export function inventoryCondition(
     ...before.resources
       .filter((name) => !resourcesOf(kubeNode).includes(name))
       .map((name) => `the resource ${name}`),
-    ...pods.filter(isAwaited).map((pod) => `a ready pod of ${daemonSetOf(pod)}`),
   ];
-  const message =
-    `since it rebooted it lacks ${missing.join(", ")} (if that is intended, run this before the ` +
-    `wait ends: ${discardChangeCommand(kubeNode)})`;
+  const message = `since it rebooted it lacks ${missing.join(", ")}`;
   return condition(
-    nodeSubject(node),
+    nodeSubject(node, "hardware"),
     "InventoryComplete",
     missing.length > 0 && { reason: "Missing", message },
   );
@@ -211,6 +173,22 @@ export const osSettingCondition = (
     reason: final ? "Failed" : "Pending",
     message,
   });
+
+/** `Stable`, which is False, for each part that has restarted between two results of `readStarts`. */
+export function restartConditions(
+  node: NodeRef,
+  before: Readonly<Record<string, string>>,
+  after: Readonly<Record<string, string>>,
+): Condition[] {
+  return Object.keys(before)
+    .filter((part) => part in after && after[part] !== before[part])
+    .map((part) =>
+      condition(nodeSubject(node, part || undefined), "Stable", {
+        reason: "Restarted",
+        message: part ? `its ${part} keeps restarting` : "it keeps rebooting",
+      }),
+    );
+}
 
 /** `KubeletCurrent`. It is True for a config that names no version. */
 export function kubeletVersionCondition(node: NodeRef, kubeNode: KubernetesNode, config: string) {

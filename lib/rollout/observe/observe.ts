@@ -13,18 +13,15 @@ import { isControlPlane, type NodeImage, type NodeRef } from "../model/declared.
 import { isUnverified, pendingInstallationOf } from "../model/node-state.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
+import { type Baseline, readBaseline } from "./baseline.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
 import type { EvictionObstacle } from "./evictions.ts";
 import { type Condition, condition, failing, nodeSubject } from "./health.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
-import {
-  componentsCondition,
-  machineConditions,
-  readyCondition,
-  serviceConditions,
-} from "./node-conditions.ts";
+import { componentsCondition, readyCondition, serviceConditions } from "./node-conditions.ts";
 import { readPinnedHardware } from "./pin.ts";
+import { readMachineConditions } from "./read-node.ts";
 import { explainUnreachable, type UnreachableNode } from "./unreachable.ts";
 
 /** How many nodes are queried at a time where a call cannot be batched. */
@@ -84,7 +81,13 @@ export type ObservedNode =
 /** The state of the Kubernetes API, with the Node objects if it is ready. */
 export type ObservedApi =
   /** `address` is that of the first control plane node whose API server is ready. */
-  | { readonly state: "ready"; readonly address: string; readonly nodes: readonly KubernetesNode[] }
+  | {
+      readonly state: "ready";
+      readonly address: string;
+      readonly nodes: readonly KubernetesNode[];
+      /** Present while a rollout is unfinished. */
+      readonly baseline?: Baseline;
+    }
   /** Talos itself reports every API server as down. */
   | { readonly state: "down"; readonly reason: string }
   /** No API server answered this computer. The API may still be working for other clients. */
@@ -235,10 +238,13 @@ async function observeApi(
 
   const causes: string[] = [];
   for (const [index, api] of servers.entries()) {
-    const nodes = api instanceof RetryableError ? api : await attempt(listNodes(api));
+    const answers =
+      api instanceof RetryableError
+        ? api
+        : await attempt(Promise.all([listNodes(api), readBaseline(api)]));
     const { address } = controlPlane[index] as NodeRef;
-    if (!(nodes instanceof RetryableError)) return { state: "ready", address, nodes };
-    causes.push(nodes.message);
+    if (answers instanceof RetryableError) causes.push(answers.message);
+    else return { state: "ready", address, nodes: answers[0], baseline: answers[1] };
   }
   return { state: "unknown", reason: causes.join("; ") };
 }
@@ -332,6 +338,9 @@ export function nodeObjectOf({ api }: Observed, node: NodeRef): KubernetesNode |
   return hasRegistered(kubeNode) ? kubeNode : undefined;
 }
 
+/** The baseline of an unfinished rollout; undefined if there is none, or the API did not answer. */
+export const baselineIn = ({ api }: Observed) => (api.state === "ready" ? api.baseline : undefined);
+
 /** A node's observed conditions. If its details were not read, its health is Unknown. */
 export function conditionsOf(node: NodeRef, { details }: ConfiguredNode): readonly Condition[] {
   const notRead = { status: "Unknown", reason: "NotRead", message: "it was not asked" } as const;
@@ -398,7 +407,10 @@ async function readDetails(
   const joined =
     hasReported || (!installation && (await askIfJoined(context, node, observedNode, kubeNode)));
 
-  const conditions = [...machineConditions(node, machine), readyCondition(node, kubeNode)];
+  const conditions = [
+    ...(await readMachineConditions(context, node, machine)),
+    readyCondition(node, kubeNode),
+  ];
   const isUnhealthy = failing(conditions).length > 0;
   return {
     hostname,

@@ -7,7 +7,7 @@ import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { attempt } from "../model/wait.ts";
 import { controllerCondition, keepFailing } from "./controllers.ts";
-import { type Condition, condition, nodeSubject, requestFailed } from "./health.ts";
+import { type Condition, condition, failing, nodeSubject, requestFailed } from "./health.ts";
 import { machineConditions, readyCondition, serviceConditions } from "./node-conditions.ts";
 
 /**
@@ -20,22 +20,15 @@ import { machineConditions, readyCondition, serviceConditions } from "./node-con
  * @param kubeNode - Its Node. Without one, `NodeReady` is Unknown.
  */
 export async function readNodeConditions(
-  { talos, clock }: ReadContext,
+  context: ReadContext,
   node: NodeRef,
   kubeNode: KubernetesNode | undefined,
 ): Promise<Condition[]> {
-  const { address } = node;
-  const reads: Promise<Condition[]>[] = [
-    talos
-      .machineStatuses([address])
-      .then((machines) => machines.flatMap((machine) => talosConditions(node, machine))),
-    talos.services(address).then((services) => allServiceConditions(node, services)),
-    talos
-      .controllerFailures(address)
-      .then((all) => keepFailing(all, clock.now()).map((one) => controllerCondition(node, one))),
-  ];
+  const reads = [readServiceConditions(context, node), readControllerConditions(context, node)];
   if (isControlPlane(node))
-    reads.push(talos.staticPods(address).then((pods) => [podsListedCondition(node, pods)]));
+    reads.push(
+      context.talos.staticPods(node.address).then((pods) => [podsListedCondition(node, pods)]),
+    );
 
   const answers = await Promise.all(reads.map(attempt));
   const error = answers.find((answer) => answer instanceof RetryableError);
@@ -44,6 +37,48 @@ export async function readNodeConditions(
     ...answers.flatMap((answer) => (answer instanceof RetryableError ? [] : answer)),
     readyCondition(node, kubeNode),
   ];
+}
+
+/** Reads Talos's own checks, and each service's conditions. It throws if a call fails. */
+export async function readServiceConditions({ talos }: ReadContext, node: NodeRef) {
+  const [machines, services] = await Promise.all([
+    talos.machineStatuses([node.address]),
+    talos.services(node.address),
+  ]);
+  return [
+    ...machines.flatMap((machine) => talosConditions(node, machine)),
+    ...allServiceConditions(node, services),
+  ];
+}
+
+/**
+ * Builds the conditions that decide whether a node needs a repair. An extension without a config
+ * keeps Talos in the stage `booting` indefinitely, although the node runs its pods as usual.
+ */
+export async function readMachineConditions(
+  { talos }: ReadContext,
+  node: NodeRef,
+  machine: MachineStatus,
+): Promise<Condition[]> {
+  const conditions = machineConditions(node, machine);
+  if (failing(conditions).length === 0) return conditions;
+
+  const services = failing(allServiceConditions(node, await talos.services(node.address)));
+  if (services.length === 0 || !services.every(isAboutExtension)) return conditions;
+  return machineConditions(node, {
+    stage: machine.stage === "booting" ? "running" : machine.stage,
+    unmetConditions: machine.unmetConditions.filter(({ name }) => name !== "services"),
+  });
+}
+
+/** Whether a condition is about the service of a system extension. */
+export const isAboutExtension = ({ subject }: Condition) =>
+  subject.part?.startsWith("ext-") ?? false;
+
+/** Lists the controllers that keep failing. It throws if the call fails. */
+export async function readControllerConditions({ talos, clock }: ReadContext, node: NodeRef) {
+  const failures = keepFailing(await talos.controllerFailures(node.address), clock.now());
+  return failures.map((failure) => controllerCondition(node, failure));
 }
 
 /**
@@ -58,13 +93,17 @@ function talosConditions(node: NodeRef, { stage, unmetConditions }: MachineStatu
   return [
     ...machineConditions(node, { stage, unmetConditions: others }),
     ...pods.map((problem) =>
-      condition(nodeSubject(node, problem.split(" ")[0]), "StaticPodReady", {
+      condition(nodeSubject(node, podNameIn(problem, node)), "StaticPodReady", {
         reason: "NotReady",
         message: `its pod ${problem.replace(" ", " is ")}`,
       }),
     ),
   ];
 }
+
+/** `kube-apiserver` in "kube-system/kube-apiserver-c1 not ready". */
+const podNameIn = (problem: string, { hostname }: NodeRef) =>
+  problem.split(" ")[0]?.split("/").at(-1)?.split(`-${hostname}`)[0];
 
 /** Only the kubelet and etcd must exist. Another service may finish, or have no health check. */
 function allServiceConditions(node: NodeRef, services: readonly Service[]): Condition[] {

@@ -21,13 +21,16 @@
  * - A Kubernetes upgrade is verified once each component runs the new version and each API server
  *   is ready (actions/upgrade-kubernetes.ts). It is never rolled back.
  */
+
 import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
 import { type ConfigMode, livePartOf } from "../../machine-config/impact.ts";
 import { changedOsSettings, encryptionKeysIdOf } from "../../machine-config/os-settings.ts";
 import type { Role } from "../../machine-config/parse.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { Disruption, Gate } from "../model/gate-table.ts";
+import { type Condition, failing } from "../observe/health.ts";
 import type { ObservedApi } from "../observe/observe.ts";
+import { hostnameIn } from "./regressions.ts";
 
 /** What was known about a node when its change was planned. */
 export interface BeforeChange {
@@ -104,11 +107,10 @@ export function selectDelivery(
 export type Verification =
   /**
    * The config is effective, the node is healthy, and it has all that it had before a reboot. For a
-   * control plane node, the control plane is healthy too. The node is then uncordoned.
+   * control plane node, the control plane is healthy too. Inessential faults that are older than
+   * the rollout are warnings (`toleranceOf`). The node is then uncordoned.
    */
   | "full"
-  /** Like `full`, but the control plane's problems are only warnings. */
-  | "full-except-cluster"
   /** The config is effective, and the node has no problems but its earlier ones. */
   | "no-new-problems"
   /** The config is effective. The node's earlier problems are warnings. */
@@ -126,6 +128,8 @@ export interface AppliedConfig {
   readonly hasJoined: boolean;
   /** Whether the node's upgrade was verified with `full-except-extensions`. */
   readonly followsUpgrade: boolean;
+  /** Whether the node had an essential fault before the rollout began. */
+  readonly wasBroken: boolean;
 }
 
 /** Selects how a config change, or its rollback, is verified. */
@@ -134,11 +138,13 @@ export function selectVerification(applied: AppliedConfig, before: BeforeChange)
   // An earlier change or upgrade may still owe the full checks.
   if (applied.mode === "reboot" || before.wasUnverified || applied.followsUpgrade) return "full";
 
-  // An old fault is only tolerated if the edit cannot affect services. It could hide a new one.
   const wasHealthy = before.api === "ready" && !before.hadProblems;
-  if (applied.isHarmless) return wasHealthy ? "full-except-cluster" : "config-with-warnings";
+  if (applied.isHarmless) return wasHealthy ? "full" : "config-with-warnings";
   // A rollback cannot make a node healthier than it was before the change.
-  return applied.direction === "rollback" && before.hadProblems ? "no-new-problems" : "full";
+  if (applied.direction === "rollback") return before.hadProblems ? "no-new-problems" : "full";
+  // An essential fault can hide a new one, and the whole cluster depends on the control plane.
+  const isBrokenWorker = applied.wasBroken && before.hadProblems && !isControlPlane(before);
+  return isBrokenWorker ? "no-new-problems" : "full";
 }
 
 /** What a node must satisfy after an upgrade or a plain reboot, besides running the right image. */
@@ -211,6 +217,13 @@ export function selectRollbackRule(
   if (before.api === "down") return "never";
   return knownFailures?.length ? "if-only-worse" : "always";
 }
+
+/**
+ * Whether a failed verification shows that the node itself is at fault. A condition that is Unknown
+ * or about anything else only halts the rollout, because the previous config may be no better.
+ */
+export const blamesNode = (unmet: readonly Condition[], hostname: string) =>
+  failing(unmet).some(({ subject }) => hostnameIn(subject) === hostname);
 
 /** Whether a change to a failing node has broken another component, and has repaired none. */
 export function isOnlyWorse(before: Failures, after: Failures): boolean {

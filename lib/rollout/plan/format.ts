@@ -49,6 +49,7 @@ export function noticesOf(plan: Plan): Notice[] {
       : []),
   ];
   const stops = [
+    ...(plan.healthWarnings ?? []),
     ...plan.storageProblems.map((problem) => `Reboots wait for healthy storage. ${problem}`),
     ...(plan.failingChecks ?? []).map((failure) => `Reboots wait for ${failure}.`),
     ...(blocked.length > 0 ? [blocked.join("\n")] : []),

@@ -18,6 +18,7 @@ import type { Operation, Phase } from "../model/plan.ts";
 import { isFailing } from "../observe/health.ts";
 import { internalAddressesOf } from "../observe/kubernetes.ts";
 import {
+  baselineIn,
   type ConfiguredNode,
   isKnownUnhealthy,
   nodeObjectOf,
@@ -32,6 +33,7 @@ import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
 import { describeErasedData } from "./install-data.ts";
 import { checkInstallDisk } from "./install-disk.ts";
 import { judgeNode } from "./refusals.ts";
+import { isAmended, revisionOf } from "./regressions.ts";
 import { findRemovalWarnings } from "./removals.ts";
 import { hideQuotedValues, showChanges } from "./show-changes.ts";
 
@@ -222,7 +224,9 @@ function planRepair(
 ): Task | undefined {
   const kubeNode = nodeObjectOf(inputs.observed, node);
   const unverified = isUnverified(kubeNode);
-  if (!unverified && !isRepairable(node, observedNode, inputs.observed)) return undefined;
+  const amends = isAmendedDuringHalt(node, observedNode, inputs.observed);
+  if (!unverified && !amends && !isRepairable(node, observedNode, inputs.observed))
+    return undefined;
 
   // The config is the likely cause, rather than an interrupted upgrade, if the unverified change
   // touched volumes, modules or sysctls, or if the node has problems without having rebooted.
@@ -230,12 +234,12 @@ function planRepair(
     Boolean(unverifiedOsSettingsOf(kubeNode).length) ||
     (isKnownUnhealthy(node, observedNode) && !hasRebooted(kubeNode));
   const resumesUpgrade =
-    upgrade !== undefined &&
-    unverified &&
-    !suspectsConfig &&
-    pendingChangeOf(kubeNode)?.kind !== "config";
+    unverified && !suspectsConfig && pendingChangeOf(kubeNode)?.kind !== "config";
+  const replacesSuspect =
+    amends && baselineIn(inputs.observed)?.suspects[node.hostname] === "talos";
+  const upgradesFirst = upgrade !== undefined && (resumesUpgrade || replacesSuspect);
   const config = repairConfig(node, observedNode.active, inputs);
-  if (!resumesUpgrade && effectiveChanges(observedNode.active, config).length > 0) {
+  if (!upgradesFirst && effectiveChanges(observedNode.active, config).length > 0) {
     return {
       operation: planConfigChange(observedNode.active, config, observedNode.talosVersion),
       phase: "repair",
@@ -243,9 +247,16 @@ function planRepair(
     };
   }
   // A node can also break after its upgrade was verified. Going back is then its repair.
-  return unverified || (upgrade?.type === "upgrade" && upgrade.isDowngrade)
+  return unverified || (amends && upgrade) || (upgrade?.type === "upgrade" && upgrade.isDowngrade)
     ? { operation: upgrade ?? { type: "verify" }, phase: "repair", config: observedNode.active }
     : undefined;
+}
+
+/** A revert or a fix comes first, because the other nodes wait for the regressions to clear. */
+function isAmendedDuringHalt(node: NodeSpec, observedNode: ConfiguredNode, observed: Observed) {
+  const baseline = baselineIn(observed);
+  if (!baseline || !isAmended(baseline, node.hostname, revisionOf(node))) return false;
+  return Object.keys(baseline.regressions).length > 0 || isKnownUnhealthy(node, observedNode);
 }
 
 function isRepairable(node: NodeSpec, observedNode: ConfiguredNode, { api }: Observed): boolean {

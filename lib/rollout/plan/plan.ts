@@ -15,6 +15,7 @@ import { runbook } from "../model/wait.ts";
 import { describeObstacle } from "../observe/evictions.ts";
 import { isFailing } from "../observe/health.ts";
 import {
+  baselineIn,
   type ConfiguredNode,
   isKnownUnhealthy,
   nodeObjectOf,
@@ -24,6 +25,7 @@ import { findApiInterruption } from "./api-interruption.ts";
 import { planBootstrap } from "./bootstrap.ts";
 import { mergeFindings } from "./config-edit.ts";
 import { listRevertible } from "./downgrade.ts";
+import { describeAccepted } from "./health-warnings.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { planKubernetesUpgrade } from "./kubernetes.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
@@ -42,6 +44,8 @@ export interface PlanOptions {
   readonly overwriteDrift?: readonly string[];
   /** The keys of the secrets bundle that may differ from the running ones. */
   readonly rotateSecrets?: readonly string[];
+  /** The names of the regressions that do not halt a rollout. */
+  readonly acceptRegressions?: readonly string[];
   /** The running versions that may be downgraded. */
   readonly downgradeFrom?: readonly string[];
   /** Each node's generation in Pulumi's state, by hostname. */
@@ -105,6 +109,10 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
       members.every(({ observedNode }) => !observedNode.details?.joined),
     bootstrapsOn,
     needsReadinessCheck: unpaused.some((planned) => awaitsFirstCheck(planned, observed)),
+    needsComparison:
+      kubernetesUpgrade !== undefined ||
+      actions.some(({ type }) => type === "upgrade" || type === "configure") ||
+      baselineIn(observed) !== undefined,
     held,
     paused: all
       .filter(({ node }) => node.paused)
@@ -124,6 +132,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     blocked: [...reasons, ...groupFindings(unpaused, "blocked")],
     warnings: [
       ...describeSkips(options.skipGates ?? [], declared, observed),
+      ...describeAccepted(options.acceptRegressions),
       ...warnings.map(aboutCluster),
       ...groupFindings(unpaused, "warnings"),
     ],

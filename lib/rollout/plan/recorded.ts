@@ -72,6 +72,7 @@ export function planWithRecord(
         : []),
     ],
     storageProblems: run.plan.storageProblems,
+    healthWarnings: run.plan.healthWarnings,
     failingChecks: run.plan.failingChecks,
     uncheckedStorage: run.plan.uncheckedStorage,
     workerBatchSize: run.plan.workerBatchSize,

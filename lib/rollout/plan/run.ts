@@ -1,7 +1,7 @@
 /** Reads the cluster and plans a run, for both Pulumi and the CLI. It changes nothing. */
 
 import type { ReadContext } from "../model/context.ts";
-import { type Declared, nameOf } from "../model/declared.ts";
+import { type Declared, isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { type Plan, reboots } from "../model/plan.ts";
 import { orUnknown, retryIfAny, waitUpTo } from "../model/wait.ts";
@@ -11,6 +11,7 @@ import { readHealthChecks } from "../observe/health-checks.ts";
 import { addKubeProxy } from "../observe/kube-proxy.ts";
 import { isOffline, nodeObjectOf, type Observed, observe } from "../observe/observe.ts";
 import { describeStorageProblems } from "../observe/storage/checks.ts";
+import { addHealthWarnings } from "./health-warnings.ts";
 import { type Limits, refuseExcess } from "./limits.ts";
 import { plan } from "./plan.ts";
 import { hideOldValues } from "./show-changes.ts";
@@ -41,7 +42,9 @@ export async function planRun(
   const planned = await observeAndPlan(context, declared, mode, generations);
   const limited = { ...planned, plan: refuseExcess(planned.plan, confirmed) };
   const run = await addUncheckedStorage(context, limited);
-  return mode === "preview" ? addFailingChecks(context, run) : run;
+  return mode === "preview"
+    ? addHealthWarnings(context, declared, await addFailingChecks(context, run))
+    : run;
 }
 
 async function addFailingChecks(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {
@@ -76,8 +79,19 @@ async function observeAndPlan(
 
   const start = context.clock.now();
   const { nodeTimeoutSeconds } = context.cluster;
-  const reasonsToWait = () =>
-    findReasonsToWait(declared, run, context.clock.now() - start < nodeTimeoutSeconds / 10);
+  let controlPlaneDownAt = start;
+  const reasonsToWait = () => {
+    const now = context.clock.now();
+    const isDown = ({ hostname }: NodeRef) =>
+      run.observed.nodes.get(hostname)?.state === "unreachable";
+    if (declared.nodes.some((node) => isControlPlane(node) && !node.paused && isDown(node)))
+      controlPlaneDownAt = now;
+    const isRecent = (time: number) => now - time < nodeTimeoutSeconds / 10;
+    return findReasonsToWait(declared, run, {
+      nodes: isRecent(start),
+      api: isRecent(controlPlaneDownAt),
+    });
+  };
   if (reasonsToWait().length === 0) return run;
 
   await waitUpTo(context, nodeTimeoutSeconds, "the cluster", async () => {
@@ -90,13 +104,13 @@ async function observeAndPlan(
 /**
  * Lists the reasons to observe again before planning.
  *
- * @param inGracePeriod - If true, waits for the API and any node; otherwise only for nodes that
- *   have no known Node object, or are unverified.
+ * @param inGracePeriod - Whether to wait for any node, rather than only for those that have no known
+ *   Node object or are unverified, and whether to wait for the API, which starts after its node.
  */
 function findReasonsToWait(
   declared: Declared,
   { observed, plan }: PlannedRun,
-  inGracePeriod: boolean,
+  inGracePeriod: Record<"nodes" | "api", boolean>,
 ): string[] {
   // A refusal stops the run anyway.
   if (plan.refusals.length > 0) return [];
@@ -107,13 +121,13 @@ function findReasonsToWait(
     if (node.paused || observedNode?.state !== "unreachable") return [];
     const kubeNode = nodeObjectOf(observed, node);
     const hint = kubeNode ? " (to go on without it, set paused: true)" : "";
-    const isAwaited = inGracePeriod || !kubeNode || isUnverified(kubeNode);
+    const isAwaited = inGracePeriod.nodes || !kubeNode || isUnverified(kubeNode);
     return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
   });
   if (inGracePeriod && kubeProxy?.state === "unknown")
     awaited.push(`kube-proxy: ${kubeProxy.reason}`);
   // Only the API knows which nodes an earlier run left unverified.
-  const awaitsApi = inGracePeriod && api.state !== "ready" && plan.etcdMembers.length > 0;
+  const awaitsApi = inGracePeriod.api && api.state !== "ready" && plan.etcdMembers.length > 0;
   return awaitsApi ? [...awaited, `no API server is ready (${api.reason})`] : awaited;
 }
 

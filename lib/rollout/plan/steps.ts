@@ -18,7 +18,8 @@ import {
   mostDisruptive,
   type Plan,
 } from "../model/plan.ts";
-import type { Approval, NodeEntry, StepInput } from "../model/step.ts";
+import type { Approval, Batch, NodeEntry, StepInput } from "../model/step.ts";
+import { revisionsOf } from "./regressions.ts";
 
 /** One step of a run, with its dependencies. */
 export interface PlannedStep {
@@ -47,6 +48,14 @@ type OrderedStep = Pick<PlannedStep, "name" | "input" | "after">;
 /** The steps of a run. Each is listed after those that it depends on. */
 export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedStep[] {
   const peers = plan.isNewCluster ? [] : declared.nodes.filter(({ paused }) => !paused).map(refOf);
+  const revisions = revisionsOf(declared.nodes);
+  const batches = workerBatchesOf(declared, plan);
+  const batchOf = ({ name, input }: OrderedStep): Batch => {
+    const index = batches.findIndex(
+      (batch) => "node" in input && batch.some(({ hostname }) => hostname === input.node.hostname),
+    );
+    return { id: `${runId}/${index < 0 ? name : `workers-${index}`}`, runId, revisions };
+  };
 
   return orderSteps(declared, plan).map((step) => {
     const { input } = step;
@@ -63,6 +72,8 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedS
             configsAfterUpgrade: findConfigsAfterUpgrade(limits, plan),
             pulls: pullsOf(input, plan),
             kubernetes: kubernetesScopeOf(plan),
+            batch: batchOf(step),
+            ...(input.kind === "ready" && { checksReadiness: plan.needsReadinessCheck }),
             held: plan.held,
             ...(input.kind === "bootstrap" && { mayBootstrap: plan.bootstrapsOn !== undefined }),
             blocked,
@@ -212,7 +223,7 @@ function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
     case "bootstrap":
       return plan.needsBootstrap;
     case "ready":
-      return plan.needsReadinessCheck;
+      return plan.needsReadinessCheck || plan.needsComparison;
     default:
       return false;
   }

@@ -4,8 +4,10 @@
  *
  *     SIMULATION_SEED=7 SIMULATION_COUNT=100000 node tests/simulation/generated/property.ts
  */
+
 import * as fc from "fast-check";
 import { play } from "./play.ts";
+import { playRollout, rollouts } from "./rollouts.ts";
 import { scenarios } from "./scenario.ts";
 
 /**
@@ -27,7 +29,10 @@ export async function checkScenarios(): Promise<Record<string, number>> {
   if (!SIMULATION_PATH) Error.stackTraceLimit = 0;
   try {
     await fc.assert(
-      fc.property(scenarios, (scenario) => play(scenario, tally)),
+      fc.property(
+        fc.oneof({ arbitrary: scenarios, weight: 5 }, { arbitrary: rollouts, weight: 1 }),
+        (scenario) => ("rounds" in scenario ? play(scenario, tally) : playRollout(scenario, tally)),
+      ),
       {
         seed: Number(SIMULATION_SEED),
         numRuns: Number(SIMULATION_COUNT),

@@ -11,7 +11,7 @@ import { isOlder, minorOf } from "../model/oracle.ts";
 import { apiServerStateOf } from "../model/talos-status.ts";
 import type { Simulation } from "../simulation.ts";
 import type { StackNode } from "../stack.ts";
-import { badPatches, forbiddenPatches } from "./scenario.ts";
+import { badPatches, forbiddenPatches, harmfulPatches } from "./scenario.ts";
 import { finishWipe, hasLostQuorum } from "./wipes.ts";
 
 /**
@@ -71,16 +71,18 @@ function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
 }
 
 /**
- * Removes the volumes, and manual cordons that would keep storage from rebuilding.
+ * Removes the volumes, and manual cordons that would keep replicas from returning.
  */
 function undoManualChanges({ cluster, oracle, stack }: Simulation): void {
   cluster.storage.detached = [];
   for (const machine of cluster.machines) machine.volumePaths = [];
-  if (cluster.storage.kind === "none" && stack.healthChecks.length === 0) return;
-  for (const { hostname } of oracle.manualCordons) {
+  const needsEveryNode = cluster.storage.kind !== "none" || stack.healthChecks.length > 0;
+  for (const machine of oracle.manualCordons) {
+    const { hostname } = machine;
+    if (!needsEveryNode && machine !== cluster.workloads.databaseHost) continue;
     if (cluster.nodes.has(hostname)) cluster.patchNode(hostname, { spec: { unschedulable: null } });
+    oracle.manualCordons.delete(machine);
   }
-  oracle.manualCordons.clear();
   cluster.reconcile();
 }
 
@@ -101,7 +103,7 @@ async function finishRemovals(sim: Simulation): Promise<void> {
 
     const allowsRemoval = (other: Machine) =>
       other === machine ||
-      (other.fullyHealthySince < Infinity && other.isReachable && !other.isDrained);
+      (other.fullyHealthySince < Infinity && other.isReachable && !other.isDrained && !other.harm);
     if (isInCluster(machine) && machine.isReachable && cluster.machines.every(allowsRemoval)) {
       const { error } = await sim.removeNode(hostname, "reset");
       sim.assert(!error, `convergence of remove-node: ${error}`);
@@ -133,7 +135,7 @@ function correctStack(sim: Simulation): void {
   const { stack } = sim;
   const machines = stack.nodes.map(({ hostname }) => sim.machine(hostname));
   const configured = machines.filter(({ active }) => active);
-  for (const patch of [...badPatches, ...forbiddenPatches]) stack.revert(patch);
+  for (const patch of [...badPatches, ...harmfulPatches, ...forbiddenPatches]) stack.revert(patch);
   stack.allowQuorumLoss = true;
   stack.talosVersion = reachableVersion(
     stack.talosVersion,

@@ -6,7 +6,7 @@ import { brokenReleases, type PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
 
 /** Patches that a healthy cluster accepts. */
-const goodPatches: PatchName[] = [
+export const goodPatches: PatchName[] = [
   "needsReboot",
   "kubelet",
   "apiServer",
@@ -20,6 +20,15 @@ const goodPatches: PatchName[] = [
 ];
 /** Patches that the plan must refuse on a running cluster. */
 export const forbiddenPatches: PatchName[] = ["podSubnet", "serviceAccountKey", "removeVirtualIp"];
+/** Patches with which a node looks healthy at first, or only its pods or its replica fail. */
+export const harmfulPatches: PatchName[] = [
+  "kubeletDiesSoon",
+  "kubeletDiesLate",
+  "breakPods",
+  "breakPodsLive",
+  "breakPodsAtBoot",
+  "breakReplication",
+];
 /** Patches that Talos rejects, that break a node, or that have no effect. */
 export const badPatches: PatchName[] = [
   "crashApiServer",
@@ -155,6 +164,7 @@ const edit = weighted<Edit>(
   [3, patchOf(["needsReboot"])],
   [6, patchOf(goodPatches)],
   [5, patchOf(badPatches)],
+  [2, patchOf(harmfulPatches)],
   [3, record({ type: pick("talos"), version: pick("v1.14.2", "v1.15.0") })],
   [3, record({ type: pick("kubernetes"), version: pick("v1.35.2", "v1.36.0") })],
   [1, record({ type: pick("kubernetes"), version: pick(...Object.values(brokenReleases)) })],

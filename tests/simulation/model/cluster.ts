@@ -1,10 +1,12 @@
 /** The fake cluster's state: machines, etcd's members and Kubernetes's objects. */
+
 import { Addons } from "./addons.ts";
 import type { Machine, MachineFault } from "./machine.ts";
 import { type Json, merge } from "./machine-config.ts";
 import type { Process } from "./process.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { Storage, type StorageKind } from "./storage.ts";
+import { Workloads } from "./workloads.ts";
 
 /** The injectable faults that affect the whole cluster. */
 export const clusterFaults = [
@@ -58,6 +60,9 @@ export class Cluster {
   readonly nodes = new Map<string, Json>();
   /** The object that stores phoebe's lease. */
   lease: { object: Json; holder: Process | undefined; renewedAt: number } | undefined;
+  /** The ConfigMap that stores phoebe's baseline. */
+  baseline: Json;
+  readonly workloads = new Workloads(this);
   kubeProxyVersion = "";
   readonly snapshots: {
     path: string;
@@ -238,7 +243,11 @@ export class Cluster {
       const { boots, bootId: bootID } = machine;
       const osImage = `Talos (${machine.image.talosVersion})`;
       this.patchNode(hostname, {
-        status: { nodeInfo: { boots, bootID, osImage, kubeletVersion } },
+        status: {
+          nodeInfo: { boots, bootID, osImage, kubeletVersion },
+          // Only the initial schematic has the GPU's driver.
+          allocatable: { gpu: machine.image.schematicId === "plain" ? "1" : null },
+        },
       });
     }
   }

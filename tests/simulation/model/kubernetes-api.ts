@@ -16,6 +16,7 @@ const conflict = new ApiError(409, "the object has been modified");
 const serviceAddress = "172.17.0.1";
 const leaseApiPrefix = "/apis/coordination.k8s.io/v1/namespaces";
 const leases = `${leaseApiPrefix}/kube-system/leases`;
+const configMaps = "/api/v1/namespaces/kube-system/configmaps";
 const nodePrefix = "/api/v1/nodes/";
 
 /**
@@ -123,7 +124,14 @@ export class FakeKubernetes implements KubernetesClient {
       case "/apis/policy/v1/poddisruptionbudgets":
         return { items: [] };
       case "/apis/apps/v1/daemonsets":
-        return { items: [daemonSet({ volumes: [{ hostPath: { path: "/etc/cni/net.d" } }] })] };
+      case "/apis/apps/v1/deployments":
+      case "/apis/apps/v1/statefulsets":
+        return { items: this.#cluster.workloads.list(path.split("/").at(-1) as string) };
+      case "/apis/apiregistration.k8s.io/v1/apiservices":
+        return { items: [] };
+      case `${configMaps}/phoebe-baseline`:
+        if (!this.#cluster.baseline) throw notFound;
+        return this.#cluster.baseline;
       case "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy":
         return daemonSet({ containers: [container("kube-proxy", kubeProxyVersion)] });
       case "/api/v1/namespaces/default/services/kubernetes":
@@ -172,6 +180,7 @@ export class FakeKubernetes implements KubernetesClient {
       const machine = this.#machineNamed(nodeName);
       return [...mirrorPodsOf(machine), daemonPodOf(machine)];
     }
+    if (path.includes("status.phase")) return this.#cluster.workloads.pods();
     const registered = machines.filter(({ hostname }) => nodes.has(hostname));
     return path.includes("k8s-app") ? registered.flatMap(mirrorPodsOf) : [];
   }
@@ -179,6 +188,7 @@ export class FakeKubernetes implements KubernetesClient {
   #write(method: string, path: string, body: Json): Json {
     const cluster = this.#cluster;
     if (path.startsWith(leases)) return this.#writeLease(body);
+    if (path.startsWith(configMaps)) return this.#writeBaseline(method, body);
     if (!path.startsWith(nodePrefix)) throw new Error(`The fake API server cannot write ${path}`);
 
     const name = path.slice(nodePrefix.length);
@@ -189,6 +199,16 @@ export class FakeKubernetes implements KubernetesClient {
     else cluster.patchNode(name, body);
     if (body) this.#process.trace(`  ${JSON.stringify(body)}`);
     cluster.reconcile();
+    return {};
+  }
+
+  #writeBaseline(method: string, { metadata, preconditions, data }: Json): Json {
+    const cluster = this.#cluster;
+    const { resourceVersion } = metadata ?? preconditions;
+    if (resourceVersion !== cluster.baseline?.metadata.resourceVersion) throw conflict;
+    this.#oracle.onRecordWrite(this.#process, JSON.stringify(data ?? {}));
+    cluster.baseline =
+      method === "DELETE" ? undefined : { metadata: { resourceVersion: cluster.nextId() }, data };
     return {};
   }
 

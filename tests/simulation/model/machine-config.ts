@@ -48,6 +48,13 @@ export const patches = {
   // With these, etcd's members cannot connect to the node, or the node and c3 to each other.
   etcdFirewall: { ...firewallRule("etcd", 2380), ingress: [{ subnet: "198.51.100.0/24" }] },
   blackholeRoute: { apiVersion: "v1alpha1", kind: "BlackholeRouteConfig", name: "192.0.2.13/32" },
+  // The node looks healthy with these at first. See `harms`.
+  kubeletDiesSoon: { machine: { kubelet: { extraArgs: { "dies-soon": "true" } } } },
+  kubeletDiesLate: { machine: { kubelet: { extraArgs: { "dies-late": "true" } } } },
+  breakPods: { machine: { kubelet: { extraArgs: { "cluster-domain": "wrong" } } } },
+  breakPodsLive: { machine: { sysctls: { "fs.inotify.max_user_watches": "1" } } },
+  breakPodsAtBoot: { machine: { env: { NO_PROXY: "wrong" } } },
+  breakReplication: firewallRule("no-replication", 9500),
   // Talos accepts these, and they have no effect.
   unknownSysctl: { machine: { sysctls: { "vm.unknown": "1" } } },
   unknownModule: { machine: { kernel: { modules: [{ name: "unknown" }] } } },
@@ -64,6 +71,26 @@ export const patches = {
 export type PatchName = keyof typeof patches;
 /** A predefined patch, a merge patch, or a document with a `kind`. */
 export type Patch = PatchName | object;
+
+/** What a config or an image breaks on a machine that at first looks healthy. */
+export interface Harm {
+  readonly breaks: "kubelet" | "pods" | "storage";
+  /** The longest time after its start until that shows. */
+  readonly seconds: number;
+}
+
+/** The ID of a schematic with which the kubelet dies soon after each boot. */
+export const harmfulSchematic = "harmful";
+
+/** What a config does some time later if it contains one of these texts. */
+const harms: Record<string, Harm> = {
+  "dies-soon": { breaks: "kubelet", seconds: 24 },
+  "dies-late": { breaks: "kubelet", seconds: 90 },
+  "cluster-domain": { breaks: "pods", seconds: 20 },
+  max_user_watches: { breaks: "pods", seconds: 0 },
+  NO_PROXY: { breaks: "pods", seconds: 20 },
+  "no-replication": { breaks: "storage", seconds: 20 },
+};
 
 function firewallRule(name: string, port: number) {
   return {
@@ -210,6 +237,7 @@ export class MachineConfig {
   readonly breaks: Record<"apiServer" | "kubelet" | "etcd" | "boot" | "access", boolean>;
   /** Whether Talos's controller fails to render the control plane's pods from it. */
   readonly cannotRenderPods: boolean;
+  readonly harm: Harm | undefined;
   readonly isRejected: boolean;
   /** Whether it has a sysctl, kernel module or volume that Talos accepts but cannot set up. */
   readonly isIneffective: boolean;
@@ -243,6 +271,7 @@ export class MachineConfig {
       access: rules.some(({ name }) => name === "apid"),
     };
     this.cannotRenderPods = cluster.apiServer?.auditPolicy?.omitStage !== undefined;
+    this.harm = Object.entries(harms).find(([marker]) => text.includes(marker))?.[1];
     this.isRejected = text.includes('"invalid"');
     this.isIneffective = /unknown"|"unmatched"/.test(text);
     this.hasVirtualIp = this.specs.network.includes(virtualIp);

@@ -1,9 +1,11 @@
 /** One fake machine: its disk, its boot sequence and its services. */
+
 import type { Image as ContainerImage } from "../../../lib/clients/talos/api.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
+import { type Harm, harmfulSchematic } from "./machine-config.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 
 /** A machine's boot stage. The Talos API answers in every stage but `down`. */
@@ -124,6 +126,11 @@ export class Machine {
   readonly reportedReady: Lagging<boolean>;
   readonly mayJoinEtcd: Lagging<boolean>;
   readonly replicaSynced: Lagging<boolean>;
+  /** What its `harm` has broken by now. A reboot heals that for a moment. */
+  readonly damage: Lagging<Harm["breaks"] | undefined>;
+  damagedSince = Infinity;
+  /** Whether it has an extension whose service waits for a config that it never gets. */
+  hasIdleExtension = false;
   readonly controllers: Controllers;
   /** Counts the restarts of the kubelet and of the static pods. */
   readonly starts = { kubelet: 0, pods: 0 };
@@ -143,6 +150,7 @@ export class Machine {
     this.controllers = new Controllers(cluster, this);
     this.reconciledConfig = lagging<MachineConfig | undefined>(undefined);
     this.staticPodConfig = lagging<MachineConfig | undefined>(undefined);
+    this.damage = lagging<Harm["breaks"] | undefined>(undefined);
     this.etcd = lagging(false);
     this.kubelet = lagging(false);
     this.apiServer = lagging(false);
@@ -194,6 +202,19 @@ export class Machine {
     return !!(crashes || lacksPods || bootConfig?.breaks.boot);
   }
 
+  /** What its image or its config breaks, now or soon. */
+  get harm(): Harm | undefined {
+    if (this.image.schematicId === harmfulSchematic) return { breaks: "kubelet", seconds: 24 };
+    return this.active?.harm;
+  }
+
+  #reconcileDamage(): void {
+    const harm = this.reconciledConfig.value && this.harm;
+    this.damage.follow(harm?.breaks, harm?.seconds ?? 0);
+    const { now } = this.#cluster.scheduler;
+    this.damagedSince = this.damage.value ? Math.min(this.damagedSince, now) : Infinity;
+  }
+
   hasImage({ namespace, reference }: ContainerImage): boolean {
     return this.#images.has(`${namespace} ${reference}`);
   }
@@ -239,12 +260,13 @@ export class Machine {
     this.reconciledConfig.follow(runsServices ? this.active : undefined, runsServices ? 1.3 : 0);
 
     this.controllers.reconcile();
+    this.#reconcileDamage();
 
     const config = this.reconciledConfig.value;
     // Talos stops the old kubelet before it pulls the new one's image.
     const lacksImage = this.#cluster.unpublishedImages.has(config?.machine.kubelet?.image);
-    const kubeletWorks =
-      !!config && !lacksImage && !config.breaks.kubelet && !this.faults.has("kubeletDown");
+    const isKubeletDown = this.faults.has("kubeletDown") || this.damage.value === "kubelet";
+    const kubeletWorks = !!config && !lacksImage && !config.breaks.kubelet && !isKubeletDown;
     this.#reconcileService("kubelet", this.kubelet, config, kubeletWorks);
 
     // Static pods outlive the kubelet, but only the kubelet replaces them.

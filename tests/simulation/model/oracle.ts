@@ -6,6 +6,7 @@
 
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import type { Cluster } from "./cluster.ts";
+import { Damage } from "./damage.ts";
 import { Disruptions } from "./disruptions.ts";
 import { dataPartitionOf } from "./files.ts";
 import { type Image, installerOf, type Machine } from "./machine.ts";
@@ -48,6 +49,7 @@ export class Oracle {
   readonly stagedByHand = new Map<Machine, MachineConfig>();
   readonly #cluster: Cluster;
   readonly #disruptions: Disruptions;
+  readonly #damage: Damage;
   readonly #tries = new Map<Machine, { process: Process; at: number }>();
   readonly #installations = new Map<Machine, string>();
   readonly #bootstrappers = new Set<Process>();
@@ -55,6 +57,7 @@ export class Oracle {
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
     this.#disruptions = new Disruptions(cluster, (violation) => this.report(violation));
+    this.#damage = new Damage(cluster, (violation) => this.report(violation));
   }
 
   report(violation: string): void {
@@ -112,6 +115,10 @@ export class Oracle {
     if (!isRollback && !isUnseen && !this.#disruptions.isRace(process, machine))
       this.#checkConfigChange(process, machine, active, config);
     if (isRollback) return;
+    // Only the installer reads `machine.install`.
+    const withoutInstall = ({ documents: [main, ...others] }: MachineConfig) =>
+      JSON.stringify([{ ...main, machine: { ...main.machine, install: null } }, others]);
+    if (withoutInstall(config) !== withoutInstall(active)) this.#damage.onChange(process, machine);
     this.#reportAll(findUnshownChange(process.run, hostname, "configure"));
     this.#disruptions.noteChange(process, machine);
     if (mode === "staged" || isUnseen) return;
@@ -136,6 +143,7 @@ export class Oracle {
 
     const next = machine.persisted as MachineConfig;
     const isRollback = this.#disruptions.isRollback(process, machine, next);
+    if (!isRollback) this.#damage.onChange(process, machine);
     this.#disruptions.check(process, machine, isRollback ? "rollback" : "reboot");
     if (!isRollback && next.kubeletVersion !== machine.active?.kubeletVersion) {
       this.#disruptions.checkSnapshot(process, machine);
@@ -168,6 +176,7 @@ export class Oracle {
   onUpgrade(process: Process, machine: Machine): void {
     this.#checkNextBoot(process, machine);
     if (!this.#hasJoined(machine)) return;
+    this.#damage.onChange(process, machine);
     this.#disruptions.check(process, machine, "reboot");
     this.#disruptions.checkSnapshot(process, machine);
   }
@@ -184,6 +193,7 @@ export class Oracle {
       if ((machine.active?.controlPlaneVersion ?? version) !== version)
         this.#reportAll(findUnshownVersion(process.run));
     }
+    this.#damage.onChange(process, undefined);
     this.#disruptions.checkKubernetesUpgrade(process);
   }
 
@@ -201,6 +211,7 @@ export class Oracle {
   onReset(process: Process, machine: Machine): void {
     this.#checkRemovalRequested(process, machine);
     if (!this.#hasJoined(machine)) return;
+    this.#damage.onChange(process, machine);
     this.#disruptions.check(process, machine, "reset");
     if (machine.isControlPlane) this.#disruptions.checkSnapshot(process, machine);
   }
@@ -267,6 +278,17 @@ export class Oracle {
     const { holder, renewedAt = 0 } = this.#cluster.lease ?? {};
     const isLive = holder && !holder.exitedAt && this.#cluster.scheduler.now - renewedAt < 120;
     if (isLive && holder !== process) this.report(`lease: stolen from ${holder.id}`);
+  }
+
+  /** Called when phoebe writes its baseline, which anyone who can read ConfigMaps sees. */
+  onRecordWrite(process: Process, text: string): void {
+    this.#checkMayWrite(process);
+    this.onOutput(text);
+  }
+
+  /** Called when `pulumi up` or `phoebe reboot` has succeeded. */
+  onRolloutSuccess(run: Run): void {
+    this.#damage.onSuccess(run);
   }
 
   onProcessSuccess(process: Process): void {

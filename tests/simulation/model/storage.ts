@@ -81,7 +81,10 @@ export class Storage {
     this.#refreshCephStatus();
 
     for (const machine of machines) {
-      const isIntact = machine.hasDataDisk && !machine.faults.has("replicaFailed");
+      const isIntact =
+        machine.hasDataDisk &&
+        !machine.faults.has("replicaFailed") &&
+        machine.damage.value !== "storage";
       const serves = isIntact && machine.stage === "running" && !machine.isDrained;
       machine.replicaSynced.follow(serves, serves ? this.rebuildSeconds : 0);
     }

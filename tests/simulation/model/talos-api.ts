@@ -121,6 +121,10 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
+  serviceStarts(address: string) {
+    return this.query("serviceStarts", address, ({ starts }) => ({ kubelet: `${starts.kubelet}` }));
+  }
+
   platform(address: string) {
     return this.query("platform", address, () => "metal");
   }

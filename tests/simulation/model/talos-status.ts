@@ -32,6 +32,8 @@ export function machineStatusOf(machine: Machine): MachineStatus {
   if (stage === "installing" && machine.faults.has("installFails"))
     return { stage: "booting", unmetConditions: [] };
   const isEtcdHealthy = etcd.value && !machine.failsEtcdCheck;
+  if (stage === "running" && machine.isHealthy && machine.hasIdleExtension)
+    return { stage: "booting", unmetConditions: [] };
   if (stage !== "running" || (machine.isHealthy && (isEtcdHealthy || !isControlPlane)))
     return { stage, unmetConditions: [] };
 
@@ -60,7 +62,10 @@ export function servicesOf(machine: Machine, hasQuorum: boolean): Service[] {
       failing: etcd.value && (!hasQuorum || machine.failsEtcdCheck),
     },
   ];
-  return machine.isControlPlane ? services : services.slice(0, 2);
+  const extensions = machine.hasIdleExtension
+    ? [{ name: "ext-nut-client", state: "Waiting", healthy: false }]
+    : [];
+  return [...(machine.isControlPlane ? services : services.slice(0, 2)), ...extensions];
 }
 
 function etcdStateOf({ etcd, etcdData, faults, bootConfig }: Machine): string {

@@ -67,6 +67,7 @@ function findProblems(object: Cluster): StorageProblem[] {
       part: qualifiedName(object),
       reason: "InstancesNotReady",
       message,
+      count: object.spec.instances - ready,
       progress: `${ready}/${object.spec.instances}`,
       waitPolicy: annotations["cnpg.io/fencedInstances"] ? "until-stalled" : "until-timeout",
       object,

@@ -55,6 +55,7 @@ export const longhorn: StorageSystem = {
       problems.push({
         type: "VolumesAvailable",
         reason: "Faulted",
+        count: faulted.length,
         message: `no healthy replica of ${abbreviate(faulted.map(volumeName))}`,
         waitPolicy: "no-wait",
       });

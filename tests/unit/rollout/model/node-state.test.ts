@@ -63,7 +63,6 @@ const inventory = {
   bootId: "this-boot",
   disks: {},
   resources: [],
-  daemonSets: {},
   osSettings: ["working"],
 };
 const rebooted = { ...inventory, bootId: "last-boot" };

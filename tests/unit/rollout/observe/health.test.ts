@@ -5,7 +5,6 @@ import {
   condition,
   failing,
   isFailing,
-  newlyFailing,
   nodeSubject,
   readStages,
   requestFailed,
@@ -36,20 +35,6 @@ test("a failing condition is found by its type and its part", () => {
   expect(isFailing([failed], "ServiceRunning", "kubelet")).toBe(false);
   expect(isFailing([failed], "ServiceHealthy", "etcd")).toBe(false);
   expect(isFailing([unknown], "ServiceRunning", "etcd")).toBe(false);
-});
-
-test.each<[string, boolean, Condition]>([
-  ["the same", false, failed],
-  ["the same in other words", false, { ...failed, message: "it crashed" }],
-  ["the same, read back from JSON", false, JSON.parse(JSON.stringify(failed))],
-  ["True", true, met],
-  ["Unknown", true, { ...failed, status: "Unknown" }],
-  ["False for another reason", true, { ...failed, reason: "Waiting" }],
-  ["of another type", true, { ...failed, type: "ServiceHealthy" }],
-  ["about another part", true, { ...failed, subject: nodeSubject(node, "kubelet") }],
-  ["about another node", true, { ...failed, subject: { ...subject, name: "c2" } }],
-])("if the earlier condition was %s, a False one is new: %s", (_, isNew, before) => {
-  expect(newlyFailing([before], [failed])).toEqual(isNew ? [failed] : []);
 });
 
 test("the health of a node whose details were not read is Unknown", () => {

@@ -12,7 +12,6 @@ import {
   registrationCondition,
   serviceConditions,
   staticPodConditions,
-  withoutExtensions,
 } from "../../../../lib/rollout/observe/node-conditions.ts";
 import { node, outcomeOf } from "./conditions.ts";
 
@@ -41,26 +40,6 @@ test.each<[MachineStatus, string[]]>([
   [machine("running", { time: "not in sync" }), ["True", "False not in sync"]],
 ])("the machine status %j is %j", (status, expected) => {
   expect(machineConditions(node, status).map(outcomeOf)).toEqual(expected);
-});
-
-const waiting = service("ext-ups", "Waiting");
-test.each<[string, MachineStatus, Service[], MachineStatus]>([
-  [
-    "that only awaits an extension is running",
-    machine("booting", { services: "ext-ups not running" }),
-    [waiting, service("kubelet", "Running")],
-    machine("running"),
-  ],
-  [
-    "that also awaits the kubelet is not",
-    machine("booting", { services: "ext-ups not running, kubelet not running" }),
-    [waiting, service("kubelet", "Waiting")],
-    machine("booting", { services: "ext-ups not running, kubelet not running" }),
-  ],
-  ["that awaits no service is still booting", machine("booting"), [], machine("booting")],
-  ["that is rebooting still is", machine("rebooting"), [waiting], machine("rebooting")],
-])("without extensions, a machine %s", (_, status, services, expected) => {
-  expect(withoutExtensions(status, services)).toEqual(expected);
 });
 
 test.each<[Service[] | undefined, string, string]>([
@@ -114,24 +93,15 @@ test.each([
   expect(staticPodConditions(node, kubeNode(), rendered, pods).map(outcomeOf)).toEqual([expected]);
 });
 
-const cniPod = (containerID: string, status: string) =>
-  pod(
-    { ownerReferences: [{ kind: "DaemonSet", name: "cni" }] },
-    { ...ready(status), containerStatuses: [{ containerID }] },
-  );
 test.each([
   ["has everything again", {}, "True"],
-  ["has no pod of a deleted DaemonSet", { pods: [] }, "True"],
   ["lacks a disk", { disks: {} }, "False Missing"],
   ["has no GPU left", { kubeNode: kubeNode({ allocatable: { gpu: "0" } }) }, "False Missing"],
-  ["has a pod that is not ready", { pods: [cniPod("new", "False")] }, "False Missing"],
-  ["still shows the previous boot's pod", { pods: [cniPod("old", "True")] }, "False Missing"],
 ])("the inventory of a node that %s", (_, change, expected) => {
   const disks = { serial: "sdb" };
-  const daemonSets = { "ns/cni": "old" };
-  const before = { bootId: "boot-1", disks, resources: ["gpu"], daemonSets, osSettings: [] };
+  const before = { bootId: "boot-1", disks, resources: ["gpu"], osSettings: [] };
   const withGpu = kubeNode({ allocatable: { gpu: "1" } });
-  const now = { kubeNode: withGpu, disks, pods: [cniPod("new", "True")], ...change };
+  const now = { kubeNode: withGpu, disks, ...change };
   expect(outcomeOf(inventoryCondition(node, before, now))).toBe(expected);
 });
 

@@ -79,9 +79,13 @@ test.each<[Partial<AppliedConfig>, Before, string]>([
   [{}, {}, "full"],
   [{}, { hadProblems: true }, "full"],
   [{}, { api: "down" }, "full"],
+  [{ wasBroken: true }, {}, "full"],
+  [{ wasBroken: true }, { hadProblems: true }, "no-new-problems"],
+  [{ wasBroken: true }, { hadProblems: true, role: "controlplane" }, "full"],
+  [{ wasBroken: true, mode: "reboot" }, { hadProblems: true }, "full"],
   [{ hasJoined: false, mode: "reboot" }, { wasUnverified: true }, "config-only"],
   [{ hasJoined: true }, { mayHaveJoined: false }, "full"],
-  [{ isHarmless: true }, {}, "full-except-cluster"],
+  [{ isHarmless: true }, {}, "full"],
   [{ isHarmless: true }, { hadProblems: true }, "config-with-warnings"],
   [{ isHarmless: true }, { api: "unknown" }, "config-with-warnings"],
   [{ isHarmless: true }, { hadProblems: true, wasUnverified: true }, "full"],
@@ -100,6 +104,7 @@ test.each<[Partial<AppliedConfig>, Before, string]>([
     isHarmless: false,
     hasJoined: true,
     followsUpgrade: false,
+    wasBroken: false,
     ...differences,
   };
   expect(selectVerification(applied, worker(before))).toBe(expected);

@@ -24,6 +24,7 @@ export const planWith = (fields: Partial<Plan>): Plan => ({
   adopted: [],
   unmanaged: [],
   storageProblems: [],
+  needsComparison: false,
   uncheckedStorage: [],
   workerBatchSize: 1,
   refusals: [],

@@ -1,0 +1,388 @@
+/**
+ * Stops a rollout at its first regression. Before each further node and at the end, the cluster is
+ * compared with the baseline (observe/baseline.ts). plan/regressions.ts says what a regression is.
+ */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import { RetryableError } from "../../util/errors.ts";
+import { truncate } from "../../util/redact.ts";
+import type { Context, ReadContext } from "../model/context.ts";
+import { type NodeRef, nameOf } from "../model/declared.ts";
+import { isUnverified } from "../model/node-state.ts";
+import type { Batch } from "../model/step.ts";
+import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
+import {
+  type Baseline,
+  type ChangeKind,
+  deleteBaseline,
+  readBaseline,
+  writeBaseline,
+} from "../observe/baseline.ts";
+import { type ClusterHealth, readClusterHealth } from "../observe/cluster-health.ts";
+import { type Condition, condition, conditionId, failing } from "../observe/health.ts";
+import { anyApiServer, findNode, getNode, listNodes, withApi } from "../observe/kubernetes.ts";
+import type { StorageCondition } from "../observe/storage/checks.ts";
+import { explainNodes } from "../plan/causes.ts";
+import {
+  acceptAdvice,
+  baselineFor,
+  describeChanged,
+  describeFault,
+  findRegressions,
+  forgetRepaired,
+  hasBegun,
+  hostnameIn,
+  isAmended,
+  isEssential,
+  maxListed,
+  severitiesOf,
+  withoutAccepted,
+  worseThan,
+} from "../plan/regressions.ts";
+import { cordonAdvice, stallSecondsOf } from "./storage.ts";
+
+type Regressions = ClusterHealth["faults"];
+
+/** A rollout has stopped at regressions. Its message says how to accept them. */
+export class RegressionError extends RolloutError {}
+
+/** One change of a rollout. */
+export interface RolloutChange {
+  /** The nodes that change. Only a Kubernetes upgrade has several. */
+  readonly nodes: readonly NodeRef[];
+  readonly batch: Batch;
+  readonly kind: ChangeKind;
+  /** Whether it reboots a node or may restart a service. */
+  readonly disrupts: boolean;
+  /** Whether it is an upgrade that a config change follows. */
+  readonly awaitsConfig?: boolean;
+}
+
+/** A change that waits for the comparison. */
+interface Admission extends RolloutChange {
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  /** Whether the storage gate follows, which waits for healthy storage by itself. */
+  readonly precedesStorageGate: boolean;
+}
+
+/** A change that has passed the gate. */
+export interface Admitted {
+  readonly baseline: Baseline;
+  /** Lists its nodes as changed. Call it before the first request that changes one. */
+  recordChange(): Promise<void>;
+  /** Call it after a failure. It takes that back if the change was cancelled or rolled back. */
+  forgetUndoneChange(): Promise<void>;
+}
+
+/**
+ * Takes the baseline if there is none, and waits until the change may go ahead:
+ *
+ * - A node that is broken or unverified may be changed at once, because that may be its repair.
+ * - A changed node whose declaration was edited since may be reverted or fixed, as long as the run
+ *   has made nothing worse.
+ * - Any other node waits until there is no regression.
+ *
+ * @throws {RolloutError} Names the regressions that have not cleared, and the ways out.
+ */
+export async function passBaselineGate(context: Context, admission: Admission): Promise<Admitted> {
+  const { nodes, peers, batch } = admission;
+  const findStale = staleStatusFinder(context, admission.precedesStorageGate);
+  let repairs = false;
+  const admitted = await waitUntilClear(context, peers, async (api) => {
+    const stored = await readBaseline(api);
+    // The batch's other workers may be draining by now, which must not count against this one.
+    if (stored?.admittedBatch === batch.id) return { baseline: stored, regressions: [] };
+
+    const health = await readClusterHealth(context, api, peers);
+    const { baseline, regressions } = judge(
+      context,
+      baselineFor(stored, health),
+      health,
+      admission,
+    );
+    repairs = isRepair(nodes, health);
+    const stale = repairs ? [] : findStale(baseline, health);
+    const isAdmitted = regressions.length + stale.length === 0 && !repairs;
+    const next = isAdmitted ? { ...baseline, admittedBatch: batch.id } : baseline;
+    await writeBaseline(api, stored, next);
+    return { baseline: next, regressions: [...regressions, ...stale] };
+  });
+  return {
+    baseline: admitted,
+    recordChange: () => recordChange(context, admission, admitted, repairs),
+    forgetUndoneChange: () => forgetUndoneChange(context, admission, admitted),
+  };
+}
+
+interface Comparison {
+  readonly baseline: Baseline;
+  /** What has to clear. */
+  readonly regressions: Regressions;
+}
+
+/** Decides which regressions hold a change back, and what the baseline has to remember of that. */
+function judge(
+  { overrides }: ReadContext,
+  current: Baseline,
+  health: ClusterHealth,
+  { nodes, batch: { runId, revisions }, precedesStorageGate }: Admission,
+): Comparison {
+  const found = findRegressions(current, health, overrides.acceptRegressions);
+  const baseline = { ...forgetRepaired(current, health), regressions: severitiesOf(found) };
+  const awaited = found.filter((regression) => !(precedesStorageGate && mayHeal(regression)));
+  const amends = nodes.every(({ hostname }) => isAmended(baseline, hostname, revisions[hostname]));
+  if (found.length === 0 || !(amends || isRepair(nodes, health)))
+    return {
+      baseline:
+        awaited.length > 0
+          ? baseline
+          : { ...baseline, revisions: { ...baseline.revisions, ...revisions } },
+      regressions: awaited,
+    };
+
+  const inherited = baseline.inherited?.runId === runId ? baseline.inherited : undefined;
+
+  const known = inherited?.regressions ?? baseline.regressions;
+  return {
+    baseline: {
+      ...baseline,
+      revisions: { ...revisions, ...baseline.revisions },
+      inherited: { runId, regressions: known },
+    },
+    regressions: isRepair(nodes, health) ? [] : worseThan(known, awaited),
+  };
+}
+
+function isRepair([node, ...others]: readonly NodeRef[], health: ClusterHealth): boolean {
+  if (!node || others.length > 0) return false;
+  const isOwn = (fault: Condition) => isEssential(fault) && fault.subject.name === node.hostname;
+  return health.unverified.includes(node.hostname) || failing(health.faults).some(isOwn);
+}
+
+/**
+ * Waits until there is no regression, and then deletes the baseline. Without one, it does nothing.
+ *
+ * @param peers - The declared nodes that are not paused.
+ * @throws {RolloutError} Names the regressions that have not cleared, and the ways out.
+ */
+export async function finishRollout(context: Context, peers: readonly NodeRef[]): Promise<void> {
+  const findStale = staleStatusFinder(context, false);
+  await waitUntilClear(context, peers, async (api) => {
+    const stored = await readBaseline(api);
+    if (!stored) return { baseline: undefined, regressions: [] };
+
+    const health = await readClusterHealth(context, api, peers);
+    const current = baselineFor(stored, health);
+    const { acceptRegressions } = context.overrides;
+    const found = findRegressions({ ...current, awaitingConfig: [] }, health, acceptRegressions);
+    const regressions = [...found, ...findStale(current, health)];
+    if (regressions.length > 0)
+      await writeBaseline(api, stored, { ...current, regressions: severitiesOf(found) });
+    // Another operator's run is changing a node, and still needs it.
+    else if (health.unverified.length === 0) await deleteBaseline(api, stored);
+    return { baseline: current, regressions };
+  });
+}
+
+/**
+ * Removes a node between two comparisons. Only the first can fail, and only during a halt, because
+ * a removal is expected to cost replicas. It stores no baseline.
+ *
+ * @param peers - The nodes that remain, and are not paused.
+ */
+export async function compareAroundRemoval<T>(
+  context: Context,
+  peers: readonly NodeRef[],
+  remove: () => Promise<T>,
+): Promise<T> {
+  const { acceptRegressions } = context.overrides;
+  const before = await waitUntilClear(context, peers, async (api) => {
+    const health = await readClusterHealth(context, api, peers);
+    const baseline = baselineFor(await readBaseline(api), health);
+    // A node that was left unverified is the halt gate's concern.
+    return {
+      baseline,
+      regressions: hasBegun(baseline) ? findRegressions(baseline, health, acceptRegressions) : [],
+    };
+  });
+  const result = await remove();
+
+  const after = await orUnknown(
+    anyApiServer(context).then((api) => readClusterHealth(context, api, peers)),
+  );
+  for (const regression of after ? findRegressions(before, after).slice(0, maxListed) : [])
+    context.log(`warning: since the removal, ${describeFault(regression)}`);
+  return result;
+}
+
+/**
+ * Returns a function that lists the storage statuses that have not been refreshed since its first
+ * call. Rook asks Ceph once a minute, so its status may date from before the last change.
+ */
+function staleStatusFinder({ overrides }: ReadContext, isSkipped: boolean) {
+  let first: ClusterHealth["refreshedAt"] | undefined;
+  return (baseline: Baseline, { refreshedAt, faults }: ClusterHealth): Condition[] => {
+    first ??= refreshedAt;
+    if (isSkipped || !baseline.hasDisrupted) return [];
+    const isAbandoned = (name: string) =>
+      faults.some(({ type, subject }) => type === "StatusCurrent" && subject.part === name);
+    const stale = Object.keys(refreshedAt)
+      .filter((name) => refreshedAt[name] === first?.[name] && !isAbandoned(name))
+      .map((name) =>
+        condition({ kind: "storage", name: "storage", part: name }, "StatusCurrent", {
+          status: "Unknown",
+          reason: "NotRefreshed",
+          message: `the status of ${name} has not been refreshed yet`,
+        }),
+      );
+    return withoutAccepted(stale, overrides.acceptRegressions);
+  };
+}
+
+/** Repeats a comparison until it finds nothing, or until one regression has lasted too long. */
+function waitUntilClear<B extends Baseline | undefined>(
+  context: Context,
+  peers: readonly NodeRef[],
+  compare: (api: KubernetesClient) => Promise<{ baseline: B; regressions: Regressions }>,
+): Promise<B> {
+  const isOverdue = overdueDetector(context);
+  const check = async () => {
+    const { baseline, regressions } = await withApi(context, compare);
+    if (regressions.length === 0) return baseline;
+    if (isOverdue(regressions)) throw await haltError(context, peers, regressions);
+    // A comparison lists every pod, so it is not repeated as often as other checks.
+    await sleep(context, 1);
+    throw new RetryableError([...new Set(regressions.map(describeFault))].slice(0, 3).join("; "));
+  };
+  return waitFor(context, "the cluster to be as healthy as before", check, {
+    helpTopic: "regression",
+    timeoutSeconds: Infinity,
+  });
+}
+
+/**
+ * Returns a function that says whether to give up. A regression may last for the node timeout. One
+ * of storage gets as much time as the storage gate would give it.
+ */
+function overdueDetector({ clock, cluster, overrides }: ReadContext) {
+  const { storageTimeoutSeconds } = overrides;
+  const patienceWith = (regression: Regressions[number]) => {
+    if (!mayHeal(regression)) return cluster.nodeTimeoutSeconds;
+    if (regression.waitPolicy === "until-timeout") return storageTimeoutSeconds;
+    return stallSecondsOf(regression, storageTimeoutSeconds);
+  };
+  const stateOf = (regression: Regressions[number]) =>
+    `${conditionId(regression)} ${mayHeal(regression) ? regression.progress : ""}`;
+
+  const deadline = clock.now() + Math.max(cluster.nodeTimeoutSeconds, storageTimeoutSeconds);
+  let since = new Map<string, number>();
+  return (regressions: Regressions): boolean => {
+    const now = clock.now();
+    since = new Map(regressions.map(stateOf).map((state) => [state, since.get(state) ?? now]));
+    const hasLasted = (each: Regressions[number]) =>
+      now - (since.get(stateOf(each)) ?? now) >= patienceWith(each);
+    return now >= deadline || regressions.some(hasLasted);
+  };
+}
+
+/** Whether it is a problem of storage that the storage gate waits for. */
+const mayHeal = (regression: Regressions[number]): regression is StorageCondition =>
+  "waitPolicy" in regression && regression.waitPolicy !== "no-wait";
+
+async function haltError(context: Context, peers: readonly NodeRef[], regressions: Regressions) {
+  const listed = regressions.slice(0, maxListed);
+  const affected = peers.filter(({ hostname }) =>
+    listed.some(({ subject }) => hostnameIn(subject) === hostname),
+  );
+  const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  const unverified = peers.filter((node) => isUnverified(findNode(kubeNodes, node)));
+  const causes = [
+    ...unverified.map((node) => `${nameOf(node)} has not passed verification`),
+    ...(await explainNodes(context, affected)),
+  ];
+  // An unverified node is cordoned on purpose.
+  const cordons = unverified.length > 0 ? "" : await cordonAdvice(context);
+  const unlisted = regressions.length - listed.length;
+  return new RegressionError(
+    [
+      "The rollout is halted. This was healthy when it began:",
+      ...[...new Set([...listed.map(describeFault), ...causes])].map(
+        (line) => `- ${truncate(line, 400)}`,
+      ),
+      ...(unlisted > 0 ? [`- and ${unlisted} more`] : []),
+      `${cordons}Revert or fix the change${affected.length > 0 ? ", or pause the node" : ""}. See ${runbook.regression}.`,
+      acceptAdvice(regressions, context.overrides.acceptRegressions),
+    ].join("\n"),
+  );
+}
+
+function recordChange(
+  context: Context,
+  { nodes, kind, disrupts, awaitsConfig }: RolloutChange,
+  admitted: Baseline,
+  repairs: boolean,
+): Promise<void> {
+  const hostnames = nodes.map(({ hostname }) => hostname);
+  const byHostname = <T>(valueFor: (hostname: string) => T) =>
+    Object.fromEntries(hostnames.map((hostname) => [hostname, valueFor(hostname)]));
+  return withApi(context, async (api) => {
+    const stored = await readBaseline(api);
+    // Another operator's run may have finished since this one was admitted.
+    const baseline = stored ?? admitted;
+    const kindsOf = (hostname: string) => [
+      ...new Set([...(baseline.changed[hostname] ?? []), kind]),
+    ];
+    const stillAwaiting = baseline.awaitingConfig.filter((name) => !hostnames.includes(name));
+    await writeBaseline(api, stored, {
+      ...baseline,
+      updatedAt: context.clock.now(),
+      members: [...new Set([...baseline.members, ...hostnames])],
+      changed: {
+        ...baseline.changed,
+        ...byHostname(kindsOf),
+      },
+      suspects: repairs ? baseline.suspects : { ...baseline.suspects, ...byHostname(() => kind) },
+      awaitingConfig: awaitsConfig ? [...stillAwaiting, ...hostnames] : stillAwaiting,
+      hasDisrupted: baseline.hasDisrupted || disrupts,
+    });
+  });
+}
+
+/** A node that is verified after a failure is as it was. A failed request leaves it listed. */
+async function forgetUndoneChange(
+  context: Context,
+  { nodes: [node], kind }: RolloutChange,
+  admitted: Baseline,
+) {
+  if (!node || kind === "kubernetes") return;
+  const forget = async (api: KubernetesClient) => {
+    const stored = await readBaseline(api);
+    if (!stored || isUnverified(await getNode(api, node))) return;
+    const { [node.hostname]: _, ...others } = stored.changed;
+    const before = admitted.changed[node.hostname];
+    const changed = before ? { ...others, [node.hostname]: before } : others;
+    await writeBaseline(api, stored, { ...stored, changed });
+  };
+  await orUnknown(anyApiServer(context).then(forget));
+}
+
+/** Deletes the baseline without a comparison. A restore ends the rollout that its snapshot saw. */
+export function discardBaseline(context: Context): Promise<void> {
+  return withApi(context, async (api) => {
+    const stored = await readBaseline(api);
+    if (stored) await deleteBaseline(api, stored);
+  });
+}
+
+/** Runs a part of a rollout. If it fails, the error says which nodes were already changed. */
+export async function namingChangedNodes<T>(context: Context, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    if (!(error instanceof RolloutError) || context.signal.aborted) throw error;
+    const baseline = await orUnknown(anyApiServer(context).then(readBaseline));
+    const changed = baseline && describeChanged(baseline);
+    throw changed ? new RolloutError(`${error.message}\n${changed}`) : error;
+  }
+}

@@ -1,0 +1,204 @@
+/** Reads how many replicas each workload lacks. APIServices count as workloads with one replica. */
+
+import { createHash } from "node:crypto";
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { ContainerStatus, Pod } from "../../clients/kubernetes/types.ts";
+import { hostnameOf, isPodReady, listItems } from "./kubernetes.ts";
+
+/** The state of a Deployment, StatefulSet, DaemonSet or APIService. */
+export interface Workload {
+  readonly kind: "Deployment" | "StatefulSet" | "DaemonSet" | "APIService";
+  /** `<namespace>/<name>`, or the name of an APIService. */
+  readonly name: string;
+  /** A digest of its UID and its pod template. It changes when it is recreated or updated. */
+  readonly revision: string;
+  readonly desired: number;
+  /** How many replicas are not available, except those that are on nodes outside the rollout. */
+  readonly unavailable: number;
+  /** The hostnames of the nodes on which a pod is not available. */
+  readonly failsOn: readonly string[];
+  /** Whether its availability varies by itself: an update is in progress, or a pod crash-loops. */
+  readonly isUnstable: boolean;
+  /** What Kubernetes says about a replica that is not available. Empty if it says nothing. */
+  readonly cause: string;
+}
+
+interface Controller {
+  readonly metadata: { name: string; namespace: string; uid: string; generation?: number };
+  readonly spec: { readonly replicas?: number; readonly template: object };
+  readonly status?: {
+    readonly observedGeneration?: number;
+    readonly replicas?: number;
+    readonly updatedReplicas?: number;
+    readonly desiredNumberScheduled?: number;
+    readonly currentNumberScheduled?: number;
+    readonly updatedNumberScheduled?: number;
+  };
+}
+
+interface ApiService {
+  readonly metadata: { readonly name: string; readonly uid: string };
+  readonly spec: { readonly service?: object | null };
+  readonly status?: { readonly conditions?: { type: string; status: string; message?: string }[] };
+}
+
+const controllerKinds = ["Deployment", "StatefulSet", "DaemonSet"] as const;
+
+/** The API's answers, from which `workloadsIn` computes the workloads' states. */
+export interface WorkloadObjects {
+  readonly controllers: readonly { kind: (typeof controllerKinds)[number]; object: Controller }[];
+  readonly apiServices: readonly ApiService[];
+  readonly pods: readonly Pod[];
+}
+
+/**
+ * Lists the workloads and their pods, in five requests.
+ *
+ * @throws {ClientError} If a request fails.
+ */
+export async function listWorkloads(api: KubernetesClient): Promise<WorkloadObjects> {
+  const active = encodeURIComponent("status.phase!=Succeeded,status.phase!=Failed");
+  const [pods, apiServices, ...controllers] = await Promise.all([
+    listItems<Pod>(api, `/api/v1/pods?fieldSelector=${active}`),
+    listItems<ApiService>(api, "/apis/apiregistration.k8s.io/v1/apiservices"),
+    ...controllerKinds.map(async (kind) => {
+      const objects = await listItems<Controller>(api, `/apis/apps/v1/${kind.toLowerCase()}s`);
+      return objects.map((object) => ({ kind, object }));
+    }),
+  ]);
+  return { pods, apiServices, controllers: controllers.flat() };
+}
+
+/**
+ * Computes the state of each workload. It counts pods instead of reading the controllers' statuses,
+ * which do not say where a pod is, and count a crash-looping pod while it runs.
+ *
+ * @param hostnames - The nodes whose pods have to be available.
+ * @param now - Seconds since the Unix epoch.
+ */
+export function workloadsIn(
+  { controllers, apiServices, pods }: WorkloadObjects,
+  hostnames: ReadonlySet<string>,
+  now: number,
+): Workload[] {
+  const podsByOwner = Map.groupBy(pods, ownerOf);
+  const isElsewhere = ({ spec }: Pod) =>
+    !!spec.nodeName && !hostnames.has(hostnameOf(spec.nodeName));
+  const isAvailable = (pod: Pod) =>
+    isPodReady(pod) && !pod.metadata.deletionTimestamp && !isBetweenCrashes(pod, now);
+
+  const workloads = controllers.map(({ kind, object }): Workload => {
+    const { metadata, spec, status } = object;
+    const name = `${metadata.namespace}/${metadata.name}`;
+    const own = podsByOwner.get(`${kind}/${name}`) ?? [];
+    const missing = own.filter((pod) => !isAvailable(pod) && !isElsewhere(pod));
+    const desired = (kind === "DaemonSet" ? status?.desiredNumberScheduled : spec.replicas) ?? 0;
+    return {
+      kind,
+      name,
+      revision: digestOf([metadata.uid, spec.template]),
+      desired,
+      unavailable: Math.max(0, desired - (own.length - missing.length)),
+      failsOn: missing.flatMap(({ spec }) => (spec.nodeName ? hostnameOf(spec.nodeName) : [])),
+      isUnstable: isBeingUpdated(object) || own.some((pod) => hasCrashedRecently(pod, now)),
+      cause: missing[0] ? describePod(missing[0]) : "",
+    };
+  });
+  // An APIService without a Service is a part of the API server itself.
+  return [...workloads, ...apiServices.filter(({ spec }) => spec.service).map(asWorkload)];
+}
+
+function asWorkload({ metadata, spec, status }: ApiService): Workload {
+  const available = status?.conditions?.find(({ type }) => type === "Available");
+  return {
+    kind: "APIService",
+    name: metadata.name,
+    revision: digestOf([metadata.uid, spec.service]),
+    desired: 1,
+    unavailable: available?.status === "True" ? 0 : 1,
+    failsOn: [],
+    isUnstable: false,
+    cause: available?.message ?? "",
+  };
+}
+
+/** A digest of 12 characters, which is short enough to store one for every workload. */
+export const digestOf = (value: unknown) =>
+  createHash("sha256").update(JSON.stringify(value)).digest("base64url").slice(0, 12);
+
+/** `<kind>/<namespace>/<name>` of a pod's controller. A ReplicaSet stands for its Deployment. */
+function ownerOf({ metadata: { namespace, labels, ownerReferences = [] } }: Pod): string {
+  const { kind, name = "" } = ownerReferences.find(({ controller }) => controller) ?? {};
+  const suffix = `-${labels?.["pod-template-hash"]}`;
+  return kind === "ReplicaSet" && name.endsWith(suffix)
+    ? `Deployment/${namespace}/${name.slice(0, -suffix.length)}`
+    : `${kind}/${namespace}/${name}`;
+}
+
+function isBeingUpdated({ metadata, status = {} }: Controller): boolean {
+  const current = status.replicas ?? status.currentNumberScheduled ?? 0;
+  const updated = status.updatedReplicas ?? status.updatedNumberScheduled ?? 0;
+  return updated < current || (status.observedGeneration ?? 0) < (metadata.generation ?? 0);
+}
+
+/**
+ * The kubelet forgets a container's crashes once it has run for ten minutes.
+ *
+ * @see https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#container-restarts
+ */
+const crashLoopSeconds = 600;
+
+const secondsOf = (time: string | undefined) => Date.parse(time ?? "") / 1000;
+
+const containersOf = ({ status }: Pod) => [
+  ...(status.initContainerStatuses ?? []),
+  ...(status.containerStatuses ?? []),
+];
+
+/** A reboot also ends a container, but after a long run, and with the reason `Unknown`. */
+function crashedWithin(seconds: number, { lastState }: ContainerStatus, now: number): boolean {
+  const { startedAt, finishedAt, reason } = lastState?.terminated ?? {};
+  const [start, end] = [secondsOf(startedAt), secondsOf(finishedAt)];
+  return reason !== "Unknown" && end - start < crashLoopSeconds && now - end < seconds;
+}
+
+const hasCrashedRecently = (pod: Pod, now: number) =>
+  containersOf(pod).some((container) => crashedWithin(crashLoopSeconds, container, now));
+
+/**
+ * Whether a pod may only be Ready because its next crash is still to come: one without probes is
+ * Ready whenever it runs. After a run of under a minute, it has to run twice as long.
+ */
+function isBetweenCrashes(pod: Pod, now: number): boolean {
+  return containersOf(pod).some((container) => {
+    const { restartCount = 0, state, lastState } = container;
+    const last = lastState?.terminated;
+    const lastRun = secondsOf(last?.finishedAt) - secondsOf(last?.startedAt);
+    const currentRun = now - secondsOf(state?.running?.startedAt);
+    return (
+      restartCount >= 2 &&
+      crashedWithin(crashLoopSeconds, container, now) &&
+      lastRun < 60 &&
+      currentRun < 2 * lastRun + 5
+    );
+  });
+}
+
+/** Quotes what keeps a pod from being available. */
+function describePod(pod: Pod): string {
+  const { metadata, spec, status } = pod;
+  const causes = [
+    ...containersOf(pod).flatMap(({ state, lastState }) => {
+      const { reason, message } = state?.waiting ?? {};
+      if (!reason || reason === "PodInitializing") return [];
+      const exit = lastState?.terminated;
+      const detail = exit ? `${exit.reason}, exit code ${exit.exitCode}` : message;
+      return detail ? `${reason} (${detail})` : reason;
+    }),
+    ...(status.conditions ?? []).flatMap(({ status, message }) =>
+      status === "True" ? [] : (message ?? []),
+    ),
+    metadata.deletionTimestamp ? "it is terminating" : "it is not ready, or keeps restarting",
+  ];
+  return `${metadata.name}${spec.nodeName ? ` on ${spec.nodeName}` : ""}: ${causes[0]}`;
+}

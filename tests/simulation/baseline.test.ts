@@ -1,0 +1,363 @@
+/** Guarantee 15: a rollout stops at the first regression, and only at one. */
+import { describe, expect, test } from "vitest";
+import { ApiError } from "../../lib/util/errors.ts";
+import {
+  advisedSkips,
+  converge,
+  disruptionsOf,
+  expectStopped,
+  previewText,
+  rewriteApi,
+  rewriteTalos,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
+import { harmfulSchematic } from "./model/machine-config.ts";
+import { type Setup, Simulation } from "./simulation.ts";
+import type { RunResult } from "./user.ts";
+
+const halted = "The rollout is halted";
+const workers = ["w1", "w2", "w3", "w4"];
+const withWorkers = (setup?: Setup) => smallCluster({ workers: 4, ...setup });
+const harmedIn = ({ cluster }: Simulation) =>
+  cluster.machines.filter(({ harm }) => harm).map(({ hostname }) => hostname);
+
+function acceptedBy({ error }: RunResult): string[] {
+  expect(error).toContain("PHOEBE_ACCEPT_REGRESSIONS=");
+  return /PHOEBE_ACCEPT_REGRESSIONS=(\S+)/.exec(error)?.[1]?.split(",") ?? [];
+}
+
+/** A rollout that has halted, because its edit broke a DaemonSet's pod on w1. */
+async function haltedAtW1() {
+  const sim = await withWorkers();
+  sim.stack.patch("breakPods", ...workers);
+  return { sim, run: await sim.up() };
+}
+
+describe("a kubelet that dies after its node looked healthy", () => {
+  test("stops an upgrade at the first worker if it dies within minReadySeconds", async () => {
+    const sim = await withWorkers();
+    sim.stack.talosVersion = "v1.14.2";
+    for (const name of workers)
+      sim.after(`serviceStarts ${name}`, () =>
+        sim.later(20, () => sim.inject("kubeletDown", name)),
+      );
+    const run = await sim.up();
+    expect(run.error).toMatch(/w1 .*kubelet.*\nChanged so far: Talos on c1, w1\./s);
+    expect(disruptionsOf(run)).toEqual(["drain c1", "upgrade c1", "drain w1", "upgrade w1"]);
+    expectStopped(await sim.up(), "w1");
+  });
+
+  test("halts the rollout even if its node had passed verification", async () => {
+    const sim = await withWorkers();
+    sim.stack.patch("needsReboot", ...workers);
+    sim.before("reboot w2", () => sim.inject("kubeletDown", "w1"));
+    const run = await sim.up();
+    expect(run.error).toMatch(/halted.*- w1: its kubelet is unhealthy.*the config on w1, w2\./s);
+    expect(disruptionsOf(run)).not.toContain("drain w3");
+  });
+
+  test("fails the run even if its node was the last", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("kubelet");
+    sim.before("applyConfig w1", () => sim.inject("kubeletDown", "c1"));
+    expect((await sim.up()).error).toMatch(/halted.*c1: its kubelet/s);
+  });
+
+  test("gets its config rolled back", async () => {
+    const sim = await withWorkers();
+    sim.stack.patch("kubeletDiesSoon", ...workers);
+    expect((await sim.up()).error).toMatch(/w1 .* was rolled back(?!.*Changed so far)/s);
+    expect(harmedIn(sim)).toEqual([]);
+  });
+
+  test("is repaired first when the schematic is reverted", async () => {
+    const sim = await Simulation.running({ workers: 1 });
+    const { schematicId } = sim.stack;
+    sim.stack.schematicId = harmfulSchematic;
+    await sim.up();
+    expect(harmedIn(sim)).toEqual(["c1"]);
+    sim.stack.schematicId = schematicId;
+    await converge(sim);
+  });
+});
+
+describe("minReadySeconds", () => {
+  test("fails a service that is healthy at both checks, but has restarted in between", async () => {
+    const sim = await smallCluster();
+    rewriteTalos("serviceStarts", (starts) => ({
+      ...starts,
+      "ext-ups": `${sim.cluster.scheduler.now}`,
+    }));
+    sim.stack.patch("kubelet", "w1");
+    const run = await sim.up();
+    expect(run.error).toMatch(/was rolled back.*ext-ups keeps restarting/);
+    await converge(sim, { acceptRegressions: acceptedBy(run) });
+  });
+
+  test("tolerates a check that fails for a moment in between", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("kubelet", "w1");
+    sim.after("serviceStarts", () => sim.later(25, () => sim.injectFor(10, "unreachable", "w1")));
+    const { log } = await converge(sim);
+    expect(log.filter((line) => line.includes("checking again in 30 s"))).toHaveLength(1);
+  });
+
+  test("does not delay an edit that restarts nothing", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("sysctl");
+    expect((await converge(sim)).seconds).toBeLessThan(30);
+  });
+});
+
+describe("while a worker is NotReady", () => {
+  async function withW1NotReady() {
+    const sim = await smallCluster({ workers: 2 });
+    const taints = [{ key: "node-role.kubernetes.io/control-plane", effect: "NoSchedule" }];
+    sim.cluster.patchNode("c1", { spec: { taints } });
+    sim.inject("kubeletDown", "w1");
+    sim.wait(120);
+    return sim;
+  }
+
+  test("the last working one does not reboot", async () => {
+    const sim = await withW1NotReady();
+    sim.stack.patch("needsReboot", "w2");
+    expectStopped(await sim.up(), /w1 .*NotReady.*paused: true/);
+    expectStopped(await sim.reboot("w2"), /w1 .*NotReady/);
+  });
+
+  test("pausing it does not get the last working one past its disruption budget", async () => {
+    const sim = await withW1NotReady();
+    sim.stack.node("w1").paused = true;
+    sim.inject("drainBlocked", "w2");
+    sim.stack.patch("needsReboot", "w2");
+    const run = await sim.up();
+    expect(run.error).toContain("violate its budget");
+    expect(disruptionsOf(run)).toEqual(["drain w2"]);
+    await converge(sim, { skipGates: advisedSkips(run) });
+  });
+
+  test("an edit without a reboot reaches every node, with a warning", async () => {
+    const sim = await withW1NotReady();
+    sim.stack.patch("kubelet");
+    expect(await previewText(sim)).toMatch(/Already unhealthy.*w1: its kubelet/);
+    await converge(sim);
+  });
+
+  test("its repair ends the excuse", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.injectUntil("applyConfig c1", "kubeletDown", "w1");
+    sim.wait(120);
+    sim.stack.patch("kubelet", "c1", "w2");
+    sim.before("applyConfig w2", () => sim.inject("kubeletDown", "w1"));
+    expect((await sim.up()).error).toContain(halted);
+  });
+});
+
+describe("an edit without a reboot", () => {
+  test.each(["longhorn", "ceph"] as const)(
+    "that breaks %s stops at the first node",
+    async (storage) => {
+      const sim = await Simulation.running({ workers: 1, storage });
+      sim.stack.patch("breakReplication");
+      expect((await sim.up()).error).toMatch(/halted.*(Longhorn|Ceph).*the config on c1\./s);
+      expect(harmedIn(sim)).toEqual(["c1"]);
+      sim.stack.revert("breakReplication");
+      await converge(sim);
+    },
+  );
+
+  test("that restarts nothing is compared too", async () => {
+    const sim = await withWorkers();
+    sim.stack.patch("breakPodsLive");
+    expect((await sim.up()).error).toContain(halted);
+    expect(harmedIn(sim)).toEqual(["c1"]);
+  });
+
+  test("reaches one batch of workers", async () => {
+    const sim = await withWorkers({ stack: { maxUnavailableWorkers: 2 } });
+    sim.stack.patch("breakPods", ...workers);
+    expect((await sim.up()).error).toContain("lacks 2 of 5 pods");
+    expect(harmedIn(sim)).toEqual(["w1", "w2"]);
+  });
+});
+
+test("the workers of a batch reboot together, although each drain costs replicas", async () => {
+  const sim = await withWorkers({ stack: { maxUnavailableWorkers: 2 } });
+  sim.stack.patch("needsReboot", ...workers);
+  const kinds = disruptionsOf(await converge(sim)).map((change) => change.split(" ")[0]);
+  expect(kinds.join(" ")).toBe("drain drain reboot reboot drain drain reboot reboot");
+});
+
+describe("a halt", () => {
+  test("names the workload, its cause, the changed nodes and the way out", async () => {
+    const { sim, run } = await haltedAtW1();
+    expect(run.error).toMatchInlineSnapshot(`
+      "The rollout is halted. This was healthy when it began:
+      - DaemonSet apps/agent lacks 1 of 5 pods (agent-1 on w1: CrashLoopBackOff (Error, exit code 1))
+      Revert or fix the change. See docs/guides/troubleshoot.md#a-regression-halts-the-rollout.
+      To go on because this is intended or unrelated, set PHOEBE_ACCEPT_REGRESSIONS=daemonset/apps/agent
+      Changed so far: the config on w1."
+    `);
+    expect(harmedIn(sim)).toEqual(["w1"]);
+    expect(await previewText(sim)).toMatch(/halted by: DaemonSet apps\/agent.*the config on w1/);
+  });
+
+  test.each([0, 7200])(
+    "stops a run %i s later, on a computer without the state",
+    async (seconds) => {
+      const { sim } = await haltedAtW1();
+      sim.wait(seconds);
+      sim.losePulumiState();
+      expectStopped(await sim.up(), halted);
+      expectStopped(await sim.reboot("w3"), halted);
+    },
+  );
+
+  test("outlasts a run that was killed before its comparison", async () => {
+    const sim = await withWorkers();
+    sim.stack.patch("breakPods", ...workers);
+    sim.after(
+      () => sim.history().includes("has its new config"),
+      () => sim.kill(),
+    );
+    await sim.up();
+    sim.wait(7200);
+    expectStopped(await sim.up(), halted);
+  });
+
+  test("is not passed by a node that has only had the rollout's upgrade", async () => {
+    const sim = await Simulation.running();
+    sim.stack.talosVersion = "v1.14.2";
+    sim.stack.patch("breakPods");
+    await sim.up();
+    expectStopped(await sim.up(), halted);
+  });
+
+  test("ends with a revert", async () => {
+    const { sim } = await haltedAtW1();
+    sim.stack.revert("breakPods");
+    await converge(sim);
+    expect((await sim.up()).steps).toEqual([]);
+  });
+
+  test("ends with a fix that an earlier node has to get as well", async () => {
+    const { sim } = await haltedAtW1();
+    sim.stack.revert("breakPods");
+    sim.stack.patch("kubelet");
+    expect((await converge(sim)).changes[0]).toContain("w1");
+  });
+
+  test("ends with the printed setting, which every preview then mentions", async () => {
+    const { sim, run } = await haltedAtW1();
+    sim.user.exported = { acceptRegressions: acceptedBy(run) };
+    await converge(sim);
+    expect(await previewText(sim)).toContain("lets a rollout break daemonset/apps/agent");
+  });
+
+  test("ends when the damaged node is paused", async () => {
+    const { sim } = await haltedAtW1();
+    sim.stack.node("w1").paused = true;
+    sim.stack.revert("breakPods");
+    await converge(sim);
+    expect(sim.cluster.baseline).toBeUndefined();
+  });
+
+  test("stops a fix that makes things worse at the first changed node", async () => {
+    const sim = await withWorkers();
+    sim.stack.patch("kubelet", ...workers);
+    sim.stack.patch("breakPodsLive", "w4");
+    await sim.up();
+    sim.stack.patch("breakPods", "w1", "w2", "w3");
+    expect((await sim.up()).error).toContain(halted);
+    expect(harmedIn(sim)).toEqual(["w1", "w4"]);
+  });
+
+  test("does not keep the damaged node from being removed", async () => {
+    const { sim } = await haltedAtW1();
+    expectStopped(await sim.removeNode("w2", "reset"), halted);
+    expect((await sim.removeNode("w1", "reset")).error).toBe("");
+  });
+});
+
+test("phoebe reboot stops at the first regression", async () => {
+  const sim = await withWorkers();
+  sim.before("reboot w2", () => sim.inject("kubeletDown", "c1"));
+  const run = await sim.reboot("w2", "w3");
+  expect(run.error).toMatch(/halted.*a reboot on w2\./s);
+  expect(disruptionsOf(run)).toEqual(["drain w2", "reboot w2"]);
+});
+
+describe("a fault that is older than the run", () => {
+  test("such as a scheduler without a leader does not fail an upgrade", async () => {
+    const sim = await smallCluster();
+    rewriteApi(/kube-system\/leases\/kube-scheduler$/, () => ({ spec: {} }));
+    sim.stack.talosVersion = "v1.14.2";
+    expect(await previewText(sim)).toMatch(/Already unhealthy.*kube-scheduler has no leader/);
+    expect((await converge(sim)).log.join("\n")).toMatch(
+      /c1 has an earlier problem: kube-scheduler/,
+    );
+  });
+
+  test("such as an extension without a config does not fail an upgrade that is resumed", async () => {
+    const sim = await Simulation.running({ workers: 1 });
+    for (const machine of sim.cluster.machines) machine.hasIdleExtension = true;
+    sim.stack.talosVersion = "v1.14.2";
+    sim.after("upgrade c2", () => sim.kill());
+    await sim.up();
+    await converge(sim);
+    expect((await sim.reboot()).error).toBe("");
+  });
+
+  test("does not make a node's change a repair that passes a halt", async () => {
+    const sim = await withWorkers();
+    for (const machine of sim.cluster.machines) machine.hasIdleExtension = true;
+    sim.stack.patch("breakPods");
+    expect((await sim.up()).error).toContain(halted);
+    expect(harmedIn(sim)).toEqual(["c1"]);
+  });
+
+  test("includes one that appeared after a run which changed nothing", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    const unblock = sim.inject("drainBlocked", "w1");
+    sim.stack.patch("needsReboot", "w1");
+    await sim.up();
+    unblock();
+    sim.drift("w2", "breakPodsLive");
+    sim.stack.patch("breakPodsLive", "w2");
+    sim.wait(60);
+    await converge(sim);
+  });
+});
+
+test("a config is not rolled back for a fault that is not the node's", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("kubelet", "c1");
+  sim.after("applyConfig c1 no-reboot", () =>
+    rewriteApi(/leases\/kube-scheduler$/, () => ({ spec: {} })),
+  );
+  const run = await sim.up();
+  expect(run.error).toMatch(/no leader.*not rolled back/s);
+  expect(run.changes).toEqual(["applyConfig c1 no-reboot"]);
+});
+
+test("no node changes while the workloads cannot be read, unless the gate is skipped for it", async () => {
+  const sim = await smallCluster();
+  rewriteApi(/deployments$/, throwing(new ApiError(500, "etcdserver: request timed out")));
+  sim.stack.patch("kubelet", "w1");
+  const run = await sim.up();
+  expectStopped(run, "request timed out");
+  await converge(sim, { skipGates: advisedSkips(run) });
+});
+
+test("a preview without work reads no workloads", async () => {
+  const sim = await smallCluster();
+  const calls: string[] = [];
+  sim.before(
+    (call) => calls.push(call) < 0,
+    () => {},
+  );
+  await sim.preview();
+  expect(calls.filter((call) => /deployments|statefulsets|pods/.test(call))).toEqual([]);
+});
