@@ -39,7 +39,7 @@ export interface RevisionOptions extends Omit<SettingsSource, "project"> {
   readonly set?: ReadonlyMap<string, string>;
 }
 
-/** Reads the stack from the working tree (`target`) and from a commit (`baseline`). */
+/** Reads the stack from the working tree (`target`) and from a commit (`base`). */
 export async function readRevisions(options: RevisionOptions) {
   const { stack, from } = options;
   const target = await readRevision(projectRoot, options);
@@ -51,7 +51,7 @@ export async function readRevisions(options: RevisionOptions) {
   }
   // Link the lab's folder into the checkout, where the lab's relative paths must also resolve.
   link(rehearsalFolder, join(project, relative(projectRoot, rehearsalFolder)));
-  return { baseline: await readRevision(project, options), target };
+  return { base: await readRevision(project, options), target };
 }
 
 async function readRevision(project: string, options: RevisionOptions): Promise<Revision> {

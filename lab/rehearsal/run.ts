@@ -1,5 +1,5 @@
 /**
- * Rehearses a change: brings up the baseline in a temporary lab, and then applies the target, which
+ * Rehearses a change: brings up the base commit in a temporary lab, and then applies the target, which
  * is the stack in the working tree.
  */
 import { join } from "node:path";
@@ -64,21 +64,21 @@ async function rehearse(options: RehearsalOptions, observations: Observations): 
   const { from, signal } = options;
   // With a snapshot file, the rehearsal tests that backup, and needs no change.
   if (options.data.type !== "file") await assertChangedSince(projectRoot, from);
-  const { baseline, target } = await readRevisions(options);
+  const { base, target } = await readRevisions(options);
   await assertAddressesFree(target);
-  const charts = await prepare(baseline, target);
+  const charts = await prepare(base, target);
   signal.throwIfAborted();
 
   const snapshot = await getSnapshot(options.data);
   const snapshotStackSettings = target.declared.settings;
   const lab = await startLab(rehearsalFolder, {
-    ...baseline,
+    ...base,
     snapshot,
     snapshotStackSettings,
     signal,
   });
   const hasSimulatedCni = await withStatus(`Bringing up ${from}`, `Brought up ${from}`, () =>
-    withCni(lab, signal, () => up(baseline, signal)),
+    withCni(lab, signal, () => up(base, signal)),
   );
   observations.fidelity = {
     charts,
@@ -115,14 +115,14 @@ async function assertAddressesFree({ cluster }: Revision): Promise<void> {
 }
 
 /** Gets the tools and charts, and validates the target, to fail before the slow lab start. */
-async function prepare(baseline: Revision, target: Revision): Promise<ChartUsage[]> {
-  await prepareTools(rehearsalFolder, baseline.cluster.kubernetesVersion);
+async function prepare(base: Revision, target: Revision): Promise<ChartUsage[]> {
+  await prepareTools(rehearsalFolder, base.cluster.kubernetesVersion);
   await ensureTools([kubernetes(target.cluster.kubernetesVersion)]);
 
   const stackFile = `Pulumi.${target.stack}.yaml`;
   await readStack(projectRoot, stackFile, { ...target.cluster });
   return withStatus("Getting the charts", "Got the charts", () =>
-    provideCharts(projectRoot, rehearsalMirror, [baseline, target].flatMap(chartsOf)),
+    provideCharts(projectRoot, rehearsalMirror, [base, target].flatMap(chartsOf)),
   );
 }
 

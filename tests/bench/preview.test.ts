@@ -11,7 +11,7 @@ import { buildPackage, fromPackage, measureSeconds, median, report } from "./mea
 beforeAll(buildPackage, 300_000);
 
 /**
- * The baseline: one resource for each plugin that phoebe uses. With NODES, it also has a component
+ * The reference: one resource for each plugin that phoebe uses. With NODES, it also has a component
  * and a command for each of that many nodes, in a chain.
  */
 const plainProject = {
@@ -47,7 +47,7 @@ async function runPulumi(lab: Lab, args: string[], options: Options = {}): Promi
 const timePreview = (lab: Lab, options?: Options) =>
   measureSeconds(() => runPulumi(lab, ["preview"], options));
 
-/** Deploys the baseline to the lab's cluster, and returns the options to run Pulumi on it. */
+/** Deploys the plain project to the lab's cluster, and returns the options to run Pulumi on it. */
 async function deployPlainProject(lab: Lab, nodeCount = 0): Promise<Options> {
   const cwd = join(lab.folder, "plain");
   mkdirSync(cwd);

@@ -40,7 +40,7 @@ async function prepareScript(lab: Lab): Promise<OpenedStack> {
   return stack;
 }
 
-/** The baseline: the fewest commands that create a cluster and install Flux, without checks. */
+/** The reference: the fewest commands that create a cluster and install Flux, without checks. */
 async function runScript(lab: Lab, stack: OpenedStack): Promise<void> {
   const retry = (program: string, ...args: string[]) =>
     poll(async () => (await lab.spawn(program, args)).exitCode === 0);
@@ -95,7 +95,7 @@ test("bring-up from bare machines to Flux", async () => {
   report("  ratio", (median(phoebe) / median(scriptWithWait)).toFixed(2));
 });
 
-/** The baseline. It reboots through the firmware, as an upgrade does. */
+/** The reference. It reboots through the firmware, as an upgrade does. */
 async function rebootOneByOne(lab: Lab): Promise<void> {
   for (const { name, address, bootID } of await lab.machines()) {
     await lab.talosctl(address, "reboot", "--mode=powercycle", "--wait=false");

@@ -35,11 +35,11 @@ describe("the checkout of a project in a subfolder", () => {
   test("has the whole repository as committed, its ignored files and its packages", async () => {
     const { repository, run } = setUp();
     writeFileSync(join(repository, "kubernetes/values.yaml"), "changed");
-    const baseline = await run("HEAD");
-    expect(readFileSync(join(baseline, "../kubernetes/values.yaml"), "utf8")).toBe("committed");
-    expect(readText(baseline, "../kubernetes/secret.yaml")).toBe("ignored");
+    const base = await run("HEAD");
+    expect(readFileSync(join(base, "../kubernetes/values.yaml"), "utf8")).toBe("committed");
+    expect(readText(base, "../kubernetes/secret.yaml")).toBe("ignored");
     const paths = ["node_modules/phoebe", "../node_modules/hoisted", "backups"];
-    expect(paths.map((path) => existsSync(join(baseline, path)))).toEqual([true, true, false]);
+    expect(paths.map((path) => existsSync(join(base, path)))).toEqual([true, true, false]);
   });
 
   test("works without a change, as the test of a backup needs", async () => {

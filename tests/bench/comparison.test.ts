@@ -1,0 +1,70 @@
+/** The time that one comparison with the baseline takes in a cluster with many workloads. */
+import { setTimeout as delay } from "node:timers/promises";
+import pMap from "p-map";
+import { test } from "vitest";
+import { connectToLab } from "../../lab/connect.ts";
+import { readClusterHealth } from "../../lib/rollout/observe/cluster-health.ts";
+import { listItems } from "../../lib/rollout/observe/kubernetes.ts";
+import { baselineFor, findRegressions } from "../../lib/rollout/plan/regressions.ts";
+import { Lab, nodes, root } from "../e2e/lab.ts";
+import { measureSeconds, median, report } from "./measure.ts";
+
+const count = 1000;
+
+function deployment(index: number) {
+  const labels = { app: `app-${index}` };
+  const containers = [{ name: "app", image: "example/app:1" }];
+  return {
+    apiVersion: "apps/v1",
+    kind: "Deployment",
+    metadata: { name: labels.app },
+    spec: {
+      selector: { matchLabels: labels },
+      template: { metadata: { labels }, spec: { containers } },
+    },
+  };
+}
+
+async function medianSeconds(action: () => Promise<unknown>): Promise<number> {
+  const samples: number[] = [];
+  for (let round = 0; round < 5; round++) samples.push(await measureSeconds(action));
+  return median(samples);
+}
+
+test("a comparison with the baseline", async () => {
+  const lab = await Lab.start("comparison", {
+    endpoint: "https://10.163.0.11:6443",
+    nodes: nodes("comparison", "10.163.0", { controlPlane: 1, workers: 1 }),
+    apps: "apps",
+  });
+  await lab.up();
+  await lab.writeCredentials();
+  const { stack, context, api } = await connectToLab({
+    folder: lab.folder,
+    stack: "lab",
+    project: root,
+  });
+  const compare = async () => {
+    const health = await readClusterHealth(context, api, stack.nodes);
+    findRegressions(baselineFor(undefined, health), health);
+  };
+  const empty = await medianSeconds(compare);
+
+  const path = "/apis/apps/v1/namespaces/default/deployments";
+  await pMap(
+    Array.from({ length: count }, (_, index) => deployment(index)),
+    (body) => api.request(path, { method: "POST", body }),
+    { concurrency: 4 },
+  );
+  while ((await listItems(api, "/api/v1/namespaces/default/pods")).length < count)
+    await delay(5000);
+
+  const full = await medianSeconds(compare);
+  const kubectl = await medianSeconds(() =>
+    lab.kubectl("get", "deployments,pods", "--all-namespaces", "--output=json"),
+  );
+  report("a comparison of 2 nodes and the starter apps", `${empty.toFixed(2)} s`);
+  report("the same with 1,000 Deployments and their pods", `${full.toFixed(2)} s`);
+  report("kubectl get of these Deployments and pods", `${kubectl.toFixed(2)} s`);
+  report("  ratio", (full / kubectl).toFixed(2));
+});

@@ -1,0 +1,258 @@
+import { describe, expect, test } from "vitest";
+import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
+import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
+import { type Baseline, writeBaseline } from "../../../../lib/rollout/observe/baseline.ts";
+import type { ClusterHealth } from "../../../../lib/rollout/observe/cluster-health.ts";
+import { type Condition, condition, nodeSubject } from "../../../../lib/rollout/observe/health.ts";
+import { listWorkloads, type WorkloadObjects } from "../../../../lib/rollout/observe/workloads.ts";
+import {
+  acceptAdvice,
+  baselineFor,
+  findRegressions,
+  severitiesOf,
+} from "../../../../lib/rollout/plan/regressions.ts";
+
+const now = 1_800_000_000;
+const ago = (seconds: number) => new Date((now - seconds) * 1000).toISOString();
+
+type Kind = "Deployment" | "StatefulSet" | "DaemonSet";
+interface PodState {
+  readonly on?: string;
+  readonly ready?: boolean;
+  readonly container?: ContainerStatus;
+}
+interface App {
+  readonly kind?: Kind;
+  readonly name?: string;
+  readonly desired?: number;
+  readonly image?: string;
+  readonly status?: object;
+  readonly pods: readonly PodState[];
+}
+
+function objectsOf(apps: readonly App[]): WorkloadObjects {
+  const complete = apps.map((app) => ({
+    kind: "Deployment" as Kind,
+    name: "web",
+    desired: app.pods.length,
+    ...app,
+  }));
+  return {
+    apiServices: [],
+    controllers: complete.map(({ kind, name, desired, image, status }) => ({
+      kind,
+      object: {
+        metadata: { name, namespace: "apps", uid: name },
+        spec: { replicas: desired, template: { image } },
+        status: { desiredNumberScheduled: desired, ...status },
+      },
+    })),
+    pods: complete.flatMap(({ kind, name, pods }) => pods.map((pod) => podOf(kind, name, pod))),
+  };
+}
+
+function podOf(
+  kind: Kind,
+  name: string,
+  { on = "w1", ready = true, container = {} }: PodState,
+): Pod {
+  const owner =
+    kind === "Deployment" ? { kind: "ReplicaSet", name: `${name}-7d4b` } : { kind, name };
+  return {
+    metadata: {
+      name: `${name}-x`,
+      namespace: "apps",
+      labels: { "pod-template-hash": "7d4b" },
+      ownerReferences: [{ ...owner, controller: true }],
+    },
+    spec: { nodeName: on, containers: [] },
+    status: {
+      conditions: [{ type: "Ready", status: ready ? "True" : "False" }],
+      containerStatuses: [container],
+    },
+  };
+}
+
+const healthOf = (parts: Partial<ClusterHealth>): ClusterHealth => ({
+  readAt: now,
+  members: ["w1", "w2"],
+  unverified: [],
+  faults: [],
+  workloads: objectsOf([]),
+  refreshedAt: {},
+  ...parts,
+});
+
+const compare = (before: Partial<ClusterHealth>, after: Partial<ClusterHealth>) =>
+  findRegressions(baselineFor(undefined, healthOf(before)), healthOf(after));
+
+const [up, down] = [{}, { ready: false }];
+const exited = (reason: string, ran: number, secondsAgo: number): PodState => ({
+  container: {
+    restartCount: 4,
+    state: { running: { startedAt: ago(secondsAgo) } },
+    lastState: {
+      terminated: { reason, startedAt: ago(secondsAgo + ran), finishedAt: ago(secondsAgo) },
+    },
+  },
+});
+
+test.each<[string, boolean, App, App]>([
+  ["loses a pod", true, { pods: [up, up] }, { pods: [up, down] }],
+  ["has a pod less than it wants", true, { pods: [up] }, { desired: 1, pods: [] }],
+  ["lacked as many before", false, { pods: [up, down] }, { pods: [down, up] }],
+  ["lacks more than before", true, { pods: [up, down] }, { pods: [down, down] }],
+  ["was updated", false, { pods: [up] }, { image: "new", pods: [down] }],
+  ["was created", false, { name: "other", pods: [up] }, { pods: [down] }],
+  [
+    "was being updated",
+    false,
+    { status: { replicas: 2, updatedReplicas: 1 }, pods: [up] },
+    { pods: [down] },
+  ],
+  ["has new replicas that do not fit", false, { pods: [up] }, { pods: [up, down, down] }],
+  ["has new replicas, and none works", true, { pods: [up] }, { pods: [down, down] }],
+  ["was scaled down", false, { pods: [up, up] }, { pods: [up] }],
+  ["was scaled up from zero", false, { pods: [] }, { pods: [down] }],
+  ["was crash-looping", false, { pods: [exited("Error", 200, 100)] }, { pods: [down] }],
+  ["had restarted with its node", true, { pods: [exited("Unknown", 200, 100)] }, { pods: [down] }],
+  ["had crashed once after days", true, { pods: [exited("Error", 90_000, 100)] }, { pods: [down] }],
+  ["is Ready between two new crashes", true, { pods: [up] }, { pods: [exited("Error", 15, 10)] }],
+  [
+    "has outlived its crashes at startup",
+    false,
+    { pods: [up] },
+    { pods: [exited("Error", 2, 20)] },
+  ],
+  [
+    "loses a pod on a paused node",
+    false,
+    { pods: [{ on: "w9" }] },
+    { pods: [{ on: "w9", ready: false }] },
+  ],
+  [
+    "is a DaemonSet whose pod starts on a joining node",
+    false,
+    { kind: "DaemonSet", pods: [up] },
+    { kind: "DaemonSet", pods: [up, { on: "w9", ready: false }] },
+  ],
+  [
+    "is a DaemonSet that gains a pod there, and loses another",
+    true,
+    { kind: "DaemonSet", pods: [up] },
+    { kind: "DaemonSet", pods: [down, { on: "w9" }] },
+  ],
+  [
+    "is a StatefulSet that loses a pod",
+    true,
+    { kind: "StatefulSet", pods: [up] },
+    { kind: "StatefulSet", pods: [down] },
+  ],
+])("a workload that %s is a regression: %s", (_, expected, before, after) => {
+  const regressions = compare(
+    { workloads: objectsOf([before]) },
+    { workloads: objectsOf([after]) },
+  );
+  expect(regressions.length > 0).toBe(expected);
+});
+
+test("an APIService that becomes unavailable is a regression, with Kubernetes's reason", () => {
+  const withService = (status: string) => {
+    const conditions = [{ type: "Available", status, message: "no endpoints" }];
+    const metadata = { name: "v1beta1.metrics.k8s.io", uid: "1" };
+    const apiServices = [{ metadata, spec: { service: {} }, status: { conditions } }];
+    return { workloads: { ...objectsOf([]), apiServices } };
+  };
+  const regressions = compare(withService("True"), withService("False"));
+  expect(regressions[0]?.message).toBe(
+    "APIService v1beta1.metrics.k8s.io is unavailable (no endpoints)",
+  );
+  expect(acceptAdvice(regressions, ["a"])).toMatch(/=a,apiservice\/v1beta1.metrics.k8s.io$/);
+});
+
+const fault = (hostname: string, part: string, rest: Partial<Condition> = {}): Condition => ({
+  ...condition(nodeSubject({ hostname }, part), "ServiceRunning", {
+    reason: "Waiting",
+    message: "",
+  }),
+  ...rest,
+});
+const ups = fault("w1", "ext-ups");
+
+test.each<[string, boolean, Condition[], Condition]>([
+  ["is new", true, [], ups],
+  ["is new and Unknown", true, [], { ...ups, status: "Unknown" }],
+  ["was there in other words", false, [ups], { ...ups, reason: "Failed", message: "other" }],
+  ["was Unknown", true, [{ ...ups, status: "Unknown" }], ups],
+  ["was about another part", true, [fault("w1", "ext-other")], ups],
+  ["was about another node", true, [fault("w2", "ext-ups")], ups],
+  ["affects more than before", true, [{ ...ups, count: 1 }], { ...ups, count: 2 }],
+])("a fault that %s is a regression: %s", (_, expected, before, after) => {
+  expect(compare({ faults: before }, { faults: [after] }).length > 0).toBe(expected);
+});
+
+test("the faults of a node that has joined since are left to the ready step", () => {
+  expect(compare({ members: ["w2"] }, { faults: [ups] })).toEqual([]);
+});
+
+test("an unverified node's faults do not enter a new baseline", () => {
+  expect(compare({ faults: [ups], unverified: ["w1"] }, { faults: [ups] })).toEqual([ups]);
+});
+
+test("between an upgrade and its config, an extension may wait, but the kubelet may not", () => {
+  const baseline = { ...baselineFor(undefined, healthOf({})), awaitingConfig: ["w1"] };
+  const kubelet = fault("w1", "kubelet");
+  expect(findRegressions(baseline, healthOf({ faults: [ups, kubelet] }))).toEqual([kubelet]);
+});
+
+describe("after an hour without a change", () => {
+  const other = fault("w2", "ext-ups");
+  const later = (stored: Partial<Baseline>, seconds = 3601) => {
+    const first = baselineFor(undefined, healthOf({}));
+    const health = healthOf({ readAt: now + seconds, faults: [ups, other] });
+    return findRegressions(
+      baselineFor({ ...first, changed: { w1: ["talos"] }, ...stored }, health),
+      health,
+    );
+  };
+
+  test("only the faults of the changed nodes remain regressions", () => {
+    expect(later({}, 3599)).toEqual([ups, other]);
+    expect(later({})).toEqual([ups]);
+  });
+
+  test("so do the regressions that were recorded", () => {
+    expect(later({ regressions: severitiesOf([other]) })).toEqual([ups, other]);
+  });
+});
+
+test("the baseline of 5,000 workloads fits a ConfigMap, even if all of them regress", async () => {
+  const appsWith = (pod: PodState) =>
+    objectsOf(
+      Array.from({ length: 5000 }, (_, index) => ({
+        name: `${"a".repeat(50)}-${index}`,
+        pods: [pod],
+      })),
+    );
+  const baseline = baselineFor(undefined, healthOf({ workloads: appsWith(up) }));
+  const regressions = severitiesOf(
+    findRegressions(baseline, healthOf({ workloads: appsWith(down) })),
+  );
+  expect(Object.keys(regressions)).toHaveLength(5000);
+
+  let size = 0;
+  const request = async (_: string, options: { body?: unknown }) => {
+    size = JSON.stringify(options.body).length;
+  };
+  const worst = { ...baseline, regressions, inherited: { runId: "", regressions } };
+  await writeBaseline({ request } as KubernetesClient, undefined, worst);
+  expect(size).toBeGreaterThan(100_000);
+  expect(size).toBeLessThan(2 ** 20 / 2);
+});
+
+test("workloads are read in five list requests, however many there are", async () => {
+  const paths: string[] = [];
+  const get = async (path: string) => paths.push(path) && { items: Array(50).fill({}) };
+  await listWorkloads({ get } as KubernetesClient);
+  expect(paths).toHaveLength(5);
+});
