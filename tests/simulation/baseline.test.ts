@@ -351,6 +351,16 @@ test("no node changes while the workloads cannot be read, unless the gate is ski
   await converge(sim, { skipGates: advisedSkips(run) });
 });
 
+test("a run that was killed before its last comparison leaves work for the next", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("label", "w1");
+  sim.before("DELETE", () => sim.kill());
+  await sim.up();
+  expect(await previewText(sim)).toContain("An earlier rollout is unfinished");
+  expect((await converge(sim)).steps).toEqual(["ready"]);
+  expect(await previewText(sim)).toBe("");
+});
+
 test("a preview without work reads no workloads", async () => {
   const sim = await smallCluster();
   const calls: string[] = [];

@@ -58,6 +58,9 @@ function describeHealth(
     .filter(({ subject }) => subject.kind !== "storage" || storageProblems.length === 0);
 
   const messages = [
+    stored !== undefined &&
+      regressions.length === 0 &&
+      `An earlier rollout is unfinished. This run continues it. ${describeChanged(baseline)}`.trim(),
     regressions.length > 0 &&
       [
         `An unfinished rollout is halted by: ${listOf(regressions)}.`,
