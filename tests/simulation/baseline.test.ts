@@ -242,6 +242,16 @@ describe("a halt", () => {
     expect((await sim.up()).steps).toEqual([]);
   });
 
+  test("is reverted on the last node first, whose damage would stop the others' reboots", async () => {
+    const sim = await Simulation.running({ storage: "longhorn" });
+    sim.stack.patch("needsReboot", "c1");
+    sim.stack.patch("breakReplication", "c3");
+    await sim.up();
+    sim.stack.revert("needsReboot");
+    sim.stack.revert("breakReplication");
+    await converge(sim);
+  });
+
   test("ends with a fix that an earlier node has to get as well", async () => {
     const { sim } = await haltedAtW1();
     sim.stack.revert("breakPods");
@@ -271,7 +281,7 @@ describe("a halt", () => {
     await sim.up();
     sim.stack.patch("breakPods", "w1", "w2", "w3");
     expect((await sim.up()).error).toContain(halted);
-    expect(harmedIn(sim)).toEqual(["w1", "w4"]);
+    expect(harmedIn(sim)).toEqual(["w3", "w4"]);
   });
 
   test("does not keep the damaged node from being removed", async () => {
@@ -316,6 +326,14 @@ describe("a fault that is older than the run", () => {
     sim.stack.patch("breakPods");
     expect((await sim.up()).error).toContain(halted);
     expect(harmedIn(sim)).toEqual(["c1"]);
+  });
+
+  test("such as a config that Talos cannot render is fixed before an upgrade reboots", async () => {
+    const sim = await Simulation.running();
+    sim.drift("c2", "auditTypo");
+    sim.wait(120);
+    sim.stack.talosVersion = "v1.14.2";
+    expect((await converge(sim)).changes[0]).toBe("applyConfig c2 no-reboot");
   });
 
   test("includes one that appeared after a run which changed nothing", async () => {

@@ -9,7 +9,6 @@ import { truncate } from "../../util/redact.ts";
 import type { Context, ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { isUnverified } from "../model/node-state.ts";
-import type { Batch } from "../model/step.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
 import {
   type Baseline,
@@ -19,9 +18,9 @@ import {
   writeBaseline,
 } from "../observe/baseline.ts";
 import { type ClusterHealth, readClusterHealth } from "../observe/cluster-health.ts";
-import { type Condition, condition, conditionId, failing } from "../observe/health.ts";
+import { type Condition, condition, conditionId } from "../observe/health.ts";
 import { anyApiServer, findNode, getNode, listNodes, withApi } from "../observe/kubernetes.ts";
-import type { StorageCondition } from "../observe/storage/checks.ts";
+import { type Candidate, judgeAdmission, mayHeal } from "../plan/admission.ts";
 import { explainNodes } from "../plan/causes.ts";
 import {
   acceptAdvice,
@@ -29,15 +28,11 @@ import {
   describeChanged,
   describeFault,
   findRegressions,
-  forgetRepaired,
   hasBegun,
   hostnameIn,
-  isAmended,
-  isEssential,
   maxListed,
   severitiesOf,
   withoutAccepted,
-  worseThan,
 } from "../plan/regressions.ts";
 import { cordonAdvice, stallSecondsOf } from "./storage.ts";
 
@@ -47,23 +42,12 @@ type Regressions = ClusterHealth["faults"];
 export class RegressionError extends RolloutError {}
 
 /** One change of a rollout. */
-export interface RolloutChange {
-  /** The nodes that change. Only a Kubernetes upgrade has several. */
-  readonly nodes: readonly NodeRef[];
-  readonly batch: Batch;
+export interface RolloutChange extends Pick<Candidate, "nodes" | "batch"> {
   readonly kind: ChangeKind;
   /** Whether it reboots a node or may restart a service. */
   readonly disrupts: boolean;
   /** Whether it is an upgrade that a config change follows. */
   readonly awaitsConfig?: boolean;
-}
-
-/** A change that waits for the comparison. */
-interface Admission extends RolloutChange {
-  /** The declared nodes that are not paused. */
-  readonly peers: readonly NodeRef[];
-  /** Whether the storage gate follows, which waits for healthy storage by itself. */
-  readonly precedesStorageGate: boolean;
 }
 
 /** A change that has passed the gate. */
@@ -76,88 +60,40 @@ export interface Admitted {
 }
 
 /**
- * Takes the baseline if there is none, and waits until the change may go ahead:
+ * Takes the baseline if there is none, and waits until the change may go ahead (plan/admission.ts).
  *
- * - A node that is broken or unverified may be changed at once, because that may be its repair.
- * - A changed node whose declaration was edited since may be reverted or fixed, as long as the run
- *   has made nothing worse.
- * - Any other node waits until there is no regression.
- *
+ * @param peers - The declared nodes that are not paused.
  * @throws {RolloutError} Names the regressions that have not cleared, and the ways out.
  */
-export async function passBaselineGate(context: Context, admission: Admission): Promise<Admitted> {
-  const { nodes, peers, batch } = admission;
-  const findStale = staleStatusFinder(context, admission.precedesStorageGate);
-  let repairs = false;
-  const admitted = await waitUntilClear(context, peers, async (api) => {
+export async function passBaselineGate(
+  context: Context,
+  peers: readonly NodeRef[],
+  change: RolloutChange & Candidate,
+): Promise<Admitted> {
+  const findStale = staleStatusFinder(context, change.precedesStorageGate);
+  const { baseline, type } = await waitUntilClear(context, peers, async (api) => {
     const stored = await readBaseline(api);
     // The batch's other workers may be draining by now, which must not count against this one.
-    if (stored?.admittedBatch === batch.id) return { baseline: stored, regressions: [] };
+    if (stored?.admittedBatch === change.batch.id)
+      return { type: "admitted", baseline: stored, regressions: [] };
 
     const health = await readClusterHealth(context, api, peers);
-    const { baseline, regressions } = judge(
-      context,
-      baselineFor(stored, health),
-      health,
-      admission,
-    );
-    repairs = isRepair(nodes, health);
-    const stale = repairs ? [] : findStale(baseline, health);
-    const isAdmitted = regressions.length + stale.length === 0 && !repairs;
-    const next = isAdmitted ? { ...baseline, admittedBatch: batch.id } : baseline;
+    const current = baselineFor(stored, health);
+    const admission = judgeAdmission(current, health, change, context.overrides.acceptRegressions);
+    const regressions = [
+      ...(admission.type === "waiting" ? admission.regressions : []),
+      ...(admission.type === "repair" ? [] : findStale(current, health)),
+    ];
+    const admitsBatch = admission.type === "admitted" && regressions.length === 0;
+    const next = { ...admission.baseline, ...(admitsBatch && { admittedBatch: change.batch.id }) };
     await writeBaseline(api, stored, next);
-    return { baseline: next, regressions: [...regressions, ...stale] };
+    return { type: admission.type, baseline: next, regressions };
   });
   return {
-    baseline: admitted,
-    recordChange: () => recordChange(context, admission, admitted, repairs),
-    forgetUndoneChange: () => forgetUndoneChange(context, admission, admitted),
+    baseline,
+    recordChange: () => recordChange(context, change, baseline, type === "repair"),
+    forgetUndoneChange: () => forgetUndoneChange(context, change, baseline),
   };
-}
-
-interface Comparison {
-  readonly baseline: Baseline;
-  /** What has to clear. */
-  readonly regressions: Regressions;
-}
-
-/** Decides which regressions hold a change back, and what the baseline has to remember of that. */
-function judge(
-  { overrides }: ReadContext,
-  current: Baseline,
-  health: ClusterHealth,
-  { nodes, batch: { runId, revisions }, precedesStorageGate }: Admission,
-): Comparison {
-  const found = findRegressions(current, health, overrides.acceptRegressions);
-  const baseline = { ...forgetRepaired(current, health), regressions: severitiesOf(found) };
-  const awaited = found.filter((regression) => !(precedesStorageGate && mayHeal(regression)));
-  const amends = nodes.every(({ hostname }) => isAmended(baseline, hostname, revisions[hostname]));
-  if (found.length === 0 || !(amends || isRepair(nodes, health)))
-    return {
-      baseline:
-        awaited.length > 0
-          ? baseline
-          : { ...baseline, revisions: { ...baseline.revisions, ...revisions } },
-      regressions: awaited,
-    };
-
-  const inherited = baseline.inherited?.runId === runId ? baseline.inherited : undefined;
-
-  const known = inherited?.regressions ?? baseline.regressions;
-  return {
-    baseline: {
-      ...baseline,
-      revisions: { ...revisions, ...baseline.revisions },
-      inherited: { runId, regressions: known },
-    },
-    regressions: isRepair(nodes, health) ? [] : worseThan(known, awaited),
-  };
-}
-
-function isRepair([node, ...others]: readonly NodeRef[], health: ClusterHealth): boolean {
-  if (!node || others.length > 0) return false;
-  const isOwn = (fault: Condition) => isEssential(fault) && fault.subject.name === node.hostname;
-  return health.unverified.includes(node.hostname) || failing(health.faults).some(isOwn);
 }
 
 /**
@@ -170,7 +106,7 @@ export async function finishRollout(context: Context, peers: readonly NodeRef[])
   const findStale = staleStatusFinder(context, false);
   await waitUntilClear(context, peers, async (api) => {
     const stored = await readBaseline(api);
-    if (!stored) return { baseline: undefined, regressions: [] };
+    if (!stored) return { regressions: [] };
 
     const health = await readClusterHealth(context, api, peers);
     const current = baselineFor(stored, health);
@@ -181,7 +117,7 @@ export async function finishRollout(context: Context, peers: readonly NodeRef[])
       await writeBaseline(api, stored, { ...current, regressions: severitiesOf(found) });
     // Another operator's run is changing a node, and still needs it.
     else if (health.unverified.length === 0) await deleteBaseline(api, stored);
-    return { baseline: current, regressions };
+    return { regressions };
   });
 }
 
@@ -197,7 +133,7 @@ export async function compareAroundRemoval<T>(
   remove: () => Promise<T>,
 ): Promise<T> {
   const { acceptRegressions } = context.overrides;
-  const before = await waitUntilClear(context, peers, async (api) => {
+  const { baseline: before } = await waitUntilClear(context, peers, async (api) => {
     const health = await readClusterHealth(context, api, peers);
     const baseline = baselineFor(await readBaseline(api), health);
     // A node that was left unverified is the halt gate's concern.
@@ -241,15 +177,16 @@ function staleStatusFinder({ overrides }: ReadContext, isSkipped: boolean) {
 }
 
 /** Repeats a comparison until it finds nothing, or until one regression has lasted too long. */
-function waitUntilClear<B extends Baseline | undefined>(
+function waitUntilClear<Result extends { readonly regressions: Regressions }>(
   context: Context,
   peers: readonly NodeRef[],
-  compare: (api: KubernetesClient) => Promise<{ baseline: B; regressions: Regressions }>,
-): Promise<B> {
+  compare: (api: KubernetesClient) => Promise<Result>,
+): Promise<Result> {
   const isOverdue = overdueDetector(context);
   const check = async () => {
-    const { baseline, regressions } = await withApi(context, compare);
-    if (regressions.length === 0) return baseline;
+    const result = await withApi(context, compare);
+    const { regressions } = result;
+    if (regressions.length === 0) return result;
     if (isOverdue(regressions)) throw await haltError(context, peers, regressions);
     // A comparison lists every pod, so it is not repeated as often as other checks.
     await sleep(context, 1);
@@ -286,10 +223,6 @@ function overdueDetector({ clock, cluster, overrides }: ReadContext) {
   };
 }
 
-/** Whether it is a problem of storage that the storage gate waits for. */
-const mayHeal = (regression: Regressions[number]): regression is StorageCondition =>
-  "waitPolicy" in regression && regression.waitPolicy !== "no-wait";
-
 async function haltError(context: Context, peers: readonly NodeRef[], regressions: Regressions) {
   const listed = regressions.slice(0, maxListed);
   const affected = peers.filter(({ hostname }) =>
@@ -324,8 +257,6 @@ function recordChange(
   repairs: boolean,
 ): Promise<void> {
   const hostnames = nodes.map(({ hostname }) => hostname);
-  const byHostname = <T>(valueFor: (hostname: string) => T) =>
-    Object.fromEntries(hostnames.map((hostname) => [hostname, valueFor(hostname)]));
   return withApi(context, async (api) => {
     const stored = await readBaseline(api);
     // Another operator's run may have finished since this one was admitted.
@@ -333,6 +264,7 @@ function recordChange(
     const kindsOf = (hostname: string) => [
       ...new Set([...(baseline.changed[hostname] ?? []), kind]),
     ];
+    const otherSuspects = baseline.suspects.filter(({ hostname }) => !hostnames.includes(hostname));
     const stillAwaiting = baseline.awaitingConfig.filter((name) => !hostnames.includes(name));
     await writeBaseline(api, stored, {
       ...baseline,
@@ -340,9 +272,11 @@ function recordChange(
       members: [...new Set([...baseline.members, ...hostnames])],
       changed: {
         ...baseline.changed,
-        ...byHostname(kindsOf),
+        ...Object.fromEntries(hostnames.map((name) => [name, kindsOf(name)])),
       },
-      suspects: repairs ? baseline.suspects : { ...baseline.suspects, ...byHostname(() => kind) },
+      suspects: repairs
+        ? baseline.suspects
+        : [...otherSuspects, ...hostnames.map((hostname) => ({ hostname, kind }))],
       awaitingConfig: awaitsConfig ? [...stillAwaiting, ...hostnames] : stillAwaiting,
       hasDisrupted: baseline.hasDisrupted || disrupts,
     });

@@ -156,10 +156,9 @@ export async function withGates<T>(
     const { rollout, peers } = request;
     if (!required.has("baseline")) return prepareAndAct();
     if (disruption === "reset") return compareAroundRemoval(context, peers, prepareAndAct);
-    const admission = rollout && { ...rollout, peers, precedesStorageGate: waitsForStorage };
-    return prepareAndAct(
-      admission && (await passBaselineGate(context, admission).catch(advise("baseline"))),
-    );
+    if (!rollout) return prepareAndAct();
+    const change = { ...rollout, precedesStorageGate: waitsForStorage };
+    return prepareAndAct(await passBaselineGate(context, peers, change).catch(advise("baseline")));
   };
   if (!required.has("lease")) return run();
   await acquireLease(context, node.hostname).catch(advise("lease"));

@@ -28,8 +28,8 @@ export interface Baseline {
   readonly updatedAt: number;
   /** What the rollout has done so far, by hostname. */
   readonly changed: Readonly<Record<string, readonly ChangeKind[]>>;
-  /** The last change that each node got while it was healthy. If it is not any more, that is why. */
-  readonly suspects: Readonly<Record<string, ChangeKind>>;
+  /** The last change that each node got while it was healthy, the most recent last. */
+  readonly suspects: readonly { readonly hostname: string; readonly kind: ChangeKind }[];
   /** The nodes that were upgraded, and have yet to get the config that goes with the upgrade. */
   readonly awaitingConfig: readonly string[];
   /** Whether any change rebooted a node or restarted a service. */
@@ -60,7 +60,7 @@ export const emptyBaseline: Baseline = {
   workloads: {},
   updatedAt: 0,
   changed: {},
-  suspects: {},
+  suspects: [],
   awaitingConfig: [],
   hasDisrupted: false,
   revisions: {},

@@ -13,7 +13,7 @@
  * | TalosCheckPassed            | Talos lists no unmet condition           | x      | u    | x    |
  * | ServiceRunning              | a service runs, or has finished          | x      | u    | o    |
  * | ServiceHealthy              | it passes Talos's health check           | x      | u c  | o    |
- * | ControllerHealthy           | no Talos controller keeps failing        | x      |      |      |
+ * | ControllerHealthy           | no Talos controller keeps failing        | x      |      | o    |
  * | EtcdLinkOpen                | etcd's members can connect to each other | x      |      |      |
  * | ApiServerReady              | its own API server is ready              | x      | u    |      |
  * | NodeRegistered              | its Node has reported since this boot    | x      | u    |      |

@@ -19,9 +19,9 @@ import type { EvictionObstacle } from "./evictions.ts";
 import { type Condition, condition, failing, nodeSubject } from "./health.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
-import { componentsCondition, readyCondition, serviceConditions } from "./node-conditions.ts";
+import { readyCondition } from "./node-conditions.ts";
 import { readPinnedHardware } from "./pin.ts";
-import { readMachineConditions } from "./read-node.ts";
+import { readCauses, readMachineConditions } from "./read-node.ts";
 import { explainUnreachable, type UnreachableNode } from "./unreachable.ts";
 
 /** How many nodes are queried at a time where a call cannot be batched. */
@@ -411,13 +411,16 @@ async function readDetails(
     ...(await readMachineConditions(context, node, machine)),
     readyCondition(node, kubeNode),
   ];
-  const isUnhealthy = failing(conditions).length > 0;
   return {
     hostname,
     bootId,
     joined,
     conditions,
-    causes: isUnhealthy ? await readCauses(context, node, observedNode, joined) : [],
+    causes: await readCauses(context, node, {
+      isUnhealthy: failing(conditions).length > 0,
+      joined,
+      awaitsUpgrade: runsOtherImage(node, observedNode),
+    }),
     installation,
     ...variant,
     newEndpointAnswers,
@@ -442,23 +445,6 @@ async function readImageVariant({ talos }: ReadContext, { address }: NodeRef) {
     talos.platform(address),
   ]);
   return { secureBoot, platform };
-}
-
-/** Reads why a node is unhealthy. The plan uses this to decide which node to repair first. */
-async function readCauses(
-  { talos }: ReadContext,
-  node: NodeToObserve,
-  observedNode: SystemState,
-  joined: boolean | undefined,
-): Promise<Condition[]> {
-  if (joined === false) {
-    if (!runsOtherImage(node, observedNode)) return [];
-    const failures = await orUnknown(talos.componentFailures(node.address, node.role));
-    return [componentsCondition(node, failures)];
-  }
-  if (!isControlPlane(node)) return [];
-  const services = await orUnknown(talos.services(node.address));
-  return ["etcd", "kubelet"].flatMap((name) => serviceConditions(node, name, services));
 }
 
 async function askIfJoined(

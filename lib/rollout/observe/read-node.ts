@@ -5,10 +5,15 @@ import type { MachineStatus, Service, StaticPod } from "../../clients/talos/api.
 import { RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
-import { attempt } from "../model/wait.ts";
+import { attempt, orUnknown } from "../model/wait.ts";
 import { controllerCondition, keepFailing } from "./controllers.ts";
 import { type Condition, condition, failing, nodeSubject, requestFailed } from "./health.ts";
-import { machineConditions, readyCondition, serviceConditions } from "./node-conditions.ts";
+import {
+  componentsCondition,
+  machineConditions,
+  readyCondition,
+  serviceConditions,
+} from "./node-conditions.ts";
 
 /**
  * Reads a node's conditions with at most four parallel Talos calls. Unlike `checkNode`, it does not
@@ -69,6 +74,27 @@ export async function readMachineConditions(
     stage: machine.stage === "booting" ? "running" : machine.stage,
     unmetConditions: machine.unmetConditions.filter(({ name }) => name !== "services"),
   });
+}
+
+/** Reads what decides whether a node is repaired before its upgrade, and before which others. */
+export async function readCauses(
+  context: ReadContext,
+  node: NodeRef,
+  state: { isUnhealthy: boolean; joined: boolean | undefined; awaitsUpgrade: boolean },
+): Promise<Condition[]> {
+  const { talos } = context;
+  if (state.joined === false) {
+    if (!state.isUnhealthy || !state.awaitsUpgrade) return [];
+    const failures = await orUnknown(talos.componentFailures(node.address, node.role));
+    return [componentsCondition(node, failures)];
+  }
+  if (!isControlPlane(node)) return [];
+  if (!state.isUnhealthy)
+    return state.awaitsUpgrade
+      ? ((await orUnknown(readControllerConditions(context, node))) ?? [])
+      : [];
+  const services = await orUnknown(talos.services(node.address));
+  return ["etcd", "kubelet"].flatMap((name) => serviceConditions(node, name, services));
 }
 
 /** Whether a condition is about the service of a system extension. */

@@ -235,8 +235,10 @@ function planRepair(
     (isKnownUnhealthy(node, observedNode) && !hasRebooted(kubeNode));
   const resumesUpgrade =
     unverified && !suspectsConfig && pendingChangeOf(kubeNode)?.kind !== "config";
-  const replacesSuspect =
-    amends && baselineIn(inputs.observed)?.suspects[node.hostname] === "talos";
+  const suspect = baselineIn(inputs.observed)?.suspects.find(
+    ({ hostname }) => hostname === node.hostname,
+  );
+  const replacesSuspect = amends && suspect?.kind === "talos";
   const upgradesFirst = upgrade !== undefined && (resumesUpgrade || replacesSuspect);
   const config = repairConfig(node, observedNode.active, inputs);
   if (!upgradesFirst && effectiveChanges(observedNode.active, config).length > 0) {
@@ -263,6 +265,8 @@ function isRepairable(node: NodeSpec, observedNode: ConfiguredNode, { api }: Obs
   const { details } = observedNode;
   if (!details) return false;
   if (details.joined === false) return isFailing(details.causes, "ComponentsStart");
+  // With a config that Talos cannot carry out, the node may not survive its upgrade's reboot.
+  if (isFailing(details.causes, "ControllerHealthy")) return true;
   if (api.state === "ready") return isKnownUnhealthy(node, observedNode);
   // Without the API every worker looks unhealthy, and the cause is on the control plane.
   return isControlPlane(node) && (api.state === "down" || isKnownUnhealthy(node, observedNode));

@@ -170,18 +170,22 @@ function unreachableMembers({ nodes }: Declared, observed: Observed): NodeSpec[]
 }
 
 function orderActions(planned: readonly PlannedNode[], observed: Observed): Action[] {
+  const suspects = baselineIn(observed)?.suspects ?? [];
   const ranked = planned.flatMap(({ node, tasks }) =>
     tasks.map(({ operation, phase }) => {
       const action: Action = { ...operation, hostname: node.hostname, phase };
       return {
         action,
         rank: actionOrder.indexOf(categoryOf(action, node, observed)),
+        // Reverts undo the most recent change first, because the others' gates may depend on it.
+        recency:
+          phase === "repair" ? suspects.findIndex(({ hostname }) => hostname === node.hostname) : 0,
         roleRank: isControlPlane(node) ? 0 : 1,
       };
     }),
   );
   return ranked
-    .sort((a, b) => a.rank - b.rank || a.roleRank - b.roleRank)
+    .sort((a, b) => a.rank - b.rank || b.recency - a.recency || a.roleRank - b.roleRank)
     .map(({ action }) => action);
 }
 

@@ -3,6 +3,8 @@
  * stack, and `pulumi up` must then make the cluster match it.
  */
 
+import { readOverrides } from "../../../lib/rollout/connect.ts";
+import type { Overrides } from "../../../lib/rollout/model/context.ts";
 import { skippableGates } from "../../../lib/rollout/model/gate-table.ts";
 import { dataPartitionOf } from "../model/files.ts";
 import { installerOf, type Machine } from "../model/machine.ts";
@@ -42,14 +44,42 @@ export async function recover(sim: Simulation): Promise<string> {
     const mayNeedTwoRuns = hasUndetectableRepair(sim);
     return { ...(await sim.up(overrides)), mayNeedTwoRuns };
   };
+  const hasOldHarm = sim.cluster.machines.some((machine) => sim.oracle.hasOldHarm(machine));
   const first = await up();
-  const { error } = first.error && first.mayNeedTwoRuns ? await up() : first;
+  let { error } = first.error && first.mayNeedTwoRuns ? await up() : first;
+  // Upgrades come before the config that would end that harm, so they have to get past it.
+  if (error && hasOldHarm)
+    ({ error } = await upFollowingAdvice(sim, /^(storage:|daemonset|longhorn|ceph)/, overrides));
   if (obstacle) return obstacle;
 
   sim.assert(!error, `convergence: ${error}`);
   await assertConverged(sim);
   if (first.error) return "converged in the second run";
   return skipsGates ? "converged after a run with skipped gates" : "converged";
+}
+
+/**
+ * Runs `up`, and again for as long as its error prints a new setting.
+ *
+ * @param allowed - Matches the skips and the names of regressions that the user would set.
+ */
+export async function upFollowingAdvice(
+  sim: Simulation,
+  allowed: RegExp,
+  overrides: Partial<Overrides> = {},
+) {
+  const env: Record<string, string> = {};
+  for (;;) {
+    const { skipGates, acceptRegressions } = readOverrides(env);
+    const run = await sim.up({ ...overrides, skipGates, acceptRegressions });
+    const [, variable = "", advised = ""] = /(PHOEBE_\w+)=(\S+)/.exec(run.error) ?? [];
+    const value = advised
+      .split(",")
+      .filter((entry) => allowed.test(entry))
+      .join();
+    if (!value || env[variable] === value) return run;
+    env[variable] = value;
+  }
 }
 
 /** Skips every gate for each node, for as long as that node needs a repair. */

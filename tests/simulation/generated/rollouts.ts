@@ -3,8 +3,8 @@
  * one completes, whatever else goes on in the cluster. A harmful one halts, stays halted, and ends
  * after a revert or with the settings that its errors print.
  */
+
 import * as fc from "fast-check";
-import { readOverrides } from "../../../lib/rollout/connect.ts";
 import { harmfulSchematic, type PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
 import { type WorkloadEvent, workloadEvents } from "../model/workloads.ts";
@@ -12,6 +12,7 @@ import { Simulation } from "../simulation.ts";
 import { otherSchematic } from "../stack.ts";
 import type { RunResult } from "../user.ts";
 import type { Tally } from "./play.ts";
+import { upFollowingAdvice } from "./recover.ts";
 import { goodPatches, harmfulPatches } from "./scenario.ts";
 
 type HarmlessEdit = PatchName | "talos" | "kubernetes" | "schematic" | "addWorker" | "removals";
@@ -88,14 +89,9 @@ export async function playRollout(rollout: Rollout, tally: Tally): Promise<void>
   if (rollout.wayOut === "revert" || isFatal || !again.error.includes("PHOEBE_")) {
     stack.schematicId = schematicId;
     if (rollout.harm && rollout.harm !== "schematic") stack.revert(rollout.harm);
-    return finish(sim, await followAdvice(sim, "PHOEBE_SKIP_GATES"), "rollout: reverted", tally);
+    return finish(sim, await upFollowingAdvice(sim, /^storage:/), "rollout: reverted", tally);
   }
-  finish(
-    sim,
-    await followAdvice(sim, "PHOEBE_ACCEPT_REGRESSIONS", "PHOEBE_SKIP_GATES"),
-    "rollout: accepted",
-    tally,
-  );
+  finish(sim, await upFollowingAdvice(sim, /./), "rollout: accepted", tally);
 }
 
 async function prepare(rollout: Rollout): Promise<Simulation> {
@@ -146,18 +142,6 @@ async function upAfterKill(sim: Simulation, killedAfter: number | undefined): Pr
   const run = await sim.up();
   isFirst = false;
   return run.outcome === "killed" ? sim.up() : run;
-}
-
-/** Runs `up`, and again for as long as its error prints a new value for one of the variables. */
-async function followAdvice(sim: Simulation, ...variables: string[]): Promise<RunResult> {
-  const env: Record<string, string> = {};
-  for (;;) {
-    const { skipGates, acceptRegressions } = readOverrides(env);
-    const run = await sim.up({ skipGates, acceptRegressions });
-    const [, variable = "", value = ""] = /(PHOEBE_\w+)=(\S+)/.exec(run.error) ?? [];
-    if (!variables.includes(variable) || env[variable] === value) return run;
-    env[variable] = value;
-  }
 }
 
 function finish(sim: Simulation, { outcome, error }: RunResult, what: string, tally: Tally): void {

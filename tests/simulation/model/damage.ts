@@ -70,6 +70,10 @@ export class Damage {
     this.#causes.clear();
   }
 
+  isTracked(machine: Machine): boolean {
+    return this.#causes.has(machine);
+  }
+
   #shouldHaveStopped(
     process: Process,
     machine: Machine | undefined,
@@ -105,6 +109,11 @@ export class Damage {
       const isManaged = declared.nodes.some((node) => node.hostname === hostname && !node.paused);
       if (!harm || !isManaged || isExcused || machine.faultedAt >= at) return false;
       // Nothing ties degraded storage to a node, so an hour later it counts as an earlier fault.
+      if (
+        harm.breaks === "storage" &&
+        overrides.skipGates.some((skip) => skip.startsWith("storage:"))
+      )
+        return false;
       return harm.breaks !== "storage" || (storage.kind !== "none" && scheduler.now - at < 3600);
     });
   }

@@ -291,6 +291,11 @@ export class Oracle {
     this.#damage.onSuccess(run);
   }
 
+  /** Whether a machine has a harm that no unfinished rollout of a sound cluster has given it. */
+  hasOldHarm(machine: Machine): boolean {
+    return machine.harm !== undefined && !this.#damage.isTracked(machine);
+  }
+
   onProcessSuccess(process: Process): void {
     this.#disruptions.checkVerified(process);
   }

@@ -1,0 +1,86 @@
+/**
+ * Decides whether a change may go ahead, given the regressions. It is pure. gates/baseline.ts reads
+ * the cluster, waits, and stores the result.
+ */
+
+import type { NodeRef } from "../model/declared.ts";
+import type { Batch } from "../model/step.ts";
+import type { Baseline } from "../observe/baseline.ts";
+import type { ClusterHealth } from "../observe/cluster-health.ts";
+import { type Condition, failing } from "../observe/health.ts";
+import type { StorageCondition } from "../observe/storage/checks.ts";
+import {
+  findRegressions,
+  forgetRepaired,
+  isAmended,
+  isEssential,
+  severitiesOf,
+  worseThan,
+} from "./regressions.ts";
+
+/** A change that waits for the comparison. */
+export interface Candidate {
+  /** The nodes that change. Only a Kubernetes upgrade has several. */
+  readonly nodes: readonly NodeRef[];
+  readonly batch: Batch;
+  /** Whether the storage gate follows, which waits for healthy storage by itself. */
+  readonly precedesStorageGate: boolean;
+}
+
+/** What a comparison means for a change, and the baseline to store. */
+export type Admission = { readonly baseline: Baseline } & (
+  | /** The node is broken or unverified. The change may be its repair, so nothing holds it back. */
+  { readonly type: "repair" }
+  /** The change may go ahead, and so may the rest of its batch. */
+  | { readonly type: "admitted" }
+  /** Only storage has regressed, and that is left to this change's storage gate. */
+  | { readonly type: "deferred" }
+  | { readonly type: "waiting"; readonly regressions: ClusterHealth["faults"] }
+);
+
+/**
+ * A change waits for every regression, with one exception. A revert or a fix of a changed node
+ * (`isAmended`) only waits for those that its own run has added.
+ *
+ * @param accepted - The names of the regressions that the user accepts.
+ */
+export function judgeAdmission(
+  current: Baseline,
+  health: ClusterHealth,
+  { nodes, batch: { runId, revisions }, precedesStorageGate }: Candidate,
+  accepted: readonly string[] | undefined,
+): Admission {
+  const found = findRegressions(current, health, accepted);
+  const compared = { ...forgetRepaired(current, health), regressions: severitiesOf(found) };
+  const inherited =
+    current.inherited?.runId === runId
+      ? current.inherited
+      : { runId, regressions: compared.regressions };
+  // While there are regressions, the earlier revisions remain, so that an edit stays a revert.
+  const duringHalt = { ...compared, inherited, revisions: { ...revisions, ...current.revisions } };
+  const goingOn = { ...compared, revisions: { ...current.revisions, ...revisions } };
+  if (isRepair(nodes, health))
+    return { type: "repair", baseline: found.length > 0 ? duringHalt : goingOn };
+
+  const amends =
+    found.length > 0 &&
+    nodes.every(({ hostname }) => isAmended(current, hostname, revisions[hostname]));
+  const relevant = amends ? worseThan(inherited.regressions, found) : found;
+  const regressions = relevant.filter((each) => !(precedesStorageGate && mayHeal(each)));
+  if (regressions.length > 0)
+    return { type: "waiting", regressions, baseline: amends ? duringHalt : compared };
+  return {
+    type: relevant.length > 0 ? "deferred" : "admitted",
+    baseline: amends ? duringHalt : goingOn,
+  };
+}
+
+function isRepair([node, ...others]: readonly NodeRef[], health: ClusterHealth): boolean {
+  if (!node || others.length > 0) return false;
+  const isOwn = (fault: Condition) => isEssential(fault) && fault.subject.name === node.hostname;
+  return health.unverified.includes(node.hostname) || failing(health.faults).some(isOwn);
+}
+
+/** Whether it is a problem of storage that the storage gate waits for. */
+export const mayHeal = (fault: Condition | StorageCondition): fault is StorageCondition =>
+  "waitPolicy" in fault && fault.waitPolicy !== "no-wait";
