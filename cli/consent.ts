@@ -45,7 +45,7 @@ const describeNodes = ({ nodes }: WipePlan) =>
 function describeLosses({ nodes, losses }: WipePlan): string[] {
   if (losses.length > 0) {
     const lines = losses.map((loss) => `  ${consentNameOf(loss)}${detailsOf(loss)}`);
-    return ["This data has no healthy copy elsewhere, and is lost:", ...lines];
+    return ["No other copy of this data is known to be healthy, so it is lost:", ...lines];
   }
   const erases = nodes.some(({ partitions, installDisk }) => partitions.length > 0 || installDisk);
   return erases ? ["Everything that is erased is disposable, or has a copy elsewhere."] : [];

@@ -57,7 +57,7 @@ export function assertLossesNamed(losses: readonly DataLoss[], eraseData: readon
     /^[\w./:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
   throw new RolloutError(
     [
-      "Nothing was erased, because this data has no healthy copy elsewhere:",
+      "Nothing was erased, because no other copy of this data is known to be healthy:",
       ...unnamed.map((loss) => `- ${consentNameOf(loss)}${detailsOf(loss)}`),
       "Move, replicate or copy it (talosctl -n <ip> copy <path> <folder>). To lose it, add:",
       unnamed.map((loss) => `  --erase-data ${quoted(consentNameOf(loss))}`).join(" \\\n"),

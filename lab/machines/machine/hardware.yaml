@@ -51,7 +51,13 @@ nuc:
         serial: 4C530001140527109321
     discoveredvolumes:
       nvme0n1: { type: disk, name: gpt }
-      nvme0n1p1: { type: partition, parent: nvme0n1, name: xfs, partition_label: longhorn }
+      nvme0n1p1:
+        type: partition
+        parent: nvme0n1
+        name: xfs
+        size: 2000397795328
+        partition_label: longhorn
+        partition_uuid: 5b1f7c52-90d3-4e0a-8c61-7a2e4d9f3b10
       nvme1n1: { type: disk }
       sda: { type: disk, name: iso9660, label: TALOS_V1_13_3 }
     links:
@@ -108,9 +114,21 @@ ryzen:
         type: partition
         parent: nvme0n1
         name: vfat
+        size: 104857600
         partition_label: EFI system partition
-      nvme0n1p2: { type: partition, parent: nvme0n1, partition_label: Microsoft reserved partition }
-      nvme0n1p3: { type: partition, parent: nvme0n1, partition_label: Basic data partition }
+        partition_uuid: c3a81e07-2f6b-4d95-b0e4-19d7f5a6c821
+      nvme0n1p2:
+        type: partition
+        parent: nvme0n1
+        size: 16777216
+        partition_label: Microsoft reserved partition
+        partition_uuid: 8e4d2b69-71ac-4f38-9d50-e6b3c0a7f412
+      nvme0n1p3:
+        type: partition
+        parent: nvme0n1
+        size: 511987122176
+        partition_label: Basic data partition
+        partition_uuid: 1d97f0c4-5e3a-4b82-a7f6-40c8e2b5d933
     links:
       enp1s0:
         type: ether

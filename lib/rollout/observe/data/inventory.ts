@@ -63,7 +63,8 @@ const etcdDirectory = "/var/lib/etcd";
 /**
  * Lists what a command would destroy. A node whose files cannot be read loses "/var".
  *
- * @throws {TimeoutError} If `remainingNodes` is set, and they or the Kubernetes API do not answer.
+ * @throws {TimeoutError} If a machine that is to be installed does not answer, or if
+ *   `remainingNodes` is set, and they or the Kubernetes API do not.
  */
 export async function findDataLosses(
   context: ReadContext,

@@ -209,6 +209,16 @@ describe("a configured node", () => {
     expect(await talos.hasEtcdData(c3)).toBe(false);
   });
 
+  test("a partition is known by its own UUID rather than its filesystem's", async () => {
+    const partition =
+      '"name": "xfs", "parent": "sda", "uuid": "a", "partition_uuid": "b", "partition_label": "c"';
+    replay(edited(recorded("maintenance-get-discoveredvolumes"), '"name": "squashfs"', partition));
+    expect(await talos.diskContents(c3, "maintenance")).toMatchObject([
+      { parent: "/dev/sda", label: "c", format: "xfs", uuid: "b", bytes: 178651136 },
+      { device: "/dev/ubda", parent: undefined, format: "" },
+    ]);
+  });
+
   test("a long listing gives whole names, types and sizes", async () => {
     const stdout = [
       "NODE   MODE   UID   GID   SIZE(B)   LASTMOD   LABEL   NAME",
