@@ -119,9 +119,8 @@ export class Talosctl implements TalosClient {
   }
 
   #getIn<T>(state: "configured" | "maintenance", address: string, type: string) {
-    return state === "configured"
-      ? this.get<T>(address, type)
-      : this.getInMaintenance<T>(address, type);
+    if (state === "configured") return this.get<T>(address, type);
+    return this.getInMaintenance<T>(address, type);
   }
 
   /** An administrator's credentials for Kubernetes, issued by a control plane node. */
@@ -261,8 +260,7 @@ export class Talosctl implements TalosClient {
   }
 
   async listFiles(address: string, path: string) {
-    const output = await this.call(address, ["list", "--long", path]).catch(ifMissing(undefined));
-    return output === undefined ? undefined : readLongListing(output);
+    return this.call(address, ["list", "--long", path]).then(readLongListing, ifMissing(undefined));
   }
 
   async diskUsage(address: string, path: string) {
