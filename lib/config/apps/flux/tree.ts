@@ -5,6 +5,7 @@
  */
 import { relative } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { ErrorCollector } from "../../../util/config-error.ts";
 import { attempt, UserError } from "../../../util/errors.ts";
 import type { BuiltObject } from "../built-objects.ts";
 import {
@@ -168,8 +169,11 @@ export class FluxTree {
     for (let count = 0; level.length > 0; count += level.length) {
       if (count > maxSyncs) throw new UserError(`Flux's tree has over ${maxSyncs} Kustomizations.`);
       const usable = level.flatMap((sync) => follow(() => (sync.files.size > 0 ? [sync] : [])));
-      const found = usable.flatMap(select);
+      // Many Kustomizations can include one file, as a component. One that works is enough.
+      const errors = new ErrorCollector();
+      const found = usable.flatMap((sync) => errors.collect(() => select(sync)) ?? []);
       if (found.length > 0) return { found, failures: [] };
+      errors.throwIfAny();
       level = usable.flatMap((sync) => follow(() => sync.children));
     }
     return { found: [], failures: [...failures] };

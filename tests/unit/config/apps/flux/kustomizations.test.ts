@@ -426,6 +426,20 @@ test("Kustomizations that have nothing to do with the release may be broken", ()
   expect([releases.length, warnings]).toEqual([1, []]);
 });
 
+test("a Kustomization that shares the source's file may be broken", () => {
+  const inNamespace = (targetNamespace: string, spec: object = {}) =>
+    kustomization(targetNamespace, { path: "shared", targetNamespace, ...spec });
+  const { releases } = read({
+    [`${app}/source.yaml`]: undefined,
+    "shared/source.yaml": source(),
+    "flux/sources.yaml": joined(
+      inNamespace("broken", { patches: [{ patch: "{" }] }),
+      inNamespace("tools"),
+    ),
+  });
+  expect(releases).toMatchObject([{ version: "1.2.3" }]);
+});
+
 test("a warning says that Flux syncs the project's folder", () => {
   const files = {
     "cluster/parent.yaml": undefined,
