@@ -81,3 +81,10 @@ test("Talos 1.12, which cannot wait with its reboot, is upgraded in one request"
   sim.stack.talosVersion = "v1.13.1";
   expect((await converge(sim)).log.join()).toContain("w1 reboots as soon as it has installed");
 });
+
+test("a machine outside a cluster is not left with an installation that nothing records", async () => {
+  const sim = new Simulation({ controlPlane: 1 });
+  sim.preinstallTalos("c1");
+  sim.after("installed c1", () => sim.kill());
+  await converge(sim);
+});

@@ -100,12 +100,16 @@ async function install(
 ): Promise<Installation | "rebooting"> {
   const { talos, cluster } = context;
   const send = async () => {
-    const canSeparate = !isOlder(observedNode.talosVersion, "v1.13.0");
-    if (canSeparate && (await talos.install(node.address, node.installerImage))) return "installed";
-    context.log(
-      `${node.hostname} reboots as soon as it has installed. Checking again in between needs ` +
-        "Talos 1.13 and talosctl 1.14",
-    );
+    // A machine outside a cluster has no gates to check, and no Node to hold the record.
+    if (mayHaveJoined(observedNode)) {
+      const canSeparate = !isOlder(observedNode.talosVersion, "v1.13.0");
+      if (canSeparate && (await talos.install(node.address, node.installerImage)))
+        return "installed";
+      context.log(
+        `${node.hostname} reboots as soon as it has installed. Checking again in between needs ` +
+          "Talos 1.13 and talosctl 1.14",
+      );
+    }
     // `force` skips Talos's own etcd quorum check.
     const force = cluster.allowQuorumLoss || !mayHaveJoined(observedNode);
     await talos.upgrade(node.address, node.installerImage, { kexec: node.kexec, force });
