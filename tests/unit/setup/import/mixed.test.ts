@@ -134,10 +134,16 @@ const settings: Record<string, Setting> = {
 
 const names = [...Object.keys(settings), "hostname"];
 const clusters = fc.record({
-  hostnames: fc.constantFrom(["c1"], ["c1", "w2"], ["c1", "c2"], ["c1", "w2", "w3"]),
+  hostnames: fc.constantFrom(
+    ["c1"],
+    ["c1", "w2"],
+    ["c1", "c2"],
+    ["c1", "w2", "w3"],
+    ["c1", "c2", "w3", "w4"],
+  ),
   migrated: fc.subarray(names),
   edited: fc.subarray(names),
-  // The settings for which the last node is migrated or edited differently from the others.
+  // The settings for which nodes 2 and 4 are migrated or edited differently from the others.
   migratedDifferently: fc.subarray(names, { maxLength: 3 }),
   editedDifferently: fc.subarray(names, { maxLength: 3 }),
 });
@@ -183,11 +189,11 @@ test("generated mixtures of legacy keys and documents import faithfully", {
 }, async () => {
   const property = fc.asyncProperty(fc.noBias(clusters), async (cluster) => {
     const configs = cluster.hostnames.map((hostname) => {
-      const isLast = hostname === cluster.hostnames.at(-1);
+      const differs = /[24]$/.test(hostname);
       return mixedConfig(
         hostname,
-        toggle(cluster.migrated, isLast ? cluster.migratedDifferently : []),
-        toggle(cluster.edited, isLast ? cluster.editedDifferently : []),
+        toggle(cluster.migrated, differs ? cluster.migratedDifferently : []),
+        toggle(cluster.edited, differs ? cluster.editedDifferently : []),
       );
     });
     await expectFaithfulImport({ configs: await Promise.all(configs) });
