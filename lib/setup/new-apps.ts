@@ -98,16 +98,16 @@ function formatProposal(root: string, proposal: FluxProposal | undefined): NewAp
   const files = [...releases].map(([key, release]) =>
     format(`apps/${key}/release.yaml`, "release", withFlux(release)),
   );
-  if (Object.values(flux).some(Boolean))
+  if (Object.values(withFlux(flux)).some(Boolean))
     files.push(format("apps/flux.yaml", "flux", withFlux(flux)));
   for (const name of namespaces)
     files.push([`apps/${name}/namespace.yaml`, stringify({ metadata: { name } })]);
   const summary =
-    `Found Flux's files, and read ${complete.length} of ${found.length} bootstrap releases. ` +
+    `Searched the repository, and read ${complete.length} of ${found.length} bootstrap releases. ` +
     `Review the stack's apps/ folder: see ${docLink("guides/use-your-flux-repository.md")}`;
   return {
     files,
-    notes: [summary, ...omissions],
+    notes: [...(files.length > 0 ? [summary] : []), ...omissions],
     hasCni: found.some((name) => cniName.test(name)),
   };
 }

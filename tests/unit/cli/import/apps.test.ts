@@ -45,6 +45,12 @@ test("add-ons that Talos deploys get no release, and the output ends with what i
   );
 });
 
+test("if Talos deploys everything that was found, no apps folder is mentioned", async () => {
+  const { stdout } = await importIn({ "flux/cilium.yaml": helmRelease("cilium") }, {});
+  expect(stdout).toContain("After a rebuild, install your apps yourself");
+  expect(stdout).not.toContain("apps/ folder");
+});
+
 test("apps that validate would reject are written, but not used", async () => {
   const files = { "flux/cilium.yaml": helmRelease("cilium", "{ kubeProxyReplacement: true }") };
   const { stdout, stack } = await importIn(files, noCni);
