@@ -125,3 +125,11 @@ test("pulumi up leaves the cordon of an interrupted removal, and names it", asyn
   sim.stack.patch("needsReboot");
   expectStopped(await sim.up(), "cordoned: w1");
 });
+
+test("a node that a killed rollout left drained can be removed", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.stack.patch("needsReboot", "w1");
+  sim.before("applyConfig w1 staged", () => sim.kill());
+  await sim.up();
+  await expectSuccess(sim, sim.removeNode("w1", "reset"));
+});

@@ -155,7 +155,11 @@ export async function withGates<T>(
   const run = async () => {
     const { rollout, peers } = request;
     if (!required.has("baseline")) return prepareAndAct();
-    if (disruption === "reset") return compareAroundRemoval(context, peers, prepareAndAct);
+    if (disruption === "reset") {
+      // The cordon of a killed rollout keeps storage degraded, which would count as a regression.
+      if (required.has("lease")) await removeStaleCordons(context, node, peers);
+      return compareAroundRemoval(context, peers, prepareAndAct);
+    }
     if (!rollout) return prepareAndAct();
     const change = { ...rollout, precedesStorageGate: waitsForStorage };
     return prepareAndAct(await passBaselineGate(context, peers, change).catch(advise("baseline")));
