@@ -99,7 +99,7 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
 
 /** `reset` and `restore` take the Kubernetes API down, so no lease keeps a second operator out. */
 function interruptionsOf({ interruptions }: Round, wipe: Wipe | undefined) {
-  const runsAlone = wipe?.type === "reset" || wipe?.type === "restore";
+  const runsAlone = ["reset", "restore", "replace"].includes(wipe?.type ?? "");
   return interruptions.filter(({ incident }) => !runsAlone || incident.type !== "concurrentUp");
 }
 

@@ -91,9 +91,12 @@ export interface Volume {
   readonly nodes: readonly number[];
 }
 
-/** A command that erases disks. `remove`, `removeLost` and `reinstall` concern the `node`. */
+/**
+ * A command that erases disks. `remove`, `removeLost` and `reinstall` concern the `node`.
+ * `replace` is `restore --replace` on the cluster as it is.
+ */
 export interface Wipe {
-  readonly type: "remove" | "removeLost" | "reinstall" | "reset" | "restore";
+  readonly type: "remove" | "removeLost" | "reinstall" | "reset" | "restore" | "replace";
   readonly node: number;
   /** These are added first. */
   readonly volumes: readonly Volume[];
@@ -244,6 +247,7 @@ const wipe = record<Wipe>({
     "reinstall",
     "reset",
     "restore",
+    "replace",
     "restore",
   ),
   node,

@@ -49,6 +49,8 @@ export async function prepareWipe(sim: Simulation, wipe: Wipe): Promise<Command 
       node.generation++;
       node.eraseData = wipe.consent === "all" ? [dataPartitionOf(sim.machine(hostname))] : [];
       return undefined;
+    case "replace":
+      return sim.cluster.exists ? withConsent(sim, wipe, () => replaceCluster(sim)) : undefined;
     case "restore": {
       // A cluster that never existed has no snapshot.
       const { members, exists } = sim.cluster;
@@ -58,6 +60,15 @@ export async function prepareWipe(sim: Simulation, wipe: Wipe): Promise<Command 
       return withConsent(sim, wipe, () => sim.restore());
     }
   }
+}
+
+/** Runs `restore --replace`, which may only succeed by starting etcd from the snapshot. */
+async function replaceCluster(sim: Simulation): Promise<RunResult> {
+  const before = sim.cluster.members.map(({ id }) => id);
+  const result = await sim.restore({ replace: true });
+  const isReplaced = sim.cluster.members.every(({ id }) => !before.includes(id));
+  sim.assert(result.outcome !== "succeeded" || isReplaced, "success: the old etcd still runs");
+  return result;
 }
 
 /** Tries a command without confirming it, and copies options from its error, as a user would. */
@@ -86,10 +97,15 @@ export async function finishWipe(sim: Simulation): Promise<boolean> {
   if (!wipe) return true;
   declareAll(sim);
   for (const node of sim.stack.nodes) node.paused = false;
+  // An interrupted `--replace` may have left the old cluster with its quorum.
+  const restoreAsAdvised = async () => {
+    const result = await sim.restore();
+    return result.error.includes("add --replace") ? replaceCluster(sim) : result;
+  };
   const command =
     wipe === "reset"
       ? () => sim.reset()
-      : await withConsent(sim, { consent: "all" }, () => sim.restore());
+      : await withConsent(sim, { consent: "all" }, restoreAsAdvised);
   return (await command()).outcome === "succeeded";
 }
 
