@@ -65,6 +65,16 @@ test("any controller that keeps failing after an edit that restarts nothing fail
   expect(await expectRolledBackFromFirst(sim, "label")).toContain("new.Controller: any text");
 });
 
+test.each<PatchName>(["auditTypo", "etcdFirewall"])(
+  "the setting that the error prints accepts %s on a node",
+  async (patch) => {
+    const sim = await Simulation.running();
+    sim.stack.patch(patch, "c1");
+    const [, names = ""] = /PHOEBE_ACCEPT_REGRESSIONS=(\S+)/.exec((await sim.up()).error) ?? [];
+    await converge(sim, { acceptRegressions: names.split(",") });
+  },
+);
+
 test("a controller that fails a few times after an edit does not fail it", async () => {
   const sim = await smallCluster();
   sim.stack.patch("apiServer");

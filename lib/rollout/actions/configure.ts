@@ -237,8 +237,9 @@ async function verify(
       (fault) => isEssential(fault) && fault.subject.name === node.hostname,
     ),
   };
+  const tolerates = toleranceOf(change.earlier, context.overrides);
   const expected: ExpectedState = {
-    tolerates: toleranceOf(change.earlier, context.overrides),
+    tolerates,
     // A live edit restarts nothing, and the previous config has already proved itself.
     holdSeconds: mode === "live" || direction === "rollback" ? 0 : undefined,
     ...(direction === "forward"
@@ -248,6 +249,7 @@ async function verify(
     checkEffects: watchEffects(context, node, change.effectsBefore, {
       failsFast: direction === "forward",
       configs: [active, config],
+      tolerates,
     }),
     assertMayUncordon: (kubeNode) => assertNotDrainedByOther(context, change, kubeNode),
     timeoutSeconds: context.cluster.nodeTimeoutSeconds + extraSeconds,

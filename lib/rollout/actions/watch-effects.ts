@@ -13,6 +13,7 @@ import { controllerCondition, unrecovered } from "../observe/controllers.ts";
 import { type EtcdLink, etcdLinkConditions, readEtcdLinks } from "../observe/etcd-links.ts";
 import { type Condition, failing, messagesOf } from "../observe/health.ts";
 import { explainNode } from "../plan/causes.ts";
+import { acceptAdvice } from "../plan/regressions.ts";
 
 /** What a node was like before its config changed. */
 export interface EffectsBefore {
@@ -53,12 +54,17 @@ export async function readEffectsBefore(
  * @param options.failsFast - Whether the check throws a `RolloutError` once a fault is certain.
  *   After a rollback it is not, because a controller may wait 90 s for its next run.
  * @param options.configs - The configs whose secrets an error may quote.
+ * @param options.tolerates - Whether a fault is in the baseline or accepted. It never throws then.
  */
 export function watchEffects(
   context: Context,
   node: NodeRef,
   before: EffectsBefore,
-  options: { readonly failsFast: boolean; readonly configs: readonly string[] },
+  options: {
+    readonly failsFast: boolean;
+    readonly configs: readonly string[];
+    readonly tolerates: (fault: Condition) => boolean;
+  },
 ): () => Promise<Condition[]> {
   const { clock, talos } = context;
   const appliedAt = clock.now();
@@ -74,6 +80,7 @@ export function watchEffects(
       ({ controller }) => !before.failingControllers.includes(controller),
     );
     const conditions = [...failures.map((failure) => controllerCondition(node, failure)), ...links];
+    const faults = failing(conditions).filter((fault) => !options.tolerates(fault));
 
     probes++;
     const sightings = [
@@ -85,12 +92,15 @@ export function watchEffects(
         count: probes,
         at: clock.now(),
       })),
-    ];
+    ].filter(({ id }) => faults.some(({ subject }) => subject.part === id));
     if (!isCertain(sightings) || !options.failsFast) return conditions;
 
     const causes = await explainNode(context, node, options.configs);
-    const problems = [...messagesOf(failing(conditions)), ...causes].join("; ");
-    throw new RolloutError(`On ${node.hostname}, ${problems}. See ${runbook.unhealthy}.`);
+    const problems = [...messagesOf(faults), ...causes].join("; ");
+    const advice = acceptAdvice(faults, context.overrides.acceptRegressions);
+    throw new RolloutError(
+      `On ${node.hostname}, ${problems}. See ${runbook.unhealthy}.\n${advice}`,
+    );
   };
 }
 

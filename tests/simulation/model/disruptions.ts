@@ -217,13 +217,21 @@ export class Disruptions {
     for (const [machine, change] of this.#changes) {
       if (change.process !== process) continue;
       this.#changes.delete(machine);
-      if (change.wasSound && machine.hasHiddenDamage && machine.faultedAt < change.at)
-        this.#report(`verify: ${process.name} succeeds with hidden damage on ${machine.hostname}`);
+      this.#checkHiddenDamage(machine, change);
       if (change.kind === "reset" || machine.faultedAt >= (change.disruptedAt ?? 0)) continue;
       if (machine.stage !== "running" || this.#isBroken(machine, change)) {
         this.#report(`verify: ${process.name} succeeds although ${machine.hostname} is broken`);
       }
     }
+  }
+
+  /** Reports damage that a successful change has left, unless the user accepts it on that node. */
+  #checkHiddenDamage(machine: Machine, { process, wasSound, at }: Change): void {
+    const { hostname, hasHiddenDamage, faultedAt } = machine;
+    const accepted = process.run.overrides.acceptRegressions ?? [];
+    if (accepted.some((name) => name.startsWith(`node/${hostname}/`))) return;
+    if (wasSound && hasHiddenDamage && faultedAt < at)
+      this.#report(`verify: ${process.name} succeeds with hidden damage on ${hostname}`);
   }
 
   #isBroken(machine: Machine, { hadDataDisk, kind }: Change): boolean {
