@@ -8,6 +8,7 @@ import { overlappingDowntimes } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
+import { haltAtDyingKubelet } from "./scenarios/late-failure.ts";
 
 /** Long enough for a healthy node to return on a busy computer. */
 const nodeTimeoutSeconds = 45;
@@ -66,12 +67,14 @@ test("a cluster is rebooted, upgraded in stages despite faults, reset and recrea
     await expectReady();
   });
 
+  await haltAtDyingKubelet(lab, declared, newer);
+
   await step("all are upgraded, except paused workers, of which one is switched off", async () => {
     const paused = [w1, w2, w3].map((node) => ({ ...node, paused: true }));
     await lab.configure({ talosVersion: newer, nodes: [c1, ...paused, w4] });
     await lab.power("boot-w3", "off");
     await lab.up();
-    expect((await lab.machines()).map(({ upgrades }) => upgrades)).toEqual([1, 0, 0, 0, 3]);
+    expect((await lab.machines()).map(({ upgrades }) => upgrades)).toEqual([1, 2, 0, 0, 3]);
     expect((await lab.spawn("phoebe", ["status"])).all).toMatch(
       /boot-w3 +paused; pending: Talos 1.14.1 → 1.14.2/,
     );
