@@ -221,11 +221,11 @@ export class Lab {
     const env = { ...this.#environment, ...(options.env as object) };
     return execa(name, [...args], {
       cwd: this.#project,
+      stdin: "ignore",
       ...options,
       env,
       reject: false,
       all: true,
-      stdin: "ignore",
     }) as Subprocess;
   }
 

@@ -1,6 +1,7 @@
 /** The user's program creates the machines and passes them to the cluster in `dependsOn`. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { Lab, nodes, root, step } from "./lab.ts";
+import { Lab, type LabNode, nodes, root, step } from "./lab.ts";
+import { keepToPreview } from "./scenarios/prompt.ts";
 
 /** A Pulumi program in which powering on a lab machine stands in for creating a VM. */
 const program = (lab: Lab) => `import { local } from "@pulumi/command";
@@ -30,6 +31,8 @@ test("a cluster waits for the machines that the same program creates", async () 
   onTestFinished(() => void vi.unstubAllEnvs());
   await lab.power("vm-c1", "off");
 
+  const upWithPreview = () => lab.run("pulumi", "up", "--yes", "--color=never");
+
   await step("a preview shows the machine and the installation", async () => {
     const preview = await lab.preview();
     expect(preview).toContain("machine-vm-c1 create");
@@ -37,8 +40,8 @@ test("a cluster waits for the machines that the same program creates", async () 
     expect(await lab.machine("vm-c1")).toMatchObject({ stage: "off" });
   });
 
-  await step("up creates the machine, then the cluster", async () => {
-    await lab.up();
+  await step("one up, with its preview, creates the machine and then the cluster", async () => {
+    await upWithPreview();
     await lab.expectNoChanges();
   });
 
@@ -56,10 +59,12 @@ test("a cluster waits for the machines that the same program creates", async () 
   await step("a new node gets a machine", async () => {
     await lab.configure({ nodes: allNodes });
     await lab.power("vm-w1", "off");
-    await lab.up();
+    expect(await upWithPreview()).toMatch(/vm-w1 +not read; at most: new: installs Talos/);
     await lab.writeCredentials();
     expect(await lab.nodeStatuses()).toEqual({ "vm-c1": "Ready", "vm-w1": "Ready" });
   });
+
+  await keepToPreview(lab, allNodes[1] as LabNode);
 
   await step("removing a node does not delete its protected machine", async () => {
     await lab.configure({ nodes: allNodes.slice(0, 1) });

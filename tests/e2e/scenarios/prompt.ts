@@ -1,0 +1,52 @@
+/** Changes the files and the cluster while `pulumi up` waits at its prompt. */
+import { stripVTControlCharacters } from "node:util";
+import { expect } from "vitest";
+import { type Lab, type LabNode, step } from "../lab.ts";
+import { killUpAt, waitForOutput } from "../processes.ts";
+
+/** Runs `pulumi up` in a terminal with 100 columns, and answers "yes" after `atPrompt`. */
+export async function upAtPrompt(lab: Lab, atPrompt: () => unknown) {
+  const command = "stty cols 100 rows 50; exec pulumi up";
+  const env = { TERM: "xterm", PULUMI_DISABLE_CI_DETECTION: "1" };
+  const run = lab.spawn("script", ["-qefc", command, "/dev/null"], { env, stdin: "pipe" });
+  await waitForOutput(run, /Do you want to perform this update/);
+  await atPrompt();
+  run.stdin?.write("yes\r");
+  const { exitCode, all } = await run;
+  const [preview = "", ...rest] = stripVTControlCharacters(all).split("Do you want to perform");
+  return { exitCode, preview, update: rest.join() };
+}
+
+/** Needs a running cluster, of which `worker` is a node. */
+export async function keepToPreview(lab: Lab, { hostname, address }: LabNode): Promise<void> {
+  const patch = "patches/worker/prompt.yaml";
+  const { boots } = await lab.machine(hostname);
+  lab.write(patch, "machine: { nodeLabels: { zone: a } }\n");
+
+  await step("a node that changes at the prompt gets no more than was shown", async () => {
+    const byHand = "machine: { kubelet: { extraArgs: { v: '3' } } }";
+    const { preview, update } = await upAtPrompt(lab, () =>
+      lab.talosctl(address, "patch", "machineconfig", "--mode=no-reboot", "--patch", byHand),
+    );
+    expect(preview).toContain("No node reboots. No disk is erased. The Kubernetes API stays up.");
+    expect(update).toContain(`${hostname}: it needs more than the preview showed`);
+    expect(await lab.machineConfig(address)).not.toContain("zone: a");
+  });
+
+  await step("a file that changes at the prompt stops the update", async () => {
+    const { update } = await upAtPrompt(lab, () =>
+      lab.write(patch, "machine: { env: { A: b } }\n"),
+    );
+    expect(update).toContain(`It affects node ${hostname}.`);
+    expect(await lab.machine(hostname)).toMatchObject({ boots });
+  });
+
+  await step("one up resumes a killed run whose node is not back yet", async () => {
+    await killUpAt(lab, new RegExp(`rebooting ${hostname}`));
+    await lab.power(hostname, "off");
+    const { exitCode, preview, update } = await upAtPrompt(lab, () => lab.power(hostname, "on"));
+    expect(preview).toContain(`${hostname}   not read; at most: config: reboots`);
+    expect(exitCode, update).toBe(0);
+    expect(await lab.nodeStatuses()).toMatchObject({ [hostname]: "Ready" });
+  });
+}
