@@ -100,11 +100,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     const secrets = new ClusterSecrets("secrets", { clusterName, nodes, bundle }, { parent: this });
 
     const step = rolloutSteps(planned, secrets.talosCredentials);
-    const { controlPlane, workers, kubernetes, steps } = this.#createNodes(
-      planned,
-      step,
-      schematics,
-    );
+    const { controlPlane, workers, steps } = this.#createNodes(planned, step, schematics);
 
     const bootstrap = new Bootstrap("bootstrap", step("bootstrap"), {
       parent: this,
@@ -170,8 +166,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     if (pulumi.runtime.isDryRun()) reportPreview(planned, rollout);
     else followRun(planned, { cluster: this, nodes: [...controlPlane, ...workers] });
 
-    // Without planned work, the Kubernetes step may still finish an upgrade of kube-proxy.
-    const mayTakeSnapshot = [kubernetes, backup, ...rollout.filter(({ hasWork }) => hasWork)];
+    const mayTakeSnapshot = [backup, ...rollout.filter(({ hasWork }) => hasWork)];
     return {
       kubeconfig: kubeconfig.forUsers,
       talosconfig: secrets.talosconfig,

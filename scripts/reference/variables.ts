@@ -21,8 +21,7 @@ export const variables: Record<string, Record<string, string>> = {
     PHOEBE_PROBE_SUBNET:
       "A CIDR outside of which new endpoints and undeclared etcd members are not checked. " +
       "The lab sets it, to keep away from the real cluster",
-    PHOEBE_PLAN:
-      "A plan that a preview has saved. `pulumi up` stops if it would do more, or if the files differ",
+    PHOEBE_PLAN: "A saved plan. `pulumi up` stops if it would do more, or if the files differ",
     PHOEBE_SAVE_PLAN: "A file to which `pulumi preview` and `pulumi up` write the plan as JSON",
     PHOEBE_NODE_TIMEOUT: "Overrides `phoebe:nodeTimeout`, in seconds",
     PHOEBE_STORAGE_TIMEOUT:

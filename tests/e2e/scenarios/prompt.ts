@@ -5,7 +5,7 @@ import { type Lab, type LabNode, step } from "../lab.ts";
 import { killUpAt, waitForOutput } from "../processes.ts";
 
 /** Runs `pulumi up` in a terminal with 100 columns, and answers "yes" after `atPrompt`. */
-export async function upAtPrompt(lab: Lab, atPrompt: () => unknown) {
+async function upAtPrompt(lab: Lab, atPrompt: () => unknown) {
   const command = "stty cols 100 rows 50; exec pulumi up";
   const env = { TERM: "xterm", PULUMI_DISABLE_CI_DETECTION: "1" };
   const run = lab.spawn("script", ["-qefc", command, "/dev/null"], { env, stdin: "pipe" });

@@ -60,7 +60,7 @@ describe("the digests of a stack", () => {
     expect(compare(await digest(), await digest(change))).toThrow(`It affects ${part}.`);
   });
 
-  test("cannot be computed without the cluster's key, so a guessed password cannot be tested", async () => {
+  test("need the cluster's key, so a guessed password cannot be tested", async () => {
     const [own, other] = [await digest(), await digest({ key: "guess" })];
     expect(Object.values(own).filter((each) => Object.values(other).includes(each))).toEqual([]);
   });
