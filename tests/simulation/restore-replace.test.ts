@@ -48,6 +48,16 @@ describe("restore --replace", () => {
     expect(changes.slice(3)).toEqual(["reset c1", "bootstrap c1"]);
   });
 
+  test("saves a member whose etcd has failed while the prompt was open", async () => {
+    const sim = await Simulation.running();
+    sim.user.askConsent = async () => {
+      sim.injectUntil("reset c3", "etcdDown", "c3");
+      sim.wait(60);
+    };
+    await expectSuccess(sim, sim.restore(replace));
+    expect(labelsOf(sim)).toContain("rescued-c3");
+  });
+
   test.each<[string, (sim: Simulation) => unknown, string]>([
     ["the user declines", declineConsent, "declined"],
     ["the data cannot be saved", (sim) => sim.inject("snapshotFails"), "a copy of the etcd data"],

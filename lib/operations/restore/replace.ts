@@ -34,7 +34,7 @@ type Target = Member & { readonly partitions: readonly Partition[] };
 const maxRounds = 3;
 
 /**
- * Saves the working members' data, and wipes all members. One that comes back empty while the
+ * Saves the members' data, and wipes all members. One that comes back empty while the
  * others still work joins them again, so the wipes are sent together, and repeated for such a member.
  *
  * @param targets - As they are after the prompt, so that the copies have the latest writes.
@@ -46,16 +46,18 @@ export async function wipeTogether(
   awaitReboot: (member: Member) => Promise<void>,
 ): Promise<void> {
   let pending = targets.filter(({ machine }) => machine);
-  const saveAndWipe = async (recheckLease?: () => Promise<void>) => {
+  const saveAndWipe = async (saved: readonly Member[], recheckLease?: () => Promise<void>) => {
     for (const { node } of pending) await persistActiveConfig(context, node);
     // After a CORRUPT alarm the members' data differs, so each is saved.
-    for (const { node } of pending.filter(hasQuorum)) await saveEtcdData(context, node, "rescued");
+    for (const { node } of saved) await saveEtcdData(context, node, "rescued");
     await recheckLease?.();
     await sendWipes(context, pending);
   };
+  const withData = pending.filter((each) => hasQuorum(each) || each.etcd === "failing-with-data");
   // Like a reset, it never queues for the lease, which a rollout releases between two nodes.
-  if (pending.some(hasQuorum)) await withLeaseIfAvailable(context, "a restore", saveAndWipe);
-  else await saveAndWipe();
+  if (pending.some(hasQuorum))
+    await withLeaseIfAvailable(context, "a restore", (recheck) => saveAndWipe(withData, recheck));
+  else await saveAndWipe(withData);
 
   for (let round = 1; ; round++) {
     for (const member of pending) await awaitReboot(member);
@@ -67,7 +69,8 @@ export async function wipeTogether(
       .map((target, index) => ({ ...target, ...current[index] }))
       .filter(({ etcd, partitions }) => etcd !== "empty" && partitions.length > 0);
     if (pending.length === 0 || round === maxRounds) return;
-    await saveAndWipe();
+    // A member that has joined again has nothing new, unless the old cluster still works.
+    await saveAndWipe(pending.filter(hasQuorum));
   }
 }
 

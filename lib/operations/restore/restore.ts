@@ -156,7 +156,9 @@ function assertKeysMatch({ snapshot }: Restore, node: NodeSpec, config: string, 
 async function checkAndAskConsent(context: Context, restore: Restore): Promise<PlannedMember[]> {
   const members = await planMembers(context, restore);
   for (const { node, etcd } of members) {
-    if (etcd === "failing-with-data") await saveEtcdData(context, node, "rescued");
+    // With `replace`, the data is saved after the prompt, because the cluster may be in use.
+    if (etcd === "failing-with-data" && !restore.replace)
+      await saveEtcdData(context, node, "rescued");
   }
   const plan = await describeWipes(context, restore, members);
   assertLossesNamed(plan.losses, restore.eraseData);
