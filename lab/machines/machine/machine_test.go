@@ -102,8 +102,8 @@ func TestBootFaults(t *testing.T) {
 	upgrade()
 	require.Equal(t, newTalos, m.Snapshot().TalosVersion)
 
-	require.NoError(t, m.InjectFault("refuse-pull"))
-	_, err := admin.Upgrade(t.Context(), installer+newTalos, false, true)
+	require.NoError(t, m.InjectFault("refuse-pull")) // only affects an image that it does not have
+	_, err := admin.Upgrade(t.Context(), installer+oldTalos, false, true)
 	require.ErrorContains(t, err, "the registry refused")
 
 	require.NoError(t, m.InjectFault("boot-fails"))
