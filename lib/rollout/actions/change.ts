@@ -269,20 +269,28 @@ async function recordPendingChange(
     const options = {
       config: observedNode.active,
       replacedOsSettings: configAfterUpgrade?.replacedOsSettings,
-      mayRemoveResources:
-        request.disruption === "upgrade"
-          ? node.schematicId !== observedNode.schematicId
-          : request.configs.some(
-              (config) => changedOsSettings(config, observedNode.active).length > 0,
-            ),
     };
-    const inventory =
+    const complete =
       inherited?.inventory ??
       (canTakeInventory ? await takeInventory(context, node, kubeNode, options) : undefined);
+    const inventory =
+      complete && mayRemoveResources(target, request) ? { ...complete, resources: [] } : complete;
     const change = ownChangeOf(context, target, request);
     await applyTransition(api, kubeNode, beginChange(change, { runId, inherited, inventory }));
     attempt.wasRecorded = true;
   });
+}
+
+/**
+ * Whether a change may take a GPU or hugepages away on purpose, with an extension, a kernel module
+ * or a sysctl. The workloads that need them are still compared with the baseline.
+ */
+function mayRemoveResources(
+  { node, observedNode }: ChangeTarget,
+  { disruption, configs }: ChangeRequest,
+): boolean {
+  if (disruption === "upgrade") return node.schematicId !== observedNode.schematicId;
+  return configs.some((config) => changedOsSettings(config, observedNode.active).length > 0);
 }
 
 /** Leaves the node `failed` if it may have changed, and otherwise as it was before. */

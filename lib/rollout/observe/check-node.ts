@@ -140,14 +140,12 @@ export async function readStarts(
  * @param options.config - Its active config.
  * @param options.replacedOsSettings - The IDs of settings that may stop working, because a config
  *   change after the reboot removes or replaces them.
- * @param options.mayRemoveResources - Whether the change may take a GPU or hugepages away on
- *   purpose. The workloads that need them are still compared with the baseline.
  */
 export async function takeInventory(
   context: ReadContext,
   node: NodeRef,
   kubeNode: KubernetesNode,
-  options: { config: string; replacedOsSettings?: readonly string[]; mayRemoveResources: boolean },
+  options: { config: string; replacedOsSettings?: readonly string[] },
 ): Promise<Inventory> {
   const { config, replacedOsSettings = [] } = options;
   const ineffective = await readIneffectiveSettings(context, node, config);
@@ -155,7 +153,7 @@ export async function takeInventory(
   return {
     bootId: kubeNode.status.nodeInfo.bootID,
     disks: await context.talos.disks(node.address),
-    resources: options.mayRemoveResources ? [] : resourcesOf(kubeNode),
+    resources: resourcesOf(kubeNode),
     osSettings: changedOsSettings("", config).filter((id) => !exempt.includes(id)),
   };
 }

@@ -8,7 +8,7 @@ import type { Overrides } from "../../../lib/rollout/model/context.ts";
 import { skippableGates } from "../../../lib/rollout/model/gate-table.ts";
 import { dataPartitionOf } from "../model/files.ts";
 import { installerOf, type Machine } from "../model/machine.ts";
-import { brokenReleases, type PatchName } from "../model/machine-config.ts";
+import { brokenReleases, type PatchName, patches } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
 import { apiServerStateOf } from "../model/talos-status.ts";
 import type { Simulation } from "../simulation.ts";
@@ -47,15 +47,48 @@ export async function recover(sim: Simulation): Promise<string> {
   const hasOldHarm = sim.cluster.machines.some((machine) => sim.oracle.hasOldHarm(machine));
   const first = await up();
   let { error } = first.error && first.mayNeedTwoRuns ? await up() : first;
-  // Upgrades come before the config that would end that harm, so they have to get past it.
-  if (error && hasOldHarm)
-    ({ error } = await upFollowingAdvice(sim, /^(storage:|daemonset|longhorn|ceph)/, overrides));
+  const wayOut = error && !obstacle ? await tryWayOut(sim, hasOldHarm, overrides) : undefined;
+  if (wayOut) error = wayOut.error;
   if (obstacle) return obstacle;
 
   sim.assert(!error, `convergence: ${error}`);
   await assertConverged(sim);
+  if (wayOut) return `converged ${wayOut.how}`;
   if (first.error) return "converged in the second run";
   return skipsGates ? "converged after a run with skipped gates" : "converged";
+}
+
+/**
+ * Gets past a gate that rightly refuses the correction, as the documentation says. Undefined if the
+ * model knows of no reason for such a refusal.
+ */
+async function tryWayOut(sim: Simulation, hasOldHarm: boolean, overrides: Partial<Overrides>) {
+  const { machines, members } = sim.cluster;
+  // A first config has cut the members off from each other, so none may reboot before that is fixed.
+  const firewalled = members
+    .map(({ machine }) => machine)
+    .filter(({ active }) => active?.blocksEtcd);
+  if (firewalled.length > 1) {
+    const allowsMembers = { ...patches.etcdFirewall, ingress: [{ subnet: "192.0.2.0/24" }] };
+    for (const { hostname } of firewalled) sim.drift(hostname, allowsMembers);
+    sim.wait(120);
+  }
+  const allowed = [
+    // Upgrades come before the config that would end this harm.
+    hasOldHarm && "daemonset|longhorn|ceph",
+    // The revert needs a reboot, and storage stays degraded until then.
+    machines.some(({ harm }) => harm?.breaks === "storage") && "storage:",
+    // The revert changes a version, and no etcd runs that could be saved.
+    !machines.some(({ etcd }) => etcd.value) && "snapshot:",
+  ].filter(Boolean);
+  if (allowed.length === 0 && firewalled.length < 2) return undefined;
+
+  const pattern = new RegExp(`^(${allowed.join("|") || "$"})`);
+  const { error } = await upFollowingAdvice(sim, pattern, overrides);
+  return {
+    error,
+    how: firewalled.length > 1 ? "after a fix of the firewall alone" : "with a printed setting",
+  };
 }
 
 /**

@@ -70,6 +70,11 @@ export class Damage {
     this.#causes.clear();
   }
 
+  /** A new or restored cluster has no unfinished rollout. */
+  onBootstrap(): void {
+    this.#causes.clear();
+  }
+
   isTracked(machine: Machine): boolean {
     return this.#causes.has(machine);
   }

@@ -250,6 +250,7 @@ export class Oracle {
     if (!snapshot && orphan) this.report(`bootstrap: an empty cluster under ${orphan.hostname}`);
     if (this.#bootstrappers.has(process)) this.report("bootstrap: sent twice");
     this.#bootstrappers.add(process);
+    this.#damage.onBootstrap();
     // A snapshot brings back the cordons that it was taken with.
     const restored = snapshots.find(({ path }) => path === snapshot)?.nodes;
     this.manualCordons.clear();
