@@ -235,6 +235,12 @@ describe("a halt", () => {
     expectStopped(await sim.up(), halted);
   });
 
+  test("is not passed by a node that only looks broken for a moment", async () => {
+    const { sim } = await haltedAtW1();
+    sim.injectFor(15, "kubeletDown", "w2");
+    expectStopped(await sim.up(), halted);
+  });
+
   test("ends with a revert", async () => {
     const { sim } = await haltedAtW1();
     sim.stack.revert("breakPods");

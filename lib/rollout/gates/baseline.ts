@@ -71,11 +71,11 @@ export async function passBaselineGate(
   change: RolloutChange & Candidate,
 ): Promise<Admitted> {
   const findStale = staleStatusFinder(context, change.precedesStorageGate);
-  const { baseline, type } = await waitUntilClear(context, peers, async (api) => {
+  const compare = async (api: KubernetesClient) => {
     const stored = await readBaseline(api);
     // The batch's other workers may be draining by now, which must not count against this one.
     if (stored?.admittedBatch === change.batch.id)
-      return { type: "admitted", baseline: stored, regressions: [] };
+      return { admission: { type: "admitted", baseline: stored } as const, regressions: [] };
 
     const health = await readClusterHealth(context, api, peers);
     const current = baselineFor(stored, health);
@@ -87,8 +87,15 @@ export async function passBaselineGate(
     const admitsBatch = admission.type === "admitted" && regressions.length === 0;
     const next = { ...admission.baseline, ...(admitsBatch && { admittedBatch: change.batch.id }) };
     await writeBaseline(api, stored, next);
-    return { type: admission.type, baseline: next, regressions };
-  });
+    return { admission: { ...admission, baseline: next }, regressions };
+  };
+  let { admission } = await waitUntilClear(context, peers, compare);
+  // A node that has just restarted looks broken too, and must not slip through a halt for that.
+  if (admission.type === "repair" && admission.passesHalt) {
+    await sleep(context, context.cluster.minReadySeconds);
+    ({ admission } = await waitUntilClear(context, peers, compare));
+  }
+  const { baseline, type } = admission;
   return {
     baseline,
     recordChange: () => recordChange(context, change, baseline, type === "repair"),

@@ -30,7 +30,11 @@ export interface Candidate {
 /** What a comparison means for a change, and the baseline to store. */
 export type Admission = { readonly baseline: Baseline } & (
   | /** The node is broken or unverified. The change may be its repair, so nothing holds it back. */
-  { readonly type: "repair" }
+  {
+      readonly type: "repair";
+      /** Whether only its own fault gets it past regressions. */
+      readonly passesHalt: boolean;
+    }
   /** The change may go ahead, and so may the rest of its batch. */
   | { readonly type: "admitted" }
   /** Only storage has regressed, and that is left to this change's storage gate. */
@@ -59,8 +63,11 @@ export function judgeAdmission(
   // While there are regressions, the earlier revisions remain, so that an edit stays a revert.
   const duringHalt = { ...compared, inherited, revisions: { ...revisions, ...current.revisions } };
   const goingOn = { ...compared, revisions: { ...current.revisions, ...revisions } };
-  if (isRepair(nodes, health))
-    return { type: "repair", baseline: found.length > 0 ? duringHalt : goingOn };
+  if (isRepair(nodes, health)) {
+    const isUnverified = nodes.some(({ hostname }) => health.unverified.includes(hostname));
+    const baseline = found.length > 0 ? duringHalt : goingOn;
+    return { type: "repair", passesHalt: found.length > 0 && !isUnverified, baseline };
+  }
 
   const amends =
     found.length > 0 &&
