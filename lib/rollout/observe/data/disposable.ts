@@ -22,17 +22,16 @@ const disposable = [
   // CNIs.
   "/opt/cni",
   "/var/lib/calico",
-  "/var/lib/cilium",
   "/var/lib/cni",
   "/var/lib/kube-router",
   // The mounts of the services in https://github.com/siderolabs/extensions.
   "/var/lib/iscsi",
-  "/var/lib/netbird",
-  "/var/lib/nfs",
+  "/var/lib/nfs/statd",
   "/var/lib/rpcbind",
-  "/var/lib/tailscale",
-  "/var/lib/zerotier-one",
   // What storage drivers keep beside their volumes: programs, logs and generated settings.
+  // The first two are where Piraeus and democratic-csi put /etc/lvm and /etc/iscsi on Talos.
+  "/var/etc/lvm",
+  "/var/iscsi",
   "/var/lib/cephcsi",
   "/var/lib/drbd",
   "/var/lib/linstor.d",
@@ -43,15 +42,22 @@ const disposable = [
   "/var/lib/rook/exporter",
   // The positions and buffers of log shippers, and the peers of an image mirror.
   "/var/fluent-bit",
-  "/var/lib/*beat-*data",
   "/var/lib/alloy",
+  "/var/lib/filebeat-*data",
   "/var/lib/fluent-bit",
+  "/var/lib/metricbeat-*data",
   "/var/lib/otelcol",
   "/var/lib/promtail",
   "/var/lib/spegel",
   "/var/lib/vector",
   "/var/lib/vl-collector",
 ];
+
+/**
+ * The keys of the VPN extensions. They are disposable only together with the node's config: a node
+ * that goes on without them gets another VPN address, or none until it is authorized again.
+ */
+export const identityPaths = ["/var/lib/netbird", "/var/lib/tailscale", "/var/lib/zerotier-one"];
 
 /** Returns the disposable paths of a node, which include the files that its config writes. */
 export function disposablePathsOf(config: string): string[] {

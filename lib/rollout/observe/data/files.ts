@@ -59,7 +59,7 @@ function selectAction(
     type === "directory" && patterns.some((pattern) => relate(path, pattern) === "above");
   const ignores = (pattern: string) =>
     isWithin(path, pattern) &&
-    !volumes.some((volume) => isWithin(path, volume) && relate(volume, pattern) === "inside");
+    !volumes.some((volume) => isWithin(path, volume) && isWithin(volume, pattern));
 
   if (leadsTo(volumes)) return "enter";
   if (ignored.some(ignores)) return "skip";

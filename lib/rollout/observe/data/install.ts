@@ -2,11 +2,21 @@
 import type { InstallDisks } from "../install-disk.ts";
 import type { DataLoss } from "./loss.ts";
 
-/** The labels of Talos's own partitions. A node's `generation` is the consent to erase these. */
-const talosLabels = [
-  ...["EFI", "BIOS", "BOOT", "META", "STATE", "EPHEMERAL"],
-  ...["ETCD", "CRI", "KUBELET", "LOG", "IMAGECACHE"],
-];
+/** The labels of the partitions that Talos only creates on its system disk. */
+const systemDiskLabels = ["EFI", "BIOS", "BOOT", "META", "STATE"];
+/** These can be on any disk, and hold no data. */
+const disposableLabels = ["CRI", "KUBELET", "LOG", "IMAGECACHE"];
+
+/**
+ * Returns the labels of the partitions on a disk that a node's `generation` is the consent to erase.
+ * EPHEMERAL or ETCD on a second disk outlives the system disk, with all its data.
+ */
+function coveredLabelsOn(disk: string, { volumes }: InstallDisks): string[] {
+  const isSystemDisk = volumes.some(
+    ({ parent, label = "" }) => parent === disk && systemDiskLabels.includes(label),
+  );
+  return [...systemDiskLabels, ...disposableLabels, ...(isSystemDisk ? ["EPHEMERAL", "ETCD"] : [])];
+}
 
 /**
  * Lists the other partitions on the install disk, or the disk itself if it is formatted as a whole.
@@ -24,7 +34,7 @@ export function findInstallLosses(hostname: string, disks: InstallDisks | undefi
     disks.volumes
       .filter(({ device, parent, label = "", format = "" }) =>
         parent === disk.dev_path
-          ? !talosLabels.includes(label)
+          ? !coveredLabelsOn(disk.dev_path, disks).includes(label)
           : device === disk.dev_path && !["", "gpt"].includes(format),
       )
       .map(({ device, label, format, uuid, bytes }) => {

@@ -25,7 +25,7 @@ import {
   isNodeReady,
   listNodes,
 } from "../kubernetes.ts";
-import { disposablePathsOf, isWithin, relate } from "./disposable.ts";
+import { disposablePathsOf, identityPaths, isWithin, relate } from "./disposable.ts";
 import { findContent, hasContent } from "./files.ts";
 import { findInstallLosses } from "./install.ts";
 import type { DataLoss } from "./loss.ts";
@@ -167,6 +167,7 @@ async function findErasedContent(inventory: Inventory, wipe: PartitionWipe): Pro
   const paths = await findContent(context.talos, address, {
     ignored: [
       ...disposablePathsOf(wipe.machine.config),
+      ...(wipe.erased.some(({ label }) => label === "STATE") ? identityPaths : []),
       ...inventory.disposable,
       ...mounts.filter((path) => !isDestroyed(path)),
       etcdDirectory,

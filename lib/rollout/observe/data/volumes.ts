@@ -121,6 +121,7 @@ function asLocalVolume({ metadata: { name }, spec }: PersistentVolume): Volume[]
 }
 
 interface LonghornReplica {
+  readonly metadata: { readonly deletionTimestamp?: string };
   readonly spec: {
     readonly volumeName: string;
     readonly nodeID?: string;
@@ -162,8 +163,11 @@ async function readLonghorn({ list }: Source): Promise<KnownData> {
     .flatMap(({ diskUUID }) => diskUUID ?? []);
   // Longhorn sets `failedAt` only while a volume is attached, so the replica of a detached one
   // looks healthy even after its disk was wiped. That gives the disk another UUID.
-  const isHealthy = ({ spec }: LonghornReplica) =>
-    spec.healthyAt && !spec.failedAt && readyDisks.includes(spec.diskID ?? "");
+  const isHealthy = ({ metadata, spec }: LonghornReplica) =>
+    spec.healthyAt &&
+    !spec.failedAt &&
+    !metadata.deletionTimestamp &&
+    readyDisks.includes(spec.diskID ?? "");
   const placeOf = ({ spec }: LonghornReplica): Copy => ({
     hostname: hostnameOf(spec.nodeID ?? ""),
     path:

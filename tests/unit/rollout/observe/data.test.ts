@@ -94,7 +94,9 @@ describe("files", () => {
     const files = [
       "/opt/cni/bin/cilium-cni",
       "/opt/containerd/bin/",
+      "/var/etc/lvm/archive/vg_00001.vg",
       "/var/etc/nfsmount.conf",
+      "/var/iscsi/nodes/a/default",
       "/var/lib/calico/nodename",
       "/var/lib/cni/results/a",
       "/var/lib/containerd/io.containerd.metadata.v1.bolt/meta.db",
@@ -107,6 +109,7 @@ describe("files", () => {
       "/var/lib/longhorn/longhorn-disk.cfg",
       "/var/lib/longhorn/replicas/",
       "/var/lib/longhorn/unix-domain-socket/a@",
+      "/var/lib/nfs/statd/state",
       "/var/lib/tailscale/tailscaled.state",
       "/var/lib/unknown/agent.lock",
       "/var/lib/vector/logs/checkpoints.json",
@@ -125,6 +128,8 @@ describe("files", () => {
   test.each([
     ["/var/lib/piraeus-datastore/pool1/a", "/var/lib/piraeus-datastore"],
     ["/var/lib/logs/a", "/var/lib/logs"],
+    ["/var/lib/nfs/exports/a", "/var/lib/nfs/exports"],
+    ["/var/lib/upbeat-app-data/a", "/var/lib/upbeat-app-data"],
     ["/var/logs/a", "/var/logs"],
     ["/var/notes.txt", "/var/notes.txt"],
     ["/var/mnt/local/a/b", "/var/mnt/local"],
@@ -141,10 +146,20 @@ describe("files", () => {
     expect(await lossesOf({ files, partitions })).toEqual(["/var/mnt/ab"]);
   });
 
-  test("a PersistentVolume is data even in a disposable directory", async () => {
-    const persistentvolumes = [persistentVolume("a", { hostPath: { path: "/var/log/loki/" } })];
-    const files = ["/var/log/loki/chunk", "/var/log/pods/0.log"];
-    expect(await lossesOf({ files, objects: { persistentvolumes } })).toEqual(["/var/log/loki"]);
+  test.each(["/var/log/loki", "/var/cache", "/var/lib/vector"])(
+    "a PersistentVolume is data even at the disposable path %s",
+    async (path) => {
+      const persistentvolumes = [persistentVolume("a", { hostPath: { path: `${path}/` } })];
+      const files = [`${path}/chunk`, "/var/log/pods/0.log"];
+      expect(await lossesOf({ files, objects: { persistentvolumes } })).toEqual([path]);
+    },
+  );
+
+  test("the VPN identity of a node that stays in the cluster is data", async () => {
+    const wipe = { ...wipeOf("w1"), erased: system.filter(({ label }) => label !== "STATE") };
+    const command = { wipes: [wipe], remainingNodes: undefined };
+    const files = ["/var/lib/tailscale/tailscaled.state"];
+    expect(await lossesOf({ files, command })).toEqual(["/var/lib/tailscale"]);
   });
 
   test("a raw volume whose only key is locked to STATE is data, unlike swap", async () => {
@@ -159,6 +174,7 @@ describe("files", () => {
 
 describe("a Longhorn replica", () => {
   const replica = (nodeID: string, spec = {}) => ({
+    metadata: {},
     spec: {
       volumeName: "a",
       nodeID,
@@ -195,6 +211,7 @@ describe("a Longhorn replica", () => {
 
   test.each([
     ["has failed", replica("w2", { failedAt: "2002" })],
+    ["is being deleted", { ...replica("w2"), metadata: { deletionTimestamp: "2002" } }],
     ["is being built", replica("w2", { healthyAt: "" })],
     ["is of another volume", replica("w2", { volumeName: "b" })],
     ["is on a disk that is gone", replica("w2", { diskID: "old" })],
@@ -304,12 +321,17 @@ describe("an installation", () => {
       { dev_path: "/dev/sda" },
       { dev_path: "/dev/sdb", serial: "S1" },
       { dev_path: "/dev/sdc" },
+      { dev_path: "/dev/sdd" },
       { dev_path: "/dev/sr0", cdrom: true },
     ],
     volumes: [
       { device: "/dev/sda", format: "gpt" },
       { device: "/dev/sda1", parent: "/dev/sda", label: "EPHEMERAL", format: "xfs", uuid: "a1" },
       { device: "/dev/sda2", parent: "/dev/sda", uuid: "a2" },
+      { device: "/dev/sda3", parent: "/dev/sda", label: "META", uuid: "a3" },
+      { device: "/dev/sdd1", parent: "/dev/sdd", label: "EPHEMERAL", format: "xfs", uuid: "d1" },
+      { device: "/dev/sdd2", parent: "/dev/sdd", label: "CRI", format: "xfs", uuid: "d2" },
+      { device: "/dev/sdd3", parent: "/dev/sdd", label: "ETCD", format: "xfs", uuid: "d3" },
       { device: "/dev/sdb", format: "bluestore" },
       { device: "/dev/sdc", format: "" },
       { device: "/dev/sr0", format: "iso9660" },
@@ -323,7 +345,8 @@ describe("an installation", () => {
     ["on a disk with a partition beside Talos's own", ["a2"], { selected: ["/dev/sda"] }],
     ["on a disk that is formatted as a whole", ["S1"], { selected: ["/dev/sdb", "/dev/sda"] }],
     ["on an empty disk", [], { selected: ["/dev/sdc"] }],
-    ["on an unknown disk", ["a2", "S1"], {}],
+    ["on a second disk that has /var and etcd", ["d1", "d3"], { selected: ["/dev/sdd"] }],
+    ["on an unknown disk", ["a2", "S1", "d1", "d3"], {}],
     ["that starts the Talos on the disk", [], { selected: ["/dev/sda"], talosOn: "/dev/sda" }],
   ])("%s erases %j", (_, names, fields) => {
     expect(findInstallLosses("w1", { ...disks, ...fields }).map(({ name }) => name)).toEqual(names);
