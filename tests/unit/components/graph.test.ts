@@ -161,6 +161,14 @@ test("the Kubernetes provider waits for an API server that takes a minute to ans
   await expect(connected).resolves.toBeDefined();
 });
 
+test("a cluster's ID follows its secrets, and not its name", () => {
+  const { bundle } = stack;
+  const other = { ...bundle, cluster: { ...bundle.cluster, id: "other" } };
+  const { id } = declare(stack).cluster;
+  expect(declare({ ...stack, clusterName: "renamed" }).cluster.id).toBe(id);
+  expect(declare({ ...stack, bundle: other }).cluster.id).not.toBe(id);
+});
+
 describe("the order", () => {
   function expectChain(...chain: string[]): void {
     for (const [index, name] of chain.slice(1).entries())
