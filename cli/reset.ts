@@ -1,9 +1,15 @@
 /** `phoebe reset`: wipes every node, and removes the cluster from Pulumi's state. */
+import { resolve } from "node:path";
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { connectStack } from "../lib/operations/plan-stack.ts";
 import { planReset, resetCluster } from "../lib/operations/reset.ts";
+import { verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
 import { declare } from "../lib/rollout/declare.ts";
+import type { ClusterSettings } from "../lib/rollout/model/declared.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
+import { snapshotsIn } from "../lib/rollout/snapshot-store.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { projectRoot } from "../lib/util/paths.ts";
 import { findClusterInState } from "./cluster-state.ts";
 import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
 import { openSelectedStack, selectedStack } from "./stack.ts";
@@ -13,9 +19,10 @@ export async function reset(options: WipeOptions): Promise<undefined> {
   // Resolve the name once: the user could select another stack while the nodes are being wiped.
   const stackName = options.stack ?? (await selectedStack());
   const stack = await openSelectedStack(stackName, ["pulumi"]);
-  const { nodes } = declare(stack);
+  const { nodes, cluster } = declare(stack);
+  const known = { nodes, lastMembers: await readLastMembers(cluster) };
   if (options.dryRun)
-    return printWipePlan(stack.clusterName, (await planReset(connectStack(stack), nodes)).plan);
+    return printWipePlan(stack.clusterName, (await planReset(connectStack(stack), known)).plan);
 
   const clusterInState = await findClusterInState(stackName);
   const consequences = [
@@ -33,7 +40,19 @@ export async function reset(options: WipeOptions): Promise<undefined> {
       cacheDir: stack.cacheDir,
       hostnames: nodes.map(({ hostname }) => hostname),
     },
-    (context) => resetCluster(context, { nodes, askConsent, forgetCluster: clusterInState.forget }),
+    (context) =>
+      resetCluster(context, { ...known, askConsent, forgetCluster: clusterInState.forget }),
   );
   console.log("All nodes are in maintenance mode. To create a new cluster, run pulumi up.");
+}
+
+/** Reads etcd's members from the newest snapshot. A damaged file does not prevent a reset. */
+async function readLastMembers(cluster: ClusterSettings) {
+  const newest = snapshotsIn(resolve(projectRoot, cluster.backupDir), cluster).newest();
+  try {
+    return newest ? (await verifySnapshot(newest.path)).members : [];
+  } catch (error) {
+    if (error instanceof UserError) return [];
+    throw error;
+  }
 }

@@ -12,7 +12,12 @@ import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
 import { anyApiServer, findNode, listNodes } from "../rollout/observe/kubernetes.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
 import { RetryableError } from "../util/errors.ts";
-import { assertNoUndeclaredMembers } from "./restore/lost-quorum.ts";
+import {
+  assertNoUndeclaredMembers,
+  undeclaredAmong,
+  warnOfFormerMember,
+} from "./restore/lost-quorum.ts";
+import type { VerifiedSnapshot } from "./restore/snapshot-file.ts";
 import {
   type AskConsent,
   assertNonePaused,
@@ -32,6 +37,8 @@ import {
 export interface ResetRequest {
   /** All declared nodes. */
   readonly nodes: readonly NodeSpec[];
+  /** etcd's members in the newest snapshot. They stand in for a list that etcd cannot give. */
+  readonly lastMembers: VerifiedSnapshot["members"];
   readonly askConsent: AskConsent;
   /** Removes the cluster from Pulumi's state. Calling it twice has to be harmless. */
   readonly forgetCluster: () => Promise<void>;
@@ -48,7 +55,7 @@ type Target = PartitionWipe & { readonly node: NodeSpec };
  */
 export async function resetCluster(context: Context, request: ResetRequest): Promise<void> {
   const { nodes } = request;
-  const { targets, plan } = await planReset(context, nodes);
+  const { targets, plan } = await planReset(context, request);
   // Destroying the data is this command's purpose, so confirming the list is consent.
   await request.askConsent(plan);
 
@@ -69,13 +76,14 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
 /** Finds the configured nodes, and what a reset would erase. It changes nothing. */
 export async function planReset(
   context: Context,
-  nodes: readonly NodeSpec[],
+  { nodes, lastMembers }: Pick<ResetRequest, "nodes" | "lastMembers">,
 ): Promise<{ targets: readonly Target[]; plan: WipePlan }> {
   assertNonePaused(nodes);
   const targets = await findTargets(context, nodes);
-  const controlPlane = targets.filter(({ node }) => isControlPlane(node));
-  await assertControlPlaneDeclared(context, controlPlane);
-  const warnings = await describeUndeclaredNodes(context, nodes);
+  const warnings = [
+    ...(await checkControlPlaneDeclared(context, targets, undeclaredAmong(lastMembers, nodes))),
+    ...(await describeUndeclaredNodes(context, nodes)),
+  ];
   // A machine that answers only at a `maintenanceAddress` may not be the declared node. The user
   // must confirm these warnings interactively, even with --yes.
   const identityWarnings: string[] = [];
@@ -130,15 +138,25 @@ async function findTargets(context: Context, nodes: readonly NodeSpec[]): Promis
   return targets.flat();
 }
 
-async function assertControlPlaneDeclared(context: Context, controlPlane: readonly Target[]) {
-  if (controlPlane.length === 0) return;
-  const membership = await orUnknown(readMembership(context));
+/**
+ * Checks that the reset leaves no etcd member running, even if the declared ones are empty already.
+ *
+ * @param formerMembers - The undeclared members in the newest snapshot.
+ * @returns Warnings about those that do not answer.
+ */
+async function checkControlPlaneDeclared(
+  context: Context,
+  targets: readonly Target[],
+  formerMembers: ResetRequest["lastMembers"],
+): Promise<string[]> {
+  const configured = targets.map(({ node }) => node);
+  const controlPlane = configured.filter(isControlPlane);
+  const hasControlPlane = controlPlane.length > 0;
+  const membership = hasControlPlane ? await orUnknown(readMembership(context)) : undefined;
   if (membership) assertMembersDeclared(context, membership);
-  await assertNoUndeclaredMembers(
-    context,
-    controlPlane.map(({ node }) => node),
-    [],
-  );
+  const suspects = membership ? [] : formerMembers;
+  await assertNoUndeclaredMembers(context, hasControlPlane ? controlPlane : configured, suspects);
+  return suspects.map(warnOfFormerMember);
 }
 
 async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpec[]) {

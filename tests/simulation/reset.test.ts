@@ -4,6 +4,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { removeNode } from "../../lib/operations/remove-node.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import {
   converge,
   declineConsent,
@@ -62,6 +63,35 @@ test.each<[string, (sim: Simulation) => unknown, string]>([
   arrange(sim);
   expectStopped(await sim.reset(), reason);
   expect(sim.user.state.has("bootstrap")).toBe(true);
+});
+
+describe("if the declared control plane is empty, and another member is not declared", () => {
+  async function withUndeclaredMember(workers = 0) {
+    const sim = await Simulation.running({ controlPlane: 2, workers });
+    sim.stack.remove("c2");
+    sim.wipe("c1");
+    sim.wait(120);
+    return sim;
+  }
+
+  test("a worker's cluster discovery stops the reset", async () => {
+    const sim = await withUndeclaredMember(1);
+    sim.cluster.snapshots.length = 0;
+    expectStopped(await sim.reset(), "not declared: c2");
+  });
+
+  test("the members in the newest snapshot stop the reset", async () => {
+    const sim = await withUndeclaredMember();
+    expectStopped(await sim.reset(), "not declared: c2");
+    expect(sim.user.state.has("bootstrap")).toBe(true);
+  });
+
+  test("the prompt warns of it if it does not answer", async () => {
+    const sim = await withUndeclaredMember();
+    sim.inject("unreachable", "c2");
+    sim.user.askConsent = ({ warnings }) => Promise.reject(new UserError(warnings.join()));
+    expectStopped(await sim.reset(), /c2 .* Never start it from its old disk/);
+  });
 });
 
 describe("the lease (the cluster-wide lock)", () => {

@@ -188,10 +188,14 @@ export class SimulatedUser {
       this.state.clear();
       this.#cluster.exists = false;
     };
+    const { snapshots, machines } = this.#cluster;
+    const lastMembers = machines
+      .filter(({ hostname }) => snapshots.length > 0 && hostname.startsWith("c"))
+      .map(({ hostname, address }) => ({ hostname, address }));
     return this.#run("reset", declared, overrides, (run) => {
       const askConsent = this.#consentPrompt(run, { confirmedWipe: "reset" });
       return this.#spawn(run, "reset", (context) =>
-        resetCluster(context, { nodes: declared.nodes, askConsent, forgetCluster }),
+        resetCluster(context, { nodes: declared.nodes, lastMembers, askConsent, forgetCluster }),
       );
     });
   }

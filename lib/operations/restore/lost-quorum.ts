@@ -13,6 +13,7 @@ import { etcdSatisfies, etcdServiceIn } from "../../rollout/observe/etcd-rules.t
 import { RetryableError } from "../../util/errors.ts";
 import { docLink } from "../../util/paths.ts";
 import { type IdentifiedMachine, readFromAllNodes, readIdentifiedMachine } from "../wipe.ts";
+import type { VerifiedSnapshot } from "./snapshot-file.ts";
 
 /** A control plane node during a restore. */
 export interface Member {
@@ -101,6 +102,16 @@ const hasQuorumError = (node: NodeRef) =>
     `etcd on ${nameOf(node)} has quorum. To take a working cluster back to the snapshot, add ` +
       `--replace. To repair one node, see ${docLink("guides/add-or-replace-a-node.md")}.`,
   );
+
+/** Selects the etcd members that no declared node has the hostname or the address of. */
+export const undeclaredAmong = (members: VerifiedSnapshot["members"], nodes: readonly NodeRef[]) =>
+  members.filter((member) =>
+    nodes.every((node) => node.hostname !== member.hostname && node.address !== member.address),
+  );
+
+/** The warning for an undeclared member that does not answer, and so may still have its data. */
+export const warnOfFormerMember = (member: Omit<NodeRef, "role">) =>
+  `${nameOf(member)} was an etcd member. Never start it from its old disk.`;
 
 /**
  * Checks that no control plane node outside the stack file is alive.

@@ -43,6 +43,8 @@ import {
   type Member,
   readMembers,
   readMembersWithoutQuorum,
+  undeclaredAmong,
+  warnOfFormerMember,
 } from "./lost-quorum.ts";
 import { findUnfinishedRestore, type RecordStore, renewRecord } from "./record.ts";
 import { assertAllMembersReplaced, hasQuorum, wipeTogether } from "./replace.ts";
@@ -239,9 +241,7 @@ function partitionsToWipe(restore: Restore, { node, machine, etcd }: Member) {
 }
 
 const undeclaredMembersOf = ({ snapshot, nodes }: Restore) =>
-  snapshot.members.filter((member) =>
-    nodes.every((node) => node.hostname !== member.hostname && node.address !== member.address),
-  );
+  undeclaredAmong(snapshot.members, nodes);
 
 function assertAllDeclared(context: Context, restore: Restore, members: readonly Member[]) {
   const configured = members.filter(({ machine }) => machine).map(({ node }) => node);
@@ -258,9 +258,7 @@ function findWarnings(restore: Restore, members: readonly PlannedMember[]): stri
       "Most members still have their data. If the cause is the network or an etcd setting, " +
         "fix that instead: it loses nothing.",
     !restore.snapshot.hasChecksum && "The file has no checksum. Only its structure was verified.",
-    ...undeclaredMembersOf(restore).map(
-      (member) => `${nameOf(member)} was an etcd member. Never start it from its old disk.`,
-    ),
+    ...undeclaredMembersOf(restore).map(warnOfFormerMember),
   ].filter((warning) => warning !== false);
 }
 

@@ -8,6 +8,8 @@ import { restore } from "../../../cli/restore.ts";
 import { openSelectedStack, selectedStack } from "../../../cli/stack.ts";
 import { resetCluster } from "../../../lib/operations/reset.ts";
 import { restoreCluster } from "../../../lib/operations/restore/restore.ts";
+import { verifySnapshot } from "../../../lib/operations/restore/snapshot-file.ts";
+import { UserError } from "../../../lib/util/errors.ts";
 import { project } from "../../project.ts";
 
 vi.mock("../../../cli/cluster-state.ts");
@@ -68,6 +70,16 @@ describe("reset", () => {
     await reset(options);
     expect(openSelectedStack).toHaveBeenCalledWith(name, expect.anything());
     expect(findClusterInState).toHaveBeenCalledWith(name);
+  });
+
+  test("passes on the members in the newest snapshot, unless that is damaged", async () => {
+    mkdirSync(backupDir);
+    writeFileSync(join(backupDir, "home-0a1b2c3d-20200101T000000Z-first.db"), "");
+    const members = [{ hostname: "c2", address: "192.0.2.12" }];
+    vi.mocked(verifySnapshot).mockResolvedValue({ members } as never);
+    expect((await requestOfReset()).lastMembers).toEqual(members);
+    vi.mocked(verifySnapshot).mockRejectedValue(new UserError("it is empty"));
+    expect((await requestOfReset()).lastMembers).toEqual([]);
   });
 
   test("leaves it to the operation when to forget the cluster", async () => {
