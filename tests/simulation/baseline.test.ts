@@ -71,6 +71,17 @@ describe("a kubelet that dies after its node looked healthy", () => {
     expect(harmedIn(sim)).toEqual([]);
   });
 
+  test("gets its image back before a pending config, also if its upgrade was resumed", async () => {
+    const sim = await Simulation.running();
+    const { schematicId } = sim.stack;
+    sim.stack.schematicId = harmfulSchematic;
+    sim.stack.patch("volume");
+    sim.after("drain c1", () => sim.kill());
+    for (let count = 0; count < 3; count++) await sim.up();
+    sim.stack.schematicId = schematicId;
+    await converge(sim);
+  });
+
   test("is repaired first when the schematic is reverted", async () => {
     const sim = await Simulation.running({ workers: 1 });
     const { schematicId } = sim.stack;

@@ -18,6 +18,7 @@ import { attempt, RolloutError, retryIfAny, sleep, waitFor } from "../model/wait
 import { readKubeProxyImage } from "../observe/kube-proxy.ts";
 import {
   anyApiServer,
+  hostnameOf,
   listControlPlanePods,
   readyApiServer,
   withApi,
@@ -37,6 +38,8 @@ interface RunningComponent {
 
 interface ControlPlane {
   readonly members: readonly [NodeRef, ...NodeRef[]];
+  /** The hostnames of the other control plane nodes. They get the version with their config. */
+  readonly outsiders: readonly string[];
   /** The members' active machine configs. */
   readonly configs: readonly [string, ...string[]];
   readonly configuredVersions: readonly string[];
@@ -145,6 +148,9 @@ function observeControlPlane(
     if (!first || !exists) return undefined;
     return {
       members: [first, ...others],
+      outsiders: nodes
+        .filter((node) => configured(node).details?.joined === false)
+        .map(({ hostname }) => hostname),
       configs: [configured(first).active, ...others.map((node) => configured(node).active)],
       configuredVersions: runningKubernetesVersions(nodes, observed),
     };
@@ -193,9 +199,11 @@ async function findPendingUpgrade(
 
 async function listComponents(
   api: KubernetesClient,
-  { configs: [config] }: ControlPlane,
+  { configs: [config], outsiders }: ControlPlane,
 ): Promise<RunningComponent[]> {
-  const pods = await listControlPlanePods(api);
+  const pods = (await listControlPlanePods(api)).filter(
+    ({ spec }) => !outsiders.includes(hostnameOf(spec.nodeName ?? "")),
+  );
   if (pods.length === 0) throw new RetryableError("the control plane's pods are being recreated");
   const components = pods.flatMap(({ metadata, spec }) =>
     spec.containers

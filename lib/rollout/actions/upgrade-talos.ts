@@ -4,14 +4,20 @@ import { isOlder } from "../../util/versions.ts";
 import { StalePlanError } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../model/declared.ts";
-import { recordImage } from "../model/node-state.ts";
+import { pendingChangeOf, recordImage } from "../model/node-state.ts";
 import { RolloutError, runbook, waitFor } from "../model/wait.ts";
 import type { KnownFault } from "../observe/baseline.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { selectDisruption, selectRebootVerification } from "../plan/change-verification.ts";
 import { toleranceOf } from "../plan/regressions.ts";
-import { beforeChangeOf, type ChangeTarget, changeNode, tryTransition } from "./change.ts";
+import {
+  beforeChangeOf,
+  type ChangeTarget,
+  changeNode,
+  takenOverError,
+  tryTransition,
+} from "./change.ts";
 import { type Installation, installAndReboot } from "./install-upgrade.ts";
 import { pullInstaller } from "./pull-images.ts";
 import { readSystemState, verifyNode, waitForReboot } from "./verify.ts";
@@ -80,7 +86,16 @@ async function verifyUpgrade(
   if (verification !== "image-only") {
     const awaitsConfig = verification === "full-except-extensions";
     const tolerates = toleranceOf(earlier, { ...context.overrides, awaitsConfig });
-    await verifyNode(context, node, { config: observedNode.active, tolerates });
+    await verifyNode(context, node, {
+      config: observedNode.active,
+      tolerates,
+      assertMayUncordon: (kubeNode) => {
+        // Workers may need no lease, so another run may be about to reboot this one again.
+        const { operatorId = context.thisProcess.id, runId } = pendingChangeOf(kubeNode) ?? {};
+        if (target.api === "ready" && runId && operatorId !== context.thisProcess.id)
+          throw takenOverError(node);
+      },
+    });
   }
   if (!runsOtherImage(node, system)) {
     if (mayHaveJoined(observedNode)) await tryTransition(context, node, recordImage(node));

@@ -95,10 +95,11 @@ export async function passBaselineGate(
     await sleep(context, context.cluster.minReadySeconds);
     ({ admission } = await waitUntilClear(context, peers, compare));
   }
-  const { baseline, type } = admission;
+  const { baseline } = admission;
+  const isBroken = admission.type === "repair" && admission.isBroken;
   return {
     baseline,
-    recordChange: () => recordChange(context, change, baseline, type === "repair"),
+    recordChange: () => recordChange(context, change, baseline, isBroken),
     forgetUndoneChange: () => forgetUndoneChange(context, change, baseline),
   };
 }
@@ -261,7 +262,7 @@ function recordChange(
   context: Context,
   { nodes, kind, disrupts, awaitsConfig }: RolloutChange,
   admitted: Baseline,
-  repairs: boolean,
+  isBroken: boolean,
 ): Promise<void> {
   const hostnames = nodes.map(({ hostname }) => hostname);
   return withApi(context, async (api) => {
@@ -276,12 +277,14 @@ function recordChange(
     await writeBaseline(api, stored, {
       ...baseline,
       updatedAt: context.clock.now(),
+      // Another operator, with other files, may have passed the gate since.
+      revisions: { ...baseline.revisions, ...admitted.revisions },
       members: [...new Set([...baseline.members, ...hostnames])],
       changed: {
         ...baseline.changed,
         ...Object.fromEntries(hostnames.map((name) => [name, kindsOf(name)])),
       },
-      suspects: repairs
+      suspects: isBroken
         ? baseline.suspects
         : [...otherSuspects, ...hostnames.map((hostname) => ({ hostname, kind }))],
       awaitingConfig: awaitsConfig ? [...stillAwaiting, ...hostnames] : stillAwaiting,

@@ -89,10 +89,7 @@ export async function readCauses(
     return [componentsCondition(node, failures)];
   }
   if (!isControlPlane(node)) return [];
-  if (!state.isUnhealthy)
-    return state.awaitsUpgrade
-      ? ((await orUnknown(readControllerConditions(context, node))) ?? [])
-      : [];
+  if (!state.isUnhealthy) return (await orUnknown(readControllerConditions(context, node))) ?? [];
   const services = await orUnknown(talos.services(node.address));
   return ["etcd", "kubelet"].flatMap((name) => serviceConditions(node, name, services));
 }

@@ -34,6 +34,8 @@ export type Admission = { readonly baseline: Baseline } & (
       readonly type: "repair";
       /** Whether only its own fault gets it past regressions. */
       readonly passesHalt: boolean;
+      /** Whether it has an essential fault, and is not merely unverified. */
+      readonly isBroken: boolean;
     }
   /** The change may go ahead, and so may the rest of its batch. */
   | { readonly type: "admitted" }
@@ -63,10 +65,10 @@ export function judgeAdmission(
   // While there are regressions, the earlier revisions remain, so that an edit stays a revert.
   const duringHalt = { ...compared, inherited, revisions: { ...revisions, ...current.revisions } };
   const goingOn = { ...compared, revisions: { ...current.revisions, ...revisions } };
-  if (isRepair(nodes, health)) {
-    const isUnverified = nodes.some(({ hostname }) => health.unverified.includes(hostname));
+  const { isBroken, isUnverified } = stateOf(nodes, health);
+  if (isBroken || isUnverified) {
     const baseline = found.length > 0 ? duringHalt : goingOn;
-    return { type: "repair", passesHalt: found.length > 0 && !isUnverified, baseline };
+    return { type: "repair", passesHalt: found.length > 0 && !isUnverified, isBroken, baseline };
   }
 
   const amends =
@@ -82,10 +84,14 @@ export function judgeAdmission(
   };
 }
 
-function isRepair([node, ...others]: readonly NodeRef[], health: ClusterHealth): boolean {
-  if (!node || others.length > 0) return false;
-  const isOwn = (fault: Condition) => isEssential(fault) && fault.subject.name === node.hostname;
-  return health.unverified.includes(node.hostname) || failing(health.faults).some(isOwn);
+/** A Kubernetes upgrade of several nodes is never the repair of one. */
+function stateOf([node, ...others]: readonly NodeRef[], health: ClusterHealth) {
+  const hostname = others.length === 0 ? node?.hostname : undefined;
+  const isOwn = (fault: Condition) => isEssential(fault) && fault.subject.name === hostname;
+  return {
+    isBroken: failing(health.faults).some(isOwn),
+    isUnverified: health.unverified.some((name) => name === hostname),
+  };
 }
 
 /** Whether it is a problem of storage that the storage gate waits for. */

@@ -265,7 +265,7 @@ function isRepairable(node: NodeSpec, observedNode: ConfiguredNode, { api }: Obs
   const { details } = observedNode;
   if (!details) return false;
   if (details.joined === false) return isFailing(details.causes, "ComponentsStart");
-  // With a config that Talos cannot carry out, the node may not survive its upgrade's reboot.
+  // With a config that Talos cannot carry out, the node may survive neither a reboot nor new pods.
   if (isFailing(details.causes, "ControllerHealthy")) return true;
   if (api.state === "ready") return isKnownUnhealthy(node, observedNode);
   // Without the API every worker looks unhealthy, and the cause is on the control plane.

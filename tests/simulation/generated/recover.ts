@@ -166,7 +166,11 @@ async function finishRemovals(sim: Simulation): Promise<void> {
 
     const allowsRemoval = (other: Machine) =>
       other === machine ||
-      (other.fullyHealthySince < Infinity && other.isReachable && !other.isDrained && !other.harm);
+      (other.fullyHealthySince < Infinity &&
+        other.isReachable &&
+        !other.isDrained &&
+        !other.harm &&
+        !other.failsEtcdCheck);
     if (isInCluster(machine) && machine.isReachable && cluster.machines.every(allowsRemoval)) {
       const { error } = await sim.removeNode(hostname, "reset");
       sim.assert(!error, `convergence of remove-node: ${error}`);

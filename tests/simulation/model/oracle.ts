@@ -266,7 +266,9 @@ export class Oracle {
     this.#checkMayWrite(process);
     this.#disruptions.lastWriters.set(machine, process);
     if (!patch) this.#checkRemovalRequested(process, machine);
-    if (patch?.spec || patch?.metadata?.labels)
+    // A cordon that a killed run has left is phoebe's own record, and keeps storage degraded.
+    const isOwnUncordon = patch?.metadata?.annotations?.["phoebe.dev/cordoned"] === null;
+    if ((patch?.spec && !isOwnUncordon) || patch?.metadata?.labels)
       this.#reportAll(findUnshownChange(process.run, machine.hostname, "touch"));
     if (patch?.spec?.unschedulable !== null) return;
     if (this.manualCordons.has(machine))
