@@ -84,7 +84,9 @@ async function tryWayOut(sim: Simulation, hasOldHarm: boolean, overrides: Partia
   if (allowed.length === 0 && firewalled.length < 2) return undefined;
 
   const pattern = new RegExp(`^(${allowed.join("|") || "$"})`);
-  const { error } = await upFollowingAdvice(sim, pattern, overrides);
+  const mayNeedTwoRuns = hasUndetectableRepair(sim);
+  const first = await upFollowingAdvice(sim, pattern, overrides);
+  const { error } = first.error && mayNeedTwoRuns ? await sim.up(overrides) : first;
   return {
     error,
     how: firewalled.length > 1 ? "after a fix of the firewall alone" : "with a printed setting",
