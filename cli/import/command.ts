@@ -26,9 +26,9 @@ import { explainFailure, readArgument } from "../../lib/util/files.ts";
 import { docLink, projectRoot } from "../../lib/util/paths.ts";
 import { parseDocuments } from "../../lib/util/yaml.ts";
 import { exitCodes } from "../exit-codes.ts";
-import { argoCdNote, hasApplications } from "./argo-cd.ts";
 import { type Findings, readCluster } from "./cluster.ts";
 import { connectReader } from "./connect.ts";
+import { findManualSteps } from "./manual-steps.ts";
 import { formatReport } from "./report.ts";
 import { verifyStack } from "./verify.ts";
 
@@ -108,11 +108,10 @@ async function proposeAdditions(
     secrets: [...secrets, ...privateValuesOf(source.bundle)],
   });
   const { healthChecks, notes } = await proposeHealthChecks(projectRoot, name);
-  const usesArgoCd = findings.runsArgoCd || hasApplications(projectRoot);
   return {
     settings: healthChecks.length > 0 ? { healthChecks } : {},
     files: apps.files,
-    notes: [...notes, ...apps.notes, ...(usesArgoCd ? [argoCdNote] : [])],
+    notes: [...notes, ...apps.notes, ...findManualSteps(projectRoot, findings.runsArgoCd)],
   };
 }
 

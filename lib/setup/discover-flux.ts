@@ -22,7 +22,7 @@ import { attempt, UserError } from "../util/errors.ts";
 import { isFolder } from "../util/reader.ts";
 import { mostCommon } from "../util/strings.ts";
 import { proposeOverlay, proposeValuesFiles } from "./first-install-values.ts";
-import { findNeededSecrets, type NeededSecret } from "./flux-secrets.ts";
+import { findNeededObjects, type NeededObject } from "./flux-secrets.ts";
 import {
   type BootstrapEntry,
   expandHelmfile,
@@ -151,15 +151,18 @@ class Discovery {
     const manifests = folder && (usesFlux || listed.length > 0) ? this.#findSecrets(folder) : [];
     const created = this.#objects.filter(({ kind }) => kind === "Namespace");
     const fluxManifests = this.#tryOrOmit("Flux itself", () => this.#findFluxManifests()) ?? [];
-    const needed = this.#tryOrOmit("Flux's Secrets", () => findNeededSecrets(this.#tree)) ?? [];
-    manifests.push(...needed.flatMap((each) => this.#referToSecret(each, folder)));
+    const needed = this.#tryOrOmit("Flux's Secrets", () => findNeededObjects(this.#tree)) ?? [];
+    manifests.push(...needed.flatMap((each) => this.#referToNeeded(each, folder)));
 
     const declared = [
       ...created.map(({ metadata }) => metadata.name),
       ...[...releases.keys()].map((key) => dirname(key)),
     ];
+    const isNeeded = (kind: string, name: string) =>
+      needed.some((each) => each.kind === kind && each.name === name);
     const namespaces = this.#objects
-      .flatMap(({ kind, metadata }) => (kind === "Secret" && metadata.namespace) || [])
+      .filter(({ kind, metadata }) => kind === "Secret" || isNeeded(kind, metadata.name))
+      .flatMap(({ metadata }) => metadata.namespace || [])
       .filter((name) => !declared.includes(name) && /^[a-z0-9-]+$/.test(name));
     return {
       releases,
@@ -189,24 +192,23 @@ class Discovery {
     return this.#readManifests(path, "flux-system") ? [this.#relativePath(path)] : [];
   }
 
-  /** Returns the entry of `manifests` for a Secret, or names it as missing. */
-  #referToSecret({ namespace, name, purpose }: NeededSecret, near?: string): unknown[] {
+  /** Returns the entry of `manifests` for an object that Flux needs, or names it as missing. */
+  #referToNeeded({ kind, namespace, name, purpose }: NeededObject, near?: string): unknown[] {
     const isCreated = this.#objects.some(
-      ({ kind, metadata }) =>
-        kind === "Secret" && metadata.name === name && metadata.namespace === namespace,
+      ({ kind: other, metadata }) =>
+        other === kind && metadata.name === name && metadata.namespace === namespace,
     );
     if (isCreated) return [];
     const candidates = this.#repository
-      .declarationsOf("Secret", name)
-      .filter(
-        (each) => kindOf(each) === "Secret" && (namespaceOf(each) ?? namespace) === namespace,
-      );
+      .declarationsOf(kind, name)
+      .filter((each) => kindOf(each) === kind && (namespaceOf(each) ?? namespace) === namespace);
     const chosen = attempt(() => this.#choose(candidates, near ?? this.#repository.projectRoot));
     if (chosen && !(chosen instanceof UserError) && this.#readManifests(chosen.path, namespace))
       return [{ path: chosen.file, namespace }];
+    const how = kind === "Secret" ? ", with op:// references or encrypted with SOPS" : "";
     this.#omissions.push(
-      `Flux needs the Secret ${namespace}/${name} to ${purpose}. Add it to ` +
-        `${namespace}/manifests/, with op:// references or encrypted with SOPS`,
+      `Flux needs the ${kind} ${namespace}/${name} to ${purpose}. Add it to ` +
+        `${namespace}/manifests/${how}`,
     );
     return [];
   }

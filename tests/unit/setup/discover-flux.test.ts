@@ -237,6 +237,58 @@ describe("a repository from flux bootstrap", () => {
     ]);
   });
 
+  describe("a source of variables", () => {
+    const settings = manifest("ConfigMap", { name: "settings" });
+    const external = `apiVersion: external-secrets.io/v1
+kind: ExternalSecret
+metadata: { name: a }
+spec: { target: { name: settings } }`;
+    const withSource = (reference: object, files: Files) =>
+      propose({
+        ...cluster("main", {}),
+        "clusters/main/more.yaml": fluxKustomization(
+          { path: "./more", postBuild: { substituteFrom: [{ name: "settings", ...reference }] } },
+          inFluxSystem("more"),
+        ),
+        "more/other.yaml": manifest("ConfigMap", inFluxSystem("other")),
+        ...files,
+      });
+    const configMap = { kind: "ConfigMap" };
+
+    test.each<[string, Files]>([
+      ["its own Kustomization", { "more/settings.yaml": settings }],
+      [
+        "a child of its Kustomization",
+        {
+          "more/child.yaml": fluxKustomization({ path: "./child" }),
+          "child/settings.yaml": settings,
+        },
+      ],
+      ["a script", { "scripts/settings.yaml": settings }],
+    ])("is created first if only %s applies it", (_, files) => {
+      const { manifests, namespaces } = withSource(configMap, files);
+      expect(manifests[0]?.objects.map(identityOf)).toEqual(["ConfigMap/flux-system/settings"]);
+      expect(namespaces.map(({ name }) => name)).toContain("flux-system");
+    });
+
+    test.each<[string, object, Files]>([
+      ["it is optional", { ...configMap, optional: true }, {}],
+      ["a parent applies it", configMap, { "clusters/main/settings.yaml": settings }],
+      ["a sibling's operator creates it", { kind: "Secret" }, { "base/external.yaml": external }],
+    ])("is left to Flux if %s", (_, reference, files) => {
+      const proposal = withSource(reference, files);
+      expect([proposal.files, proposal.notes].join()).not.toContain("settings");
+    });
+
+    test("is named if no file has it", () => {
+      expect(
+        withSource({ kind: "Secret" }, { "more/external.yaml": external }).notes,
+      ).toContainEqual(
+        expect.stringContaining("the Secret flux-system/settings to substitute variables"),
+      );
+    });
+  });
+
   test("with several clusters needs --flux-path, unless one has the cluster's name", () => {
     const files = { ...cluster("main"), ...cluster("test") };
     expect(() => propose(files)).toThrow("--flux-path ../clusters/main");
