@@ -17,7 +17,7 @@ export interface NeededObject {
  * sources of variables that Flux cannot create itself.
  */
 export function findNeededObjects(tree: FluxTree): NeededObject[] {
-  const needed = pullSecretOf(tree);
+  const needed = [...pullSecretOf(tree), ...controllerKeysOf(tree)];
   const syncs: Sync[] = [];
   const keyOf = (sync: Sync) =>
     stringAt(sync.kustomization.content, "spec.decryption.secretRef.name");
@@ -74,6 +74,17 @@ function findVariableSources({ repository }: FluxTree, syncs: readonly Sync[]): 
         (sync) => providers.some(({ path }) => sync.files.has(path)) && !waits(sync),
       );
     });
+}
+
+/** Returns the key with which kustomize-controller decrypts for all Kustomizations, if it has one. */
+function controllerKeysOf({ root }: FluxTree): NeededObject[] {
+  const patches = JSON.stringify(listAt(root.start?.instance?.content, "kustomize.patches"));
+  return (patches.match(/(?<=--sops-age-secret=)[\w.-]+/g) ?? []).map((name) => ({
+    kind: "Secret",
+    namespace: "flux-system",
+    name,
+    purpose: "decrypt SOPS files",
+  }));
 }
 
 function pullSecretOf(tree: FluxTree): NeededObject[] {

@@ -12,7 +12,7 @@ import { UserError } from "../../util/errors.ts";
 import { checkCni } from "./cni.ts";
 import { type Finding, warning } from "./finding.ts";
 import { checkDns, checkGitOps } from "./handover.ts";
-import { checkKinds, checkNamespaces, checkSecrets } from "./prerequisites.ts";
+import { checkGatewayApi, checkKinds, checkNamespaces, checkSecrets } from "./prerequisites.ts";
 import { type Chart, controlPlaneConfig, renderSources, type Source } from "./sources.ts";
 
 /** The result of the rebuild check. */
@@ -48,6 +48,7 @@ export async function checkRebuild(root: string, stack: Stack): Promise<Rebuild>
     ...checkReleases(stack, sources),
     ...cni,
     ...checkKinds(stack, sources),
+    ...checkGatewayApi(sources),
     ...checkNamespaces(stack, sources),
     ...checkSecrets(stack, sources),
     ...checkDns(config, sources),

@@ -1,5 +1,5 @@
 /** Finds kinds, namespaces and Secrets that the bootstrap uses, and that it does not create. */
-import { stringAt } from "../../config/apps/documents.ts";
+import { fieldAt, stringAt } from "../../config/apps/documents.ts";
 import { type KubernetesObject, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
 import { docLink } from "../../util/paths.ts";
@@ -70,6 +70,25 @@ function adviseOnCrd(user: Source, provider: Source | undefined): string {
     "Add the chart that has it with lifecycle: crds: " +
     docLink("guides/use-your-flux-repository.md#install-only-a-charts-crds")
   );
+}
+
+/**
+ * Warns if Cilium's Gateway API is enabled before its CRDs exist. The chart then renders no object
+ * of their kinds, and the operator looks for them only when it starts.
+ *
+ * @see https://github.com/cilium/cilium/pull/28982
+ */
+export function checkGatewayApi(sources: readonly Source[]): Finding[] {
+  return sources.flatMap((source) => {
+    if (source.type !== "release" || !source.release.cni) return [];
+    if (fieldAt(source.release.values, "gatewayAPI.enabled") !== true) return [];
+    const kinds = kindsDefinedBy([...source.earlier, source].flatMap(objectsOf));
+    if (kinds.some((kind) => kind.startsWith("gateway.networking.k8s.io/"))) return [];
+    const detail =
+      `enables gatewayAPI, but nothing installs its CRDs first${unlessUnread(source.earlier)}. ` +
+      "Add them to a manifests/ folder, or restart the CNI's operator once they exist";
+    return [warning(source.name, detail)];
+  });
 }
 
 const initialNamespaces = ["default", "kube-system", "kube-public", "kube-node-lease"];

@@ -310,6 +310,21 @@ spec: { sync: { path: cluster, pullSecret: git } }`,
   expect(notes).toContainEqual(expect.stringContaining("the Secret flux-system/git to fetch"));
 });
 
+test("the key in a flag of kustomize-controller is proposed", () => {
+  const patch = "- { op: add, path: /args/-, value: --sops-age-secret=key }";
+  const instance = {
+    sync: { path: "cluster" },
+    kustomize: { patches: [{ patch, target: { kind: "Deployment" } }] },
+  };
+  const { manifests } = propose({
+    "cluster/instance.yaml": helmRelease({ values: { instance } }, { name: "other" }),
+    "cluster/key.yaml": secret,
+  });
+  expect(manifests.flatMap(({ objects }) => objects.map(identityOf))).toEqual([
+    "Secret/flux-system/key",
+  ]);
+});
+
 test("the cluster's name selects among several helmfiles", () => {
   const { releases } = propose({
     "home/bootstrap/helmfile.yaml": "releases: [{ name: greeter, namespace: tools }]",

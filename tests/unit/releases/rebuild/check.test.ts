@@ -387,3 +387,13 @@ test("a namespace that nothing creates is a warning", async () => {
     containing("nothing creates the namespace tools"),
   );
 });
+
+test("a CNI's Gateway API needs its CRDs first", async () => {
+  const values = { "apps/kube-system/network/values.yaml": "gatewayAPI: { enabled: true }" };
+  expect(await findingsAbout(/gatewayAPI/, { network }, values)).toEqual(
+    containing("warning apps/kube-system/network: enables gatewayAPI"),
+  );
+  const crds = manifest(crd("gateway.networking.k8s.io", "Gateway"));
+  const files = { ...values, "apps/kube-system/manifests/crds.yaml": crds };
+  expect(await findingsAbout(/gatewayAPI/, { network }, files)).toEqual([]);
+});
