@@ -132,11 +132,16 @@ const labels = { error: "Error", warning: "Warning", unchecked: "Unchecked" };
 export const formatVerdict = ({ verdict, summary }: Rebuild) =>
   `Rebuild check: ${verdict.replace("-", " ")}. ${summary}`;
 
-/** Formats a result: the verdict, one indented line per finding, and the way around an error. */
-export function formatRebuild(rebuild: Rebuild): string {
+/**
+ * Formats a result: the verdict, one indented line per finding, and the way around an error.
+ *
+ * @param shownAs - The label that the whole text gets, which its findings do not repeat.
+ */
+export function formatRebuild(rebuild: Rebuild, shownAs?: "warning"): string {
   const { findings } = rebuild;
   const lines = findings.map(
-    ({ severity, path, detail }) => `${labels[severity]}: ${path}: ${detail}`,
+    ({ severity, path, detail }) =>
+      `${severity === shownAs ? "" : `${labels[severity]}: `}${path}: ${detail}`,
   );
   const subjects = findings.flatMap((each) => (each.severity === "error" ? each.subject : []));
   if (subjects.length > 0)

@@ -1,5 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
 import { expect, test, vi } from "vitest";
+import { warned } from "../../../../components/program/log.ts";
 import { createPlanner } from "../../../../components/program/planner.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { type PlannedStack, planStack } from "../../../../lib/operations/plan-stack.ts";
@@ -34,11 +35,15 @@ test.each(["preview", "up --skip-preview"])(
 );
 
 /** Plans a cluster for which the rebuild check would give a verdict. */
-async function planWithVerdict(isNewCluster: boolean, verdict: Rebuild["verdict"]) {
+async function planWithVerdict(
+  isNewCluster: boolean,
+  verdict: Rebuild["verdict"],
+  findings: Rebuild["findings"] = [],
+) {
   await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "phoebe", "test", false);
   const planned = { plan: planWith({ isNewCluster }), stack: { releases: [] } };
   vi.mocked(planStack).mockResolvedValue(planned as unknown as PlannedStack);
-  vi.mocked(checkRebuild).mockReset().mockResolvedValue({ verdict, summary: "", findings: [] });
+  vi.mocked(checkRebuild).mockReset().mockResolvedValue({ verdict, summary: "", findings });
   return (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []))();
 }
 
@@ -48,6 +53,11 @@ test("a failed rebuild check stops a new cluster before it has a plan to install
 
 test("an unchecked rebuild does not stop a new cluster", async () => {
   await expect(planWithVerdict(true, "unchecked")).resolves.toBeDefined();
+});
+
+test("a warning of the rebuild check is labelled only by Pulumi", async () => {
+  await planWithVerdict(true, "passes", [{ severity: "warning", path: "apps/a", detail: "odd" }]);
+  expect([...warned].at(-1)).toMatch(/^Rebuild check: passes.*\n {2}apps\/a: odd$/);
 });
 
 test("the plan of a running cluster renders no chart", async () => {
