@@ -97,12 +97,17 @@ export function hideOldValues(plan: Plan, recorded: readonly string[] = []): Pla
   };
 }
 
+/** The paths of a document's type. Talos accepts only those that it knows. */
+const documentType = /^[A-Z]\w+\.(apiVersion|kind)$/;
+
 function hideOldValue(change: ShownChange): ShownChange {
   if (change.before === undefined) return change;
   const withoutVersion = (image: string) => image.replace(/:v\d+\.\d+\.\d+$/, "");
   const declared = stringsIn(JSON.parse(change.after ?? "null")).map(withoutVersion);
-  const isSafe = (text: string) => declared.includes(withoutVersion(text));
-  return { ...change, before: JSON.stringify(mask(JSON.parse(change.before), "", isSafe)) };
+  const isSafe = (text: string, path: string) =>
+    documentType.test(path) || declared.includes(withoutVersion(text));
+  const before = mask(JSON.parse(change.before), change.path, isSafe);
+  return { ...change, before: JSON.stringify(before) };
 }
 
 const isPublic = (text: string, path: string) =>

@@ -4,7 +4,11 @@ import { describe, expect, test } from "vitest";
 import { type Action, addAppFindings } from "../../../../lib/rollout/model/plan.ts";
 import { formatPlan } from "../../../../lib/rollout/plan/format.ts";
 import { formatChange } from "../../../../lib/rollout/plan/format-change.ts";
-import { hideQuotedValues, showChanges } from "../../../../lib/rollout/plan/show-changes.ts";
+import {
+  hideOldValues,
+  hideQuotedValues,
+  showChanges,
+} from "../../../../lib/rollout/plan/show-changes.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
 import { planWith, upgrade } from "./plans.ts";
 
@@ -19,6 +23,19 @@ describe("a plan", () => {
     mode: "restart",
     tryFirst: true,
     changes: [{ path: "a.b", after: "1", effect }],
+  });
+
+  test("names the type of a removed document, even where all old values are hidden", () => {
+    const before = { apiVersion: "v1alpha1", kind: "LinkConfig", name: "a", b: { kind: "c" } };
+    const changes = showChanges([{ path: ["LinkConfig"], before, after: undefined }]);
+    const plan = planWith({ actions: [{ ...configure("c1", "now"), changes } as Action] });
+    expect(formatPlan(hideOldValues(plan)).slice(-5)).toEqual([
+      "  - apiVersion: v1alpha1",
+      "  - kind: LinkConfig",
+      "  - name: (redacted)",
+      "  - b:",
+      "  -   kind: (redacted)",
+    ]);
   });
 
   test("is short, and in the order of the rollout", () => {
