@@ -8,7 +8,16 @@ import { describe, expect, test } from "vitest";
 import { applyEdit, applyIncident } from "./generated/events.ts";
 import { start } from "./generated/play.ts";
 import { type Round, scenarios } from "./generated/scenario.ts";
-import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  previewText,
+  rewriteApi,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
+import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 
 const excess = /than the preview showed|preview did not show/;
@@ -156,6 +165,14 @@ describe("an outdated kube-proxy", () => {
       sim.cluster.kubeProxyVersion = "v1.35.0";
     });
     expect(await sim.up()).toMatchObject({ outcome: "succeeded", changes: [] });
+  });
+
+  test("that cannot be read does not delay the run by a whole timeout", async () => {
+    const sim = await smallCluster();
+    rewriteApi(/daemonsets\/kube-proxy$/, throwing(noAnswer));
+    const start = sim.cluster.scheduler.now;
+    await converge(sim);
+    expect(sim.cluster.scheduler.now - start).toBeLessThan(sim.stack.nodeTimeoutSeconds / 2);
   });
 
   test("is only a warning while a control plane node is paused", async () => {

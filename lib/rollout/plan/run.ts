@@ -124,7 +124,7 @@ function findReasonsToWait(
     const isAwaited = inGracePeriod.nodes || !kubeNode || isUnverified(kubeNode);
     return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
   });
-  if (inGracePeriod && kubeProxy?.state === "unknown")
+  if (inGracePeriod.api && kubeProxy?.state === "unknown")
     awaited.push(`kube-proxy: ${kubeProxy.reason}`);
   // Only the API knows which nodes an earlier run left unverified.
   const awaitsApi = inGracePeriod.api && api.state !== "ready" && plan.etcdMembers.length > 0;
