@@ -18,6 +18,10 @@
  * No node is Ready without a CNI. So unless it is known to be healthy, `ready` waits for the CNI,
  * and the other releases wait for it and for the nodes' configs. If the CNI of a running cluster is
  * missing or unhealthy, its release may be the repair, and does not even wait for `bootstrap`.
+ *
+ * With `--target`, Pulumi fails with "Duplicate resource URN" if an untargeted resource is
+ * registered before one that it depended on in the last update. So a preview must have the same
+ * dependencies as an update, and dropping one between runs has that price.
  */
 
 import { Provider as CommandProvider } from "@pulumi/command/provider.js";
@@ -108,9 +112,6 @@ export class TalosCluster extends pulumi.ComponentResource {
     });
 
     const apiAvailable = planned.cniState === "missing-or-unhealthy" ? [] : [bootstrap];
-    // A preview of a running cluster has nothing to wait for. Starting the Kubernetes plugin at
-    // once makes it up to a tenth faster (`npm run bench`).
-    const isLivePreview = pulumi.runtime.isDryRun() && observed.api.state === "ready";
     const kubeconfig = new Kubeconfig(
       "kubeconfig",
       {
@@ -121,7 +122,7 @@ export class TalosCluster extends pulumi.ComponentResource {
         talosCredentials: secrets.talosCredentials,
         previewCredentials: secrets.kubernetesCredentials,
       },
-      { parent: this, dependsOn: isLivePreview ? [] : apiAvailable },
+      { parent: this, dependsOn: apiAvailable },
     );
 
     const provider = new KubernetesProvider(

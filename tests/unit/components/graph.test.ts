@@ -30,10 +30,12 @@ import {
   recordRegistrations,
   registrationOf,
   registrations,
+  setPreview,
   waitsFor,
 } from "./registrations.ts";
 
 vi.mock("../../../components/program/progress.ts", () => ({ followRun: () => {} }));
+vi.mock("../../../components/program/report.ts", () => ({ reportPreview: () => {} }));
 
 const nodes = ["c1", "c2", "c3", "w1", "w2", "w3"].map((hostname, index) => ({
   hostname,
@@ -191,6 +193,21 @@ describe("the order", () => {
   test("apps wait for the control plane", () => {
     expectChain("bootstrap", "kubeconfig", "kubernetes (provider)", "web");
     expectChain("web", "kube-system/cilium", "web/site", "s");
+  });
+
+  test("is the same in a preview, which fails with --target otherwise", async () => {
+    const order = () =>
+      [...registrations.keys()]
+        .sort()
+        .map((later, _, all) => [later, all.filter((earlier) => waitsFor(later, earlier))]);
+    const inUpdate = order();
+    onTestFinished(() => {
+      setPreview(false);
+      return register();
+    });
+    setPreview(true);
+    await register();
+    expect(order()).toEqual(inUpdate);
   });
 
   test("the etcd bootstrap does not wait for workers", () => {

@@ -91,6 +91,11 @@ export function recordRegistrations(): void {
     });
 }
 
+/** Switches between a preview and an update. Unlike `setMocks`, it keeps recording. */
+export function setPreview(isPreview: boolean): void {
+  (settings as unknown as { _setIsDryRun(value: boolean): void })._setIsDryRun(isPreview);
+}
+
 export const registrationOf = (name: string) =>
   registrations.get(name) ??
   expect.unreachable(`${name} is not among ${[...registrations.keys()].join(", ")}`);
