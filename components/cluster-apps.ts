@@ -105,7 +105,8 @@ export class ClusterApps extends pulumi.ComponentResource {
     after: readonly pulumi.Resource[],
     { wait = false } = {},
   ): pulumi.Resource[] {
-    return manageObjects({ objects, wait }, { parent: this, dependsOn: after });
+    const { kubeconfig } = this.#args.access;
+    return manageObjects({ objects, wait, kubeconfig }, { parent: this, dependsOn: after });
   }
 
   /**

@@ -41,14 +41,27 @@ export class HelmRelease extends pulumi.ComponentResource {
     const { release, charts, observed } = args;
     // An imported release has the timeout 0, which stands for Helm's default.
     const { namespace, name, version, values, timeout = 0 } = release;
-    const isImportable = observed?.lifecycle === "managed" && observed.importable;
+    const { importable, failedRevision, hasStaleValues } =
+      observed?.lifecycle === "managed" ? observed : {};
+    const inputs = {
+      // Otherwise Helm reuses the previous values when none are declared.
+      resetValues: true,
+      // A refresh makes Pulumi forget a failure. A changed input makes it try again.
+      description: failedRevision ? `Upgrade after failed revision ${failedRevision}` : undefined,
+    };
+    // Neither input may cause an upgrade unless it is needed, for example after an import.
+    const ignoreChanges = [
+      ...(hasStaleValues ? [] : ["resetValues"]),
+      ...(failedRevision ? [] : ["description"]),
+    ];
     new Release(
       resourceName,
-      { namespace, name, chart: chartPath(charts, release), version, values, timeout },
+      { namespace, name, chart: chartPath(charts, release), version, values, timeout, ...inputs },
       {
         parent: this,
         retainOnDelete: true,
-        import: isImportable ? releaseKeyOf(release) : undefined,
+        ignoreChanges,
+        import: importable ? releaseKeyOf(release) : undefined,
         hooks: {
           beforeCreate: [preparationHook(resourceName, args, "create")],
           beforeUpdate: [preparationHook(resourceName, args, "update")],
@@ -86,9 +99,9 @@ export class HelmRelease extends pulumi.ComponentResource {
 
 /**
  * Returns a hook that refuses an unsafe install or upgrade, deletes the revisions that a killed run
- * left pending, and upgrades the CRDs. It does not run in a preview.
+ * left pending, upgrades the CRDs, and undoes a failed upgrade. It does not run in a preview.
  *
- * This is the only code outside a step that writes to the cluster. It has to run exactly when the
+ * Hooks are the only code outside a step that writes to the cluster. This has to run exactly when the
  * provider installs or upgrades the release, and only Pulumi's engine knows that: it also depends
  * on a refresh, an import or an earlier failure. A step would have to guess, and a wrong guess
  * would replace the CRDs of a release that stays as it is.

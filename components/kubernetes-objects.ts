@@ -1,6 +1,10 @@
 import * as pulumi from "@pulumi/pulumi";
-import type { KubernetesObject } from "../lib/config/apps/types.ts";
+import { identityOf, type KubernetesObject } from "../lib/config/apps/types.ts";
+import { connectApps } from "../lib/releases/connect.ts";
+import { keepUndeclaredFields } from "../lib/releases/field-managers.ts";
 import { isCrd } from "../lib/releases/objects.ts";
+import { awaitOutput } from "./program/await-output.ts";
+import { throwForPulumi } from "./program/log.ts";
 
 /** The arguments of {@link manageObjects}. */
 interface ObjectsArgs {
@@ -8,6 +12,7 @@ interface ObjectsArgs {
   readonly objects: readonly KubernetesObject[];
   /** Whether to wait until they are ready, which requires the CNI. */
   readonly wait: boolean;
+  readonly kubeconfig: pulumi.Input<string>;
 }
 
 /**
@@ -17,16 +22,19 @@ interface ObjectsArgs {
  * Otherwise a long kind would push Pulumi's Status column out of a terminal with 100 columns.
  */
 export function manageObjects(
-  { objects, wait }: ObjectsArgs,
+  { objects, wait, kubeconfig }: ObjectsArgs,
   { parent, dependsOn }: { parent: pulumi.Resource; dependsOn: readonly pulumi.Resource[] },
 ): pulumi.Resource[] {
   const definitions = objects
     .filter(isCrd)
-    .map((object) => new ApiObject(annotate(object, true), { parent, dependsOn: [...dependsOn] }));
+    .map(
+      (object) =>
+        new ApiObject(annotate(object, true), kubeconfig, { parent, dependsOn: [...dependsOn] }),
+    );
   const options = { parent, dependsOn: [...dependsOn, ...definitions] };
   const others = objects
     .filter((object) => !isCrd(object))
-    .map((object) => new ApiObject(annotate(object, wait), options));
+    .map((object) => new ApiObject(annotate(object, wait), kubeconfig, options));
   return [...definitions, ...others];
 }
 
@@ -40,6 +48,16 @@ function annotate(object: KubernetesObject, wait: boolean): KubernetesObject {
     ...object.metadata.annotations,
   };
   return { ...object, metadata: { ...object.metadata, annotations } };
+}
+
+/** Returns a hook that stops an update from deleting fields that the manifest never declared. */
+function keepFieldsHook(object: KubernetesObject, kubeconfig: pulumi.Input<string>) {
+  const keep = async () => {
+    const context = connectApps(await awaitOutput(pulumi.output(kubeconfig)));
+    const manager = object.metadata.annotations?.["pulumi.com/patchFieldManager"];
+    await keepUndeclaredFields(context, object, manager).catch(throwForPulumi);
+  };
+  return new pulumi.ResourceHook(`${identityOf(object)}-before-update`, keep, { onDryRun: false });
 }
 
 /** The fields that can hold an object's content, whether or not its manifest declares them. */
@@ -62,7 +80,11 @@ function secretOutputsOf(object: KubernetesObject): string[] {
  * provider's SDK would use.
  */
 class ApiObject extends pulumi.CustomResource {
-  constructor(object: KubernetesObject, options: pulumi.CustomResourceOptions) {
+  constructor(
+    object: KubernetesObject,
+    kubeconfig: pulumi.Input<string>,
+    options: pulumi.CustomResourceOptions,
+  ) {
     const group = object.apiVersion.includes("/") ? object.apiVersion : `core/${object.apiVersion}`;
     const secret = object.kind === "Secret" ? ["data", "stringData"] : [];
     const inputs = Object.entries(object).map(([key, value]) => [
@@ -73,6 +95,7 @@ class ApiObject extends pulumi.CustomResource {
     super(`kubernetes:${group}:${object.kind}`, name, Object.fromEntries(inputs), {
       ...options,
       retainOnDelete: true,
+      hooks: { beforeUpdate: [keepFieldsHook(object, kubeconfig)] },
       // Offline, the provider cannot tell that a kind is cluster-scoped, and plans a replacement.
       // A real change of the namespace changes the resource's name.
       ignoreChanges: ["metadata.namespace"],

@@ -78,7 +78,8 @@ function linkCommands(commands: string, kubernetesVersion: string): void {
   mkdirSync(commands, { recursive: true, mode: 0o700 });
   const targets = {
     talosctl: programOf(talosctl()),
-    helm: programOf(helmCli(), "helm"),
+    // Building Helm 4 as well would lengthen the first run, so it has to be supplied.
+    helm: process.env.LAB_HELM || programOf(helmCli(), "helm"),
     etcd: programOf(etcd()),
     etcdutl: programOf(etcd(), "etcdutl"),
     kubectl: programOf(kubernetes(kubernetesVersion), "kubectl"),

@@ -148,7 +148,8 @@ export function kubernetesVersions(): string[] {
 export function helmHelper(): Tool {
   const module = "tools/helm";
   const version = pinnedVersion(module, "helm.sh/helm/v3");
-  return { name: "helm", version, downloads: [], source: { module, packages: { helm: "." } } };
+  const name = "helm-release";
+  return { name, version, downloads: [], source: { module, packages: { [name]: "." } } };
 }
 
 /** The path of {@link helmHelper}. */

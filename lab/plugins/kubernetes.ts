@@ -1,8 +1,7 @@
 /**
  * The lab's offline replacement for Pulumi's Kubernetes plugin. It copies the official plugin's
- * behaviour, quirks included, with three exceptions: changing an immutable field fails instead of
- * replacing the object, an update does not take over the fields that kubectl set, and this plugin
- * exits when Pulumi's engine does.
+ * behaviour, quirks included, with two exceptions: changing an immutable field fails instead of
+ * replacing the object, and this plugin exits when Pulumi's engine does.
  *
  * @see https://github.com/pulumi/pulumi-kubernetes/tree/master/provider/pkg/provider
  */

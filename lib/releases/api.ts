@@ -43,6 +43,7 @@ export function waitForApi<T>(context: WaitContext, what: string, action: () => 
 export interface AppsContext extends ApiContext {
   readonly helm: {
     install(release: HelmInstall): Promise<void>;
+    rollBack(release: Pick<HelmInstall, "namespace" | "name">, revision: number): Promise<void>;
     readonly renderChart: typeof renderChart;
     readonly hasCrdFiles: typeof hasCrdFiles;
   };

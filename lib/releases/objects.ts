@@ -56,7 +56,11 @@ async function createObject(api: AppsApi, object: KubernetesObject): Promise<boo
   }
 }
 
-async function findCollection(api: ApiReader, { apiVersion, kind, metadata }: KubernetesObject) {
+/** Returns the API path of an object's collection, unless the cluster does not serve its kind. */
+export async function findCollection(
+  api: ApiReader,
+  { apiVersion, kind, metadata }: KubernetesObject,
+) {
   const base = apiVersion.includes("/") ? `/apis/${apiVersion}` : `/api/${apiVersion}`;
   const list = await api.find<ResourceList>(base);
   const resource = list?.resources.find((each) => each.kind === kind && !each.name.includes("/"));

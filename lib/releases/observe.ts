@@ -28,6 +28,10 @@ export type ObservedRelease =
       readonly lifecycle: "managed";
       /** The chart that runs, if the release is deployed and safe to import. */
       readonly importable?: { readonly name: string; readonly version: string };
+      /** The number of the newest revision, if it is phoebe's and has failed. */
+      readonly failedRevision?: number;
+      /** Set if the release runs with values although none are declared. */
+      readonly hasStaleValues?: true;
     }
   | {
       readonly lifecycle: "bootstrap" | "crds";
@@ -191,13 +195,21 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
   const revisions = await listRevisions(api, release);
   const warnings = statusWarnings(revisions);
   const deployed = revisions.find(isDeployed);
-  if (!deployed) return { key, observed: { lifecycle: "managed" }, warnings, refusals: [] };
+  const [newest] = revisions;
+  const hasFailed = newest?.status === "failed" && isPhoebeRevision(newest.metadata);
+  const state = {
+    lifecycle: "managed",
+    failedRevision: hasFailed ? newest.number : undefined,
+  } as const;
+  if (!deployed) return { key, observed: state, warnings, refusals: [] };
 
   const content = decodeRevision(deployed);
   const { name, version } = content.chart.metadata;
-  // phoebe's own revision has values that were once declared, unless none are: Helm then reuses
-  // those of the previous revision.
-  const wasDeclared = isPhoebeRevision(deployed.metadata) && Object.keys(release.values).length > 0;
+  const isEmpty = (values = {}) => Object.keys(values).length === 0;
+  const hasStaleValues = (isEmpty(release.values) && !isEmpty(content.config)) || undefined;
+  // phoebe's own revision has values that were once declared. If none are, Helm may have
+  // reused them from another revision.
+  const wasDeclared = isPhoebeRevision(deployed.metadata) && !hasStaleValues;
   const secrets = wasDeclared ? [] : findUndeclaredSecrets(content.config, release.values);
   const changes = podNetworkChanges(content, release.values);
   if (authorOf(deployed) === "helm-controller") warnings.push(fluxWarning(release, version));
@@ -206,7 +218,7 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
 
   const refusals = changes.filter(({ breaking }) => breaking).map(describeChange);
   const importable = secrets.length === 0 ? { name, version } : undefined;
-  return { key, observed: { lifecycle: "managed", importable }, warnings, refusals };
+  return { key, observed: { ...state, importable, hasStaleValues }, warnings, refusals };
 }
 
 function authorOf({ metadata }: Revision): string {

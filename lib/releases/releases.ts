@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import type { HelmInstall } from "../clients/helm/install.ts";
 import { UserError } from "../util/errors.ts";
 import { type AppsApi, type AppsContext, type BootstrapRelease, waitForApi } from "./api.ts";
@@ -71,7 +72,31 @@ async function clearPendingRevisions(api: AppsApi, release: ReleaseRef): Promise
 }
 
 /** A release that Pulumi's Kubernetes provider installs and upgrades. */
-type ManagedRelease = Pick<HelmInstall, "namespace" | "name" | "chart" | "values">;
+type ManagedRelease = Pick<HelmInstall, "namespace" | "name" | "chart" | "values"> & {
+  readonly version: string;
+};
+
+/**
+ * Undoes phoebe's failed upgrade before another one. Helm computes an upgrade from the last deployed
+ * revision, so the fields and objects that only the failed one added would stay forever.
+ */
+async function undoFailedUpgrade(
+  { helm }: AppsContext,
+  release: ManagedRelease,
+  revisions: readonly Revision[],
+): Promise<void> {
+  const [newest] = revisions;
+  const deployed = revisions.find(isDeployed);
+  if (!deployed || newest?.status !== "failed" || !isPhoebeRevision(newest.metadata)) return;
+
+  const { chart, config = {} } = decodeRevision(newest);
+  const failedVersion = chart.metadata.version;
+  const isRetry = failedVersion === release.version && isDeepStrictEqual(config, release.values);
+  // The newer chart may have migrated data, so only the user can decide to go back.
+  const deployedVersion = decodeRevision(deployed).chart.metadata.version;
+  const isUnwantedDowngrade = ![failedVersion, release.version].includes(deployedVersion);
+  if (!isRetry && !isUnwantedDowngrade) await helm.rollBack(release, deployed.number);
+}
 
 /**
  * Throws if the new values would break Cilium's pod network. The plan checks this too, but the
@@ -106,5 +131,7 @@ export async function prepareManagedRelease(
   }
   assertPodNetworkKept(release, revisions);
   await waitForApi(context, waitDescription, () => clearPendingRevisions(api, release));
-  if (operation === "update") await upgradeCrds(context, release);
+  if (operation === "create") return;
+  await upgradeCrds(context, release);
+  await undoFailedUpgrade(context, release, revisions);
 }

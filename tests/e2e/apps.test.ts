@@ -10,6 +10,7 @@ import { Lab, nodes, step } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
 import { adoptApps, filesToAdopt } from "./scenarios/adopt-apps.ts";
 import { installBootstrapRelease } from "./scenarios/bootstrap-release.ts";
+import { changeApps } from "./scenarios/change-apps.ts";
 
 const manifest = (kind: string, name: string, fields = "", apiVersion = "v1") =>
   `apiVersion: ${apiVersion}\nkind: ${kind}\nmetadata: { name: ${name} }\n${fields}`;
@@ -169,6 +170,7 @@ test("manifests and releases are updated, retained and adopted", async () => {
     expect(await helmRevisions()).toBe(before);
   });
 
+  await changeApps(lab);
   await installBootstrapRelease(lab);
   await adoptApps(lab);
 });

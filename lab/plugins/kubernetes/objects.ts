@@ -48,6 +48,7 @@ export async function previewObject(api: Kubernetes, change: Change): Promise<Va
 export async function applyObject(api: Kubernetes, change: Change) {
   const { inputs } = change;
   const manager = fieldManagerOf(change);
+  if (change.oldOutputs) await takeOverFields(api, inputs, manager);
   const applied = await retryWhileNotFound(() => serverSideApply(api, change, manager));
   const skipAwait = pulumiAnnotationOf(inputs, "skipAwait") === "true";
   const live = skipAwait ? applied : await awaitReady(api, applied);
@@ -112,6 +113,31 @@ async function serverSideApply(
     body: inputs,
     timeout: 30_000,
   });
+}
+
+/**
+ * Gives the fields that kubectl set to `manager`, whose next apply deletes the undeclared ones. The
+ * official plugin does so in an update, but not in its preview (`fixCSAFieldManagers`).
+ */
+async function takeOverFields(api: Kubernetes, inputs: Values, manager: string) {
+  const path = await pathOf(api, inputs);
+  const entries: Values[] = (await api.find<Values>(path))?.metadata.managedFields ?? [];
+  const taken = entries.filter(
+    (entry) =>
+      !entry.subresource &&
+      (entry.manager === manager || /^(kubectl|before-first-apply)/.test(entry.manager)),
+  );
+  if (taken.every((entry) => entry.manager === manager)) return;
+
+  const union = (a: Values = {}, b: Values = {}): Values =>
+    Object.fromEntries(Object.keys({ ...a, ...b }).map((key) => [key, union(a[key], b[key])]));
+  const fieldsV1 = taken.reduce((all, entry) => union(all, entry.fieldsV1), {});
+  const managedFields = [
+    ...entries.filter((entry) => !taken.includes(entry)),
+    { ...taken[0], manager, operation: "Apply", fieldsV1 },
+  ];
+  const body = { metadata: { managedFields } };
+  await api.request(path, { method: "PATCH", patchType: "merge-patch+json", body });
 }
 
 /** Retries for a minute, because the same run may be creating the object's CRD or namespace. */

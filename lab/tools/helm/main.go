@@ -28,6 +28,7 @@ type request struct {
 	Values          map[string]any
 	Timeout         int  // in seconds; 0 means Helm's default of five minutes
 	Update          bool // upgrade an existing release instead of installing one
+	ResetValues     bool // without it, an upgrade with no values reuses the previous ones
 }
 
 func run() error {
@@ -54,6 +55,7 @@ func run() error {
 	if release.Update {
 		upgrade := action.NewUpgrade(configuration)
 		upgrade.Namespace, upgrade.Wait, upgrade.Timeout = release.Namespace, true, timeout
+		upgrade.ResetValues = release.ResetValues
 		_, err = upgrade.Run(release.Name, chart, release.Values)
 
 		return err

@@ -44,25 +44,41 @@ export class Helm {
 
   /** Installs a release and waits until it is ready. Helm refuses if the release exists. */
   async install(release: HelmInstall): Promise<void> {
-    const folder = mkdtempSync(join(tmpdir(), "phoebe-helm-"));
-    const kubeconfig = join(folder, "kubeconfig");
     const flags = [
-      `--namespace=${release.namespace}`,
-      `--kubeconfig=${kubeconfig}`,
       `--timeout=${release.timeoutSeconds}s`,
       "--values=-",
       ...flagsOf(release.options),
+      ...(await clientSideFlags()),
       ...Object.entries(release.labels).map(([key, value]) => `--labels=${key}=${value}`),
     ];
+    await this.#run(release.namespace, ["install", release.name, release.chart, ...flags], {
+      inputs: [JSON.stringify(release.values)],
+      // Helm applies its timeout separately to the hooks before and after the install.
+      timeout: 3 * release.timeoutSeconds + 60,
+    });
+  }
+
+  /** Restores the objects of an earlier revision. It runs no hooks, and does not wait. */
+  async rollBack(release: Pick<HelmInstall, "namespace" | "name">, revision: number) {
+    const flags = ["--no-hooks", "--history-max=0", ...(await clientSideFlags())];
+    const args = ["rollback", release.name, String(revision), ...flags];
+    await this.#run(release.namespace, args, { timeout: 300 });
+  }
+
+  async #run(namespace: string, args: string[], options: { inputs?: string[]; timeout: number }) {
+    const folder = mkdtempSync(join(tmpdir(), "phoebe-helm-"));
+    const kubeconfig = join(folder, "kubeconfig");
     try {
       writeFileSync(kubeconfig, this.#kubeconfig(), { mode: 0o600 });
-      await runProgram("helm", ["install", release.name, release.chart, ...flags], {
-        inputs: [JSON.stringify(release.values)],
-        env: this.#environment(),
-        signal: this.#signal,
-        // Helm applies its timeout separately to the hooks before and after the install.
-        timeout: 3 * release.timeoutSeconds + 60,
-      });
+      await runProgram(
+        "helm",
+        [...args, `--namespace=${namespace}`, `--kubeconfig=${kubeconfig}`],
+        {
+          ...options,
+          env: this.#environment(),
+          signal: this.#signal,
+        },
+      );
     } finally {
       rmSync(folder, { recursive: true, force: true });
     }
@@ -99,6 +115,15 @@ export class Helm {
     const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith("HELM_"));
     return { ...Object.fromEntries(inherited), [credentialVariable]: JSON.stringify(credential) };
   }
+}
+
+/**
+ * Turns off Helm 4's server-side apply. With it, the field manager `helm` would remain an owner of
+ * every field after Flux's takeover, so Flux could never remove one. Helm 3 has no such flag.
+ */
+async function clientSideFlags(): Promise<string[]> {
+  const version = await runProgram("helm", ["version", "--short"]);
+  return /^v?3\./.test(version.trim()) ? [] : ["--server-side=false"];
 }
 
 function flagsOf(options: InstallOptions = {}): string[] {

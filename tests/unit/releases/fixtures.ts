@@ -20,7 +20,8 @@ export const declaredRelease = (overrides: Partial<Release> = {}): Release => ({
 });
 
 /** The chart in every Helm revision, with Cilium's default values. */
-const chart = {
+/** The chart of every revision. */
+export const chart = {
   metadata: { name: "cilium", version: "2.0.0" },
   values: {
     ipv6: { enabled: false },
@@ -96,7 +97,7 @@ export function fakeClients(
   };
   return {
     api: api as typeof api & AppsApi,
-    helm: { install: vi.fn(), renderChart: vi.fn(), hasCrdFiles: vi.fn() },
+    helm: { install: vi.fn(), rollBack: vi.fn(), renderChart: vi.fn(), hasCrdFiles: vi.fn() },
     fetchChart: vi.fn(async () => "a.tgz"),
     clock: { now: () => now, sleep },
     cluster: { nodeTimeoutSeconds: 60 },

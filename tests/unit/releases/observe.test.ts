@@ -90,7 +90,7 @@ test("a release with undeclared secrets is not imported, and they are not shown"
   const { releases, warnings } = await observe([
     revision(1, "deployed", { config: { password: "hunter2" } }),
   ]);
-  expect(releases.get("system/app")).toEqual({ lifecycle: "managed" });
+  expect(releases.get("system/app")).toEqual({ lifecycle: "managed", hasStaleValues: true });
   expect(warnings.join()).toContain("password");
   expect(warnings.join()).not.toContain("hunter2");
 });
@@ -105,7 +105,7 @@ test("editing the values of a release that Pulumi deployed gives no warning", as
 test("values that Helm may have reused in Pulumi's revision are not imported", async () => {
   const deployed = revision(2, "deployed", { ...byProvider, config: { url: "hunter2" } });
   const { releases } = await observe([deployed], { values: {} });
-  expect(releases.get("system/app")).toEqual({ lifecycle: "managed" });
+  expect(releases.get("system/app")).toEqual({ lifecycle: "managed", hasStaleValues: true });
 });
 
 test("the repository index lists a chart only if its declared version is deployed", async () => {

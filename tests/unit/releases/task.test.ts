@@ -10,6 +10,7 @@ import {
   byFlux,
   byInstallStep,
   byProvider,
+  chart,
   declaredRelease,
   fakeClients,
   httpError,
@@ -140,25 +141,38 @@ describe("an object of a bootstrap release", () => {
 });
 
 describe("a managed release", () => {
+  const managed = { ...release, version: chart.metadata.version };
+
+  test.each([
+    ["a revert", byProvider, {}, [[expect.anything(), 1]]],
+    ["a retry", byProvider, { bad: 1 }, []],
+    ["Flux's failure", byFlux, {}, []],
+  ])("is rolled back after a failed upgrade only if needed: %s", async (_, by, values, calls) => {
+    const failed = revision(2, "failed", { ...by, config: { bad: 1 } });
+    const clients = fakeClients([revision(1, "deployed", byProvider), failed]);
+    await prepareManagedRelease(clients, { ...managed, values }, "update");
+    expect(clients.helm.rollBack.mock.calls).toEqual(calls);
+  });
+
   test("has only Pulumi's own pending revisions deleted before an update", async () => {
     const clients = fakeClients([
       revision(1, "deployed", byProvider),
       revision(2, "pending-upgrade", byProvider),
       revision(3, "pending-upgrade", byFlux),
     ]);
-    await prepareManagedRelease(clients, release, "update");
+    await prepareManagedRelease(clients, managed, "update");
     expect(clients.api.request.mock.calls).toEqual([deletionOf(2)]);
   });
 
   test("can be created after a killed install", async () => {
     const clients = fakeClients([revision(1, "pending-install", byProvider)]);
-    await prepareManagedRelease(clients, release, "create");
+    await prepareManagedRelease(clients, managed, "create");
     expect(clients.api.request.mock.calls).toEqual([deletionOf(1)]);
   });
 
   test("is not created over a deployed release", async () => {
     const clients = fakeClients([revision(1, "deployed")]);
-    await expect(prepareManagedRelease(clients, release, "create")).rejects.toThrow(
+    await expect(prepareManagedRelease(clients, managed, "create")).rejects.toThrow(
       "already installed",
     );
   });

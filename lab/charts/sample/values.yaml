@@ -1,0 +1,3 @@
+data:
+  fixed: "1"
+neverReady: false

@@ -1,0 +1,71 @@
+/**
+ * Before an update, Pulumi's Kubernetes provider takes over the fields of certain field managers,
+ * and so deletes those that the manifest lacks. Its preview does not show that.
+ *
+ * @see `fixCSAFieldManagers` in https://github.com/pulumi/pulumi-kubernetes/blob/master/provider/pkg/await/await.go
+ */
+import { identityOf, type KubernetesObject } from "../config/apps/types.ts";
+import { RetryableError } from "../util/errors.ts";
+import { type ApiContext, statusOf, waitForApi } from "./api.ts";
+import { findCollection } from "./objects.ts";
+
+/** A set of fields in Kubernetes' `FieldsV1` format. */
+interface Fields {
+  readonly [key: string]: Fields;
+}
+
+interface LiveObject {
+  readonly metadata: {
+    readonly resourceVersion: string;
+    readonly managedFields?: { manager: string; subresource?: string; fieldsV1?: Fields }[];
+  };
+}
+
+const takenOver = /^(kubectl|before-first-apply|pulumi-(resource-)?kubernetes)/;
+
+/**
+ * Renames the field managers that the provider would take over. They give up the fields that
+ * `ownManager` also has, so that removing one of those from the manifest still deletes it.
+ */
+export function keepUndeclaredFields(
+  context: ApiContext,
+  object: KubernetesObject,
+  ownManager: string | undefined,
+): Promise<void> {
+  return waitForApi(context, `the field managers of ${identityOf(object)}`, async () => {
+    const collection = await findCollection(context.api, object);
+    if (!collection) throw new RetryableError(`the cluster does not serve ${object.apiVersion}`);
+    const path = `${collection}/${object.metadata.name}`;
+    const live = await context.api.find<LiveObject>(path);
+    const { managedFields: entries = [], resourceVersion } = live?.metadata ?? {};
+    const own = entries.find(({ manager }) => manager === ownManager);
+    const atRisk = entries.filter(
+      (entry) => entry !== own && !entry.subresource && takenOver.test(entry.manager),
+    );
+    if (atRisk.length === 0) return;
+
+    const managedFields = entries.map((entry) => {
+      if (!atRisk.includes(entry)) return entry;
+      // Names must be unique, and kubectl may have written to the object again.
+      const manager = `kept-${resourceVersion}-${entry.manager}`;
+      return { ...entry, manager, fieldsV1: subtract(entry.fieldsV1, own?.fieldsV1) };
+    });
+    const patch = context.api.request(path, {
+      method: "PATCH",
+      patchType: "merge-patch+json",
+      body: { metadata: { resourceVersion, managedFields } },
+    });
+    await patch.catch((error) => {
+      throw statusOf(error) === 409 ? new RetryableError("the object has just changed") : error;
+    });
+  });
+}
+
+function subtract(fields: Fields = {}, removed: Fields = {}): Fields {
+  const entries = Object.entries(fields).flatMap(([key, children]) => {
+    if (!removed[key]) return [[key, children]];
+    const rest = subtract(children, removed[key]);
+    return Object.keys(rest).length > 0 ? [[key, rest]] : [];
+  });
+  return Object.fromEntries(entries);
+}
