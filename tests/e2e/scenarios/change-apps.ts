@@ -15,7 +15,7 @@ export async function changeApps(lab: Lab): Promise<void> {
       JSON.stringify({ apiVersion: "v1", kind: "ConfigMap", metadata, data }),
     );
   const release = "repository: https://charts.example.com\nchart: sample\nversion: 1.0.0\n";
-  lab.write(`${folder}/release.yaml`, `${release}timeout: 3\n`);
+  lab.write(`${folder}/release.yaml`, `${release}lifecycle: managed\ntimeout: 3\n`);
   lab.write(`${folder}/values.yaml`, "data: { a: '1' }\n");
   declare({ dropped: "1", changed: "1" });
   await lab.configure({}); // Makes the lab provide the chart.
