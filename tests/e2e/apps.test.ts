@@ -170,7 +170,7 @@ test("manifests and releases are updated, retained and adopted", async () => {
     expect(await helmRevisions()).toBe(before);
   });
 
-  await changeApps(lab);
   await installBootstrapRelease(lab);
+  await changeApps(lab);
   await adoptApps(lab);
 });
