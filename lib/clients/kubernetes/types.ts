@@ -46,6 +46,13 @@ export interface Pod {
   readonly spec: {
     readonly nodeName?: string;
     readonly nodeSelector?: Record<string, string>;
+    readonly affinity?: {
+      readonly nodeAffinity?: {
+        readonly requiredDuringSchedulingIgnoredDuringExecution?: {
+          readonly nodeSelectorTerms: { matchFields?: { operator: string; values?: string[] }[] }[];
+        };
+      };
+    };
     readonly containers: { readonly name: string; readonly image: string }[];
   };
   readonly status: {

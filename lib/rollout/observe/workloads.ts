@@ -32,6 +32,7 @@ interface Controller {
     readonly updatedReplicas?: number;
     readonly desiredNumberScheduled?: number;
     readonly currentNumberScheduled?: number;
+    readonly numberMisscheduled?: number;
     readonly updatedNumberScheduled?: number;
   };
 }
@@ -82,25 +83,33 @@ export function workloadsIn(
   now: number,
 ): Workload[] {
   const podsByOwner = Map.groupBy(pods, ownerOf);
-  const isElsewhere = ({ spec }: Pod) =>
-    !!spec.nodeName && !hostnames.has(hostnameOf(spec.nodeName));
+  const isElsewhere = (pod: Pod) => {
+    const hostname = placeOf(pod);
+    return hostname !== undefined && !hostnames.has(hostname);
+  };
   const isAvailable = (pod: Pod) =>
     isPodReady(pod) && !pod.metadata.deletionTimestamp && !isBetweenCrashes(pod, now);
 
   const workloads = controllers.map(({ kind, object }): Workload => {
-    const { metadata, spec, status } = object;
+    const { metadata, spec } = object;
     const name = `${metadata.namespace}/${metadata.name}`;
-    const own = podsByOwner.get(`${kind}/${name}`) ?? [];
-    const missing = own.filter((pod) => !isAvailable(pod) && !isElsewhere(pod));
-    const desired = (kind === "DaemonSet" ? status?.desiredNumberScheduled : spec.replicas) ?? 0;
+    // A Deployment replaces a terminating pod at once. On a node that is down, the old one remains.
+    const own = (podsByOwner.get(`${kind}/${name}`) ?? []).filter(
+      (pod) => !(kind === "Deployment" && pod.metadata.deletionTimestamp && isElsewhere(pod)),
+    );
+    const here = own.filter((pod) => !isElsewhere(pod));
+    const missing = here.filter((pod) => !isAvailable(pod));
+    const stranded = own.filter((pod) => isElsewhere(pod) && !isAvailable(pod));
+    const desired = kind === "DaemonSet" ? daemonCountOf(object) : (spec.replicas ?? 0);
     return {
       kind,
       name,
       revision: digestOf([metadata.uid, spec.template]),
       desired,
       unavailable: Math.max(0, desired - (own.length - missing.length)),
-      failsOn: missing.flatMap(({ spec }) => (spec.nodeName ? hostnameOf(spec.nodeName) : [])),
-      isUnstable: isBeingUpdated(object) || own.some((pod) => hasCrashedRecently(pod, now)),
+      failsOn: missing.flatMap((pod) => placeOf(pod) ?? []),
+      isUnstable:
+        isBeingUpdated(object, stranded.length) || here.some((pod) => hasCrashedRecently(pod, now)),
       cause: missing[0] ? describePod(missing[0]) : "",
     };
   });
@@ -135,10 +144,33 @@ function ownerOf({ metadata: { namespace, labels, ownerReferences = [] } }: Pod)
     : `${kind}/${namespace}/${name}`;
 }
 
-function isBeingUpdated({ metadata, status = {} }: Controller): boolean {
+/**
+ * The hostname of a pod's node. A pending pod has one if it can run nowhere else, like that of a
+ * DaemonSet or of a Ceph OSD.
+ */
+function placeOf({ spec: { nodeName, nodeSelector, affinity } }: Pod): string | undefined {
+  const required = affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution;
+  const [term, ...alternatives] = required?.nodeSelectorTerms ?? [];
+  // The only field that a term can match is the Node's name, with exactly one value.
+  const named = alternatives.length === 0 ? term?.matchFields?.[0] : undefined;
+  const name =
+    nodeName ||
+    nodeSelector?.["kubernetes.io/hostname"] ||
+    (named?.operator === "In" ? named.values?.[0] : undefined);
+  return name && hostnameOf(name);
+}
+
+/** Kubernetes counts a pod as misscheduled once its node has a taint, such as `not-ready`. */
+const daemonCountOf = ({ status }: Controller) =>
+  (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
+
+/** @param stranded - How many pods are down on nodes outside the rollout, and may never be updated. */
+function isBeingUpdated({ metadata, status = {} }: Controller, stranded: number): boolean {
   const current = status.replicas ?? status.currentNumberScheduled ?? 0;
   const updated = status.updatedReplicas ?? status.updatedNumberScheduled ?? 0;
-  return updated < current || (status.observedGeneration ?? 0) < (metadata.generation ?? 0);
+  return (
+    updated + stranded < current || (status.observedGeneration ?? 0) < (metadata.generation ?? 0)
+  );
 }
 
 /**

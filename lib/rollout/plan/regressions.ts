@@ -171,10 +171,18 @@ export function toleranceOf(
     withoutAccepted(worseThan(known, [fault]), options.acceptRegressions).length === 0;
 }
 
-/** Removes the essential faults that have cleared, so that their return is a regression. */
+/**
+ * Removes the essential faults that have cleared, so that their return is a regression. A service
+ * that runs between two crashes has not recovered, and neither has a node that does not answer.
+ */
 export function forgetRepaired(baseline: Baseline, health: ClusterHealth): Baseline {
-  const current = severitiesOf(health.faults);
-  const faults = baseline.faults.filter((fault) => !isEssential(fault) || keyOf(fault) in current);
+  const current = health.faults.filter(isEssential);
+  const mayRemain = ({ subject: { name, part } }: KnownFault) =>
+    current.some(
+      ({ subject, type }) =>
+        subject.name === name && (subject.part === part || type === "Reachable"),
+    );
+  const faults = baseline.faults.filter((fault) => !isEssential(fault) || mayRemain(fault));
   return { ...baseline, faults };
 }
 

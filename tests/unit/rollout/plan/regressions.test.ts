@@ -3,12 +3,19 @@ import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
 import { type Baseline, writeBaseline } from "../../../../lib/rollout/observe/baseline.ts";
 import type { ClusterHealth } from "../../../../lib/rollout/observe/cluster-health.ts";
-import { type Condition, condition, nodeSubject } from "../../../../lib/rollout/observe/health.ts";
+import {
+  type Condition,
+  condition,
+  nodeSubject,
+  requestFailed,
+} from "../../../../lib/rollout/observe/health.ts";
 import { listWorkloads, type WorkloadObjects } from "../../../../lib/rollout/observe/workloads.ts";
+import { judgeAdmission } from "../../../../lib/rollout/plan/admission.ts";
 import {
   acceptAdvice,
   baselineFor,
   findRegressions,
+  forgetRepaired,
   severitiesOf,
 } from "../../../../lib/rollout/plan/regressions.ts";
 
@@ -20,12 +27,16 @@ interface PodState {
   readonly on?: string;
   readonly ready?: boolean;
   readonly container?: ContainerStatus;
+  readonly isTerminating?: boolean;
+  /** Replaces `on`, for a pod that is not scheduled. */
+  readonly pending?: Partial<Pod["spec"]>;
 }
 interface App {
   readonly kind?: Kind;
   readonly name?: string;
   readonly desired?: number;
   readonly image?: string;
+  readonly generation?: number;
   readonly status?: object;
   readonly pods: readonly PodState[];
 }
@@ -39,10 +50,10 @@ function objectsOf(apps: readonly App[]): WorkloadObjects {
   }));
   return {
     apiServices: [],
-    controllers: complete.map(({ kind, name, desired, image, status }) => ({
+    controllers: complete.map(({ kind, name, desired, image, generation, status }) => ({
       kind,
       object: {
-        metadata: { name, namespace: "apps", uid: name },
+        metadata: { name, namespace: "apps", uid: name, generation },
         spec: { replicas: desired, template: { image } },
         status: { desiredNumberScheduled: desired, ...status },
       },
@@ -54,7 +65,7 @@ function objectsOf(apps: readonly App[]): WorkloadObjects {
 function podOf(
   kind: Kind,
   name: string,
-  { on = "w1", ready = true, container = {} }: PodState,
+  { on = "w1", ready = true, container = {}, isTerminating, pending }: PodState,
 ): Pod {
   const owner =
     kind === "Deployment" ? { kind: "ReplicaSet", name: `${name}-7d4b` } : { kind, name };
@@ -64,8 +75,9 @@ function podOf(
       namespace: "apps",
       labels: { "pod-template-hash": "7d4b" },
       ownerReferences: [{ ...owner, controller: true }],
+      deletionTimestamp: isTerminating ? ago(1000) : undefined,
     },
-    spec: { nodeName: on, containers: [] },
+    spec: { ...(pending ?? { nodeName: on }), containers: [] },
     status: {
       conditions: [{ type: "Ready", status: ready ? "True" : "False" }],
       containerStatuses: [container],
@@ -100,6 +112,7 @@ const exited = (reason: string, ran: number, secondsAgo: number): PodState => ({
 test.each<[string, boolean, App, App]>([
   ["loses a pod", true, { pods: [up, up] }, { pods: [up, down] }],
   ["has a pod less than it wants", true, { pods: [up] }, { desired: 1, pods: [] }],
+  ["has a pod that stays terminating", true, { pods: [up] }, { pods: [{ isTerminating: true }] }],
   ["lacked as many before", false, { pods: [up, down] }, { pods: [down, up] }],
   ["lacks more than before", true, { pods: [up, down] }, { pods: [down, down] }],
   ["was updated", false, { pods: [up] }, { image: "new", pods: [down] }],
@@ -108,6 +121,12 @@ test.each<[string, boolean, App, App]>([
     "was being updated",
     false,
     { status: { replicas: 2, updatedReplicas: 1 }, pods: [up] },
+    { pods: [down] },
+  ],
+  [
+    "had an update that had not begun",
+    false,
+    { generation: 2, status: { observedGeneration: 1 }, pods: [up] },
     { pods: [down] },
   ],
   ["has new replicas that do not fit", false, { pods: [up] }, { pods: [up, down, down] }],
@@ -156,6 +175,56 @@ test.each<[string, boolean, App, App]>([
   expect(regressions.length > 0).toBe(expected);
 });
 
+describe("beside a node that is paused or joining", () => {
+  const regresses = (before: App, after: App) =>
+    compare({ workloads: objectsOf([before]) }, { workloads: objectsOf([after]) }).length > 0;
+  const stranded = { on: "w9", ready: false };
+
+  test.each<[string, Omit<App, "pods">, PodState]>([
+    ["that Kubernetes has replaced", { desired: 1 }, { ...stranded, isTerminating: true }],
+    [
+      "that its DaemonSet no longer wants, because the node is tainted",
+      { kind: "DaemonSet", desired: 1, status: { numberMisscheduled: 1 } },
+      stranded,
+    ],
+    ["that is crash-looping", { kind: "DaemonSet" }, { ...exited("Error", 5, 100), ...stranded }],
+    [
+      "that keeps an update from finishing",
+      { kind: "DaemonSet", status: { currentNumberScheduled: 2, updatedNumberScheduled: 1 } },
+      stranded,
+    ],
+  ])("a pod there %s hides no failure elsewhere", (_, app, pod) => {
+    expect(regresses({ ...app, pods: [up, pod] }, { ...app, pods: [up, pod] })).toBe(false);
+    expect(regresses({ ...app, pods: [up, pod] }, { ...app, pods: [down, pod] })).toBe(true);
+  });
+
+  test("a StatefulSet's pod that stays terminating there is no regression", () => {
+    const pods = [{ ...stranded, isTerminating: true }];
+    const kind = "StatefulSet";
+    expect(regresses({ kind, pods: [up] }, { kind, pods })).toBe(false);
+  });
+
+  test.each<[string, (name: string) => Partial<Pod["spec"]>]>([
+    ["its hostname", (name) => ({ nodeSelector: { "kubernetes.io/hostname": name } })],
+    [
+      "the affinity of a DaemonSet's pod",
+      (name) => ({
+        affinity: {
+          nodeAffinity: {
+            requiredDuringSchedulingIgnoredDuringExecution: {
+              nodeSelectorTerms: [{ matchFields: [{ operator: "In", values: [name] }] }],
+            },
+          },
+        },
+      }),
+    ],
+  ])("a pending pod that is bound to it by %s is no regression", (_, boundTo) => {
+    const waitingFor = (name: string) => ({ pods: [{ ready: false, pending: boundTo(name) }] });
+    expect(regresses({ pods: [up] }, waitingFor("w9"))).toBe(false);
+    expect(regresses({ pods: [up] }, waitingFor("w1"))).toBe(true);
+  });
+});
+
 test("an APIService that becomes unavailable is a regression, with Kubernetes's reason", () => {
   const withService = (status: string) => {
     const conditions = [{ type: "Available", status, message: "no endpoints" }];
@@ -191,6 +260,21 @@ test.each<[string, boolean, Condition[], Condition]>([
   expect(compare({ faults: before }, { faults: [after] }).length > 0).toBe(expected);
 });
 
+describe("a broken kubelet stays in the baseline", () => {
+  const running = fault("w1", "kubelet");
+  const healthy = fault("w1", "kubelet", { type: "ServiceHealthy" });
+  const unreachable = condition(nodeSubject({ hostname: "w1" }), "Reachable", requestFailed(""));
+  const keptAfter = (faults: Condition[]) =>
+    forgetRepaired(
+      baselineFor(undefined, healthOf({ faults: [running, healthy] })),
+      healthOf({ faults }),
+    ).faults;
+
+  test("while its node does not answer", () => expect(keptAfter([unreachable])).toHaveLength(2));
+  test("while it runs between two crashes", () => expect(keptAfter([healthy])).toHaveLength(2));
+  test("until it works", () => expect(keptAfter([ups])).toEqual([]));
+});
+
 test("the faults of a node that has joined since are left to the ready step", () => {
   expect(compare({ members: ["w2"] }, { faults: [ups] })).toEqual([]);
 });
@@ -203,6 +287,17 @@ test("between an upgrade and its config, an extension may wait, but the kubelet 
   const baseline = { ...baselineFor(undefined, healthOf({})), awaitingConfig: ["w1"] };
   const kubelet = fault("w1", "kubelet");
   expect(findRegressions(baseline, healthOf({ faults: [ups, kubelet] }))).toEqual([kubelet]);
+});
+
+test("a change of several nodes is no repair, even if the first is broken", () => {
+  const baseline = baselineFor(undefined, healthOf({}));
+  const health = healthOf({ faults: [fault("w1", "kubelet")] });
+  const batch = { id: "", runId: "", revisions: {} };
+  const judge = (...hostnames: string[]) => {
+    const nodes = hostnames.map((hostname) => ({ hostname, address: "", role: "worker" as const }));
+    return judgeAdmission(baseline, health, { nodes, batch, precedesStorageGate: false }, []).type;
+  };
+  expect([judge("w1"), judge("w1", "w2")]).toEqual(["repair", "waiting"]);
 });
 
 describe("after an hour without a change", () => {
