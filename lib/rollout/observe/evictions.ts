@@ -129,14 +129,14 @@ export function describeObstacle(obstacle: EvictionObstacle): string {
 /**
  * Whether another Node's taints let it run the pods of a drained one. A Node that is NotReady or
  * cordoned counts too: otherwise the last working one would reboot past its disruption budgets.
+ * Taints that begin with `node.` report such a state, like `node.kubernetes.io/unreachable` and
+ * `node.cilium.io/agent-not-ready`.
  */
 export function canAcceptPods(other: KubernetesNode, drained: KubernetesNode): boolean {
   const taintsOf = ({ spec }: KubernetesNode) =>
     (spec.taints ?? []).filter(({ effect }) => effect !== "PreferNoSchedule").map(({ key }) => key);
   return (
     other !== drained &&
-    taintsOf(other).every(
-      (key) => key.startsWith("node.kubernetes.io/") || taintsOf(drained).includes(key),
-    )
+    taintsOf(other).every((key) => key.startsWith("node.") || taintsOf(drained).includes(key))
   );
 }
