@@ -131,6 +131,7 @@ function describeDegraded(
     {
       type: "RebuildsFinished",
       reason: "Rebuilding",
+      count: healing.length,
       message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`,
       waitPolicy: "until-timeout",
     },
