@@ -124,7 +124,7 @@ export async function changeNode(
     earlier: readonly KnownFault[],
   ) => Promise<NotApplied | undefined>,
 ): Promise<void> {
-  const { node, peers, runId } = target;
+  const { node, peers, runId, wasUnverified } = target;
   const scope = skipScopeOf(node, target.observedNode, target.api);
   // A worker's reboot after a restore is part of that repair, although the worker looks healthy.
   const skipScope = { ...scope, isRepair: scope.isRepair || request.disruption === "resync" };
@@ -162,7 +162,17 @@ export async function changeNode(
   if (gating !== "ungated")
     return withGates(
       context,
-      { ...request, node, skipScope, peers, runId, rollout, assertUnchanged, cleanUp },
+      {
+        ...request,
+        node,
+        skipScope,
+        peers,
+        runId,
+        rollout,
+        wasUnverified,
+        assertUnchanged,
+        cleanUp,
+      },
       run,
     );
   await run(() => waitFor(context, nameOf(node), assertUnchanged)).catch(async (error) => {

@@ -64,6 +64,8 @@ export interface GateRequest {
   readonly newVersion?: string;
   /** Whether the node reboots, which stops its etcd member temporarily. */
   readonly reboots?: boolean;
+  /** Whether the node was unverified before this change, which marks it as such too. */
+  readonly wasUnverified?: boolean;
   /** Throws a `StalePlanError` if the node has changed since it was planned. */
   readonly assertUnchanged?: () => Promise<void>;
   /** For a wipe: throws if it would destroy data that the user has not named. */
@@ -299,6 +301,7 @@ function checksFor(
           runId,
           reboots: request.reboots || disruption === "reset",
           baseline: facts.baseline,
+          wasUnverified: request.wasUnverified,
         }),
     },
     facts.peerBootIds !== undefined && {

@@ -42,6 +42,8 @@ interface Scope {
   /** Whether the disruption takes the node's pods away. */
   readonly reboots?: boolean;
   readonly baseline?: Baseline;
+  /** Whether an earlier change had left `node` unverified. The default is what its Node says. */
+  readonly wasUnverified?: boolean;
 }
 
 /**
@@ -52,7 +54,7 @@ interface Scope {
  */
 export async function assertNotHalted(
   context: ReadContext,
-  { node, peers, runId, reboots, baseline }: Scope,
+  { node, peers, runId, reboots, baseline, wasUnverified }: Scope,
 ): Promise<void> {
   const api = await anyApiServer(context);
   const kubeNodes = await listNodes(api);
@@ -79,7 +81,10 @@ export async function assertNotHalted(
   );
   const halting = unmet(byPeer.flat());
   if (halting.length === 0) return;
-  if (node && (await needsRepair(context, node, findNode(kubeNodes, node), tolerates))) return;
+  if (node) {
+    const isSuspect = wasUnverified ?? isUnverified(findNode(kubeNodes, node));
+    if (await needsRepair(context, node, isSuspect, tolerates)) return;
+  }
   retryUnlessMet(halting);
 }
 
@@ -136,11 +141,11 @@ async function checkKubelet({ talos }: ReadContext, peer: NodeRef): Promise<Cond
 async function needsRepair(
   context: ReadContext,
   node: NodeRef,
-  kubeNode: KubernetesNode | undefined,
+  wasUnverified: boolean,
   tolerates: Tolerance,
 ): Promise<boolean> {
   // A verified node with an inessential fault still runs pods, and has them to lose.
-  const isHarmless = (fault: Condition) => !isUnverified(kubeNode) && !isEssential(fault);
+  const isHarmless = (fault: Condition) => !wasUnverified && !isEssential(fault);
   const conditions = await checkNodeAndSettings(
     context,
     node,
