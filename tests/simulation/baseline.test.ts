@@ -1,6 +1,6 @@
 /** Guarantee 15: a rollout stops at the first regression, and only at one. */
 import { describe, expect, test } from "vitest";
-import { ApiError } from "../../lib/util/errors.ts";
+import { ApiError, ClientError } from "../../lib/util/errors.ts";
 import {
   advisedSkips,
   converge,
@@ -8,6 +8,7 @@ import {
   expectStopped,
   previewText,
   rewriteApi,
+  rewriteEtcdStatus,
   rewriteTalos,
   smallCluster,
   throwing,
@@ -141,6 +142,9 @@ describe("while a worker is NotReady", () => {
   test("pausing it does not get the last working one past its disruption budget", async () => {
     const sim = await withW1NotReady();
     sim.stack.node("w1").paused = true;
+    // Cilium's operator taints a node on which its agent is not ready.
+    const taints = [{ key: "node.cilium.io/agent-not-ready", effect: "NoSchedule" }];
+    sim.cluster.patchNode("w1", { spec: { taints } });
     sim.inject("drainBlocked", "w2");
     sim.stack.patch("needsReboot", "w2");
     const run = await sim.up();
@@ -178,6 +182,17 @@ describe("an edit without a reboot", () => {
       await converge(sim);
     },
   );
+
+  test("is not excused by the rebuild of one other Longhorn volume", async () => {
+    const sim = await Simulation.running({ workers: 1, storage: "longhorn" });
+    const other = { metadata: { name: "other" }, spec: {}, status: { robustness: "degraded" } };
+    rewriteApi(/longhorn.*\/volumes/, ({ items }) => ({ items: [...items, other] }));
+    const engine = { spec: { volumeName: "other" }, status: { replicaModeMap: { a: "WO" } } };
+    rewriteApi(/longhorn.*\/engines/, () => ({ items: [engine] }));
+    sim.stack.patch("breakReplication");
+    expect((await sim.up()).error).toMatch(/halted.*2 volumes are rebuilding/s);
+    expect(harmedIn(sim)).toEqual(["c1"]);
+  });
 
   test("that restarts nothing is compared too", async () => {
     const sim = await withWorkers();
@@ -308,6 +323,49 @@ describe("a halt", () => {
   });
 });
 
+describe("a rollout of workers is halted by", () => {
+  test("an etcd member that fails although its service is healthy", async () => {
+    const sim = await Simulation.running({ workers: 2 });
+    sim.stack.patch("kubelet", "w1", "w2");
+    sim.before("applyConfig w1", () => rewriteEtcdStatus(sim.machine("c2"), { errors: "corrupt" }));
+    expect((await sim.up()).error).toMatch(/halted.*c2.*the config on w1\./s);
+  });
+
+  test("a Longhorn volume that loses its last replica", async () => {
+    const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+    const items = [{ metadata: { name: "photos" }, status: { robustness: "faulted" } }];
+    sim.stack.patch("kubelet", "w1", "w2");
+    sim.before("applyConfig w1", () => rewriteApi(/longhorn.*\/volumes/, () => ({ items })));
+    expect((await sim.up()).error).toMatch(/halted.*no healthy replica of photos.*config on w1\./s);
+  });
+
+  test("an extension whose config was to follow the upgrade, and never came", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    sim.stack.patch("kubelet", "w1");
+    sim.after("upgrade w1", () => Object.assign(sim.machine("w1"), { hasIdleExtension: true }));
+    sim.after(
+      () => /w1 \S+ went from Talos/.test(sim.history()),
+      () => sim.kill(),
+    );
+    await sim.up();
+    sim.stack.revert("kubelet");
+    expect((await sim.up()).error).toMatch(/halted.*w1: its ext-/s);
+  });
+
+  test("a node that goes down during a drain, even if the drained one has a minor fault", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.stack.patch("needsReboot", "w2");
+    sim.before("drain w2", () => {
+      sim.machine("w2").hasIdleExtension = true;
+      sim.inject("powerOff", "w1");
+    });
+    const run = await sim.up();
+    expect(run.error).toMatch(/w1 .*unreachable/);
+    expect(disruptionsOf(run)).toEqual(["drain w2"]);
+  });
+});
+
 test("phoebe reboot stops at the first regression", async () => {
   const sim = await withWorkers();
   sim.before("reboot w2", () => sim.inject("kubeletDown", "c1"));
@@ -335,6 +393,21 @@ describe("a fault that is older than the run", () => {
     await sim.up();
     await converge(sim);
     expect((await sim.reboot()).error).toBe("");
+  });
+
+  test("is not missed because one request for the baseline fails", async () => {
+    const sim = await smallCluster();
+    sim.machine("w1").hasIdleExtension = true;
+    // The plan makes the first request, and the baseline the second.
+    let requests = 0;
+    rewriteTalos("services", (services, address) => {
+      if (address !== sim.machine("w1").address || ++requests !== 2) return services;
+      throw new ClientError("unavailable", "connection reset");
+    });
+    sim.stack.patch("kubelet");
+    expect((await converge(sim)).log.join("\n")).toMatch(
+      /waiting .*connection reset.*c1 is healthy/s,
+    );
   });
 
   test("does not make a node's change a repair that passes a halt", async () => {

@@ -81,6 +81,13 @@ describe("a skip", () => {
     expectStopped(await sim.up({ skipGates: ["storage:w1"] }), runbook.storage);
   });
 
+  test("for one node does not cover the removal of another", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.inject("drainBlocked", "w2");
+    sim.user.exported = { skipGates: ["drain:w1"] };
+    expect((await sim.removeNode("w2", "reset")).error).toContain("violate its budget");
+  });
+
   test("shows in the preview, with what it does now", async () => {
     const sim = await smallCluster({ workers: 3 });
     sim.inject("kubeletDown", "w1");

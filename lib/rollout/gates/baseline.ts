@@ -71,6 +71,7 @@ export async function passBaselineGate(
   change: RolloutChange & Candidate,
 ): Promise<Admitted> {
   const findStale = staleStatusFinder(context, change.precedesStorageGate);
+  let mayReadAgain = true;
   const compare = async (api: KubernetesClient) => {
     const stored = await readBaseline(api);
     // The batch's other workers may be draining by now, which must not count against this one.
@@ -79,6 +80,12 @@ export async function passBaselineGate(
 
     const health = await readClusterHealth(context, api, peers);
     const current = baselineFor(stored, health);
+    // A request that fails hides older faults, which would then count as regressions.
+    const unread = current.updatedAt === health.readAt && health.faults.find(isUnread);
+    if (unread && mayReadAgain) {
+      mayReadAgain = false;
+      throw new RetryableError(describeFault(unread));
+    }
     const admission = judgeAdmission(current, health, change, context.overrides.acceptRegressions);
     const regressions = [
       ...(admission.type === "waiting" ? admission.regressions : []),
@@ -103,6 +110,8 @@ export async function passBaselineGate(
     forgetUndoneChange: () => forgetUndoneChange(context, change, baseline),
   };
 }
+
+const isUnread = ({ type }: Condition) => type === "Reachable";
 
 /**
  * Waits until there is no regression, and then deletes the baseline. Without one, it does nothing.
