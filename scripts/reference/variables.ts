@@ -56,6 +56,8 @@ export const variables: Record<string, Record<string, string>> = {
     PATH: "Where phoebe looks for talosctl, Pulumi, kubectl, Helm and SOPS",
   },
   "The lab": {
+    LAB_HELM:
+      "The absolute path of the Helm CLI for the lab, such as Helm 4. Defaults to the lab's Helm 3",
     LAB_TOOLS:
       "The folder for the lab's tools. Defaults to the project's `.lab/tools` if that exists, " +
       "and otherwise to `phoebe/tools` in the cache directory",

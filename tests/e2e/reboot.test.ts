@@ -123,9 +123,9 @@ async function upgradeWorkersDespiteFaults(lab: Lab): Promise<void> {
       .map(({ name }) => name);
   for (const [fault, message] of [
     ["lose-disk", /boot-w1 .* since it rebooted it lacks the disk \/dev\/\w+ \(Simulated/],
-    ["driver-fails", /boot-w1 .* since it rebooted it lacks a ready pod of default\/driver/],
+    ["driver-fails", /halted.*DaemonSet default\/driver lacks 1 of 5 pods \(\S+ on boot-w1/s],
   ] as const) {
-    await step(`the fault ${fault} fails the checks after the reboot`, async () => {
+    await step(`the fault ${fault} stops the rollout after the reboot`, async () => {
       await lab.fault("boot-w1", fault);
       // A fault takes effect at boot. Only the first run reboots the node, to upgrade it.
       if ((await upgraded()).length > 0) {
@@ -134,8 +134,10 @@ async function upgradeWorkersDespiteFaults(lab: Lab): Promise<void> {
       }
       expect(await lab.expectUpFails(nodeTimeoutSeconds)).toMatch(message);
       expect(await upgraded(), "no further node was touched").toEqual(["boot-w1"]);
-      expect((await lab.spawn("phoebe", ["status"])).all).toContain(
-        "boot-w1: an unfinished run cordoned it",
+      // A node stays cordoned for a fault of its own, but not for a workload's.
+      const { all: status } = await lab.spawn("phoebe", ["status"]);
+      expect(status.includes("boot-w1: an unfinished run cordoned it"), status).toBe(
+        fault === "lose-disk",
       );
       await lab.fault("boot-w1", "clear");
     });

@@ -2,8 +2,11 @@
  * Runs 1000 random sequences of edits, faults and commands on simulated clusters. Each must keep
  * the safety guarantees in docs/architecture.md and, if it can recover, end up matching its stack.
  */
+
 import { expect, test } from "vitest";
+import { play } from "./generated/play.ts";
 import { checkScenarios } from "./generated/property.ts";
+import type { Round } from "./generated/scenario.ts";
 
 // This test needs no timeout, because the simulation detects an endless run in virtual time.
 test("generated scenarios keep the guarantees and converge", { timeout: 0 }, async () => {
@@ -13,7 +16,6 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
   // Check that the scenarios exercised the important operations. Otherwise, a generator that
   // produces only trivial scenarios would pass.
   expect(counts["recovery: converged"]).toBeGreaterThan(720);
-  expect(counts["protected drift: before round 2"]).toBeGreaterThan(0);
   for (const what of [
     "call: bootstrap",
     "call: reset",
@@ -36,4 +38,34 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
     expect(counts[`wipe: ${command}`], command).toBeGreaterThan(0);
     expect(counts[`wipe: ${command} stops for data`], command).toBeGreaterThan(0);
   }
+});
+
+// Random scenarios reach this case only about once in a thousand.
+test("a scenario tracks a manual change that follows a successful run", async () => {
+  const round: Round = {
+    edits: [],
+    incidents: [],
+    waitSeconds: 120,
+    command: "up",
+    allowsDowngrade: false,
+    interruptions: [],
+  };
+  const drift = { type: "drift", patch: "volume", node: 0, isStaged: false } as const;
+  const tallies: string[] = [];
+  const cluster = {
+    controlPlane: 1,
+    workers: 0,
+    storage: "none",
+    start: "running",
+    seed: 0,
+  } as const;
+  const options = {
+    locksSecondDisks: false,
+    allowQuorumLoss: false,
+    maxUnavailableWorkers: 1,
+    revertsAtEnd: false,
+  };
+  const rounds = [round, { ...round, incidents: [drift] }];
+  await play({ ...cluster, ...options, rounds }, (what) => tallies.push(what));
+  expect(tallies).toContain("protected drift: before round 2");
 });
