@@ -1,4 +1,5 @@
 /** Guarantee 15: a rollout stops at the first regression, and only at one. */
+
 import { describe, expect, test } from "vitest";
 import { ApiError, ClientError } from "../../lib/util/errors.ts";
 import {
@@ -13,7 +14,7 @@ import {
   smallCluster,
   throwing,
 } from "./helpers.ts";
-import { harmfulSchematic } from "./model/machine-config.ts";
+import { harmfulSchematic, type Json, merge } from "./model/machine-config.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import type { RunResult } from "./user.ts";
 
@@ -426,6 +427,16 @@ describe("a fault that is older than the run", () => {
     expect((await converge(sim)).changes[0]).toBe("applyConfig c2 no-reboot");
   });
 
+  test("such as a Rook that has stopped does not halt an edit without a reboot", async () => {
+    const sim = await smallCluster({ storage: "ceph" });
+    const status = { ceph: { lastChecked: "2001-01-01T00:00:00Z" } };
+    rewriteApi(/cephclusters/, ({ items }) => ({
+      items: items.map((item: Json) => merge(item, { status })),
+    }));
+    sim.stack.patch("kubelet");
+    await converge(sim);
+  });
+
   test("includes one that appeared after a run which changed nothing", async () => {
     const sim = await smallCluster({ workers: 2 });
     const unblock = sim.inject("drainBlocked", "w1");
@@ -467,6 +478,15 @@ test("a run that was killed before its last comparison leaves work for the next"
   expect(await previewText(sim)).toContain("An earlier rollout is unfinished");
   expect((await converge(sim)).steps).toEqual(["ready"]);
   expect(await previewText(sim)).toBe("");
+});
+
+test("the baseline outlasts a run that ends while another operator changes a node", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("label", "c1");
+  const annotations = { "phoebe.dev/unverified": JSON.stringify({ runId: "other" }) };
+  sim.after("applyConfig c1", () => sim.cluster.patchNode("w1", { metadata: { annotations } }));
+  await converge(sim);
+  expect(sim.cluster.baseline).toBeDefined();
 });
 
 test("a preview without work reads no workloads", async () => {

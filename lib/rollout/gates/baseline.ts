@@ -175,13 +175,11 @@ export async function compareAroundRemoval<T>(
  */
 function staleStatusFinder({ overrides }: ReadContext, isSkipped: boolean) {
   let first: ClusterHealth["refreshedAt"] | undefined;
-  return (baseline: Baseline, { refreshedAt, faults }: ClusterHealth): Condition[] => {
+  return (baseline: Baseline, { refreshedAt }: ClusterHealth): Condition[] => {
     first ??= refreshedAt;
     if (isSkipped || !baseline.hasDisrupted) return [];
-    const isAbandoned = (name: string) =>
-      faults.some(({ type, subject }) => type === "StatusCurrent" && subject.part === name);
     const stale = Object.keys(refreshedAt)
-      .filter((name) => refreshedAt[name] === first?.[name] && !isAbandoned(name))
+      .filter((name) => refreshedAt[name] === first?.[name])
       .map((name) =>
         condition({ kind: "storage", name: "storage", part: name }, "StatusCurrent", {
           status: "Unknown",

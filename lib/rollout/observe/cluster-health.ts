@@ -35,7 +35,7 @@ export interface ClusterHealth {
   /** The conditions of the nodes, the control plane and storage that are not True. */
   readonly faults: readonly (Condition | StorageCondition)[];
   readonly workloads: WorkloadObjects;
-  /** When each periodically updated storage status was last refreshed. */
+  /** When each storage status that is still updated periodically was last refreshed. */
   readonly refreshedAt: Readonly<Record<string, string>>;
 }
 
@@ -86,6 +86,10 @@ export async function readClusterHealth(
   const faults = unmet([...conditions.flat(), ...ofStorage]).filter(
     ({ type }) => canBeReady || type !== "NodeReady",
   );
+  const isOutdated = (name: string) =>
+    report.conditions.some(
+      ({ type, subject }) => type === "StatusCurrent" && subject.part === name,
+    );
   const hostnamesOf = (some: readonly NodeRef[]) => some.map(({ hostname }) => hostname);
   return {
     readAt: context.clock.now(),
@@ -94,7 +98,9 @@ export async function readClusterHealth(
     // Every API server reports the same leaders.
     faults: [...new Map(faults.map((fault) => [conditionId(fault), fault])).values()],
     workloads,
-    refreshedAt: report.refreshedAt,
+    refreshedAt: Object.fromEntries(
+      Object.entries(report.refreshedAt).filter(([name]) => !isOutdated(name)),
+    ),
   };
 }
 
