@@ -8,7 +8,7 @@ import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import type { Context, ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
-import { isUnverified } from "../model/node-state.ts";
+import { isUnverified, pendingChangeOf } from "../model/node-state.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
 import {
   type Baseline,
@@ -279,6 +279,9 @@ function recordChange(
     const kindsOf = (hostname: string) => [
       ...new Set([...(baseline.changed[hostname] ?? []), kind]),
     ];
+    // A change that has not passed verification stays the suspect, although its node looks healthy.
+    const hasPendingChange =
+      nodes.length === 1 && pendingChangeOf(await getNode(api, nodes[0] as NodeRef));
     const otherSuspects = baseline.suspects.filter(({ hostname }) => !hostnames.includes(hostname));
     const stillAwaiting = baseline.awaitingConfig.filter((name) => !hostnames.includes(name));
     await writeBaseline(api, stored, {
@@ -291,9 +294,10 @@ function recordChange(
         ...baseline.changed,
         ...Object.fromEntries(hostnames.map((name) => [name, kindsOf(name)])),
       },
-      suspects: isBroken
-        ? baseline.suspects
-        : [...otherSuspects, ...hostnames.map((hostname) => ({ hostname, kind }))],
+      suspects:
+        isBroken || hasPendingChange
+          ? baseline.suspects
+          : [...otherSuspects, ...hostnames.map((hostname) => ({ hostname, kind }))],
       awaitingConfig: awaitsConfig ? [...stillAwaiting, ...hostnames] : stillAwaiting,
       hasDisrupted: baseline.hasDisrupted || disrupts,
     });

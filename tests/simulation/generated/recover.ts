@@ -29,6 +29,8 @@ export async function recover(sim: Simulation): Promise<string> {
   undoManualChanges(sim);
   sim.heal();
   await finishRemovals(sim);
+  // A removal can move the database to a cordoned node.
+  undoManualChanges(sim);
   correctStack(sim);
 
   const obstacle = findObstacle(sim);
