@@ -238,8 +238,10 @@ function planRepair(
   const suspect = baselineIn(inputs.observed)?.suspects.find(
     ({ hostname }) => hostname === node.hostname,
   );
-  const replacesSuspect = amends && suspect?.kind === "talos";
-  const upgradesFirst = upgrade !== undefined && (resumesUpgrade || replacesSuspect);
+  // A revert first undoes whatever the node got last while it was healthy.
+  const hasSuspect = amends && suspect !== undefined && suspect.kind !== "reboot";
+  const upgradesFirst =
+    upgrade !== undefined && (hasSuspect ? suspect.kind === "talos" : resumesUpgrade);
   const config = repairConfig(node, observedNode.active, inputs);
   if (!upgradesFirst && effectiveChanges(observedNode.active, config).length > 0) {
     return {

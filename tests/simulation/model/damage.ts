@@ -95,6 +95,15 @@ export class Damage {
     const isEdited = hostnames.some(
       (name) => declarationsOf(run).get(name) !== cause.declared.get(name),
     );
+    // The same goes for a node that has had an attempt at a fix since.
+    const last = machine && this.#changedBy.get(machine);
+    if (
+      last &&
+      declarationsOf(last.run).get(machine.hostname) !==
+        declarationsOf(run).get(machine.hostname) &&
+      last.startedAt > cause.at
+    )
+      return false;
     const affected = machine ? [machine] : this.#cluster.members.map((member) => member.machine);
     if (isEdited && affected.every((each) => this.#changedBy.has(each))) return false;
     return (

@@ -22,7 +22,7 @@ interface App {
   readonly name: string;
   replicas: number;
   version: number;
-  /** How many of its pods can start. A crash-looping pod is Ready for half of the time. */
+  /** How many of its pods can start. The rest is pending. A crash-looping pod is Ready for half of the time. */
   working: number | "crash-looping";
 }
 
@@ -106,7 +106,7 @@ export class Workloads {
   }
 
   /** The node of each pod. Undefined for a pod that is pending. */
-  #placementOf({ kind, replicas }: App): (Machine | undefined)[] {
+  #placementOf({ kind, replicas, working }: App): (Machine | undefined)[] {
     const nodes = this.#nodes;
     if (kind === "DaemonSet") return nodes;
     if (kind === "StatefulSet")
@@ -114,7 +114,9 @@ export class Workloads {
     const usable = nodes.filter(
       ({ isDrained, reportedReady }) => !isDrained && reportedReady.value,
     );
-    return Array.from({ length: replicas }, (_, index) => usable[index % usable.length]);
+    return Array.from({ length: replicas }, (_, index) =>
+      working === "crash-looping" || index < working ? usable[index % usable.length] : undefined,
+    );
   }
 
   #pod({ kind, name, working }: App, machine: Machine | undefined, index: number): Json {
