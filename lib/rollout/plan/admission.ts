@@ -87,9 +87,11 @@ export function judgeAdmission(
 /** A Kubernetes upgrade of several nodes is never the repair of one. */
 function stateOf([node, ...others]: readonly NodeRef[], health: ClusterHealth) {
   const hostname = others.length === 0 ? node?.hostname : undefined;
+  // Only nodes with a Node are read. One that is in etcd without it has a broken kubelet.
+  const lacksNode = hostname !== undefined && !health.members.includes(hostname);
   const isOwn = (fault: Condition) => isEssential(fault) && fault.subject.name === hostname;
   return {
-    isBroken: failing(health.faults).some(isOwn),
+    isBroken: lacksNode || failing(health.faults).some(isOwn),
     isUnverified: health.unverified.some((name) => name === hostname),
   };
 }

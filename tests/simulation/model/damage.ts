@@ -95,13 +95,13 @@ export class Damage {
     const isEdited = hostnames.some(
       (name) => declarationsOf(run).get(name) !== cause.declared.get(name),
     );
-    // The same goes for a node that has had an attempt at a fix since.
+    // The same goes for a node that a run with other files has changed since.
     const last = machine && this.#changedBy.get(machine);
     if (
       last &&
       declarationsOf(last.run).get(machine.hostname) !==
         declarationsOf(run).get(machine.hostname) &&
-      last.startedAt > cause.at
+      (last.exitedAt ?? Infinity) > cause.at
     )
       return false;
     const affected = machine ? [machine] : this.#cluster.members.map((member) => member.machine);
