@@ -75,6 +75,13 @@ async function tryWayOut(sim: Simulation, hasOldHarm: boolean, overrides: Partia
     for (const { hostname } of firewalled) sim.drift(hostname, allowsMembers);
     sim.wait(120);
   }
+  // A first config has killed several kubelets. The live part of its correction revives one in each
+  // run, and that node's reboot then has to wait for the others.
+  const countDead = () => machines.filter(({ harm }) => harm?.breaks === "kubelet").length;
+  for (let before = Infinity; hasOldHarm && countDead() > 0 && countDead() < before; ) {
+    before = countDead();
+    await sim.up(overrides);
+  }
   const allowed = [
     // Upgrades come before the config that would end this harm.
     hasOldHarm && "daemonset|longhorn|ceph",
