@@ -317,7 +317,12 @@ async function forgetUndoneChange(
     const { [node.hostname]: _, ...others } = stored.changed;
     const before = admitted.changed[node.hostname];
     const changed = before ? { ...others, [node.hostname]: before } : others;
-    await writeBaseline(api, stored, { ...stored, changed });
+    const isOwn = ({ hostname }: { hostname: string }) => hostname === node.hostname;
+    const suspects = [
+      ...admitted.suspects.filter(isOwn),
+      ...stored.suspects.filter((each) => !isOwn(each)),
+    ];
+    await writeBaseline(api, stored, { ...stored, changed, suspects });
   };
   await orUnknown(anyApiServer(context).then(forget));
 }

@@ -174,12 +174,15 @@ function orderActions(planned: readonly PlannedNode[], observed: Observed): Acti
   const ranked = planned.flatMap(({ node, tasks }) =>
     tasks.map(({ operation, phase }) => {
       const action: Action = { ...operation, hostname: node.hostname, phase };
+      const category = categoryOf(action, node, observed);
       return {
         action,
-        rank: actionOrder.indexOf(categoryOf(action, node, observed)),
+        rank: actionOrder.indexOf(category),
         // Reverts undo the most recent change first, because the others' gates may depend on it.
         recency:
-          phase === "repair" ? suspects.findIndex(({ hostname }) => hostname === node.hostname) : 0,
+          category === "other repair"
+            ? suspects.findIndex(({ hostname }) => hostname === node.hostname)
+            : 0,
         roleRank: isControlPlane(node) ? 0 : 1,
       };
     }),
