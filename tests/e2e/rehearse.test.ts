@@ -157,7 +157,11 @@ test("rehearses an upgrade, reports a failure and leaves no data behind", async 
   const project = new Project(await copyRepository());
   const machines = {
     endpoint: "https://10.157.0.11:6443",
-    nodes: nodes("home", "10.157.0", { controlPlane: 1, workers: 1 }),
+    // The lab's DHCP offers these names, which must be those that `init` chooses.
+    nodes: nodes("home", "10.157.0", { controlPlane: 1, workers: 1 }).map((node, index) => ({
+      ...node,
+      hostname: `home-${index + 1}`,
+    })),
   };
   const lab = await Lab.start("rehearse", machines, { project: project.root });
 
