@@ -94,12 +94,10 @@ function formatFidelity(fidelity: Fidelity): string[] {
 }
 
 function formatFailure({ message, logFolder }: Failure, seconds: number): string[] {
-  const details = message.trim().split("\n");
-  const cause = details.pop()?.trim();
   return [
-    ...details,
+    ...message.trim().split("\n"),
     ...(logFolder ? [`Logs: ${relative(".", logFolder)}`] : []),
-    `The rehearsal failed after ${seconds} s: ${cause}`,
+    `The rehearsal failed after ${seconds} s.`,
   ];
 }
 

@@ -146,8 +146,9 @@ async function rehearseFailure(project: Project): Promise<void> {
   expect(all).toContain("the CNI: the stack installs none");
   expect(all.split("\n").slice(-2), all).toEqual([
     "Logs: .lab/rehearsal-logs",
-    expect.stringMatching(/^The rehearsal failed after \d+ s: home-.*manifest unknown/),
+    expect.stringMatching(/^The rehearsal failed after \d+ s\.$/),
   ]);
+  expect(all).toMatch(/^home-.*manifest unknown/m);
   const log = readFileSync(join(project.root, ".lab/rehearsal-logs/pulumi-up.log"), "utf8");
   expect(log).toContain("manifest unknown");
   await project.expectNoLeftovers();

@@ -56,7 +56,7 @@ describe("the checkout of a project in a subfolder", () => {
   });
 });
 
-test("a failure's report names stand-in charts and the logs, and ends with the cause", () => {
+test("a failure's report names stand-in charts and the logs, and quotes the whole error", () => {
   const charts = [{ chart: "cilium", versions: ["1.0.0"], unreachable: "https://helm.example" }];
   const report = formatReport({
     fidelity: { charts, hasSimulatedCni: false, standInPlugins: [] },
@@ -64,10 +64,11 @@ test("a failure's report names stand-in charts and the logs, and ends with the c
     seconds: 7,
   });
   expect(report).toMatch(/Simulated:.*cilium 1\.0\.0: a stand-in/s);
-  expect(report.split("\n").slice(-3)).toEqual([
+  expect(report.split("\n").slice(-4)).toEqual([
     "draining c1",
+    "c1 cannot be drained",
     "Logs: logs",
-    "The rehearsal failed after 7 s: c1 cannot be drained",
+    "The rehearsal failed after 7 s.",
   ]);
 });
 
