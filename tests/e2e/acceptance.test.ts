@@ -21,6 +21,7 @@ test("the acceptance test passes after an interruption", async () => {
     "chartMirror",
     "verifyChartDigests",
     "cacheDir",
+    "minReadySeconds",
     "talosVersion",
   ].map((key) => `--set=${key}=${config[`phoebe:${key}`]}`);
   const args = [
