@@ -94,10 +94,13 @@ function formatFidelity(fidelity: Fidelity): string[] {
 }
 
 function formatFailure({ message, logFolder }: Failure, seconds: number): string[] {
+  const lines = message.trim().split("\n");
+  // A longer error ends with advice rather than with its cause, so it is quoted as a whole.
+  const [details, end] = lines.length > 1 ? [lines, "."] : [[], `: ${lines[0]}`];
   return [
-    ...message.trim().split("\n"),
+    ...details,
     ...(logFolder ? [`Logs: ${relative(".", logFolder)}`] : []),
-    `The rehearsal failed after ${seconds} s.`,
+    `The rehearsal failed after ${seconds} s${end}`,
   ];
 }
 

@@ -72,6 +72,12 @@ test("a failure's report names stand-in charts and the logs, and quotes the whol
   ]);
 });
 
+test("a report ends with an error of one line", () => {
+  const fidelity = { charts: [], hasSimulatedCni: false, standInPlugins: [] };
+  const outcome = { type: "failure", message: "it was interrupted", logFolder: "logs" } as const;
+  expect(formatReport({ fidelity, outcome, seconds: 4 })).toMatch(/4 s: it was interrupted$/);
+});
+
 test("a report shows the same plan as the preview, and takes its summary from that plan", () => {
   const plan = planWith({ kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] } });
   const outcome: Success = { type: "success", plan, before: [], after: [], resources: [] };
