@@ -61,8 +61,7 @@ test("a cluster with Flux comes up without a leak, is reconfigured and is restor
   ]);
 
   await step("a second run changes nothing", () => lab.expectNoChanges());
-  const status = await lab.spawn("phoebe", ["status"]);
-  expect([status.exitCode, status.all]).toEqual([0, expect.stringContaining("first-c1")]);
+  expect(await lab.expectHealthy()).toContain("first-c1");
 
   await step("no secret is readable anywhere", async () => {
     const secrets = readSecrets(lab);
@@ -72,7 +71,7 @@ test("a cluster with Flux comes up without a leak, is reconfigured and is restor
       preview: await lab.run("pulumi", "preview", "--diff", "--non-interactive"),
       render: await lab.run("phoebe", "render", "--stack", "lab"),
       outputs: await lab.run("pulumi", "stack", "output", "--json"),
-      status: status.all,
+      status: (await lab.spawn("phoebe", ["status"])).all,
       arguments: commandLines.join("\n"),
       state: stateFiles(lab)
         .map((file) => readFileSync(file, "utf8"))

@@ -2,7 +2,7 @@
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { execa, type Options, type ResultPromise } from "execa";
-import { expect, onTestFinished } from "vitest";
+import { expect, onTestFinished, vi } from "vitest";
 import { stringify } from "yaml";
 import { callSimulator, isRunning } from "../../lab/control.ts";
 import type { KubernetesNode } from "../../lib/clients/kubernetes/types.ts";
@@ -270,6 +270,15 @@ export class Lab {
     const { changes, text } = await this.up();
     expect(Object.keys(changes), text).toEqual(["unchanged"]);
     expect(await this.machines()).toEqual(before);
+  }
+
+  /**
+   * Waits until `phoebe status` finds the cluster healthy and as declared, and returns its output.
+   * A single reading proves little, because Talos's and Kubernetes' health checks flap under load.
+   */
+  expectHealthy(...flags: string[]): Promise<string> {
+    const read = () => this.run("phoebe", "status", ...flags);
+    return vi.waitFor(read, { timeout: 60_000, interval: 1000 });
   }
 
   /** Replaces Pulumi's state with an empty one. */

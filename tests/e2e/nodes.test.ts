@@ -29,7 +29,7 @@ test("used machines become nodes, which are removed and replaced", async () => {
     for (const name of ["node-c2", "node-c3"]) await lab.fault(name, "used@v1.13.3");
     await lab.up();
     await lab.writeCredentials();
-    await expectHealthy(lab);
+    await lab.expectHealthy();
   });
 
   await step("replacing every Pulumi resource changes no node", async () => {
@@ -88,7 +88,7 @@ test("used machines become nodes, which are removed and replaced", async () => {
     await lab.up();
     const members = await lab.talosctl("10.110.0.11", "etcd", "members");
     expect(members.match(/node-c\d/g)?.sort()).toEqual(["node-c1", "node-c2", "node-c3"]);
-    await expectHealthy(lab);
+    await lab.expectHealthy();
   });
 
   await step("a node that is no longer declared keeps running", async () => {
@@ -147,14 +147,9 @@ test("used machines become nodes, which are removed and replaced", async () => {
 
   await step("the replacement was upgraded from its older patch version", async () => {
     expect(await lab.machine("node-c4")).toMatchObject({ talosVersion: "v1.14.1" });
-    await expectHealthy(lab);
+    await lab.expectHealthy();
   });
 });
-
-async function expectHealthy(lab: Lab): Promise<void> {
-  const status = await lab.spawn("phoebe", ["status"]);
-  expect(status.exitCode, status.all).toBe(0);
-}
 
 /**
  * Installs a node in another cluster, and then erases its config but not its data.

@@ -116,7 +116,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
   await step("the summary and status show that the rollout has finished", async () => {
     expect(summary).toMatch(/data-w3 +done .*Talos v1.14.0 → v1.14.1/);
     expect(summary).not.toMatch(/Still cordoned|To resume/);
-    const status: StackStatus = JSON.parse(await lab.run("phoebe", "status", "--json"));
+    const status: StackStatus = JSON.parse(await lab.expectHealthy("--json"));
     expect(status.rollout).toMatchObject({ command: "pulumi up", state: "finished" });
   });
 

@@ -74,7 +74,7 @@ export async function changeConfigs(lab: Lab): Promise<void> {
     expect(await lab.preview()).toMatch(/first-c1 +config: applied live/);
     await lab.up();
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
-    expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
+    await lab.expectHealthy();
     // The first node's API server is healthy again, so phoebe switches back to it.
     await lab.up();
   });
@@ -99,6 +99,6 @@ export async function changeConfigs(lab: Lab): Promise<void> {
       );
     }
     await lab.expectNoChanges();
-    expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
+    await lab.expectHealthy();
   });
 }
