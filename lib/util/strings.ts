@@ -18,3 +18,9 @@ export function mostCommon(values: readonly string[]): string | undefined {
   const groups = [...Map.groupBy(values, (value) => value).values()];
   return groups.sort((a, b) => b.length - a.length)[0]?.[0];
 }
+
+/** Joins up to five items. A longer list becomes its first four "and N more". */
+export const abbreviate = (items: readonly string[], separator = ", ") =>
+  items.length > 5
+    ? `${items.slice(0, 4).join(separator)} and ${items.length - 4} more`
+    : items.join(separator);

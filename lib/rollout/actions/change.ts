@@ -5,7 +5,6 @@
 
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
-import type { RolloutChange } from "../gates/baseline.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import {
   adviseSkipping,
@@ -46,6 +45,7 @@ import {
 } from "../observe/observe.ts";
 import { readNodeConditions } from "../observe/read-node.ts";
 import { type BeforeChange, type Gating, selectGating } from "../plan/change-verification.ts";
+import type { RolloutChange } from "../plan/changed-nodes.ts";
 import { skipScopeOf } from "../plan/skips.ts";
 
 /** The node to change, and its state at the time when the change was planned. */

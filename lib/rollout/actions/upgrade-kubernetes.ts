@@ -9,7 +9,6 @@ import { versionOfImage } from "../../machine-config/kubernetes-versions.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { findVersionPathProblem, isOlder, sortVersions } from "../../util/versions.ts";
-import type { RolloutChange } from "../gates/baseline.ts";
 import { withGates } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
@@ -25,6 +24,7 @@ import {
 } from "../observe/kubernetes.ts";
 import { type ConfiguredNode, mayHaveJoined, observe } from "../observe/observe.ts";
 import { explainNodes } from "../plan/causes.ts";
+import type { RolloutChange } from "../plan/changed-nodes.ts";
 import { downgradeCommand, mayDowngrade } from "../plan/downgrade.ts";
 import { runningKubernetesVersions } from "../plan/running.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";

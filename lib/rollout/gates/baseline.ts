@@ -10,18 +10,14 @@ import type { Context, ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { isUnverified, pendingChangeOf } from "../model/node-state.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
-import {
-  type Baseline,
-  type ChangeKind,
-  deleteBaseline,
-  readBaseline,
-  writeBaseline,
-} from "../observe/baseline.ts";
+import { type Baseline, deleteBaseline, readBaseline, writeBaseline } from "../observe/baseline.ts";
 import { type ClusterHealth, readClusterHealth } from "../observe/cluster-health.ts";
-import { type Condition, condition, conditionId } from "../observe/health.ts";
+import { type Condition, conditionId } from "../observe/health.ts";
 import { anyApiServer, findNode, getNode, listNodes, withApi } from "../observe/kubernetes.ts";
+import { findUnrefreshed } from "../observe/storage/checks.ts";
 import { type Candidate, judgeAdmission, mayHeal } from "../plan/admission.ts";
 import { explainNodes } from "../plan/causes.ts";
+import { type RolloutChange, withChange, withoutChange } from "../plan/changed-nodes.ts";
 import {
   acceptAdvice,
   baselineFor,
@@ -34,21 +30,12 @@ import {
   severitiesOf,
   withoutAccepted,
 } from "../plan/regressions.ts";
-import { cordonAdvice, stallSecondsOf } from "./storage.ts";
+import { cordonAdvice, stallDetector, stallSecondsOf } from "./storage.ts";
 
 type Regressions = ClusterHealth["faults"];
 
 /** A rollout has stopped at regressions. Its message says how to accept them. */
 export class RegressionError extends RolloutError {}
-
-/** One change of a rollout. */
-export interface RolloutChange extends Pick<Candidate, "nodes" | "batch"> {
-  readonly kind: ChangeKind;
-  /** Whether it reboots a node or may restart a service. */
-  readonly disrupts: boolean;
-  /** Whether it is an upgrade that a config change follows. */
-  readonly awaitsConfig?: boolean;
-}
 
 /** A change that has passed the gate. */
 export interface Admitted {
@@ -153,7 +140,7 @@ export async function compareAroundRemoval<T>(
   const { baseline: before } = await waitUntilClear(context, peers, async (api) => {
     const health = await readClusterHealth(context, api, peers);
     const baseline = baselineFor(await readBaseline(api), health);
-    // A node that was left unverified is the halt gate's concern.
+    // A rollout that has changed no node cannot be halted.
     return {
       baseline,
       regressions: hasBegun(baseline) ? findRegressions(baseline, health, acceptRegressions) : [],
@@ -178,16 +165,7 @@ function staleStatusFinder({ overrides }: ReadContext, isSkipped: boolean) {
   return (baseline: Baseline, { refreshedAt }: ClusterHealth): Condition[] => {
     first ??= refreshedAt;
     if (isSkipped || !baseline.hasDisrupted) return [];
-    const stale = Object.keys(refreshedAt)
-      .filter((name) => refreshedAt[name] === first?.[name])
-      .map((name) =>
-        condition({ kind: "storage", name: "storage", part: name }, "StatusCurrent", {
-          status: "Unknown",
-          reason: "NotRefreshed",
-          message: `the status of ${name} has not been refreshed yet`,
-        }),
-      );
-    return withoutAccepted(stale, overrides.acceptRegressions);
+    return withoutAccepted(findUnrefreshed(first, refreshedAt), overrides.acceptRegressions);
   };
 }
 
@@ -228,14 +206,9 @@ function overdueDetector({ clock, cluster, overrides }: ReadContext) {
     `${conditionId(regression)} ${mayHeal(regression) ? regression.progress : ""}`;
 
   const deadline = clock.now() + Math.max(cluster.nodeTimeoutSeconds, storageTimeoutSeconds);
-  let since = new Map<string, number>();
-  return (regressions: Regressions): boolean => {
-    const now = clock.now();
-    since = new Map(regressions.map(stateOf).map((state) => [state, since.get(state) ?? now]));
-    const hasLasted = (each: Regressions[number]) =>
-      now - (since.get(stateOf(each)) ?? now) >= patienceWith(each);
-    return now >= deadline || regressions.some(hasLasted);
-  };
+  const hasStalled = stallDetector(stateOf, patienceWith);
+  return (regressions: Regressions) =>
+    hasStalled(regressions, clock.now()) || clock.now() >= deadline;
 }
 
 async function haltError(context: Context, peers: readonly NodeRef[], regressions: Regressions) {
@@ -250,7 +223,7 @@ async function haltError(context: Context, peers: readonly NodeRef[], regression
     ...(await explainNodes(context, affected)),
   ];
   // An unverified node is cordoned on purpose.
-  const cordons = unverified.length > 0 ? "" : await cordonAdvice(context);
+  const cordons = unverified.length > 0 ? "" : cordonAdvice(kubeNodes);
   const unlisted = regressions.length - listed.length;
   return new RegressionError(
     [
@@ -267,39 +240,23 @@ async function haltError(context: Context, peers: readonly NodeRef[], regression
 
 function recordChange(
   context: Context,
-  { nodes, kind, disrupts, awaitsConfig }: RolloutChange,
+  change: RolloutChange,
   admitted: Baseline,
   isBroken: boolean,
 ): Promise<void> {
-  const hostnames = nodes.map(({ hostname }) => hostname);
+  const [node, ...others] = change.nodes;
   return withApi(context, async (api) => {
     const stored = await readBaseline(api);
-    // Another operator's run may have finished since this one was admitted.
-    const baseline = stored ?? admitted;
-    const kindsOf = (hostname: string) => [
-      ...new Set([...(baseline.changed[hostname] ?? []), kind]),
-    ];
     // A change that has not passed verification stays the suspect, although its node looks healthy.
     const hasPendingChange =
-      nodes.length === 1 && pendingChangeOf(await getNode(api, nodes[0] as NodeRef));
-    const otherSuspects = baseline.suspects.filter(({ hostname }) => !hostnames.includes(hostname));
-    const stillAwaiting = baseline.awaitingConfig.filter((name) => !hostnames.includes(name));
+      node && others.length === 0 && pendingChangeOf(await getNode(api, node));
+    // Another operator's run may have finished since this one was admitted.
+    const next = withChange(stored ?? admitted, change, !isBroken && !hasPendingChange);
     await writeBaseline(api, stored, {
-      ...baseline,
+      ...next,
       updatedAt: context.clock.now(),
       // Another operator, with other files, may have passed the gate since.
-      revisions: { ...baseline.revisions, ...admitted.revisions },
-      members: [...new Set([...baseline.members, ...hostnames])],
-      changed: {
-        ...baseline.changed,
-        ...Object.fromEntries(hostnames.map((name) => [name, kindsOf(name)])),
-      },
-      suspects:
-        isBroken || hasPendingChange
-          ? baseline.suspects
-          : [...otherSuspects, ...hostnames.map((hostname) => ({ hostname, kind }))],
-      awaitingConfig: awaitsConfig ? [...stillAwaiting, ...hostnames] : stillAwaiting,
-      hasDisrupted: baseline.hasDisrupted || disrupts,
+      revisions: { ...next.revisions, ...admitted.revisions },
     });
   });
 }
@@ -314,15 +271,7 @@ async function forgetUndoneChange(
   const forget = async (api: KubernetesClient) => {
     const stored = await readBaseline(api);
     if (!stored || isUnverified(await getNode(api, node))) return;
-    const { [node.hostname]: _, ...others } = stored.changed;
-    const before = admitted.changed[node.hostname];
-    const changed = before ? { ...others, [node.hostname]: before } : others;
-    const isOwn = ({ hostname }: { hostname: string }) => hostname === node.hostname;
-    const suspects = [
-      ...admitted.suspects.filter(isOwn),
-      ...stored.suspects.filter((each) => !isOwn(each)),
-    ];
-    await writeBaseline(api, stored, { ...stored, changed, suspects });
+    await writeBaseline(api, stored, withoutChange(stored, node.hostname, admitted));
   };
   await orUnknown(anyApiServer(context).then(forget));
 }

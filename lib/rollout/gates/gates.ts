@@ -33,12 +33,12 @@ import {
 } from "../observe/kubernetes.ts";
 import { areAllApiServersDown } from "../observe/observe.ts";
 import { findStorageSystems } from "../observe/storage/checks.ts";
+import type { RolloutChange } from "../plan/changed-nodes.ts";
 import {
   type Admitted,
   compareAroundRemoval,
   passBaselineGate,
   RegressionError,
-  type RolloutChange,
 } from "./baseline.ts";
 import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
 import { assertNotHalted } from "./halt.ts";

@@ -1,7 +1,9 @@
 /** Waits for replicated storage to be healthy. */
 
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
+import { abbreviate } from "../../util/strings.ts";
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { attempt, orUnknown, runbook, sleep, TimeoutError } from "../model/wait.ts";
@@ -9,12 +11,12 @@ import { condition, conditionId, messagesOf, requestFailed } from "../observe/he
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import {
   awaitedIn,
+  findUnrefreshed,
   ignoreLabel,
   readStorage,
   type StorageCondition,
   type StorageReport,
 } from "../observe/storage/checks.ts";
-import { abbreviate } from "../observe/storage/system.ts";
 
 type Problems = readonly StorageCondition[];
 
@@ -72,19 +74,12 @@ export async function isStorageHealthy(context: ReadContext): Promise<boolean> {
   return report !== undefined && awaitedIn(report).length === 0;
 }
 
-function findStale(earlier: StorageReport, later: StorageReport): Problems {
-  return Object.entries(later.refreshedAt)
-    .filter(([name, time]) => earlier.refreshedAt[name] === time)
-    .map(([name]) => ({
-      ...condition({ kind: "storage", name }, "StatusCurrent", {
-        status: "Unknown",
-        reason: "NotRefreshed",
-        message: `the status of ${name} has not been refreshed yet`,
-      }),
-      waitPolicy: "until-stalled",
-      delaySeconds: refreshSeconds,
-    }));
-}
+const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
+  findUnrefreshed(earlier.refreshedAt, later.refreshedAt).map((stale) => ({
+    ...stale,
+    waitPolicy: "until-stalled",
+    delaySeconds: refreshSeconds,
+  }));
 
 /** A string that stays the same for as long as a problem makes no progress. */
 const stateOf = (problem: StorageCondition) =>
@@ -94,34 +89,46 @@ const stateOf = (problem: StorageCondition) =>
 export const stallSecondsOf = ({ delaySeconds = 0 }: StorageCondition, timeoutSeconds: number) =>
   Math.min(300, timeoutSeconds / 12) + delaySeconds;
 
+/**
+ * Returns a function that takes each reading's problems, and says whether one of them has been in
+ * the same state in every reading for as long as it may.
+ *
+ * @param patienceWith - How long that is for a problem, in seconds.
+ */
+export function stallDetector<Problem>(
+  stateOf: (problem: Problem) => string,
+  patienceWith: (problem: Problem) => number,
+) {
+  let since = new Map<string, number>();
+  return (problems: readonly Problem[], now: number): boolean => {
+    since = new Map(problems.map(stateOf).map((state) => [state, since.get(state) ?? now]));
+    return problems.some((each) => now - (since.get(stateOf(each)) ?? now) >= patienceWith(each));
+  };
+}
+
 /** Returns a function that logs the current problems, and throws when it is time to give up. */
 function trackProgress(context: ReadContext, node: NodeRef) {
   const { clock, log, report, overrides } = context;
   const limit = overrides.storageTimeoutSeconds;
   const start = clock.now();
-  let unchangedSince = new Map<string, number>();
+  const hasStalled = stallDetector(stateOf, (problem) => stallSecondsOf(problem, limit));
   let logged = { summary: "", at: start };
 
   return async (problems: Problems): Promise<void> => {
     const now = clock.now();
     const mayStall = problems.filter(({ waitPolicy }) => waitPolicy === "until-stalled");
-    unchangedSince = new Map(
-      mayStall.map(stateOf).map((state) => [state, unchangedSince.get(state) ?? now]),
-    );
+    const isStalled = hasStalled(mayStall, now);
 
     const summary = abbreviate(messagesOf(problems), "; ");
     const reason = truncate(summary, 400) || "healthy, checking once more";
     report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
     if (problems.length === 0) return;
 
-    const isStalled = mayStall.some((problem) => {
-      const seconds = now - (unchangedSince.get(stateOf(problem)) ?? now);
-      return seconds >= stallSecondsOf(problem, limit);
-    });
     if (isStalled || now - start >= limit) {
+      const nodes = await orUnknown(anyApiServer(context).then(listNodes));
       throw new TimeoutError(
         `${nameOf(node)} was not touched, because storage is degraded: ${summary}. ` +
-          (await cordonAdvice(context)) +
+          cordonAdvice(nodes ?? []) +
           `${ignoreAdvice(isStalled ? mayStall : problems)}See ${runbook.storage}.`,
       );
     }
@@ -132,8 +139,7 @@ function trackProgress(context: ReadContext, node: NodeRef) {
 }
 
 /** Names the cordoned nodes, whose replicas are often the ones that are missing. */
-export async function cordonAdvice(context: ReadContext): Promise<string> {
-  const nodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+export function cordonAdvice(nodes: readonly KubernetesNode[]): string {
   const names = nodes.filter(({ spec }) => spec.unschedulable).map(({ metadata }) => metadata.name);
   if (names.length === 0) return "";
   return `These nodes are cordoned: ${names.join(", ")}. Unpause or uncordon them first. `;

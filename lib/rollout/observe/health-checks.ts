@@ -4,10 +4,10 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { compileCheck, type HealthCheck } from "../../config/health-checks.ts";
 import { CelError, type Predicate } from "../../util/cel.ts";
 import { RetryableError } from "../../util/errors.ts";
+import { abbreviate } from "../../util/strings.ts";
 import { attempt } from "../model/wait.ts";
 import { type Condition, condition, type Fault, requestFailed } from "./health.ts";
 import { listItems } from "./kubernetes.ts";
-import { abbreviate } from "./storage/system.ts";
 
 interface CheckedObject {
   readonly metadata: { readonly name: string; readonly namespace?: string };

@@ -1,5 +1,6 @@
 /** Adds to a preview what is unhealthy now, and what that means for the rollout. */
 
+import { abbreviate } from "../../util/strings.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { Declared } from "../model/declared.ts";
 import { aboutCluster, type Finding, type Plan } from "../model/plan.ts";
@@ -17,9 +18,6 @@ import {
   severitiesOf,
   worseThan,
 } from "./regressions.ts";
-
-/** How many faults a warning names. */
-const maxNamed = 5;
 
 /** It reads nothing for a plan without work. A failed request loses only the warnings. */
 export async function addHealthWarnings<Run extends { plan: Plan; observed: Observed }>(
@@ -74,11 +72,8 @@ function describeHealth(
   return messages.filter((message) => message !== false);
 }
 
-function listOf(faults: readonly Condition[]): string {
-  const texts = [...new Set(faults.map(describeFault))];
-  const more = texts.length - maxNamed;
-  return [...texts.slice(0, maxNamed), ...(more > 0 ? [`and ${more} more`] : [])].join("; ");
-}
+const listOf = (faults: readonly Condition[]) =>
+  abbreviate([...new Set(faults.map(describeFault))], "; ");
 
 /** One warning for the regressions that the user accepts, so that the variable is not forgotten. */
 export const describeAccepted = (accepted: readonly string[] = []): Finding[] =>

@@ -10,6 +10,7 @@ import pMap from "p-map";
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
 import type { Pod } from "../../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../../util/errors.ts";
+import { abbreviate } from "../../../util/strings.ts";
 import type { ReadContext } from "../../model/context.ts";
 import { attempt } from "../../model/wait.ts";
 import { type Condition, condition, messagesOf, unmet } from "../health.ts";
@@ -18,7 +19,6 @@ import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
 import { longhorn } from "./longhorn.ts";
 import {
-  abbreviate,
   type ListResources,
   qualifiedName,
   type StorageProblem,
@@ -149,3 +149,18 @@ export async function findDrainBlockers(
   });
   return (await Promise.all(answers)).flat();
 }
+
+/** `StatusCurrent`, which is Unknown, for each status that is the same in two readings. */
+export const findUnrefreshed = (
+  earlier: StorageReport["refreshedAt"],
+  later: StorageReport["refreshedAt"],
+) =>
+  Object.keys(later)
+    .filter((name) => later[name] === earlier[name])
+    .map((name) =>
+      condition({ kind: "storage", name: "storage", part: name }, "StatusCurrent", {
+        status: "Unknown",
+        reason: "NotRefreshed",
+        message: `the status of ${name} has not been refreshed yet`,
+      }),
+    );

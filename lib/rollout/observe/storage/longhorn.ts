@@ -1,11 +1,6 @@
+import { abbreviate } from "../../../util/strings.ts";
 import { hostnameOf } from "../kubernetes.ts";
-import {
-  abbreviate,
-  type ListResources,
-  type StorageObject,
-  type StorageProblem,
-  type StorageSystem,
-} from "./system.ts";
+import type { ListResources, StorageObject, StorageProblem, StorageSystem } from "./system.ts";
 
 interface Volume extends StorageObject {
   readonly status?: {

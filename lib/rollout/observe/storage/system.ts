@@ -65,9 +65,3 @@ export interface StorageSystem {
 /** Returns `<namespace>/<name>`. */
 export const qualifiedName = ({ metadata }: StorageObject) =>
   `${metadata.namespace}/${metadata.name}`;
-
-/** Joins up to five items. A longer list becomes its first four "and N more". */
-export const abbreviate = (items: readonly string[], separator = ", ") =>
-  items.length > 5
-    ? `${items.slice(0, 4).join(separator)} and ${items.length - 4} more`
-    : items.join(separator);

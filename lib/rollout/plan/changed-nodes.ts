@@ -1,0 +1,56 @@
+/** Keeps the baseline's record of which nodes a rollout has changed. It is pure. */
+
+import type { Baseline, ChangeKind } from "../observe/baseline.ts";
+import type { Candidate } from "./admission.ts";
+
+/** One change of a rollout. */
+export interface RolloutChange extends Pick<Candidate, "nodes" | "batch"> {
+  readonly kind: ChangeKind;
+  /** Whether it reboots a node or may restart a service. */
+  readonly disrupts: boolean;
+  /** Whether it is an upgrade that a config change follows. */
+  readonly awaitsConfig?: boolean;
+}
+
+/**
+ * Lists a change's nodes as changed.
+ *
+ * @param isSuspect - Whether a later fault is blamed on this change, and not on an earlier one.
+ */
+export function withChange(
+  baseline: Baseline,
+  { nodes, kind, disrupts, awaitsConfig }: RolloutChange,
+  isSuspect: boolean,
+): Baseline {
+  const hostnames = nodes.map(({ hostname }) => hostname);
+  const kindsOf = (hostname: string) => [...new Set([...(baseline.changed[hostname] ?? []), kind])];
+  const otherSuspects = baseline.suspects.filter(({ hostname }) => !hostnames.includes(hostname));
+  const stillAwaiting = baseline.awaitingConfig.filter((name) => !hostnames.includes(name));
+  return {
+    ...baseline,
+    members: [...new Set([...baseline.members, ...hostnames])],
+    changed: {
+      ...baseline.changed,
+      ...Object.fromEntries(hostnames.map((name) => [name, kindsOf(name)])),
+    },
+    suspects: isSuspect
+      ? [...otherSuspects, ...hostnames.map((hostname) => ({ hostname, kind }))]
+      : baseline.suspects,
+    awaitingConfig: awaitsConfig ? [...stillAwaiting, ...hostnames] : stillAwaiting,
+    hasDisrupted: baseline.hasDisrupted || disrupts,
+  };
+}
+
+/** Takes back a node's last change, given the baseline from before it. */
+export function withoutChange(baseline: Baseline, hostname: string, before: Baseline): Baseline {
+  const { [hostname]: _, ...others } = baseline.changed;
+  const kinds = before.changed[hostname];
+  return {
+    ...baseline,
+    changed: kinds ? { ...others, [hostname]: kinds } : others,
+    suspects: [
+      ...before.suspects.filter((suspect) => suspect.hostname === hostname),
+      ...baseline.suspects.filter((suspect) => suspect.hostname !== hostname),
+    ],
+  };
+}
