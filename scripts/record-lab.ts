@@ -11,7 +11,7 @@ const commands = [
   "npm run lab",
   'eval "$(npm run --silent lab -- env)"',
   "pulumi config set phoebe:talosVersion v1.14.8",
-  "pulumi preview | grep -B 1 -A 6 'Plan for'",
+  "pulumi preview | grep -B 2 -A 6 'Plan for'",
 ];
 
 /** Runs the commands in one shell, and prints each before it starts, like a prompt. */
