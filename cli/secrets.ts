@@ -8,7 +8,7 @@ import { generateSecrets } from "../lib/config/machines/generate.ts";
 import { type Bundle, bundleValues, readBundleFile } from "../lib/config/secrets/bundle.ts";
 import { callSdk, signIn } from "../lib/config/secrets/onepassword.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { newestTalos } from "../lib/util/versions.ts";
+import { supportedTalos } from "../lib/util/versions.ts";
 import type { StackOptions } from "./command.ts";
 import { openSelectedStack } from "./stack.ts";
 
@@ -28,7 +28,7 @@ export async function checkSecrets(options: StackOptions): Promise<void> {
 
 /** Creates a 1Password item and a file of references to it. It overwrites neither. */
 export async function initSecrets(file: string, options: InitSecretsOptions): Promise<void> {
-  const { vault, item, from, talos = newestTalos } = options;
+  const { vault, item, from, talos = supportedTalos.tested } = options;
   if (existsSync(file)) throw new UserError(`${file} already exists. Choose another file.`);
   if (![vault, item].every((name) => /^[\w .-]+$/.test(name)))
     throw new UserError(

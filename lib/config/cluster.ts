@@ -3,7 +3,7 @@
 import { hostOf } from "../util/address.ts";
 import type { Problem } from "../util/config-error.ts";
 import { ConfigError, parseWith } from "../util/config-error.ts";
-import { findIncompatibility, minorOf, newestTalos } from "../util/versions.ts";
+import { findIncompatibility, findSupportWarning, minorOf } from "../util/versions.ts";
 import { findNodeVersionProblem } from "./node-versions.ts";
 import { isSameIdentifier, pinKeys } from "./pin.ts";
 import type { Cluster } from "./schema.ts";
@@ -111,12 +111,8 @@ export function clusterWarnings(cluster: Cluster): Problem[] {
       "is false and there are no workers, so only pods that tolerate the control plane taint run";
     warnings.push({ path: "allowSchedulingOnControlPlanes", detail });
   }
-  if (minorOf(talosVersion) > minorOf(newestTalos)) {
-    const detail =
-      `${talosVersion} is newer than ${newestTalos}, the newest version that phoebe is tested ` +
-      "with: read its release notes";
-    warnings.push({ path: "talosVersion", detail });
-  }
+  const support = findSupportWarning(talosVersion);
+  if (support) warnings.push({ path: "talosVersion", detail: support });
   return warnings;
 }
 

@@ -6,6 +6,7 @@ import pMap from "p-map";
 import { pathOf } from "../machine-config/lookup.ts";
 import { documentsIn } from "../machine-config/parse.ts";
 import { readSetting } from "../machine-config/read.ts";
+import { findOutdatedSettings } from "../machine-config/talos-changes.ts";
 import { ConfigError, ErrorCollector, type Problem } from "../util/config-error.ts";
 import { isIgnored } from "../util/git.ts";
 import { containsSecret, quotesAny, registerPublicValues } from "../util/redact.ts";
@@ -111,6 +112,7 @@ export async function readStack(
     ...searchPatches(patches, installerWarnings),
     ...schematicSecretWarnings(schematics.values()),
     ...kernelArgumentWarnings(cluster, configs),
+    ...outdatedSettingWarnings(cluster, configs),
     ...versionWarnings(cluster.kubernetesVersion),
     ...secretsWarnings,
   ];
@@ -194,6 +196,21 @@ function kernelArgumentWarnings(
     "is lost when Talos is upgraded. Before that, move it to customization.extraKernelArgs " +
     "in the schematic, and set machine.install.grubUseUKICmdline to true";
   return [{ path: `${pathOf("kernelArguments", "legacy")} of ${affected.join(", ")}`, detail }];
+}
+
+function outdatedSettingWarnings(
+  cluster: Cluster,
+  configs: ReadonlyMap<string, string>,
+): Problem[] {
+  const nodes = cluster.nodes.map((node) => ({
+    hostname: node.hostname,
+    talosVersion: talosVersionOf(cluster, node),
+    config: configs.get(node.hostname) ?? "",
+  }));
+  return findOutdatedSettings(nodes).map(({ hostnames, detail }) => ({
+    path: hostnames.join(", "),
+    detail,
+  }));
 }
 
 /** The options of `openStack`. */

@@ -7,9 +7,9 @@
 import type { Problem } from "../util/config-error.ts";
 import {
   findIncompatibility,
+  findSupportWarning,
   isOlder,
   minorOf,
-  newestTalos,
   sortVersions,
 } from "../util/versions.ts";
 
@@ -53,19 +53,17 @@ export function findNodeVersionProblem(
   );
 }
 
-/**
- * Warns if a node's own Talos version is older than the stack's, or too new to have been tested.
- */
+/** Warns if a node's own Talos version is older than the stack's, unsupported or untested. */
 export function nodeVersionWarnings(cluster: ClusterVersions): Problem[] {
   return cluster.nodes.flatMap(({ talosVersion }, index) => {
     if (!talosVersion) return [];
+    const details = [
+      isOlder(talosVersion, cluster.talosVersion) &&
+        `holds this node back. Remove it to upgrade to ${cluster.talosVersion}`,
+      // The stack's own minor version has its warning already.
+      minorOf(talosVersion) !== minorOf(cluster.talosVersion) && findSupportWarning(talosVersion),
+    ];
     const path = `nodes[${index}].talosVersion`;
-    if (isOlder(talosVersion, cluster.talosVersion)) {
-      const detail = `holds this node back. Remove it to upgrade to ${cluster.talosVersion}`;
-      return [{ path, detail }];
-    }
-    return minorOf(talosVersion) > minorOf(newestTalos)
-      ? [{ path, detail: `is newer than ${newestTalos}, the newest that phoebe was tested with` }]
-      : [];
+    return details.flatMap((detail) => (detail ? { path, detail } : []));
   });
 }

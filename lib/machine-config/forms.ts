@@ -25,11 +25,12 @@ export type Forms = Readonly<Partial<Record<TwoFormSetting, Form>>>;
 /** Returns the first Talos minor version that has a setting's document. */
 export const documentSince = (name: TwoFormSetting) => settings[name].forms.since;
 
-/** For each form, a contract for which talosctl generates the defaults in that form. */
-export const contractWithForm = {
-  legacy: "v1.13",
-  document: twoFormSettings.map(documentSince).reduce((a, b) => (minorOf(a) < minorOf(b) ? b : a)),
-};
+/**
+ * Returns a contract for which talosctl generates a setting's defaults in a form. For a document it
+ * is the first one, because a later one may add fields that the node's Talos refuses.
+ */
+export const contractWithForm = (name: TwoFormSetting, form: Form) =>
+  form === "legacy" ? "v1.13" : documentSince(name);
 
 /** Returns the form that talosctl generates for a contract or Talos version. */
 export const defaultForm = (name: TwoFormSetting, version: string): Form =>

@@ -13,7 +13,7 @@ import {
 } from "./encryption.ts";
 import { pathOf, pathsOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";
-import { type Documents, readSetting, valueAtPath } from "./read.ts";
+import { type Documents, readSetting, toPem, valueAtPath } from "./read.ts";
 import { type SettingWith, settings } from "./settings.ts";
 
 type ImmutableSetting = SettingWith<"immutable">;
@@ -210,10 +210,4 @@ function issuersIn(documents: Documents): string[] {
   const current =
     readSetting(documents, "tokenIssuer") ?? readSetting(documents, "endpoint", "legacy");
   return stringsIn([current, readSetting(documents, "acceptedTokenIssuers")]);
-}
-
-/** Returns PEM text. v1alpha1 keys hold it in base64, and the newer documents as plain text. */
-function toPem(value: unknown): string {
-  const decoded = Buffer.from(String(value), "base64").toString("utf8");
-  return (decoded.startsWith("-----BEGIN") ? decoded : String(value)).trim();
 }

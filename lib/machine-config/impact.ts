@@ -4,7 +4,8 @@ import { isDeepStrictEqual } from "node:util";
 import { type Document, parseAllDocuments } from "yaml";
 import { minorOf } from "../util/versions.ts";
 import { isMapping, valueAt } from "../util/yaml.ts";
-import { factAbout, factsBelow, isWithin } from "./lookup.ts";
+import { onlyMovesEtcd } from "./etcd-move.ts";
+import { factAbout, factsBelow, isKnownKind, isWithin } from "./lookup.ts";
 import { changesBetween, type SettingChange } from "./parse.ts";
 
 /** Classifies changes: they apply live, may restart services, or need a reboot on this Talos. */
@@ -24,9 +25,11 @@ export function changesNeedingReboot(
   const acceptsEveryChange = minorOf(talosVersion) >= minorOf("v1.14");
   const applies = ({ until = talosVersion }: { until?: string }) =>
     minorOf(talosVersion) <= minorOf(until);
+  const movesEtcd = onlyMovesEtcd(changes);
 
   return changes.filter((change) => {
     const { path, before, after } = change;
+    if (isOfUnknownKind(change) || (movesEtcd && isWithin(path, "etcd"))) return false;
     const rule = factAbout(path, "readAtBoot");
     if (rule && applies(rule)) return rule.unless !== "added" || !onlyAdds(change);
     if (!isInSeparateDocument(change))
@@ -43,6 +46,18 @@ export function changesNeedingReboot(
 
 const isInSeparateDocument = ({ path: [first = ""] }: SettingChange) => /^[A-Z]/.test(first);
 
+/**
+ * A document of an unknown kind gets try mode and the gates of a restart, whichever family its name
+ * suggests. It gets no reboot, because Talos acts on nearly every document at once.
+ */
+const isOfUnknownKind = (change: SettingChange) =>
+  isInSeparateDocument(change) && !isKnownKind(change.path[0] as string);
+
+/** Lists the kinds of the changed documents that phoebe does not know. */
+export const unknownKindsIn = (changes: readonly SettingChange[]) => [
+  ...new Set(changes.filter(isOfUnknownKind).map(({ path }) => path[0] as string)),
+];
+
 function onlyAdds({ before, after }: SettingChange): boolean {
   if (before === undefined) return true;
   if (!Array.isArray(before) || !Array.isArray(after)) return false;
@@ -58,7 +73,9 @@ export const restartsNothing = (changes: readonly SettingChange[]) =>
   changes.every(({ path }) => factAbout(path, "restartsNothing"));
 
 /** Whether a change may make the Talos API unreachable. True for unknown settings. */
-function canCutConnection({ path, before, after }: SettingChange): boolean {
+function canCutConnection(change: SettingChange): boolean {
+  const { path, before, after } = change;
+  if (isOfUnknownKind(change)) return true;
   if (isWithin(path, "kernelParameters"))
     return /\bnet[./]/.test(JSON.stringify([path.join("."), before, after]));
   return !factAbout(path, "restartsNothing") && !factAbout(path, "keepsConnections");

@@ -32,6 +32,15 @@ export const settingsWith = <Field extends keyof Setting>(field: Field) =>
     (name) => field in settings[name],
   ) as SettingWith<Field>[];
 
+const knownKinds = new Set(
+  (Object.keys(settings) as SettingName[])
+    .flatMap((name) => pathsOf(name, "document"))
+    .map((path) => path.replace(/[ .].*/, "")),
+);
+
+/** Whether the table spells a document kind out. A family such as `Kube*` does not count. */
+export const isKnownKind = (kind: string) => knownKinds.has(kind);
+
 /** Whether a key matches one key of a path in the table, in which `*` matches any text. */
 export function matchesKey(pattern: string, key: string): boolean {
   if (!pattern.includes("*")) return pattern === key;

@@ -59,3 +59,9 @@ function follow(value: unknown, keys: readonly string[]): unknown {
   if (Array.isArray(value)) return value.flatMap((item) => follow(item, keys));
   return follow(valueAt(value, key), rest);
 }
+
+/** Returns PEM text. v1alpha1 keys hold it in base64, and the newer documents as plain text. */
+export function toPem(value: unknown): string {
+  const decoded = Buffer.from(String(value), "base64").toString("utf8");
+  return (decoded.startsWith("-----BEGIN") ? decoded : String(value)).trim();
+}

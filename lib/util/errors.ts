@@ -14,8 +14,9 @@ export class RetryableError extends UserError {}
  * - `untrusted`: the TLS peers do not share a CA, or a client certificate is required.
  * - `certificate`: any other certificate error, such as clock skew or a missing address.
  * - `rejected`: the server understood the request and refused it. Nothing changed.
+ * - `unsupported`: the node's Talos is too old for this talosctl's image pull.
  */
-export type FailureKind = "unavailable" | "untrusted" | "certificate" | "rejected";
+export type FailureKind = "unavailable" | "untrusted" | "certificate" | "rejected" | "unsupported";
 
 /**
  * A request to Talos or Kubernetes failed. Callers must treat the answer as unknown: a failed read

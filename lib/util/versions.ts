@@ -14,8 +14,11 @@ export const versionPattern = /^v(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A
 /** A minor version, such as v1.14. */
 export const minorPattern = /^v(0|[1-9]\d*)\.(0|[1-9]\d*)$/;
 
-/** The newest Talos that phoebe is tested with. A newer one causes a warning, not a refusal. */
-export const newestTalos = "v1.14";
+/**
+ * The minor versions of Talos that phoebe supports. Any other causes a warning, not a refusal, so
+ * that an older cluster can be imported and upgraded. `tested` is the one that the lab runs.
+ */
+export const supportedTalos = { oldest: "v1.13", tested: "v1.14", newest: "v1.15" };
 
 /** Talos 1.n supports six Kubernetes minor versions, the newest of which is 1.(n + 23). */
 const supportedMinors = 6;
@@ -50,8 +53,29 @@ export const isPatchDowngrade = (running: string, declared: string) =>
 export const sortVersions = (versions: readonly string[]) =>
   [...new Set(versions)].sort((a, b) => Number(isOlder(b, a)) - Number(isOlder(a, b)));
 
+/** Returns the warning about a Talos version that is unsupported or untested, if it is. */
+export function findSupportWarning(talosVersion: string): string | undefined {
+  const { oldest, tested, newest } = supportedTalos;
+  const minor = minorOf(talosVersion);
+  if (minor < minorOf(oldest)) {
+    return (
+      `${talosVersion} is older than ${oldest}, the oldest Talos that phoebe supports. Upgrade ` +
+      "it, one minor version at a time, before you make other changes"
+    );
+  }
+  if (minor > minorOf(newest)) {
+    return (
+      `${talosVersion} is newer than ${newest}, the newest Talos that phoebe knows, so phoebe ` +
+      "cannot check that it supports kubernetesVersion. Read its release notes, or update phoebe"
+    );
+  }
+  if (minor <= minorOf(tested)) return undefined;
+  return `${talosVersion} is supported but untested: phoebe's tests run Talos ${tested}`;
+}
+
 /**
- * Returns why a Talos version cannot run a Kubernetes version, or undefined if it can.
+ * Returns why a Talos version cannot run a Kubernetes version. Undefined if it can, or if that
+ * Talos is too new to tell, which {@link findSupportWarning} reports.
  *
  * @see https://github.com/siderolabs/talos/tree/v1.14.1/pkg/machinery/compatibility
  */
@@ -60,7 +84,7 @@ export function findIncompatibility(
   kubernetesVersion: string,
 ): string | undefined {
   const [talos, kubernetes] = [minorOf(talosVersion), minorOf(kubernetesVersion)];
-  if (talos > minorOf(newestTalos)) return undefined;
+  if (talos > minorOf(supportedTalos.newest)) return undefined;
 
   const newest = talos + kubernetesMinorOffset;
   const oldest = newest - supportedMinors + 1;

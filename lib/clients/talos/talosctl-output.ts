@@ -206,6 +206,8 @@ export function toClientError(output: string): ClientError {
 function kindOf(output: string): FailureKind {
   // "unavailable" means temporary: the request can succeed once the other operation has ended.
   if (/already in progress/.test(output)) return "unavailable";
+  // talosctl 1.15 no longer falls back to the image API that Talos had up to 1.12.
+  if (output.includes("unknown service machine.ImageService")) return "unsupported";
   if (/code = (InvalidArgument|FailedPrecondition)/.test(output)) return "rejected";
   if (/upgrade failed with exit code|error pulling upgrade image/.test(output)) return "rejected";
   if (/unknown (certificate )?authority|certificate required|bad certificate/.test(output))

@@ -94,16 +94,17 @@ export const renderDefaults = async (options: RenderOptions): Promise<Documents>
  */
 async function convertDefaults(options: RenderOptions, forms: Forms): Promise<Patch[]> {
   const documents: object[] = [];
-  const defaults: Partial<Record<Form, Documents>> = {};
+  const defaults: Record<string, Documents> = {};
   for (const name of settingsInNonDefaultForm(forms, options.talosContract, options.role)) {
     const [from, to] = [defaultForm(name, options.talosContract), forms[name] as Form];
     documents.push(...generatedPaths(name, from).map((path) => documentWith(path, deletion)));
     // A cluster that names its own discovery service must not also register with the public one.
     if (name === "discovery" && to === "document") continue;
 
-    defaults[to] ??= await renderDefaults({ ...options, talosContract: contractWithForm[to] });
+    const talosContract = contractWithForm(name, to);
+    defaults[talosContract] ??= await renderDefaults({ ...options, talosContract });
     for (const path of generatedPaths(name, to)) {
-      const value = valueAtPath(defaults[to], path);
+      const value = valueAtPath(defaults[talosContract], path);
       if (value !== undefined) documents.push(documentWith(path, value));
     }
   }

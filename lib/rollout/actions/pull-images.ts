@@ -1,7 +1,7 @@
 /** Pulls images before they are needed, so that a missing one is found while nothing is disrupted. */
 
 import type { Image } from "../../clients/talos/api.ts";
-import { RetryableError } from "../../util/errors.ts";
+import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeImage, nameOf } from "../model/declared.ts";
 import type { NodePulls } from "../model/plan.ts";
@@ -68,6 +68,13 @@ async function pull(context: Context, node: NodePulls, image: Image): Promise<st
   context.log(`pulling ${reference} on ${node.hostname}`);
 
   let error = await tryOnce();
+  if (failedAs(error, "unsupported")) {
+    context.log(
+      `warning: the Talos of ${nameOf(node)} is too old for this talosctl to pull ${reference} in ` +
+        "advance. The node pulls it when it needs it",
+    );
+    return undefined;
+  }
   for (const seconds of retryDelaysSeconds) {
     if (!error) break;
     await sleep(context, seconds);

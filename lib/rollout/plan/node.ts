@@ -1,6 +1,6 @@
 /** Plans the tasks for one node: in the program, and again in the node's step. */
 
-import { effectiveChanges, modeOf, needsTry } from "../../machine-config/impact.ts";
+import { effectiveChanges, modeOf, needsTry, unknownKindsIn } from "../../machine-config/impact.ts";
 import { keepKubernetesVersions } from "../../machine-config/kubernetes-versions.ts";
 import { nodeMetadataPatch } from "../../machine-config/node-metadata.ts";
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
@@ -148,11 +148,18 @@ function planConfigured(
   const tasks = planTasks(node, observedNode, inputs);
   warnings.push(
     ...findOrderWarnings(tasks),
+    ...unknownKindsIn(changesBetween(observedNode.active, node.machineConfig)).map(
+      describeUnknownKind,
+    ),
     ...findDeclaredDrift(node, observedNode, kubeNode),
     ...describeDowngrades(node, observedNode),
   );
   return { ...emptyPlan, tasks, warnings };
 }
+
+const describeUnknownKind = (kind: string) =>
+  `phoebe does not know what changing a ${kind} needs, so it uses try mode and expects services ` +
+  "to restart. If Talos reads that document only at boot, run phoebe reboot afterwards";
 
 function findOrderWarnings([first, second]: readonly Task[]): string[] {
   if (first?.operation.type !== "configure" || second?.operation.type !== "upgrade") return [];

@@ -64,6 +64,7 @@ import {
   findKubernetesRefusals,
   findTalosDowngrade,
   findTalosSkewRefusals,
+  findTrustdRefusals,
   findUpgradeRefusals,
 } from "./version-checks.ts";
 
@@ -79,6 +80,8 @@ export function findClusterRefusals(declared: Declared, observed: Observed): str
     ...findTalosDowngrade(running),
     // Paused or new control plane nodes would be too many Talos versions apart.
     ...findTalosSkewRefusals(declared.nodes, observed),
+    // A worker would demand a certificate that a control plane node's Talos does not issue.
+    ...findTrustdRefusals(declared.nodes, observed),
     // Kubernetes goes back a minor version, skips one, or leaves a kubelet too far behind.
     ...findKubernetesRefusals(declared, observed),
     // A patch pins a control plane image to another version than kubernetesVersion.
@@ -148,8 +151,8 @@ function judgeConfigured(
     );
 
   const refusal = refuse(
-    // The upgrade skips a minor version, does not support the running Kubernetes, or changes the
-    // platform or SecureBoot.
+    // The upgrade skips a minor version, does not support the running Kubernetes or the active
+    // config, or changes the platform or SecureBoot.
     ...findUpgradeRefusals(node, machine, inputs.downgradeFrom),
     ...findConfigRefusals(node, machine, inputs),
   );

@@ -213,15 +213,17 @@ function findSubnetWarnings(
   declared: string,
   addresses: readonly string[],
 ): string[] {
-  return [...pathsOf("nodeIpSubnets"), ...pathsOf("etcdSubnets")].flatMap((path) => {
+  const names = ["nodeIpSubnets", "etcdAdvertisedSubnets", "etcdListenSubnets"] as const;
+  return names.flatMap((name) => {
     const subnetsIn = (config: string) =>
-      listOf(valueAtPath(documentsIn(config), path)).map(String);
+      listOf(readSetting(documentsIn(config), name)).map(String);
     const subnets = subnetsIn(declared);
     if (
       subnets.join() === subnetsIn(active).join() ||
       addresses.some((address) => selects(subnets, address))
     )
       return [];
+    const path = pathsOf(name).find((each) => valueAtPath(documentsIn(declared), each));
     return [`${path} matches none of the node's known addresses, such as ${addresses[0]}`];
   });
 }

@@ -1,5 +1,11 @@
 /** Checks the declared Talos and Kubernetes versions against those that run. */
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { pathOf } from "../../machine-config/lookup.ts";
+import {
+  checksTrustdUsage,
+  findRejectedByUpgrade,
+  issuesTrustdUsage,
+} from "../../machine-config/talos-changes.ts";
 import {
   findIncompatibility,
   findVersionPathProblem,
@@ -31,6 +37,7 @@ export function findUpgradeRefusals(
   if (!runsOtherImage(node, observedNode) || isBlocked) return [];
   // A machine that has not joined a cluster has no data to migrate, and may skip a version.
   const refusals = mayHaveJoined(observedNode) ? [findVersionPathProblem("Talos", from, to)] : [];
+  refusals.push(...findRejectedByUpgrade(observedNode.active, from, to));
 
   // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
   const kubelet = versionIn(observedNode.active, "kubelet");
@@ -141,5 +148,28 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
         `${hostname} cannot join etcd with Talos ${talosVersion}, an older minor version than ` +
         "that of all members. Raise its talosVersion",
     ),
+  ];
+}
+
+/**
+ * Refuses to turn on a worker's check of trustd's certificate while a control plane node stays on a
+ * Talos that fails it. The worker could not renew the certificate of its own Talos API there.
+ */
+export function findTrustdRefusals(nodes: readonly NodeSpec[], observed: Observed): string[] {
+  const turnsOn = ({ hostname, paused, machineConfig }: NodeSpec) => {
+    const machine = observed.nodes.get(hostname);
+    if (paused || machine?.state === "unreachable" || !checksTrustdUsage(machineConfig))
+      return false;
+    return machine?.state !== "configured" || !checksTrustdUsage(machine.active);
+  };
+  const behind = nodes.filter(isControlPlane).filter((node) => {
+    const version = node.paused ? runningTalosVersion(node, observed) : node.talosVersion;
+    return version !== undefined && !issuesTrustdUsage(version);
+  });
+  if (behind.length === 0 || !nodes.some((node) => !isControlPlane(node) && turnsOn(node)))
+    return [];
+  return [
+    `${pathOf("checksTrustdUsage", "legacy")} needs Talos 1.15 on every control plane node. ` +
+      `Upgrade ${behind.map(({ hostname }) => hostname).join(", ")} first`,
   ];
 }

@@ -35,7 +35,7 @@ export async function findContract(
       ),
     );
     for (const name of inOtherForm) {
-      const others = await differingPaths(contractWithForm[forms[name] as Form]);
+      const others = await differingPaths(contractWithForm(name, forms[name] as Form));
       for (const path of others) if (isPartOf(name, path)) paths.add(path);
     }
     return paths.size + inOtherForm.length;

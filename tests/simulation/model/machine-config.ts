@@ -248,6 +248,7 @@ export class MachineConfig {
     this.documents = text.split("\n---\n").map((document) => JSON.parse(document));
     const { machine, cluster } = this.documents[0];
     const rules = this.ofKind("NetworkRuleConfig");
+    const etcd = cluster.etcd ?? this.ofKind("EtcdMemberConfig")[0];
     const crashes = (component: Json) => component?.extraArgs?.["unknown-flag"] !== undefined;
 
     this.machine = machine;
@@ -258,7 +259,7 @@ export class MachineConfig {
       kubelet: JSON.stringify([machine.kubelet]),
       pods: JSON.stringify([cluster.apiServer, cluster.controllerManager, cluster.scheduler]),
       network: JSON.stringify([machine.network, rules, this.ofKind("BlackholeRouteConfig")]),
-      boot: JSON.stringify([machine.env ?? {}, machine.files, cluster.etcd?.extraArgs ?? {}]),
+      boot: JSON.stringify([machine.env ?? {}, machine.files, etcd?.extraArgs ?? {}]),
       volumes: JSON.stringify(this.ofKind("UserVolumeConfig")),
       immutable: JSON.stringify([machine.type, cluster.network, cluster.serviceAccount]),
     };
@@ -266,9 +267,9 @@ export class MachineConfig {
       apiServer:
         crashes(cluster.apiServer) || this.controlPlaneVersion === brokenReleases.apiServer,
       kubelet: crashes(machine.kubelet) || this.kubeletVersion === brokenReleases.kubelet,
-      etcd: crashes(cluster.etcd),
+      etcd: crashes(etcd),
       boot: machine.files?.some(({ path }: Json) => !path.startsWith("/var/")) ?? false,
-      access: rules.some(({ name }) => name === "apid"),
+      access: this.documents.some(({ name }) => name === "apid"),
     };
     this.cannotRenderPods = cluster.apiServer?.auditPolicy?.omitStage !== undefined;
     this.harm = Object.entries(harms).find(([marker]) => text.includes(marker))?.[1];

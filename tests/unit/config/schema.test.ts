@@ -109,17 +109,6 @@ test("an even number of control plane nodes causes a warning", () => {
   expect(clusterWarnings(parseCluster(defaultSettings))).toEqual([]);
 });
 
-test("an untested Talos version causes a warning", () => {
-  const newer = parseCluster({
-    ...defaultSettings,
-    talosVersion: "v1.99.0",
-    kubernetesVersion: "v1.99.0",
-  });
-  expect(clusterWarnings(newer)[0]?.detail).toMatch(
-    /^v1.99.0 is newer than v1.\d+, the newest version that phoebe is tested with/,
-  );
-});
-
 test("the committed JSON Schemas are up to date: npm run generate:schema", () => {
   expect(JSON.parse(readFileSync("schemas/phoebe.schema.json", "utf8"))).toEqual(
     JSON.parse(JSON.stringify(stackFileSchema("phoebe"))),

@@ -7,7 +7,7 @@ import { stringify } from "yaml";
 import { readStack } from "../../../lib/config/load.ts";
 import { patchText } from "../../../lib/config/machines/patches.ts";
 import { replaceValues } from "../../../lib/config/secrets/placeholders.ts";
-import { documentWith, twoFormSettings } from "../../../lib/machine-config/forms.ts";
+import { defaultForm, documentWith, twoFormSettings } from "../../../lib/machine-config/forms.ts";
 import { pathOf } from "../../../lib/machine-config/lookup.ts";
 import { changedPathsOf, changesBetween, documentsIn } from "../../../lib/machine-config/parse.ts";
 import type { Form } from "../../../lib/machine-config/settings.ts";
@@ -39,6 +39,7 @@ test.each<[Form, string, string]>([
     // A patch selects a form by mentioning any one of its paths.
     const formSelectingPatches = twoFormSettings
       .filter((name) => name !== "discovery" && name !== "hostnameSource")
+      .filter((name) => defaultForm(name, defaultSettings.talosVersion) === "document")
       .map((name) => documentWith(pathOf(name, form), null));
     formSelectingPatches.push(
       documentWith("DiscoveryServiceConfig default.endpoint", "https://a.example/"),

@@ -53,6 +53,13 @@ describe("commands that change a node", () => {
       expect(lastCommand()?.split(" ")).toContain(flag);
   });
 
+  test("a pull fails as unsupported on a Talos that lacks talosctl's image API", async () => {
+    failWith("rpc error: code = Unimplemented desc = unknown service machine.ImageService");
+    await expect(
+      talos.pullImage(c1, { reference: "a:v1", namespace: "system" }),
+    ).rejects.toMatchObject({ kind: "unsupported" });
+  });
+
   test("a Kubernetes upgrade logs its progress, but no manifest", async () => {
     const onProgress = vi.fn();
     mockTalosctl({

@@ -1,0 +1,260 @@
+import type { Setting } from "./row.ts";
+
+/** The rows for the machine, its installation, disks and container runtime. */
+export const machineRows = {
+  // Whole sections and families of documents
+
+  machineSection: { legacy: "machine" },
+  clusterSection: { legacy: "cluster", appliedLive: true, topic: "kubernetes" },
+  kubernetes: {
+    legacy: "cluster.*",
+    document: "Kube*",
+    keepsConnections: true,
+    forControlPlane: true,
+    topic: "kubernetes",
+  },
+  certificateAuthorities: {
+    legacy: ["machine.ca", "machine.acceptedCAs", "cluster.acceptedCAs"],
+    document: "*CAConfig",
+    appliedLive: true,
+    protected: true,
+  },
+
+  // The machine
+
+  role: { legacy: "machine.type", immutable: { perNode: true } },
+  machineToken: {
+    legacy: "machine.token",
+    immutable: { rotatable: "trustdinfo.token" },
+    protected: true,
+    secret: true,
+  },
+  talosCaCertificate: { legacy: "machine.ca.crt", immutable: { certificate: true } },
+  talosApiNames: { legacy: "machine.certSANs", appliedLive: true },
+  checksTrustdUsage: { legacy: "machine.features.trustdCheckExtKeyUsage" },
+  debug: { legacy: "debug", appliedLive: true },
+  hostnameSource: {
+    legacy: ["machine.network.hostname", "machine.features.stableHostname"],
+    document: "HostnameConfig",
+    forms: { since: "v1.12", generated: { legacy: ["machine.features.stableHostname"] } },
+  },
+  hostname: {
+    legacy: "machine.network.hostname",
+    document: "HostnameConfig.hostname",
+    immutable: { perNode: true },
+  },
+  stableHostname: { legacy: "machine.features.stableHostname", falseIsUnset: true },
+  automaticHostname: { document: "HostnameConfig.auto" },
+  environment: { legacy: "machine.env", document: "EnvironmentConfig", readAtBoot: {} },
+  files: { legacy: "machine.files", readAtBoot: {} },
+  securityProfile: { document: "SecurityProfileConfig", readAtBoot: {} },
+  extensionServiceFiles: {
+    document: "ExtensionServiceConfig.configFiles.content",
+    // A file can hold a password in any syntax: `MONITOR ups@host 1 user <password>`.
+    secret: true,
+  },
+  time: {
+    legacy: "machine.time",
+    document: "TimeSyncConfig",
+    appliedLive: true,
+    keepsConnections: true,
+  },
+  logging: {
+    legacy: "machine.logging",
+    document: ["KmsgLogConfig", "EventSinkConfig"],
+    appliedLive: true,
+    restartsNothing: true,
+  },
+  watchdog: { document: "WatchdogTimerConfig", restartsNothing: true },
+  // Talos's controllers act on these at once, and nothing less cautious than the default is known.
+  hostFiles: { document: ["EtcFileConfig", "UdevRulesConfig"] },
+  hostResources: {
+    document: ["CPUScalingConfig", "OOMConfig", "WorkloadResourceConfig", "ZswapConfig"],
+  },
+  deviceDrivers: { document: "PCIDriverRebindConfig" },
+  hostWorkloads: {
+    document: [
+      "ContainerConfig",
+      "ContentLibraryConfig",
+      "StoragePoolConfig",
+      "VirtualMachineConfig",
+      "VirtualMachineProfileConfig",
+    ],
+  },
+  sideroLink: { document: "SideroLinkConfig" },
+
+  // The installation
+
+  install: {
+    legacy: "machine.install",
+    document: "UnattendedInstallConfig",
+    forms: { since: "v1.14" },
+    appliedLive: true,
+    forInstaller: true,
+    restartsNothing: true,
+    public: "document",
+    hardware: true,
+  },
+  installerImage: {
+    legacy: "machine.install.image",
+    document: "UnattendedInstallConfig.installer.image",
+    public: true,
+  },
+  installDevice: {
+    legacy: "machine.install.disk",
+    instead: "installDisk in the stack file",
+    public: true,
+  },
+  installDiskSelector: {
+    legacy: "machine.install.diskSelector",
+    document: "UnattendedInstallConfig.provisioning.diskSelector.match",
+    instead: "installDisk in the stack file",
+    countsIfEmpty: true,
+  },
+  installWipe: {
+    legacy: "machine.install.wipe",
+    document: "UnattendedInstallConfig.provisioning.wipe",
+    renamed: true,
+  },
+  kernelArguments: {
+    legacy: "machine.install.extraKernelArgs",
+    instead: "customization.extraKernelArgs in the schematic",
+  },
+  systemExtensions: {
+    legacy: "machine.install.extensions",
+    instead: "customization.systemExtensions in the schematic",
+  },
+
+  // The kernel
+
+  kernel: { legacy: "machine.kernel", appliedLive: true },
+  kernelModules: {
+    legacy: "machine.kernel.modules",
+    document: "KernelModuleConfig",
+    readAtBoot: { unless: "added" },
+  },
+  kernelModuleNames: {
+    legacy: "machine.kernel.modules.name",
+    document: "KernelModuleConfig.name",
+    public: true,
+  },
+  // Those under `net` get try mode nevertheless.
+  kernelParameters: {
+    legacy: ["machine.sysctls", "machine.sysfs"],
+    document: ["SysctlConfig", "SysfsConfig"],
+    appliedLive: true,
+    restartsNothing: true,
+    public: true,
+    freeForm: true,
+  },
+  sysctls: { legacy: "machine.sysctls", document: "SysctlConfig.params" },
+  sysfs: { legacy: "machine.sysfs", document: "SysfsConfig.params" },
+
+  // Disks and volumes
+
+  storage: {
+    document: ["DiskSMARTConfig", "FilesystemScrubConfig", "FilesystemTrimConfig"],
+    topic: "storage",
+  },
+  virtualDisks: {
+    document: ["LVMLogicalVolumeConfig", "LVMVolumeGroupConfig", "RAIDArrayConfig"],
+    topic: "storage",
+  },
+  volumesAndGroups: {
+    legacy: ["machine.disks", "machine.systemDiskEncryption"],
+    document: "*Volume*Config",
+    protected: true,
+    hardware: true,
+    topic: "storage",
+  },
+  volumes: { document: "*VolumeConfig", keepsConnections: true },
+  userVolumes: { document: "UserVolumeConfig", volumeIdPrefix: "u-" },
+  rawVolumes: { document: "RawVolumeConfig", volumeIdPrefix: "r-" },
+  swapVolumes: { document: "SwapVolumeConfig", volumeIdPrefix: "s-" },
+  existingVolumes: { document: "ExistingVolumeConfig", volumeIdPrefix: "e-" },
+  dataVolumeNames: {
+    legacy: "machine.disks.partitions.mountpoint",
+    document: [
+      "UserVolumeConfig.name",
+      "RawVolumeConfig.name",
+      "ExistingVolumeConfig.name",
+      "ExternalVolumeConfig.name",
+    ],
+  },
+  dataVolumeFilesystem: { document: "UserVolumeConfig.filesystem.type" },
+  dataVolumeEncryption: {
+    document: ["UserVolumeConfig.encryption.provider", "RawVolumeConfig.encryption.provider"],
+  },
+  volumeProvisioning: {
+    document: [
+      "VolumeConfig.provisioning",
+      "UserVolumeConfig.provisioning",
+      "RawVolumeConfig.provisioning",
+      "SwapVolumeConfig.provisioning",
+    ],
+  },
+  volumeEncryption: {
+    legacy: "machine.systemDiskEncryption",
+    document: "*VolumeConfig.encryption",
+    readAtBoot: {},
+  },
+  volumeKeys: { document: "*VolumeConfig.encryption.keys" },
+  volumeKeyTypes: {
+    legacy: ["machine.systemDiskEncryption.*.keys.*", "machine.systemDiskEncryption.*.keys.*.*"],
+    countsIfEmpty: true,
+  },
+  systemVolumeLayout: {
+    legacy: "machine.systemDiskEncryption",
+    document: ["VolumeConfig.encryption", "VolumeConfig.provisioning"],
+  },
+  stateEncryption: {
+    legacy: "machine.systemDiskEncryption.state.provider",
+    document: "VolumeConfig STATE.encryption.provider",
+    immutable: { optional: true, perNode: true },
+  },
+  stateKeys: {
+    legacy: "machine.systemDiskEncryption.state.keys",
+    document: "VolumeConfig STATE.encryption.keys",
+  },
+  ephemeralEncryption: {
+    legacy: "machine.systemDiskEncryption.ephemeral.provider",
+    document: "VolumeConfig EPHEMERAL.encryption.provider",
+    immutable: { optional: true, perNode: true },
+  },
+  ephemeralKeys: {
+    legacy: "machine.systemDiskEncryption.ephemeral.keys",
+    document: "VolumeConfig EPHEMERAL.encryption.keys",
+  },
+
+  // The container runtime
+
+  registries: {
+    legacy: "machine.registries",
+    document: ["RegistryAuthConfig", "RegistryMirrorConfig", "RegistryTLSConfig"],
+    appliedLive: true,
+    keepsConnections: true,
+  },
+  registryMirrors: { legacy: "machine.registries.mirrors.*", countsIfEmpty: true },
+  registryAuth: {
+    legacy: "machine.registries.config.*.auth",
+    document: "RegistryAuthConfig",
+    readAtBoot: { until: "v1.13" },
+  },
+  imageCache: { legacy: "machine.features.imageCache", appliedLive: true },
+  imageSources: {
+    document: ["ImageCacheConfig", "ImageVerificationConfig", "TrustedRootsConfig", "CRI*"],
+  },
+  runtimeCustomizations: { document: "CRICustomizationConfig.content" },
+  runtimeSpec: {
+    legacy: "machine.baseRuntimeSpecOverrides",
+    document: "CRIBaseRuntimeSpecConfig.overrides",
+    freeForm: true,
+  },
+  seccompProfiles: {
+    legacy: "machine.seccompProfiles",
+    document: "SeccompProfileConfig",
+    appliedLive: true,
+    keepsConnections: true,
+  },
+  seccompProfileContent: { legacy: "machine.seccompProfiles.value", freeForm: true },
+} as const satisfies Record<string, Setting>;

@@ -1,0 +1,138 @@
+import type { Setting } from "./row.ts";
+
+/** The rows for the machine's network. */
+export const networkRows = {
+  network: {
+    legacy: "machine.network",
+    document: [
+      "BGPInstanceConfig",
+      "BlackholeRouteConfig",
+      "HostnameConfig",
+      "HTTPProbeConfig",
+      "NetworkDefaultActionConfig",
+      "NetworkLinkIngressConfig",
+      "NetworkRuleConfig",
+      "ResolverConfig",
+      "RoutingRuleConfig",
+      "StaticEndpointsConfig",
+      "StaticHostConfig",
+      "TCPProbeConfig",
+      "VRFConfig",
+    ],
+    appliedLive: true,
+    topic: "network",
+  },
+  links: {
+    legacy: "machine.network.interfaces",
+    document: [
+      "BondConfig",
+      "BridgeConfig",
+      "DHCPv4Config",
+      "DHCPv6Config",
+      "DummyLinkConfig",
+      "EthernetConfig",
+      "LinkAliasConfig",
+      "LinkConfig",
+      "MacVLANConfig",
+      "VLANConfig",
+      "VXLANConfig",
+      "WireguardConfig",
+    ],
+    hardware: true,
+    topic: "network",
+  },
+  linkTypes: {
+    legacy: [
+      "machine.network.interfaces.bond",
+      "machine.network.interfaces.bridge",
+      "machine.network.interfaces.wireguard",
+      "machine.network.interfaces.deviceSelector",
+    ],
+    countsIfEmpty: true,
+  },
+  staticAddresses: {
+    legacy: ["machine.network.interfaces.addresses", "machine.network.interfaces.vlans.addresses"],
+    document: "*Config.addresses.address",
+  },
+  // The documents enable DHCP by being present.
+  dhcp: {
+    legacy: ["machine.network.interfaces.dhcp", "machine.network.interfaces.vlans.dhcp"],
+    document: "DHCP*",
+  },
+  // DHCP runs on each physical link that is not configured, until a config has any of these.
+  endsDefaultDhcp: {
+    document: [
+      "BondConfig",
+      "BridgeConfig",
+      "DHCP*",
+      "DummyLinkConfig",
+      "LinkConfig",
+      "MacVLANConfig",
+      "VethConfig",
+      "VLANConfig",
+      "VRFConfig",
+      "VXLANConfig",
+      "WireguardConfig",
+    ],
+  },
+  // Addresses that do not connect a node to its network.
+  localAddresses: {
+    document: [
+      "LinkConfig lo.addresses.address",
+      "DummyLinkConfig.addresses.address",
+      "VethConfig.addresses.address",
+      "VXLANConfig.addresses.address",
+      "WireguardConfig.addresses.address",
+    ],
+  },
+  legacyLinks: { legacy: "machine.network.interfaces" },
+  firewallDefault: { document: "NetworkDefaultActionConfig.ingress" },
+  firewallRules: { document: "NetworkRuleConfig" },
+  virtualIps: {
+    document: ["HCloudVIPConfig", "Layer2VIPConfig"],
+    forControlPlane: true,
+    topic: "network",
+  },
+  virtualIpAddresses: {
+    legacy: ["machine.network.interfaces.vip.ip", "machine.network.interfaces.vlans.vip.ip"],
+    document: "*VIPConfig.name",
+  },
+  addressOrder: { legacy: "machine.features.nodeAddressSortAlgorithm", appliedLive: true },
+  kubeSpan: {
+    legacy: "machine.network.kubespan",
+    document: ["KubeSpanConfig", "KubeSpanEndpointsConfig"],
+    keepsConnections: false,
+    forControlPlane: false,
+  },
+  kubeSpanEnabled: {
+    legacy: "machine.network.kubespan.enabled",
+    document: "KubeSpanConfig.enabled",
+  },
+  hostDns: {
+    legacy: [
+      "machine.features.hostDNS",
+      "machine.network.nameservers",
+      "machine.network.searchDomains",
+      "machine.network.disableSearchDomain",
+    ],
+    document: "ResolverConfig.hostDNS",
+    forms: { since: "v1.14", generated: { document: ["ResolverConfig"] } },
+    appliedLive: true,
+  },
+  nameservers: {
+    legacy: "machine.network.nameservers",
+    document: "ResolverConfig.nameservers",
+    renamed: true,
+  },
+  searchDomains: {
+    legacy: "machine.network.searchDomains",
+    document: "ResolverConfig.searchDomains.domains",
+    renamed: true,
+  },
+  disableSearchDomain: {
+    legacy: "machine.network.disableSearchDomain",
+    document: "ResolverConfig.searchDomains.disableDefault",
+    renamed: true,
+    falseIsUnset: true,
+  },
+} as const satisfies Record<string, Setting>;

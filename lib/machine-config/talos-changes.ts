@@ -1,0 +1,89 @@
+/**
+ * Settings that Talos 1.15 treats differently than its predecessors.
+ *
+ * @see https://github.com/siderolabs/talos/blob/main/hack/release.toml
+ */
+import { minorOf } from "../util/versions.ts";
+import { valueAt } from "../util/yaml.ts";
+import { deploysKubeProxy } from "./addons.ts";
+import { pathOf } from "./lookup.ts";
+import { documentsIn } from "./parse.ts";
+import { readAll, readSetting } from "./read.ts";
+
+const since = "v1.15";
+const isAffected = (talosVersion: string) => minorOf(talosVersion) >= minorOf(since);
+
+/** A node's declared Talos version and config. */
+interface NodeConfig {
+  readonly hostname: string;
+  readonly talosVersion: string;
+  readonly config: string;
+}
+
+/** Warns of settings that a node's Talos accepts, but which no longer work. */
+export function findOutdatedSettings(
+  nodes: readonly NodeConfig[],
+): { hostnames: string[]; detail: string }[] {
+  const affected = nodes.filter(({ talosVersion }) => isAffected(talosVersion));
+  if (affected.length === 0) return [];
+  // The control plane's configs decide how kube-proxy runs on every node.
+  const needsIpvs = nodes.some(({ config }) => usesIpvs(config));
+  const found = affected.flatMap(({ hostname, config }) =>
+    [
+      ...movedContainerdSections(config).map(
+        (section) =>
+          `Talos ${since} silently ignores [${section}] in containerd's configuration. Use ` +
+          `[plugins."io.containerd.server.v1.${section}"]: its release notes list the keys`,
+      ),
+      ...(needsIpvs && !loadsIpvs(config) ? [ipvsWarning] : []),
+    ].map((detail) => ({ hostname, detail })),
+  );
+  return [...Map.groupBy(found, ({ detail }) => detail)].map(([detail, group]) => ({
+    hostnames: group.map(({ hostname }) => hostname),
+    detail,
+  }));
+}
+
+const ipvsWarning =
+  `kube-proxy uses IPVS, which Talos ${since} does not load. Declare the kernel module ip_vs and ` +
+  "that of the scheduler, such as ip_vs_rr, or use the mode nftables";
+
+function usesIpvs(config: string): boolean {
+  const documents = documentsIn(config);
+  return deploysKubeProxy(documents) && readSetting(documents, "proxyMode") === "ipvs";
+}
+
+const loadsIpvs = (config: string) =>
+  readAll(documentsIn(config), "kernelModuleNames").includes("ip_vs");
+
+/** Lists the top-level sections that version 4 of containerd's configuration moved to plugins. */
+function movedContainerdSections(config: string): string[] {
+  const documents = documentsIn(config);
+  const files = readAll(documents, "files")
+    .filter((file) => String(valueAt(file, "path")).startsWith("/etc/cri/conf.d/"))
+    .map((file) => valueAt(file, "content"));
+  const toml = [...files, ...readAll(documents, "runtimeCustomizations")].join("\n");
+  return ["metrics", "grpc", "ttrpc"].filter((section) =>
+    new RegExp(`^\\s*\\[\\s*${section}\\s*\\]`, "m").test(toml),
+  );
+}
+
+/**
+ * Refuses an upgrade to a Talos that rejects the node's active config. talosctl validates only the
+ * declared config, which the node gets after its upgrade.
+ */
+export function findRejectedByUpgrade(active: string, from: string, to: string): string[] {
+  if (isAffected(from) || !isAffected(to)) return [];
+  if (!readAll(documentsIn(active), "authorizerConnection").includes("KubeConfigFile")) return [];
+  return [
+    `Talos ${since} rejects a ${pathOf("authorizers", "document")} with KubeConfigFile, which the ` +
+      "node has. Remove it, and run pulumi up before you change talosVersion",
+  ];
+}
+
+/** Whether a worker accepts only certificates of trustd that {@link issuesTrustdUsage} allows. */
+export const checksTrustdUsage = (config: string) =>
+  readSetting(documentsIn(config), "checksTrustdUsage") === true;
+
+/** Whether a control plane node with this Talos gives trustd's certificate its own key usage. */
+export const issuesTrustdUsage = isAffected;

@@ -1,0 +1,192 @@
+/** etcd's settings obey the same rules in `cluster.etcd` and in the documents of Talos 1.15. */
+import { describe, expect, test } from "vitest";
+import { stringify } from "yaml";
+import { findFormProblems } from "../../../lib/config/machines/patch-checks.ts";
+import {
+  contractWithForm,
+  formsOf,
+  settingsInNonDefaultForm,
+  settingUsagesIn,
+} from "../../../lib/machine-config/forms.ts";
+import {
+  findClusterMismatches,
+  findImmutableChanges,
+} from "../../../lib/machine-config/immutable.ts";
+import {
+  hashProtectedSettings,
+  livePartOf,
+  modeOf,
+  needsTry,
+  protectedChanges,
+} from "../../../lib/machine-config/impact.ts";
+import { bothForms, factAbout } from "../../../lib/machine-config/lookup.ts";
+import { changesBetween, rawDocumentsIn } from "../../../lib/machine-config/parse.ts";
+import type { Form } from "../../../lib/machine-config/settings.ts";
+import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
+import { findRemovalWarnings } from "../../../lib/rollout/plan/removals.ts";
+import { showChanges } from "../../../lib/rollout/plan/show-changes.ts";
+import { SecretExtractor } from "../../../lib/setup/import/secrets.ts";
+
+const talos = "v1.15.0";
+const pem = (label: string, body: string) =>
+  `-----BEGIN ${label}-----\n${body}\n-----END ${label}-----\n`;
+const base64 = (text: string) => Buffer.from(text).toString("base64");
+
+interface Etcd {
+  readonly ca?: string;
+  readonly [key: string]: unknown;
+}
+
+const keyOf = (ca: string) => pem("EC PRIVATE KEY", `key-of-${ca}`);
+
+function config(form: Form, { ca = "ours", ...member }: Etcd = {}): string {
+  const [cert, key] = [pem("CERTIFICATE", ca), keyOf(ca)];
+  const main = { machine: { type: "controlplane" }, cluster: { clusterName: "home" } };
+  const etcd = { ca: { crt: base64(cert), key: base64(key) }, ...member };
+  const documents =
+    form === "legacy"
+      ? [{ ...main, cluster: { ...main.cluster, etcd } }]
+      : [
+          main,
+          { apiVersion: "v1alpha1", kind: "EtcdCAConfig", issuingCA: { cert, key } },
+          { apiVersion: "v1alpha1", kind: "EtcdMemberConfig", ...member },
+        ];
+  return documents.map((document) => stringify(document)).join("---\n");
+}
+
+const edits = [
+  { image: "registry.k8s.io/etcd:v3.7.3" },
+  { extraArgs: { "election-timeout": "5000" } },
+  { advertisedSubnets: ["198.51.100.0/24"] },
+  { listenSubnets: ["198.51.100.0/24"] },
+];
+const allEdits = Object.assign({}, ...edits);
+
+const warningsFor = (active: string, machineConfig: string) =>
+  findRemovalWarnings({ machineConfig } as NodeSpec, active, ["192.0.2.1"]);
+
+describe.each(bothForms.flatMap((from) => bothForms.map((to) => [from, to] as const)))(
+  "from the %s form to the %s form",
+  (from, to) => {
+    const active = config(from);
+
+    test.each(edits)("setting or removing %j needs a reboot, and no try mode", (edit) => {
+      for (const changes of [
+        changesBetween(active, config(to, edit)),
+        changesBetween(config(from, edit), config(to)),
+      ]) {
+        expect(modeOf(changes, talos)).toBe("reboot");
+        expect(needsTry(changes, talos)).toBe(false);
+        expect(protectedChanges(changes, talos)).toEqual(changes);
+      }
+    });
+
+    test("no part of an edit is applied before the reboot", () => {
+      expect(changesBetween(active, livePartOf(active, config(to, allEdits), talos))).toEqual([]);
+    });
+
+    test("another CA is refused, and is not imported with this cluster", () => {
+      const other = config(to, { ca: "theirs" });
+      expect(findImmutableChanges(active, other)).toEqual([
+        expect.stringContaining("the etcd CA differs"),
+      ]);
+      expect(findClusterMismatches(active, other)).toEqual([
+        to === "legacy" ? "cluster.etcd.ca.crt" : "EtcdCAConfig.issuingCA.cert",
+      ]);
+    });
+
+    test("the same values cause no reboot, refusal or warning", () => {
+      const [before, after] = [config(from, allEdits), config(to, allEdits)];
+      expect(modeOf(changesBetween(before, after), talos)).not.toBe("reboot");
+      expect(findImmutableChanges(before, after)).toEqual([]);
+      expect(findClusterMismatches(before, after)).toEqual([]);
+      expect(warningsFor(before, after)).toEqual([]);
+    });
+
+    test("subnets without the node's address get a warning", () => {
+      const section = to === "legacy" ? "cluster.etcd" : "EtcdMemberConfig";
+      expect(warningsFor(active, config(to, allEdits))).toEqual([
+        expect.stringContaining(`${section}.advertisedSubnets matches none`),
+        expect.stringContaining(`${section}.listenSubnets matches none`),
+      ]);
+    });
+
+    test("a preview shows neither key", () => {
+      const shown = JSON.stringify(
+        showChanges(changesBetween(active, config(to, { ca: "theirs" }))),
+      );
+      expect(shown).not.toContain("key-of-");
+      for (const ca of ["ours", "theirs"]) expect(shown).not.toContain(base64(keyOf(ca)));
+    });
+  },
+);
+
+describe.each(bothForms)("in the %s form", (form) => {
+  test.each([...edits, { ca: "theirs" }])("a manual change of %j is noticed as drift", (edit) => {
+    expect(hashProtectedSettings(config(form, edit))).not.toBe(hashProtectedSettings(config(form)));
+  });
+
+  test("an import keeps the CA's key out of the patches", () => {
+    const extractor = new SecretExtractor("vault", [], new Map());
+    extractor.extract(rawDocumentsIn(config(form)), new Map());
+    const key = keyOf("ours");
+    expect([...extractor.values.values()]).toContain(form === "legacy" ? base64(key) : key);
+  });
+
+  test("an import puts it with Kubernetes's settings, and keeps it from future workers", () => {
+    const path = form === "legacy" ? ["cluster", "etcd"] : ["EtcdMemberConfig"];
+    expect([factAbout(path, "topic"), factAbout(path, "forControlPlane")]).toEqual([
+      "kubernetes",
+      true,
+    ]);
+  });
+
+  test("a control plane node's defaults are converted if the contract has the other form", () => {
+    const { etcd } = formsOf(settingUsagesIn(rawDocumentsIn(config(form)).values()));
+    const [same, other] = form === "legacy" ? ["v1.14", "v1.15"] : ["v1.15", "v1.14"];
+    expect(settingsInNonDefaultForm({ etcd }, same, "controlplane")).toEqual([]);
+    expect(settingsInNonDefaultForm({ etcd }, other, "controlplane")).toEqual(["etcd"]);
+    expect(settingsInNonDefaultForm({ etcd }, other, "worker")).toEqual([]);
+  });
+});
+
+test.each([
+  [
+    "adds a key that only the document has",
+    config("legacy"),
+    config("document", { manualLearnerPromotion: true }),
+  ],
+  [
+    "drops a key that only cluster.etcd has",
+    config("legacy", { subnet: "192.0.2.0/24" }),
+    config("document"),
+  ],
+  ["removes the member", config("document"), config("document").replace(/---\n[^-]*$/, "")],
+])("an edit that %s is not a mere move", (_, before, after) => {
+  expect(modeOf(changesBetween(before, after), talos)).toBe("reboot");
+});
+
+describe("patches", () => {
+  const usagesOf = (file: string, document: object) =>
+    settingUsagesIn([document]).map((usage) => ({ ...usage, file }));
+  const member = usagesOf("a.yaml", { kind: "EtcdMemberConfig" });
+
+  test("cannot use the documents before Talos 1.15", () => {
+    expect(findFormProblems(member, "v1.15.0")).toEqual([]);
+    expect(findFormProblems(member, "v1.14.1")).toEqual([
+      expect.stringMatching(/EtcdMemberConfig needs Talos v1.15.* Use cluster.etcd/),
+    ]);
+  });
+
+  test("cannot use both forms", () => {
+    const legacy = usagesOf("b.yaml", { cluster: { etcd: { extraArgs: {} } } });
+    expect(findFormProblems([...member, ...legacy], talos)).toEqual([
+      expect.stringContaining("Replace cluster.etcd.extraArgs with EtcdMemberConfig"),
+    ]);
+  });
+
+  test("get the defaults of Talos 1.15 for etcd only, because Talos 1.14 refuses the others", () => {
+    expect(contractWithForm("etcd", "document")).toBe("v1.15");
+    expect(contractWithForm("kubePrism", "document")).toBe("v1.14");
+  });
+});
