@@ -6,6 +6,7 @@ import { deploysKubeProxy } from "../../machine-config/addons.ts";
 import { imageSettings, versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
+import { findSupportWarning } from "../../util/versions.ts";
 import { installerIn, talosImageOf } from "./images.ts";
 import type { SourceNode } from "./read.ts";
 import { endpointOf } from "./stack-values.ts";
@@ -63,6 +64,8 @@ function* talosNotes(
     yield `already on Talos ${talosVersion}. To finish the upgrade, raise phoebe:talosVersion ` +
       "and remove the nodes' own";
   }
+  const support = findSupportWarning(talosVersion ?? cluster.talosVersion);
+  if (support) yield support;
 }
 
 function* kubernetesNotes(cluster: Cluster, { role, documents }: SourceNode): Generator<string> {

@@ -136,7 +136,9 @@ test.each([
   async (name, read, handWrittenLines) => {
     const cluster = await read(name, handWrittenLines);
     const { files, notes } = await expectFaithfulImport(cluster);
-    expect(notes.filter((note) => !/installer image|not set the hostname/.test(note))).toEqual([]);
+    expect(
+      notes.filter((note) => !/installer image|oldest Talos|not set the hostname/.test(note)),
+    ).toEqual([]);
     const patches = [...files]
       .filter(([path]) => path.startsWith("patches/"))
       .map(([, text]) => text);
@@ -212,6 +214,7 @@ test("pinned images and plaintext secrets are reported", async () => {
   expect([...differences]).toEqual([]);
   expect(stack.kubernetesVersion).toBe("v1.35.4");
   expect(notes).toEqual([
+    expect.stringMatching(/: v1.12.4 is older than v1.13.* Upgrade it/),
     expect.stringMatching(/^weathercock: its config does not set the hostname/),
     expect.stringMatching(/^weathercock: a patch pins kubelet/),
     expect.stringMatching(/^Pulumi.home.yaml: may contain a secret/),
