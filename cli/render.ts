@@ -1,7 +1,7 @@
 import { checkTools } from "../lib/config/check-tools.ts";
 import type { DeclaredNode, Stack } from "../lib/config/load.ts";
+import { isoUrl, pxeUrl } from "../lib/config/machines/boot-images.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
-import { officialFactory } from "../lib/config/schema.ts";
 import { writeFiles } from "../lib/util/files.ts";
 import { redact } from "../lib/util/redact.ts";
 import type { StackOptions } from "./command.ts";
@@ -49,20 +49,12 @@ async function renderStack(ref: StackRef): Promise<RenderedConfig[]> {
 }
 
 function formatBootImages(stack: Stack, node: DeclaredNode): string {
-  const { imageFactoryUrl, talosVersion, secureBoot, platform, schematic, arch } = {
-    ...stack,
-    ...node,
-  };
+  const images = { ...stack, ...node };
+  const { imageFactoryUrl, platform, schematic } = images;
   // Each cloud has its own disk image format.
   if (platform !== "metal" && platform !== "nocloud")
     return `# Image: ${platform}, with schematic ${schematic.id}, from ${imageFactoryUrl}`;
-
-  const variant = `${platform}-${arch}${secureBoot ? "-secureboot" : ""}`;
-  const image = `${schematic.id}/${talosVersion}/${variant}`;
-  // The official Image Factory serves PXE from a separate host.
-  const pxeUrl =
-    imageFactoryUrl === officialFactory ? "https://pxe.factory.talos.dev" : imageFactoryUrl;
-  return `# ISO: ${imageFactoryUrl}/image/${image}.iso\n# PXE: ${pxeUrl}/pxe/${image}`;
+  return `# ISO: ${isoUrl(images)}\n# PXE: ${pxeUrl(images)}`;
 }
 
 function writeConfigs(folder: string, configs: readonly RenderedConfig[]): void {

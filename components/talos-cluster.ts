@@ -19,25 +19,33 @@
  * and the other releases wait for it and for the nodes' configs. If the CNI of a running cluster is
  * missing or unhealthy, its release may be the repair, and does not even wait for `bootstrap`.
  *
+ * The user's provider takes the place of the other releases. If the stack has no CNI, the user's
+ * resources may be one, so it takes the place of the CNI's release.
+ *
  * With `--target`, Pulumi fails with "Duplicate resource URN" if an untargeted resource is
  * registered before one that it depended on in the last update. So a preview must have the same
  * dependencies as an update, and dropping one between runs has that price.
  */
 
-import { Provider as CommandProvider } from "@pulumi/command/provider.js";
+import { Provider } from "@pulumi/kubernetes/provider.js";
 import * as pulumi from "@pulumi/pulumi";
-import * as talos from "@pulumiverse/talos";
+import { kubeconfigFor, talosconfigFor } from "../lib/clients/credentials.ts";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
+import { hasTalosCni } from "../lib/rollout/declare.ts";
 import { type ClusterSettings, isControlPlane } from "../lib/rollout/model/declared.ts";
 import { workerBatchesOf } from "../lib/rollout/plan/steps.ts";
 import { snapshotsIn } from "../lib/rollout/snapshot-store.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { Bootstrap } from "./bootstrap.ts";
 import { ClusterApps, type ClusterAppsArgs } from "./cluster-apps.ts";
 import { ClusterSecrets } from "./cluster-secrets.ts";
 import { Kubeconfig } from "./kubeconfig.ts";
-import { KubernetesProvider } from "./kubernetes-provider.ts";
+import { connectionSettings, KubernetesProvider } from "./kubernetes-provider.ts";
+import { pluginProviders } from "./plugin-providers.ts";
 import { awaitOutput } from "./program/await-output.ts";
 import type { LoadedStack } from "./program/load-stack.ts";
+import { throwForPulumi } from "./program/log.ts";
+import { oncePerRun } from "./program/once-per-run.ts";
 import { followRun } from "./program/progress.ts";
 import { reportPreview } from "./program/report.ts";
 import { type RolloutSteps, rolloutSteps } from "./rollout-steps.ts";
@@ -55,9 +63,21 @@ export interface TalosClusterArgs {
   readonly stack: LoadedStack;
 }
 
+/** What the cluster's outputs and the user's provider are made from. */
+interface Created {
+  readonly clusterId: string;
+  readonly kubeconfig: pulumi.Input<string>;
+  readonly talosconfig: pulumi.Input<string>;
+  readonly etcdSnapshot: pulumi.Input<string>;
+  readonly providerKubeconfig: pulumi.Input<string>;
+  readonly providerWaitsFor: pulumi.Resource[];
+}
+
 /**
- * A Talos cluster: its schematics, nodes and Helm releases. Create only one per stack.
+ * A Talos cluster: its schematics, nodes and Helm releases. A stack can have only one.
  * With `dependsOn`, nodes are observed and installed after those resources exist.
+ *
+ * Under `pulumi.runtime.setMocks`, it has no nodes or releases, and its outputs are placeholders.
  *
  * @example
  * const stack = await loadStack();
@@ -65,32 +85,78 @@ export interface TalosClusterArgs {
  * const cluster = new TalosCluster("cluster", { stack }, { dependsOn: machines });
  */
 export class TalosCluster extends pulumi.ComponentResource {
-  /** An administrator's kubeconfig, which points to the cluster's endpoint. Secret. */
+  /**
+   * The cluster's permanent ID, which is `cluster.id` in its secrets bundle. It is not secret. Pass
+   * it as the `clusterIdentifier` of any Kubernetes provider that you create yourself.
+   */
+  readonly clusterId: pulumi.Output<string>;
+  /**
+   * An administrator's kubeconfig, which points to the cluster's endpoint. Secret. For Kubernetes
+   * resources in the same program, use `provider` instead.
+   */
   readonly kubeconfig: pulumi.Output<string>;
   /** An administrator's talosconfig. Secret. */
   readonly talosconfig: pulumi.Output<string>;
   /** The path of the newest etcd snapshot, relative to the project. */
   readonly etcdSnapshot: pulumi.Output<string>;
 
-  readonly #created: Promise<unknown>;
+  readonly #created: Promise<Created>;
+  #provider: Provider | undefined;
 
+  /**
+   * @param name - The resource's name in Pulumi. The cluster's own is `phoebe:clusterName`.
+   * @throws {pulumi.RunError} If the program has already created a `TalosCluster`.
+   */
   constructor(name: string, { stack }: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
-    const providers = [
-      new talos.Provider("phoebe", { imageFactoryUrl: stack.imageFactoryUrl }),
-      new CommandProvider("phoebe"),
-    ];
+    assertOnlyCluster(name);
+    const providers = pluginProviders(stack.imageFactoryUrl);
     super("phoebe:index:TalosCluster", name, {}, pulumi.mergeOptions(opts, { providers }));
 
     // The plan reads the machines. A resource gets its URN once its dependencies exist.
     const machinesExist = opts?.dependsOn ? awaitOutput(this.urn) : Promise.resolve("");
-    const created = machinesExist.then(async () => this.#createResources(await stack.plan()));
+    const created = machinesExist.then(async () => {
+      const planned = await stack.plan();
+      return planned ? this.#createResources(planned) : placeholdersFor(stack);
+    });
     this.#created = created;
+    this.clusterId = pulumi.output(created.then(({ clusterId }) => clusterId));
     this.kubeconfig = pulumi.secret(created.then(({ kubeconfig }) => kubeconfig));
     this.talosconfig = pulumi.secret(created.then(({ talosconfig }) => talosconfig));
     this.etcdSnapshot = pulumi.output(created.then(({ etcdSnapshot }) => etcdSnapshot));
   }
 
-  #createResources(planned: PlannedStack) {
+  /**
+   * A Kubernetes provider for your own resources, with an administrator's credentials. They wait
+   * for the nodes' changes and the CNI. If the stack has no CNI they may install one, and so do not
+   * wait for Ready nodes. To wait for the other apps too, add `dependsOn: cluster`.
+   *
+   * A new endpoint, certificate or CA updates the provider, and replaces no resource. It connects
+   * to a control plane node, and otherwise has Pulumi's default settings. It is created when this
+   * property is first read.
+   *
+   * @example
+   * new k8s.core.v1.Namespace("web", { metadata: { name: "web" } }, { provider: cluster.provider });
+   */
+  get provider(): Provider {
+    // Each provider is a process that downloads the API's schema, in every preview. The stack's own
+    // is not shared: it takes over objects that exist, and knows only the stack's charts.
+    this.#provider ??= new Provider(
+      "provider",
+      connectionSettings({
+        clusterId: this.clusterId,
+        kubeconfig: pulumi.secret(this.#created.then((created) => created.providerKubeconfig)),
+      }),
+      {
+        parent: this,
+        dependsOn: this.#created.then((created) => created.providerWaitsFor),
+        // Otherwise a program with a protected cluster could not stop using the provider.
+        protect: false,
+      },
+    );
+    return this.#provider;
+  }
+
+  #createResources(planned: PlannedStack): Created {
     const { stack, declared, observed } = planned;
     const { clusterName, endpoint, imageFactoryUrl, bundle } = stack;
     const { cluster, nodes } = declared;
@@ -152,14 +218,14 @@ export class TalosCluster extends pulumi.ComponentResource {
         dependsOn: [bootstrap, ...configStepsOf(workers), ...(cni ? [cni] : [])],
       });
 
-    let ready: Step;
-    if (planned.cniState === "healthy") {
-      ready = createReady();
-      createApps({ cni: [ready], others: [ready] });
-    } else {
-      const { cni } = createApps({ cni: [], others: configStepsOf([...controlPlane, ...workers]) });
-      ready = createReady(cni);
-    }
+    const earlyReady = planned.cniState === "healthy" ? createReady() : undefined;
+    const waitsFor = earlyReady
+      ? { cni: [earlyReady], others: [earlyReady] }
+      : { cni: [], others: configStepsOf([...controlPlane, ...workers]) };
+    const { cni } = createApps(waitsFor);
+    const ready = earlyReady ?? createReady(cni);
+    // Talos's own Flannel has no release to wait for.
+    const network = cni ?? (nodes.some(hasTalosCni) ? ready : undefined);
     // This takes only the first etcd snapshot. Upgrades take their own.
     const backup = new Step("backup", step("backup"), { parent: this, dependsOn: ready });
 
@@ -169,9 +235,12 @@ export class TalosCluster extends pulumi.ComponentResource {
 
     const mayTakeSnapshot = [backup, ...rollout.filter(({ hasWork }) => hasWork)];
     return {
+      clusterId: bundle.cluster.id,
       kubeconfig: kubeconfig.forUsers,
       talosconfig: secrets.talosconfig,
       etcdSnapshot: newestSnapshotAfter(mayTakeSnapshot, cluster),
+      providerKubeconfig: kubeconfig.forStack,
+      providerWaitsFor: network ? [network, ...waitsFor.others] : waitsFor.cni,
     };
   }
 
@@ -240,6 +309,34 @@ export class TalosCluster extends pulumi.ComponentResource {
     await this.#created;
     this.registerOutputs({ kubeconfig: this.kubeconfig, talosconfig: this.talosconfig });
   }
+}
+
+const firstCluster = oncePerRun((cluster: { readonly name: string }) => cluster);
+
+function assertOnlyCluster(name: string): void {
+  const cluster = { name };
+  const first = firstCluster(cluster);
+  if (first === cluster) return;
+  const error = new UserError(
+    `Cannot create the TalosCluster "${name}": this stack already has "${first.name}", and its ` +
+      "stack file declares one cluster. Give each cluster a stack of its own, with " +
+      "phoebe init or phoebe import.",
+  );
+  throwForPulumi(error);
+}
+
+/** The outputs in a user's unit test. The configs have the real form, but no credentials. */
+function placeholdersFor({ clusterName, endpoint }: LoadedStack): Created {
+  const credentials = { ca: "", crt: "", key: "" };
+  const kubeconfig = kubeconfigFor(clusterName, endpoint, credentials);
+  return {
+    clusterId: "mocked",
+    kubeconfig,
+    talosconfig: talosconfigFor(clusterName, [], [], credentials),
+    etcdSnapshot: "",
+    providerKubeconfig: kubeconfig,
+    providerWaitsFor: [],
+  };
 }
 
 const configStepsOf = (nodes: readonly TalosNode[]) => nodes.map(({ configured }) => configured);

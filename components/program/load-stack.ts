@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import * as pulumi from "@pulumi/pulumi";
 import { parseCluster } from "../../lib/config/cluster.ts";
-import { isSettingKey } from "../../lib/config/schema.ts";
+import { type Cluster, isSettingKey } from "../../lib/config/schema.ts";
 import {
   readStackConfig,
   type Settings,
@@ -14,24 +14,15 @@ import {
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { registerSecrets } from "../../lib/util/redact.ts";
+import { type ClusterNode, describeNodes, schematicSubmitter } from "../cluster-node.ts";
 import { readConfirmedPreviews } from "./binding.ts";
 import { log, throwForPulumi } from "./log.ts";
+import { isMocked, readMockedSettings } from "./mocks.ts";
+import { oncePerRun } from "./once-per-run.ts";
 import { createPlanner } from "./planner.ts";
 
 /** The stack's keys have this prefix, whatever the project is called. */
 const prefix = "phoebe:";
-
-/** A declared node, with what a program needs to create its machine. */
-export interface ClusterNode {
-  /** Also the name of the Kubernetes Node. */
-  readonly hostname: string;
-  /** Whether the node runs etcd and the Kubernetes control plane. */
-  readonly role: "controlplane" | "worker";
-  /** The IP address of the node's Talos API. */
-  readonly address: string;
-  /** The CPU architecture. */
-  readonly arch: "amd64" | "arm64";
-}
 
 /** The selected stack, validated. Its properties hold no secrets. */
 export interface LoadedStack {
@@ -44,25 +35,37 @@ export interface LoadedStack {
   /** The entries of `phoebe:nodes`. */
   readonly nodes: readonly ClusterNode[];
   /**
-   * Compares the stack with the cluster, without changing the cluster.
+   * Compares the stack with the cluster, without changing the cluster. Under mocks, there is no
+   * cluster and no plan.
    *
    * @throws {pulumi.RunError} If the plan refuses a change.
    * @internal
    */
-  plan(): Promise<PlannedStack>;
+  plan(): Promise<PlannedStack | undefined>;
 }
 
 /**
  * Reads the selected stack's configuration, patches, apps and secrets. Call it before creating any
- * resource, so that a mistake in them stops the run before anything changes.
+ * resource, so that a mistake in them stops the run before anything changes. Further calls return
+ * the same stack.
  *
- * @throws {pulumi.RunError} If a file is invalid or the secrets cannot be read.
+ * In a unit test under `pulumi.runtime.setMocks`, it reads only the mocked stack's file and its
+ * schematics. It then opens no connection, and needs no secrets or tools. Values from
+ * `pulumi.runtime.setConfig` override the file's.
+ *
+ * @throws {pulumi.RunError} If a file is invalid, the secrets cannot be read, or `setMocks` was
+ *   called in a real run.
  */
-export function loadStack(): Promise<LoadedStack> {
-  return loadSelectedStack().catch(throwForPulumi);
+export async function loadStack(): Promise<LoadedStack> {
+  try {
+    return isMocked() ? loadMockedStack() : await loadSelectedStack();
+  } catch (error) {
+    return throwForPulumi(error);
+  }
 }
 
-async function loadSelectedStack(): Promise<LoadedStack> {
+// Only the first call would find the preview that binds this run.
+const loadSelectedStack = oncePerRun(async (): Promise<LoadedStack> => {
   const previews = readConfirmedPreviews();
   const settings = readSettings();
   const secureValues = readSecureValues();
@@ -70,17 +73,23 @@ async function loadSelectedStack(): Promise<LoadedStack> {
   const cluster = parseCluster(settings);
   const plan = await createPlanner(settings, cluster, secureValues, previews);
   return {
-    clusterName: cluster.clusterName,
-    endpoint: cluster.endpoint,
-    imageFactoryUrl: cluster.imageFactoryUrl,
-    nodes: cluster.nodes.map(({ hostname, role, address, arch }) => ({
-      hostname,
-      role,
-      address,
-      arch,
-    })),
+    ...describeCluster(cluster),
+    nodes: describeNodes(cluster, schematicSubmitter(cluster.imageFactoryUrl, secureValues)),
     plan: () => plan().catch(throwForPulumi),
   };
+});
+
+function loadMockedStack(): LoadedStack {
+  const cluster = parseCluster(readMockedSettings(readSettings()));
+  return {
+    ...describeCluster(cluster),
+    nodes: describeNodes(cluster, ({ id }) => pulumi.output(id)),
+    plan: async () => undefined,
+  };
+}
+
+function describeCluster({ clusterName, endpoint, imageFactoryUrl }: Cluster) {
+  return { clusterName, endpoint, imageFactoryUrl };
 }
 
 function readSettings(): Settings {

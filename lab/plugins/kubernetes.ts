@@ -1,11 +1,12 @@
 /**
  * The lab's offline replacement for Pulumi's Kubernetes plugin. It copies the official plugin's
- * behaviour, quirks included, with two exceptions: changing an immutable field fails instead of
- * replacing the object, and this plugin exits when Pulumi's engine does.
+ * behaviour, quirks included, with these exceptions: changing an immutable field fails instead of
+ * replacing the object, a create always takes over an existing object, a deletion fails, and this
+ * plugin exits when Pulumi's engine does.
  *
  * @see https://github.com/pulumi/pulumi-kubernetes/tree/master/provider/pkg/provider
  */
-import { type Cluster, connect } from "./kubernetes/connect.ts";
+import { type Cluster, connect, findProviderReplacements } from "./kubernetes/connect.ts";
 import {
   applyObject,
   diffNamespaceOffline,
@@ -28,6 +29,7 @@ serve({
       ({ message }) => new Error(`configured Kubernetes cluster is unreachable: ${message}`),
     );
   },
+  findProviderReplacements,
   check(type, inputs) {
     if (type === releaseType) return checkRelease(inputs);
     return hasUnknown(inputs) ? inputs : encodeStringData(inputs);

@@ -55,6 +55,11 @@ interface Plugin {
   /** The version of the official plugin that this one stands in for. */
   readonly version: string;
   readonly configure?: (settings: Readonly<Record<string, string>>) => Promise<void>;
+  /**
+   * Lists the changed settings that replace the provider, and with it all of its resources. By
+   * default there are none.
+   */
+  readonly findProviderReplacements?: (before: Values, after: Values) => string[];
   /** Returns the inputs to store in the state. */
   readonly check?: (type: string, inputs: Values) => Values;
   /** Finds a difference that requires an update. */
@@ -159,6 +164,14 @@ export function serve(plugin: Plugin): void {
       return new provider.ConfigureResponse()
         .setSupportspreview(true)
         .setAcceptsecrets(plugin.markSecrets !== undefined);
+    },
+    diffConfig(request: provider.DiffRequest) {
+      const { DIFF_SOME, DIFF_UNKNOWN } = provider.DiffResponse.DiffChanges;
+      const settings = [fromStruct(request.getOlds()), fromStruct(request.getNews())] as const;
+      const replaces = plugin.findProviderReplacements?.(...settings) ?? [];
+      return new provider.DiffResponse()
+        .setChanges(replaces.length > 0 ? DIFF_SOME : DIFF_UNKNOWN)
+        .setReplacesList(replaces);
     },
     check(request: provider.CheckRequest) {
       const inputs = fromStruct(request.getNews());

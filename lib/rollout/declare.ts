@@ -31,11 +31,13 @@ export function settingsOf(stack: OpenedStack): ClusterSettings {
   };
 }
 
+/** Whether a node has Talos install a CNI, which is Flannel unless a patch names another. */
+export const hasTalosCni = (node: NodeSpec) =>
+  isControlPlane(node) && deploysCni(documentsIn(node.machineConfig));
+
 /** Extracts what the rollout needs from a stack. */
 export function declare(stack: OpenedStack): Declared {
   const nodes = stack.nodes.map((node) => specOf(stack, node));
-  const hasTalosCni = (node: NodeSpec) =>
-    isControlPlane(node) && deploysCni(documentsIn(node.machineConfig));
 
   return {
     cluster: settingsOf(stack),

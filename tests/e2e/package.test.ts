@@ -16,10 +16,12 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
+import { stringify } from "yaml";
 import { machinesOf } from "../../lab/control.ts";
 import { simulatorPath } from "../../lab/simulator.ts";
 import { arch, toolCache } from "../../lab/tools.ts";
-import { Lab, nodes, root, step } from "./lab.ts";
+import { programExample, unitTestExample } from "../unit/docs/program-examples.ts";
+import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
 import { commit, git } from "./repository.ts";
 
 const helmRelease = "kubernetes/apps/kube-system/cilium/app/helmrelease.yaml";
@@ -49,6 +51,13 @@ spec:
     cluster: { name: only-in-helmrelease }
 `,
 };
+
+/** Providers that a user might create instead, and a resource that needs a node's image. */
+const programAdditions = `
+new k8s.Provider("plain", { kubeconfig });
+new k8s.Provider("identified", { kubeconfig, clusterIdentifier: cluster.clusterId });
+export const isoUrl = stack.nodes[0]?.isoUrl;
+`;
 
 function edit(path: string, from: string | RegExp, to: string): void {
   const text = readFileSync(path, "utf8");
@@ -177,12 +186,26 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     );
   });
 
+  const write = (path: string, text: string) => writeFileSync(join(shell.cwd, path), text);
+  const setEndpoint = (host: string) => edit(stackFile, /(?<=endpoint: https:..)[^:]+/, host);
+  await step("the guide's program passes its unit test", async () => {
+    write("index.ts", programExample + programAdditions);
+    write("index.test.ts", unitTestExample);
+    expect(await shell.run("node", "--test")).toContain("pass 1");
+  });
+
   await step("the program type-checks against the declarations", () =>
     shell.run("tsc", "--noEmit", "--strict", "--skipLibCheck", "--module", "nodenext", "index.ts"),
   );
 
   await step("the lab downloads its simulator and brings the cluster up", async () => {
     onTestFinished(async () => void (await shell.phoebe("lab", "stop")));
+    mkdirSync(join(shell.cwd, "stacks/home/patches/controller"), { recursive: true });
+    for (const [path, text] of Object.entries(virtualIpPatch("127.185.0.8")))
+      write(`stacks/home/${path}`, text);
+    setEndpoint("127.185.0.8");
+    await commit(repository);
+    shell.env.LAB_PROGRAM = "index.ts";
     await shell.phoebe("lab");
     expect(downloads).toEqual([`/machines-linux-${arch}`]);
     expect(await git(repository, "status", "--porcelain")).toBe("");
@@ -197,6 +220,24 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     expect(await shell.phoebe("render", "--diff", "HEAD")).toMatch(/^-.*v1\.14\.1\n\+.*v1\.14\.2/m);
     await lab.run("pulumi", "up", "--yes", "--skip-preview");
     expect(await machinesOf(join(shell.cwd, ".lab"))).toMatchObject([{ talosVersion: "v1.14.2" }]);
+  });
+
+  await step("a new endpoint replaces only a provider without the cluster's ID", async () => {
+    const uidOfSettings = () =>
+      lab.run("kubectl", "get", "configmap", "settings", "--output=jsonpath={.metadata.uid}");
+    const uid = await uidOfSettings();
+    const issuer = "https://127.185.0.8:6443";
+    const accepted = { issuers: [issuer], audiences: [issuer] };
+    write(
+      "stacks/home/patches/controller/issuer.yaml",
+      stringify({ apiVersion: "v1alpha1", kind: "KubeServiceAccountConfig", accepted }),
+    );
+    setEndpoint("127.185.0.11");
+    const output = await lab.run("pulumi", "up", "--yes", "--skip-preview");
+    const replaced = [...output.matchAll(/ (\S+) replaced \(/g)].map(([, name]) => name);
+    expect(new Set(replaced), output).toEqual(new Set(["plain"]));
+    expect(output).toMatch(/ identified updated /);
+    expect(await uidOfSettings()).toBe(uid);
   });
 
   await step("a version bump in the HelmRelease changes nothing", async () => {

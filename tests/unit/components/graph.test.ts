@@ -3,148 +3,41 @@
  * tests run in order, and later ones edit `stack`.
  */
 
-import * as pulumi from "@pulumi/pulumi";
 import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { TalosCluster } from "../../../components/talos-cluster.ts";
 import { connect as connectProvider } from "../../../lab/plugins/kubernetes/connect.ts";
 import { markSecrets, toOutputs } from "../../../lab/plugins/kubernetes/state.ts";
 import { isSecret } from "../../../lab/plugins/plugin.ts";
 import { kubeconfigFor } from "../../../lib/clients/credentials.ts";
 import { Kubernetes } from "../../../lib/clients/kubernetes/client.ts";
-import { parseCluster } from "../../../lib/config/cluster.ts";
 import type { OpenedStack } from "../../../lib/config/load.ts";
-import { generateSecrets } from "../../../lib/config/machines/generate.ts";
-import { fillConfig, renderConfigs } from "../../../lib/config/machines/render.ts";
 import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
-import { type Bundle, bundleValues, privateValuesOf } from "../../../lib/config/secrets/bundle.ts";
+import { type Bundle, bundleValues } from "../../../lib/config/secrets/bundle.ts";
 import type { PlannedStack } from "../../../lib/operations/plan-stack.ts";
 import { absentApps, type ObservedApps } from "../../../lib/releases/observe.ts";
 import { declare } from "../../../lib/rollout/declare.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
 import { plan } from "../../../lib/rollout/plan/plan.ts";
 import { stepsOf } from "../../../lib/rollout/plan/steps.ts";
-import { defaultSettings } from "../../project.ts";
-import {
-  awaitRegistrations,
-  hooks,
-  recordRegistrations,
-  registrationOf,
-  registrations,
-  setPreview,
-  waitsFor,
-} from "./registrations.ts";
+import { observe, plantedSecret, registerCluster, setUpStack } from "./cluster.ts";
+import { hooks, registrationOf, registrations, setPreview, waitsFor } from "./registrations.ts";
 
 vi.mock("../../../components/program/progress.ts", () => ({ followRun: () => {} }));
+// The tests create many clusters under the same mocks.
+vi.mock("../../../components/program/once-per-run.ts", () => ({ oncePerRun: <T>(f: T) => f }));
 vi.mock("../../../components/program/report.ts", () => ({ reportPreview: () => {} }));
 
-const nodes = ["c1", "c2", "c3", "w1", "w2", "w3"].map((hostname, index) => ({
-  hostname,
-  role: hostname.startsWith("c") ? "controlplane" : "worker",
-  address: `10.0.0.${index + 1}`,
-  installDisk: "/dev/sda",
-}));
-const plantedSecret = "a-secret-of-the-machine-config";
 let bundle: Bundle;
 let stack: OpenedStack;
 
 beforeAll(async () => {
-  const schematic = parseSchematic("s.yaml", "");
-  const newResource = ({ inputs }: pulumi.runtime.MockResourceArgs) => ({
-    id: schematic.id,
-    state: { ...inputs, kubernetesClientConfiguration: {} },
-  });
-  await pulumi.runtime.setMocks(
-    { newResource, call: ({ token }) => expect.unreachable(token) },
-    "phoebe",
-    "test",
-    false,
-  );
-  recordRegistrations();
-  bundle = await generateSecrets("v1.6");
-  const cluster = parseCluster({ ...defaultSettings, nodes, maxUnavailableWorkers: 2 });
-  const patch = { file: "env.yaml", text: `machine: { env: { PLANTED: ${plantedSecret} } }` };
-  const rendered = await renderConfigs(
-    cluster,
-    new Map(nodes.map(({ hostname }) => [hostname, [patch]])),
-  );
-  const secretConfigs = new Map<string, string>();
-  for (const node of cluster.nodes) {
-    const config = await fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map());
-    secretConfigs.set(node.hostname, config);
-  }
-  const release = {
-    folder: "apps",
-    chart: "c",
-    version: "1.0.0",
-    repository: "https://helm.example",
-    values: {},
-    lifecycle: "managed",
-    after: [] as string[],
-  } as const;
-  stack = {
-    ...cluster,
-    nodes: cluster.nodes.map((node) => ({ ...node, schematic, installerImage: "i", patches: [] })),
-    namespaces: [{ name: "web", labels: {}, annotations: {} }],
-    releases: [
-      { ...release, namespace: "kube-system", name: "cilium", cni: true },
-      { ...release, namespace: "web", name: "site", cni: false, after: ["kube-system/cilium"] },
-    ],
-    incompleteReleases: [],
-    manifests: [
-      {
-        release: "web/site",
-        objects: [
-          {
-            apiVersion: "v1",
-            kind: "Secret",
-            metadata: { name: "s" },
-            stringData: { a: plantedSecret },
-          },
-          { apiVersion: "v1", kind: "ConfigMap", metadata: { name: "m" }, data: { a: "shown" } },
-        ],
-      },
-    ],
-    locations: new Map(),
-    references: [],
-    configs: new Map(),
-    secretConfigs,
-    secretValues: [plantedSecret, ...privateValuesOf(bundle)],
-    bundle,
-    warnings: [],
-  };
+  stack = await setUpStack();
+  bundle = stack.bundle;
   await register();
 });
 
-/** A running cluster that matches the stack, except for the config of one node. */
-function observedCluster(drifted?: string): Observed {
-  const states = declare(stack).nodes.map(
-    ({ hostname, machineConfig, talosVersion, schematicId }) => {
-      const active =
-        hostname === drifted ? machineConfig.replace(plantedSecret, "by-hand") : machineConfig;
-      return [
-        hostname,
-        { state: "configured", talosVersion, schematicId, active, persisted: active },
-      ] as const;
-    },
-  );
-  return { nodes: new Map(states), api: { state: "ready", address: "10.0.0.1", nodes: [] } };
-}
-
-/** Runs the program until the engine knows all resources. */
-async function register(
-  observed = observedCluster(),
-  apps: ObservedApps = { releases: new Map(), warnings: [], refusals: [] },
-  cniState?: PlannedStack["cniState"],
-): Promise<void> {
-  registrations.clear();
-  const declared = declare(stack);
-  const planned = { stack, declared, observed, apps, cniState, plan: plan(declared, observed) };
-  const loaded = { ...stack, plan: async () => planned };
-  const { talosconfig } = new TalosCluster("home", { stack: loaded });
-  // The outputs resolve only after all of the children have been constructed.
-  await new Promise((resolve) => talosconfig.apply(resolve));
-  await awaitRegistrations();
-}
+const observedCluster = (drifted?: string) => observe(stack, drifted);
+const register = (observed?: Observed, apps?: ObservedApps, cniState?: PlannedStack["cniState"]) =>
+  registerCluster(stack, { observed, apps, cniState });
 
 test("the Kubernetes provider waits for an API server that takes a minute to answer", async () => {
   vi.spyOn(Kubernetes.prototype, "certificateNames").mockResolvedValueOnce([]);
