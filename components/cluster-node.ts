@@ -97,7 +97,8 @@ export function schematicSubmitter(imageFactoryUrl: string, secrets: readonly st
     const component =
       submitted.get(schematic.id) ??
       new Schematic(
-        schematic.id.slice(0, 12),
+        // A step's hooks are named after it, and must differ from those of the cluster's step.
+        `boot-${schematic.id.slice(0, 12)}`,
         { schematic, imageFactoryUrl, secrets },
         { providers: pluginProviders(imageFactoryUrl) },
       );

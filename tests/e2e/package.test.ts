@@ -223,8 +223,8 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
   });
 
   await step("a new endpoint replaces only a provider without the cluster's ID", async () => {
-    const uidOfSettings = () =>
-      lab.run("kubectl", "get", "configmap", "settings", "--output=jsonpath={.metadata.uid}");
+    const query = ["--server=https://127.185.0.11:6443", "--output=jsonpath={.metadata.uid}"];
+    const uidOfSettings = () => lab.run("kubectl", "get", "configmap", "settings", ...query);
     const uid = await uidOfSettings();
     const issuer = "https://127.185.0.8:6443";
     const accepted = { issuers: [issuer], audiences: [issuer] };

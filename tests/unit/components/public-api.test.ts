@@ -103,7 +103,7 @@ describe("a node's images", () => {
     await awaitRegistrations();
 
     for (const hostname of ["c1", "w1"]) {
-      expect(waitsFor(hostname, id.slice(0, 12))).toBe(true);
+      expect(waitsFor(hostname, `boot-${id.slice(0, 12)}`)).toBe(true);
       expect(registrations.get(hostname)?.inputs).toContain("metal-amd64.iso");
     }
   });
