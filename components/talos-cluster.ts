@@ -148,7 +148,9 @@ export class TalosCluster extends pulumi.ComponentResource {
       }),
       {
         parent: this,
-        dependsOn: this.#created.then((created) => created.providerWaitsFor),
+        dependsOn: this.#created.then<pulumi.Resource[], never>(
+          (created) => created.providerWaitsFor,
+        ),
         // Otherwise a program with a protected cluster could not stop using the provider.
         protect: false,
       },

@@ -25,6 +25,8 @@ vi.mock("../../../components/program/planner.ts");
 const id = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
 const settings = { ...defaultSettings, schematic: undefined };
 
+class Machine extends pulumi.CustomResource {}
+
 async function mockRun({ stack = "test", preview = false } = {}): Promise<void> {
   const newResource = ({ inputs }: pulumi.runtime.MockResourceArgs) => ({
     id: preview ? undefined : id,
@@ -99,7 +101,7 @@ describe("a node's images", () => {
   test.each([false, true])("are used after one submission (preview: %s)", async (preview) => {
     await mockRun({ preview });
     for (const { hostname, isoUrl } of realNodes())
-      new pulumi.CustomResource("test:index:Machine", hostname, { isoUrl });
+      new Machine("test:index:Machine", hostname, { isoUrl });
     await awaitRegistrations();
 
     for (const hostname of ["c1", "w1"]) {
