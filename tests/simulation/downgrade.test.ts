@@ -145,3 +145,15 @@ describe("a rollout that has halted is reverted", () => {
     expect(plan?.kubernetesUpgrade).toMatchObject({ from: "v1.35.2", to: "v1.35.1" });
   });
 });
+
+test("a node that joins halfway through a reverted minor upgrade gets the older version", async () => {
+  const sim = await Simulation.running();
+  sim.stack.kubernetesVersion = "v1.36.0";
+  sim.after("upgradeComponents c1", () => sim.kill());
+  await sim.up();
+  sim.wait(600);
+  Object.assign(sim.stack, initial);
+  sim.addNode("w1");
+  await sim.up();
+  expect(sim.machine("w1").active?.kubeletVersion).toBe(initial.kubernetesVersion);
+});

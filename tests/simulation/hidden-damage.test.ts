@@ -145,3 +145,15 @@ test("a Kubernetes upgrade quotes the API server that does not start", async () 
   sim.stack.kubernetesVersion = brokenReleases.apiServer;
   expect((await sim.up()).error).toContain("on c1, kube-apiserver: unknown flag");
 });
+
+test("an unverified node with a failing controller is repaired before a cordoned one", async () => {
+  const sim = await Simulation.running();
+  sim.before("drain c2", () => sim.kill());
+  await sim.reboot("c2");
+  sim.drift("c1", "auditTypo");
+  sim.wait(600);
+  sim.stack.patch("needsReboot", "c2");
+  const annotations = { "phoebe.dev/unverified": JSON.stringify({ kind: "config", effects: [] }) };
+  sim.cluster.patchNode("c1", { metadata: { annotations } });
+  expect((await converge(sim)).changes[0]).toBe("applyConfig c1 no-reboot");
+});

@@ -459,3 +459,14 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     await converge(sim);
   });
 });
+
+test("a node that got a second edit during a halt can go back to the first", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("needsReboot", "c1");
+  sim.after("applyConfig c1 staged", () => sim.kill());
+  await sim.up();
+  sim.stack.patch("breakPodsAtBoot");
+  expect((await sim.up()).error).toContain("The rollout is halted");
+  sim.stack.revert("breakPodsAtBoot");
+  await converge(sim);
+});

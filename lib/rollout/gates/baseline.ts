@@ -17,7 +17,12 @@ import { anyApiServer, findNode, getNode, listNodes, withApi } from "../observe/
 import { findUnrefreshed } from "../observe/storage/checks.ts";
 import { type Candidate, judgeAdmission, mayHeal } from "../plan/admission.ts";
 import { explainNodes } from "../plan/causes.ts";
-import { type RolloutChange, withChange, withoutChange } from "../plan/changed-nodes.ts";
+import {
+  type RolloutChange,
+  revisionsAfter,
+  withChange,
+  withoutChange,
+} from "../plan/changed-nodes.ts";
 import {
   acceptAdvice,
   baselineFor,
@@ -256,7 +261,7 @@ function recordChange(
       ...next,
       updatedAt: context.clock.now(),
       // Another operator, with other files, may have passed the gate since.
-      revisions: { ...next.revisions, ...admitted.revisions },
+      revisions: { ...next.revisions, ...revisionsAfter(change, admitted) },
     });
   });
 }
@@ -271,7 +276,11 @@ async function forgetUndoneChange(
   const forget = async (api: KubernetesClient) => {
     const stored = await readBaseline(api);
     if (!stored || isUnverified(await getNode(api, node))) return;
-    await writeBaseline(api, stored, withoutChange(stored, node.hostname, admitted));
+    await writeBaseline(
+      api,
+      stored,
+      withoutChange(stored, { hostname: node.hostname, kind }, admitted),
+    );
   };
   await orUnknown(anyApiServer(context).then(forget));
 }

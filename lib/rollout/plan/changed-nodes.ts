@@ -41,10 +41,19 @@ export function withChange(
   };
 }
 
-/** Takes back a node's last change, given the baseline from before it. */
-export function withoutChange(baseline: Baseline, hostname: string, before: Baseline): Baseline {
-  const { [hostname]: _, ...others } = baseline.changed;
+/**
+ * Takes back a change of one node, unless another operator has changed the node since.
+ *
+ * @param before - The baseline from before the change.
+ */
+export function withoutChange(
+  baseline: Baseline,
+  { hostname, kind }: Baseline["suspects"][number],
+  before: Baseline,
+): Baseline {
+  const { [hostname]: current = [], ...others } = baseline.changed;
   const kinds = before.changed[hostname];
+  if (current.some((each) => each !== kind && !kinds?.includes(each))) return baseline;
   return {
     ...baseline,
     changed: kinds ? { ...others, [hostname]: kinds } : others,
@@ -53,4 +62,15 @@ export function withoutChange(baseline: Baseline, hostname: string, before: Base
       ...baseline.suspects.filter((suspect) => suspect.hostname !== hostname),
     ],
   };
+}
+
+/**
+ * The revisions to record with a change. If a node gets a second revision during a halt, either may
+ * be the cause. It is then recorded with none, so that going to either counts as a revert.
+ */
+export function revisionsAfter({ nodes, batch, kind }: RolloutChange, { revisions }: Baseline) {
+  const withSecond = nodes.filter(
+    ({ hostname }) => kind !== "reboot" && batch.revisions[hostname] !== revisions[hostname],
+  );
+  return { ...revisions, ...Object.fromEntries(withSecond.map(({ hostname }) => [hostname, ""])) };
 }

@@ -7,7 +7,7 @@ import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 /** What a node's plan depends on besides its declaration. */
 export interface PlanInputs extends Pick<Declared, "findPatch"> {
   readonly observed: Observed;
-  /** The control plane's oldest Kubernetes version other than the declared one. */
+  /** The control plane's oldest Kubernetes version, unless all of it runs the declared one. */
   readonly outdatedKubernetes: string | undefined;
   readonly held: Plan["held"];
   /** The hostnames of the nodes whose manual changes the user allows phoebe to revert. */

@@ -6,7 +6,7 @@ import { type Declared, isControlPlane } from "../model/declared.ts";
 import type { Plan } from "../model/plan.ts";
 import type { Observed } from "../observe/observe.ts";
 import { downgradeCommand, mayDowngrade } from "./downgrade.ts";
-import { findOutdatedKubernetes, runningNodes } from "./running.ts";
+import { runningKubernetesVersions, runningNodes } from "./running.ts";
 
 /** Returns the upgrade that the cluster needs, if any, or warnings that say why there is none. */
 export function planKubernetesUpgrade(
@@ -23,7 +23,7 @@ export function planKubernetesUpgrade(
     );
     return { from, to, ...(isOlder(to, from) && { isDowngrade: true }), manifests: [...manifests] };
   };
-  const outdated = findOutdatedKubernetes(nodes, observed, to);
+  const outdated = runningKubernetesVersions(nodes, observed).find((version) => version !== to);
   if (outdated) return { upgrade: upgradeFrom(outdated), warnings: [] };
 
   const { kubeProxy } = observed;

@@ -235,7 +235,9 @@ function repairCategoryOf(
 
   // Unverified changes to volumes, kernel modules or sysctls may have failed, so they count too.
   const isUnhealthy =
-    isKnownUnhealthy(node, observedNode) || unverifiedOsSettingsOf(kubeNode).length;
+    isKnownUnhealthy(node, observedNode) ||
+    isFailing(causes, "ControllerHealthy") ||
+    unverifiedOsSettingsOf(kubeNode).length;
   if (hasOurCordon(kubeNode))
     return isUnhealthy ? "repair unhealthy and cordoned" : "repair cordoned";
   if (!isUnhealthy) return "other repair";

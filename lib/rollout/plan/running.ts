@@ -47,11 +47,16 @@ export function runningKubernetesVersions(nodes: readonly NodeRef[], observed: O
   return controlPlaneVersionsIn(configs);
 }
 
-/** The control plane's oldest version other than the declared one. It may be a newer one. */
+/**
+ * The control plane's oldest version, unless all of it runs the declared one. A new node gets it,
+ * because no kubelet may be newer than an API server. Halfway through a downgrade, it is the
+ * declared version.
+ */
 export function findOutdatedKubernetes(
   nodes: readonly NodeRef[],
   observed: Observed,
   declared: string,
 ) {
-  return runningKubernetesVersions(nodes, observed).find((version) => version !== declared);
+  const versions = runningKubernetesVersions(nodes, observed);
+  return versions.some((version) => version !== declared) ? versions[0] : undefined;
 }

@@ -1,7 +1,11 @@
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
-import { type Baseline, writeBaseline } from "../../../../lib/rollout/observe/baseline.ts";
+import {
+  type Baseline,
+  emptyBaseline,
+  writeBaseline,
+} from "../../../../lib/rollout/observe/baseline.ts";
 import type { ClusterHealth } from "../../../../lib/rollout/observe/cluster-health.ts";
 import {
   type Condition,
@@ -11,6 +15,7 @@ import {
 } from "../../../../lib/rollout/observe/health.ts";
 import { listWorkloads, type WorkloadObjects } from "../../../../lib/rollout/observe/workloads.ts";
 import { judgeAdmission } from "../../../../lib/rollout/plan/admission.ts";
+import { withoutChange } from "../../../../lib/rollout/plan/changed-nodes.ts";
 import {
   acceptAdvice,
   baselineFor,
@@ -350,4 +355,12 @@ test("workloads are read in five list requests, however many there are", async (
   const get = async (path: string) => paths.push(path) && { items: Array(50).fill({}) };
   await listWorkloads({ get } as KubernetesClient);
   expect(paths).toHaveLength(5);
+});
+
+test("a failed change does not take back what another operator has done to the node since", () => {
+  const baseline: Baseline = { ...emptyBaseline, changed: { c1: ["talos", "config"] } };
+  const change = { hostname: "c1", kind: "talos" } as const;
+  expect(withoutChange(baseline, change, emptyBaseline).changed).toEqual(baseline.changed);
+  const alone: Baseline = { ...emptyBaseline, changed: { c1: ["talos"] } };
+  expect(withoutChange(alone, change, emptyBaseline).changed).toEqual({});
 });
