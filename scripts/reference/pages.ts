@@ -10,6 +10,7 @@ import {
 import { stackFileSchema } from "../../lib/config/schema.ts";
 import { annotations } from "./annotations.ts";
 import { documentCommand } from "./commands.ts";
+import { documentExports } from "./exports.ts";
 import { documentKeys, type JsonSchema } from "./keys.ts";
 import { code, sentence, table } from "./markdown.ts";
 import { variables } from "./variables.ts";
@@ -46,6 +47,13 @@ const pages: Record<string, string[]> = {
     "Run these with `npx`, in a project that has phoebe installed. Every command accepts\n" +
       "`--help` and its parent command's options. See also the [exit codes](exit-codes.md).",
     ...documentCommand(createProgram()),
+  ],
+  exports: [
+    "# Package exports",
+    "A Pulumi program imports these from `phoebe`. For examples, see\n" +
+      "[Create virtual machines with Pulumi](../guides/create-machines-with-pulumi.md) and\n" +
+      "[Add your own resources](../guides/extend-the-program.md).",
+    ...documentExports(),
   ],
   "environment-variables": [
     "# Environment variables",
