@@ -8,7 +8,7 @@ import { readStack } from "../../../lib/config/load.ts";
 import { readSchematics } from "../../../lib/config/machines/schematic.ts";
 import { readStackFile, settingsFrom } from "../../../lib/config/settings.ts";
 import { defaultSettings, project } from "../../project.ts";
-import { codeBlocks } from "./pages.ts";
+import { codeBlocks, pages, proseOf } from "./pages.ts";
 
 const stackFile = "Pulumi.home.yaml";
 
@@ -65,4 +65,8 @@ test("the README shows a complete stack file", () => {
 test("every code block names a known language, so that none escapes its check", () => {
   const languages = ["yaml", "sh", "text", "ts", "go", "mermaid"];
   expect(codeBlocks.filter(({ language }) => !languages.includes(language))).toEqual([]);
+});
+
+test("every fence is recognized as a code block", () => {
+  expect(pages.filter((page) => /^[\s>]*(```|~~~)/m.test(proseOf(page)))).toEqual([]);
 });

@@ -1,0 +1,69 @@
+/**
+ * Type-checks every TypeScript example against the package's exports. An example is a complete
+ * module. If it imports `./index.ts`, it gets the first example of its page.
+ */
+import { join } from "node:path";
+import { formatDiagnostics } from "@typescript/native/sync";
+import { expect, test } from "vitest";
+import { packageRoot } from "../../../lib/util/paths.ts";
+import { withProject } from "../../../scripts/compiler.ts";
+import { codeBlocks, pages } from "./pages.ts";
+
+/**
+ * The providers that examples use and phoebe does not. Their resources accept any argument. They
+ * are not installed, because Pulumi would download their plugins for every user of a clone.
+ */
+const otherProviders = `
+declare module "@muhlba91/pulumi-proxmoxve" {
+  import { CustomResource, type CustomResourceOptions } from "@pulumi/pulumi";
+  class AnyResource extends CustomResource {
+    constructor(name: string, args: Record<string, unknown>, opts?: CustomResourceOptions);
+  }
+  export const VmLegacy: typeof AnyResource;
+  export const download: { FileLegacy: typeof AnyResource };
+}`;
+
+/** Returns the path of a file that exists only in the compiler's memory. */
+const pathOf = (folder: string, index: number) =>
+  join(packageRoot, "examples", folder, index === 0 ? "index.ts" : `${index}.ts`);
+
+const examples = pages.flatMap((page) =>
+  codeBlocks
+    .filter(({ language, location }) => language === "ts" && location.startsWith(`${page}:`))
+    .map((block, index) => ({ ...block, path: pathOf(page, index) })),
+);
+
+const mistakes = [
+  { text: 'import { Cluster } from "phoebe";', error: "has no exported member 'Cluster'" },
+  { text: 'import { loadStack } from "phoebe"; (await loadStack()).ip;', error: "'ip' does not" },
+  { text: 'import * as cloud from "@example/cloud";', error: "Cannot find module" },
+  { text: "cluster.kubeconfig;", error: "Cannot find name 'cluster'" },
+  { text: "const stack = ;", error: "Expression expected" },
+].map((mistake, index) => ({ ...mistake, path: pathOf("mistakes", index) }));
+
+const files = Object.fromEntries([
+  [join(packageRoot, "examples/providers.d.ts"), otherProviders],
+  ...[...examples, ...mistakes].map(({ path, text }) => [path, text]),
+]);
+
+/** The compiler's messages by path. All files share one compiler, because loading takes longest. */
+const errors = withProject(files, ({ program }) => {
+  const check = (path: string) =>
+    formatDiagnostics(
+      [...program.getSyntacticDiagnostics(path), ...program.getSemanticDiagnostics(path)],
+      program,
+    );
+  return new Map(Object.keys(files).map((path) => [path, check(path)]));
+});
+
+test("the examples are found", () => {
+  expect(examples).not.toEqual([]);
+});
+
+test.each(examples)("$location compiles", ({ path }) => {
+  expect(errors.get(path)).toBe("");
+});
+
+test.each(mistakes)("the check rejects $text", ({ path, error }) => {
+  expect(errors.get(path)).toContain(error);
+});
