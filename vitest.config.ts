@@ -78,6 +78,7 @@ export default defineConfig({
           name: "bench",
           include: ["tests/bench/*.test.ts"],
           testTimeout: 3_600_000,
+          hookTimeout: 120_000,
           fileParallelism: false,
         },
       },
