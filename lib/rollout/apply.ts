@@ -98,7 +98,7 @@ async function runStep(
       if (approval?.blocked.length)
         throw new RolloutError(approval.blocked.map(formatFinding).join("\n"));
       if (approval?.checksReadiness ?? true)
-        await awaitReadyNodes(context, input.nodes, input.expectsCni);
+        await awaitReadyNodes(context, input.nodes, input.expectsCni, approval?.plannedNodes ?? []);
       await finishRollout(
         context,
         input.nodes.filter(({ paused }) => !paused),

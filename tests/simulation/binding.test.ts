@@ -182,3 +182,18 @@ describe("an outdated kube-proxy", () => {
     expect((await converge(sim)).changes).toEqual([]);
   });
 });
+
+test("a preview without the API shows an interrupted Kubernetes upgrade, for kube-proxy", async () => {
+  const sim = await smallCluster();
+  sim.stack.kubernetesVersion = "v1.36.0";
+  sim.after("upgradeComponents c1", () => sim.kill());
+  await sim.up();
+  sim.wait(60);
+  const heal = sim.inject("apiUnreachable");
+  sim.wait(60);
+  await sim.preview();
+  heal();
+  sim.wait(60);
+  expect((await sim.confirm()).error).toBe("");
+  expect(sim.cluster.kubeProxyVersion).toBe("v1.36.0");
+});

@@ -97,7 +97,9 @@ const triggers: Record<Disruption, Trigger> = {
   // A second run checks and uncordons the node that the first is draining.
   verify: (sim) => {
     sim.stack.patch("needsReboot", "c1");
+    const unblock = sim.inject("drainBlocked", "c1");
     sim.after("drain c1", () => {
+      sim.later(100, unblock);
       sim.stack.revert("needsReboot");
       sim.startConcurrentUp();
     });

@@ -470,3 +470,10 @@ test("a node that got a second edit during a halt can go back to the first", asy
   sim.stack.revert("breakPodsAtBoot");
   await converge(sim);
 });
+
+test("the last step does not label a worker that the plan leaves out", async () => {
+  const sim = await smallCluster();
+  sim.addNode("w2");
+  sim.after("applyConfig w2 maintenance", () => sim.drift("w1", "label"));
+  expect((await sim.up()).outcome).toBe("succeeded");
+});

@@ -32,12 +32,14 @@ import { applyNodeMetadata, readSystemState, resumeVerification, verifyConfig } 
  * Waits until every unpaused node is Ready. Then verifies the new nodes, and the unverified ones.
  *
  * @param expectsCni - If false and no CNI is installed, the nodes only have to join.
+ * @param plannedNodes - The hostnames of the workers whose labels and taints may be set.
  * @throws {RolloutError} Names the nodes that are not Ready in time, or that fail verification.
  */
 export async function awaitReadyNodes(
   context: Context,
   declared: readonly NodeEntry[],
   expectsCni: boolean,
+  plannedNodes: readonly string[],
 ): Promise<void> {
   const nodes = declared.filter(({ paused }) => !paused);
   context.report({ type: "phase", phase: "verifying" });
@@ -57,7 +59,10 @@ export async function awaitReadyNodes(
   }
   const newNodes = nodes.filter((node) => !hasRecordedConfig(findNode(kubeNodes, node)));
   await pMap(newNodes, (node) => verifyNewNode(context, node), { concurrency: 8 });
-  const workers = nodes.filter((node) => !isControlPlane(node) && !newNodes.includes(node));
+  const workers = nodes.filter(
+    (node) =>
+      !isControlPlane(node) && !newNodes.includes(node) && plannedNodes.includes(node.hostname),
+  );
   await pMap(workers, (node) => completeNodeMetadata(context, node), { concurrency: 8 });
 
   context.log(

@@ -64,6 +64,8 @@ export interface Approval {
   readonly batch: Batch;
   /** Whether the `ready` step waits for all nodes, besides the last comparison with the baseline. */
   readonly checksReadiness?: boolean;
+  /** The hostnames of the nodes that have a line in the plan. `ready` labels no other worker. */
+  readonly plannedNodes?: readonly string[];
   readonly held: Plan["held"];
   /** Whether the plan starts a new, empty cluster. */
   readonly mayBootstrap?: boolean;

@@ -107,7 +107,8 @@ function planUnread(
   const nodes = declared.nodes.filter(
     ({ hostname, paused }) => !paused && observed.nodes.get(hostname)?.state === "unreachable",
   );
-  if (nodes.length === 0) return { unread: [], kubernetesUpgrade };
+  const lacksApi = observed.api.state !== "ready";
+  if (nodes.length === 0 && !lacksApi) return { unread: [], kubernetesUpgrade };
 
   const assumed = record.plan();
   const unread = nodes.map((node): Plan["unread"][number] => {
@@ -120,8 +121,8 @@ function planUnread(
     const actions = assumed.actions.filter((action) => action.hostname === hostname);
     return { hostname, impact: mostDisruptive(actions.map(impactOf)), actions };
   });
-  // An unread member may still run the old Kubernetes, although the others do not.
-  const mayBeOutdated = nodes.some(isControlPlane) && !held.kubernetes;
+  // An unread member, or kube-proxy, may still run the old Kubernetes, although the others do not.
+  const mayBeOutdated = (lacksApi || nodes.some(isControlPlane)) && !held.kubernetes;
   const isKnown = kubernetesUpgrade && !kubernetesUpgrade.onlyKubeProxy;
   const assumedUpgrade = mayBeOutdated && !isKnown ? assumed.kubernetesUpgrade : undefined;
   return { unread, kubernetesUpgrade: assumedUpgrade ?? kubernetesUpgrade };

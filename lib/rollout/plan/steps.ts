@@ -73,7 +73,10 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedS
             pulls: pullsOf(input, plan),
             kubernetes: kubernetesScopeOf(plan),
             batch: batchOf(step),
-            ...(input.kind === "ready" && { checksReadiness: plan.needsReadinessCheck }),
+            ...(input.kind === "ready" && {
+              checksReadiness: plan.needsReadinessCheck,
+              plannedNodes: [...plan.labeledLater, ...plan.actions.map(({ hostname }) => hostname)],
+            }),
             held: plan.held,
             ...(input.kind === "bootstrap" && { mayBootstrap: plan.bootstrapsOn !== undefined }),
             blocked,
