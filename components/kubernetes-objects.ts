@@ -1,5 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
 import { identityOf, type KubernetesObject } from "../lib/config/apps/types.ts";
+import { appFieldManager } from "../lib/releases/api.ts";
 import { connectApps } from "../lib/releases/connect.ts";
 import { keepUndeclaredFields } from "../lib/releases/field-managers.ts";
 import { isCrd } from "../lib/releases/objects.ts";
@@ -43,7 +44,7 @@ function annotate(object: KubernetesObject, wait: boolean): KubernetesObject {
     // Otherwise an update conflicts with fields that another manager has set.
     "pulumi.com/patchForce": "true",
     // The default name is random, so losing the state would orphan the fields set earlier.
-    "pulumi.com/patchFieldManager": "pulumi-phoebe",
+    "pulumi.com/patchFieldManager": appFieldManager,
     ...(wait ? {} : { "pulumi.com/skipAwait": "true" }),
     ...object.metadata.annotations,
   };

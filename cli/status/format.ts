@@ -22,6 +22,11 @@ export function formatStatus(status: StackStatus): string[] {
         "An app that is no longer declared keeps running. " +
         `To remove it with any data it holds: ${removal}`,
     ),
+    ...status.possibleAppRemovals.map(
+      (removal) =>
+        "Pulumi installed a release that no app declares. Unless your program declares it, " +
+        `remove it with any data it holds: ${removal}`,
+    ),
     ...(plan.refusals.length > 0
       ? plan.refusals.map((refusal) => `Refused: ${formatFinding(refusal)}`)
       : formatPlan(plan)),

@@ -2,7 +2,10 @@
 import type { OpenedStack } from "../../lib/config/load.ts";
 import { connectToObserve, planStack } from "../../lib/operations/plan-stack.ts";
 import { type ClusterStatus, type NodeStatus, readStatus } from "../../lib/operations/status.ts";
-import { listAppRemovalCommands } from "../../lib/releases/removal-commands.ts";
+import {
+  listAppRemovalCommands,
+  type RemovalCommands,
+} from "../../lib/releases/removal-commands.ts";
 import type { SnapshotStore } from "../../lib/rollout/model/context.ts";
 import type { NodeImage } from "../../lib/rollout/model/declared.ts";
 import { orUnknown } from "../../lib/rollout/model/wait.ts";
@@ -22,11 +25,9 @@ export interface RolloutSettings {
 }
 
 /** The output of `phoebe status --json`. It holds no secrets. */
-export interface StackStatus extends ClusterStatus {
+export interface StackStatus extends ClusterStatus, RemovalCommands {
   readonly clusterName: string;
   readonly nodes: readonly (NodeStatus & RolloutSettings)[];
-  /** Commands that remove the apps that are no longer declared. */
-  readonly appRemovals: readonly string[];
   readonly snapshot: ReturnType<SnapshotStore["newest"]>;
   /** The current or most recent run that changed nodes. */
   readonly rollout: RolloutStatus | undefined;
@@ -46,14 +47,14 @@ export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> 
   const planned = await planStack(context, stack, "preview");
   const { declared, observed } = planned;
   const api = observed.api.state === "ready" ? context.kubernetes(observed.api.address) : undefined;
-  const [status, appRemovals] = await Promise.all([
+  const [status, removals] = await Promise.all([
     readStatus(context, declared, planned),
-    api ? listAppRemovalCommands(api, stack) : [],
+    api ? listAppRemovalCommands(api, stack) : { appRemovals: [], possibleAppRemovals: [] },
   ]);
   const report = api && (await orUnknown(readReport(api)));
 
   let { verdict } = status;
-  if (verdict === "as declared" && appRemovals.length > 0) verdict = "different";
+  if (verdict === "as declared" && removals.appRemovals.length > 0) verdict = "different";
   // A release is missing from `planned.apps` if its state could not be read.
   if (api && planned.apps.releases.size < stack.releases.length) verdict = "unknown";
   return {
@@ -64,7 +65,7 @@ export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> 
       ...(status.nodes[index] as NodeStatus),
       ...rolloutSettingsOf(node, stack.talosVersion),
     })),
-    appRemovals,
+    ...removals,
     snapshot: context.snapshots.newest(),
     rollout: report && rolloutStatusOf(report, context.clock.now()),
   };

@@ -22,6 +22,9 @@ export interface ApiContext extends WaitContext {
 /** Returns the HTTP status of a failed request, or undefined if there was no answer. */
 export const statusOf = (error: unknown) => (error instanceof ApiError ? error.status : undefined);
 
+/** The field manager of the objects that an app declares. */
+export const appFieldManager = "pulumi-phoebe";
+
 /** Whether Pulumi's Kubernetes provider, or a command that Pulumi ran, has written to an object. */
 export const isWrittenByPulumi = ({ managedFields = [] }: Metadata) =>
   managedFields.some(({ manager }) => manager?.startsWith("pulumi"));

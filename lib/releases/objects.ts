@@ -2,7 +2,14 @@
 
 import type { KubernetesObject } from "../config/apps/types.ts";
 import { ApiError, RetryableError } from "../util/errors.ts";
-import { type ApiContext, type ApiReader, type AppsApi, statusOf, waitForApi } from "./api.ts";
+import {
+  type ApiContext,
+  type ApiReader,
+  type AppsApi,
+  appFieldManager,
+  statusOf,
+  waitForApi,
+} from "./api.ts";
 
 /** The discovery document of one API version. */
 export interface ResourceList {
@@ -44,7 +51,10 @@ async function createObject(api: AppsApi, object: KubernetesObject): Promise<boo
 
   try {
     // Unlike an apply, a POST cannot overwrite an object that has appeared in the meantime.
-    await api.request(`${collection}?fieldManager=pulumi-phoebe`, { method: "POST", body: object });
+    await api.request(`${collection}?fieldManager=${appFieldManager}`, {
+      method: "POST",
+      body: object,
+    });
     return true;
   } catch (error) {
     const status = statusOf(error);

@@ -1,13 +1,24 @@
 import type { ListedObject, Metadata } from "../clients/kubernetes/types.ts";
 import { type Apps, releaseKeyOf } from "../config/apps/types.ts";
-import { isWrittenByPulumi } from "./api.ts";
-import { isPhoebeRevision } from "./revisions.ts";
+import { appFieldManager } from "./api.ts";
+import { installLabel, isPhoebeRevision } from "./revisions.ts";
 
 /**
  * The resources for which no delete command is shown. Deleting a namespace or a CRD also deletes
  * its content, so that is never suggested.
  */
 const skippedResources = ["namespaces", "customresourcedefinitions", "events"];
+
+/** Commands that remove what the stack's apps do not declare. */
+export interface RemovalCommands {
+  /** For the apps that are no longer declared. */
+  readonly appRemovals: readonly string[];
+  /**
+   * For the other releases that Pulumi has installed. Helm's records do not show whether one was an
+   * app, or is a resource of the user's program.
+   */
+  readonly possibleAppRemovals: readonly string[];
+}
 
 /**
  * Returns `helm` and `kubectl` commands with which the user can remove the apps that are no longer
@@ -16,7 +27,7 @@ const skippedResources = ["namespaces", "customresourcedefinitions", "events"];
 export async function listAppRemovalCommands(
   api: { inventory(): Promise<readonly Omit<ListedObject, "path">[]> },
   { releases, manifests }: Pick<Apps, "releases" | "manifests">,
-): Promise<string[]> {
+): Promise<RemovalCommands> {
   const inventory = await api.inventory();
   const declaredReleases = new Set(releases.map(releaseKeyOf));
   const declaredObjects = new Set(
@@ -29,24 +40,41 @@ export async function listAppRemovalCommands(
       ]),
   );
 
-  const commands = inventory.flatMap(({ plural, kind, metadata }) => {
-    const { name, namespace = "", labels = {} } = metadata;
-    const scope = namespace && ` -n ${namespace}`;
-    if (labels.owner === "helm") {
-      const isDeployedByPhoebe = labels.status === "deployed" && isPhoebeRevision(metadata);
-      const isDeclared = declaredReleases.has(`${namespace}/${labels.name}`);
-      return isDeployedByPhoebe && !isDeclared ? [`helm uninstall${scope} ${labels.name}`] : [];
-    }
-    if (skippedResources.includes(plural) || declaredObjects.has(`${kind} ${namespace}/${name}`))
-      return [];
-    return isPhoebeObject(metadata) ? [`kubectl delete${scope} ${plural} ${name}`] : [];
-  });
-  return commands.sort();
+  const leftReleases = inventory
+    .map(({ metadata }) => metadata)
+    .filter((metadata) => isDeployedRevision(metadata) && isPhoebeRevision(metadata))
+    .filter(({ namespace, labels }) => !declaredReleases.has(`${namespace}/${labels?.name}`));
+  const leftObjects = inventory.filter(
+    ({ plural, kind, metadata }) =>
+      isPhoebeObject(metadata) &&
+      !skippedResources.includes(plural) &&
+      !declaredObjects.has(`${kind} ${metadata.namespace ?? ""}/${metadata.name}`),
+  );
+
+  const hasLabel = ({ labels = {} }: Metadata) => installLabel in labels;
+  const uninstall = (revision: Metadata) =>
+    `helm uninstall${scopeOf(revision)} ${revision.labels?.name}`;
+  const deletions = leftObjects.map(
+    ({ plural, metadata }) => `kubectl delete${scopeOf(metadata)} ${plural} ${metadata.name}`,
+  );
+  return {
+    appRemovals: [...leftReleases.filter(hasLabel).map(uninstall), ...deletions].sort(),
+    possibleAppRemovals: leftReleases
+      .filter((revision) => !hasLabel(revision))
+      .map(uninstall)
+      .sort(),
+  };
 }
 
+const scopeOf = ({ namespace }: Metadata) => (namespace ? ` -n ${namespace}` : "");
+
+const isDeployedRevision = ({ labels }: Metadata) =>
+  labels?.owner === "helm" && labels.status === "deployed";
+
+/** The objects of the user's program have the provider's default field manager. */
 function isPhoebeObject(metadata: Metadata): boolean {
   return (
-    isWrittenByPulumi(metadata) &&
+    (metadata.managedFields ?? []).some(({ manager }) => manager === appFieldManager) &&
     !metadata.annotations?.["meta.helm.sh/release-name"] &&
     !metadata.labels?.["kustomize.toolkit.fluxcd.io/name"]
   );

@@ -162,32 +162,42 @@ describe("removal is suggested", () => {
   const item = (metadata: object, plural = "secrets") => ({
     plural,
     kind: "Secret",
-    metadata: { ...secret.metadata, managedFields: [byProvider], ...metadata },
+    metadata: { ...secret.metadata, managedFields: [{ manager: "pulumi-phoebe" }], ...metadata },
   });
+  const nothing = { appRemovals: [], possibleAppRemovals: [] };
   const emptyStack = { releases: [], manifests: [] };
   const installedByPhoebe = {
     inventory: async () => [item({}), item(revision(1, "deployed", byInstallStep).metadata)],
   };
 
   test("for undeclared apps that phoebe installed", async () => {
-    expect(await listAppRemovalCommands(installedByPhoebe, emptyStack)).toEqual([
-      "helm uninstall -n system app",
-      "kubectl delete -n system secrets git",
-    ]);
+    expect(await listAppRemovalCommands(installedByPhoebe, emptyStack)).toEqual({
+      ...nothing,
+      appRemovals: ["helm uninstall -n system app", "kubectl delete -n system secrets git"],
+    });
+  });
+
+  test("only as a possibility for a release that the user's program may declare", async () => {
+    const inventory = async () => [item(revision(1, "deployed", byProvider).metadata)];
+    expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual({
+      ...nothing,
+      possibleAppRemovals: ["helm uninstall -n system app"],
+    });
   });
 
   test("never for declared apps", async () => {
-    expect(await listAppRemovalCommands(installedByPhoebe, stackWith())).toEqual([]);
+    expect(await listAppRemovalCommands(installedByPhoebe, stackWith())).toEqual(nothing);
   });
 
   test("never for namespaces or for what others manage", async () => {
     const inventory = async () => [
       item({ namespace: undefined }, "namespaces"),
       item({ managedFields: undefined }),
+      item({ managedFields: [{ manager: "pulumi-kubernetes-0123abcd" }] }),
       item({ annotations: { "meta.helm.sh/release-name": "app" } }),
       item({ labels: { "kustomize.toolkit.fluxcd.io/name": "flux-system" } }),
       item(revision(2, "deployed", byFlux).metadata),
     ];
-    expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual([]);
+    expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual(nothing);
   });
 });
