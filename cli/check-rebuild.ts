@@ -1,7 +1,7 @@
 import { checkTools } from "../lib/config/check-tools.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
 import { checkRebuild, formatRebuild, type Rebuild } from "../lib/releases/rebuild/check.ts";
-import { UserError } from "../lib/util/errors.ts";
+import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
@@ -27,7 +27,9 @@ async function checkStack(ref: StackRef): Promise<Rebuild["verdict"]> {
     return rebuild.verdict;
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
-    console.log(`${ref.file}: invalid\n${error.message.replace(/^/gm, "  ")}`);
-    return "fails";
+    const isUnchecked = error instanceof UncheckedError;
+    const verdict = isUnchecked ? "unchecked. Its machine configs were not rendered." : "invalid";
+    console.log(`${ref.file}: ${verdict}\n${error.message.replace(/^/gm, "  ")}`);
+    return isUnchecked ? "unchecked" : "fails";
   }
 }

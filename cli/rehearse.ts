@@ -31,7 +31,8 @@ export async function rehearse(options: RehearseOptions): Promise<number> {
 
   console.log(formatReport(report));
   if (signal.aborted) return Number(process.exitCode);
-  return report.outcome.type === "success" ? exitCodes.success : exitCodes.error;
+  const { success, unknown, error } = exitCodes;
+  return { success, "not-rehearsed": unknown, failure: error }[report.outcome.type];
 }
 
 function chooseEtcdData(

@@ -5,9 +5,10 @@ import { basename, join } from "node:path";
 import { ExecaError, execa } from "execa";
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { stackFiles } from "../lib/config/settings.ts";
-import { UserError } from "../lib/util/errors.ts";
+import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { removeWorktree } from "../lib/util/git.ts";
 import { packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
+import { exitCodes } from "./exit-codes.ts";
 
 /**
  * Returns a unified diff, which is empty if nothing differs.
@@ -39,7 +40,10 @@ export async function diffAgainst(
   } catch (error) {
     cancelSignal.throwIfAborted();
     if (!(error instanceof ExecaError)) throw error;
-    throw new UserError(`Cannot compare with ${commit}: ${error.stderr || error.shortMessage}`);
+    const message = `Cannot compare with ${commit}: ${error.stderr || error.shortMessage}`;
+    // The other commit may declare a newer Talos, if this one reverts an upgrade.
+    if (error.exitCode === exitCodes.unknown) throw new UncheckedError(message);
+    throw new UserError(message);
   } finally {
     removeWorktree(projectRoot, checkout);
     rmSync(folder, { recursive: true, force: true });

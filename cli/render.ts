@@ -2,9 +2,11 @@ import { checkTools } from "../lib/config/check-tools.ts";
 import type { DeclaredNode, Stack } from "../lib/config/load.ts";
 import { isoUrl, pxeUrl } from "../lib/config/machines/boot-images.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
+import { UncheckedError } from "../lib/util/errors.ts";
 import { writeFiles } from "../lib/util/files.ts";
 import { redact } from "../lib/util/redact.ts";
 import type { StackOptions } from "./command.ts";
+import { exitCodes } from "./exit-codes.ts";
 import { namedOrAllStacks, readStackOffline } from "./stack.ts";
 
 interface RenderOptions extends StackOptions {
@@ -21,7 +23,18 @@ interface RenderedConfig {
 }
 
 /** `phoebe render`: prints, writes or compares the machine configs, without their secrets. */
-export async function render({ stack, out, diff }: RenderOptions): Promise<void> {
+export async function render(options: RenderOptions): Promise<number> {
+  try {
+    await renderStacks(options);
+    return exitCodes.success;
+  } catch (error) {
+    if (!(error instanceof UncheckedError)) throw error;
+    console.error(`The machine configs were not rendered.\n${error.message}`);
+    return exitCodes.unknown;
+  }
+}
+
+async function renderStacks({ stack, out, diff }: RenderOptions): Promise<void> {
   const refs = namedOrAllStacks(stack);
   await checkTools(diff ? ["talosctl", "git"] : ["talosctl"]);
   const configs: RenderedConfig[] = [];

@@ -108,14 +108,18 @@ interface OfflineStack {
   readonly warning: string | undefined;
 }
 
-/** Loads a stack without its Talos secrets bundle. It also works without a Pulumi backend. */
+/**
+ * Loads a stack without its Talos secrets bundle. It also works without a Pulumi backend.
+ *
+ * @throws {UncheckedError} If its Talos is newer than talosctl, and nothing else is wrong.
+ */
 export async function readStackOffline(ref: StackRef): Promise<OfflineStack> {
   const { settings, warning: reason } = await resolveSettings(ref);
   const warning = reason && `Using defaults or placeholders, because ${reason}`;
   try {
     return { stack: await readStack(projectRoot, ref.file, settings), warning };
   } catch (error) {
-    if (!(error instanceof UserError)) throw error;
-    throw new UserError([warning, error.message].filter(Boolean).join("\n"));
+    if (error instanceof UserError && warning) error.message = `${warning}\n${error.message}`;
+    throw error;
   }
 }

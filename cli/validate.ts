@@ -2,7 +2,7 @@ import { styleText } from "node:util";
 import { checkTools } from "../lib/config/check-tools.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
 import { checkRebuildOffline } from "../lib/releases/rebuild/check.ts";
-import { UserError } from "../lib/util/errors.ts";
+import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { printJson } from "../lib/util/output.ts";
 import { pluralize } from "../lib/util/strings.ts";
 import type { StackOptions } from "./command.ts";
@@ -14,6 +14,7 @@ type Validation = StackRef &
   (
     | { valid: true; nodes: number; releases: number; note?: string; warnings: string[] }
     | { valid: false; error: string }
+    | { valid: null; unchecked: string }
   );
 
 /** `phoebe validate`: runs every check that needs no cluster, credentials or network. */
@@ -30,8 +31,11 @@ export async function validate(
     if (!options.json) console.log(formatValidation(result));
   }
 
-  const valid = stacks.every((stack) => stack.valid);
+  // As for each stack, null means that no error was found, but not everything was checked.
+  const verdicts = stacks.map((stack) => stack.valid);
+  const valid = !verdicts.includes(false) && (verdicts.includes(null) ? null : true);
   if (options.json) printJson({ valid, stacks }, 2);
+  if (valid === null) return exitCodes.unknown;
   return valid ? exitCodes.success : exitCodes.error;
 }
 
@@ -50,13 +54,19 @@ async function validateStack(ref: StackRef): Promise<Validation> {
     };
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
+    if (error instanceof UncheckedError) return { ...ref, valid: null, unchecked: error.message };
     return { ...ref, valid: false, error: error.message };
   }
 }
 
 function formatValidation(result: Validation): string {
+  const indent = (text: string) => text.replace(/^/gm, "  ");
+  if (result.valid === null) {
+    const verdict = `${styleText("yellow", "unchecked")}. Its machine configs were not validated.`;
+    return `${result.file}: ${verdict}\n${indent(result.unchecked)}`;
+  }
   if (!result.valid)
-    return `${result.file}: ${styleText("red", "invalid")}\n${result.error.replace(/^/gm, "  ")}`;
+    return `${result.file}: ${styleText("red", "invalid")}\n${indent(result.error)}`;
 
   const size = `${pluralize(result.nodes, "node")}, ${pluralize(result.releases, "release")}`;
   return [

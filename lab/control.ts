@@ -23,6 +23,10 @@ export interface MachineStatus {
   readonly talosVersion?: string;
   /** Present while etcd or a static pod keeps exiting without becoming healthy. */
   readonly crashLoop?: { readonly program: string; readonly reason: string };
+  /** With a Talos newer than the simulator's: the parts of its config that have no effect. */
+  readonly ignored?: readonly string[];
+  /** With a Talos newer than the simulator's: why it refused a request that this Talos may accept. */
+  readonly unsupported?: string;
 }
 
 /**

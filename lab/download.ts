@@ -17,6 +17,9 @@ export type Download =
 /** A download differs from what was published. Nothing falls back to another source after this. */
 export class ChecksumError extends UserError {}
 
+/** The publisher answered that it has no such file, as for a version that was never released. */
+export class NotPublishedError extends UserError {}
+
 /**
  * Fetches a URL, and throws unless the request succeeds. The optional variable `LAB_PUBLISHERS`
  * names a mirror, which serves `https://dl.k8s.io/x` as `/dl.k8s.io/x`.
@@ -30,7 +33,8 @@ async function get(url: string, signal?: AbortSignal): Promise<Response> {
   );
   if (response.ok) return response;
   await response.body?.cancel();
-  throw new UserError(`Cannot download ${url}: HTTP ${response.status}`);
+  const message = `Cannot download ${url}: HTTP ${response.status}`;
+  throw response.status === 404 ? new NotPublishedError(message) : new UserError(message);
 }
 
 let online: Promise<boolean> | undefined;

@@ -1,12 +1,13 @@
 /** Fills the tool cache. */
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import pMap from "p-map";
-import { UserError } from "../lib/util/errors.ts";
-import { ChecksumError, downloadInto, isOnline } from "./download.ts";
+import { UncheckedError, UserError } from "../lib/util/errors.ts";
+import { truncateToMinor } from "../lib/util/versions.ts";
+import { ChecksumError, downloadInto, isOnline, NotPublishedError } from "./download.ts";
 import { buildInto } from "./go.ts";
 import { lock } from "./lock.ts";
 import { log, withStatus } from "./log.ts";
-import { folderOf, kubernetesVersions, type Tool, toolCache } from "./tools.ts";
+import { folderOf, kubernetesVersions, type Tool, talosctl, toolCache } from "./tools.ts";
 
 /** More builds at once would compile the libraries that they share several times. */
 const concurrentBuilds = 2;
@@ -17,16 +18,19 @@ export const isMissing = (tool: Tool) => !existsSync(folderOf(tool));
 /**
  * Downloads the tools that are missing, and builds those that cannot be downloaded.
  *
- * @throws {UserError} If a checksum is wrong, or a tool can be neither downloaded nor built.
+ * @throws {UserError} If a checksum is wrong, a version does not exist, or a build fails.
+ * @throws {UncheckedError} If a tool that cannot be built cannot be downloaded at the moment.
  */
 export async function ensureTools(tools: readonly Tool[]): Promise<void> {
   if (!tools.some(isMissing)) return;
   mkdirSync(toolCache, { recursive: true, mode: 0o700 });
   const release = await lock(toolCache, "waiting for another lab to install its tools");
   try {
+    // These come first, so that the user does not wait minutes for others before one fails.
+    for (const tool of tools) if (isMissing(tool) && !tool.source) await requireDownload(tool);
     await pMap(tools.filter(isMissing), tryDownload);
-    const builds = tools.filter(isMissing).map(prepareBuild);
-    await pMap(builds, (build, index) => build(`${index + 1} of ${builds.length}`), {
+    const builds = tools.filter(isMissing) as Required<Tool>[];
+    await pMap(builds, (tool, index) => build(tool, `${index + 1} of ${builds.length}`), {
       concurrency: concurrentBuilds,
     });
   } finally {
@@ -39,37 +43,49 @@ async function canDownload({ downloads: [first] }: Tool): Promise<boolean> {
   return first !== undefined && ("sha256" in first || isOnline());
 }
 
-async function tryDownload(tool: Tool): Promise<void> {
-  if (!(await canDownload(tool))) return;
-  const download = async (folder: string) => {
+function download(tool: Tool): Promise<void> {
+  const fill = async (folder: string) => {
     for (const file of tool.downloads) await downloadInto(folder, file);
   };
+  return withStatus(`downloading ${tool.name}`, `downloaded ${tool.name}`, () =>
+    install(tool, fill),
+  );
+}
+
+async function tryDownload(tool: Tool): Promise<void> {
+  if (!(await canDownload(tool))) return;
   try {
-    await withStatus(`downloading ${tool.name}`, `downloaded ${tool.name}`, () =>
-      install(tool, download),
-    );
+    await download(tool);
   } catch (error) {
     if (error instanceof ChecksumError) throw error;
     log(`${tool.name}: ${(error as Error).message}`);
   }
 }
 
-/**
- * Returns a function that builds a tool, and shows its position in the queue, such as "2 of 6".
- * It throws immediately if the tool cannot be built, so that the user does not first wait minutes
- * for other builds.
- */
-function prepareBuild(tool: Tool): (position: string) => Promise<void> {
-  const { source } = tool;
+/** Downloads a tool that cannot be built. Its errors have one line, which a machine may quote. */
+async function requireDownload(tool: Tool): Promise<void> {
   const title = `${tool.name} ${tool.version}`;
-  if (!source)
-    throw new UserError(
+  try {
+    await download(tool);
+  } catch (error) {
+    if (error instanceof ChecksumError) throw error;
+    const { message } = error as Error;
+    if (error instanceof NotPublishedError)
+      throw new UserError(`${title} is not published. Check the version. ${message}`);
+    throw new UncheckedError(
       `${title} could not be downloaded and cannot be built. Without internet access, the lab ` +
-        `supports Kubernetes ${kubernetesVersions().join(" and ")}.`,
+        `supports Talos up to ${truncateToMinor(talosctl().version)}, and Kubernetes ` +
+        `${kubernetesVersions().join(" and ")}. ${message}`,
     );
-  const build = (folder: string) => buildInto(folder, source);
-  return (position) =>
-    withStatus(`building ${title} (${position})`, `built ${title}`, () => install(tool, build));
+  }
+}
+
+/** Builds a tool, and shows its position in the queue, such as "2 of 6". */
+function build(tool: Required<Tool>, position: string): Promise<void> {
+  const title = `${tool.name} ${tool.version}`;
+  return withStatus(`building ${title} (${position})`, `built ${title}`, () =>
+    install(tool, (folder) => buildInto(folder, tool.source)),
+  );
 }
 
 /** Fills a temporary folder and renames it, so that a crash leaves no partial tool. */

@@ -1,6 +1,8 @@
 /** Gets the tools and Pulumi plugins that a lab needs, and puts them on its PATH. */
 import { existsSync, mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
+import { declaredTalosVersions } from "../lib/config/node-versions.ts";
+import type { Cluster } from "../lib/config/schema.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { packageScript, projectRoot } from "../lib/util/paths.ts";
 import { isOnline } from "./download.ts";
@@ -18,7 +20,7 @@ import {
   programOf,
   pulumi,
   type Tool,
-  talosctl,
+  talosctlFor,
   toolCache,
 } from "./tools.ts";
 
@@ -26,13 +28,21 @@ import {
  * Downloads or builds the missing tools, links them into `<folder>/commands`, and adds that folder
  * to this process's PATH.
  *
+ * @param next - What the cluster will be changed to. One talosctl serves both.
  * @returns The names of the Pulumi plugins for which the lab's own substitutes are used.
  */
-export async function prepareTools(folder: string, kubernetesVersion: string): Promise<string[]> {
+export async function prepareTools(
+  folder: string,
+  cluster: Cluster,
+  next = cluster,
+): Promise<string[]> {
   if (process.platform !== "linux")
     throw new UserError("The lab needs Linux. Run it in a Linux container or virtual machine.");
 
-  const tools = [pulumi(), talosctl(), etcd(), helmCli(), kubernetes(kubernetesVersion)];
+  const { kubernetesVersion } = cluster;
+  const talosctl = talosctlFor([cluster, next].flatMap(declaredTalosVersions));
+  const controlPlanes = [...new Set([kubernetesVersion, next.kubernetesVersion])].map(kubernetes);
+  const tools = [pulumi(), talosctl, etcd(), helmCli(), ...controlPlanes];
   const plugins = missingPlugins(pulumiHome).map(({ name }) => name);
   const online = (plugins.length > 0 || tools.some(isMissing)) && (await isOnline());
   // The lab's offline replacement for the Kubernetes plugin needs a helper to install releases.
@@ -41,7 +51,7 @@ export async function prepareTools(folder: string, kubernetesVersion: string): P
   announceSetup(tools.filter(isMissing), plugins, { online });
   await ensureTools(tools);
   await ensureSimulator();
-  linkCommands(join(folder, "commands"), kubernetesVersion);
+  linkCommands(join(folder, "commands"), talosctl, kubernetesVersion);
   process.env.PATH = labVariables(folder, "").PATH;
 
   const standIns = await installPlugins(programOf(pulumi()), pulumiHome, { online });
@@ -58,7 +68,8 @@ function announceSetup(
   const builds: string[] = [];
   if (!existsSync(simulatorPath))
     (packagedSimulator?.downloads.length ? downloads : builds).push("the machine simulator");
-  for (const { name, version } of tools) (online ? downloads : builds).push(`${name} ${version}`);
+  for (const { name, version, source } of tools)
+    (online || !source ? downloads : builds).push(`${name} ${version}`);
   for (const line of formatSetup(downloads, builds)) log(line);
 }
 
@@ -74,10 +85,10 @@ function formatSetup(downloads: readonly string[], builds: readonly string[]): s
   ];
 }
 
-function linkCommands(commands: string, kubernetesVersion: string): void {
+function linkCommands(commands: string, talosctl: Tool, kubernetesVersion: string): void {
   mkdirSync(commands, { recursive: true, mode: 0o700 });
   const targets = {
-    talosctl: programOf(talosctl()),
+    talosctl: programOf(talosctl),
     // Building Helm 4 as well would lengthen the first run, so it has to be supplied.
     helm: process.env.LAB_HELM || programOf(helmCli(), "helm"),
     etcd: programOf(etcd()),

@@ -46,6 +46,8 @@ interface StartOptions extends LabOptions {
   readonly declared?: ResolvedSettings;
   /** The settings of the stack that has the snapshot's encryption key. Defaults to this stack. */
   readonly snapshotStackSettings?: Settings;
+  /** What the cluster will be changed to, if the caller knows. The lab gets its tools too. */
+  readonly next?: Cluster;
   /** Interrupts restoring a snapshot. */
   readonly signal?: AbortSignal;
 }
@@ -64,7 +66,7 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   mkdirSync(folder, { recursive: true });
   // The folder holds decrypted settings, and building the tools may have created it already.
   chmodSync(folder, 0o700);
-  const standInPlugins = await prepareTools(folder, cluster.kubernetesVersion);
+  const standInPlugins = await prepareTools(folder, cluster, options.next);
   await packCharts(cluster, declared.settings);
   const { snapshotStackSettings = declared.settings } = options;
   await ensureSecrets(folder, { project, stack, cluster, snapshot, snapshotStackSettings });

@@ -5,6 +5,7 @@
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { packageRoot, projectRoot, userCacheDir } from "../lib/util/paths.ts";
+import { minorOf, sortVersions } from "../lib/util/versions.ts";
 import type { Download } from "./download.ts";
 
 /**
@@ -95,6 +96,20 @@ export function talosctl(requested?: string): Tool {
     source: version === pinned ? { module, packages } : undefined,
   };
 }
+
+/**
+ * The talosctl for a lab whose machines run these Talos versions: the pinned one, which can also be
+ * built, unless a version belongs to a later minor release.
+ */
+export function talosctlFor(talosVersions: readonly string[]): Tool {
+  const pinned = talosctl();
+  const newest = sortVersions(talosVersions).at(-1);
+  return newest && minorOf(newest) > minorOf(pinned.version) ? talosctl(newest) : pinned;
+}
+
+/** The Talos release whose config documents and validation the simulated machines use. */
+export const simulatedTalos = () =>
+  pinnedVersion("machines", "github.com/siderolabs/talos/pkg/machinery");
 
 /** etcd and etcdutl. */
 export function etcd(): Tool {

@@ -71,7 +71,7 @@ export async function check(
       packageScript("cli/main.ts"),
       ...args,
     ]);
-    // A private chart is unavailable without credentials. The result says "unchecked".
+    // What cannot be checked, such as a private chart or a newer Talos, is named in the result.
     if (exitCode !== exitCodes.success && exitCode !== exitCodes.unknown) return exitCodes.error;
   }
   return exitCodes.success;

@@ -15,6 +15,7 @@ import {
 } from "../../lab/folder.ts";
 import { ensureTools } from "../../lab/install-tools.ts";
 import { log } from "../../lab/log.ts";
+import { describeNewerTalos } from "../../lab/newer-talos.ts";
 import { prepareTools } from "../../lab/prepare.ts";
 import { labVariables, processEnvironment, shellCommands } from "../../lab/pulumi.ts";
 import { readDeclaredSettings } from "../../lab/settings.ts";
@@ -72,6 +73,7 @@ async function startAndReport(folder: string, options: LabOptions): Promise<Star
   const names = started.standInPlugins.join(", ");
   if (names) log(`Using stand-ins for Pulumi plugins that could not be downloaded: ${names}`);
   reportEndpoint(started);
+  for (const note of describeNewerTalos(started.cluster)) log(`Simulating ${note}`);
   const { restored } = started;
   if (restored) console.log(`Restored ${restored.objects} objects of ${restored.kinds} kinds.`);
   return started;
@@ -124,7 +126,7 @@ export async function build(
   const declared = await readDeclaredSettings(folder, lab);
   const { cluster, replacedEndpoint } = deriveStack(folder, lab, declared.settings);
   reportEndpoint({ cluster, replacedEndpoint });
-  await prepareTools(folder, cluster.kubernetesVersion);
+  await prepareTools(folder, cluster);
   await packCharts(cluster, declared.settings);
   if (options.all) await ensureTools(kubernetesVersions().map(kubernetes));
 }

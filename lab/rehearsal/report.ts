@@ -13,6 +13,8 @@ import type { ChartUsage } from "./charts.ts";
 /** Which parts of the rehearsed cluster were real, and which were simulated. */
 interface Fidelity {
   readonly charts: readonly ChartUsage[];
+  /** How each Talos version that is newer than the simulator was simulated. */
+  readonly newerTalos?: readonly string[];
   /** Absent if the cluster started empty. */
   readonly restored?: Restored;
   readonly hasSimulatedCni: boolean;
@@ -46,9 +48,16 @@ interface Failure {
   readonly logFolder?: string;
 }
 
+/** The lab cannot try the change, which says nothing about the change itself. */
+interface NotRehearsed extends Partial<Omit<Failure, "type">> {
+  readonly type: "not-rehearsed";
+  /** One line. `message` is the error that it led to, if the lab had started. */
+  readonly reason: string;
+}
+
 /** Everything that a rehearsal found. */
 export interface Report extends Observations {
-  readonly outcome: Success | Failure;
+  readonly outcome: Success | Failure | NotRehearsed;
   readonly seconds: number;
 }
 
@@ -59,9 +68,7 @@ export function formatReport(report: Report): string {
     plan ? formatPlan(plan) : [],
     warnings.map((warning) => `Warning: ${warning}`),
     fidelity ? formatFidelity(fidelity) : [],
-    outcome.type === "success"
-      ? [`Rehearsed: ${listChanges(outcome).join(", ")}. It took ${seconds} s.`]
-      : formatFailure(outcome, seconds),
+    formatOutcome(outcome, seconds),
   ];
   return sections
     .map((lines) => lines.join("\n"))
@@ -69,11 +76,26 @@ export function formatReport(report: Report): string {
     .join("\n\n");
 }
 
+function formatOutcome(outcome: Report["outcome"], seconds: number): string[] {
+  if (outcome.type === "success")
+    return [`Rehearsed: ${listChanges(outcome).join(", ")}. It took ${seconds} s.`];
+  if (outcome.type === "failure") return formatFailure(outcome, seconds);
+  const { message, logFolder, reason } = outcome;
+  return [
+    ...(message ? [message.trim()] : []),
+    ...formatLogs(logFolder),
+    `Not rehearsed: ${reason}`,
+  ];
+}
+
+const formatLogs = (folder?: string) => (folder ? [`Logs: ${relative(".", folder)}`] : []);
+
 function formatFidelity(fidelity: Fidelity): string[] {
   const { charts, restored, replacedEndpoint, standInPlugins } = fidelity;
   const real = ["Pulumi, talosctl, Helm, etcd and the Kubernetes control plane"];
   const simulated = [
     "Talos, Image Factory, disks and networks",
+    ...(fidelity.newerTalos ?? []),
     "pods: no container runs, so Flux, operators, webhooks and storage do nothing",
   ];
 
@@ -97,11 +119,7 @@ function formatFailure({ message, logFolder }: Failure, seconds: number): string
   const lines = message.trim().split("\n");
   // A longer error ends with advice rather than with its cause, so it is quoted as a whole.
   const [details, end] = lines.length > 1 ? [lines, "."] : [[], `: ${lines[0]}`];
-  return [
-    ...details,
-    ...(logFolder ? [`Logs: ${relative(".", logFolder)}`] : []),
-    `The rehearsal failed after ${seconds} s${end}`,
-  ];
+  return [...details, ...formatLogs(logFolder), `The rehearsal failed after ${seconds} s${end}`];
 }
 
 function listChanges({ plan, before, after, resources }: Success): string[] {

@@ -5,17 +5,16 @@
 import { join } from "node:path";
 import { readStack } from "../../lib/config/load.ts";
 import { waitFor } from "../../lib/rollout/model/wait.ts";
-import { UserError } from "../../lib/util/errors.ts";
+import { UncheckedError, UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { withCni } from "../cni.ts";
 import { connectToLab, type LabConnection } from "../connect.ts";
 import { isRunning, machinesOf } from "../control.ts";
 import { labCommand, labFolder } from "../folder.ts";
-import { ensureTools } from "../install-tools.ts";
 import { withStatus } from "../log.ts";
+import { describeNewerTalos, findIgnoredSettings, findUnsupportedRequest } from "../newer-talos.ts";
 import { prepareTools } from "../prepare.ts";
 import { startLab } from "../start.ts";
-import { kubernetes } from "../tools.ts";
 import { type ChartUsage, provideCharts } from "./charts.ts";
 import { assertChangedSince } from "./checkout.ts";
 import { findBlockingBudgets, findRemovedApis, findUnrehearsedReleases } from "./findings.ts";
@@ -51,13 +50,28 @@ export function runRehearsal(options: RehearsalOptions): Promise<Report> {
 
   return withWorkspace(async () => {
     const observations: Observations = {};
-    const outcome = await rehearse(options, observations).catch((error) => {
-      if (!options.signal.aborted && !(error instanceof UserError)) throw error;
-      const message: string = options.signal.aborted ? "it was interrupted" : error.message;
-      return { type: "failure", message, logFolder: keepLogs() } as const;
-    });
-    return { ...observations, outcome, seconds: Math.round((Date.now() - start) / 1000) };
+    const outcome = await rehearse(options, observations).catch((error) =>
+      outcomeOf(error, options.signal),
+    );
+    const ignored = findIgnoredSettings(await runningMachines());
+    const warnings = [...(observations.warnings ?? []), ...ignored];
+    return { ...observations, warnings, outcome, seconds: Math.round((Date.now() - start) / 1000) };
   });
+}
+
+const runningMachines = async () =>
+  (await isRunning(rehearsalFolder)) ? machinesOf(rehearsalFolder) : [];
+
+/** Tells a change that failed from one that the lab cannot try. */
+async function outcomeOf(error: unknown, signal: AbortSignal): Promise<Report["outcome"]> {
+  if (signal.aborted)
+    return { type: "failure", message: "it was interrupted", logFolder: keepLogs() };
+  if (!(error instanceof UserError)) throw error;
+  if (error instanceof UncheckedError) return { type: "not-rehearsed", reason: error.message };
+
+  const stop = { message: error.message, logFolder: keepLogs() };
+  const reason = findUnsupportedRequest(await runningMachines());
+  return reason ? { type: "not-rehearsed", reason, ...stop } : { type: "failure", ...stop };
 }
 
 async function rehearse(options: RehearsalOptions, observations: Observations): Promise<Success> {
@@ -73,6 +87,7 @@ async function rehearse(options: RehearsalOptions, observations: Observations): 
   const snapshotStackSettings = target.declared.settings;
   const lab = await startLab(rehearsalFolder, {
     ...base,
+    next: target.cluster,
     snapshot,
     snapshotStackSettings,
     signal,
@@ -82,6 +97,7 @@ async function rehearse(options: RehearsalOptions, observations: Observations): 
   );
   observations.fidelity = {
     charts,
+    newerTalos: describeNewerTalos(target.cluster),
     restored: lab.restored,
     replacedEndpoint: lab.replacedEndpoint,
     hasSimulatedCni,
@@ -116,8 +132,7 @@ async function assertAddressesFree({ cluster }: Revision): Promise<void> {
 
 /** Gets the tools and charts, and validates the target, to fail before the slow lab start. */
 async function prepare(base: Revision, target: Revision): Promise<ChartUsage[]> {
-  await prepareTools(rehearsalFolder, base.cluster.kubernetesVersion);
-  await ensureTools([kubernetes(target.cluster.kubernetesVersion)]);
+  await prepareTools(rehearsalFolder, base.cluster, target.cluster);
 
   const stackFile = `Pulumi.${target.stack}.yaml`;
   await readStack(projectRoot, stackFile, { ...target.cluster });

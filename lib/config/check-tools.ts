@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { runProgram } from "../clients/process.ts";
 import { findTool, installHints, notInstalled, type ToolName } from "../clients/tools.ts";
-import { UserError } from "../util/errors.ts";
+import { UncheckedError, UserError } from "../util/errors.ts";
 import { exists, readExternalFile } from "../util/reader.ts";
 import { minorOf, truncateToMinor } from "../util/versions.ts";
 import type { Cluster } from "./schema.ts";
@@ -25,17 +25,24 @@ export function toolsToLoadStack(root: string, { secrets }: Cluster): ToolName[]
  * Checks that tools are installed and new enough.
  *
  * @param talosVersion - The declared Talos version. talosctl must have at least its minor version.
- * @throws {UserError} Lists every problem, each with where to get the tool.
+ * @throws {UserError} Lists every problem, each with where to get the tool. It is an
+ *   `UncheckedError` if the tools would do for an older `talosVersion`.
  */
 export async function checkTools(names: readonly ToolName[], talosVersion?: string): Promise<void> {
+  const problems = await findProblems(names, talosVersion);
+  if (problems.length === 0) return;
+  const message = ["Install or update these tools:", ...problems].join("\n  ");
+  const isOnlyTalosNewer = (await findProblems(names)).length === 0;
+  throw isOnlyTalosNewer ? new UncheckedError(message) : new UserError(message);
+}
+
+async function findProblems(names: readonly ToolName[], talosVersion?: string): Promise<string[]> {
   const results = await Promise.all(
     [...new Set(names)].map((name) =>
       findProblem(name, name === "talosctl" ? talosVersion : undefined),
     ),
   );
-  const problems = results.filter((problem) => problem !== undefined);
-  if (problems.length > 0)
-    throw new UserError(["Install or update these tools:", ...problems].join("\n  "));
+  return results.filter((problem) => problem !== undefined);
 }
 
 const isOlderMinor = (a: string, b: string) => minorOf(a) < minorOf(b);

@@ -2,7 +2,7 @@
 
 import { closest, distance } from "fastest-levenshtein";
 import type { z } from "zod";
-import { UserError } from "./errors.ts";
+import { UncheckedError, UserError } from "./errors.ts";
 import { truncate } from "./redact.ts";
 
 /** Longer values are truncated in messages. */
@@ -39,7 +39,7 @@ function formatProblem({ path, value, detail }: Problem): string {
  * Any other error is a bug and is rethrown immediately.
  */
 export class ErrorCollector {
-  readonly #messages = new Set<string>();
+  readonly #errors: UserError[] = [];
 
   /** Returns the function's result, or records its UserError and returns undefined. */
   collect<T>(action: () => T): T | undefined {
@@ -55,14 +55,20 @@ export class ErrorCollector {
     return promise.catch((error) => this.#record(error));
   }
 
-  /** @throws {UserError} With every recorded message, if there is any. */
+  /**
+   * @throws {UserError} With every recorded message, if there is any. It is an `UncheckedError`
+   *   only if all of them were.
+   */
   throwIfAny(): void {
-    if (this.#messages.size > 0) throw new UserError([...this.#messages].join("\n"));
+    if (this.#errors.length === 0) return;
+    const message = [...new Set(this.#errors.map(({ message }) => message))].join("\n");
+    const isUnchecked = this.#errors.every((error) => error instanceof UncheckedError);
+    throw isUnchecked ? new UncheckedError(message) : new UserError(message);
   }
 
   #record(error: unknown): undefined {
     if (!(error instanceof UserError)) throw error;
-    this.#messages.add(error.message);
+    this.#errors.push(error);
   }
 }
 

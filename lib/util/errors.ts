@@ -2,6 +2,12 @@
 export class UserError extends Error {}
 
 /**
+ * Something cannot be checked with the tools at hand, such as a stack whose Talos is newer than
+ * talosctl. Commands that only check report this as unknown. To all others it is a failure.
+ */
+export class UncheckedError extends UserError {}
+
+/**
  * A condition that does not hold yet, or a failed request. Polling functions such as `waitFor`
  * catch this error and try again.
  */

@@ -17,6 +17,7 @@ import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { readStackFile } from "../../lib/config/settings.ts";
 import { serveChart } from "../chart-repository.ts";
+import { nextTalos, publishNextTalosctl } from "../talosctl-release.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { commit, copyRepository, git } from "./repository.ts";
 import { longhornCrds, longhornObject } from "./storage.ts";
@@ -27,6 +28,8 @@ const releaseFile = "stacks/home/apps/web/hello/release.yaml";
 /** The user's repository. */
 class Project {
   readonly root: string;
+  /** Further environment variables of its commands. */
+  variables: Record<string, string> = {};
 
   constructor(root: string) {
     this.root = root;
@@ -51,7 +54,7 @@ class Project {
   }
 
   phoebe(...args: string[]) {
-    const env = { PULUMI_CONFIG_PASSPHRASE: "the passphrase of the real stack" };
+    const env = { PULUMI_CONFIG_PASSPHRASE: "the passphrase of the real stack", ...this.variables };
     const options = { cwd: this.root, env, reject: false, all: true } as const;
     return execa("node", ["cli/main.ts", ...args, "--stack", "home"], options);
   }
@@ -114,7 +117,8 @@ async function addData(lab: Lab): Promise<void> {
 }
 
 async function rehearseUpgrade(project: Project, lab: Lab): Promise<void> {
-  project.edit(stackFile, "v1.14.0", "v1.14.1");
+  project.variables = await publishNextTalosctl();
+  project.edit(stackFile, "v1.14.0", nextTalos);
   project.edit(stackFile, "v1.36.3", "v1.37.3");
   project.edit(releaseFile, "1.0.0", "1.1.0");
   project.patch("global", "TimeSyncConfig", { ntp: { servers: ["time.example"] } });
@@ -127,9 +131,10 @@ async function rehearseUpgrade(project: Project, lab: Lab): Promise<void> {
 
   expect(exitCode, all).toBe(0);
   expect(all).toContain(
-    "Rehearsed: 2 nodes went from Talos v1.14.0 to v1.14.1, 2 nodes were reconfigured, " +
+    `Rehearsed: 2 nodes went from Talos v1.14.0 to ${nextTalos}, 2 nodes were reconfigured, ` +
       "Kubernetes went from v1.36.3 to v1.37.3, ",
   );
+  expect(all).toContain(`- Talos ${nextTalos}: it behaves like`);
   expect(all).toMatch(/^Rehearsed: .*hello changed/m);
   expect(all).toMatch(/Real:.*snapshot: \d{3} objects.*hello 1\.0\.0 and 1\.1\.0\nSimulated:/s);
   expect(all).toMatch(/VolumeAttributesClass fast: .*v1beta1, which Kubernetes 1\.37 removed/);
@@ -175,7 +180,7 @@ test("rehearses an upgrade, reports a failure and leaves no data behind", async 
     await lab.kubectl("get", "daemonset", "kube-proxy", "--namespace=kube-system");
     await addData(lab);
   });
-  await step("rehearses an upgrade on a new snapshot", () => rehearseUpgrade(project, lab));
+  await step("rehearses a minor upgrade on a new snapshot", () => rehearseUpgrade(project, lab));
   await lab.stop();
   await step("reports a Talos version that does not exist", () => rehearseFailure(project));
 

@@ -20,20 +20,30 @@ import (
 	"strings"
 
 	"github.com/siderolabs/talos/pkg/machinery/extensions"
+	"github.com/siderolabs/talos/pkg/machinery/gendata"
 	"github.com/siderolabs/talos/pkg/machinery/imager/imageropts"
 	"go.yaml.in/yaml/v4"
 	"golang.org/x/mod/semver"
 )
 
-// patchReleases is the number of simulated releases of each Talos minor version, counted from .0.
-var patchReleases = map[string]int{"v1.12": 20, "v1.13": 20, "v1.14": 20, "v1.15": 2}
+const (
+	oldestMinor = "v1.12"
+	// patchReleases is the number of simulated releases of each minor version, counted from .0.
+	patchReleases = 20
+)
+
+// IsNewerTalos reports whether a version belongs to a later minor release than the Talos library
+// that the simulator is built with. The simulator cannot know what such a release adds.
+func IsNewerTalos(version string) bool {
+	return semver.Compare(semver.MajorMinor(version), semver.MajorMinor(gendata.VersionTag)) > 0
+}
 
 func isReleased(talosVersion string) bool {
 	minor := semver.MajorMinor(talosVersion)
 	release := strings.TrimSuffix(talosVersion, semver.Prerelease(talosVersion))
 	patch, err := strconv.Atoi(strings.TrimPrefix(release, minor+"."))
 
-	return err == nil && patch < patchReleases[minor]
+	return err == nil && patch < patchReleases && semver.Compare(minor, oldestMinor) >= 0
 }
 
 // officialExtensions are the commonly used system extensions, without the "siderolabs/" prefix.
@@ -140,7 +150,8 @@ var installerPattern = regexp.MustCompile(
 )
 
 // CheckPull returns an error if an installer image does not exist. Unrelated images always pass. As
-// in the real Image Factory, an unknown extension fails the pull, not the submission.
+// in the real Image Factory, an unknown extension fails the pull, not the submission. A newer Talos
+// may have any extension.
 func (f *Factory) CheckPull(ref string) error {
 	version, isStockInstaller := strings.CutPrefix(ref, "ghcr.io/siderolabs/installer:")
 	host, _, _ := strings.Cut(ref, "/")
@@ -167,7 +178,8 @@ func (f *Factory) CheckPull(ref string) error {
 		}
 
 		for _, extension := range schematic.Customization.SystemExtensions.Official {
-			if !slices.Contains(officialExtensions, strings.TrimPrefix(extension, "siderolabs/")) {
+			name := strings.TrimPrefix(extension, "siderolabs/")
+			if !slices.Contains(officialExtensions, name) && !IsNewerTalos(version) {
 				return fmt.Errorf(
 					"%s: official extension %q is not available for Talos version %s", ref,
 					extension, version,

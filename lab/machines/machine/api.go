@@ -46,7 +46,12 @@ type server struct {
 // serveLocally serves the API on an in-memory connection, in the role of Talos's machined. Calls
 // from the network and from other nodes are proxied to it.
 func (t *runningTalos) serveLocally() error {
-	t.localServer = grpc.NewServer(grpc.MaxRecvMsgSize(constants.GRPCMaxMessageSize))
+	options := []grpc.ServerOption{grpc.MaxRecvMsgSize(constants.GRPCMaxMessageSize)}
+	if t.isNewer() {
+		options = append(options, grpc.UnknownServiceHandler(t.refuseUnknownCall))
+	}
+
+	t.localServer = grpc.NewServer(options...)
 	s := &server{runningTalos: t}
 
 	machine.RegisterMachineServiceServer(t.localServer, s)

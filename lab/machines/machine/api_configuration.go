@@ -172,7 +172,7 @@ func (t *runningTalos) checkDocumentKinds(data []byte) error {
 }
 
 func (t *runningTalos) checkKubernetesVersion(cfg config.Provider) error {
-	if t.talosAtLeast("v1.15") { // newer than the Talos library's compatibility table
+	if t.isNewer() { // the Talos library's compatibility table ends before it
 		return nil
 	}
 
@@ -193,15 +193,30 @@ func (t *runningTalos) checkKubernetesVersion(cfg config.Provider) error {
 	return nil
 }
 
+// parseConfig decodes a machine config, and rejects what the running Talos does not know.
+func (t *runningTalos) parseConfig(data []byte) (config.Provider, error) {
+	if t.isNewer() {
+		return parseLeniently(data)
+	}
+
+	if err := t.checkDocumentKinds(data); err != nil {
+		return nil, err
+	}
+
+	return configloader.NewFromBytes(data)
+}
+
 // loadConfig parses and validates a machine config, and returns it with any warnings.
 func (t *runningTalos) loadConfig(
 	ctx context.Context, data []byte,
 ) (config.Provider, []string, error) {
-	if err := t.checkDocumentKinds(data); err != nil {
-		return nil, nil, err
+	mode := metalMode{installed: t.systemDiskPath != ""}
+
+	cfg, err := t.parseConfig(data)
+	if t.isNewer() {
+		err = t.checkSupported(cfg, err, mode)
 	}
 
-	cfg, err := configloader.NewFromBytes(data)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -210,8 +225,10 @@ func (t *runningTalos) loadConfig(
 		return nil, nil, errors.New("the machine config is not complete: did you mean to patch it?")
 	}
 
-	mode := metalMode{installed: t.systemDiskPath != ""}
 	warnings, err := cfg.ValidateAtRuntime(ctx, t.state, mode)
+	for _, part := range ignoredIn(cfg) {
+		warnings = append(warnings, "the lab does not know, and ignores, "+part)
+	}
 
 	return cfg, warnings, errors.Join(err, t.checkKubernetesVersion(cfg))
 }

@@ -154,8 +154,12 @@ func (t *runningTalos) run(ctx context.Context) error {
 
 	if cfg != nil {
 		data, err := cfg.Bytes()
+		if err == nil {
+			_, err = t.parseConfig(data)
+		}
+
 		// Talos retries forever, and never starts its API.
-		if err = errors.Join(err, t.checkDocumentKinds(data)); err != nil {
+		if err != nil {
 			t.logLab("cannot load the machine config: %v", err)
 			<-ctx.Done()
 

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/siderolabs/talos/pkg/machinery/config"
-	"github.com/siderolabs/talos/pkg/machinery/config/configloader"
 	"github.com/siderolabs/talos/pkg/machinery/constants"
 
 	"phoebe.dev/lab/machines/controlplane"
@@ -91,7 +90,8 @@ func (d disk) setInstallation(i installation) error {
 	return writeAtomically(d.installationFile(), data)
 }
 
-// config returns the saved machine config, or nil if there is none.
+// config returns the saved machine config, or nil if there is none. The running Talos may be too
+// old for it.
 func (d disk) config() (config.Provider, error) {
 	data, err := os.ReadFile(filepath.Join(d.state(), "config.yaml"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -102,7 +102,7 @@ func (d disk) config() (config.Provider, error) {
 		return nil, err
 	}
 
-	return configloader.NewFromBytes(data)
+	return parseLeniently(data)
 }
 
 func (d disk) setConfig(cfg config.Provider) error {

@@ -44,6 +44,7 @@ type Machine struct {
 	wasAvailable    bool
 	outages         []Outage
 	member          *member // its record in the discovery service, if any
+	unsupported     string  // see Snapshot.Unsupported
 }
 
 // Outage is a period in which a node was unavailable to its cluster.
@@ -257,6 +258,10 @@ type Snapshot struct {
 	Outages  []Outage `json:"outages"`
 	// CrashLoop is set while etcd or a static pod cannot start.
 	CrashLoop *controlplane.CrashLoop `json:"crashLoop,omitempty"`
+	// Ignored names the parts of its config that are too new for the simulator.
+	Ignored []string `json:"ignored,omitempty"`
+	// Unsupported is why it last refused a request that its newer Talos may have accepted.
+	Unsupported string `json:"unsupported,omitempty"`
 }
 
 // Snapshot returns the machine's current state.
@@ -270,11 +275,14 @@ func (m *Machine) Snapshot() Snapshot {
 		Boots:    m.boots,
 		Upgrades: m.upgrades,
 		Outages:  append([]Outage{}, m.outages...),
+
+		Unsupported: m.unsupported,
 	}
 	m.mutex.Unlock()
 
 	cfg, err := m.disk.config()
 	s.Configured = cfg != nil && err == nil
+	s.Ignored = ignoredIn(cfg)
 
 	if t != nil {
 		s.BootID, s.TalosVersion = t.bootID, t.build.Version

@@ -1,11 +1,14 @@
-/** When a rehearsal needs a change. Everything after that check is replaced here. */
+/** When a rehearsal needs a change, and how it ends after an error. The lab is replaced here. */
 import { expect, test, vi } from "vitest";
+import { isRunning, type MachineStatus, machinesOf } from "../../../lab/control.ts";
 import { assertChangedSince } from "../../../lab/rehearsal/checkout.ts";
+import { formatReport } from "../../../lab/rehearsal/report.ts";
 import { readRevisions } from "../../../lab/rehearsal/revision.ts";
 import { type DataSource, runRehearsal } from "../../../lab/rehearsal/run.ts";
 import { withWorkspace } from "../../../lab/rehearsal/workspace.ts";
 import { UserError } from "../../../lib/util/errors.ts";
 
+vi.mock("../../../lab/control.ts");
 vi.mock("../../../lab/rehearsal/checkout.ts");
 vi.mock("../../../lab/rehearsal/revision.ts");
 vi.mock("../../../lab/rehearsal/workspace.ts");
@@ -20,4 +23,20 @@ test.each<[DataSource, string]>([
   const { signal } = new AbortController();
   const options = { stack: "home", qualifiedName: "home", from: "HEAD", data, signal };
   expect((await runRehearsal(options)).outcome).toMatchObject({ message });
+});
+
+test.each<[Partial<MachineStatus>, string, RegExp]>([
+  [{ unsupported: "it is too new" }, "not-rehearsed", /c1 failed\nNot rehearsed: it is too new$/],
+  [{ ignored: ["InventedConfig"] }, "failure", /^Warning: .*InventedConfig.*s: c1 failed$/s],
+  [{}, "failure", /^The rehearsal failed after \d+ s: c1 failed$/],
+])("an error while a machine reports %j ends as %s", async (machine, type, text) => {
+  vi.mocked(withWorkspace).mockImplementation((work) => work());
+  vi.mocked(assertChangedSince).mockRejectedValue(new UserError("c1 failed"));
+  vi.mocked(isRunning).mockResolvedValue(true);
+  vi.mocked(machinesOf).mockResolvedValue([machine as MachineStatus]);
+  const { signal } = new AbortController();
+  const data = { type: "none" } as const;
+  const report = await runRehearsal({ stack: "a", qualifiedName: "a", from: "HEAD", data, signal });
+  expect(report.outcome.type).toBe(type);
+  expect(formatReport(report)).toMatch(text);
 });

@@ -62,6 +62,32 @@ test("rejects a download that differs from the pinned checksum", async () => {
   expect(isMissing(tool)).toBe(true);
 });
 
+test.each([
+  [["v1.13.2", "v1.14.19"], undefined],
+  [["v1.99.1", "v1.99.0", "v1.14.1"], "v1.99.1"],
+  [["v1.99.0-beta.0"], "v1.99.0-beta.0"],
+])("a lab with Talos %j gets the talosctl %s, or else the pinned one", async (versions, wanted) => {
+  const { talosctl, talosctlFor } = await loadWithMirror();
+  expect(talosctlFor(versions)).toEqual(talosctl(wanted));
+});
+
+test.each([
+  ["is not published", 404, "", false],
+  ["could not be downloaded", 503, "", true],
+  ["Checksum mismatch", 200, sha256("another"), false],
+])("a newer talosctl: %s (HTTP %i)", async (message, status, body, isUnchecked) => {
+  const { ensureTools, talosctlFor, isMissing } = await loadWithMirror();
+  const { UncheckedError } = await import("../../../lib/util/errors.ts");
+  const server = createServer((_, response) => response.writeHead(status).end(body));
+  vi.stubEnv("LAB_PUBLISHERS", `http://127.0.0.1:${await listen(server)}`);
+
+  const tool = talosctlFor(["v1.99.0"]);
+  const error = await ensureTools([tool]).catch((thrown) => thrown);
+  expect(error.message).toContain(message);
+  expect(error instanceof UncheckedError).toBe(isUnchecked);
+  expect(isMissing(tool)).toBe(true);
+});
+
 test("phoebe ci tools installs each tool under its plain name, outside the cache", async () => {
   const { toolCache } = await loadWithMirror();
   const { installTools } = await import("../../../cli/ci/command.ts");
