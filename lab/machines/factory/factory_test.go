@@ -95,7 +95,7 @@ func TestHTTPAPIServesSchematicsAndExtensions(t *testing.T) {
 			"GET", "/version/v1.13.0/extensions/official", "", http.StatusOK,
 			`"name":"siderolabs/iscsi-tools"`,
 		},
-		{"GET", "/version/v9.9.9/extensions/official", "", http.StatusNotFound, "not available"},
+		{"GET", "/version/v1.9.9/extensions/official", "", http.StatusNotFound, "not available"},
 	} {
 		status, response := send(test.method, test.path, test.body)
 		require.Equal(t, test.status, status, test.path)

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"phoebe.dev/lab/machines/controlplane"
+	"phoebe.dev/lab/machines/factory"
 )
 
 const installerDuration = 300 * time.Millisecond
@@ -133,6 +134,10 @@ func (t *runningTalos) upgrade(ctx context.Context, image string, report func(st
 
 // checkUpgradePath fails if the wanted Talos version does not support upgrades from the host's.
 func checkUpgradePath(wanted, host talosBuild) error {
+	if factory.IsNewerTalos(wanted.Version) { // only its own installer has the rule
+		return nil
+	}
+
 	next, err := compatibility.ParseTalosVersion(&machine.VersionInfo{Tag: wanted.Version})
 	current, currentErr := compatibility.ParseTalosVersion(&machine.VersionInfo{Tag: host.Version})
 
