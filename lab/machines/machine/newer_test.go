@@ -50,7 +50,9 @@ func TestANewerTalosKeepsWhatTheSimulatorDoesNotKnow(t *testing.T) {
 	l, m, admin := newBootstrappedNode(t, "127.201.0.21")
 	apply := func(data string) error {
 		_, err := admin.ApplyConfiguration(
-			t.Context(), &machineapi.ApplyConfigurationRequest{Data: []byte(data)},
+			t.Context(), &machineapi.ApplyConfigurationRequest{
+				Data: []byte(data), Mode: machineapi.ApplyConfigurationRequest_AUTO,
+			},
 		)
 
 		return err

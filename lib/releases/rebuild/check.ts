@@ -8,6 +8,8 @@ import { fetchChart, resolveChart } from "../../config/apps/charts.ts";
 import { type Release, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
 import { deploysCni } from "../../machine-config/addons.ts";
+import { isKnownKind } from "../../machine-config/lookup.ts";
+import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { UserError } from "../../util/errors.ts";
 import { checkCni } from "./cni.ts";
 import { type Finding, warning } from "./finding.ts";
@@ -18,7 +20,7 @@ import { type Chart, controlPlaneConfig, renderSources, type Source } from "./so
 /** The result of the rebuild check. */
 export interface Rebuild {
   /**
-   * `fails` if there is an error, and otherwise `unchecked` if a chart could not be checked.
+   * `fails` if there is an error, and otherwise `unchecked` if something could not be read.
    * `nodes-only` if the stack has no apps. A check that `passes` may have warnings.
    */
   readonly verdict: "passes" | "fails" | "unchecked" | "nodes-only";
@@ -53,6 +55,7 @@ export async function checkRebuild(root: string, stack: Stack): Promise<Rebuild>
     ...checkSecrets(stack, sources),
     ...checkDns(config, sources),
     ...checkGitOps(sources),
+    ...checkDocumentKinds(config),
   ];
   return conclude(findings.map((finding) => applyIgnores(stack, finding)));
 }
@@ -109,6 +112,14 @@ function checkReleases({ incompleteReleases }: Stack, sources: readonly Source[]
   return [...incomplete, ...unrendered];
 }
 
+/** A document of a newer Talos may deploy or disable an add-on. */
+function checkDocumentKinds(config: Documents): Finding[] {
+  const detail = "phoebe does not know this kind of document, so it cannot tell what it installs";
+  return [...new Set([...config.keys()].map(kindInKey))]
+    .filter((kind) => kind !== "" && !isKnownKind(kind))
+    .map((path) => ({ severity: "unchecked", path, detail }));
+}
+
 function applyIgnores({ ignoreRebuildErrors }: Stack, finding: Finding): Finding {
   if (finding.severity !== "error" || !ignoreRebuildErrors.includes(finding.subject))
     return finding;
@@ -121,7 +132,7 @@ function conclude(all: readonly Finding[]): Rebuild {
   if (error.length > 0)
     return { verdict: "fails", summary: "A new cluster would not come up.", findings };
   if (unchecked.length > 0)
-    return { verdict: "unchecked", summary: "Not every chart could be rendered.", findings };
+    return { verdict: "unchecked", summary: "Not everything could be checked.", findings };
   const condition = warning.length > 0 ? ", but check the warnings" : "";
   return { verdict: "passes", summary: `A new cluster could come up${condition}.`, findings };
 }

@@ -3,6 +3,8 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { packStandIn } from "../../../../lab/chart-mirror.ts";
 import { readApps } from "../../../../lib/config/apps/read.ts";
+import { readStack } from "../../../../lib/config/load.ts";
+import { checkRebuild } from "../../../../lib/releases/rebuild/check.ts";
 import { starterApps } from "../../../../lib/setup/project.ts";
 import { project } from "../../../project.ts";
 import {
@@ -11,6 +13,7 @@ import {
   cniPlugin,
   crd,
   manifest,
+  mirrored,
   object,
   projectWith,
   workload,
@@ -35,6 +38,17 @@ test("a stack with a CNI, DNS and a controller that syncs passes without finding
   expect(await check(projectWith({ network, flux }))).toMatchObject({
     verdict: "passes",
     findings: [],
+  });
+});
+
+test("a machine config document of a newer Talos leaves the stack unchecked", async () => {
+  const root = projectWith({ network, flux });
+  const stack = await readStack(root, "Pulumi.home.yaml", mirrored);
+  const invented = "---\napiVersion: v1alpha1\nkind: InventedConfig\nname: a\n";
+  const configs = new Map([...stack.configs].map(([node, text]) => [node, text + invented]));
+  expect(await checkRebuild(root, { ...stack, configs })).toMatchObject({
+    verdict: "unchecked",
+    findings: [{ severity: "unchecked", path: "InventedConfig" }],
   });
 });
 
