@@ -117,8 +117,7 @@ async function addData(lab: Lab): Promise<void> {
 }
 
 async function rehearseUpgrade(project: Project, lab: Lab): Promise<void> {
-  project.variables = await publishNextTalosctl();
-  project.edit(stackFile, "v1.14.0", nextTalos);
+  project.edit(stackFile, "v1.14.0", "v1.14.1");
   project.edit(stackFile, "v1.36.3", "v1.37.3");
   project.edit(releaseFile, "1.0.0", "1.1.0");
   project.patch("global", "TimeSyncConfig", { ntp: { servers: ["time.example"] } });
@@ -131,16 +130,28 @@ async function rehearseUpgrade(project: Project, lab: Lab): Promise<void> {
 
   expect(exitCode, all).toBe(0);
   expect(all).toContain(
-    `Rehearsed: 2 nodes went from Talos v1.14.0 to ${nextTalos}, 2 nodes were reconfigured, ` +
+    "Rehearsed: 2 nodes went from Talos v1.14.0 to v1.14.1, 2 nodes were reconfigured, " +
       "Kubernetes went from v1.36.3 to v1.37.3, ",
   );
-  expect(all).toContain(`- Talos ${nextTalos}: it behaves like`);
   expect(all).toMatch(/^Rehearsed: .*hello changed/m);
   expect(all).toMatch(/Real:.*snapshot: \d{3} objects.*hello 1\.0\.0 and 1\.1\.0\nSimulated:/s);
   expect(all).toMatch(/VolumeAttributesClass fast: .*v1beta1, which Kubernetes 1\.37 removed/);
   expect(all).toContain("Longhorn: media is degraded");
   expect(await lab.machines()).toEqual(before);
   await project.expectNoLeftovers();
+}
+
+async function rehearseNewerTalos(project: Project): Promise<void> {
+  project.variables = await publishNextTalosctl();
+  project.edit(stackFile, /talosVersion: .*/, `talosVersion: ${nextTalos}`);
+  // That talosctl is really the pinned one, whose upgrade-k8s refuses a Talos that it does not know.
+  project.edit(stackFile, "v1.37.3", "v1.36.3");
+  const { exitCode, all } = await project.phoebe("rehearse", "--no-data");
+  project.variables = {};
+
+  expect(exitCode, all).toBe(0);
+  expect(all).toContain(`- Talos ${nextTalos}: it behaves like`);
+  expect(all).toContain(`Rehearsed: 2 nodes went from Talos v1.14.0 to ${nextTalos}`);
 }
 
 async function rehearseFailure(project: Project): Promise<void> {
@@ -180,8 +191,9 @@ test("rehearses an upgrade, reports a failure and leaves no data behind", async 
     await lab.kubectl("get", "daemonset", "kube-proxy", "--namespace=kube-system");
     await addData(lab);
   });
-  await step("rehearses a minor upgrade on a new snapshot", () => rehearseUpgrade(project, lab));
+  await step("rehearses an upgrade on a new snapshot", () => rehearseUpgrade(project, lab));
   await lab.stop();
+  await step("downloads talosctl for a minor upgrade", () => rehearseNewerTalos(project));
   await step("reports a Talos version that does not exist", () => rehearseFailure(project));
 
   await step("cleans up when it is interrupted", async () => {

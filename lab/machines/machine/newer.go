@@ -7,6 +7,7 @@ package machine
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -70,22 +71,13 @@ func parseLeniently(data []byte) (config.Provider, error) {
 		}
 	}
 
-	cfg, err := container.NewReadonly(data, parts.known...)
-	if err != nil {
+	if err := parts.mergeEtcd(); err != nil {
 		return nil, err
 	}
 
-	if parts.etcd != nil {
-		legacy := cfg.RawV1Alpha1()
-		if legacy == nil || legacy.ClusterConfig != nil && legacy.ClusterConfig.EtcdConfig != nil {
-			return nil, errors.New("etcd's documents need a v1alpha1 document without cluster.etcd")
-		}
-
-		if legacy.ClusterConfig == nil {
-			legacy.ClusterConfig = &v1alpha1.ClusterConfig{}
-		}
-
-		legacy.ClusterConfig.EtcdConfig = parts.etcd
+	cfg, err := container.NewReadonly(data, parts.known...)
+	if err != nil {
+		return nil, err
 	}
 
 	slices.Sort(parts.ignored)
@@ -156,8 +148,8 @@ func loadDocument(text []byte) documents.Document {
 	return cfg.Documents()[0]
 }
 
-// addEtcd reads a document without which a control plane cannot run. Delete it once the Talos
-// library knows them.
+// addEtcd reads one of the documents without which a control plane cannot run. Delete it once the
+// Talos library knows them.
 //
 // https://docs.siderolabs.com/talos/v1.15/reference/configuration/etcd/etcdmemberconfig
 func (p *configParts) addEtcd(kind string, node *yaml.Node) error {
@@ -189,11 +181,40 @@ func (p *configParts) addEtcd(kind string, node *yaml.Node) error {
 	return nil
 }
 
+// mergeEtcd puts what addEtcd has read into the v1alpha1 document.
+func (p *configParts) mergeEtcd() error {
+	if p.etcd == nil {
+		return nil
+	}
+
+	for _, document := range p.known {
+		legacy, ok := document.(*v1alpha1.Config)
+		if !ok {
+			continue
+		}
+
+		legacy.ClusterConfig = cmp.Or(legacy.ClusterConfig, &v1alpha1.ClusterConfig{})
+		if legacy.ClusterConfig.EtcdConfig != nil {
+			return errors.New("cluster.etcd conflicts with EtcdCAConfig and EtcdMemberConfig")
+		}
+
+		legacy.ClusterConfig.EtcdConfig = p.etcd
+	}
+
+	return nil
+}
+
 // checkSupported returns an error if the Talos library cannot parse or validate a config. phoebe has
 // validated it with the newer talosctl before, so the library's rules are then out of date.
 func (t *runningTalos) checkSupported(cfg config.Provider, err error, mode metalMode) error {
 	if err == nil {
 		_, err = cfg.ValidateAsClient(mode)
+	}
+
+	// The library accepts this, but the simulator could not start the control plane.
+	if err == nil && cfg.Machine() != nil && cfg.Machine().Type().IsControlPlane() &&
+		cfg.Cluster().Etcd().CA() == nil {
+		err = errors.New("it finds no CA for etcd")
 	}
 
 	if err != nil {

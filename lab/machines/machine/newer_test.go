@@ -100,6 +100,10 @@ func TestANewerTalosKeepsWhatTheSimulatorDoesNotKnow(t *testing.T) {
 		require.Regexp(t, `^the lab simulates Talos v1.99.0 with .* rejects the machine config: .*CA`,
 			m.Snapshot().Unsupported)
 
+		require.ErrorContains(t, apply(string(l.config(machinetype.TypeControlPlane,
+			func(cfg *v1alpha1.Config) { cfg.ClusterConfig.EtcdConfig = nil },
+		))), "no CA for etcd")
+
 		err := admin.Conn().Invoke(
 			t.Context(), "/machine.MachineService/Invented", &emptypb.Empty{}, &emptypb.Empty{},
 		)
