@@ -78,9 +78,12 @@ export function judgeAdmission(
   const regressions = relevant.filter((each) => !(precedesStorageGate && mayHeal(each)));
   if (regressions.length > 0)
     return { type: "waiting", regressions, baseline: amends ? duringHalt : compared };
+  const type = relevant.length > 0 ? "deferred" : "admitted";
+  if (amends) return { type, baseline: duringHalt };
+  // The storage gate may yet halt it, and a revert of another node must then still be one.
   return {
-    type: relevant.length > 0 ? "deferred" : "admitted",
-    baseline: amends ? duringHalt : goingOn,
+    type,
+    baseline: type === "deferred" ? { ...compared, revisions: duringHalt.revisions } : goingOn,
   };
 }
 

@@ -21,6 +21,7 @@ import {
   baselineIn,
   type ConfiguredNode,
   isKnownUnhealthy,
+  mayHaveJoined,
   nodeObjectOf,
   type Observed,
   type ObservedNode,
@@ -249,7 +250,7 @@ function planRepair(
   const hasSuspect = amends && suspect !== undefined && suspect.kind !== "reboot";
   const upgradesFirst =
     upgrade !== undefined && (hasSuspect ? suspect.kind === "talos" : resumesUpgrade);
-  const config = repairConfig(node, observedNode.active, inputs);
+  const config = repairConfig(node, configInCluster(observedNode), inputs);
   if (!upgradesFirst && effectiveChanges(observedNode.active, config).length > 0) {
     return {
       operation: planConfigChange(observedNode.active, config, observedNode.talosVersion),
@@ -262,6 +263,10 @@ function planRepair(
     ? { operation: upgrade ?? { type: "verify" }, phase: "repair", config: observedNode.active }
     : undefined;
 }
+
+/** Empty for a node that has not joined, which gets the cluster's versions as a new one does. */
+const configInCluster = (observedNode: ConfiguredNode) =>
+  mayHaveJoined(observedNode) ? observedNode.active : "";
 
 /** A revert or a fix comes first, because the other nodes wait for the regressions to clear. */
 function isAmendedDuringHalt(node: NodeSpec, observedNode: ConfiguredNode, observed: Observed) {

@@ -6,6 +6,7 @@
 import { readOverrides } from "../../../lib/rollout/connect.ts";
 import type { Overrides } from "../../../lib/rollout/model/context.ts";
 import { skippableGates } from "../../../lib/rollout/model/gate-table.ts";
+import { isUnverified } from "../../../lib/rollout/model/node-state.ts";
 import { dataPartitionOf } from "../model/files.ts";
 import { installerOf, type Machine } from "../model/machine.ts";
 import { brokenReleases, type PatchName, patches } from "../model/machine-config.ts";
@@ -140,7 +141,10 @@ function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
   const { machines, hasApiServer } = cluster;
   const broken = machines.filter((machine) => machine.isBrokenByConfig);
   const isOutdated = ({ image }: Machine) => installerOf(image) !== installerOf(stack);
-  if (hasApiServer) return broken.some((machine) => machine.isDrained && isOutdated(machine));
+  // If its drain was skipped, only the annotation shows that a node's upgrade has failed.
+  const hasFailed = ({ isDrained, hostname }: Machine) =>
+    isDrained || isUnverified(cluster.nodes.get(hostname));
+  if (hasApiServer) return broken.some((machine) => hasFailed(machine) && isOutdated(machine));
   return broken.length > 0 && machines.length > 1;
 }
 
@@ -176,7 +180,7 @@ async function finishRemovals(sim: Simulation): Promise<void> {
       continue;
 
     const allowsRemoval = (other: Machine) =>
-      other === machine ||
+      (other === machine && !other.harm) ||
       (other.fullyHealthySince < Infinity &&
         other.isReachable &&
         !other.isDrained &&

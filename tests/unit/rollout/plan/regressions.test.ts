@@ -13,6 +13,7 @@ import {
   nodeSubject,
   requestFailed,
 } from "../../../../lib/rollout/observe/health.ts";
+import type { StorageCondition } from "../../../../lib/rollout/observe/storage/checks.ts";
 import { listWorkloads, type WorkloadObjects } from "../../../../lib/rollout/observe/workloads.ts";
 import { judgeAdmission } from "../../../../lib/rollout/plan/admission.ts";
 import { withoutChange } from "../../../../lib/rollout/plan/changed-nodes.ts";
@@ -21,6 +22,7 @@ import {
   baselineFor,
   findRegressions,
   forgetRepaired,
+  isAmended,
   severitiesOf,
 } from "../../../../lib/rollout/plan/regressions.ts";
 
@@ -363,4 +365,26 @@ test("a failed change does not take back what another operator has done to the n
   expect(withoutChange(baseline, change, emptyBaseline).changed).toEqual(baseline.changed);
   const alone: Baseline = { ...emptyBaseline, changed: { c1: ["talos"] } };
   expect(withoutChange(alone, change, emptyBaseline).changed).toEqual({});
+});
+
+test("a change that is left to the storage gate keeps another node's edit a revert", () => {
+  const rebuilding: StorageCondition = {
+    ...condition({ kind: "storage", name: "Longhorn" }, "RebuildsFinished", {
+      reason: "Rebuilding",
+      message: "1 volume is rebuilding",
+    }),
+    waitPolicy: "until-timeout",
+  };
+  const before: Baseline = {
+    ...baselineFor(undefined, healthOf({})),
+    changed: { w2: ["config"] },
+    revisions: { w2: "harmful" },
+  };
+  const change = {
+    nodes: [{ hostname: "w1", role: "worker", address: "192.0.2.21" }],
+    batch: { id: "w1", runId: "second", revisions: { w2: "reverted" } },
+    precedesStorageGate: true,
+  } as const;
+  const { type, baseline } = judgeAdmission(before, healthOf({ faults: [rebuilding] }), change, []);
+  expect([type, isAmended(baseline, "w2", "reverted")]).toEqual(["deferred", true]);
 });
