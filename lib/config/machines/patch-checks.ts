@@ -38,8 +38,8 @@ export const legacyKeysGuide = docLink(
 );
 
 /**
- * Reports settings that are written in both forms, and documents that the node's Talos version does
- * not support.
+ * Reports settings that are written in both forms, documents that the node's Talos version does
+ * not support, and an etcd member that is left in neither form.
  */
 export function findFormProblems(usages: readonly FileUsage[], talosVersion: string): string[] {
   const notDeleted = usages.filter(
@@ -48,7 +48,7 @@ export function findFormProblems(usages: readonly FileUsage[], talosVersion: str
         .slice(index)
         .some((later) => later.isDeletion && `${path}.`.startsWith(`${later.path}.`)),
   );
-  return notDeleted.flatMap((usage) => {
+  const problems = notDeleted.flatMap((usage) => {
     const { name, form, file, path } = usage;
     if (form === "document") {
       if (defaultForm(name, talosVersion) === "document") return [];
@@ -60,6 +60,19 @@ export function findFormProblems(usages: readonly FileUsage[], talosVersion: str
     const document = notDeleted.find((other) => other.name === name && other.form === "document");
     return document ? describeConflict(usage, document) : [];
   });
+  return [...problems, ...findDeletedEtcdMember(usages, notDeleted)];
+}
+
+/** Talos 1.15 accepts a control plane node without the document, and then runs no etcd on it. */
+function findDeletedEtcdMember(usages: readonly FileUsage[], notDeleted: readonly FileUsage[]) {
+  const member = pathOf("etcdMember", "document");
+  const last = usages.findLast(({ path }) => path === member);
+  const hasLegacyForm = notDeleted.some(({ name, form }) => name === "etcd" && form === "legacy");
+  if (!last?.isDeletion || hasLegacyForm) return [];
+  return [
+    `${last.file}: deleting ${member} turns etcd off, and phoebe needs it on every control plane ` +
+      "node. To get Talos's defaults, remove the document from the patches instead",
+  ];
 }
 
 function describeConflict({ name, file, path, value }: FileUsage, document: FileUsage): string {

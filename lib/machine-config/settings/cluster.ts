@@ -144,6 +144,7 @@ export const clusterRows = {
     forControlPlane: true,
     topic: "kubernetes",
   },
+  etcdMember: { document: "EtcdMemberConfig" },
   etcdImage: { legacy: "cluster.etcd.image", document: "EtcdMemberConfig.image" },
   etcdFlags: { legacy: "cluster.etcd.extraArgs", document: "EtcdMemberConfig.extraArgs" },
   etcdAdvertisedSubnets: {

@@ -185,6 +185,20 @@ describe("patches", () => {
     ]);
   });
 
+  test("cannot leave a control plane node without a member, which Talos accepts", () => {
+    const deleted = usagesOf("b.yaml", { kind: "EtcdMemberConfig", $patch: "delete" });
+    const ca = usagesOf("c.yaml", { kind: "EtcdCAConfig" });
+    for (const usages of [deleted, [...member, ...deleted], [...deleted, ...ca]])
+      expect(findFormProblems(usages, talos)).toEqual([
+        expect.stringMatching(/^b.yaml: deleting EtcdMemberConfig turns etcd off/),
+      ]);
+
+    const legacy = usagesOf("c.yaml", { cluster: { etcd: { extraArgs: {} } } });
+    expect(findFormProblems([...deleted, ...member], talos)).toEqual([]);
+    expect(findFormProblems([...member, ...deleted, ...legacy], talos)).toEqual([]);
+    expect(findFormProblems([...legacy, ...deleted], talos)).toEqual([]);
+  });
+
   test("get the defaults of Talos 1.15 for etcd only, because Talos 1.14 refuses the others", () => {
     expect(contractWithForm("etcd", "document")).toBe("v1.15");
     expect(contractWithForm("kubePrism", "document")).toBe("v1.14");
