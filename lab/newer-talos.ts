@@ -25,7 +25,15 @@ export function findIgnoredSettings(machines: readonly MachineStatus[]): string[
   );
 }
 
-/** Returns why a machine refused a request that its Talos may accept, if one did. */
-export function findUnsupportedRequest(machines: readonly MachineStatus[]): string | undefined {
-  return machines.find(({ unsupported }) => unsupported)?.unsupported;
-}
+/** Lists why machines refused a request that their Talos may accept. */
+export const findUnsupportedRequests = (machines: readonly MachineStatus[]) => [
+  ...new Set(machines.flatMap(({ unsupported }) => unsupported ?? [])),
+];
+
+/**
+ * Whether an error comes from such a refusal. talosctl does without some calls, so an earlier
+ * refusal alone does not excuse a failure. Only the first clause is compared, because the rest may
+ * quote the config, and is then redacted.
+ */
+export const quotesRefusal = (message: string, reason: string) =>
+  message.replace(/\s+/g, " ").includes(reason.replace(/,.*/, ""));

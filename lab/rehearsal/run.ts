@@ -12,7 +12,12 @@ import { connectToLab, type LabConnection } from "../connect.ts";
 import { isRunning, machinesOf } from "../control.ts";
 import { labCommand, labFolder } from "../folder.ts";
 import { withStatus } from "../log.ts";
-import { describeNewerTalos, findIgnoredSettings, findUnsupportedRequest } from "../newer-talos.ts";
+import {
+  describeNewerTalos,
+  findIgnoredSettings,
+  findUnsupportedRequests,
+  quotesRefusal,
+} from "../newer-talos.ts";
 import { prepareTools } from "../prepare.ts";
 import { startLab } from "../start.ts";
 import { type ChartUsage, provideCharts } from "./charts.ts";
@@ -53,8 +58,12 @@ export function runRehearsal(options: RehearsalOptions): Promise<Report> {
     const outcome = await rehearse(options, observations).catch((error) =>
       outcomeOf(error, options.signal),
     );
-    const ignored = findIgnoredSettings(await runningMachines());
-    const warnings = [...(observations.warnings ?? []), ...ignored];
+    const machines = await runningMachines();
+    const warnings = [
+      ...(observations.warnings ?? []),
+      ...findIgnoredSettings(machines),
+      ...(outcome.type === "failure" ? findUnsupportedRequests(machines) : []),
+    ];
     return { ...observations, warnings, outcome, seconds: Math.round((Date.now() - start) / 1000) };
   });
 }
@@ -70,7 +79,8 @@ async function outcomeOf(error: unknown, signal: AbortSignal): Promise<Report["o
   if (error instanceof UncheckedError) return { type: "not-rehearsed", reason: error.message };
 
   const stop = { message: error.message, logFolder: keepLogs() };
-  const reason = findUnsupportedRequest(await runningMachines());
+  const refusals = findUnsupportedRequests(await runningMachines());
+  const reason = refusals.find((refusal) => quotesRefusal(error.message, refusal));
   return reason ? { type: "not-rehearsed", reason, ...stop } : { type: "failure", ...stop };
 }
 

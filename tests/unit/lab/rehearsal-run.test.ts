@@ -25,13 +25,18 @@ test.each<[DataSource, string]>([
   expect((await runRehearsal(options)).outcome).toMatchObject({ message });
 });
 
-test.each<[Partial<MachineStatus>, string, RegExp]>([
-  [{ unsupported: "it is too new" }, "not-rehearsed", /c1 failed\nNot rehearsed: it is too new$/],
-  [{ ignored: ["InventedConfig"] }, "failure", /^Warning: .*InventedConfig.*s: c1 failed$/s],
-  [{}, "failure", /^The rehearsal failed after \d+ s: c1 failed$/],
-])("an error while a machine reports %j ends as %s", async (machine, type, text) => {
+const simulates = "the lab simulates Talos v1.15.0 with v1.14";
+const unsupported = `${simulates}, and it has no call /a/B`;
+
+test.each<[string, Partial<MachineStatus>, string, RegExp]>([
+  [`c1: ${simulates}, …`, { unsupported }, "not-rehearsed", /^c1: .*\nNot rehearsed: .*a.B$/],
+  // talosctl did without the call, and the change failed for a reason of its own.
+  ["c1 failed", { unsupported }, "failure", /^Warning: .*a.B\n.*s: c1 failed$/s],
+  ["c1 failed", { ignored: ["InventedConfig"] }, "failure", /^Warning: .*InventedC.*: c1 failed$/s],
+  ["c1 failed", {}, "failure", /^The rehearsal failed after \d+ s: c1 failed$/],
+])("the error %j while a machine reports %j ends as %s", async (error, machine, type, text) => {
   vi.mocked(withWorkspace).mockImplementation((work) => work());
-  vi.mocked(assertChangedSince).mockRejectedValue(new UserError("c1 failed"));
+  vi.mocked(assertChangedSince).mockRejectedValue(new UserError(error));
   vi.mocked(isRunning).mockResolvedValue(true);
   vi.mocked(machinesOf).mockResolvedValue([machine as MachineStatus]);
   const { signal } = new AbortController();
