@@ -1,7 +1,7 @@
 import type { ListedObject, Metadata } from "../clients/kubernetes/types.ts";
 import { type Apps, releaseKeyOf } from "../config/apps/types.ts";
 import { appFieldManager } from "./api.ts";
-import { installLabel, isPhoebeRevision } from "./revisions.ts";
+import { isInstalledByStep, isPhoebeRevision } from "./revisions.ts";
 
 /**
  * The resources for which no delete command is shown. Deleting a namespace or a CRD also deletes
@@ -51,16 +51,15 @@ export async function listAppRemovalCommands(
       !declaredObjects.has(`${kind} ${metadata.namespace ?? ""}/${metadata.name}`),
   );
 
-  const hasLabel = ({ labels = {} }: Metadata) => installLabel in labels;
   const uninstall = (revision: Metadata) =>
     `helm uninstall${scopeOf(revision)} ${revision.labels?.name}`;
   const deletions = leftObjects.map(
     ({ plural, metadata }) => `kubectl delete${scopeOf(metadata)} ${plural} ${metadata.name}`,
   );
   return {
-    appRemovals: [...leftReleases.filter(hasLabel).map(uninstall), ...deletions].sort(),
+    appRemovals: [...leftReleases.filter(isInstalledByStep).map(uninstall), ...deletions].sort(),
     possibleAppRemovals: leftReleases
-      .filter((revision) => !hasLabel(revision))
+      .filter((revision) => !isInstalledByStep(revision))
       .map(uninstall)
       .sort(),
   };

@@ -43,13 +43,15 @@ interface SecretList {
 export const installLabel = "installed-by-phoebe";
 
 /**
- * Whether phoebe wrote a revision. The install label only proves that for revision 1, because Helm
- * copies labels to later revisions, whoever upgrades the release.
+ * Whether phoebe's `helm install` wrote a revision. The label only proves that for revision 1,
+ * because Helm copies labels to later revisions, whoever upgrades the release.
  */
-export function isPhoebeRevision(metadata: Metadata): boolean {
-  const { labels = {} } = metadata;
-  return isWrittenByPulumi(metadata) || (installLabel in labels && labels.version === "1");
-}
+export const isInstalledByStep = ({ labels = {} }: Metadata) =>
+  installLabel in labels && labels.version === "1";
+
+/** Whether phoebe's `helm install` or Pulumi's provider wrote a revision. */
+export const isPhoebeRevision = (metadata: Metadata) =>
+  isWrittenByPulumi(metadata) || isInstalledByStep(metadata);
 
 /** Whether the operation that wrote a revision is still running or was killed. */
 export const isPending = ({ status }: Revision) => status.startsWith("pending-");

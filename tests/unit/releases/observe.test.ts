@@ -177,8 +177,11 @@ describe("removal is suggested", () => {
     });
   });
 
-  test("only as a possibility for a release that the user's program may declare", async () => {
-    const inventory = async () => [item(revision(1, "deployed", byProvider).metadata)];
+  test.each([
+    ["installed", revision(1, "deployed", byProvider)],
+    ["taken over from an app", revision(2, "deployed", { ...byInstallStep, ...byProvider })],
+  ])("only as a possibility for a release that the program may have %s", async (_, deployed) => {
+    const inventory = async () => [item(deployed.metadata)];
     expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual({
       ...nothing,
       possibleAppRemovals: ["helm uninstall -n system app"],
