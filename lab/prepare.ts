@@ -89,7 +89,7 @@ function linkCommands(commands: string, talosctl: Tool, kubernetesVersion: strin
   mkdirSync(commands, { recursive: true, mode: 0o700 });
   const targets = {
     talosctl: programOf(talosctl),
-    // Building Helm 4 as well would lengthen the first run, so it has to be supplied.
+    // Helm 4 would lengthen the first run, so only `lab build --all` installs it.
     helm: process.env.LAB_HELM || programOf(helmCli(), "helm"),
     etcd: programOf(etcd()),
     etcdutl: programOf(etcd(), "etcdutl"),

@@ -170,18 +170,24 @@ export function helmHelper(): Tool {
 /** The path of {@link helmHelper}. */
 export const helmProgram = () => programOf(helmHelper());
 
-/** The Helm CLI, which pulls charts and installs the releases that Flux later takes over. */
-export function helmCli(): Tool {
-  const { version } = helmHelper();
+/**
+ * The Helm CLI, which pulls charts and installs the releases that Flux later takes over. The lab
+ * uses Helm 3, which shares its code with {@link helmHelper}. Only the tests need Helm 4.
+ * Its module is in `lab/go.work`, so that its build reuses most of the others' packages.
+ */
+export function helmCli(major: 3 | 4 = 3): Tool {
+  const module = major === 3 ? "tools/helm" : "tools/helm-4";
+  const helm = `helm.sh/helm/v${major}`;
+  const version = pinnedVersion(module, helm);
   const url = `https://get.helm.sh/helm-${version}-linux-${arch}.tar.gz`;
   return {
     name: "helm-cli",
     version,
     downloads: [{ url, checksumsUrl: `${url}.sha256sum` }],
     source: {
-      module: "tools/helm",
-      packages: { helm: "helm.sh/helm/v3/cmd/helm" },
-      variables: { "helm.sh/helm/v3/internal/version.version": version },
+      module,
+      packages: { helm: `${helm}/cmd/helm` },
+      variables: { [`${helm}/internal/version.version`]: version },
     },
   };
 }

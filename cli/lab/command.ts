@@ -22,7 +22,7 @@ import { readDeclaredSettings } from "../../lab/settings.ts";
 import { ensureSimulator, simulatorPath } from "../../lab/simulator.ts";
 import { type DerivedStack, deriveStack } from "../../lab/stack.ts";
 import { resetLab, type StartedLab, startLab, stopLab } from "../../lab/start.ts";
-import { kubernetes, kubernetesVersions } from "../../lab/tools.ts";
+import { helmCli, kubernetes, kubernetesVersions } from "../../lab/tools.ts";
 import { bringUp } from "../../lab/up.ts";
 import { abortOnSignals } from "../../lib/clients/system.ts";
 import { UserError } from "../../lib/util/errors.ts";
@@ -128,7 +128,7 @@ export async function build(
   reportEndpoint({ cluster, replacedEndpoint });
   await prepareTools(folder, cluster);
   await packCharts(cluster, declared.settings);
-  if (options.all) await ensureTools(kubernetesVersions().map(kubernetes));
+  if (options.all) await ensureTools([...kubernetesVersions().map(kubernetes), helmCli(4)]);
 }
 
 /** Prints commands for `eval` that point a shell at the lab. */

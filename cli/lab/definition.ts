@@ -73,7 +73,7 @@ function defineUtilities(lab: PhoebeCommand): void {
     .command("build")
     .description("only download or build the lab's tools")
     .argument("[kubernetes]", "get only this version of Kubernetes")
-    .option("--all", "include every version of Kubernetes that the tests use")
+    .option("--all", "include every version of Kubernetes and Helm that the tests use")
     .example("phoebe lab build")
     .runs(async () => (await load()).build);
   lab

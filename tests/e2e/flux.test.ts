@@ -1,10 +1,12 @@
 /**
  * Apps that are read from Flux's manifests, and the CRDs of charts. The default lifecycle of a
- * HelmRelease is `bootstrap`.
+ * HelmRelease is `bootstrap`. The first test uses Helm 4, as Flux does. All other labs use Helm 3.
  */
 import { join } from "node:path";
 import { execaSync } from "execa";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { ensureTools } from "../../lab/install-tools.ts";
+import { helmCli, programOf } from "../../lab/tools.ts";
 import { buildManifests } from "../../lib/config/apps/kustomize.ts";
 import { parseDocuments } from "../../lib/util/yaml.ts";
 import { project } from "../project.ts";
@@ -100,7 +102,15 @@ const filesFor = (fluxDir: string) => ({
   "apps/tools/kettle/release.yaml": kettleReleaseFile("1.0.0"),
 });
 
+/** Gives Helm 4 to the labs of the current test. */
+async function useHelm4(): Promise<void> {
+  await ensureTools([helmCli(4)]);
+  vi.stubEnv("LAB_HELM", programOf(helmCli(4), "helm"));
+  onTestFinished(() => void vi.unstubAllEnvs());
+}
+
 test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgraded", async () => {
+  await useHelm4();
   const lab = await Lab.start("flux", {
     endpoint: "https://10.190.0.11:6443",
     nodes: nodes("flux", "10.190.0", { controlPlane: 1 }),
@@ -122,6 +132,13 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
     expect(await read("probe/one", ".label")).toBe("v1.0.0");
     expect(await read("rules,alarms,silences", ".items[*].kind")).toBe("Rule");
     expect(await lab.run("helm", "list", "--short", "--namespace=flux")).toBe("watched");
+  });
+
+  await step("Helm 4 does not stop Flux from removing a field of the first install", async () => {
+    expect(await lab.run("helm", "version", "--short")).toMatch(/^v4\./);
+    // A manager with the operation Apply would still own its fields after Flux's takeover.
+    const operations = ".metadata.managedFields[?(@.manager=='helm')].operation";
+    expect(await read("probe/one", operations)).toBe("Update");
   });
 
   await step("a version bump in a HelmRelease changes nothing, and needs no chart", async () => {
@@ -146,7 +163,9 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
 
   await step("Helm can install the chart whose CRDs already exist", async () => {
     const chart = lab.path("charts/watcher-1.0.0.tgz");
-    await lab.run("helm", "install", "watcher", chart, "--namespace=tools", "--set=alarms=true");
+    // Flux's helm-controller also applies server-side, and always forces conflicts.
+    const flags = ["--namespace=tools", "--set=alarms=true", "--force-conflicts"];
+    await lab.run("helm", "install", "watcher", chart, ...flags);
   });
 });
 
