@@ -72,6 +72,8 @@ function formatValidation(result: Validation): string {
   return [
     `${result.file}: ${styleText("green", "valid")} (${size})`,
     ...(result.note ? [`  ${result.note}`] : []),
-    ...result.warnings.map((warning) => `  ${styleText("yellow", "Warning:")} ${warning}`),
+    ...result.warnings.map(
+      (warning) => `  ${styleText("yellow", "Warning:")} ${warning.replaceAll("\n", "\n    ")}`,
+    ),
   ].join("\n");
 }

@@ -47,6 +47,11 @@ test("validate warns of releases without a CNI, and needs no chart for that", as
   expect(exitCode).toBe(0);
 });
 
+test("validate indents every line of a release's todo under its stack", async () => {
+  const { run } = cliProject({ "apps/web/site/release.yaml": 'todo: "Cannot read:\\nsite.yaml"' });
+  expect((await run("validate")).stdout).toContain("Cannot read:\n    site.yaml");
+});
+
 test("validate says in one line that a stack manages only the nodes", async () => {
   const { run } = cliProject({ "Pulumi.home.yaml": stackFile({ ...mirrored, apps: [] }) });
   expect((await run("validate")).stdout.split("\n")).toEqual([
