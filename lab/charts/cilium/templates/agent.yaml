@@ -47,8 +47,11 @@ spec:
             - name: KUBERNETES_SERVICE_PORT
               value: {{ .Values.k8sServicePort | quote }}
           {{- end }}
-          {{- with .Values.securityContext }}
-          securityContext: {{- toYaml . | nindent 12 }}
+          {{- with ((.Values.securityContext).capabilities).ciliumAgent }}
+          securityContext:
+            capabilities:
+              add: {{ toJson . }}
+              drop: [ALL]
           {{- end }}
           {{- with .Values.resources }}
           resources: {{- toYaml . | nindent 12 }}
