@@ -157,12 +157,13 @@ export function stabilityCondition(pod: Pod, now: number): Condition {
   const startedRecently =
     now - Date.parse(state?.running?.startedAt ?? "") / 1000 < stableAfterSeconds;
   const isLooping = restartCount >= 3 && (!isPodReady(pod) || (mayLackProbes && startedRecently));
+  // Reboots count as restarts too, so a Ready pod is only a suspect.
+  const problem = isPodReady(pod)
+    ? `has just started, after ${restartCount} restarts: if it keeps restarting, see its logs`
+    : `is crash-looping (${restartCount} restarts): see its logs`;
   return condition(
     componentSubject(pod.metadata.name),
     "PodStable",
-    isLooping && {
-      reason: "CrashLoop",
-      message: `${pod.metadata.name} is crash-looping (${restartCount} restarts): see its logs`,
-    },
+    isLooping && { reason: "CrashLoop", message: `${pod.metadata.name} ${problem}` },
   );
 }

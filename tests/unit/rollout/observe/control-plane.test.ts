@@ -43,7 +43,19 @@ test.each([
   ["kube-apiserver", 3, "True", 5, "False CrashLoop"],
   ["kube-apiserver", 3, "True", 30, "True"],
 ])("%s, restarted %i times, Ready %s, up for %i s: %s", (name, restartCount, status, age, is) => {
-  const pod = {
+  const pod = podOf(name, restartCount, status, age);
+  expect(outcomeOf(stabilityCondition(pod, now))).toBe(is);
+});
+
+test.each([
+  ["True", "kube-apiserver has just started, after 3 restarts"],
+  ["False", "kube-apiserver is crash-looping (3 restarts)"],
+])("an API server with Ready %s is described as: %s", (status, message) => {
+  expect(stabilityCondition(podOf("kube-apiserver", 3, status, 5), now).message).toContain(message);
+});
+
+function podOf(name: string, restartCount: number, status: string, age: number) {
+  return {
     metadata: { name, namespace: "kube-system", labels: { "k8s-app": name } },
     spec: { containers: [] },
     status: {
@@ -51,5 +63,4 @@ test.each([
       containerStatuses: [{ restartCount, state: { running: { startedAt: ago(age) } } }],
     },
   };
-  expect(outcomeOf(stabilityCondition(pod, now))).toBe(is);
-});
+}
