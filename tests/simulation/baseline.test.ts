@@ -228,7 +228,9 @@ describe("a halt", () => {
       Changed so far: the config on w1."
     `);
     expect(harmedIn(sim)).toEqual(["w1"]);
-    expect(await previewText(sim)).toMatch(/halted by: DaemonSet apps\/agent.*the config on w1/);
+    expect(await previewText(sim)).toMatch(
+      /halted by: DaemonSet apps\/agent.*\nUntil that clears.*\nChanged so far: the config on w1/,
+    );
   });
 
   test.each([0, 7200])(

@@ -58,15 +58,16 @@ function describeHealth(
   const messages = [
     stored !== undefined &&
       regressions.length === 0 &&
-      `An earlier rollout is unfinished. This run continues it. ${describeChanged(baseline)}`.trim(),
+      `An earlier rollout is unfinished, and pulumi up continues it. ${describeChanged(baseline)}`.trim(),
     regressions.length > 0 &&
       [
         `An unfinished rollout is halted by: ${listOf(regressions)}.`,
+        "Until that clears, only a revert or a fix goes ahead.",
         describeChanged(baseline),
-        `Until that clears, only a revert or a fix goes ahead. See ${runbook.regression}.`,
+        `See ${runbook.regression}.`,
       ]
         .filter(Boolean)
-        .join(" "),
+        .join("\n"),
     earlier.length > 0 && `Already unhealthy, and so no regression: ${listOf(earlier)}.`,
   ];
   return messages.filter((message) => message !== false);
