@@ -88,7 +88,7 @@ export class PhoebeCommand extends Command {
  */
 function parseStack(name: string): string {
   if (/^[\w.-]+(\/[\w.-]+){0,2}$/.test(name)) return name;
-  throw new InvalidArgumentError("Expected the name of a stack.");
+  throw new InvalidArgumentError("Use letters, digits, ., _ and -.");
 }
 
 /** Parses a repeatable `key=value` option into a map. */

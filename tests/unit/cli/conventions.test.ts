@@ -108,6 +108,10 @@ test.each(["backup", "status", "validate", "render", "rehearse"])(
   },
 );
 
+test("an invalid stack name is answered with the allowed characters", async () => {
+  expect((await parse("phoebe status --stack=home!")).stderr).toContain("Use letters, digits");
+});
+
 test("only --version is a global option, so no command ignores another's flag", () => {
   expect(createProgram().options.map(({ long }) => long)).toEqual(["--version"]);
 });
