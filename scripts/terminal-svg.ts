@@ -36,8 +36,11 @@ function toRows(lines: readonly RecordedLine[]): RecordedLine[] {
 function animate(id: string, rows: readonly RecordedLine[], offset: (count: number) => number) {
   const duration = Math.ceil((rows.at(-1)?.seconds ?? 0) + pauseSeconds.atEnd);
   const position = (count: number) => `transform:translateY(${offset(count) * pixels.row}px)`;
-  const frames = rows.map(
-    ({ seconds }, index) => `${((seconds / duration) * 100).toFixed(2)}%{${position(index + 1)}}`,
+  // The rows of a wrapped line appear together, and so share one keyframe.
+  const frames = rows.flatMap(({ seconds }, index) =>
+    rows[index + 1]?.seconds === seconds
+      ? []
+      : `${((seconds / duration) * 100).toFixed(2)}%{${position(index + 1)}}`,
   );
   return `#${id}{${position(rows.length)};animation:${id} ${duration}s step-end infinite}
 @keyframes ${id}{${frames.join("")}}`;
