@@ -91,6 +91,15 @@ describe("an edit that cuts off an etcd member", () => {
     expect(await expectRolledBackFromFirst(await Simulation.running(), patch)).toContain(cause);
   });
 
+  test("is rolled back although the API was briefly unreachable before it", async () => {
+    const sim = await Simulation.running();
+    sim.before(
+      (call) => call.includes("/proxy/"),
+      () => sim.later(5, sim.inject("apiUnreachable")),
+    );
+    await expectRolledBackFromFirst(sim, "blackholeRoute");
+  });
+
   test("does not reach the second node if the run is killed", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("etcdFirewall");

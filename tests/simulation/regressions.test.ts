@@ -430,6 +430,16 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     await converge(sim);
   });
 
+  test("a NotReady worker is repaired before a cordoned node, whose reboot waits for it", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.drift("w2", "crashKubelet");
+    sim.wait(120);
+    sim.stack.patch("needsReboot", "w1");
+    const annotations = { "phoebe.dev/cordoned": "x", "phoebe.dev/unverified": "{}" };
+    sim.cluster.patchNode("w1", { metadata: { annotations }, spec: { unschedulable: true } });
+    await converge(sim);
+  });
+
   test("a control plane node's kubelet is repaired before a cordoned worker", async () => {
     const sim = await smallCluster();
     sim.stack.patch("needsReboot", "w1");

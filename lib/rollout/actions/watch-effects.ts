@@ -6,6 +6,7 @@
 
 import { blamesDependency, type ControllerFailure } from "../../clients/talos/logs.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
+import { RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { RolloutError, runbook, sleep, waitUpTo } from "../model/wait.ts";
@@ -43,8 +44,19 @@ export async function readEffectsBefore(
   });
   return {
     failingControllers: failures.map(({ controller }) => controller),
-    etcdLinks: mode === "live" ? undefined : await readEtcdLinks(context, node),
+    etcdLinks: mode === "live" ? undefined : await readLinksBefore(context, node),
   };
+}
+
+/** A brief API outage must not hide that the links were open. A longer one may be the fault. */
+async function readLinksBefore(context: Context, node: NodeRef): Promise<EtcdLink[]> {
+  let links: EtcdLink[] = [];
+  await waitUpTo(context, 15, "the connections between etcd's members", async () => {
+    links = await readEtcdLinks(context, node);
+    if (links.length > 0 && links.every(({ state }) => state === "untested"))
+      throw new RetryableError("no API server could test them");
+  });
+  return links;
 }
 
 /**

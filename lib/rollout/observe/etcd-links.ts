@@ -22,8 +22,11 @@ const connectTimeoutMs = 5000;
 export interface EtcdLink {
   readonly from: string;
   readonly to: string;
-  /** `unknown` is also the state if etcd does not listen on the address of the Node. */
-  readonly state: "open" | "blocked" | "unknown";
+  /**
+   * `unknown` is the state if etcd does not listen on the address of the Node, for example, and
+   * `untested` if the API server could not be asked.
+   */
+  readonly state: "open" | "blocked" | "unknown" | "untested";
 }
 
 /** Tests both directions between a node and each other control plane node. A worker has none. */
@@ -35,7 +38,7 @@ export async function readEtcdLinks(context: ReadContext, node: NodeRef): Promis
   const test = async (from: NodeRef, to: NodeRef): Promise<EtcdLink> => {
     const name = findNode(kubeNodes, to)?.metadata.name;
     const state = name ? await orUnknown(connect(context, from, to, name)) : undefined;
-    return { from: from.hostname, to: to.hostname, state: state ?? "unknown" };
+    return { from: from.hostname, to: to.hostname, state: state ?? "untested" };
   };
   return Promise.all(peers.flatMap((peer) => [test(peer, node), test(node, peer)]));
 }
@@ -73,7 +76,7 @@ export function etcdLinkConditions(
   const stateIn = (list: readonly EtcdLink[], from: string, to: string) =>
     list.find((link) => link.from === from && link.to === to)?.state ?? "unknown";
   const isRequired = ({ from, to, state }: EtcdLink) =>
-    stateIn(before, from, to) === "unknown"
+    ["unknown", "untested"].includes(stateIn(before, from, to))
       ? to === node.hostname && state === "blocked" && stateIn(links, to, from) === "open"
       : stateIn(before, from, to) === "open";
 

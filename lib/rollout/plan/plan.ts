@@ -17,6 +17,7 @@ import { isFailing } from "../observe/health.ts";
 import {
   baselineIn,
   type ConfiguredNode,
+  conditionsOf,
   isKnownUnhealthy,
   nodeObjectOf,
   type Observed,
@@ -200,8 +201,8 @@ const actionOrder = [
   "repair etcd and cordoned",
   "repair etcd",
   "reinstall",
-  // An unhealthy node halts changes to healthy ones if it is unverified, or if it is a control
-  // plane node without a working kubelet. See halt.ts.
+  // An unhealthy node halts changes to healthy ones if it is unverified or NotReady, or if it is a
+  // control plane node without a working kubelet. See halt.ts.
   "repair unhealthy and cordoned",
   "repair halting",
   "repair cordoned",
@@ -241,7 +242,10 @@ function repairCategoryOf(
   if (hasOurCordon(kubeNode))
     return isUnhealthy ? "repair unhealthy and cordoned" : "repair cordoned";
   if (!isUnhealthy) return "other repair";
-  const halts = isUnverified(kubeNode) || isFailing(causes, "ServiceHealthy", "kubelet");
+  const halts =
+    isUnverified(kubeNode) ||
+    isFailing(causes, "ServiceHealthy", "kubelet") ||
+    isFailing(conditionsOf(node, observedNode), "NodeReady");
   return halts ? "repair halting" : "repair unhealthy";
 }
 

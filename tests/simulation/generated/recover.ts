@@ -6,7 +6,6 @@
 import { readOverrides } from "../../../lib/rollout/connect.ts";
 import type { Overrides } from "../../../lib/rollout/model/context.ts";
 import { skippableGates } from "../../../lib/rollout/model/gate-table.ts";
-import { isUnverified } from "../../../lib/rollout/model/node-state.ts";
 import { dataPartitionOf } from "../model/files.ts";
 import { installerOf, type Machine } from "../model/machine.ts";
 import { brokenReleases, type PatchName, patches } from "../model/machine-config.ts";
@@ -48,8 +47,13 @@ export async function recover(sim: Simulation): Promise<string> {
     return { ...(await sim.up(overrides)), mayNeedTwoRuns };
   };
   const hasOldHarm = sim.cluster.machines.some((machine) => sim.oracle.hasOldHarm(machine));
+  // A plan cannot read kube-proxy's version without the API, and so leaves it to the next run.
+  const hidesKubeProxy = !sim.cluster.hasApiServer;
   const first = await up();
-  let { error } = first.error && first.mayNeedTwoRuns ? await up() : first;
+  const needsSecondRun = first.error
+    ? first.mayNeedTwoRuns
+    : hidesKubeProxy && sim.cluster.kubeProxyVersion !== sim.stack.kubernetesVersion;
+  let { error } = needsSecondRun ? await up() : first;
   const wayOut = error && !obstacle ? await tryWayOut(sim, hasOldHarm, overrides) : undefined;
   if (wayOut) error = wayOut.error;
   if (obstacle) return obstacle;
@@ -57,7 +61,7 @@ export async function recover(sim: Simulation): Promise<string> {
   sim.assert(!error, `convergence: ${error}`);
   await assertConverged(sim);
   if (wayOut) return `converged ${wayOut.how}`;
-  if (first.error) return "converged in the second run";
+  if (first.error || needsSecondRun) return "converged in the second run";
   return skipsGates ? "converged after a run with skipped gates" : "converged";
 }
 
@@ -135,17 +139,16 @@ const skipsForRepairs = ({ stack }: Simulation) =>
 
 /**
  * Whether recovery may need two runs, because the first cannot plan every repair. That happens if
- * an API outage hides the state of other nodes, or if a bad config made an upgrade fail.
+ * an API outage hides the state of other nodes, or if a node with a bad config needs another image
+ * too. phoebe cannot know which of the two is at fault, and may replace the image first.
  */
 function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
   const { machines, hasApiServer } = cluster;
-  const broken = machines.filter((machine) => machine.isBrokenByConfig);
-  const isOutdated = ({ image }: Machine) => installerOf(image) !== installerOf(stack);
-  // If its drain was skipped, only the annotation shows that a node's upgrade has failed.
-  const hasFailed = ({ isDrained, hostname }: Machine) =>
-    isDrained || isUnverified(cluster.nodes.get(hostname));
-  if (hasApiServer) return broken.some((machine) => hasFailed(machine) && isOutdated(machine));
-  return broken.length > 0 && machines.length > 1;
+  if (!hasApiServer) return machines.length > 1 && machines.some((each) => each.isBrokenByConfig);
+  return machines.some(
+    ({ isBrokenByConfig, active, image }) =>
+      (isBrokenByConfig || active?.harm) && installerOf(image) !== installerOf(stack),
+  );
 }
 
 /**

@@ -59,11 +59,10 @@ export class Damage {
 
   /** Call it when `pulumi up` or `phoebe reboot` has succeeded. */
   onSuccess(run: Run): void {
+    // The first etcd snapshot follows the last comparison, and may take any time.
+    const endedAt = run.backupStartedAt ?? this.#cluster.scheduler.now;
     for (const [machine, cause] of this.#damaged(run)) {
-      if (
-        this.#showsSince(machine) < this.#cluster.scheduler.now - graceSeconds ||
-        this.#showsInTime(machine, cause)
-      )
+      if (this.#showsSince(machine) < endedAt - graceSeconds || this.#showsInTime(machine, cause))
         this.#report(`baseline: the run succeeds although ${describe(machine)}`);
     }
     // Whatever shows later is no longer this rollout's.

@@ -22,6 +22,8 @@ export interface Run {
   namedData?: readonly string[];
   /** When the user confirmed the prompt. */
   confirmedAt?: number;
+  /** When the step that takes the first etcd snapshot began. */
+  backupStartedAt?: number;
   /** The run is `phoebe restore`, which reboots workers without a drain. */
   isRestore?: boolean;
   /** The restore has the option `--replace`. */
@@ -64,6 +66,7 @@ export class Process {
     this.name = name;
     this.run = run;
     this.startedAt = cluster.scheduler.now;
+    if (name === "backup") run.backupStartedAt = this.startedAt;
   }
 
   /** Runs until `work` settles or the process is killed. Nothing of it runs after that. */
