@@ -125,7 +125,7 @@ export async function configureNode(
       ...change,
       earlier,
       faultsBefore: before.hadProblems ? await readFaults(context, change) : [],
-      effectsBefore: await readEffectsBefore(context, node, mode),
+      effectsBefore: await readEffectsBefore(context, node, mode, before.api === "ready"),
     };
     const notApplied = await apply(context, change, delivery, recheckSafety);
     if (notApplied) return notApplied;

@@ -29,11 +29,16 @@ const reactionSeconds = 2;
 /** How often a fault must recur, besides lasting for `phoebe:minReadySeconds`, to be certain. */
 const recurrences = 3;
 
-/** Reads what `watchEffects` compares with. A node that does not answer has nothing excused. */
+/**
+ * Reads what `watchEffects` compares with. A node that does not answer has nothing excused.
+ *
+ * @param hadApi - Whether the Kubernetes API was ready when the change was planned.
+ */
 export async function readEffectsBefore(
   context: Context,
   node: NodeRef,
   mode: ConfigMode,
+  hadApi: boolean,
 ): Promise<EffectsBefore> {
   let failures: ControllerFailure[] = [];
   await waitUpTo(context, 15, nameOf(node), async () => {
@@ -42,14 +47,15 @@ export async function readEffectsBefore(
       context.clock.now(),
     );
   });
+  const readLinks = hadApi ? readLinksPatiently : readEtcdLinks;
   return {
     failingControllers: failures.map(({ controller }) => controller),
-    etcdLinks: mode === "live" ? undefined : await readLinksBefore(context, node),
+    etcdLinks: mode === "live" ? undefined : await readLinks(context, node),
   };
 }
 
-/** A brief API outage must not hide that the links were open. A longer one may be the fault. */
-async function readLinksBefore(context: Context, node: NodeRef): Promise<EtcdLink[]> {
+/** A brief API outage must not hide that the links were open. */
+async function readLinksPatiently(context: Context, node: NodeRef): Promise<EtcdLink[]> {
   let links: EtcdLink[] = [];
   await waitUpTo(context, 15, "the connections between etcd's members", async () => {
     links = await readEtcdLinks(context, node);
