@@ -36,5 +36,5 @@ test.each([
 });
 
 test("a timeout says nothing about a link to a node that is down", async () => {
-  expect(await stateWith(timeout, true)).toBe("unknown");
+  expect(await stateWith(timeout, true)).toBe("untested");
 });
