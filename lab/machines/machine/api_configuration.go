@@ -249,7 +249,7 @@ func (t *runningTalos) apply(cfg config.Provider, mode applyMode) error {
 		return t.applyFirstConfig(cfg, mode)
 	}
 
-	if err := t.disk.setConfig(cfg); err != nil {
+	if err := t.writeToDisk(func() error { return t.disk.setConfig(cfg) }); err != nil {
 		return err
 	}
 

@@ -129,7 +129,7 @@ func (t *runningTalos) upgrade(ctx context.Context, image string, report func(st
 	t.Machine.mutex.Unlock()
 	report("installation of " + wanted.Version + " complete")
 
-	return t.disk.setInstallation(installed)
+	return t.writeToDisk(func() error { return t.disk.setInstallation(installed) })
 }
 
 // checkUpgradePath fails if the wanted Talos version does not support upgrades from the host's.
@@ -268,7 +268,11 @@ func (s *server) Reset(
 
 			return nil
 		},
-		afterStop: wipe,
+		afterStop: func() error {
+			s.unmount()
+
+			return wipe()
+		},
 	})
 
 	return &machine.ResetResponse{Messages: []*machine.Reset{{ActorId: actor}}}, nil

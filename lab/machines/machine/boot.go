@@ -67,6 +67,10 @@ type runningTalos struct {
 
 	// installMutex is held while the installer runs.
 	installMutex sync.Mutex
+
+	// mountMutex is held during writeToDisk. No other mutex is locked under it.
+	mountMutex  sync.Mutex
+	isUnmounted bool // a reset has begun to wipe the disk
 }
 
 func newRunningTalos(m *Machine, installed installation) (*runningTalos, error) {

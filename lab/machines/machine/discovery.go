@@ -74,7 +74,7 @@ func (t *runningTalos) publishNodeStatus() (err error) {
 	// Talos treats this file as evidence that the node has joined the cluster.
 	certificate := filepath.Join(t.disk.ephemeral(), "lib/kubelet/pki/kubelet-client-current.pem")
 	if _, statErr := os.Stat(certificate); statErr != nil {
-		err = writeAtomically(certificate, nil)
+		err = t.writeToDisk(func() error { return writeAtomically(certificate, nil) })
 	}
 
 	status := k8s.NewNodeStatus(k8s.NamespaceName, node.Name)

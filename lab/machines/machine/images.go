@@ -43,7 +43,7 @@ func (t *runningTalos) pull(
 		return nil
 	}
 
-	return writeAtomically(marker, nil)
+	return t.writeToDisk(func() error { return writeAtomically(marker, nil) })
 }
 
 // download returns a NotFound error if the registry does not serve an image to the node.

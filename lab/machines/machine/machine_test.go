@@ -6,7 +6,10 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -322,6 +325,41 @@ func TestMaintenanceModeWithTalosInstalled(t *testing.T) {
 	}
 
 	require.Equal(t, "maintenance", m.Snapshot().Stage)
+}
+
+func TestResetIsNotUndoneByLateWrites(t *testing.T) {
+	t.Parallel()
+
+	const address = "127.201.0.9"
+
+	dir := t.TempDir()
+	l := newLab(t, dir)
+	m, admin := l.addNode(address, machinetype.TypeControlPlane)
+	require.NoError(t, admin.Bootstrap(t.Context(), &machineapi.BootstrapRequest{}))
+
+	// The node writes this file whenever it is missing.
+	ephemeral := filepath.Join(dir, address, "ephemeral")
+	require.Eventually(t, func() bool {
+		_, err := os.Stat(filepath.Join(ephemeral, "lib/kubelet/pki/kubelet-client-current.pem"))
+
+		return err == nil
+	}, waitTimeout, pollInterval)
+
+	// A full STATE takes long to wipe, so the node keeps running after EPHEMERAL is gone.
+	state := filepath.Join(dir, address, "state")
+	for i := range 20_000 {
+		require.NoError(t, os.Mkdir(filepath.Join(state, strconv.Itoa(i)), 0o700))
+	}
+
+	require.NoError(t, admin.ResetGeneric(t.Context(), &machineapi.ResetRequest{
+		Reboot: true,
+		SystemPartitionsToWipe: []*machineapi.ResetPartitionSpec{
+			{Label: "EPHEMERAL", Wipe: true}, {Label: "STATE", Wipe: true},
+		},
+	}))
+	awaitStage(t, m, "maintenance")
+	require.NoDirExists(t, ephemeral)
+	require.NoDirExists(t, state)
 }
 
 func TestWorkerAPINeedsAControlPlaneNode(t *testing.T) {

@@ -136,3 +136,24 @@ func (t *runningTalos) systemVolumeStatuses() (all []resource.Resource) {
 
 	return all
 }
+
+// unmount makes every later writeToDisk of this boot fail. The API and the status loop outlive a
+// reset's wipe, and must not bring back what it has erased.
+func (t *runningTalos) unmount() {
+	t.mountMutex.Lock()
+	defer t.mountMutex.Unlock()
+
+	t.isUnmounted = true
+}
+
+// writeToDisk runs a write that may coincide with a reset.
+func (t *runningTalos) writeToDisk(write func() error) error {
+	t.mountMutex.Lock()
+	defer t.mountMutex.Unlock()
+
+	if t.isUnmounted {
+		return errors.New("the system volumes are unmounted")
+	}
+
+	return write()
+}
