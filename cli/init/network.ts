@@ -63,6 +63,7 @@ function assertAssignable(
   taken: readonly string[],
 ): void {
   const invalid = (reason: string) => new UserError(`The ${purpose} ${address} ${reason}.`);
+  if (!address) throw new UserError(`Enter the ${purpose}.`);
   if (!isIP(address)) throw invalid("is not an IP address");
   if (!subnetContains(network, address)) throw invalid(`is not in the network of ${network}`);
   if (taken.includes(address)) throw invalid("is already the address of a machine");

@@ -218,4 +218,9 @@ describe("static addresses", () => {
     const options = { stack: "unused", addresses, vip: "10.0.0.8" };
     await expect(askQuestions([machine(1), machine(2)], options)).rejects.toThrow(reason);
   });
+
+  test("an empty virtual IP is asked for, not quoted", async () => {
+    const answers = askQuestions([machine(1), machine(2)], { stack: "unused", vip: "" });
+    await expect(answers).rejects.toThrow("Enter the virtual IP.");
+  });
 });
