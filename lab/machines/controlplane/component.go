@@ -110,9 +110,9 @@ func (c *component) update(next *renderedPod) {
 	before := c.pod
 	c.pod = next
 
-	if c.restart != nil &&
-		(next == nil || before == nil || !maps.Equal(before.Annotations, next.Annotations)) {
-		c.restart()
+	if next == nil || before == nil || !maps.Equal(before.Annotations, next.Annotations) {
+		c.outdated = true
+		c.stopIfOutdated()
 	}
 }
 

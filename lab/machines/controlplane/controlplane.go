@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/siderolabs/talos/pkg/machinery/config/config"
 )
@@ -131,6 +132,16 @@ func (c *ControlPlane) Update(cfg config.Config) error {
 	}
 
 	return nil
+}
+
+// AwaitOutdatedPods waits until the processes that Update replaces have exited. One that ignores
+// SIGTERM is killed after a second.
+func (c *ControlPlane) AwaitOutdatedPods() {
+	for _, component := range c.components {
+		for component.isStoppingOutdated() {
+			time.Sleep(stopGrace / 50)
+		}
+	}
 }
 
 func (c *ControlPlane) activeConfig() config.Config { return *c.config.Load() }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/siderolabs/talos/pkg/machinery/config"
 	"github.com/siderolabs/talos/pkg/machinery/config/generate"
@@ -14,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// runAPIServer starts a shell script in place of the API server, and returns what it printed. The
-// script finds the API server's files in the parent of its working directory.
-func runAPIServer(t *testing.T, script string, edit func(*v1alpha1.APIServerConfig)) string {
+// newAPIServer returns a component that runs a shell script in place of the API server. The script
+// finds the API server's files in the parent of its working directory.
+func newAPIServer(t *testing.T, script string, edit func(*v1alpha1.APIServerConfig)) *component {
 	t.Helper()
 
 	input, err := generate.NewInput("lab", "https://127.6.0.1:6443", "1.35.0",
@@ -43,11 +44,20 @@ func runAPIServer(t *testing.T, script string, edit func(*v1alpha1.APIServerConf
 	server.pod, err = server.render(cfg)
 	require.NoError(t, err)
 
+	return server
+}
+
+// runAPIServer runs the script of [newAPIServer] twice, and returns what it printed.
+func runAPIServer(t *testing.T, script string, edit func(*v1alpha1.APIServerConfig)) string {
+	t.Helper()
+
+	server := newAPIServer(t, script, edit)
+
 	// The second start shows what the first has left behind.
 	server.runOnce(t.Context())
 	server.runOnce(t.Context())
 
-	output, err := os.ReadFile(executable + ".log")
+	output, err := os.ReadFile(filepath.Join(server.logDir, "kube-apiserver.log"))
 	require.NoError(t, err)
 
 	return string(output)
@@ -73,4 +83,20 @@ func TestAdmissionWebhooksGetNoSettings(t *testing.T) {
 	})
 	require.Contains(t, output, "PodSecurity")
 	require.NotContains(t, output, "ImagePolicyWebhook")
+}
+
+func TestAPodThatChangesWhileItStartsIsRestarted(t *testing.T) {
+	server := newAPIServer(t, "exec sleep 600", func(*v1alpha1.APIServerConfig) {})
+	prepare := server.prepare
+	server.prepare = func(ctx context.Context) (command, error) {
+		defer server.update(&renderedPod{})
+
+		return prepare(ctx)
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+
+	server.runOnce(ctx)
+	require.NoError(t, ctx.Err(), "the outdated process kept running")
 }

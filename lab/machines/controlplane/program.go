@@ -108,6 +108,8 @@ type program struct {
 	process *os.Process
 	paused  bool
 	crashes crashes
+	// outdated is true if the process that runs, or is about to start, has to be replaced.
+	outdated bool
 }
 
 func (p *program) currentStatus() Status {
@@ -135,6 +137,10 @@ func (p *program) run(ctx context.Context) {
 
 // runOnce runs the process until it exits, and returns the delay before the next start.
 func (p *program) runOnce(ctx context.Context) time.Duration {
+	p.mutex.Lock()
+	p.outdated = false
+	p.mutex.Unlock()
+
 	c, err := p.prepare(ctx)
 	if errors.Is(err, errStopped) {
 		p.setState(Finished, "Bootstrap requested")
@@ -236,6 +242,21 @@ func (p *program) setProcess(c command, process *os.Process, restart context.Can
 	}
 	p.status.PodStartedAt, p.status.Restarts = since, restarts
 	p.signalPause()
+	p.stopIfOutdated()
+}
+
+// stopIfOutdated asks an outdated process to exit. The caller holds p.mutex.
+func (p *program) stopIfOutdated() {
+	if p.outdated && p.restart != nil {
+		p.restart()
+	}
+}
+
+func (p *program) isStoppingOutdated() bool {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+
+	return p.outdated && p.process != nil
 }
 
 // monitorHealth checks the running process periodically until ctx is canceled.

@@ -187,6 +187,13 @@ func (t *runningTalos) applyLive(cfg config.Provider) error {
 
 	if restartKubelet && !t.isDisconnected {
 		t.stopKubelet()
+
+		// `talosctl rotate-ca` expects the API server to accept a new CA once the kubelet is back.
+		// A real one has reloaded its CA file by then, whereas the lab's has to restart.
+		if controlPlane != nil {
+			controlPlane.AwaitOutdatedPods()
+		}
+
 		t.startKubelet()
 	} else {
 		nodeKubelet.Update(cfg)
