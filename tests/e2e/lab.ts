@@ -298,6 +298,15 @@ export class Lab {
     await this.kubectl("apply", "--filename", this.path("objects.yaml"));
   }
 
+  /** Creates or updates CustomResourceDefinitions, and waits until their kinds can be used. */
+  async applyCrds(...definitions: { metadata: { name: string } }[]): Promise<void> {
+    await this.apply(...definitions);
+    const names = definitions.map(({ metadata }) => `crd/${metadata.name}`);
+    // kubectl fails instead of waiting while a new CRD's conditions are still null.
+    const wait = () => this.kubectl("wait", "--for=condition=Established", ...names);
+    await vi.waitFor(wait, { timeout: 60_000, interval: 500 });
+  }
+
   /** Returns a node's active machine config as YAML. */
   machineConfig(address: string): Promise<string> {
     return this.talosctl(address, "get", "machineconfig", "v1alpha1", "--output=jsonpath={.spec}");

@@ -105,14 +105,14 @@ async function declareStack(project: Project, lab: Lab): Promise<void> {
 
 /** Adds an object of an API version that Kubernetes 1.37 removes, and a degraded volume. */
 async function addData(lab: Lab): Promise<void> {
-  await lab.apply(...longhornCrds, {
+  await lab.applyCrds(...longhornCrds);
+  await lab.apply({
     apiVersion: "storage.k8s.io/v1beta1",
     kind: "VolumeAttributesClass",
     metadata: { name: "fast" },
     driverName: "example.org",
     parameters: { speed: "fast" },
   });
-  await lab.kubectl("wait", "--for=condition=Established", "crd/volumes.longhorn.io");
   await lab.apply(longhornObject("Volume", "media", { status: { robustness: "degraded" } }));
 }
 

@@ -49,14 +49,14 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
 
   await lab.configure({ talosVersion: "v1.14.1" });
   const failure = await step("an API error does not count as healthy", async () => {
-    await storage.applyCrds(postgresCrd({ fails: false }));
+    await lab.applyCrds(postgresCrd({ fails: false }));
     await lab.apply(postgres("db", 3));
-    await storage.applyCrds(postgresCrd({ fails: true }));
+    await lab.applyCrds(postgresCrd({ fails: true }));
     const output = await expectUpBlocked();
     expect(output).toMatch(
       /data-c1 .* storage is degraded: .*\/clusters\S* answers \d+: .*corrupt object/,
     );
-    await storage.applyCrds(postgresCrd({ fails: false }));
+    await lab.applyCrds(postgresCrd({ fails: false }));
     return output;
   });
 

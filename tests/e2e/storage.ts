@@ -118,21 +118,11 @@ export class SimulatedStorage {
     this.#kubernetes = new Kubernetes(address, readKubeconfig(lab.read("kubeconfig.lab")));
   }
 
-  /** Creates or updates CRDs, and waits until they are served. */
-  async applyCrds(...definitions: ReturnType<typeof crd>[]): Promise<void> {
-    await this.#lab.apply(...definitions);
-    await this.#lab.kubectl(
-      "wait",
-      "--for=condition=Established",
-      ...definitions.map(({ metadata }) => `crd/${metadata.name}`),
-    );
-  }
-
   /** Installs a system and keeps its status current. The previous one is left healthy. */
   async install(name: keyof typeof storageSystems): Promise<void> {
     await this.#stopUpdates();
     const { definitions, objects, status } = storageSystems[name];
-    await this.applyCrds(...definitions);
+    await this.#lab.applyCrds(...definitions);
     await this.#lab.apply(...objects);
     const abort = new AbortController();
     const writeStatus = async (isHealthy: boolean, isRebuilding: boolean) => {

@@ -48,8 +48,7 @@ export function takeSnapshot(source: Lab): Promise<string> {
   }));
   return step("backs up custom resources, a Secret and webhooks", async () => {
     await source.kubectl("label", "node", "life-w1", "disk=fast");
-    await source.apply(bookCrd({ strategy: "None" }));
-    await source.kubectl("wait", "--for=condition=Established", "crd/books.example.org");
+    await source.applyCrds(bookCrd({ strategy: "None" }));
     await source.apply(...books, {
       apiVersion: "v1",
       kind: "Secret",
