@@ -34,6 +34,9 @@ const (
 	// stopGrace is the time between SIGTERM and SIGKILL.
 	stopGrace    = time.Second
 	checkTimeout = 2 * time.Second
+	// failureThreshold is the number of consecutive failed checks that make a healthy program
+	// unhealthy. It is a kubelet's default. Talos checks etcd only once, but waits for 15 s.
+	failureThreshold = 3
 )
 
 // errStopped is returned by a program's prepare function to keep the service Finished.
@@ -110,6 +113,8 @@ type program struct {
 	crashes crashes
 	// outdated is true if the process that runs, or is about to start, has to be replaced.
 	outdated bool
+	// failedChecks counts the health checks since the last one that passed.
+	failedChecks int
 }
 
 func (p *program) currentStatus() Status {
@@ -269,12 +274,7 @@ func (p *program) monitorHealth(ctx context.Context) {
 		p.mutex.Lock()
 
 		if ctx.Err() == nil {
-			p.status.Healthy = err == nil
-			p.status.Unknown = false
-			p.status.Message = "Health check successful"
-			if err != nil {
-				p.status.Message = "Health check failed: " + err.Error()
-			}
+			p.recordCheck(err)
 		}
 		p.mutex.Unlock()
 
@@ -284,6 +284,22 @@ func (p *program) monitorHealth(ctx context.Context) {
 
 			p.crashes.reset()
 		}
+	}
+}
+
+// recordCheck updates the status with a health check's result. The caller holds p.mutex.
+func (p *program) recordCheck(err error) {
+	p.status.Unknown = false
+
+	if err == nil {
+		p.failedChecks = 0
+		p.status.Healthy, p.status.Message = true, "Health check successful"
+
+		return
+	}
+
+	if p.failedChecks++; !p.status.Healthy || p.failedChecks >= failureThreshold {
+		p.status.Healthy, p.status.Message = false, "Health check failed: "+err.Error()
 	}
 }
 

@@ -142,9 +142,12 @@ type serviceController struct {
 	hasCRDs bool // Cilium's CRDs were created since its operator became ready
 }
 
-// sync reads the Services from the cluster, updates s.routes and assigns missing addresses.
+// sync reads the Services from the cluster, updates s.routes and assigns missing addresses. Like
+// Cilium, it keeps the routes while it cannot read them.
 func (s *serviceController) sync(ctx context.Context, serving []Backend) (err error) {
-	if s.routes = nil; len(serving) == 0 {
+	if len(serving) == 0 {
+		s.routes = nil
+
 		return nil
 	}
 
@@ -167,6 +170,7 @@ func (s *serviceController) sync(ctx context.Context, serving []Backend) (err er
 		return err
 	}
 
+	s.routes = nil
 	if slices.ContainsFunc(daemonSets.Items, func(d appsv1.DaemonSet) bool {
 		return kubelet.IsCNI(&d.Spec.Template.Spec) && d.Status.NumberReady > 0
 	}) {

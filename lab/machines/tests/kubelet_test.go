@@ -110,7 +110,9 @@ func (s *kubeletSuite) testRestrictedLabel(t *testing.T) {
 
 		return strings.Contains(string(log), "not allowed to modify labels")
 	}, waitTimeout, pollInterval)
-	require.Equal(t, "7", s.w1Kubelet.Node().Labels["example.org/rack"])
+
+	unchanged := awaitNode(t, s.client, "w1", func(*corev1.Node) bool { return true })
+	require.Equal(t, "7", unchanged.Labels["example.org/rack"])
 
 	setRoleAsAdmin("")
 	node := awaitNode(t, s.client, "w1", func(n *corev1.Node) bool {
