@@ -227,7 +227,7 @@ function defineStatus(program: PhoebeCommand): void {
     .description("Compares the cluster with the stack. It changes nothing.")
     .stackOption()
     .option("--json", "print JSON")
-    .option("-w, --watch", "follow a rollout in a live table, until Ctrl-C")
+    .option("-w, --watch", "repeat the status until Ctrl-C")
     .example("phoebe status --stack home")
     .example("phoebe status --watch")
     .runs(async () => (await import("./status/command.ts")).status);

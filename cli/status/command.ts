@@ -1,4 +1,4 @@
-/** `phoebe status`: node health, pending changes and the current rollout. It changes nothing. */
+/** `phoebe status`: node health, pending changes and who holds the lease. It changes nothing. */
 import { printJson } from "../../lib/util/output.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { openSelectedStack } from "../stack.ts";

@@ -1,20 +1,19 @@
 /** The text of `phoebe status`. */
 import { styleText } from "node:util";
+import type { LeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import { formatFinding, formatPlan } from "../../lib/rollout/plan/format.ts";
-import { alignColumns, formatCount, formatDuration } from "../../lib/rollout/progress/format.ts";
-import type { RolloutStatus } from "../../lib/rollout/progress/published.ts";
-import type { RolloutSettings, StackStatus } from "./read.ts";
+import { alignColumns } from "../../lib/rollout/progress/format.ts";
+import type { StackStatus } from "./read.ts";
 
 type Node = StackStatus["nodes"][number];
 
-/** The table of nodes, followed by problems, the plan, the rollout and the last snapshot. */
+/** The table of nodes, followed by the lease, problems, the plan and the last snapshot. */
 export function formatStatus(status: StackStatus): string[] {
-  const { nodes, problems, plan, appRemovals, snapshot, rollout, verdict } = status;
-  const showsRollout = rollout?.state === "running" || verdict !== "as declared";
+  const { nodes, problems, plan, appRemovals, snapshot, lease } = status;
   return [
     ...formatTable(nodes),
     "",
-    ...(rollout && showsRollout ? [formatRollout(rollout)] : []),
+    ...(lease ? [formatLease(lease)] : []),
     ...nodes.flatMap((node) => node.problems.map((problem) => `${node.hostname}: ${problem}`)),
     ...problems,
     ...appRemovals.map(
@@ -36,26 +35,19 @@ export function formatStatus(status: StackStatus): string[] {
   ];
 }
 
-/** For example `pulumi up by ada@laptop: 3 of 7 nodes done, running for 12m05s`. */
-export function formatRollout(rollout: RolloutStatus): string {
-  const { command, operator, nodes, state, startedAt, updatedAt, ageSeconds } = rollout;
-  const endings = {
-    running: `running for ${formatDuration(updatedAt + ageSeconds - startedAt)}`,
-    stale: `no report for ${formatDuration(ageSeconds)}: it may have been interrupted`,
-    finished: `finished ${formatAge(ageSeconds)}`,
-    failed: `failed ${formatAge(ageSeconds)}`,
-  };
-  return `${command} by ${operator}: ${formatCount(nodes)}, ${endings[state]}`;
+function formatLease({ holder, isOverdue }: LeaseHolder): string {
+  const note = isOverdue ? " It has not been renewed, so that run may have been interrupted." : "";
+  return `The lease is held by ${holder}.${note}`;
 }
 
 /** For example `Ready, canary`. */
-export function formatNodeState(node: RolloutSettings & Pick<Node, "kubernetes">): string {
+function formatNodeState(node: Node): string {
   const parts = [node.kubernetes, node.paused && "paused", node.canary && "canary"];
   return parts.filter(Boolean).join(", ");
 }
 
 /** For example `v1.14.1`, or `v1.14.1 → v1.14.2` while the node lacks its declared version. */
-export function formatTalos(node: RolloutSettings & Pick<Node, "state" | "talosVersion">): string {
+function formatTalos(node: Node): string {
   const { talosVersion: running, declaredTalosVersion: declared } = node;
   if (!running) return node.state;
   return running === declared ? running : `${running} → ${declared}`;

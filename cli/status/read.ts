@@ -6,17 +6,12 @@ import {
   listAppRemovalCommands,
   type RemovalCommands,
 } from "../../lib/releases/removal-commands.ts";
+import { type LeaseHolder, readLeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import type { SnapshotStore } from "../../lib/rollout/model/context.ts";
-import type { NodeImage } from "../../lib/rollout/model/declared.ts";
 import { orUnknown } from "../../lib/rollout/model/wait.ts";
-import {
-  type RolloutStatus,
-  readReport,
-  rolloutStatusOf,
-} from "../../lib/rollout/progress/published.ts";
 
 /** What the stack file says about a node's part in a rollout. */
-export interface RolloutSettings {
+interface RolloutSettings {
   readonly declaredTalosVersion: string;
   /** Whether rollouts skip the node. */
   readonly paused: boolean;
@@ -29,21 +24,16 @@ export interface StackStatus extends ClusterStatus, RemovalCommands {
   readonly clusterName: string;
   readonly nodes: readonly (NodeStatus & RolloutSettings)[];
   readonly snapshot: ReturnType<SnapshotStore["newest"]>;
-  /** The current or most recent run that changed nodes. */
-  readonly rollout: RolloutStatus | undefined;
-}
-
-/** Returns a node's declared Talos version, and whether it is paused or a canary. */
-export function rolloutSettingsOf(
-  { talosVersion, paused }: NodeImage,
-  stackVersion: string,
-): RolloutSettings {
-  return { declaredTalosVersion: talosVersion, paused, canary: talosVersion !== stackVersion };
+  /** Undefined if the lease is free, or could not be read. */
+  readonly lease: LeaseHolder | undefined;
 }
 
 /** Reads the cluster's state once, and compares it with the stack. */
-export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> {
-  const context = connectToObserve(stack);
+export async function readStackStatus(
+  stack: OpenedStack,
+  signal?: AbortSignal,
+): Promise<StackStatus> {
+  const context = connectToObserve(stack, { signal });
   const planned = await planStack(context, stack, "preview");
   const { declared, observed } = planned;
   const api = observed.api.state === "ready" ? context.kubernetes(observed.api.address) : undefined;
@@ -51,7 +41,7 @@ export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> 
     readStatus(context, declared, planned),
     api ? listAppRemovalCommands(api, stack) : { appRemovals: [], possibleAppRemovals: [] },
   ]);
-  const report = api && (await orUnknown(readReport(api)));
+  const lease = api && (await orUnknown(readLeaseHolder(api, context.clock.now())));
 
   let { verdict } = status;
   if (verdict === "as declared" && removals.appRemovals.length > 0) verdict = "different";
@@ -63,10 +53,12 @@ export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> 
     verdict,
     nodes: declared.nodes.map((node, index) => ({
       ...(status.nodes[index] as NodeStatus),
-      ...rolloutSettingsOf(node, stack.talosVersion),
+      declaredTalosVersion: node.talosVersion,
+      paused: node.paused,
+      canary: node.talosVersion !== stack.talosVersion,
     })),
     ...removals,
     snapshot: context.snapshots.newest(),
-    rollout: report && rolloutStatusOf(report, context.clock.now()),
+    lease,
   };
 }

@@ -122,10 +122,10 @@ export async function readStatus(
 }
 
 /** The part of a node's status that is known without additional health checks. */
-export type NodeOverview = Omit<NodeStatus, "config" | "etcd" | "problems">;
+type NodeOverview = Omit<NodeStatus, "config" | "etcd" | "problems">;
 
 /** Summarizes an observed node without further requests. */
-export function overviewOf(node: NodeSpec, observed: Observed): NodeOverview {
+function overviewOf(node: NodeSpec, observed: Observed): NodeOverview {
   const observedNode = observed.nodes.get(node.hostname) as ObservedNode;
   const kubeNode = nodeObjectOf(observed, node);
   return {

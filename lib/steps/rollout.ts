@@ -1,6 +1,5 @@
 import { applyStep } from "../rollout/apply.ts";
 import { connect } from "../rollout/connect.ts";
-import type { Context } from "../rollout/model/context.ts";
 import type { StepRecord } from "../rollout/model/step.ts";
 import { withJournal } from "../rollout/progress/run.ts";
 import { registerSecrets } from "../util/redact.ts";
@@ -13,7 +12,10 @@ export function runRolloutStep(
 ): Promise<StepRecord> {
   registerSecrets([credentials.key]);
   const context = connect(cluster, { talos: credentials, signal, log });
-  const apply = (stepContext: Context) =>
-    applyStep(stepContext, input, token && JSON.parse(token), lastResult && JSON.parse(lastResult));
-  return journal ? withJournal(context, journal, apply) : apply(context);
+  return applyStep(
+    journal ? withJournal(context, journal) : context,
+    input,
+    token && JSON.parse(token),
+    lastResult && JSON.parse(lastResult),
+  );
 }

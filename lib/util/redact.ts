@@ -2,8 +2,8 @@
  * The filter that keeps secrets out of phoebe's output.
  *
  * Code that reads a secret registers it here. Each sink applies the filter: standard output and
- * error (`output.ts`), Pulumi's log, the plan file, the run's log and the progress Lease. Code in
- * between builds its messages without regard to secrets, but must shorten text with `truncate`.
+ * error (`output.ts`), Pulumi's log, the plan file and the run's log. Code in between builds its
+ * messages without regard to secrets, but must shorten text with `truncate`.
  */
 
 /** What output shows instead of a secret. */

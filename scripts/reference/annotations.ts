@@ -18,7 +18,6 @@ export const annotations: Record<string, Record<string, string>> = {
   },
   "Lease annotations": {
     "phoebe.dev/holder": "On `kube-system/phoebe`: who holds the lease, and for which node",
-    "phoebe.dev/progress": "On `kube-system/phoebe-progress`: what `phoebe status --watch` shows",
   },
   "Labels that you set": {
     "phoebe.dev/ignore":

@@ -117,7 +117,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
     expect(summary).toMatch(/data-w3 +done .*Talos v1.14.0 → v1.14.1/);
     expect(summary).not.toMatch(/Still cordoned|To resume/);
     const status: StackStatus = JSON.parse(await lab.expectHealthy("--json"));
-    expect(status.rollout).toMatchObject({ command: "pulumi up", state: "finished" });
+    expect(status.lease).toBeUndefined();
   });
 
   storage.isRebuildPaused = true;
@@ -147,31 +147,29 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
 async function watchAndInterrupt(lab: Lab, storage: SimulatedStorage): Promise<void> {
   const watcher = lab.spawn("phoebe", ["status", "--watch"]);
   onTestFinished(() => void watcher.kill());
-  await waitForOutput(watcher, /0 of 4 nodes done/);
+  await waitForOutput(watcher, /data-c1 +v1.14.0 → v1.14.1/);
   storage.isRebuildPaused = true;
-  // The longer timeout gives the watcher time to show the wait.
-  const run = lab.spawnUp({ PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 30) / 1000) });
+  // The longer timeout gives the watcher time to see the lease.
+  const run = lab.spawnUp({ PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 90) / 1000) });
 
-  await step("Pulumi and status --watch show what a node waits for", async () => {
-    await Promise.all([
-      waitForOutput(run, /TalosNode data-c1 .*awaiting storage/),
-      waitForOutput(watcher, /data-c1 +v1.14.0 → v1.14.1 .* checking +\w+ +healthy storage/),
-    ]);
-    storage.isRebuildPaused = false;
-  });
+  await step(
+    "Pulumi shows what a node waits for, and status --watch who holds the lease",
+    async () => {
+      await Promise.all([
+        waitForOutput(run, /TalosNode data-c1 .*awaiting storage/),
+        waitForOutput(watcher, /The lease is held by \S+, working on data-c1/),
+      ]);
+      storage.isRebuildPaused = false;
+    },
+  );
 
-  await step("after Ctrl-C, the cordoned node is named and --watch shows stale data", async () => {
+  await step("after Ctrl-C, the cordoned node is named", async () => {
     await waitForOutput(run, /installing Talos v1.14.1 on data-w1/);
-    const isStale = waitForOutput(
-      watcher,
-      /1 of 4 nodes done, no report for[\s\S]*data-w1 .* unknown/,
-    );
     run.kill("SIGINT");
     const { all } = await run;
     expect(all).toContain("signal: killed");
     expect(all).toMatch(/Still cordoned: data-w1\..*\s+To resume, run pulumi up again/);
     expect((await lab.nodeStatuses())["data-w1"]).toContain("cordoned");
-    await isStale;
     watcher.kill("SIGINT");
     expect((await watcher).exitCode).toBe(130);
   });

@@ -4,6 +4,8 @@
  */
 import { expect, test } from "vitest";
 import { type ClusterStatus, readStatus } from "../../lib/operations/status.ts";
+import { acquireLease, readLeaseHolder, whileHoldingLease } from "../../lib/rollout/gates/lease.ts";
+import { anyApiServer } from "../../lib/rollout/observe/kubernetes.ts";
 import { planRun } from "../../lib/rollout/plan/run.ts";
 import { rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
 import { referencedSecret, secretMarker } from "./model/machine-config.ts";
@@ -29,6 +31,27 @@ test("a paused node that is powered off does not affect the verdict", async () =
     verdict: "as declared",
     nodes: [{ config: "same", etcd: "healthy", kubernetes: "Ready" }, { state: "unreachable" }],
   });
+});
+
+test("the lease's holder and its node are named until it is released", async () => {
+  const sim = await smallCluster();
+  const seen: unknown[] = [];
+  await sim.command(async (context) => {
+    const api = await anyApiServer(context);
+    const look = async (laterSeconds = 0) =>
+      seen.push(await readLeaseHolder(api, context.clock.now() + laterSeconds));
+    await look();
+    await acquireLease(context, "w1");
+    await whileHoldingLease(context, () => look().then(() => look(600)));
+    await look();
+  });
+  const holder = expect.stringMatching(/^\S+.*, working on w1$/);
+  expect(seen).toEqual([
+    undefined,
+    { holder, isOverdue: false },
+    { holder, isOverdue: true },
+    undefined,
+  ]);
 });
 
 test("status reports the same plan as the preview", async () => {

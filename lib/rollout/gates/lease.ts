@@ -25,7 +25,27 @@ interface Lease {
     readonly resourceVersion?: string;
     readonly annotations?: Record<string, string>;
   };
-  readonly spec: { readonly holderIdentity?: string };
+  readonly spec: { readonly holderIdentity?: string; readonly renewTime?: string };
+}
+
+/** Who holds the lease, for display. */
+export interface LeaseHolder {
+  /** For example `ada@laptop, working on w1`. */
+  readonly holder: string;
+  /** Whether the last renewal is older than the lease lasts, if the computers' clocks agree. */
+  readonly isOverdue: boolean;
+}
+
+/** Returns undefined if the lease is free. `now` is in seconds since the Unix epoch. */
+export async function readLeaseHolder(
+  api: KubernetesClient,
+  now: number,
+): Promise<LeaseHolder | undefined> {
+  const lease = await api.find<Lease>(path);
+  if (!lease?.spec.holderIdentity) return undefined;
+  const isRecent = now - Date.parse(lease.spec.renewTime ?? "") / 1000 < durationSeconds;
+  const holder = lease.metadata.annotations?.[descriptionKey] ?? lease.spec.holderIdentity;
+  return { holder, isOverdue: !isRecent };
 }
 
 /**

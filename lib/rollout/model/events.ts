@@ -4,24 +4,20 @@ import { UserError } from "../../util/errors.ts";
 import type { StepInput } from "./step.ts";
 
 /** What is being done. `checking` covers reading the cluster's state and the gates. */
-export const progressPhases = [
-  "checking",
-  "pulling",
-  "draining",
-  "installing",
-  "upgrading",
-  "configuring",
-  "rebooting",
-  "verifying",
-  "rolling back",
-  "resetting",
-  "restoring",
-  "bootstrapping",
-  "backing up",
-] as const;
-
-/** The current activity on a node or on the cluster. */
-export type ProgressPhase = (typeof progressPhases)[number];
+export type ProgressPhase =
+  | "checking"
+  | "pulling"
+  | "draining"
+  | "installing"
+  | "upgrading"
+  | "configuring"
+  | "rebooting"
+  | "verifying"
+  | "rolling back"
+  | "resetting"
+  | "restoring"
+  | "bootstrapping"
+  | "backing up";
 
 /** A condition that does not hold yet. */
 export interface Wait {

@@ -127,10 +127,7 @@ export async function observe(
  * Reads the basic state of each node (reachability, version and configs) and of the Kubernetes API.
  * This is the first half of `observe`.
  */
-export async function observeBasics(
-  context: ReadContext,
-  nodes: readonly NodeRef[],
-): Promise<Observed> {
+async function observeBasics(context: ReadContext, nodes: readonly NodeRef[]): Promise<Observed> {
   const probes = new Map(nodes.map(({ address }) => [address, context.talos.probe(address)]));
   const [states, api] = await Promise.all([
     Promise.all(probes.values()).then((results) => observeNodes(context, nodes, results)),

@@ -1,13 +1,9 @@
-/**
- * Records a run in a journal, publishes its progress in the cluster for `phoebe status`, and prints
- * its summary.
- */
+/** Records a run in a journal, and prints its summary. */
 import { projectRoot } from "../../util/paths.ts";
 import type { Context } from "../model/context.ts";
 import { type ProgressEvent, safeMessageOf } from "../model/events.ts";
 import { formatEvent, formatSummary } from "./format.ts";
 import { createJournal, type Journal } from "./journal.ts";
-import { whilePublishing } from "./publish.ts";
 import { initialProgress, stateOf } from "./state.ts";
 
 /** Describes a command for its log and its summary. */
@@ -26,7 +22,7 @@ export interface CommandRun {
   readonly root?: string;
 }
 
-/** Runs a command that changes nodes: logs it, publishes its progress and prints its summary. */
+/** Runs a command that changes nodes: logs it, and prints its summary. */
 export async function withProgress<C extends Context, T>(
   context: C,
   { command, hostnames, resume, stack, cacheDir, root = projectRoot }: CommandRun,
@@ -36,7 +32,7 @@ export async function withProgress<C extends Context, T>(
     command,
     operator: context.thisProcess.name,
     startedAt: context.clock.now(),
-    // Until the command gets past its checks, it publishes nothing and prints no summary.
+    // Until the command gets past its checks, it prints no summary.
     isTentative: true,
     nodes: hostnames.map((hostname) => ({ hostname, ...initialProgress("pending") })),
     cluster: initialProgress("unchanged"),
@@ -50,7 +46,7 @@ export async function withProgress<C extends Context, T>(
     });
 
   try {
-    return await withJournal(context, journal, run);
+    return await run(withJournal(context, journal));
   } finally {
     const { isTentative, nodes } = journal.read();
     const remaining = nodes.flatMap((node) => (node.outcome === "done" ? [] : node.hostname));
@@ -59,12 +55,8 @@ export async function withProgress<C extends Context, T>(
   }
 }
 
-/** Runs `work` with a context that writes to the journal, and publishes the journal meanwhile. */
-export function withJournal<C extends Context, T>(
-  context: C,
-  journal: Journal,
-  work: (context: C) => Promise<T>,
-): Promise<T> {
+/** Returns a context that also writes to the journal. */
+export function withJournal<C extends Context>(context: C, journal: Journal): C {
   const log = (line: string) => {
     journal.log(line);
     context.log(line);
@@ -79,7 +71,7 @@ export function withJournal<C extends Context, T>(
     const line = formatEvent(event);
     if (line) journal.log(line);
   };
-  return whilePublishing(context, journal.read, () => work({ ...context, log, report }));
+  return { ...context, log, report };
 }
 
 /** Ends the log with the run's summary. Returns the summary with the log's path. */

@@ -11,12 +11,10 @@ export interface Activity {
   readonly waitingFor?: Wait;
 }
 
-/** A node is `pending` until all of its planned work is done, and `unchanged` if it has none. */
-export const outcomes = ["pending", "done", "failed", "skipped", "paused", "unchanged"] as const;
-
 /** The progress of one node, or of the work on the whole cluster. */
 export interface Progress {
-  readonly outcome: (typeof outcomes)[number];
+  /** A node is `pending` until all of its planned work is done, and `unchanged` if it has none. */
+  readonly outcome: "pending" | "done" | "failed" | "skipped" | "paused" | "unchanged";
   readonly activity?: Activity;
   /** The time spent in phases that have ended. */
   readonly seconds: number;
