@@ -7,6 +7,7 @@ import {
   converge,
   disruptionsOf,
   expectStopped,
+  harmedIn,
   previewText,
   rewriteApi,
   rewriteEtcdStatus,
@@ -21,8 +22,6 @@ import type { RunResult } from "./user.ts";
 const halted = "The rollout is halted";
 const workers = ["w1", "w2", "w3", "w4"];
 const withWorkers = (setup?: Setup) => smallCluster({ workers: 4, ...setup });
-const harmedIn = ({ cluster }: Simulation) =>
-  cluster.machines.filter(({ harm }) => harm).map(({ hostname }) => hostname);
 
 function acceptedBy({ error }: RunResult): string[] {
   expect(error).toContain("PHOEBE_ACCEPT_REGRESSIONS=");
@@ -98,13 +97,11 @@ describe("a kubelet that dies after its node looked healthy", () => {
 describe("minReadySeconds", () => {
   test("fails a service that is healthy at both checks, but has restarted in between", async () => {
     const sim = await smallCluster();
-    rewriteTalos("serviceStarts", (starts) => ({
-      ...starts,
-      "ext-ups": `${sim.cluster.scheduler.now}`,
-    }));
+    const crashingExtension = { runSeconds: 10, periodSeconds: 10 };
+    sim.after("applyConfig w1", () => Object.assign(sim.machine("w1"), { crashingExtension }));
     sim.stack.patch("kubelet", "w1");
     const run = await sim.up();
-    expect(run.error).toMatch(/was rolled back.*ext-ups keeps restarting/);
+    expect(run.error).toMatch(/was rolled back.*ext-tailscale keeps restarting/);
     await converge(sim, { acceptRegressions: acceptedBy(run) });
   });
 

@@ -27,6 +27,10 @@ export const smallCluster = (setup?: Setup) =>
 export const disruptionsOf = ({ changes }: RunResult) =>
   changes.filter((change) => /^(drain|reboot|upgrade|upgradeKubernetes|reset) /.test(change));
 
+/** The machines that run a harmful config or image. */
+export const harmedIn = ({ cluster }: Simulation) =>
+  cluster.machines.filter(({ harm }) => harm).map(({ hostname }) => hostname);
+
 /** What a preview prints. */
 export const previewText = async (sim: Simulation) => formatPlan(await sim.preview()).join("\n");
 

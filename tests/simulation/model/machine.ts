@@ -131,9 +131,13 @@ export class Machine {
   damagedSince = Infinity;
   /** Whether it has an extension whose service waits for a config that it never gets. */
   hasIdleExtension = false;
+  /** An extension's service that runs for `runSeconds` of every `periodSeconds` after a boot. */
+  crashingExtension: { runSeconds: number; periodSeconds: number } | undefined;
   readonly controllers: Controllers;
   /** Counts the restarts of the kubelet and of the static pods. */
   readonly starts = { kubelet: 0, pods: 0 };
+  /** When each of them last started. */
+  readonly startedAt = { kubelet: 0, pods: 0 };
 
   readonly #cluster: Cluster;
   /** The pulled images, as `namespace reference`. */
@@ -299,6 +303,7 @@ export class Machine {
     if (this.#specs[name] !== config?.specs[name]) {
       this.#specs[name] = config?.specs[name];
       this.starts[name]++;
+      this.startedAt[name] = this.#cluster.scheduler.now;
       isUp.follow(false, 0);
     }
     isUp.follow(works, works ? 2 : 0);

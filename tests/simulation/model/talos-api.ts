@@ -116,13 +116,13 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   services(address: string) {
-    return this.query("services", address, (machine) =>
-      status.servicesOf(machine, this.cluster.hasQuorum),
-    );
+    return this.query("services", address, (machine) => status.servicesOf(machine, this.cluster));
   }
 
   serviceStarts(address: string) {
-    return this.query("serviceStarts", address, ({ starts }) => ({ kubelet: `${starts.kubelet}` }));
+    return this.query("serviceStarts", address, (machine) =>
+      status.serviceStartsOf(machine, this.cluster.scheduler.now),
+    );
   }
 
   platform(address: string) {

@@ -12,8 +12,10 @@ import type {
   ComponentFailure,
   OsSettingsStatus,
 } from "../../../lib/clients/talos/diagnostics.ts";
+import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
+import { timestamp } from "./storage.ts";
 
 /** A machine's active and persisted configs. */
 export function configsOf({ active, persisted, reportsPersisted }: Machine): MachineConfigs {
@@ -49,7 +51,7 @@ export function machineStatusOf(machine: Machine): MachineStatus {
 }
 
 /** The state of the container runtime, the kubelet and, on the control plane, etcd. */
-export function servicesOf(machine: Machine, hasQuorum: boolean): Service[] {
+export function servicesOf(machine: Machine, { hasQuorum, scheduler }: Cluster): Service[] {
   if (!machine.runsServices) return [];
   const { kubelet, etcd } = machine;
   const services = [
@@ -65,7 +67,28 @@ export function servicesOf(machine: Machine, hasQuorum: boolean): Service[] {
   const extensions = machine.hasIdleExtension
     ? [{ name: "ext-nut-client", state: "Waiting", healthy: false }]
     : [];
+  if (machine.crashingExtension) {
+    const runs = extensionStartOf(machine, scheduler.now) !== undefined;
+    extensions.push({ name: "ext-tailscale", state: runs ? "Running" : "Waiting", healthy: false });
+  }
   return [...(machine.isControlPlane ? services : services.slice(0, 2)), ...extensions];
+}
+
+/** When the kubelet and the crashing extension started. Talos omits a service between two runs. */
+export function serviceStartsOf(machine: Machine, now: number): Record<string, string> {
+  const extensionStart = extensionStartOf(machine, now);
+  return {
+    kubelet: timestamp(machine.startedAt.kubelet),
+    ...(extensionStart !== undefined && { "ext-tailscale": timestamp(extensionStart) }),
+  };
+}
+
+/** Undefined unless the crashing extension is running. */
+function extensionStartOf({ crashingExtension, bootedAt }: Machine, now: number) {
+  if (!crashingExtension) return undefined;
+  const { periodSeconds, runSeconds } = crashingExtension;
+  const startedAt = bootedAt + Math.floor((now - bootedAt) / periodSeconds) * periodSeconds;
+  return now - startedAt < runSeconds ? startedAt : undefined;
 }
 
 function etcdStateOf({ etcd, etcdData, faults, bootConfig }: Machine): string {

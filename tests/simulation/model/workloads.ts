@@ -17,13 +17,19 @@ export const workloadEvents = [
 /** The name of an event that is unrelated to any rollout. */
 export type WorkloadEvent = (typeof workloadEvents)[number];
 
-interface App {
+/** A workload in the namespace `apps`. Tests change it by assigning to its fields. */
+export interface App {
   readonly kind: "Deployment" | "StatefulSet" | "DaemonSet";
   readonly name: string;
   replicas: number;
+  /** Raising it changes the pod template. */
   version: number;
   /** How many of its pods can start. The rest is pending. A crash-looping pod is Ready for half of the time. */
   working: number | "crash-looping";
+  /** Whether its pod crash-loops on a machine. */
+  failsOn: (machine: Machine) => boolean;
+  /** When its pod on each machine last crashed. That pod has been running since. */
+  readonly crashedAt: Map<Machine, number>;
 }
 
 const app = (kind: App["kind"], name: string, replicas = 0): App => ({
@@ -32,6 +38,8 @@ const app = (kind: App["kind"], name: string, replicas = 0): App => ({
   replicas,
   version: 1,
   working: Infinity,
+  failsOn: () => false,
+  crashedAt: new Map(),
 });
 
 /** The seconds that a pod needs to become ready on a node that has just become Ready. */
@@ -46,7 +54,7 @@ export class Workloads {
   readonly #web = app("Deployment", "web", 2);
   readonly #apps = [
     app("DaemonSet", "cni"),
-    app("DaemonSet", "agent"),
+    { ...app("DaemonSet", "agent"), failsOn: ({ damage }: Machine) => damage.value === "pods" },
     app("StatefulSet", "db", 1),
     this.#web,
   ];
@@ -66,6 +74,13 @@ export class Workloads {
       web.working = Math.min(Number(web.working), 2);
       web.replicas += 3;
     }
+  }
+
+  /** Adds a healthy workload. A DaemonSet ignores `replicas`. */
+  add(kind: "Deployment" | "DaemonSet", name: string, replicas = 1): App {
+    const added = app(kind, name, replicas);
+    this.#apps.push(added);
+    return added;
   }
 
   /** Adds a Deployment whose pod is Ready for 20 s, and then down for 20 s. */
@@ -119,15 +134,15 @@ export class Workloads {
     );
   }
 
-  #pod({ kind, name, working }: App, machine: Machine | undefined, index: number): Json {
+  #pod(app: App, machine: Machine | undefined, index: number): Json {
+    const { kind, name, working } = app;
     const { now } = this.#cluster.scheduler;
-    const isBroken = name === "agent" && machine?.damage.value === "pods";
+    const isBroken = !!machine && app.failsOn(machine);
     const runs = working === "crash-looping" ? now % 40 < 20 : index < working && !isBroken;
     const isReady = runs && !!machine && now - machine.readySince > startSeconds;
 
-    const [startedAt, finishedAt] = [40, 20].map((ago) => timestamp(now - (now % 40) - ago));
-    const terminated = { reason: "Error", exitCode: 1, startedAt, finishedAt };
-    const crashes = { restartCount: 1, lastState: { terminated } };
+    const isLooping = isBroken || working === "crash-looping";
+    const crashedAt = isLooping ? now - (now % 40) - 20 : machine && app.crashedAt.get(machine);
     const isDeployment = kind === "Deployment";
     const owner = isDeployment ? { kind: "ReplicaSet", name: `${name}-1a` } : { kind, name };
     return {
@@ -139,14 +154,18 @@ export class Workloads {
       },
       spec: { nodeName: machine?.hostname, containers: [] },
       status: {
+        phase: machine ? "Running" : "Pending",
         conditions: [{ type: "Ready", status: isReady ? "True" : "False" }],
-        containerStatuses: [
-          {
-            ...((isBroken || working === "crash-looping") && crashes),
-            state: runs ? {} : { waiting: { reason: "CrashLoopBackOff" } },
-          },
-        ],
+        containerStatuses: [containerStatus(runs, crashedAt)],
       },
     };
   }
+}
+
+function containerStatus(runs: boolean, crashedAt: number | undefined): Json {
+  const state = runs ? {} : { waiting: { reason: "CrashLoopBackOff" } };
+  if (crashedAt === undefined) return { state };
+  const [startedAt, finishedAt] = [crashedAt - 20, crashedAt].map(timestamp);
+  const terminated = { reason: "Error", exitCode: 1, startedAt, finishedAt };
+  return { state, restartCount: 1, lastState: { terminated } };
 }

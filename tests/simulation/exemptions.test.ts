@@ -1,0 +1,153 @@
+/** An exemption from the comparison is as small as its reason, and the run says what it excused. */
+
+import { describe, expect, test } from "vitest";
+import { converge, disruptionsOf, smallCluster } from "./helpers.ts";
+import type { Machine } from "./model/machine.ts";
+import type { Simulation } from "./simulation.ts";
+import type { RunResult } from "./user.ts";
+
+const isUpgraded = ({ image }: Machine) => image.talosVersion === "v1.14.2";
+const upgradesOf = (run: RunResult) =>
+  disruptionsOf(run).filter((change) => change.startsWith("upgrade"));
+
+/** A cluster with three workers, whose stack declares a newer Talos. */
+async function beforeUpgrade() {
+  const sim = await smallCluster({ workers: 3 });
+  sim.stack.talosVersion = "v1.14.2";
+  return { sim, workloads: sim.cluster.workloads };
+}
+
+/** What the last run printed after its last reboot. */
+const closingOutput = (sim: Simulation) =>
+  sim
+    .history()
+    .split(/> upgrade \w+/)
+    .at(-1);
+
+describe("a pod that restarted eight minutes before the rollout", () => {
+  async function withRestartOnW3() {
+    const { sim, workloads } = await beforeUpgrade();
+    const csi = workloads.add("DaemonSet", "csi");
+    csi.crashedAt.set(sim.machine("w3"), sim.cluster.scheduler.now - 480);
+    return { sim, csi };
+  }
+
+  test.fails("does not excuse the other pods of its workload", async () => {
+    const { sim, csi } = await withRestartOnW3();
+    csi.failsOn = isUpgraded;
+    const run = await sim.up();
+    expect(run.error).toContain("apps/csi");
+    expect(upgradesOf(run)).toEqual(["upgrade c1"]);
+  });
+
+  test.fails("does not excuse another pod of a Deployment", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const api = workloads.add("Deployment", "api", 4);
+    api.crashedAt.set(sim.machine("w3"), sim.cluster.scheduler.now - 480);
+    api.failsOn = isUpgraded;
+    const run = await sim.up();
+    expect(run.error).toContain("apps/api");
+    expect(upgradesOf(run)).not.toContain("upgrade w2");
+  });
+
+  async function withAnotherCrash() {
+    const { sim, csi } = await withRestartOnW3();
+    sim.after("upgrade c1", () => {
+      csi.failsOn = ({ hostname }) => hostname === "w3";
+    });
+    return sim;
+  }
+
+  test("may fail again without halting the rollout", async () => {
+    await converge(await withAnotherCrash());
+  });
+
+  test.fails("is listed at the end if it has failed again", async () => {
+    const sim = await withAnotherCrash();
+    await converge(sim);
+    expect(closingOutput(sim)).toContain("apps/csi");
+  });
+});
+
+describe("a workload that is updated during the rollout", () => {
+  test.fails("is compared again once its new revision has been healthy", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const csi = workloads.add("DaemonSet", "csi");
+    sim.after("upgrade c1", () => csi.version++);
+    csi.failsOn = (machine) => !machine.isControlPlane && isUpgraded(machine);
+    const run = await sim.up();
+    expect(run.error).toContain("apps/csi");
+    expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
+  });
+
+  test.fails("is listed at the end if its new revision never starts", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    sim.after("upgrade c1", () => workloads.happen("brokenUpdate"));
+    await converge(sim);
+    expect(closingOutput(sim)).toContain("apps/web");
+  });
+});
+
+describe("an autoscaler", () => {
+  test.fails("that takes workloads to zero gets them listed at the end", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const apps = ["plex", "sonarr"].map((name) => workloads.add("Deployment", name));
+    sim.after("upgrade c1", () => {
+      for (const app of apps) app.replicas = 0;
+    });
+    await converge(sim);
+    expect(closingOutput(sim)).toContain("apps/plex");
+    expect(closingOutput(sim)).toContain("apps/sonarr");
+  });
+
+  test.fails("that adds a replica does not excuse a pod that crashes", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const api = workloads.add("Deployment", "api", 2);
+    api.failsOn = isUpgraded;
+    sim.after("drain c1", () => api.replicas++);
+    const run = await sim.up();
+    expect(run.error).toContain("apps/api");
+    expect(upgradesOf(run)).toEqual(["upgrade c1"]);
+  });
+});
+
+describe("the end of a run", () => {
+  test.fails("lists a regression that the user has accepted", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    workloads.add("DaemonSet", "csi").failsOn = isUpgraded;
+    await converge(sim, { acceptRegressions: ["daemonset/apps/csi"] });
+    expect(closingOutput(sim)).toContain("apps/csi");
+  });
+
+  test("lists no workload that is as it was before", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    workloads.add("Deployment", "dormant", 0);
+    workloads.add("Deployment", "broken").failsOn = () => true;
+    await converge(sim);
+    expect(closingOutput(sim)).not.toContain("apps/");
+  });
+});
+
+describe("a service that has always been restarting", () => {
+  const rhythms = [
+    { runSeconds: 1, periodSeconds: 6 },
+    { runSeconds: 10, periodSeconds: 15 },
+  ];
+
+  /** Starts the run at many moments, so that the service runs at some of its readings. */
+  async function expectNoStop(edit: (sim: Simulation) => void) {
+    for (let seed = 0; seed < 24; seed++) {
+      const sim = await smallCluster({ seed });
+      for (const machine of sim.cluster.machines) machine.crashingExtension = rhythms[seed % 2];
+      sim.wait(600 + seed * 1.3);
+      edit(sim);
+      await converge(sim);
+    }
+  }
+
+  test.fails("does not get an innocent edit rolled back", () =>
+    expectNoStop(({ stack }) => stack.patch("kubelet")));
+
+  test.fails("does not stop an upgrade", () =>
+    expectNoStop(({ stack }) => Object.assign(stack, { talosVersion: "v1.14.2" })));
+});

@@ -1,0 +1,153 @@
+/** What may change while there is a regression: a repair, or a change that goes back. */
+
+import { describe, expect, test } from "vitest";
+import {
+  advisedSkips,
+  converge,
+  disruptionsOf,
+  expectStopped,
+  harmedIn,
+  smallCluster,
+} from "./helpers.ts";
+import { harmfulSchematic } from "./model/machine-config.ts";
+import type { Simulation } from "./simulation.ts";
+
+const workers = ["w1", "w2", "w3"];
+const agent = "apps/agent";
+
+/** Rolls out an edit that breaks the agent's pod on the workers, and whatever else `edit` does. */
+async function haltedAtW1(edit?: (sim: Simulation) => void) {
+  const sim = await smallCluster({ workers: 3 });
+  edit?.(sim);
+  sim.stack.patch("breakPods", ...workers);
+  expect((await sim.up()).error).toContain(agent);
+  expect(harmedIn(sim)).toEqual(["w1"]);
+  return sim;
+}
+
+const otherEdits: Record<string, (sim: Simulation) => void> = {
+  "a Talos upgrade": ({ stack }) => Object.assign(stack, { talosVersion: "v1.14.2" }),
+  "a Kubernetes upgrade": ({ stack }) => Object.assign(stack, { kubernetesVersion: "v1.35.2" }),
+  "a new label": ({ stack }) => stack.patch("label"),
+};
+
+describe("the revert of a bad edit", () => {
+  async function expectRevertedFirst(sim: Simulation) {
+    sim.stack.revert("breakPods");
+    expect((await converge(sim)).changes[0]).toBe("applyConfig w1 no-reboot");
+  }
+
+  test.each([0, 7200])("passes a halt that is %i s old", async (seconds) => {
+    const sim = await haltedAtW1();
+    sim.wait(seconds);
+    await expectRevertedFirst(sim);
+  });
+
+  test.each(Object.keys(otherEdits))("passes the halt if the edit came with %s", async (name) => {
+    await expectRevertedFirst(await haltedAtW1(otherEdits[name]));
+  });
+
+  test.each(Object.keys(otherEdits))("precedes %s that was merged meanwhile", async (name) => {
+    const sim = await haltedAtW1();
+    otherEdits[name]?.(sim);
+    await expectRevertedFirst(sim);
+  });
+
+  test("passes the halt after a run with a Talos upgrade has stopped at it", async () => {
+    const sim = await haltedAtW1();
+    sim.stack.talosVersion = "v1.14.2";
+    await sim.up();
+    await expectRevertedFirst(sim);
+  });
+
+  test("passes the halt if a killed run began the rollout a day earlier", async () => {
+    const sim = await smallCluster({ workers: 3 });
+    sim.stack.patch("kubelet");
+    sim.before("applyConfig w3", () => sim.kill());
+    await sim.up();
+    sim.wait(86_400);
+    sim.stack.patch("breakPods", "w1", "w2");
+    expect((await sim.up()).error).toContain(agent);
+    await expectRevertedFirst(sim);
+  });
+
+  test("still waits for the storage that the edit broke, and prints the way past it", async () => {
+    const sim = await smallCluster({ workers: 3, storage: "longhorn" });
+    const edits = ["breakReplication", "needsReboot"] as const;
+    for (const patch of edits) sim.stack.patch(patch, "w1");
+    expect((await sim.up()).error).toContain("Longhorn");
+    for (const patch of edits) sim.stack.revert(patch);
+    const run = await sim.up();
+    expectStopped(run, "Longhorn");
+    await converge(sim, { skipGates: advisedSkips(run) });
+  });
+});
+
+test("the revert of a bad schematic precedes the good edit that came with it", async () => {
+  const sim = await smallCluster({ workers: 3 });
+  const { schematicId } = sim.stack;
+  sim.stack.schematicId = harmfulSchematic;
+  sim.stack.patch("label");
+  expect((await sim.up()).outcome).toBe("failed");
+  sim.stack.schematicId = schematicId;
+  const { changes } = await converge(sim);
+  expect(changes.find((change) => !change.startsWith("drain"))).toBe("upgrade c1");
+});
+
+test("going back begins with the newest change, and stops once it makes things worse", async () => {
+  const sim = await smallCluster({ workers: 3 });
+  sim.stack.patch("kubelet", ...workers);
+  sim.stack.patch("breakPodsLive", "w3");
+  expect((await sim.up()).error).toContain(agent);
+  sim.stack.revert("kubelet", "w1", "w2");
+  sim.stack.patch("breakPods", "w1", "w2");
+  const run = await sim.up();
+  expect(run.error).toContain(agent);
+  expect(run.changes).toEqual(["applyConfig w2 no-reboot"]);
+});
+
+describe("a change that does not go back", () => {
+  async function expectHalted(edit: string) {
+    const sim = await haltedAtW1();
+    otherEdits[edit]?.(sim);
+    expectStopped(await sim.up(), agent);
+  }
+
+  test.fails("such as a Talos upgrade does not pass a halt", () => expectHalted("a Talos upgrade"));
+
+  test.fails("such as a new label does not pass a halt", () => expectHalted("a new label"));
+
+  test("such as a Kubernetes upgrade does not pass a halt", () =>
+    expectHalted("a Kubernetes upgrade"));
+
+  test("passes once the user accepts the regression", async () => {
+    const sim = await haltedAtW1();
+    sim.stack.patch("label");
+    await converge(sim, { acceptRegressions: [`daemonset/${agent}`] });
+  });
+});
+
+test("a node that is only unverified by its drain does not reboot while a peer is down", async () => {
+  const sim = await smallCluster({ workers: 3 });
+  sim.stack.patch("needsReboot", "w1");
+  sim.after("drained w1", () => sim.kill());
+  await sim.up();
+  sim.inject("powerOff", "w2");
+  sim.wait(120);
+  expectStopped(await sim.up(), /w2 .*unreachable/);
+});
+
+test.fails("a regression that appears during the wait for storage stops the next drain", async () => {
+  const sim = await smallCluster({ workers: 3, storage: "longhorn" });
+  sim.cluster.storage.rebuildSeconds = 1800;
+  const csi = sim.cluster.workloads.add("DaemonSet", "csi");
+  sim.stack.patch("needsReboot", ...workers);
+  sim.after("reboot w1", () =>
+    sim.later(300, () => {
+      csi.failsOn = ({ hostname }) => hostname === "w1";
+    }),
+  );
+  const run = await sim.up();
+  expect(run.error).toContain("apps/csi");
+  expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
+});
