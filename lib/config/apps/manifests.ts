@@ -5,6 +5,7 @@ import { matchesAny } from "../../util/strings.ts";
 import { isMapping } from "../../util/yaml.ts";
 import { isReference, type SecretsByReference } from "../secrets/references.ts";
 import { fieldError, type SourceDocument, stringAt } from "./documents.ts";
+import { findPulumiSyntax } from "./pulumi-syntax.ts";
 import type { KubernetesObject, Manifests } from "./types.ts";
 
 /**
@@ -31,18 +32,25 @@ const clusterScopedKinds = [
  */
 export function toObject(document: SourceDocument, defaultNamespace: string): KubernetesObject {
   const { content } = document;
-  if (!/^([a-z0-9.-]+\/)?v\d/.test(stringAt(content, "apiVersion") ?? ""))
+  if (!/^([a-z0-9.-]+\/)?v\d[a-z0-9-]*$/.test(stringAt(content, "apiVersion") ?? ""))
     throw fieldError(document, "apiVersion", "expected a version such as v1 or apps/v1");
   for (const field of ["kind", "metadata.name"]) {
     if (!stringAt(content, field)) throw fieldError(document, field, "is required");
   }
 
   const { sops: _, ...object } = content as KubernetesObject;
+  // The provider also has types such as `ConfigMapPatch`, which changes an object of another owner.
+  const isBuiltIn = matchesAny(builtInApiVersions, object.apiVersion.replace(/^core\//, ""));
+  if (
+    !/^[A-Za-z][A-Za-z0-9-]*$/.test(object.kind) ||
+    (isBuiltIn && /(Patch|List)$/.test(object.kind))
+  )
+    throw fieldError(document, "kind", "expected the kind of a Kubernetes object");
+  const [problem] = findPulumiSyntax(object);
+  if (problem) throw fieldError(document, problem.path, problem.detail);
   assertReferencesAreInSecret(document, object);
   const { namespace = defaultNamespace, ...metadata } = object.metadata;
-  const isClusterScoped =
-    matchesAny(builtInApiVersions, object.apiVersion) &&
-    matchesAny(clusterScopedKinds, object.kind);
+  const isClusterScoped = isBuiltIn && matchesAny(clusterScopedKinds, object.kind);
   return { ...object, metadata: isClusterScoped ? metadata : { namespace, ...metadata } };
 }
 

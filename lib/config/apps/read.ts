@@ -25,6 +25,7 @@ import { type FluxContext, FluxTree, substituteAll } from "./flux/tree.ts";
 import { applyOverlay } from "./flux/values.ts";
 import { buildManifests } from "./kustomize.ts";
 import { toObject } from "./manifests.ts";
+import { findPulumiAnnotations, findPulumiValues } from "./pulumi-syntax.ts";
 import { sortReleases } from "./release-order.ts";
 import {
   chartReleaseSchema,
@@ -102,7 +103,7 @@ class AppsReader {
       throw new ConfigError("configuration", [{ path: "apps", value: folder, detail }]);
     }
     for (const namespace of listFolders(this.#root, folder))
-      this.#readNamespaceFolder(join(folder, namespace), namespace);
+      this.#errors.collect(() => this.#readNamespaceFolder(join(folder, namespace), namespace));
   }
 
   finish(): Apps {
@@ -124,6 +125,7 @@ class AppsReader {
   }
 
   #readNamespaceFolder(folder: string, namespace: string): void {
+    assertNamedLike(folder, namespace, "namespace");
     const errors = this.#errors;
     errors.collect(() => this.#readNamespaceFile(join(folder, "namespace.yaml"), namespace));
     errors.collect(() => this.#readManifests(join(folder, "manifests"), { namespace }));
@@ -144,6 +146,8 @@ class AppsReader {
       const detail = `differs from the folder's name, ${name}`;
       throw new ConfigError(file, [{ path: "metadata.name", value: metadata.name, detail }]);
     }
+    const problems = findPulumiAnnotations(metadata?.annotations);
+    if (problems.length > 0) throw new ConfigError(file, problems);
     const namespace = this.#declareNamespace(name);
     Object.assign(namespace.labels, metadata?.labels);
     Object.assign(namespace.annotations, metadata?.annotations);
@@ -157,6 +161,7 @@ class AppsReader {
   }
 
   #readRelease(location: ReleaseLocation): void {
+    assertNamedLike(location.folder, location.name, "release");
     const { releases } = this.#apps;
     const file = join(location.folder, "release.yaml");
     if (!this.#exists(file)) {
@@ -208,6 +213,7 @@ class AppsReader {
     const release = readHelmRelease(context, path, { ...location, lifecycle });
     this.#declareNamespace(release.storageNamespace);
     const values = applyOverlay(release.values, declared.values);
+    assertPlainData(helmRelease, { values });
     const settings = { lifecycle, cni, after, timeout: timeout ?? release.timeout };
     return { ...release, ...location, ...settings, values };
   }
@@ -273,6 +279,8 @@ class AppsReader {
     const objects = documents.flatMap((document) => {
       const object = this.#errors.collect(() => toObject(document, namespace));
       if (!object) return [];
+      const [problem] = group.createOnly ? [] : findPulumiAnnotations(object.metadata.annotations);
+      if (problem) throw new ConfigError(locate(document), [problem]);
       if (kindOf(document) === "Namespace" && !this.#addNamespace(document, group)) return [];
       this.#apps.locations.set(object, locate(document));
       return [object];
@@ -306,8 +314,10 @@ class AppsReader {
     if (problems.length > 0) throw new ConfigError(file, problems);
 
     const content = parseYaml(file, text, { kubernetes: true }) ?? {};
-    if (isMapping(content)) return content;
-    throw new ConfigError(file, [{ path: "the file", detail: "expected a mapping" }]);
+    if (!isMapping(content))
+      throw new ConfigError(file, [{ path: "the file", detail: "expected a mapping" }]);
+    assertPlainData(file, content);
+    return content;
   }
 
   #resolve(file: string, key: string, value: string, type?: "file" | "folder"): string {
@@ -321,6 +331,34 @@ class AppsReader {
   #exists(path: string): boolean {
     return exists(resolve(this.#root, path));
   }
+}
+
+/**
+ * The names that Kubernetes and Helm accept. They become parts of API paths and of Helm's arguments.
+ *
+ * @see https://kubernetes.io/docs/concepts/overview/working-with-objects/names/
+ */
+const nameRules = {
+  namespace: {
+    pattern: /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/,
+    text: '63 lowercase letters, digits and "-"',
+  },
+  release: {
+    pattern: /^[a-z0-9]([a-z0-9.-]{0,51}[a-z0-9])?$/,
+    text: '53 lowercase letters, digits, "-" and "."',
+  },
+};
+
+function assertNamedLike(folder: string, name: string, what: keyof typeof nameRules): void {
+  const { pattern, text } = nameRules[what];
+  if (pattern.test(name)) return;
+  const detail = `is not a valid ${what} name. Use up to ${text}, with a letter or digit at each end`;
+  throw new ConfigError(folder, [{ path: "the folder's name", detail }]);
+}
+
+function assertPlainData(file: string, content: unknown): void {
+  const problems = findPulumiValues(content);
+  if (problems.length > 0) throw new ConfigError(file, problems);
 }
 
 function findPathProblem(root: string, path: string, type?: "file" | "folder"): string | undefined {

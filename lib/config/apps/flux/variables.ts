@@ -7,6 +7,7 @@
  */
 import { dirname } from "node:path";
 import { ConfigError, type Problem } from "../../../util/config-error.ts";
+import { isInside } from "../../../util/git.ts";
 import { isMapping, parseYaml } from "../../../util/yaml.ts";
 import { locate, mappingAt, type SourceDocument } from "../documents.ts";
 import type { Repository } from "./repository.ts";
@@ -107,7 +108,7 @@ export class Substitution {
     const found = this.#repository
       .search(expression)
       .filter(({ content }) => JSON.stringify(content).includes(expression));
-    const nearby = found.find(({ path }) => path.startsWith(dirname(document.path)));
+    const nearby = found.find(({ path }) => isInside(dirname(document.path), path));
     return locate(nearby ?? (found.length === 1 ? found[0] : undefined) ?? document, expression);
   }
 }
