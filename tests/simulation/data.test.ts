@@ -4,6 +4,8 @@
  */
 import { describe, expect, test } from "vitest";
 import { planRemoval } from "../../lib/operations/remove-node.ts";
+import type { NodeSpec } from "../../lib/rollout/model/declared.ts";
+import { findDataLosses } from "../../lib/rollout/observe/data/inventory.ts";
 import { consentNameOf } from "../../lib/rollout/observe/data/loss.ts";
 import {
   converge,
@@ -151,6 +153,55 @@ describe("restore", () => {
       ["c1", "c2", "c3"].map((name) => sim.machine(name)),
     );
     expectStopped(await sim.restore(), /c1:.*longhorn\/replicas.*\n- c2:.*\n- c3:/);
+  });
+
+  describe("with one replica on a control plane node and one on a worker", () => {
+    async function withWorkerReplica() {
+      const sim = await Simulation.running({ controlPlane: 1, workers: 1, storage: "longhorn" });
+      sim.cluster.storage.addDetached("a", sim.cluster.machines);
+      return sim;
+    }
+    /** Lists what a wipe of c1's EPHEMERAL partition would destroy. */
+    async function lossesOf(sim: Simulation): Promise<string[]> {
+      const [node] = sim.stack.declare().nodes as [NodeSpec];
+      const losses: string[] = [];
+      const { error } = await sim.command(async (context) => {
+        const partitions = await context.talos.partitions(node.address);
+        const erased = partitions.filter(({ label }) => label === "EPHEMERAL");
+        const machine = { config: node.machineConfig, partitions };
+        const wipes = [{ node, machine, erased, etcdHasCopy: true }];
+        losses.push(...(await findDataLosses(context, { wipes })).map(consentNameOf));
+      });
+      expect(error).toBeFalsy();
+      return losses;
+    }
+    const replica = "c1:/var/lib/longhorn/replicas/a-c1";
+
+    test("counts the worker's replica as a copy", async () => {
+      expect(await lossesOf(await withWorkerReplica())).toEqual([]);
+    });
+
+    test.each([
+      ["does not answer", throwing(noAnswer)],
+      ["no longer has the files", () => undefined],
+    ])("does not count it if the worker %s", async (_, answer) => {
+      const sim = await withWorkerReplica();
+      rewriteTalos("listFiles", (files, address) =>
+        address === sim.machine("w1").address ? answer() : files,
+      );
+      expect(await lossesOf(sim)).toContain(replica);
+    });
+
+    test.each([
+      ["is NotReady", { conditions: [{ type: "Ready", status: "False" }] }],
+      ["has no address", { addresses: [] }],
+    ])("does not count it if the worker's Node %s", async (_, status) => {
+      const sim = await withWorkerReplica();
+      const [c1, w1] = ["c1", "w1"].map((hostname) => sim.nodeObject(hostname));
+      const items = [c1, { ...w1, status: { ...w1?.status, ...status } }];
+      rewriteApi(/\/api\/v1\/nodes(\?|$)/, () => ({ items }));
+      expect(await lossesOf(sim)).toContain(replica);
+    });
   });
 
   test("erases the pool of an unknown storage driver only by its name", async () => {
