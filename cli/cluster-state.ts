@@ -1,5 +1,7 @@
 /** The cluster's resources in Pulumi's state. */
+
 import { execa } from "execa";
+import { type Arguments, argv } from "../lib/clients/arguments.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 
@@ -24,7 +26,7 @@ const clusterType = "phoebe:index:TalosCluster";
  */
 export async function findClusterInState(stack: string) {
   // --show-secrets makes this fail early without the passphrase or key that `forget` will need.
-  const exported = JSON.parse(await runStateCommand(stack, ["stack", "export", "--show-secrets"]));
+  const exported = JSON.parse(await runStateCommand(stack, argv`stack export --show-secrets`));
   const resources: StateResource[] = exported.deployment?.resources ?? [];
   const [cluster, ...others] = resources.filter(({ type }) => type === clusterType);
   if (others.length > 0)
@@ -34,8 +36,8 @@ export async function findClusterInState(stack: string) {
     dependents: cluster ? findDependents(resources, cluster.urn) : [],
     async forget(): Promise<void> {
       if (!cluster) return;
-      const flags = ["--target-dependents", "--force", "--yes"];
-      await runStateCommand(stack, ["state", "delete", cluster.urn, ...flags]);
+      const flags = argv`--target-dependents --force --yes`;
+      await runStateCommand(stack, argv`state delete ${cluster.urn} ${flags}`);
     },
   };
 }
@@ -59,9 +61,9 @@ export function findDependents(resources: readonly StateResource[], clusterUrn: 
  * Runs a Pulumi command and returns its output. There is no timeout, because killing Pulumi during
  * a state edit would leave the stack locked.
  */
-async function runStateCommand(stack: string, args: readonly string[]): Promise<string> {
-  const flags = ["--non-interactive", "--stack", stack];
-  const result = await execa("pulumi", [...args, ...flags], { cwd: projectRoot, reject: false });
+async function runStateCommand(stack: string, args: Arguments): Promise<string> {
+  const all = argv`${args} --non-interactive --stack ${stack}`;
+  const result = await execa("pulumi", all, { cwd: projectRoot, reject: false });
   if (!result.failed) return result.stdout;
   throw new UserError(`pulumi ${args[0]} ${args[1]} failed: ${result.stderr || result.code}`);
 }

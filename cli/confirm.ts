@@ -1,6 +1,7 @@
 /** The confirmation prompt of commands that erase data. */
 import { isCancel, text } from "@clack/prompts";
 import { UserError } from "../lib/util/errors.ts";
+import { whilePrompting } from "../lib/util/output.ts";
 import { CancelledError } from "./run-command.ts";
 
 /** What a command is about to destroy. */
@@ -31,10 +32,12 @@ export async function confirmWipe(wipe: Wipe, options: { readonly yes?: boolean 
   if (!canPrompt())
     throw new UserError("Nothing was changed. To confirm without a terminal, add --yes.");
 
-  const answer = await text({
-    message: `Type the cluster's name (${wipe.clusterName}) to continue`,
-    output: process.stderr,
-  });
+  const answer = await whilePrompting(() =>
+    text({
+      message: `Type the cluster's name (${wipe.clusterName}) to continue`,
+      output: process.stderr,
+    }),
+  );
   if (isCancel(answer)) throw new CancelledError("Cancelled. Nothing was changed.");
   if (answer !== wipe.clusterName)
     throw new UserError("That is not the cluster's name. Nothing was changed.");

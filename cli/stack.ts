@@ -1,6 +1,7 @@
 /** Selects and loads the stack that a command works on. */
 import { relative, resolve } from "node:path";
 import { syncLabStackFile } from "../lab/shell.ts";
+import { argv } from "../lib/clients/arguments.ts";
 import { findTool, type ToolName } from "../lib/clients/tools.ts";
 import { checkTools, toolsToLoadStack } from "../lib/config/check-tools.ts";
 import { parseCluster } from "../lib/config/cluster.ts";
@@ -42,7 +43,7 @@ export async function selectedStack(tools: readonly ToolName[] = []): Promise<st
   const names = namedOrAllStacks(undefined).map(({ name }) => name);
   try {
     await requirePulumi(tools);
-    return (await runPulumi(projectRoot, ["stack", "--show-name"])).trim();
+    return (await runPulumi(projectRoot, argv`stack --show-name`)).trim();
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     throw new UserError(

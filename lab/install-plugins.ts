@@ -5,6 +5,7 @@
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
+import { argv } from "../lib/clients/arguments.ts";
 import { ProgramError, runProgram } from "../lib/clients/process.ts";
 import { log, withStatus } from "./log.ts";
 import { writeScript } from "./shell.ts";
@@ -65,14 +66,8 @@ async function download(pulumi: string, home: string, plugin: Plugin): Promise<v
   const { name, version, server } = plugin;
   mkdirSync(join(home, "plugins"), { recursive: true, mode: 0o700 });
   const temporary = mkdtempSync(join(home, "download-"));
-  const args = [
-    "plugin",
-    "install",
-    "resource",
-    name,
-    version,
-    ...(server ? ["--server", server] : []),
-  ];
+  const source = server ? argv`--server ${server}` : undefined;
+  const args = argv`plugin install resource ${name} ${version} ${source}`;
   const env = { ...process.env, PULUMI_HOME: temporary, PULUMI_SKIP_UPDATE_CHECK: "true" };
   try {
     await withStatus(`Downloading the ${name} plugin`, `Downloaded the ${name} plugin`, () =>

@@ -1,8 +1,9 @@
 /** The lab's messages on standard error. */
+
+import { erase } from "../lib/util/output.ts";
 import { truncate } from "../lib/util/redact.ts";
 
 const { stderr } = process;
-const clearLine = stderr.isTTY ? "\r\x1b[K" : "";
 
 /** The start times of the running tasks, by title. They share the terminal's last line. */
 const running = new Map<string, number>();
@@ -19,12 +20,14 @@ function showRunning(): void {
 
 /** Replaces the terminal's last line, without wrapping. An empty string erases it. */
 export function showStatusLine(line: string): void {
-  stderr.write(`${clearLine}${truncate(line, (stderr.columns || 80) - 1)}`);
+  erase(stderr, "line");
+  stderr.write(`${truncate(line, (stderr.columns || 80) - 1)}`);
 }
 
 /** Prints a line. */
 export function log(line: string): void {
-  stderr.write(`${clearLine}${line}\n`);
+  erase(stderr, "line");
+  stderr.write(`${line}\n`);
 }
 
 /** Shows `title` while a task runs, then `doneTitle` with its duration if it was slow. */
@@ -43,6 +46,6 @@ export async function withStatus<T>(
   } finally {
     clearInterval(timer);
     running.delete(title);
-    if (clearLine) stderr.write(clearLine);
+    erase(stderr, "line");
   }
 }

@@ -1,8 +1,10 @@
 /** Points Pulumi and the other tools at a lab, which has its own state and credentials. */
+
 import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { parse } from "yaml";
+import { argv } from "../lib/clients/arguments.ts";
 import { runProgram } from "../lib/clients/process.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
@@ -118,7 +120,7 @@ export async function initStack(folder: string, stack: string): Promise<void> {
   // Pulumi writes the passphrase's salt into the stack file beside Pulumi.yaml. A project file in
   // the lab's folder keeps it out of the user's stack file.
   writeFileSync(join(folder, "Pulumi.yaml"), `name: ${name}\nruntime: nodejs\n`);
-  const args = ["stack", "select", stack, "--create", "--non-interactive", "--cwd", folder];
+  const args = argv`stack select ${stack} --create --non-interactive --cwd ${folder}`;
   const env = {
     ...processEnvironment(folder, stack),
     PULUMI_OPTION_STACK: undefined,
@@ -129,7 +131,7 @@ export async function initStack(folder: string, stack: string): Promise<void> {
 
 /** Saves the stack's kubeconfig and talosconfig outputs where {@link labVariables} points. */
 export async function saveClientConfigs(folder: string, stack: string): Promise<void> {
-  const args = ["stack", "output", "--json", "--show-secrets", "--non-interactive"];
+  const args = argv`stack output --json --show-secrets --non-interactive`;
   const env = processEnvironment(folder, stack);
   const outputs = JSON.parse(await runProgram(programOf(pulumi()), args, { env }));
   for (const name of ["kubeconfig", "talosconfig"])

@@ -1,5 +1,6 @@
 /** Restores an etcd snapshot onto a lab's new machines. The next `pulumi up` adopts the cluster. */
 
+import { argv } from "../lib/clients/arguments.ts";
 import { disarmAlarms } from "../lib/operations/restore/resynchronize.ts";
 import { type VerifiedSnapshot, verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
 import { sendConfigOnce } from "../lib/rollout/actions/send-config.ts";
@@ -66,7 +67,7 @@ async function installControlPlane({ stack, context }: LabConnection): Promise<v
     .nodes.filter(isControlPlane)
     .map(async (node) => {
       await waitFor(context, `${nameOf(node)} to boot`, () =>
-        context.talos.maintenance(node.address, ["get", "machinestatus"]),
+        context.talos.maintenance(node.address, argv`get machinestatus`),
       );
       await sendConfigOnce(context, node, node.machineConfig, { mode: "maintenance" });
     });
@@ -79,7 +80,7 @@ async function recoverEtcd(
 ): Promise<void> {
   const { talos } = context;
   await waitFor(context, `${nameOf(node)} to install Talos`, () =>
-    talos.call(node.address, ["version"]),
+    talos.call(node.address, argv`version`),
   );
 
   await waitFor(context, "etcd to restore the snapshot", () =>

@@ -1,7 +1,7 @@
 import { parseAllDocuments } from "yaml";
-import { runProgram } from "../lib/clients/process.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import type { Bundle } from "../lib/config/secrets/bundle.ts";
+import { runTool } from "./programs.ts";
 
 /** Parses a machine config independently of the code under test. */
 export const parseConfig = (text: string) =>
@@ -26,5 +26,5 @@ export function generateWithTalosctl(
     ...patches.flatMap((patch) => [patchFlag, patch]),
   ];
   const args = ["gen", "config", stack.clusterName, stack.endpoint, ...flags];
-  return runProgram("talosctl", args, { inputs: [JSON.stringify(bundle)] });
+  return runTool("talosctl", args, { inputs: [JSON.stringify(bundle)] });
 }

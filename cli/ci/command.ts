@@ -13,7 +13,7 @@ import { UserError } from "../../lib/util/errors.ts";
 import { findGitRoot, listFiles, locateInRepository } from "../../lib/util/git.ts";
 import { packageScript, projectRoot } from "../../lib/util/paths.ts";
 import { resolveInRepository } from "../../lib/util/reader.ts";
-import { redact } from "../../lib/util/redact.ts";
+import { filterText } from "../../lib/util/redact.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { locateStack, selectedStack } from "../stack.ts";
@@ -129,7 +129,7 @@ async function runAndRecord(
   mkdirSync(resultsFolder, { recursive: true });
   // The output arrives in chunks, which may end within a secret.
   function* redactLine(line: unknown) {
-    yield redact(String(line));
+    yield filterText(String(line));
   }
   const child = execa(program, args, {
     cwd: projectRoot,

@@ -1,5 +1,6 @@
 /** Writes a kubeconfig or talosconfig, without losing the credentials of another cluster. */
-import { readFileSync, realpathSync, statSync } from "node:fs";
+import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { delimiter, resolve } from "node:path";
 import { parse, stringify } from "yaml";
 import { z } from "zod";
 import { assertKeptOutOfGit } from "../../lib/config/secrets/plaintext-files.ts";
@@ -114,6 +115,8 @@ export function writeClientConfig(
     const added = format.schema.parse(parse(text));
     const existing = stats && readConfig(kind, format, file);
     if (existing && !options.force) assertNothingLost(format, file, existing, added, options);
+    if (kind === "kubeconfig" && !options.force)
+      assertNothingHidden(file, existing as Kubeconfig | undefined, added);
     const config = existing && options.merge ? format.merge(existing, added) : added;
     // kubectl reads YAML 1.1, in which a name such as "no" needs quotes.
     const content = stringify(config, { version: "1.1", lineWidth: 0 });
@@ -129,6 +132,40 @@ function readConfig(kind: ClientConfigKind, { schema }: Format<unknown>, file: s
   const content = parseYaml(file, readFileSync(file, "utf8"), { secret: true, kubernetes: true });
   if (content === undefined || schema.safeParse(content).success) return content;
   throw new UserError(`${file} is not a ${kind}. Move it, or name another file with --out.`);
+}
+
+/**
+ * kubectl merges the files in `KUBECONFIG`, and takes each name from the first that has it. So a new
+ * entry can redirect a context in another file, or be overridden by an entry there.
+ *
+ * @see https://kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeconfig/#merging-kubeconfig-files
+ */
+function assertNothingHidden(file: string, existing: Kubeconfig | undefined, added: unknown): void {
+  const locate = (path: string) => (existsSync(path) ? realpathSync(path) : resolve(path));
+  const listed = (process.env.KUBECONFIG ?? "").split(delimiter).filter(Boolean);
+  const others = listed.filter((path) => locate(path) !== locate(file));
+  if (others.length === listed.length) return;
+
+  const configs = others
+    .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
+    .map((path) => {
+      const content = parseYaml(path, readFileSync(path, "utf8"), {
+        secret: true,
+        kubernetes: true,
+      });
+      return kubeconfigSchema.partial().safeParse(content).data;
+    });
+  if (configs.length === 0) return;
+  // A context may name a cluster or a user from any of the files.
+  const joined = (list: "clusters" | "users" | "contexts") =>
+    [...configs, existing].flatMap((config) => config?.[list] ?? []);
+  const all = {
+    clusters: joined("clusters"),
+    users: joined("users"),
+    contexts: joined("contexts"),
+  };
+  const where = `KUBECONFIG (${others.join(", ")})`;
+  assertNothingLost(kubeconfigFormat as Format<unknown>, where, all, added, { merge: true });
 }
 
 function assertNothingLost(

@@ -229,7 +229,7 @@ async function findCni(kubernetes: KubernetesReader): Promise<RunningRelease | u
   const { items } = await kubernetes.get<SecretList>(`/api/v1/secrets?labelSelector=${selector}`);
   const releases = items.flatMap(({ metadata, data }) => {
     try {
-      const content = decodeRevision({ encoded: data?.release ?? "" });
+      const content = decodeRevision({ metadata, encoded: data?.release ?? "" });
       const objects = parseRendered(content.manifest ?? "", "/etc/cni");
       return [{ metadata, content, hasPlugin: objects.some(({ object }) => mayBeCni(object)) }];
     } catch {

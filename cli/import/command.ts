@@ -2,6 +2,7 @@
 
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { argv } from "../../lib/clients/arguments.ts";
 import { httpFetch } from "../../lib/clients/net/http.ts";
 import { runProgram } from "../../lib/clients/process.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
@@ -170,6 +171,6 @@ async function decryptValues(file: string): Promise<string[]> {
     if (!value) return [];
     return typeof value === "object" ? Object.values(value).flatMap(leavesOf) : [String(value)];
   };
-  const text = await runProgram("sops", ["--decrypt", file]);
+  const text = await runProgram("sops", argv`--decrypt ${file}`);
   return parseDocuments(file, text, { secret: true }).flatMap(({ content }) => leavesOf(content));
 }

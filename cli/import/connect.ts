@@ -1,7 +1,9 @@
 /** The read-only requests of an import, made with the user's talosconfig. */
+
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
+import { argv } from "../../lib/clients/arguments.ts";
 import type { Credentials } from "../../lib/clients/credentials.ts";
 import { Kubernetes } from "../../lib/clients/kubernetes/client.ts";
 import type { SystemState } from "../../lib/clients/talos/api.ts";
@@ -57,7 +59,7 @@ async function readNode(talos: Talosctl, address: string): Promise<ReportedNode>
     talos.usesSecureBoot(address),
     talos.platform(address),
     talos.get<{ devPath?: string }>(address, "systemdisk"),
-    talos.call(address, ["version"]),
+    talos.call(address, argv`version`),
     talos.get<{ metadata: { name: string; extraInfo?: string } }>(address, "extensions"),
   ]);
   const schematic = extensions.find(({ spec }) => spec.metadata.name === "schematic");

@@ -2,6 +2,8 @@
 import { isCancel, multiselect, select, text } from "@clack/prompts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { whilePrompting } from "../../lib/util/output.ts";
+import { escapeControls } from "../../lib/util/redact.ts";
 import { canPrompt } from "../confirm.ts";
 import { CancelledError } from "../run-command.ts";
 
@@ -31,7 +33,7 @@ export class Interview {
   async ask<T>(question: Question<T>): Promise<T | undefined> {
     if (question.given === undefined && canPrompt()) {
       this.#errors.throwIfAny();
-      const answer = await prompt(question);
+      const answer = await whilePrompting<unknown>(() => prompt(question));
       if (isCancel(answer)) throw new CancelledError("Cancelled. Nothing was written.");
       return question.parse([answer].flat().join(",").trim());
     }
@@ -49,14 +51,21 @@ export class Interview {
   }
 }
 
-function prompt({ message, suggested, choices, parse }: Question<unknown>) {
+function prompt(question: Question<unknown>) {
+  const { choices, parse } = question;
+  // Machines in maintenance mode supply texts such as the model of a disk.
+  const message = escapeControls(question.message);
+  const suggested = question.suggested && escapeControls(question.suggested);
+  const options = (choices?.options ?? []).map(({ value, label }) => ({
+    value,
+    label: escapeControls(label),
+  }));
   const common = { message, output: process.stderr };
-  if (choices?.pick === "one")
-    return select({ ...common, options: choices.options, initialValue: suggested });
+  if (choices?.pick === "one") return select({ ...common, options, initialValue: suggested });
   if (choices?.pick === "many")
     return multiselect({
       ...common,
-      options: choices.options,
+      options,
       initialValues: suggested?.split(","),
     });
 

@@ -2,6 +2,7 @@
 
 import { isIP } from "node:net";
 import { parse } from "yaml";
+import { argv } from "../../lib/clients/arguments.ts";
 import type { Talosctl } from "../../lib/clients/talos/talosctl.ts";
 import {
   parseServerArch,
@@ -64,7 +65,7 @@ export async function inspectMachine(
 ): Promise<Machine> {
   const [resources, arch] = await Promise.all([
     readResources(talos, address),
-    talos.maintenance(address, ["version"]).then(parseServerArch),
+    talos.maintenance(address, argv`version`).then(parseServerArch),
   ]);
   const schematic = resources.extensions.find(({ metadata }) => metadata.name === "schematic");
   const { permanentMac, ...network } = findInterface(resources, address);

@@ -4,7 +4,7 @@ import { abortOnSignals, systemClock } from "../../lib/clients/system.ts";
 import type { OpenedStack } from "../../lib/config/load.ts";
 import { attempt } from "../../lib/rollout/model/wait.ts";
 import { RetryableError } from "../../lib/util/errors.ts";
-import { printJson } from "../../lib/util/output.ts";
+import { erase, printJson } from "../../lib/util/output.ts";
 import { formatStatus } from "./format.ts";
 import { readStackStatus } from "./read.ts";
 
@@ -30,6 +30,6 @@ export async function watchStack(stack: OpenedStack, json: boolean): Promise<num
 }
 
 function printScreen(lines: readonly string[]): void {
-  console.clear();
+  erase(process.stdout, "screen");
   console.log([`Status at ${new Date().toLocaleTimeString()}`, "", ...lines, ""].join("\n"));
 }

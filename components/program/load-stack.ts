@@ -13,7 +13,7 @@ import {
 } from "../../lib/config/settings.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
-import { registerSecrets } from "../../lib/util/redact.ts";
+import { registerCredentials, registerSecrets } from "../../lib/util/redact.ts";
 import { type ClusterNode, describeNodes, schematicSubmitter } from "../cluster-node.ts";
 import { readConfirmedPreviews } from "./binding.ts";
 import { log, throwForPulumi } from "./log.ts";
@@ -66,6 +66,7 @@ export async function loadStack(): Promise<LoadedStack> {
 
 // Only the first call would find the preview that binds this run.
 const loadSelectedStack = oncePerRun(async (): Promise<LoadedStack> => {
+  registerCredentials(process.env);
   const previews = readConfirmedPreviews();
   const settings = readSettings();
   const secureValues = readSecureValues();

@@ -3,14 +3,14 @@ import { writeSync } from "node:fs";
 import { inspect } from "node:util";
 import * as pulumi from "@pulumi/pulumi";
 import { UserError } from "../../lib/util/errors.ts";
-import { redact } from "../../lib/util/redact.ts";
+import { filterText } from "../../lib/util/redact.ts";
 
 /** The warnings that the user has seen, in this evaluation or in the preview before it. */
 export const warned = new Set<string>();
 
 /** Adds a message to the diagnostics that Pulumi prints at the end. A warning is added once. */
 export function log(severity: "info" | "warn", text: string): void {
-  const shown = redact(text);
+  const shown = filterText(text);
   if (severity === "warn" && warned.has(shown)) return;
   if (severity === "warn") warned.add(shown);
   void pulumi.log[severity](shown);
@@ -18,7 +18,7 @@ export function log(severity: "info" | "warn", text: string): void {
 
 /** Shows a message in a resource's row, or else the stack's. Pulumi does not repeat it later. */
 export function showStatus(text: string, row?: pulumi.Resource): void {
-  void pulumi.log.info(redact(text), row, undefined, true);
+  void pulumi.log.info(filterText(text), row, undefined, true);
 }
 
 /**
@@ -27,7 +27,7 @@ export function showStatus(text: string, row?: pulumi.Resource): void {
  */
 export function printNow(text: string): void {
   try {
-    writeSync(1, `${redact(text)}\n`);
+    writeSync(1, `${filterText(text)}\n`);
   } catch {
     // The engine has exited. The log has the summary.
   }
@@ -35,7 +35,7 @@ export function printNow(text: string): void {
 
 /** Rethrows an error for Pulumi to print: a `UserError` without a stack trace, a bug with one. */
 export function throwForPulumi(error: unknown): never {
-  const text = redact(error instanceof UserError ? error.message : inspect(error));
+  const text = filterText(error instanceof UserError ? error.message : inspect(error));
   // Inside an `apply`, Pulumi prints the stack even of a RunError.
   throw Object.assign(new pulumi.RunError(text), { stack: text });
 }

@@ -1,7 +1,9 @@
 /** The lab's offline replacement for Pulumi's `talos` provider: schematics and kubeconfigs only. */
+
 import { X509Certificate } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { parse } from "yaml";
+import { argv } from "../../lib/clients/arguments.ts";
 import { httpFetch } from "../../lib/clients/net/http.ts";
 import { Talosctl } from "../../lib/clients/talos/talosctl.ts";
 import { secret, serve, signal, type Values } from "./plugin.ts";
@@ -51,7 +53,7 @@ async function fetchKubeconfig(inputs: Values): Promise<{ id: string; outputs: V
   const deadline = Date.now() + retryTimeoutMs;
   for (;;) {
     try {
-      const text = await talos.call(inputs.node, ["kubeconfig", "--merge=false", "-"]);
+      const text = await talos.call(inputs.node, argv`kubeconfig --merge=false -`);
       return toKubeconfigResource(inputs, text);
     } catch (error) {
       if (Date.now() > deadline) throw error;

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { RetryableError, UserError } from "../util/errors.ts";
+import type { Arguments } from "./arguments.ts";
 import { notInstalled } from "./tools.ts";
 
 /** The options of `runProgram`. */
@@ -32,12 +33,13 @@ const goRuntimeSettings = { GOGC: "800", GOMEMLIMIT: "512MiB" };
 /**
  * Runs a program and returns its standard output.
  *
+ * @param args - From `argv`, which keeps input from becoming an option.
  * @throws {ProgramError} If it fails or times out.
  * @throws {UserError} If it is not installed.
  */
 export function runProgram(
   program: string,
-  args: readonly string[],
+  args: Arguments,
   options: ProgramOptions = {},
 ): Promise<string> {
   const { timeout = 60, signal, onLine } = options;
@@ -68,7 +70,7 @@ export function runProgram(
   });
 }
 
-function start(program: string, args: readonly string[], options: ProgramOptions): ChildProcess {
+function start(program: string, args: Arguments, options: ProgramOptions): ChildProcess {
   const { inputs = [], env = process.env, signal } = options;
   const descriptors = inputs.map(openUnlinkedFile);
   const [stdin = "ignore", ...extra] = descriptors;

@@ -1,5 +1,6 @@
 /** Reports all missing and outdated tools at once, before any work starts. */
 import { resolve } from "node:path";
+import { type Arguments, argv } from "../clients/arguments.ts";
 import { runProgram } from "../clients/process.ts";
 import { findTool, installHints, notInstalled, type ToolName } from "../clients/tools.ts";
 import { UncheckedError, UserError } from "../util/errors.ts";
@@ -8,10 +9,10 @@ import { minorOf, truncateToMinor } from "../util/versions.ts";
 import type { Cluster } from "./schema.ts";
 
 /** The tools that have a minimum version, and the arguments that print their version. */
-const versionRequirements: Partial<Record<ToolName, { minimum: string; args: string[] }>> = {
+const versionRequirements: Partial<Record<ToolName, { minimum: string; args: Arguments }>> = {
   // An older talosctl lacks `upgrade --drain=false`, and phoebe drains nodes itself.
-  talosctl: { minimum: "v1.13", args: ["version", "--client"] },
-  helm: { minimum: "v3.13", args: ["version", "--short"] },
+  talosctl: { minimum: "v1.13", args: argv`version --client` },
+  helm: { minimum: "v3.13", args: argv`version --short` },
 };
 
 /** Lists the tools that are needed to load a stack with its secrets. */
@@ -50,7 +51,7 @@ const isOlderMinor = (a: string, b: string) => minorOf(a) < minorOf(b);
 /** Caches version output by executable path, because an import checks talosctl many times. */
 const versionOutputs = new Map<string, Promise<string>>();
 
-function readVersionOutput(path: string, args: readonly string[]): Promise<string> {
+function readVersionOutput(path: string, args: Arguments): Promise<string> {
   const output = versionOutputs.get(path) ?? runProgram(path, args);
   versionOutputs.set(path, output);
   return output;

@@ -4,6 +4,7 @@
  */
 
 import { join } from "node:path";
+import { type Arguments, argv } from "../clients/arguments.ts";
 import { runProgram } from "../clients/process.ts";
 import { formatKeyPath } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
@@ -36,8 +37,8 @@ export interface ResolvedSettings {
 }
 
 /** Runs Pulumi in a project folder, and returns its standard output. */
-export function runPulumi(root: string, args: readonly string[]): Promise<string> {
-  return runProgram("pulumi", [...args, "--non-interactive", "--cwd", root]);
+export function runPulumi(root: string, args: Arguments): Promise<string> {
+  return runProgram("pulumi", argv`${args} --non-interactive --cwd ${root}`);
 }
 
 /** Whether a stack has settings that only Pulumi can read. */
@@ -72,8 +73,8 @@ async function readPulumiConfig(
   { name, file }: StackRef,
   config: StackConfig,
 ): Promise<ResolvedSettings> {
-  const target = ["--stack", name, "--config-file", join(root, file)];
-  const output = await runPulumi(root, ["config", "--json", "--show-secrets", ...target]);
+  const target = argv`--stack ${name} --config-file ${join(root, file)}`;
+  const output = await runPulumi(root, argv`config --json --show-secrets ${target}`);
   const entries = Object.entries<{ value: string; secret: boolean }>(JSON.parse(output));
   const decode = (selected: typeof entries) =>
     settingsFrom(Object.fromEntries(selected.map(([key, { value }]) => [key, value])));

@@ -7,6 +7,7 @@ import {
   releaseKeyOf,
 } from "../config/apps/types.ts";
 import { orUnknown } from "../rollout/model/wait.ts";
+import { RetryableError, UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
 import { type ApiReader, statusOf } from "./api.ts";
 import { needsCrds } from "./crds.ts";
@@ -140,11 +141,14 @@ export function prerequisitesOf({ manifests }: DeclaredApps) {
  * checked again before it is changed.
  */
 function unknownRelease(release: Release, error: unknown): Observation {
-  // A decoding error may quote the release's values, so only the status is shown.
   const status = statusOf(error);
+  const isMalformed = error instanceof UserError && !(error instanceof RetryableError);
+  // Other errors may quote the release's values, so only the status is shown.
   const warning =
     `cannot read Helm's records${status ? ` (HTTP ${status})` : ""}, so its state is unknown. ` +
-    `Check it with helm history -n ${release.namespace} ${release.name}.`;
+    (isMalformed
+      ? error.message
+      : `Check it with helm history -n ${release.namespace} ${release.name}.`);
   return { key: releaseKeyOf(release), warnings: [warning], refusals: [] };
 }
 

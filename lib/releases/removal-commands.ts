@@ -54,7 +54,8 @@ export async function listAppRemovalCommands(
   const uninstall = (revision: Metadata) =>
     `helm uninstall${scopeOf(revision)} ${revision.labels?.name}`;
   const deletions = leftObjects.map(
-    ({ plural, metadata }) => `kubectl delete${scopeOf(metadata)} ${plural} ${metadata.name}`,
+    ({ plural, metadata }) =>
+      `kubectl delete${scopeOf(metadata)} ${plural} ${asOperand(metadata.name)}`,
   );
   return {
     appRemovals: [...leftReleases.filter(isInstalledByStep).map(uninstall), ...deletions].sort(),
@@ -63,6 +64,12 @@ export async function listAppRemovalCommands(
       .map(uninstall)
       .sort(),
   };
+}
+
+/** Quotes a name for a shell. That of a Role, for example, can have any character but "/" and "%". */
+function asOperand(name: string): string {
+  if (/^\w[\w.:-]*$/.test(name)) return name;
+  return `-- '${name.replaceAll("'", "'\\''")}'`;
 }
 
 const scopeOf = ({ namespace }: Metadata) => (namespace ? ` -n ${namespace}` : "");

@@ -2,6 +2,7 @@
 
 import { gunzipSync } from "node:zlib";
 import type { Metadata } from "../clients/kubernetes/types.ts";
+import { UserError } from "../util/errors.ts";
 import { type ApiReader, type AppsApi, isWrittenByPulumi, statusOf } from "./api.ts";
 
 /** Identifies a Helm release. */
@@ -34,7 +35,7 @@ export interface RevisionContent {
 
 interface SecretList {
   readonly items: readonly {
-    readonly metadata: Metadata & { labels: { status: string; version: string } };
+    readonly metadata: Metadata & { labels: { status?: string; version?: string } };
     readonly data?: { readonly release: string };
   }[];
 }
@@ -77,17 +78,41 @@ async function listAt(api: ApiReader, path: string, name: string): Promise<Revis
   const { items } = await api.get<SecretList>(`${path}?labelSelector=${selector}`);
   return items
     .map(({ metadata, data }) => ({
-      number: Number(metadata.labels.version),
-      status: metadata.labels.status,
+      number: Number(metadata.labels.version) || 0,
+      status: metadata.labels.status ?? "unknown",
       metadata,
       encoded: data?.release ?? "",
     }))
     .sort((a, b) => b.number - a.number);
 }
 
-/** Decodes a revision: gzipped JSON, in base64 once for Helm and once for the Secret. */
-export function decodeRevision({ encoded }: Pick<Revision, "encoded">): RevisionContent {
-  return JSON.parse(gunzipSync(Buffer.from(atob(encoded), "base64")).toString("utf8"));
+/** A Secret holds 1 MiB, which gzip can inflate to 1 GiB. The largest charts need about 20 MiB. */
+const maxContentBytes = 64 * 2 ** 20;
+
+/**
+ * Decodes a revision: gzipped JSON, in base64 once for Helm and once for the Secret.
+ *
+ * @throws {UserError} If it is not a Helm release. Anyone who can create a Secret can write one.
+ */
+export function decodeRevision({
+  encoded,
+  metadata,
+}: Pick<Revision, "encoded" | "metadata">): RevisionContent {
+  try {
+    const gzipped = Buffer.from(atob(encoded), "base64");
+    const content = JSON.parse(
+      gunzipSync(gzipped, { maxOutputLength: maxContentBytes }).toString(),
+    );
+    const { name, version } = content.chart.metadata;
+    if ([content.namespace, name, version].every((field) => typeof field === "string"))
+      return content;
+  } catch {
+    // The error may quote the release's values.
+  }
+  throw new UserError(
+    `The Secret ${metadata.namespace}/${metadata.name} is labelled as a Helm release, but cannot ` +
+      "be read as one. Restore it, or delete it if Helm did not write it.",
+  );
 }
 
 /** Deletes a revision's record unless it has changed since it was read. Its objects remain. */

@@ -44,7 +44,7 @@ export async function compilePredicate(
     try {
       result = program(Object.fromEntries(entries));
     } catch (failure) {
-      throw celErrorOf(failure as Error);
+      throw evaluationErrorOf(expression, failure as Failure);
     }
     if (typeof result !== "boolean") throw new CelError("its result is not a bool");
     return result;
@@ -53,6 +53,19 @@ export async function compilePredicate(
 
 /** The library's messages go on with an excerpt of the expression. */
 const celErrorOf = ({ message }: Error) => new CelError(message.split("\n")[0]);
+
+/** The library's errors have a code such as `no_such_key`, and offsets in the expression. */
+interface Failure {
+  readonly code?: string;
+  readonly range?: { readonly start: number; readonly end: number };
+}
+
+/** Quotes the expression instead of the library's message, which may quote a value of a Secret. */
+function evaluationErrorOf(expression: string, { code, range }: Failure): CelError {
+  const problem = code?.replaceAll("_", " ") ?? "invalid argument";
+  const place = range && expression.slice(range.start, range.end).replace(/\s+/g, " ");
+  return new CelError(place ? `${problem}: ${place}` : problem);
+}
 
 /**
  * Converts JSON as Kubernetes does: a whole number is an `int`, which the library represents as a

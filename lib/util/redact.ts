@@ -6,6 +6,8 @@
  * messages without regard to secrets, but must shorten text with `truncate`.
  */
 
+import { existsSync } from "node:fs";
+
 /** What output shows instead of a secret. */
 export const redacted = "(redacted)";
 
@@ -16,6 +18,8 @@ const secrets = new Set<string>();
 const publicValues = new Set<string>();
 /** The forms in which the secrets may appear in a text. */
 const spellings = new Set<string>();
+/** The spellings of each credential in the environment. Unlike a secret, it yields to public values. */
+const credentials = new Map<string, string[]>();
 
 /** Hides these values in all further output of this process, in plain text and in base64. */
 export function registerSecrets(values: Iterable<string>): void {
@@ -26,17 +30,35 @@ export function registerSecrets(values: Iterable<string>): void {
   }
 }
 
+/** The names of variables such as SOPS_AGE_KEY, PULUMI_CONFIG_PASSPHRASE and GITHUB_TOKEN. */
+const credentialVariable = /(^|_)(TOKEN|KEY|SECRET|PASSWORD|PASSPHRASE|CREDENTIALS?)$/;
+
+/**
+ * Hides the credentials in an environment: variables that are named like one, and the passwords in
+ * URLs. Paths are left out, and so are short values, which are more often settings than secrets.
+ */
+export function registerCredentials(env: NodeJS.ProcessEnv): void {
+  for (const [name, text = ""] of Object.entries(env)) {
+    const value = credentialVariable.test(name) ? text : URL.parse(text)?.password;
+    if (value && value.length >= 8 && !existsSync(value))
+      credentials.set(value, spellingsOf(value));
+  }
+}
+
 /**
  * Exempts values that the repository shows anyway, such as a hostname that a Secret also holds.
  * A value that is already registered as a secret stays one.
  */
 export function registerPublicValues(values: Iterable<string>): void {
-  for (const value of values) publicValues.add(value);
+  for (const value of values) {
+    publicValues.add(value);
+    credentials.delete(value);
+  }
 }
 
 /** Empties the filter, so that tests which share a process do not affect each other. */
 export function resetFilter(): void {
-  for (const set of [secrets, publicValues, spellings]) set.clear();
+  for (const set of [secrets, publicValues, spellings, credentials]) set.clear();
 }
 
 /** Whether a value is a registered secret, or contains one. */
@@ -51,6 +73,22 @@ export const quotesAny = (text: string, values: readonly string[]) =>
 export function redact(text: string): string {
   return replaceRanges(text, findSecrets(text));
 }
+
+/**
+ * Writes control characters as `\u001b`, so that text from a cluster or a file cannot move the
+ * cursor, hide lines or set the clipboard. Tabs, line breaks and the styles that phoebe uses are
+ * kept. JSON stays valid.
+ */
+export function escapeControls(text: string): string {
+  return text.replace(
+    // biome-ignore lint/suspicious/noControlCharactersInRegex: Finding them is the purpose.
+    /(\x1b\[(?:[0-2]|22|3[1-69]|90)m|\r?\n|\t)|\p{Cc}/gu,
+    (match, kept) => kept ?? `\\u${match.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
+}
+
+/** The whole filter, for text that a person reads. */
+export const filterText = (text: string) => escapeControls(redact(text));
 
 /** Returns a copy of JSON data with each string filtered. Keys, numbers and booleans are kept. */
 export function redactValues<T>(data: T): T {
@@ -122,7 +160,7 @@ function encodeBase64(value: string): string[] {
 type Range = readonly [start: number, end: number];
 
 function findSecrets(text: string): Range[] {
-  return [...spellings].flatMap((spelling) =>
+  return [...spellings, ...[...credentials.values()].flat()].flatMap((spelling) =>
     occurrencesOf(spelling, text).filter(([start, end]) =>
       isOccurrenceSecret(spelling, text, start, end),
     ),

@@ -1,9 +1,9 @@
 /** Inspects machines in maintenance mode. */
 import { parseAllDocuments } from "yaml";
-import { runProgram } from "../../lib/clients/process.ts";
 import type { Node } from "../../lib/config/schema.ts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { runTool } from "../programs.ts";
 import { retry, signal } from "./programs.ts";
 
 /** A machine's entry in the stack's `nodes`. */
@@ -67,7 +67,7 @@ function chooseDisk(address: string, disks: readonly Disk[], devices: readonly s
  */
 export async function readDisks(address: string): Promise<Disk[]> {
   const args = ["get", "disks", "--insecure", "--nodes", address, "--output=yaml"];
-  const output = await runProgram("talosctl", args, { signal }).catch((error: Error) => {
+  const output = await runTool("talosctl", args, { signal }).catch((error: Error) => {
     if (!/certificate|tls:/i.test(error.message)) throw error;
     throw new UserError(`${address} is not in maintenance mode: it belongs to a cluster.`);
   });

@@ -1,9 +1,9 @@
 /** Runs external programs, and waits for conditions, until the user interrupts the test. */
 import { appendFileSync } from "node:fs";
-import { runProgram } from "../../lib/clients/process.ts";
 import { abortOnSignals, systemClock } from "../../lib/clients/system.ts";
 import { waitFor } from "../../lib/rollout/model/wait.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { runTool } from "../programs.ts";
 
 /** Aborts on Ctrl-C. */
 export const signal = abortOnSignals();
@@ -16,11 +16,11 @@ export function retry<T>(condition: string, seconds: number, check: () => Promis
 }
 
 /** Runs kubectl and returns its output. */
-export const kubectl = (...args: string[]) => runProgram("kubectl", args, { signal });
+export const kubectl = (...args: string[]) => runTool("kubectl", args, { signal });
 
 /** Runs talosctl against one machine and returns its output. */
 export const talosctl = (address: string, ...args: string[]) =>
-  runProgram("talosctl", [...args, "--nodes", address, "--endpoints", address], { signal });
+  runTool("talosctl", [...args, "--nodes", address, "--endpoints", address], { signal });
 
 /**
  * Runs a program, appends its output to a file and prints its progress every minute.
@@ -45,7 +45,7 @@ export async function runLogged(
   try {
     // Do not pass the abort signal, which would kill the program. The program gets Ctrl-C from the
     // terminal, and exits cleanly.
-    await runProgram(program, args, { timeout: 86_400, onLine });
+    await runTool(program, args, { timeout: 86_400, onLine });
   } catch (error) {
     signal.throwIfAborted();
     throw new UserError(formatFailure(lines) || String(error));

@@ -16,9 +16,9 @@ import {
 import { resolve } from "node:path";
 import { parse, stringify } from "yaml";
 import { quote } from "../../lab/shell.ts";
-import { runProgram } from "../../lib/clients/process.ts";
 import { hostPort } from "../../lib/util/address.ts";
 import { minorOf } from "../../lib/util/versions.ts";
+import { runTool } from "../programs.ts";
 import type { Machine } from "./machines.ts";
 import type { Settings } from "./options.ts";
 
@@ -98,7 +98,7 @@ function selectStack(folder: string): void {
 
 async function generateCredentials(folder: string, settings: Settings): Promise<void> {
   const { secrets, endpoint, talosContract } = settings;
-  const generate = (...args: string[]) => runProgram("talosctl", ["gen", ...args]);
+  const generate = (...args: string[]) => runTool("talosctl", ["gen", ...args]);
   await generate("secrets", `--talos-version=${talosContract}`, `--output-file=${secrets}`);
   const output = ["--output-types=talosconfig", `--output=${folder}/talosconfig`];
   await generate("config", "acceptance", String(endpoint), `--with-secrets=${secrets}`, ...output);
@@ -110,7 +110,7 @@ async function initStack(folder: string): Promise<void> {
   // Pulumi writes the passphrase's salt into a stack file beside Pulumi.yaml.
   copyFileSync("Pulumi.yaml", `${folder}/Pulumi.yaml`);
   const flags = ["--stack=acceptance", "--no-select", "--non-interactive", `--cwd=${folder}`];
-  await runProgram("pulumi", ["stack", "init", ...flags]);
+  await runTool("pulumi", ["stack", "init", ...flags]);
 }
 
 /** Replaces the stack file's settings, and keeps Pulumi's `encryptionsalt`. */

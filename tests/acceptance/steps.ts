@@ -1,7 +1,7 @@
 /** The changes that the acceptance test makes, in order. */
 import { writeFileSync } from "node:fs";
-import { runProgram } from "../../lib/clients/process.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { runTool } from "../programs.ts";
 import { type Machine, readDisks } from "./machines.ts";
 import type { Options, Settings } from "./options.ts";
 import { kubectl, runLogged } from "./programs.ts";
@@ -100,14 +100,14 @@ function removalSteps(machines: readonly Machine[]): Step[] {
 /** Saves the kubeconfig, and writes a ConfigMap that must survive all later steps. */
 async function seedCluster(folder: string): Promise<void> {
   const args = ["stack", "output", "kubeconfig", "--show-secrets", "--stack=acceptance"];
-  writeFileSync(`${folder}/kubeconfig`, await runProgram("pulumi", args));
+  writeFileSync(`${folder}/kubeconfig`, await runTool("pulumi", args));
   const marker = {
     apiVersion: "v1",
     kind: "ConfigMap",
     metadata: { name: "acceptance" },
     data: { folder },
   };
-  await runProgram("kubectl", ["apply", "--filename=/dev/stdin"], {
+  await runTool("kubectl", ["apply", "--filename=/dev/stdin"], {
     inputs: [JSON.stringify(marker)],
   });
 }

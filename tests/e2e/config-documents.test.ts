@@ -2,12 +2,12 @@
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { runProgram } from "../../lib/clients/process.ts";
 import { parseCluster } from "../../lib/config/cluster.ts";
 import { generateSecrets } from "../../lib/config/machines/generate.ts";
 import { fillConfig, renderConfigs } from "../../lib/config/machines/render.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
 import { projectRoot as root } from "../../lib/util/paths.ts";
+import { runTool } from "../programs.ts";
 import { defaultSettings } from "../project.ts";
 import { generateWithTalosctl, parseConfig } from "../talosctl.ts";
 
@@ -17,7 +17,7 @@ const bundle = await generateSecrets("v1.14");
 describe("every kind of Talos document works as a patch", async () => {
   const module = ["mod", "download", "-json", "github.com/siderolabs/talos/pkg/machinery"];
   const { Dir: machinery } = JSON.parse(
-    await runProgram("go", ["-C", join(root, "lab"), ...module]),
+    await runTool("go", ["-C", join(root, "lab"), ...module]),
   ) as { Dir: string };
   const schema = JSON.parse(
     readFileSync(join(machinery, "config/schemas/config.schema.json"), "utf8"),

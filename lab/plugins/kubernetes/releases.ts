@@ -1,9 +1,11 @@
 /** Helm releases, installed by the Go program in lab/tools/helm. */
+
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parse } from "yaml";
+import { argv } from "../../../lib/clients/arguments.ts";
 import { runProgram } from "../../../lib/clients/process.ts";
 import { decodeRevision, listRevisions, type ReleaseRef } from "../../../lib/releases/revisions.ts";
 import { type Change, NotReadyError, type State, signal, type Values } from "../plugin.ts";
@@ -34,7 +36,7 @@ export async function applyRelease({ api, kubeconfig }: Cluster, { inputs, oldOu
   const { helmProgram } = await import("../../tools.ts");
 
   try {
-    await runProgram(helmProgram(), ["release"], {
+    await runProgram(helmProgram(), argv`release`, {
       inputs: [JSON.stringify({ ...inputs, update: oldOutputs !== undefined }), kubeconfig],
       timeout: 86_400,
       signal: AbortSignal.any([signal, exit.signal]),
@@ -80,7 +82,7 @@ function contains(live: unknown, declared: unknown): boolean {
 }
 
 function readChartVersion(archive: string): string {
-  const args = ["-xzOf", archive, "--wildcards", "--no-wildcards-match-slash", "*/Chart.yaml"];
+  const args = argv`-xzOf ${archive} --wildcards --no-wildcards-match-slash */Chart.yaml`;
   return parse(execFileSync("tar", args, { encoding: "utf8" })).version;
 }
 

@@ -2,9 +2,11 @@
  * The Helm commands that work on charts. They use the user's registry and repository logins, and do
  * not contact a cluster.
  */
+
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { type Arguments, argv } from "../arguments.ts";
 import { ProgramError, runProgram } from "../process.ts";
 import type { InstallOptions } from "./install.ts";
 
@@ -42,25 +44,30 @@ export async function pullChart(address: ChartAddress, signal?: AbortSignal): Pr
       ? registryArguments(address)
       : await repositoryArguments(address, folder, signal);
     const destination = mkdtempSync(join(folder, "archive-"));
-    await runProgram("helm", ["pull", ...source, `--destination=${destination}`], {
+    await runProgram("helm", argv`pull ${source} --destination=${destination}`, {
       timeout: timeoutSeconds,
       signal,
     });
 
     const archive = join(destination, readdirSync(destination)[0] ?? "");
-    await runProgram("helm", ["show", "chart", archive]);
+    await runProgram("helm", argv`show chart ${archive}`);
     return readFileSync(archive);
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
 }
 
-function registryArguments({ repository, chart, version, manifestDigest }: ChartAddress): string[] {
+function registryArguments({
+  repository,
+  chart,
+  version,
+  manifestDigest,
+}: ChartAddress): Arguments {
   const url = `${repository}/${chart}`;
   // Like Docker, expect no TLS from a registry on this computer.
   const isLocal = /^(localhost|127(\.\d+){3})$/.test(URL.parse(url)?.hostname ?? "");
-  const reference = manifestDigest ? [`${url}@${manifestDigest}`] : [url, `--version=${version}`];
-  return isLocal ? [...reference, "--plain-http"] : reference;
+  const reference = manifestDigest ? `${url}@${manifestDigest}` : argv`${url} --version=${version}`;
+  return argv`${reference} ${isLocal && argv`--plain-http`}`;
 }
 
 /**
@@ -70,24 +77,24 @@ function registryArguments({ repository, chart, version, manifestDigest }: Chart
  */
 async function repositoryArguments(address: ChartAddress, folder: string, signal?: AbortSignal) {
   const { repository, chart, version } = address;
-  const cache = `--repository-cache=${folder}`;
-  const common = [`--version=${version}`, cache];
+  const cache = argv`--repository-cache=${folder}`;
+  const common = argv`--version=${version} ${cache}`;
   const added = (await listRepositories()).find(
     ({ url }) => url.replace(/\/+$/, "") === repository,
   );
   if (!added)
-    return [chart, `--repo=${repository}`, `--repository-config=${folder}/none.yaml`, ...common];
+    return argv`${chart} --repo=${repository} --repository-config=${folder}/none.yaml ${common}`;
 
-  await runProgram("helm", ["repo", "update", added.name, cache], {
+  await runProgram("helm", argv`repo update ${added.name} ${cache}`, {
     timeout: timeoutSeconds,
     signal,
   });
-  return [`${added.name}/${chart}`, ...common];
+  return argv`${added.name}/${chart} ${common}`;
 }
 
 async function listRepositories(): Promise<{ name: string; url: string }[]> {
   try {
-    return JSON.parse(await runProgram("helm", ["repo", "list", "--output=json"]));
+    return JSON.parse(await runProgram("helm", argv`repo list --output=json`));
   } catch (error) {
     if (error instanceof ProgramError && error.message.includes("no repositories")) return [];
     throw error;
@@ -96,22 +103,21 @@ async function listRepositories(): Promise<{ name: string; url: string }[]> {
 
 /** Whether a chart or any subchart, enabled or not, has files in `crds/`. */
 export async function hasCrdFiles(chart: string): Promise<boolean> {
-  return (await runProgram("helm", ["show", "crds", chart])).trim() !== "";
+  return (await runProgram("helm", argv`show crds ${chart}`)).trim() !== "";
 }
 
 /** Renders a chart with its `crds/`. The result may contain Secrets. */
-export function renderChart(release: HelmTemplate, signal?: AbortSignal): Promise<string> {
+export async function renderChart(release: HelmTemplate, signal?: AbortSignal): Promise<string> {
   const flags = [
-    `--namespace=${release.namespace}`,
-    `--kube-version=${release.kubernetesVersion}`,
-    ...release.apiVersions.map((version) => `--api-versions=${version}`),
-    "--include-crds",
-    ...(release.withHooks ? [] : ["--no-hooks"]),
-    ...(release.options?.skipSchemaValidation ? ["--skip-schema-validation"] : []),
-    "--values=-",
+    argv`--namespace=${release.namespace} --kube-version=${release.kubernetesVersion}`,
+    release.apiVersions.map((version) => argv`--api-versions=${version}`),
+    argv`--include-crds`,
+    !release.withHooks && argv`--no-hooks`,
+    release.options?.skipSchemaValidation && argv`--skip-schema-validation`,
+    argv`--values=-`,
   ];
   const inputs = [JSON.stringify(release.values)];
-  return runProgram("helm", ["template", release.name, release.chart, ...flags], {
+  return runProgram("helm", argv`template ${release.name} ${release.chart} ${flags}`, {
     inputs,
     timeout: timeoutSeconds,
     signal,

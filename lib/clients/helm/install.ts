@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { type Arguments, argv } from "../arguments.ts";
 import { runProgram } from "../process.ts";
 
 /** The parts of `helm install` that can be turned off. */
@@ -45,13 +46,12 @@ export class Helm {
   /** Installs a release and waits until it is ready. Helm refuses if the release exists. */
   async install(release: HelmInstall): Promise<void> {
     const flags = [
-      `--timeout=${release.timeoutSeconds}s`,
-      "--values=-",
-      ...flagsOf(release.options),
-      ...(await clientSideFlags()),
-      ...Object.entries(release.labels).map(([key, value]) => `--labels=${key}=${value}`),
+      argv`--timeout=${release.timeoutSeconds}s --values=-`,
+      flagsOf(release.options),
+      await clientSideFlag(),
+      Object.entries(release.labels).map(([key, value]) => argv`--labels=${key}=${value}`),
     ];
-    await this.#run(release.namespace, ["install", release.name, release.chart, ...flags], {
+    await this.#run(release.namespace, argv`install ${release.name} ${release.chart} ${flags}`, {
       inputs: [JSON.stringify(release.values)],
       // Helm applies its timeout separately to the hooks before and after the install.
       timeout: 3 * release.timeoutSeconds + 60,
@@ -60,25 +60,21 @@ export class Helm {
 
   /** Restores the objects of an earlier revision. It runs no hooks, and does not wait. */
   async rollBack(release: Pick<HelmInstall, "namespace" | "name">, revision: number) {
-    const flags = ["--no-hooks", "--history-max=0", ...(await clientSideFlags())];
-    const args = ["rollback", release.name, String(revision), ...flags];
+    const flags = argv`--no-hooks --history-max=0 ${await clientSideFlag()}`;
+    const args = argv`rollback ${release.name} ${revision} ${flags}`;
     await this.#run(release.namespace, args, { timeout: 300 });
   }
 
-  async #run(namespace: string, args: string[], options: { inputs?: string[]; timeout: number }) {
+  async #run(namespace: string, args: Arguments, options: { inputs?: string[]; timeout: number }) {
     const folder = mkdtempSync(join(tmpdir(), "phoebe-helm-"));
     const kubeconfig = join(folder, "kubeconfig");
     try {
       writeFileSync(kubeconfig, this.#kubeconfig(), { mode: 0o600 });
-      await runProgram(
-        "helm",
-        [...args, `--namespace=${namespace}`, `--kubeconfig=${kubeconfig}`],
-        {
-          ...options,
-          env: this.#environment(),
-          signal: this.#signal,
-        },
-      );
+      await runProgram("helm", argv`${args} --namespace=${namespace} --kubeconfig=${kubeconfig}`, {
+        ...options,
+        env: this.#environment(),
+        signal: this.#signal,
+      });
     } finally {
       rmSync(folder, { recursive: true, force: true });
     }
@@ -121,17 +117,14 @@ export class Helm {
  * Turns off Helm 4's server-side apply. With it, the field manager `helm` would remain an owner of
  * every field after Flux's takeover, so Flux could never remove one. Helm 3 has no such flag.
  */
-async function clientSideFlags(): Promise<string[]> {
-  const version = await runProgram("helm", ["version", "--short"]);
-  return /^v?3\./.test(version.trim()) ? [] : ["--server-side=false"];
+async function clientSideFlag(): Promise<Arguments | undefined> {
+  const version = await runProgram("helm", argv`version --short`);
+  return /^v?3\./.test(version.trim()) ? undefined : argv`--server-side=false`;
 }
 
-function flagsOf(options: InstallOptions = {}): string[] {
-  const flags = {
-    "--wait": !options.skipWait,
-    "--skip-crds": options.skipCrds,
-    "--no-hooks": options.skipHooks,
-    "--skip-schema-validation": options.skipSchemaValidation,
-  };
-  return Object.entries(flags).flatMap(([flag, isSet]) => (isSet ? [flag] : []));
-}
+const flagsOf = (options: InstallOptions = {}) => [
+  !options.skipWait && argv`--wait`,
+  options.skipCrds && argv`--skip-crds`,
+  options.skipHooks && argv`--no-hooks`,
+  options.skipSchemaValidation && argv`--skip-schema-validation`,
+];

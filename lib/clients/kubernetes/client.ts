@@ -5,6 +5,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { hostPort, normalizeAddress } from "../../util/address.ts";
 import { ApiError, ClientError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
+import { argv } from "../arguments.ts";
 import { apiServerPort, type Credentials, kubeconfigFor } from "../credentials.ts";
 import { type HttpRequest, sendRequest } from "../net/http.ts";
 import { inspectTls, tlsOptionsOf } from "../net/sockets.ts";
@@ -89,7 +90,9 @@ export class Kubernetes implements KubernetesClient {
     });
     if (status < 200 || status >= 300)
       throw new ApiError(status, `${url} answers ${status}: ${reasonIn(content)}`);
-    return content.startsWith("{") ? JSON.parse(content) : (content as T);
+    const answer = content.startsWith("{") ? parseJson(content) : content;
+    if (answer === undefined) throw this.#unavailable(`${path} answers with invalid JSON`);
+    return answer as T;
   }
 
   get<T>(path: string, timeoutMs?: number): Promise<T> {
@@ -112,15 +115,11 @@ export class Kubernetes implements KubernetesClient {
 
   async drain(nodeName: string, timeoutSeconds: number): Promise<void> {
     const kubeconfig = kubeconfigFor("cluster", this.#server, await this.#credentials());
-    const args = [
-      "drain",
-      nodeName,
-      "--ignore-daemonsets",
-      "--delete-emptydir-data",
-      `--timeout=${timeoutSeconds}s`,
+    const flags = [
+      argv`--ignore-daemonsets --delete-emptydir-data --timeout=${timeoutSeconds}s`,
       // A deleted pod that never terminates is on a broken kubelet, and ends with the reboot.
-      `--skip-wait-for-delete-timeout=${Math.ceil(timeoutSeconds / 2)}`,
-      "--kubeconfig=/dev/fd/3",
+      argv`--skip-wait-for-delete-timeout=${Math.ceil(timeoutSeconds / 2)}`,
+      argv`--kubeconfig=/dev/fd/3`,
     ];
     const options = {
       timeout: timeoutSeconds + 30,
@@ -128,7 +127,7 @@ export class Kubernetes implements KubernetesClient {
       // Standard input, and /dev/fd/3.
       inputs: ["", kubeconfig],
     };
-    await runProgram("kubectl", args, options).catch((error) => {
+    await runProgram("kubectl", argv`drain ${nodeName} ${flags}`, options).catch((error) => {
       throw error instanceof ProgramError ? drainError(error.message) : error;
     });
   }
@@ -186,13 +185,22 @@ async function send(url: string, request: HttpRequest) {
   }
 }
 
+/** Undefined if the text is invalid. The parser's error would quote it. */
+function parseJson(content: string): { message?: unknown } | undefined {
+  try {
+    return JSON.parse(content);
+  } catch {
+    return undefined;
+  }
+}
+
 function reasonIn(content: string): string {
   // /readyz answers with a list of its checks.
   const [failed, ...more] = [...content.matchAll(/^\[-\](\S+)/gm)].map(([, check]) => check);
   if (failed)
     return more.length > 0 ? `${failed} and ${more.length} more checks fail` : `${failed} fails`;
 
-  const message = content.startsWith("{") ? String(JSON.parse(content).message) : content;
+  const message = String(parseJson(content)?.message ?? content);
   return truncate(message.replace(/\s+/g, " ").trim(), 300);
 }
 

@@ -2,6 +2,7 @@
  * Reads whether a config that Talos accepted has taken effect. No function waits or retries. Error
  * texts come from the node and may quote config values, so redact them before showing them.
  */
+import { type Arguments, argv } from "../arguments.ts";
 import {
   blamesDependency,
   type ControllerFailure,
@@ -17,7 +18,7 @@ export interface TalosReader {
     address: string,
     type: string,
   ): Promise<readonly { metadata: { id: string; version: string | number }; spec: T }[]>;
-  call(address: string, args: string[]): Promise<string>;
+  call(address: string, args: Arguments): Promise<string>;
   services(
     address: string,
   ): Promise<readonly { name: string; state: string; failing?: boolean; lastEvent?: string }[]>;
@@ -109,7 +110,7 @@ export async function readControllerFailures(
   talos: TalosReader,
   address: string,
 ): Promise<ControllerFailure[]> {
-  const log = await talos.call(address, ["logs", "controller-runtime", "--tail=5000"]);
+  const log = await talos.call(address, argv`logs controller-runtime --tail=5000`);
   return findControllerFailures(log);
 }
 
@@ -147,7 +148,7 @@ async function readVolumes(talos: TalosReader, address: string) {
 }
 
 async function readModules(talos: TalosReader, address: string, errors: string) {
-  const table = await talos.call(address, ["read", "/proc/modules"]);
+  const table = await talos.call(address, argv`read /proc/modules`);
   const failures = [...errors.matchAll(/error loading module "([^"]+)": (.+)/g)];
   return {
     loaded: table.match(/^\S+/gm) ?? [],
@@ -178,7 +179,7 @@ export async function readComponentFailures(
   if (!isBooting && (machine?.stage !== "running" || machine.status.ready)) return [];
 
   // Read first, so that a failure is never attributed to a later boot.
-  const bootId = await talos.call(address, ["read", "/proc/sys/kernel/random/boot_id"]);
+  const bootId = await talos.call(address, argv`read /proc/sys/kernel/random/boot_id`);
   const running = await readRunningServices(talos, address);
   const services = role === "controlplane" ? ["etcd", "kubelet"] : ["kubelet"];
   const failures = await Promise.all([
@@ -198,7 +199,7 @@ export async function readComponentFailures(
 type Finding = Omit<ComponentFailure, "instance"> & { readonly podStart?: string };
 
 async function readBootFailure(talos: TalosReader, address: string): Promise<Finding[]> {
-  const error = findBootError(await talos.call(address, ["dmesg"]));
+  const error = findBootError(await talos.call(address, argv`dmesg`));
   return error ? [{ component: "boot", error }] : [];
 }
 
@@ -213,7 +214,7 @@ async function readServiceFailure(
   address: string,
   component: string,
 ): Promise<Finding[]> {
-  const exit = findExit(await readLog(talos, address, [component]));
+  const exit = findExit(await readLog(talos, address, argv`${component}`));
   return exit && isCrashLoop(exit.error, exit.count) ? [{ component, error: exit.error }] : [];
 }
 
@@ -232,17 +233,15 @@ async function readPodFailures(talos: TalosReader, address: string): Promise<Fin
 }
 
 /** A service that never started has no log, and the kubelet removes exited containers. */
-const readLog = (talos: TalosReader, address: string, source: readonly string[]) =>
-  talos.call(address, ["logs", ...source, "--tail=1000"]).catch(() => "");
+const readLog = (talos: TalosReader, address: string, source: Arguments) =>
+  talos.call(address, argv`logs ${source} --tail=1000`).catch(() => "");
 
 /**
  * The arguments that select a container's log. Without the ID, Talos may pick a container of the
  * pod's previous spec. talosctl 1.14 deprecates --kubernetes, but 1.13 has no other flag for it.
  */
-const logOf = ({ pod, name }: { pod: string; name: string }, containerID: string) => [
-  "--kubernetes",
-  `${pod}:${name}:${containerID.replace(/^.*\//, "").slice(0, 12)}`,
-];
+const logOf = ({ pod, name }: { pod: string; name: string }, containerID: string) =>
+  argv`--kubernetes ${pod}:${name}:${containerID.replace(/^.*\//, "").slice(0, 12)}`;
 
 /**
  * Quotes each service and control plane pod that does not work, and a halted boot, whatever they
@@ -259,7 +258,7 @@ export async function readComponentErrors(
     ({ state, failing }) => failing || !["Running", "Finished", "Skipped"].includes(state),
   );
   const errorsOfServices = down.map(async ({ name, state, lastEvent }) => {
-    const logged = findLastError(await readLog(talos, address, [name]));
+    const logged = findLastError(await readLog(talos, address, argv`${name}`));
     const event = `${state}${lastEvent ? `: ${lastEvent}` : ""}`;
     return { component: name, error: logged ? `${logged} (${event})` : event };
   });
@@ -301,7 +300,7 @@ export async function readApiServerState(
     // runtime before concluding that the API server is down.
     if (!(await readRunningServices(talos, address)).includes("cri"))
       return (await readMachineStatus(talos, address))?.stage === "booting" ? "down" : "unknown";
-    const table = await talos.call(address, ["containers", "--kubernetes"]);
+    const table = await talos.call(address, argv`containers --kubernetes`);
     if (!/^NODE\s.*\sSTATUS/m.test(table)) return "unknown";
 
     const rows = table.match(/kube-system\/kube-apiserver-\S+:kube-apiserver\b.*/g) ?? [];

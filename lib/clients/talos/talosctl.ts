@@ -4,6 +4,7 @@ import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { hostPort } from "../../util/address.ts";
 import { ClientError, failedAs, UserError } from "../../util/errors.ts";
+import { type Arguments, argv } from "../arguments.ts";
 import { type Credentials, readKubeconfig } from "../credentials.ts";
 import { apiServerUrl } from "../kubernetes/client.ts";
 import { describeProxy, proxyFor } from "../net/proxy.ts";
@@ -78,24 +79,24 @@ export class Talosctl implements TalosClient {
   }
 
   /** Runs talosctl against configured nodes, and returns its standard output. */
-  call(addresses: string | readonly string[], args: readonly string[], options: CallOptions = {}) {
+  async call(addresses: string | readonly string[], args: Arguments, options: CallOptions = {}) {
     const nodes = [addresses].flat();
-    const target = ["--nodes", nodes.join(","), "--endpoints", options.through ?? nodes[0] ?? ""];
+    const target = argv`--nodes ${nodes.join(",")} --endpoints ${options.through ?? nodes[0] ?? ""}`;
     const talosconfig = {
       context: "phoebe",
       contexts: { phoebe: { endpoints: [], ...this.#credentials } },
     };
-    return this.#run([...args, ...target, "--talosconfig", "/dev/fd/3"], options, [
+    return this.#run(argv`${args} ${target} --talosconfig /dev/fd/3`, options, [
       JSON.stringify(talosconfig),
     ]);
   }
 
   /** Runs talosctl against a machine in maintenance mode. */
-  maintenance(address: string, args: readonly string[], options: CallOptions = {}) {
-    return this.#run([...args, "--nodes", address, "--insecure"], options, []);
+  async maintenance(address: string, args: Arguments, options: CallOptions = {}) {
+    return this.#run(argv`${args} --nodes ${address} --insecure`, options, []);
   }
 
-  async #run(args: string[], { input = "", timeout = 20, onLine }: CallOptions, files: string[]) {
+  async #run(args: Arguments, { input = "", timeout = 20, onLine }: CallOptions, files: string[]) {
     try {
       return await runProgram("talosctl", args, {
         timeout,
@@ -110,12 +111,12 @@ export class Talosctl implements TalosClient {
 
   /** Lists the Talos resources of a type on configured nodes. */
   async get<T>(addresses: string | readonly string[], type: string, options?: CallOptions) {
-    return readResources<T>(await this.call(addresses, ["get", type, "-o", "json"], options));
+    return readResources<T>(await this.call(addresses, argv`get ${type} -o json`, options));
   }
 
   /** Reads Talos resources from a machine in maintenance mode. */
-  async getInMaintenance<T>(address: string, ...typeAndId: string[]) {
-    return readResources<T>(await this.maintenance(address, ["get", ...typeAndId, "-o", "json"]));
+  async getInMaintenance<T>(address: string, type: string, id?: string) {
+    return readResources<T>(await this.maintenance(address, argv`get ${type} ${id} -o json`));
   }
 
   #getIn<T>(state: "configured" | "maintenance", address: string, type: string) {
@@ -125,7 +126,7 @@ export class Talosctl implements TalosClient {
 
   /** An administrator's credentials for Kubernetes, issued by a control plane node. */
   async kubernetesCredentials(address: string): Promise<Credentials> {
-    return readKubeconfig(await this.call(address, ["kubeconfig", "--merge=false", "-"]));
+    return readKubeconfig(await this.call(address, argv`kubeconfig --merge=false -`));
   }
 
   async probe(address: string): Promise<Probe> {
@@ -152,7 +153,7 @@ export class Talosctl implements TalosClient {
     const [configs, extensions, versions] = await Promise.all([
       this.get<string>(addresses, "machineconfig"),
       this.get<ExtensionSpec>(addresses, "extensions"),
-      this.call(addresses, ["version"]).then(readVersions),
+      this.call(addresses, argv`version`).then(readVersions),
     ]);
     return perNode(addresses, (forNode) => ({
       ...configsIn(forNode(configs)),
@@ -174,7 +175,7 @@ export class Talosctl implements TalosClient {
   }
 
   async bootId(address: string) {
-    const bootId = await this.call(address, ["read", "/proc/sys/kernel/random/boot_id"]);
+    const bootId = await this.call(address, argv`read /proc/sys/kernel/random/boot_id`);
     return required(bootId.trim(), "boot ID");
   }
 
@@ -188,7 +189,7 @@ export class Talosctl implements TalosClient {
   }
 
   async services(address: string) {
-    const services = readServices(await this.call(address, ["service"]));
+    const services = readServices(await this.call(address, argv`service`));
     required(services[0], "services");
     return services;
   }
@@ -205,7 +206,7 @@ export class Talosctl implements TalosClient {
     const [metadata] = await this.get<{ platform?: string }>(address, "platformmetadata");
     if (metadata?.spec.platform) return metadata.spec.platform;
     // The resource is missing until the platform's metadata service has answered.
-    const commandLine = await this.call(address, ["read", "/proc/cmdline"]);
+    const commandLine = await this.call(address, argv`read /proc/cmdline`);
     return required(/\btalos\.platform=(\S+)/.exec(commandLine)?.[1], "platform");
   }
 
@@ -260,11 +261,14 @@ export class Talosctl implements TalosClient {
   }
 
   async listFiles(address: string, path: string) {
-    return this.call(address, ["list", "--long", path]).then(readLongListing, ifMissing(undefined));
+    return this.call(address, argv`list --long ${path}`).then(
+      readLongListing,
+      ifMissing(undefined),
+    );
   }
 
   async diskUsage(address: string, path: string) {
-    return readUsage(await this.call(address, ["usage", "--all", path], { timeout: 10 }));
+    return readUsage(await this.call(address, argv`usage --all ${path}`, { timeout: 10 }));
   }
 
   async staticPods(address: string) {
@@ -279,7 +283,7 @@ export class Talosctl implements TalosClient {
   }
 
   async hasKubeletCertificate(address: string) {
-    const output = await this.call(address, ["list", "/var/lib/kubelet/pki"]).catch(ifMissing(""));
+    const output = await this.call(address, argv`list /var/lib/kubelet/pki`).catch(ifMissing(""));
     return readListing(output).includes("kubelet-client-current.pem");
   }
 
@@ -291,30 +295,30 @@ export class Talosctl implements TalosClient {
   }
 
   async hasEtcdData(address: string) {
-    const names = readListing(await this.call(address, ["list", "/var/lib/etcd"]));
+    const names = readListing(await this.call(address, argv`list /var/lib/etcd`));
     required(names.includes("."), "etcd directory");
     return names.some((name) => name !== ".");
   }
 
   async etcdMembers(address: string) {
-    const members = readEtcdMembers(await this.call(address, ["etcd", "members"]));
+    const members = readEtcdMembers(await this.call(address, argv`etcd members`));
     required(members[0], "etcd members");
     return members;
   }
 
   async etcdStatuses(addresses: readonly string[], through: string) {
-    const rows = readEtcdStatuses(await this.call(addresses, ["etcd", "status"], { through }));
+    const rows = readEtcdStatuses(await this.call(addresses, argv`etcd status`, { through }));
     return perNode(addresses, (forNode) => required(forNode(rows)[0], "etcd status").status);
   }
 
   async snapshotEtcd(address: string, file: string) {
-    await this.call(address, ["etcd", "snapshot", file], { timeout: hourInSeconds / 2 });
+    await this.call(address, argv`etcd snapshot ${file}`, { timeout: hourInSeconds / 2 });
   }
 
   async copyEtcdDatabase(address: string, file: string) {
     const folder = mkdtempSync(`${file}.`);
     try {
-      await this.call(address, ["copy", "/var/lib/etcd/member/snap/db", folder], {
+      await this.call(address, argv`copy /var/lib/etcd/member/snap/db ${folder}`, {
         timeout: hourInSeconds,
       });
       renameSync(`${folder}/db`, file);
@@ -385,25 +389,27 @@ export class Talosctl implements TalosClient {
    * contains secrets.
    */
   async applyConfig(address: string, config: string, options: ApplyOptions) {
-    const args = ["apply-config", "--file", "/dev/stdin"];
+    const args = argv`apply-config --file /dev/stdin`;
     const call = { input: config, timeout: options.mode === "try" ? 15 : 60 };
     if (options.mode === "maintenance") {
       await this.maintenance(address, args, call);
       return;
     }
-    if (options.mode === "try") args.push(`--timeout=${options.timeoutSeconds}s`);
-    else if (options.dryRun) args.push("--dry-run");
-    await this.call(address, [...args, `--mode=${options.mode}`], call);
+    const flag =
+      options.mode === "try"
+        ? argv`--timeout=${options.timeoutSeconds}s`
+        : options.dryRun && argv`--dry-run`;
+    await this.call(address, argv`${args} ${flag} --mode=${options.mode}`, call);
   }
 
   async pullImage(address: string, { reference, namespace }: Image) {
-    await this.call(address, ["image", "pull", "--namespace", namespace, reference], {
+    await this.call(address, argv`image pull --namespace ${namespace} ${reference}`, {
       timeout: hourInSeconds,
     });
   }
 
   async install(address: string, image: string) {
-    const args = ["upgrade", "--image", image, "--drain=false", "--wait=false", "--no-reboot"];
+    const args = argv`upgrade --image ${image} --drain=false --wait=false --no-reboot`;
     try {
       await this.call(address, args, { timeout: hourInSeconds });
       return true;
@@ -414,30 +420,29 @@ export class Talosctl implements TalosClient {
   }
 
   async upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }) {
-    const args = ["upgrade", "--image", image, "--drain=false", "--wait=false"];
-    if (!how.kexec) args.push("--reboot-mode=powercycle");
-    if (how.force) args.push("--force");
+    const flags = [!how.kexec && argv`--reboot-mode=powercycle`, how.force && argv`--force`];
+    const args = argv`upgrade --image ${image} --drain=false --wait=false ${flags}`;
     await this.call(address, args, { timeout: hourInSeconds });
   }
 
   async reboot(address: string, { kexec } = { kexec: true }) {
-    await this.call(address, ["reboot", "--wait=false", ...(kexec ? [] : ["--mode=powercycle"])]);
+    await this.call(address, argv`reboot --wait=false ${!kexec && argv`--mode=powercycle`}`);
   }
 
   async reset(address: string, { partitions, graceful }: ResetOptions) {
     // Without any label, talosctl would wipe the whole disk.
     required(partitions[0], "partitions");
-    const labels = partitions.map(({ label }) => `--system-labels-to-wipe=${label}`);
-    const args = ["reset", `--graceful=${graceful}`, "--reboot", "--wait=false", ...labels];
+    const labels = partitions.map(({ label }) => argv`--system-labels-to-wipe=${label}`);
+    const args = argv`reset --graceful=${String(graceful)} --reboot --wait=false ${labels}`;
     await this.call(address, args);
   }
 
   async bootstrap(address: string, snapshot?: SnapshotFile) {
-    const args = snapshot
-      ? [`--recover-from=${snapshot.path}`, `--recover-skip-hash-check=${!snapshot.hasChecksum}`]
-      : [];
+    const args =
+      snapshot &&
+      argv`--recover-from=${snapshot.path} --recover-skip-hash-check=${String(!snapshot.hasChecksum)}`;
     const options = { timeout: snapshot && hourInSeconds };
-    await this.call(address, ["bootstrap", ...args], options).catch((error: Error) => {
+    await this.call(address, argv`bootstrap ${args}`, options).catch((error: Error) => {
       // "rejected" tells the caller that etcd was not started, so that a retry is safe.
       throw /connection refused/.test(error.message)
         ? new ClientError("rejected", error.message)
@@ -446,38 +451,45 @@ export class Talosctl implements TalosClient {
   }
 
   async disarmEtcdAlarms(address: string) {
-    await this.call(address, ["etcd", "alarm", "disarm"]);
+    await this.call(address, argv`etcd alarm disarm`);
   }
 
   async removeEtcdMember(address: string, memberId: string) {
-    await this.call(address, ["etcd", "remove-member", memberId]);
+    await this.call(address, argv`etcd remove-member ${memberId}`);
   }
 
   async upgradeKubernetes(
     address: string,
     { from, to, repositories, onProgress }: KubernetesUpgrade,
   ) {
-    const args = [
-      "upgrade-k8s",
-      `--from=${from}`,
-      `--to=${to}`,
+    const flags = [
+      argv`--from=${from} --to=${to}`,
       // Use the node's own API server: the cluster's endpoint may depend on workloads.
-      `--endpoint=${apiServerUrl(address)}`,
-      "--upgrade-kubelet=false",
-      "--with-docs=false",
-      "--with-examples=false",
+      argv`--endpoint=${apiServerUrl(address)}`,
+      argv`--upgrade-kubelet=false --with-docs=false --with-examples=false`,
       // By default, talosctl deletes the objects of manifests that have left the machine config.
-      "--manifests-no-prune",
-      ...Object.entries(repositories).map(
-        ([component, repository]) => `--${component.replace("kube-", "")}-image=${repository}`,
-      ),
+      argv`--manifests-no-prune`,
+      Object.entries(repositories).map(([component, image]) => imageFlag(component, image)),
     ];
+    const args = argv`upgrade-k8s ${flags}`;
     // Between its progress lines, talosctl prints manifests, which may hold Secrets.
     const onLine = (line: string) => {
       if (/^( ?[<>] |[a-z])/.test(line) && !/secret|token/i.test(line)) onProgress(line.trim());
     };
     await this.call(address, args, { timeout: 4 * hourInSeconds, onLine });
   }
+}
+
+function imageFlag(component: string, repository: string): Arguments {
+  const flag = {
+    "kube-apiserver": argv`--apiserver-image=${repository}`,
+    "kube-controller-manager": argv`--controller-manager-image=${repository}`,
+    "kube-scheduler": argv`--scheduler-image=${repository}`,
+    "kube-proxy": argv`--proxy-image=${repository}`,
+    kubelet: argv`--kubelet-image=${repository}`,
+  }[component];
+  if (!flag) throw new Error(`talosctl has no flag for the image of ${component}`);
+  return flag;
 }
 
 /**

@@ -1,5 +1,6 @@
 /** The talosctl commands that generate and validate configs. None of them contacts a node. */
 
+import { type Arguments, argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
 import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
 import type { Role } from "../../machine-config/parse.ts";
@@ -23,21 +24,20 @@ export async function generateConfig(
   patches: readonly string[],
 ): Promise<string> {
   // --config-patch applies to both roles, so it cannot delete what only one of them has.
-  const patchFlag = `--config-patch-${role === "controlplane" ? "control-plane" : "worker"}`;
+  const patchFlag = (file: string) =>
+    role === "controlplane"
+      ? argv`--config-patch-control-plane=@${file}`
+      : argv`--config-patch-worker=@${file}`;
   const flags = [
-    "--with-secrets=/dev/stdin",
-    `--talos-version=${talosContract}`,
-    `--kubernetes-version=${kubernetesVersion.slice(1)}`,
-    `--output-types=${role}`,
-    "--output=-",
-    "--with-docs=false",
-    "--with-examples=false",
+    argv`--with-secrets=/dev/stdin --talos-version=${talosContract}`,
+    argv`--kubernetes-version=${kubernetesVersion.slice(1)} --output-types=${role} --output=-`,
+    argv`--with-docs=false --with-examples=false`,
     // An argument is limited to 128 KiB, and is visible to other users.
-    ...patches.map((_, index) => `${patchFlag}=@/dev/fd/${index + 3}`),
+    patches.map((_, index) => patchFlag(`/dev/fd/${index + 3}`)),
   ];
   const inputs = [JSON.stringify(secrets), ...patches];
   try {
-    return await runProgram("talosctl", ["gen", "config", clusterName, endpoint, ...flags], {
+    return await runProgram("talosctl", argv`gen config ${clusterName} ${endpoint} ${flags}`, {
       inputs,
     });
   } catch (error) {
@@ -64,7 +64,7 @@ const withoutUnknownValues = (message: string) =>
 export async function validateConfig(config: string, platform: string): Promise<void> {
   const mode = platform === "metal" ? "metal" : "cloud";
   try {
-    await runProgram("talosctl", ["validate", "--config=/dev/stdin", `--mode=${mode}`], {
+    await runProgram("talosctl", argv`validate --config=/dev/stdin --mode=${mode}`, {
       inputs: [config],
     });
   } catch (error) {
@@ -95,8 +95,8 @@ function withAdvice(message: string): string {
   return advice ? `${message}. ${advice}` : message;
 }
 
-async function runGenSecrets(flag: string, inputs: string[] = []): Promise<unknown> {
-  const text = await runProgram("talosctl", ["gen", "secrets", flag, "--output-file=-"], {
+async function runGenSecrets(flag: Arguments, inputs: string[] = []): Promise<unknown> {
+  const text = await runProgram("talosctl", argv`gen secrets ${flag} --output-file=-`, {
     inputs,
   });
   return parseYaml("talosctl gen secrets", text, { secret: true });
@@ -104,10 +104,10 @@ async function runGenSecrets(flag: string, inputs: string[] = []): Promise<unkno
 
 /** Generates a new secrets bundle for a Talos minor version, such as `v1.14`. */
 export async function generateSecrets(talosContract: string): Promise<Bundle> {
-  const secrets = await runGenSecrets(`--talos-version=${talosContract}`);
+  const secrets = await runGenSecrets(argv`--talos-version=${talosContract}`);
   return parseWith(bundleSchema, secrets, "talosctl gen secrets", { secret: true });
 }
 
 /** Returns a config's secrets in the shape of a bundle, unchecked: a worker's are incomplete. */
 export const extractSecrets = (config: string) =>
-  runGenSecrets("--from-controlplane-config=/dev/stdin", [config]);
+  runGenSecrets(argv`--from-controlplane-config=/dev/stdin`, [config]);

@@ -1,7 +1,9 @@
 /** Reads, validates and resolves the secrets bundle that `phoebe:secrets` names. */
+
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { z } from "zod";
+import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
 import { ConfigError, type Problem, parseWith } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
@@ -321,10 +323,12 @@ async function resolveReferences(
 /** Runs SOPS on a file, and returns each encrypted value with its plaintext. */
 async function decryptFile(root: string, file: string): Promise<[string, string][]> {
   const path = resolve(root, file);
-  const decrypted = await runProgram("sops", ["--decrypt", path]).catch(({ message }: Error) => {
-    const [, reason = message] = /: FAILED *- \|(.*) Recovery failed/.exec(message) ?? [];
-    throw new UserError(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`);
-  });
+  const decrypted = await runProgram("sops", argv`--decrypt ${path}`).catch(
+    ({ message }: Error) => {
+      const [, reason = message] = /: FAILED *- \|(.*) Recovery failed/.exec(message) ?? [];
+      throw new UserError(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`);
+    },
+  );
   return pairValues(
     parseDocuments(file, withoutSopsMetadata(readExternalFile(path).toString()), { secret: true }),
     parseDocuments(file, decrypted, { secret: true }),

@@ -120,7 +120,7 @@ export function nodeStateOf(node: KubernetesNode | undefined): NodeState {
   const record: NodeRecord = {
     configHashes: read("configHashes")?.split(",") ?? [],
     imageId: read("image"),
-    generation: Number(read("generation")) || 1,
+    generation: /^[1-9]\d{0,8}$/.test(read("generation") ?? "") ? Number(read("generation")) : 1,
     cordonTime: read("cordoned"),
     hasRebooted: change?.inventory
       ? change.inventory.bootId !== node?.status.nodeInfo.bootID
@@ -137,10 +137,29 @@ function parseChange(text: string | undefined): PendingChange | undefined {
   // An annotation that was damaged by hand still means that the node is unverified.
   const unknown: PendingChange = { kind: "config", operatorId: "", effects: [] };
   try {
-    return { ...unknown, ...JSON.parse(text) };
+    const change = { ...unknown, ...JSON.parse(text) };
+    return isWellFormed(change) ? change : unknown;
   } catch {
     return unknown;
   }
+}
+
+/** A kubelet can write the annotations of its own Node, so they are input like any other. */
+function isWellFormed({
+  kind,
+  operatorId,
+  runId = "",
+  effects,
+  inventory,
+}: PendingChange): boolean {
+  const areTexts = (list: unknown) =>
+    Array.isArray(list) && list.every((item) => typeof item === "string");
+  const lists = [[operatorId, runId], effects];
+  if (inventory !== undefined) {
+    const { bootId, disks, resources, osSettings } = inventory;
+    lists.push([bootId, ...Object.values(disks)], resources, osSettings);
+  }
+  return ["upgrade", "config"].includes(kind) && lists.every(areTexts);
 }
 
 const changeIn = (node: NodeState) => ("change" in node ? node.change : undefined);

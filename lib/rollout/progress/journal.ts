@@ -7,7 +7,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { redact, redactValues } from "../../util/redact.ts";
+import { filterText, redactValues } from "../../util/redact.ts";
 import type { ClusterSettings } from "../model/declared.ts";
 import { applyEvent, type RunProgress, type TimedEvent } from "./state.ts";
 
@@ -120,7 +120,7 @@ function sharedPath(root: string, { name, controlPlane }: ClusterSettings): stri
 }
 
 function appendLog(root: string, logFile: string | undefined, text: string): void {
-  const lines = redact(text).replace(/^/gm, `${new Date().toISOString()} `);
+  const lines = filterText(text).replace(/^/gm, `${new Date().toISOString()} `);
   if (logFile) ignoreErrors(() => appendFileSync(join(root, logFile), `${lines}\n`));
 }
 

@@ -3,6 +3,7 @@
 import { basename } from "node:path";
 import pMap from "p-map";
 import { stringify } from "yaml";
+import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
 import { extractSecrets } from "../../config/machines/generate.ts";
 import { shortName } from "../../config/machines/patch-checks.ts";
@@ -103,7 +104,7 @@ function unwrapResources(found: FoundConfig): FoundConfig[] {
  */
 async function normalize(found: FoundConfig): Promise<FoundConfig> {
   const emptyPatch = `${pathOf("machineSection", "legacy")}: {}`;
-  const args = ["machineconfig", "patch", "/dev/stdin", "--patch", emptyPatch];
+  const args = argv`machineconfig patch /dev/stdin --patch ${emptyPatch}`;
   try {
     return { ...found, text: await runProgram("talosctl", args, { inputs: [found.text] }) };
   } catch (error) {

@@ -5,7 +5,6 @@
  */
 import { beforeAll, describe, expect, test } from "vitest";
 import { stringify } from "yaml";
-import { runProgram } from "../../../lib/clients/process.ts";
 import { parseCluster } from "../../../lib/config/cluster.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { type Bundle, bundleValues } from "../../../lib/config/secrets/bundle.ts";
@@ -23,6 +22,7 @@ import {
   findRemovalWarnings,
 } from "../../../lib/rollout/plan/removals.ts";
 import { showChanges } from "../../../lib/rollout/plan/show-changes.ts";
+import { runTool } from "../../programs.ts";
 import { defaultSettings } from "../../project.ts";
 import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";
 
@@ -73,7 +73,7 @@ describe.each(["v1.13", "v1.14"])(
         .replace("machine:\n", "machine:\n    env: { B: b }\n");
       const live = livePartOf(active, edited + environment + firewall, `${talosContract}.1`);
       expect(parseConfig(live)).toEqual(parseConfig(active + firewall));
-      await runProgram("talosctl", ["validate", "--mode=metal", "--config=/dev/stdin"], {
+      await runTool("talosctl", ["validate", "--mode=metal", "--config=/dev/stdin"], {
         inputs: [live],
       });
     });

@@ -2,7 +2,6 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseAst } from "rolldown/parseAst";
 import { describe, expect, test } from "vitest";
-import { runProgram } from "../../../lib/clients/process.ts";
 import { factAbout, isKnownKind, pathsOf } from "../../../lib/machine-config/lookup.ts";
 import { documentsIn } from "../../../lib/machine-config/parse.ts";
 import { readAll, readSetting } from "../../../lib/machine-config/read.ts";
@@ -11,6 +10,7 @@ import { kubeletRows } from "../../../lib/machine-config/settings/kubelet.ts";
 import { machineRows } from "../../../lib/machine-config/settings/machine.ts";
 import { networkRows } from "../../../lib/machine-config/settings/network.ts";
 import { type SettingName, settings } from "../../../lib/machine-config/settings.ts";
+import { runTool } from "../../programs.ts";
 import { project } from "../../project.ts";
 
 const root = join(import.meta.dirname, "../../..");
@@ -103,7 +103,7 @@ describe("Talos paths outside the table", () => {
 test("the table has every document kind of the pinned Talos", async () => {
   // talosctl writes a page for each kind, and one with the title Config for v1alpha1.
   const folder = project();
-  await runProgram("talosctl", ["docs", "--config", folder]);
+  await runTool("talosctl", ["docs", "--config", folder]);
   const kinds = globSync("*/*.md", { cwd: folder })
     .filter((file) => !/^v1alpha1\/|_index\.md$/.test(file))
     .map((file) => /^title: (.*)$/m.exec(readFileSync(join(folder, file), "utf8"))?.[1] ?? file);

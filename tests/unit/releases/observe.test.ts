@@ -6,6 +6,7 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { gzipSync } from "node:zlib";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
 import { chartFolder } from "../../../lib/config/apps/charts.ts";
@@ -18,6 +19,7 @@ import {
   byFlux,
   byInstallStep,
   byProvider,
+  chart,
   declaredRelease,
   fakeClients,
   httpError,
@@ -158,6 +160,33 @@ describe("Cilium's pod network", () => {
   });
 });
 
+describe("a Secret that only looks like a Helm record", () => {
+  const encode = (content: string) => btoa(gzipSync(content).toString("base64"));
+
+  test.each([
+    ["is not gzipped", () => btoa(btoa("canary"))],
+    ["is not JSON", () => encode("canary")],
+    ["has no chart", () => encode('{"namespace":"system"}')],
+    [
+      "inflates without bounds",
+      () => encode(JSON.stringify({ namespace: "system", chart }).padEnd(2 ** 26 + 1)),
+    ],
+  ])("is named, and not quoted, if it %s", async (_, release) => {
+    const forged = [{ ...revision(1, "deployed"), data: { release: release() } }];
+    const named = "The Secret system/app.v1 is labelled as a Helm release";
+    const { releases, warnings } = await observe(forged);
+    expect([releases.size, warnings]).toEqual([0, [expect.stringContaining(named)]]);
+    expect(warnings.join()).not.toContain("canary");
+    const update = prepareManagedRelease(fakeClients(forged), declaredRelease(), "update");
+    await expect(update).rejects.toThrow(named);
+  });
+
+  test("may lack a status", async () => {
+    const { warnings } = await observe([revision(1, undefined as never)], bootstrap);
+    expect(warnings.join()).toContain("has the status unknown");
+  });
+});
+
 describe("removal is suggested", () => {
   const item = (metadata: object, plural = "secrets") => ({
     plural,
@@ -169,6 +198,13 @@ describe("removal is suggested", () => {
   const installedByPhoebe = {
     inventory: async () => [item({}), item(revision(1, "deployed", byInstallStep).metadata)],
   };
+
+  test("with a name that a shell would interpret in quotes", async () => {
+    const api = { inventory: async () => [item({ name: "--all;'$(id)" }, "roles")] };
+    expect((await listAppRemovalCommands(api, emptyStack)).appRemovals).toEqual([
+      `kubectl delete -n system roles -- '--all;'\\''$(id)'`,
+    ]);
+  });
 
   test("for undeclared apps that phoebe installed", async () => {
     expect(await listAppRemovalCommands(installedByPhoebe, emptyStack)).toEqual({

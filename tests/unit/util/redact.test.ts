@@ -5,8 +5,10 @@ import { signIn } from "../../../lib/config/secrets/onepassword.ts";
 import { ConfigError } from "../../../lib/util/config-error.ts";
 import { packageScript } from "../../../lib/util/paths.ts";
 import {
+  escapeControls,
   redact,
   redactValues,
+  registerCredentials,
   registerPublicValues,
   registerSecrets,
   resetFilter,
@@ -113,6 +115,47 @@ test("a value that the repository shows is no secret, unless it already was one"
   expect(redact("home-ops at hidden.example")).toBe("home-ops at (redacted)");
 });
 
+test.each(["\x1b]52;c;YQ==\x07", "\x1b[1A", "\x1b[8m", "\x1b[30m", "\x9b2K", "a\rb", "\b"])(
+  "the terminal escape %j is made visible",
+  (text) => expect(escapeControls(text)).not.toMatch(/\p{Cc}/u),
+);
+
+test("colors, tabs and line breaks are kept", () => {
+  const text = "\x1b[31ma\x1b[39m\tb\r\n→\n";
+  expect(escapeControls(text)).toBe(text);
+});
+
+describe("the environment", () => {
+  const value = "canary-1234";
+
+  test.each([
+    { PULUMI_ACCESS_TOKEN: value },
+    { PULUMI_CONFIG_PASSPHRASE: value },
+    { AWS_SECRET_ACCESS_KEY: value },
+    { SOPS_AGE_KEY: value },
+    { PULUMI_BACKEND_URL: `postgres://ci:${value}@db/state` },
+  ])("has a credential in %j", (env) => {
+    registerCredentials(env);
+    expect(redact(`a ${value} z`)).toBe("a (redacted) z");
+  });
+
+  test.each([
+    { SOPS_AGE_KEY_FILE: value },
+    { USE_TOKEN: "true" },
+    { GOOGLE_CREDENTIALS: process.execPath },
+  ])("has none in %j", (env) => {
+    registerCredentials(env);
+    const text = `it is "${Object.values(env)}"`;
+    expect(redact(text)).toBe(text);
+  });
+
+  test("does not hide the cluster's name, which the context would reveal as the passphrase", () => {
+    registerCredentials({ PULUMI_CONFIG_PASSPHRASE: value });
+    registerPublicValues([value]);
+    expect(redact(value)).toBe(value);
+  });
+});
+
 describe("a process that filters its output", () => {
   const run = (code: string) => {
     const setup = `
@@ -121,12 +164,23 @@ describe("a process that filters its output", () => {
       filterOutput();
       const secret = process.env.SECRET;
       registerSecrets([secret, "true", "valid"]);`;
-    const env = { SECRET: "hunter2" };
+    const env = { SECRET: "hunter2", SOPS_AGE_KEY: "AGE-SECRET-KEY-1CANARY" };
     return execa(process.execPath, ["--input-type=module", "--eval", setup + code], {
       env,
       reject: false,
     });
   };
+
+  test("hides the credentials in its environment", async () => {
+    expect((await run("console.log(process.env.SOPS_AGE_KEY)")).stdout).toBe("(redacted)");
+  });
+
+  test("prints no terminal escapes, also in JSON", async () => {
+    const { stdout, stderr } = await run(`
+      console.error("a\\x1b[2J\\rb");
+      printJson("\\x9b2J");`);
+    expect([stderr, stdout]).toEqual(["a\\u001b[2J\\u000db", '"\\u009b2J"']);
+  });
 
   test("hides a secret on both streams, and in the trace of a crash", async () => {
     const { stdout, stderr, exitCode } = await run(`

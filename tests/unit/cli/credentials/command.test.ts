@@ -1,8 +1,8 @@
 /** `phoebe kubeconfig` and `phoebe talosconfig`, without Pulumi or a cluster. */
 import { X509Certificate } from "node:crypto";
 import { existsSync, lstatSync, readFileSync, statSync, symlinkSync } from "node:fs";
-import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { delimiter, join } from "node:path";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { parse, stringify } from "yaml";
 import { type ClientConfigKind, writeClientConfig } from "../../../../cli/credentials/file.ts";
 import {
@@ -135,4 +135,34 @@ test("renewing a kubeconfig keeps the namespace that the user selected", () => {
   const file = join(project({ config: stringify(existing) }), "config");
   writeClientConfig("kubeconfig", file, text, { merge: true });
   expect(parse(read(file))).toEqual(existing);
+});
+
+describe("with two files in KUBECONFIG", () => {
+  const configFor = (name: string, ca: string) =>
+    kubeconfigFor(name, "https://a", { ca: btoa(`<${ca}>`), crt: "crt", key: "key" });
+
+  /** Returns a function that merges the cluster `home` into the first file, which is missing. */
+  function mergeBefore(second: string, options = {}) {
+    const root = project({ second });
+    const files = ["first", "missing", "second"].map((name) => join(root, name));
+    vi.stubEnv("KUBECONFIG", files.join(delimiter));
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const text = configFor("home", "ours");
+    return () =>
+      writeClientConfig("kubeconfig", join(root, "first"), text, { merge: true, ...options });
+  }
+
+  test("a context of the second is redirected only with --force", () => {
+    const second = configFor("home", "theirs").replaceAll("admin@home", "work");
+    expect(mergeBefore(second)).toThrow(/second\) has credentials from another CA.*: home/);
+    expect(mergeBefore(second, { force: true })).not.toThrow();
+  });
+
+  test.each([
+    ["another name", configFor("work", "theirs")],
+    ["the same cluster", configFor("home", "ours")],
+    ["nothing", ""],
+  ])("the second may have %s", (_, second) => {
+    expect(mergeBefore(second)).not.toThrow();
+  });
 });

@@ -34,6 +34,8 @@ test("an error quotes the API server, and only a 404 means that an object is abs
       403,
       JSON.stringify({ kind: "Status", message: 'nodes is forbidden: User "x" cannot list it' }),
     ],
+    "/garbled": [200, "{canary"],
+    "/refused": [500, "{not JSON"],
     "/cold": [429, "storage is (re)initializing"],
     "/readyz": [500, "[+]ping ok\n[-]etcd failed: reason withheld\nreadyz check failed\n"],
   };
@@ -58,6 +60,10 @@ test("an error quotes the API server, and only a 404 means that an object is abs
   await expect(kubernetes.get("/readyz")).rejects.toThrow("/readyz answers 500: etcd fails");
   expect(await kubernetes.find("/api/v1/nowhere")).toBeUndefined();
   expect(await kubernetes.get("/cold"), "a 429 is retried").toBe("warm");
+  await expect(kubernetes.get("/garbled")).rejects.toThrow(
+    /: \/garbled answers with invalid JSON$/,
+  );
+  await expect(kubernetes.get("/refused")).rejects.toMatchObject({ status: 500 });
 });
 
 test("listing all objects skips a resource type that fails, unless strict is set", async () => {

@@ -2,6 +2,7 @@
 
 import { describe, expect, test, vi } from "vitest";
 import { inspectMachine } from "../../../../cli/init/inspect.ts";
+import { argv } from "../../../../lib/clients/arguments.ts";
 import { requiresClientCertificate } from "../../../../lib/clients/net/sockets.ts";
 import { plainSchematic } from "../../../../lib/clients/talos/api.ts";
 import { findUndeclaredControlPlane } from "../../../../lib/rollout/actions/bootstrap.ts";
@@ -384,7 +385,7 @@ describe("failures", () => {
 
   test("an unreachable node fails, although talosctl prints its own version", async () => {
     replay(recorded("unreachable"));
-    await expect(talos.call("10.5.0.99", ["version"])).rejects.toMatchObject({
+    await expect(talos.call("10.5.0.99", argv`version`)).rejects.toMatchObject({
       kind: "unavailable",
       message: "error getting version from node 10.5.0.99: no route to host",
     });

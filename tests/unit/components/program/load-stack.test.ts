@@ -11,7 +11,7 @@ import { cliProject } from "../../cli/phoebe.ts";
  *
  * @param secureKeys - The settings that Pulumi has decrypted.
  */
-async function failToLoad(secureKeys: string[] = []) {
+async function failToLoad(secureKeys: string[] = [], variables = {}) {
   const { root } = cliProject({}, { helm: "", kubectl: "" });
   const settings = { ...defaultSettings, apps: [], secrets: { command: ["no-such-vault"] } };
   const config = Object.entries(settings).map(([key, value]) => [
@@ -23,6 +23,7 @@ async function failToLoad(secureKeys: string[] = []) {
     PULUMI_CONFIG: JSON.stringify(Object.fromEntries(config)),
     PULUMI_CONFIG_SECRET_KEYS: JSON.stringify(secureKeys),
     PULUMI_NODEJS_STACK: "home",
+    ...variables,
   };
   const script = packageScript("components/program/load-stack.ts");
   const program = `import("${script}").then(({ loadStack }) => loadStack())`;
@@ -43,5 +44,10 @@ test("a pulumi up that fails while loading the stack leaves a log with the reaso
 
 test("the error and the log hide the settings that Pulumi has decrypted", async () => {
   const { stderr, log } = await failToLoad(["phoebe:secrets"]);
+  for (const output of [stderr, log]) expect(output).toContain('secrets.command: "(redacted)"');
+});
+
+test("the error and the log hide the credentials in the environment", async () => {
+  const { stderr, log } = await failToLoad([], { VAULT_TOKEN: "no-such-vault" });
   for (const output of [stderr, log]) expect(output).toContain('secrets.command: "(redacted)"');
 });

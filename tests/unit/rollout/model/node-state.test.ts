@@ -106,6 +106,26 @@ describe("parsing", () => {
     expect(nodeStateOf(undefined)).toMatchObject({ state: "unrecorded", generation: 1 });
   });
 
+  test.each([
+    { kind: "other" },
+    { operatorId: 1 },
+    { runId: {} },
+    { effects: null },
+    { effects: [1] },
+    { inventory: null },
+    { inventory: { bootId: "a" } },
+    { inventory: { ...inventory, resources: "a" } },
+  ])("a change with %j is an unknown change that has failed", (fields) => {
+    expect(nodeStateOf(nodeWith({ unverified: { ...ours, ...fields } }))).toMatchObject({
+      state: "failed",
+      change: { kind: "config", operatorId: "", effects: [] },
+    });
+  });
+
+  test.each(["-1", "0.5", "Infinity", "a"])("the generation %s counts as absent", (generation) => {
+    expect(nodeStateOf(nodeWith({ generation })).generation).toBe(1);
+  });
+
   test("every annotation is read", () => {
     expect(nodeStateOf(nodeWith(changing))).toEqual({
       state: "changing",

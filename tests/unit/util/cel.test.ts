@@ -1,0 +1,26 @@
+import { expect, test } from "vitest";
+import { compilePredicate } from "../../../lib/util/cel.ts";
+
+async function errorOf(expression: string): Promise<string> {
+  const predicate = await compilePredicate(expression, ["object"]);
+  try {
+    predicate({ object: { data: { password: "(canary" } } });
+  } catch (error) {
+    return (error as Error).message;
+  }
+  return expect.unreachable();
+}
+
+test.each([
+  "object.data[object.data.password] == 'a'",
+  "bool(object.data.password)",
+  "'a'.matches(object.data.password)",
+  "duration(object.data.password) > duration('1s')",
+  "timestamp(0).getHours(object.data.password) == 1",
+])("the error of %s does not quote the object", async (expression) => {
+  expect(await errorOf(expression)).not.toContain("canary");
+});
+
+test("an error quotes the part of the expression that failed", async () => {
+  expect(await errorOf("true && object.status.ready")).toBe("no such key: status");
+});
