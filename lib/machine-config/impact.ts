@@ -143,14 +143,22 @@ export function protectedChanges(
 }
 
 /**
- * Hashes the protected settings of a config. If a node's hash is one that phoebe recorded, any
- * difference in them is the user's edit; otherwise the node has drifted. The cluster's random
- * tokens are among the settings, so the hash does not help in guessing a weak secret.
+ * Returns the hashes by which a config is recognized: that of its protected settings, and that of
+ * all its settings. If a node has either hash of a config that phoebe recorded, any difference in
+ * protected settings is the user's edit; otherwise the node has drifted.
+ *
+ * The first still matches after a harmless manual change. The second does not depend on which
+ * settings are protected, so it still matches after an update of phoebe has changed that. The
+ * cluster's random tokens are in both, so neither helps in guessing a weak secret.
  */
-export function hashProtectedSettings(config: string): string {
-  // Comparing with an empty config lists every setting. The hash must not depend on the node's
+export function hashesOfConfig(config: string): [ofProtected: string, ofAll: string] {
+  // Comparing with an empty config lists every setting. The hashes must not depend on the node's
   // version. Talos 1.13 has the most reboot-only settings.
-  const settings = protectedChanges(changesBetween(config, ""), "v1.13.0");
+  const all = changesBetween(config, "");
+  return [hashSettings(protectedChanges(all, "v1.13.0")), hashSettings(all)];
+}
+
+function hashSettings(settings: readonly SettingChange[]): string {
   // Sort the keys, so that their order in the YAML does not affect the hash.
   const sortKeys = (_: string, value: unknown) =>
     isMapping(value) ? Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)) : value;

@@ -46,7 +46,7 @@
  */
 import { type KubernetesClient, patchNode } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
-import { hashProtectedSettings } from "../../machine-config/impact.ts";
+import { hashesOfConfig } from "../../machine-config/impact.ts";
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
 
 /** The state of phoebe's work on a node, with what it has recorded about the node. */
@@ -195,8 +195,11 @@ export const hasRecordedConfig = (node: KubernetesNode | undefined) =>
 /** Whether configs are recorded for a node, and `active` has the protected settings of none. */
 export function hasConfigDrifted(node: KubernetesNode | undefined, active: string): boolean {
   const { configHashes } = nodeStateOf(node);
-  return configHashes.length > 0 && !configHashes.includes(hashProtectedSettings(active));
+  return configHashes.length > 0 && !isAmong(configHashes, active);
 }
+
+const isAmong = (hashes: readonly string[], config: string) =>
+  hashesOfConfig(config).some((hash) => hashes.includes(hash));
 
 /** Whether this is the image that a node ran when it last matched its declaration. */
 export const isRecordedImage = (node: KubernetesNode | undefined, image: TalosImage) =>
@@ -268,12 +271,11 @@ export function beginChange(
 
 /** After full verification with `config`, whichever run began the change. */
 export function completeChange(config: string): Transition {
-  // The hash is never added here: if it is missing, the config was changed outside phoebe.
-  const hash = hashProtectedSettings(config);
+  // A config is never added here: if it is missing, it was changed outside phoebe.
   return ({ configHashes }) => ({
     unverified: null,
     cordoned: null,
-    configHashes: configHashes.includes(hash) ? hash : undefined,
+    configHashes: isAmong(configHashes, config) ? withHashesOf([config], []) : undefined,
   });
 }
 
@@ -357,7 +359,7 @@ export function recordRunning(running: {
 
 /** After a config change during an outage, for which `beginChange` could not be written. */
 export function recordOutageRepair(config: string): Transition {
-  return () => ({ configHashes: hashProtectedSettings(config) });
+  return () => ({ configHashes: withHashesOf([config], []) });
 }
 
 /** Before an upgrade's installation. Without an image, it records that none is pending. */
@@ -394,7 +396,7 @@ export function recordReinstall(reinstall: {
   return () => ({
     unverified: JSON.stringify({ kind: "config", operatorId, effects } satisfies PendingChange),
     generation: String(generation),
-    configHashes: hashProtectedSettings(firstConfig),
+    configHashes: withHashesOf([firstConfig], []),
   });
 }
 
@@ -434,7 +436,7 @@ function effectsOf({ active, configs }: OwnChange, earlier: PendingChange | unde
 }
 
 const withHashesOf = (configs: readonly string[], hashes: readonly string[]) =>
-  [...new Set([...hashes, ...configs.map((config) => hashProtectedSettings(config))])].join();
+  [...new Set([...hashes, ...configs.flatMap(hashesOfConfig)])].join();
 
 // Writing the state
 

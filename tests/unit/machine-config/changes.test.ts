@@ -8,7 +8,7 @@ import { stringify } from "yaml";
 import { parseCluster } from "../../../lib/config/cluster.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { type Bundle, bundleValues } from "../../../lib/config/secrets/bundle.ts";
-import { hashProtectedSettings, livePartOf, needsTry } from "../../../lib/machine-config/impact.ts";
+import { hashesOfConfig, livePartOf, needsTry } from "../../../lib/machine-config/impact.ts";
 import {
   controlPlaneVersionsIn,
   keepKubernetesVersions,
@@ -25,6 +25,8 @@ import { showChanges } from "../../../lib/rollout/plan/show-changes.ts";
 import { runTool } from "../../programs.ts";
 import { defaultSettings } from "../../project.ts";
 import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";
+
+const hashProtectedSettings = (config: string) => hashesOfConfig(config)[0];
 
 const yaml = (...contents: object[]) => contents.map((content) => stringify(content)).join("---\n");
 

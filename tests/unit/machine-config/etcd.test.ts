@@ -13,7 +13,7 @@ import {
   findImmutableChanges,
 } from "../../../lib/machine-config/immutable.ts";
 import {
-  hashProtectedSettings,
+  hashesOfConfig,
   livePartOf,
   modeOf,
   needsTry,
@@ -26,6 +26,8 @@ import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import { findRemovalWarnings } from "../../../lib/rollout/plan/removals.ts";
 import { showChanges } from "../../../lib/rollout/plan/show-changes.ts";
 import { SecretExtractor } from "../../../lib/setup/import/secrets.ts";
+
+const hashProtectedSettings = (config: string) => hashesOfConfig(config)[0];
 
 const talos = "v1.15.0";
 const pem = (label: string, body: string) =>

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
-import { hashProtectedSettings } from "../../../../lib/machine-config/impact.ts";
+import { hashesOfConfig } from "../../../../lib/machine-config/impact.ts";
 import { changedOsSettings } from "../../../../lib/machine-config/os-settings.ts";
 import {
   applyTransition,
@@ -54,9 +54,9 @@ async function send(before: Annotations, transition: Transition) {
   return { ...(await applyTransition(api, nodeWith(before), transition)), bodies };
 }
 
-const oldConfig = "machine: { token: a }";
+const oldConfig = "machine: { token: a, nodeLabels: { a: b } }";
 const newConfig = "machine: { token: b, sysctls: { vm.swappiness: '1' } }";
-const [oldHash, newHash] = [hashProtectedSettings(oldConfig), hashProtectedSettings(newConfig)];
+const [oldHash, newHash] = [hashesOfConfig(oldConfig).join(), hashesOfConfig(newConfig).join()];
 const effects = changedOsSettings(oldConfig, newConfig);
 const image = { schematicId: "abc", talosVersion: "v1.14.1" };
 const inventory = {
@@ -130,7 +130,7 @@ describe("parsing", () => {
     expect(nodeStateOf(nodeWith(changing))).toEqual({
       state: "changing",
       change: ours,
-      configHashes: [oldHash, newHash],
+      configHashes: [oldConfig, newConfig].flatMap(hashesOfConfig),
       imageId: "abc:v1.14.0",
       generation: 2,
       cordonTime: "noon",
