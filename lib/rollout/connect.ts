@@ -43,7 +43,8 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     env = process.env,
     log = console.error,
   } = connection;
-  const talos = new Talosctl(connection.talos, signal);
+  const controlPlane = cluster.controlPlane.map(({ address }) => address);
+  const talos = new Talosctl(connection.talos, signal, controlPlane);
   const issueCredentials = credentialIssuer(talos);
 
   return {

@@ -181,6 +181,8 @@ export interface KubernetesUpgrade {
 /**
  * Requests that change nothing. Each uses a new connection, has a timeout, and on failure rejects
  * with a `ClientError`. `through` is the address of a control plane node that forwards the request.
+ *
+ * To read many nodes, request them concurrently: equal reads then share one process (`batch.ts`).
  */
 export interface TalosQueries {
   /** A TLS handshake of at most two seconds: is the certificate from our CA? Never rejects. */

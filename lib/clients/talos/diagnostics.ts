@@ -7,7 +7,6 @@ import {
   blamesDependency,
   type ControllerFailure,
   findBootError,
-  findControllerFailures,
   findExit,
   findLastError,
 } from "./logs.ts";
@@ -18,6 +17,7 @@ export interface TalosReader {
     address: string,
     type: string,
   ): Promise<readonly { metadata: { id: string; version: string | number }; spec: T }[]>;
+  controllerFailures(address: string): Promise<ControllerFailure[]>;
   call(address: string, args: Arguments): Promise<string>;
   services(
     address: string,
@@ -105,15 +105,6 @@ interface PodStatus {
   }[];
 }
 
-/** Lists the controllers that have failed, also those that have recovered since. */
-export async function readControllerFailures(
-  talos: TalosReader,
-  address: string,
-): Promise<ControllerFailure[]> {
-  const log = await talos.call(address, argv`logs controller-runtime --tail=5000`);
-  return findControllerFailures(log);
-}
-
 /** Reads the status of the given kinds of settings. Rejects if the node does not answer. */
 export async function readOsSettings(
   talos: TalosReader,
@@ -122,7 +113,7 @@ export async function readOsSettings(
 ): Promise<OsSettingsStatus> {
   // Talos reports a failed module or sysctl only as a controller's error.
   const controllers = kinds.some((kind) => kind !== "volume")
-    ? await readControllerFailures(talos, address)
+    ? await talos.controllerFailures(address)
     : [];
   const errors = controllers
     .filter(({ restartedAt }) => restartedAt === undefined)

@@ -31,12 +31,34 @@ export interface ExtensionSpec {
   readonly metadata: { readonly name: string; readonly version: string };
 }
 
+const splitResources = (output: string) =>
+  output.split(/^(?=\{$)/m).filter((document) => document.trim() !== "");
+
 /** Parses the concatenated JSON documents that `talosctl get -o json` prints. */
-export function readResources<T>(output: string): Resource<T>[] {
-  return output
-    .split(/^(?=\{$)/m)
-    .filter((document) => document.trim() !== "")
-    .map((document) => JSON.parse(document) as Resource<T>);
+export const readResources = <T>(output: string): Resource<T>[] =>
+  splitResources(output).map((document) => JSON.parse(document));
+
+/** Selects one node's documents from the output of `talosctl get -o json`. */
+export const selectResources = (output: string, address: string) =>
+  splitResources(output)
+    .filter((document) => JSON.parse(document).node === address)
+    .join("");
+
+const linesStartingWith = (output: string, prefix: string) =>
+  output
+    .split("\n")
+    .filter((line) => line.startsWith(prefix))
+    .map((line) => `${line}\n`)
+    .join("");
+
+/** Selects one node's lines from the output of `talosctl logs`. */
+export const selectLog = (output: string, address: string) =>
+  linesStartingWith(output, `${address}: `);
+
+/** Selects the heading and one node's rows from a table whose first column is NODE. */
+export function selectRows(output: string, address: string): string {
+  const rows = linesStartingWith(output, `${address}   `);
+  return rows && output.slice(0, output.indexOf("\n") + 1) + rows;
 }
 
 /**

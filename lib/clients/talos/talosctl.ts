@@ -21,14 +21,15 @@ import type {
   SnapshotFile,
   TalosClient,
 } from "./api.ts";
+import { ReadBatcher } from "./batch.ts";
 import {
   type OsSettingKind,
   readApiServerState,
   readComponentErrors,
   readComponentFailures,
-  readControllerFailures,
   readOsSettings,
 } from "./diagnostics.ts";
+import { findControllerFailures } from "./logs.ts";
 import {
   configsIn,
   type DiscoveredVolume,
@@ -51,6 +52,9 @@ import {
   required,
   type SystemInformation,
   schematicIn,
+  selectLog,
+  selectResources,
+  selectRows,
   toClientError,
 } from "./talosctl-output.ts";
 
@@ -67,13 +71,20 @@ interface CallOptions extends Pick<ProgramOptions, "timeout" | "onLine"> {
   readonly through?: string;
 }
 
-/** A Talos client that starts one talosctl process per request. Failures are `ClientError`s. */
+/** A Talos client that starts talosctl for its requests. Failures are `ClientError`s. */
 export class Talosctl implements TalosClient {
   readonly #credentials: Credentials;
   readonly #signal: AbortSignal | undefined;
+  readonly #batcher: ReadBatcher;
   #secureContext: SecureContext | undefined;
 
-  constructor(credentials: Credentials, signal?: AbortSignal) {
+  /** @param controlPlane - The addresses through which concurrent reads may be sent together. */
+  constructor(
+    credentials: Credentials,
+    signal?: AbortSignal,
+    controlPlane: readonly string[] = [],
+  ) {
+    this.#batcher = new ReadBatcher(this, controlPlane);
     this.#credentials = credentials;
     this.#signal = signal;
   }
@@ -111,7 +122,13 @@ export class Talosctl implements TalosClient {
 
   /** Lists the Talos resources of a type on configured nodes. */
   async get<T>(addresses: string | readonly string[], type: string, options?: CallOptions) {
-    return readResources<T>(await this.call(addresses, argv`get ${type} -o json`, options));
+    const args = argv`get ${type} -o json`;
+    const [first, ...others] = [addresses].flat();
+    const output =
+      first && others.length === 0 && !options
+        ? this.#batcher.read(first, args, selectResources)
+        : this.call(addresses, args, options);
+    return readResources<T>(await output);
   }
 
   /** Reads Talos resources from a machine in maintenance mode. */
@@ -181,7 +198,11 @@ export class Talosctl implements TalosClient {
 
   async machineStatuses(addresses: readonly string[], through?: string) {
     type Spec = { stage: string; status?: Partial<MachineStatus> };
-    const statuses = await this.get<Spec>(addresses, "machinestatus", { through });
+    const statuses = await this.get<Spec>(
+      addresses,
+      "machinestatus",
+      through ? { through } : undefined,
+    );
     return perNode(addresses, (forNode) => {
       const { stage, status } = required(forNode(statuses)[0], "machine status").spec;
       return { stage, unmetConditions: status?.unmetConditions ?? [] };
@@ -189,7 +210,7 @@ export class Talosctl implements TalosClient {
   }
 
   async services(address: string) {
-    const services = readServices(await this.call(address, argv`service`));
+    const services = readServices(await this.#batcher.read(address, argv`service`, selectRows));
     required(services[0], "services");
     return services;
   }
@@ -340,8 +361,9 @@ export class Talosctl implements TalosClient {
     return readComponentErrors(this, address, role);
   }
 
-  controllerFailures(address: string) {
-    return readControllerFailures(this, address);
+  async controllerFailures(address: string) {
+    const args = argv`logs controller-runtime --tail=5000`;
+    return findControllerFailures(await this.#batcher.read(address, args, selectLog));
   }
 
   apiServerState(address: string) {

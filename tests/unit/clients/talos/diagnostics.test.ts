@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { argv } from "../../../../lib/clients/arguments.ts";
 import type { Service } from "../../../../lib/clients/talos/api.ts";
 import {
   readApiServerState,
@@ -7,7 +8,11 @@ import {
   readOsSettings,
   type TalosReader,
 } from "../../../../lib/clients/talos/diagnostics.ts";
-import { findExit, findLastError } from "../../../../lib/clients/talos/logs.ts";
+import {
+  findControllerFailures,
+  findExit,
+  findLastError,
+} from "../../../../lib/clients/talos/logs.ts";
 
 type Answers = Record<string, string | object>;
 
@@ -23,6 +28,9 @@ function talosWith(answers: Answers): TalosReader {
         metadata: { id, version: 1 },
         spec,
       })),
+    async controllerFailures(address) {
+      return findControllerFailures(await this.call(address, argv`logs controller-runtime`));
+    },
     call: async (_, args) => String(await answer(args.join(" ").replace(/ --tail.*/, ""))),
     services: async () => (await answer("service")) as Service[],
   };
