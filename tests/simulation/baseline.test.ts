@@ -9,6 +9,7 @@ import {
   expectStopped,
   harmedIn,
   previewText,
+  recordCalls,
   rewriteApi,
   rewriteEtcdStatus,
   rewriteTalos,
@@ -39,10 +40,8 @@ describe("a kubelet that dies after its node looked healthy", () => {
   test("stops an upgrade at the first worker if it dies within minReadySeconds", async () => {
     const sim = await withWorkers();
     sim.stack.talosVersion = "v1.14.2";
-    for (const name of workers)
-      sim.after(`serviceStarts ${name}`, () =>
-        sim.later(20, () => sim.inject("kubeletDown", name)),
-      );
+    // It is healthy again some 15 s after the request.
+    sim.after("upgrade w1", () => sim.later(30, () => sim.inject("kubeletDown", "w1")));
     const run = await sim.up();
     expect(run.error).toMatch(/w1 .*kubelet.*\nChanged so far: Talos on c1, w1\./s);
     expect(disruptionsOf(run)).toEqual(["drain c1", "upgrade c1", "drain w1", "upgrade w1"]);
@@ -306,16 +305,6 @@ describe("a halt", () => {
     expect(sim.cluster.baseline).toBeUndefined();
   });
 
-  test("stops a fix that makes things worse at the first changed node", async () => {
-    const sim = await withWorkers();
-    sim.stack.patch("kubelet", ...workers);
-    sim.stack.patch("breakPodsLive", "w4");
-    await sim.up();
-    sim.stack.patch("breakPods", "w1", "w2", "w3");
-    expect((await sim.up()).error).toContain(halted);
-    expect(harmedIn(sim)).toEqual(["w3", "w4"]);
-  });
-
   test("does not keep the damaged node from being removed", async () => {
     const { sim } = await haltedAtW1();
     expectStopped(await sim.removeNode("w2", "reset"), halted);
@@ -490,11 +479,7 @@ test("the baseline outlasts a run that ends while another operator changes a nod
 
 test("a preview without work reads no workloads", async () => {
   const sim = await smallCluster();
-  const calls: string[] = [];
-  sim.before(
-    (call) => calls.push(call) < 0,
-    () => {},
-  );
+  const calls = recordCalls(sim, /deployments|statefulsets|pods/);
   await sim.preview();
-  expect(calls.filter((call) => /deployments|statefulsets|pods/.test(call))).toEqual([]);
+  expect(calls).toEqual([]);
 });

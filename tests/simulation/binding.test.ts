@@ -60,7 +60,7 @@ describe("a node that the preview cannot read", () => {
   async function previewWithout(sim: Simulation, hostname: string): Promise<string> {
     const answer = sim.inject("unreachable", hostname);
     const text = await previewText(sim);
-    sim.later(sim.nodeObject(hostname) ? 1 : 30, answer);
+    sim.cluster.scheduler.after(sim.nodeObject(hostname) ? 1 : 30, answer);
     return text;
   }
 

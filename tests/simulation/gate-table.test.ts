@@ -14,10 +14,9 @@ import { Simulation } from "./simulation.ts";
 
 /** Unsafe situations that a gate must block. The lease, drain and snapshot gates need none. */
 const hazards: Partial<Record<Gate, (sim: Simulation) => unknown>> = {
-  // An earlier run was killed after it had broken w2's pods.
+  // An earlier run has halted after it broke w2's pods.
   baseline: async (sim) => {
     sim.stack.patch("breakPods", "w2");
-    sim.later(100, () => sim.kill());
     await sim.up();
   },
   // The rollout must halt while another node is down.
@@ -97,9 +96,8 @@ const triggers: Record<Disruption, Trigger> = {
   // A second run checks and uncordons the node that the first is draining.
   verify: (sim) => {
     sim.stack.patch("needsReboot", "c1");
-    const unblock = sim.inject("drainBlocked", "c1");
+    sim.inject("drainBlocked", "c1");
     sim.after("drain c1", () => {
-      sim.later(100, unblock);
       sim.stack.revert("needsReboot");
       sim.startConcurrentUp();
     });

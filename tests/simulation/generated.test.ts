@@ -1,21 +1,26 @@
 /**
  * Runs 1000 random sequences of edits, faults and commands on simulated clusters. Each must keep
- * the safety guarantees in docs/architecture.md and, if it can recover, end up matching its stack.
+ * the safety guarantees in docs/architecture.md. Everyday work must complete, and anything else may
+ * only stop with a step that works.
  */
 
 import { expect, test } from "vitest";
-import { play } from "./generated/play.ts";
-import { checkScenarios } from "./generated/property.ts";
+import { play, start } from "./generated/play.ts";
+import { survey } from "./generated/property.ts";
 import type { Round } from "./generated/scenario.ts";
 
 // This test needs no timeout, because the simulation detects an endless run in virtual time.
 test("generated scenarios keep the guarantees and converge", { timeout: 0 }, async () => {
-  const counts = await checkScenarios();
+  const { counts, failures } = await survey();
+  expect(failures, "To replay one: node tests/simulation/generated/property.ts <number>").toEqual(
+    {},
+  );
   if (process.env.SIMULATION_COUNT) return;
 
   // Check that the scenarios exercised the important operations. Otherwise, a generator that
   // produces only trivial scenarios would pass.
-  expect(counts["recovery: converged"]).toBeGreaterThan(720);
+  expect(counts["outcome: with faults, completed"]).toBeGreaterThan(500);
+  expect(counts["node changes with faults: watched"]).toBeGreaterThan(1000);
   for (const what of [
     "call: bootstrap",
     "call: reset",
@@ -28,8 +33,9 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
     "feature: downgrade",
     "feature: phoebe reboot",
     "during a run: concurrentUp",
-    "rollout: harmless",
-    "rollout: reverted",
+    "outcome: everyday, harmless rollout",
+    "outcome: everyday, rerun after a kill",
+    "outcome: everyday, revert",
   ]) {
     expect(counts[what], what).toBeGreaterThan(20);
   }
@@ -66,6 +72,7 @@ test("a scenario tracks a manual change that follows a successful run", async ()
     revertsAtEnd: false,
   };
   const rounds = [round, { ...round, incidents: [drift] }];
-  await play({ ...cluster, ...options, rounds }, (what) => tallies.push(what));
+  const scenario = { ...cluster, ...options, rounds };
+  await play(await start(scenario), scenario, (what) => tallies.push(what));
   expect(tallies).toContain("protected drift: before round 2");
 });

@@ -7,6 +7,7 @@ import {
   disruptionsOf,
   expectStopped,
   previewText,
+  recordCalls,
   rewriteApi,
   smallCluster,
   throwing,
@@ -130,7 +131,8 @@ describe("a storage driver", () => {
 
   test("is not looked for in a preview without work", async () => {
     const sim = await withCheck();
-    rewriteApi(/persistentvolumes|backup/, throwing(new Error("it was read")));
+    const calls = recordCalls(sim, /persistentvolumes|backup/);
     expect(await previewText(sim)).toBe("");
+    expect(calls).toEqual([]);
   });
 });

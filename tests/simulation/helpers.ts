@@ -48,13 +48,31 @@ export function expectStopped({ error, changes }: RunResult, reason: RegExp | st
   expect(changes).toEqual([]);
 }
 
+/** Returns a list that receives the matching calls of the next run. */
+export function recordCalls(sim: Simulation, pattern: RegExp): string[] {
+  const calls: string[] = [];
+  sim.onEveryCall((call) => pattern.test(call) && calls.push(call));
+  return calls;
+}
+
+/** Wraps a function, so that the test fails if it is never called. */
+function expectCalled<Args extends unknown[], T>(name: string, wrapped: (...args: Args) => T) {
+  let isCalled = false;
+  onTestFinished(() => expect(isCalled, `Never fired: ${name}`).toBe(true));
+  return (...args: Args) => {
+    isCalled = true;
+    return wrapped(...args);
+  };
+}
+
 /** Until the test ends, rewrites the API servers' answers for the matching paths. */
 export function rewriteApi(pattern: RegExp, rewrite: (answer: Json) => Json): void {
   const { prototype } = FakeKubernetes;
   const original = prototype.request;
+  const tracked = expectCalled(`the rewrite of ${pattern}`, rewrite);
   prototype.request = function <T>(path: string, options?: RequestOptions) {
     const answer = original.call(this, path, options) as Promise<T>;
-    return pattern.test(path) && options?.method !== "PATCH" ? answer.then(rewrite) : answer;
+    return pattern.test(path) && options?.method !== "PATCH" ? answer.then(tracked) : answer;
   };
   onTestFinished(() => void Object.assign(prototype, { request: original }));
 }
@@ -79,8 +97,9 @@ export function rewriteTalos<
 ): void {
   const prototype: Json = FakeTalos.prototype;
   const original = prototype[method];
+  const tracked = expectCalled(`the rewrite of ${method}`, rewrite);
   prototype[method] = function (...args: ArgumentsOf<Method>) {
-    return original.apply(this, args).then((answer: Answer) => rewrite(answer, ...args));
+    return original.apply(this, args).then((answer: Answer) => tracked(answer, ...args));
   };
   onTestFinished(() => void Object.assign(prototype, { [method]: original }));
 }
@@ -150,9 +169,9 @@ export async function killAtEveryCall(
     for (let nth = 0; ; nth++, kills++) {
       const sim = await arrange();
       let count = 0;
-      const isDue = (_: string, mutates: boolean) =>
-        (mutates || moment === "after") && count++ === nth;
-      sim[moment](isDue, () => sim.kill());
+      sim.onEveryCall((_, mutates) => {
+        if ((mutates || moment === "after") && count++ === nth) sim.kill();
+      }, moment);
       if ((await command(sim)).outcome !== "killed") break;
       await check(sim);
     }

@@ -1,7 +1,14 @@
 /** What happens between an upgrade's installation and its reboot. */
 import { expect, test } from "vitest";
 import { ClientError } from "../../lib/util/errors.ts";
-import { converge, disruptionsOf, previewText, smallCluster, throwing } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  previewText,
+  recordCalls,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -85,6 +92,7 @@ test("Talos 1.12, which cannot wait with its reboot, is upgraded in one request"
 test("a machine outside a cluster is not left with an installation that nothing records", async () => {
   const sim = new Simulation({ controlPlane: 1 });
   sim.preinstallTalos("c1");
-  sim.after("installed c1", () => sim.kill());
+  const calls = recordCalls(sim, /^installed c1/);
   await converge(sim);
+  expect(calls).toEqual([]);
 });

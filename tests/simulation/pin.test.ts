@@ -1,6 +1,13 @@
 /** Nodes that pin their machines. Each machine's serial number is `S-` and its hostname. */
 import { describe, expect, test } from "vitest";
-import { converge, expectStopped, expectSuccess, smallCluster, throwing } from "./helpers.ts";
+import {
+  converge,
+  expectStopped,
+  expectSuccess,
+  recordCalls,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -30,8 +37,9 @@ test("pinned machines are installed, upgraded and reset", async () => {
 
 test("the hardware of a node without a pin is not read", async () => {
   const sim = new Simulation({ controlPlane: 1 });
-  sim.before("hardwareIds", throwing(new Error("it was read")));
+  const calls = recordCalls(sim, /^hardwareIds/);
   await converge(sim);
+  expect(calls).toEqual([]);
 });
 
 describe("a new machine", () => {

@@ -9,6 +9,7 @@ import {
   disruptionsOf,
   expectStopped,
   previewText,
+  recordCalls,
   rewriteTalos,
   smallCluster,
 } from "./helpers.ts";
@@ -152,9 +153,10 @@ test("a virtual IP is kept while a paused worker uses it as its endpoint", async
 
 test("a config change does not depend on the platform", async () => {
   const sim = await smallCluster();
-  rewriteTalos("platform", () => expect.unreachable("the platform was read"));
+  const calls = recordCalls(sim, /^platform/);
   sim.stack.patch("volume");
   await converge(sim);
+  expect(calls).toEqual([]);
 });
 
 test("a refused edit is reported once, with all of its nodes", async () => {

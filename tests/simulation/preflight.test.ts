@@ -5,7 +5,7 @@ import {
   disruptionsOf,
   expectStopped,
   previewText,
-  rewriteApi,
+  recordCalls,
   smallCluster,
   throwing,
 } from "./helpers.ts";
@@ -80,8 +80,9 @@ describe("images", () => {
     const sim = await smallCluster();
     sim.stack.talosVersion = "v1.14.2";
     sim.stack.node("w1").paused = true;
-    sim.inject("pullFails", "w1");
+    const calls = recordCalls(sim, /^pullImage w1/);
     await converge(sim);
+    expect(calls).toEqual([]);
   });
 
   test("a missing image does not keep a broken node from being repaired", async () => {
@@ -132,14 +133,11 @@ describe("images", () => {
 });
 
 describe("a drain that may not finish", () => {
-  const addBarePod = () =>
-    rewriteApi(/nodeName%3Dw1/, ({ items }) => ({
-      items: [...items, { metadata: { namespace: "default", name: "debug" }, status: {} }],
-    }));
+  const addBarePod = (sim: Simulation) => sim.machine("w1").barePods.push("debug");
 
   test("is a warning of the preview", async () => {
     const sim = await smallCluster();
-    addBarePod();
+    addBarePod(sim);
     sim.stack.patch("needsReboot");
     const { warnings, refusals } = await sim.preview();
     expect([warnings, refusals]).toEqual([
@@ -150,14 +148,14 @@ describe("a drain that may not finish", () => {
 
   test("is not mentioned for a node that does not reboot", async () => {
     const sim = await smallCluster();
-    addBarePod();
+    addBarePod(sim);
     sim.stack.patch("needsReboot", "c1");
     expect((await sim.preview()).warnings).toEqual([]);
   });
 
   test("is not mentioned if no other node could take the pods", async () => {
     const sim = await smallCluster();
-    addBarePod();
+    addBarePod(sim);
     sim.cluster.patchNode("c1", {
       spec: { taints: [{ key: "control-plane", effect: "NoSchedule" }] },
     });

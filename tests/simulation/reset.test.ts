@@ -136,8 +136,9 @@ describe("the lease (the cluster-wide lock)", () => {
   test("can be skipped", async () => {
     const sim = await smallCluster();
     giveLeaseToOtherRun(sim);
-    sim.later(30, () => giveLeaseToOtherRun(sim));
-    await expectSuccess(sim, sim.reset({ skipGates: ["lease:c1"] }));
+    const { seconds } = await expectSuccess(sim, sim.reset({ skipGates: ["lease:c1"] }));
+    // It has not waited for the lease to expire.
+    expect(seconds).toBeLessThan(120);
   });
 
   test.each<Parameters<Simulation["inject"]>>([
@@ -156,6 +157,7 @@ describe("the lease (the cluster-wide lock)", () => {
 test("the user can skip saving etcd's data", async () => {
   const sim = await smallCluster();
   sim.inject("snapshotFails");
+  expect((await sim.reset()).outcome).toBe("failed");
   await expectSuccess(sim, sim.reset({ skipGates: ["snapshot:c1"] }));
 });
 
@@ -248,7 +250,7 @@ test("reset waits for a data directory that may not be mounted yet", async () =>
 });
 
 test.each<[string, (sim: Simulation) => unknown]>([
-  ["etcd", () => rewriteTalos("discoveredControlPlane", () => [])],
+  ["etcd", ({ cluster }) => Object.assign(cluster, { hasDiscovery: false })],
   ["cluster discovery", (sim) => ["c1", "c2"].map((name) => sim.inject("etcdDown", name))],
 ])("reset stops at an undeclared member that only %s knows", async (_, arrange) => {
   const sim = await Simulation.running();
@@ -287,7 +289,7 @@ test("reset saves the data of a control plane node that is declared as a worker"
   const sim = await Simulation.running({ controlPlane: 2 });
   sim.stack.node("c2").role = "worker";
   sim.inject("etcdDown", "c1");
-  rewriteTalos("discoveredControlPlane", () => []);
+  sim.cluster.hasDiscovery = false;
   await expectSuccess(sim, sim.reset());
   expect(sim.history()).toContain("saved the etcd data of c2");
 });

@@ -6,7 +6,6 @@ import {
   expectStopped,
   expectSuccess,
   giveLeaseToOtherRun,
-  rewriteTalos,
   smallCluster,
 } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
@@ -72,7 +71,7 @@ describe("restore --replace", () => {
       (sim) => {
         sim.stack.remove("c3");
         sim.inject("unreachable", "c3");
-        rewriteTalos("discoveredControlPlane", () => []);
+        sim.cluster.hasDiscovery = false;
       },
       "not declared here: c3",
     ],

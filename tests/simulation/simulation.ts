@@ -10,14 +10,15 @@
  *
  * Control plane nodes are named c1, c2, … and workers w1, w2, ….
  * The oracle checks the safety guarantees, such as etcd's quorum, and a run that breaks one
- * rejects. To see what happened, print `sim.history()`.
+ * rejects. A test also fails if one of its hooks, timers or faults never fires. To see what
+ * happened, print `sim.history()`.
  */
 
 import type { VerifiedSnapshot } from "../../lib/operations/restore/snapshot-file.ts";
 import type { Context, Overrides } from "../../lib/rollout/model/context.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { registerSecrets } from "../../lib/util/redact.ts";
-import { Cluster, type ClusterFault } from "./model/cluster.ts";
+import { Cluster, type ClusterFault, latentFaults } from "./model/cluster.ts";
 import { Machine, type MachineFault } from "./model/machine.ts";
 import {
   declaredSecrets,
@@ -32,6 +33,9 @@ import type { StorageKind } from "./model/storage.ts";
 import { Stack } from "./stack.ts";
 import { type RunResult, SimulatedUser } from "./user.ts";
 
+/** Generated scenarios also run without Vitest. */
+const vitest = process.env.VITEST ? await import("vitest") : undefined;
+
 /** The size and initial settings of a simulated cluster. */
 export interface Setup {
   /** The number of control plane nodes. The default is 3. */
@@ -43,6 +47,8 @@ export interface Setup {
   readonly stack?: Partial<Stack>;
   /** Patches that all nodes have from the start. */
   readonly patches?: readonly Patch[];
+  /** Its hooks, timers and faults are placed blindly, and need not fire. */
+  readonly isGenerated?: boolean;
 }
 
 /**
@@ -67,6 +73,8 @@ export class Simulation {
   readonly oracle: Oracle;
   readonly user: SimulatedUser;
   #hooks: Hook[] = [];
+  /** What the test has injected, and whether each has fired. */
+  readonly #injected: { description: string; hasFired: () => boolean }[] = [];
   readonly #background: Promise<unknown>[] = [];
 
   /** Starts with machines in maintenance mode and an empty Pulumi state. */
@@ -79,6 +87,7 @@ export class Simulation {
     for (let index = 1; index <= controlPlane; index++) this.addNode(`c${index}`);
     for (let index = 1; index <= workers; index++) this.addNode(`w${index}`);
     for (const patch of setup.patches ?? []) this.stack.patch(patch);
+    if (!setup.isGenerated) vitest?.onTestFinished(() => this.#assertAllFired());
   }
 
   /** A healthy cluster that matches the stack, and that phoebe has never seen. */
@@ -173,17 +182,29 @@ export class Simulation {
 
   /** Runs `action` before the next run's first matching call. Throw a `ClientError` to fail it. */
   before(matcher: CallMatcher, action: () => void): void {
-    this.#hooks.push({ moment: "before", matcher, action });
+    this.#hooks.push({ moment: "before", matcher, action: this.#due(`before ${matcher}`, action) });
   }
 
   /** Like `before`, but after the call took effect. Throw `noAnswer` to drop the response. */
   after(matcher: CallMatcher, action: () => void): void {
-    this.#hooks.push({ moment: "after", matcher, action });
+    this.#hooks.push({ moment: "after", matcher, action: this.#due(`after ${matcher}`, action) });
+  }
+
+  /** Passes each call of the next run to `listener`. */
+  onEveryCall(
+    listener: (call: string, mutates: boolean) => unknown,
+    moment: Hook["moment"] = "before",
+  ): void {
+    const matcher = (call: string, mutates: boolean) => {
+      listener(call, mutates);
+      return false;
+    };
+    this.#hooks.push({ moment, matcher, action: () => {} });
   }
 
   /** Runs `action` after a delay in virtual time. */
   later(seconds: number, action: () => void): void {
-    this.cluster.scheduler.after(seconds, action);
+    this.cluster.scheduler.after(seconds, this.#due(`after ${seconds} s`, action));
   }
 
   /** Lets time pass between two runs. */
@@ -250,12 +271,14 @@ export class Simulation {
       else cluster.setFault(fault as ClusterFault, isActive);
     };
     set(true);
+    if (latentFaults.includes(fault))
+      this.#injected.push({ description: fault, hasFired: () => cluster.struck.has(fault) });
     return () => set(false);
   }
 
   /** Starts a fault that ends after `seconds`. */
   injectFor(seconds: number, ...fault: Parameters<Simulation["inject"]>): void {
-    this.later(seconds, this.inject(...fault));
+    this.cluster.scheduler.after(seconds, this.inject(...fault));
   }
 
   /** Starts a fault that ends after the next run's first matching call. */
@@ -307,6 +330,13 @@ export class Simulation {
     this.cluster.patchNode(hostname, { metadata, spec: { unschedulable: true } });
   }
 
+  uncordonByHand(hostname: string): void {
+    this.oracle.manualCordons.delete(this.#recordEvent(hostname, "is uncordoned by hand"));
+    const metadata = { annotations: { cordonedByHand: null } };
+    this.cluster.patchNode(hostname, { metadata, spec: { unschedulable: null } });
+    this.cluster.reconcile();
+  }
+
   /** Faults, plans, log lines and mutating calls, with their virtual times. */
   history(): string {
     const { history } = this.cluster;
@@ -321,7 +351,28 @@ export class Simulation {
   assert(condition: boolean, violation: string): void {
     if (!condition) this.oracle.report(violation);
     const [first] = this.oracle.violations;
-    if (first) throw new ViolationError(`${first}\n\n${this.history()}`);
+    if (first) throw this.violation(first);
+  }
+
+  /** An error that includes the history. */
+  violation(message: string): Error {
+    return new ViolationError(`${message}\n\n${this.history()}`);
+  }
+
+  /** Returns an action that the test has to trigger. */
+  #due(description: string, action: () => void): () => void {
+    let hasFired = false;
+    this.#injected.push({ description, hasFired: () => hasFired });
+    return () => {
+      hasFired = true;
+      action();
+    };
+  }
+
+  #assertAllFired(): void {
+    const unfired = this.#injected.filter(({ hasFired }) => !hasFired());
+    if (unfired.length > 0)
+      throw new Error(`Never fired: ${unfired.map(({ description }) => description).join(", ")}`);
   }
 
   #recordEvent(hostname: string, what: string): Machine {

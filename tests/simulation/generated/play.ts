@@ -9,19 +9,16 @@ import { minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover, runningVersions } from "./recover.ts";
-import type { Interruption, Reboot, Round, Scenario, Wipe } from "./scenario.ts";
+import type { Interruption, Reboot, Round, Scenario, Tally, Wipe } from "./scenario.ts";
 import { prepareWipe, tallyWipe } from "./wipes.ts";
 
-/** Counts one event by name, so that a test can check which situations the scenarios covered. */
-export type Tally = (what: string) => void;
-
 /**
- * Runs a scenario's rounds, then checks that the cluster recovers.
+ * Runs a scenario's rounds on the cluster from `start`, and then what is left to do.
  *
+ * @returns The outcome.
  * @throws {ViolationError} With the history that led to it.
  */
-export async function play(scenario: Scenario, tally: Tally = () => {}): Promise<void> {
-  const sim = await start(scenario);
+export async function play(sim: Simulation, scenario: Scenario, tally: Tally): Promise<string> {
   if (scenario.hasHealthCheck) sim.stack.healthChecks = [backupCheck];
   if (scenario.hasOldSkips) {
     const gates = ["storage", "checks", "drain"] as const;
@@ -36,8 +33,10 @@ export async function play(scenario: Scenario, tally: Tally = () => {}): Promise
     if (scenario.followsAdvice) await followAdvice(sim, error, tally);
   }
   if (scenario.revertsAtEnd) applyEdit(sim, { type: "revert" });
-  tally(`recovery: ${await recover(sim)}`);
-  if (sim.history().includes("(downgrade)")) tally("feature: downgrade");
+  const outcome = await recover(sim, tally);
+  if (sim.cluster.history.some(({ text }) => text.includes("(downgrade)")))
+    tally("feature: downgrade");
+  return `with faults, ${outcome}`;
 }
 
 /** Exports the skips that an error advises, for all later commands, and runs `up` with them. */
@@ -54,7 +53,12 @@ async function followAdvice(sim: Simulation, error: string, tally: Tally): Promi
 export async function start(scenario: Scenario): Promise<Simulation> {
   const { allowQuorumLoss, maxUnavailableWorkers } = scenario;
   const patches = scenario.locksSecondDisks ? (["lockedVolume"] as const) : [];
-  const setup = { ...scenario, patches, stack: { allowQuorumLoss, maxUnavailableWorkers } };
+  const setup = {
+    ...scenario,
+    patches,
+    stack: { allowQuorumLoss, maxUnavailableWorkers },
+    isGenerated: true,
+  };
   if (scenario.start === "running") return Simulation.running(setup);
   if (scenario.start === "unmanaged") return Simulation.unmanaged(setup);
 

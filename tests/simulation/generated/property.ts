@@ -1,51 +1,111 @@
 /**
- * A fast-check property test: runs random scenarios of edits, faults and commands on simulated
- * clusters. Long runs are faster outside vitest:
+ * Plays random scenarios of edits, faults and commands on simulated clusters. Each scenario has a
+ * number, from which it is generated. Long runs are faster outside vitest:
  *
- *     SIMULATION_SEED=7 SIMULATION_COUNT=100000 node tests/simulation/generated/property.ts
+ *     SIMULATION_SEED=7 SIMULATION_COUNT=10000 node tests/simulation/generated/property.ts
+ *     node tests/simulation/generated/property.ts 7000123           # replays one, with its history
+ *     node tests/simulation/generated/property.ts 7000123 --shrink  # minimizes it first
  */
 
+import { parseArgs } from "node:util";
 import * as fc from "fast-check";
-import { play } from "./play.ts";
-import { playRollout, rollouts } from "./rollouts.ts";
-import { scenarios } from "./scenario.ts";
+import type { Simulation } from "../simulation.ts";
+import { play, start } from "./play.ts";
+import { playRollout, prepare, type Rollout, rollouts } from "./rollouts.ts";
+import { type Scenario, scenarios, type Tally } from "./scenario.ts";
 
-/**
- * Returns how often each kind of call, incident and outcome occurred.
- *
- * @throws If a scenario fails. The error has the shrunk scenario and fast-check's seed and path,
- *   and its `cause` has the event log. To replay it, set SIMULATION_SEED, SIMULATION_PATH and
- *   SIMULATION_COUNT=1.
- */
-export async function checkScenarios(): Promise<Record<string, number>> {
-  const { SIMULATION_SEED = "1", SIMULATION_COUNT = "1000", SIMULATION_PATH } = process.env;
-  const counts: Record<string, number> = {};
-  const tally = (what: string) => {
-    counts[what] = (counts[what] ?? 0) + 1;
+const arbitrary = fc.oneof({ arbitrary: scenarios, weight: 3 }, { arbitrary: rollouts, weight: 1 });
+
+/** What a series of scenarios has shown. */
+export interface Survey {
+  /** How often each kind of outcome, node change, call and incident occurred. */
+  readonly counts: Record<string, number>;
+  /** The numbers of the scenarios that failed, by the first line of their error. */
+  readonly failures: Record<string, number[]>;
+}
+
+/** Plays SIMULATION_COUNT scenarios of the series SIMULATION_SEED, and goes on after failures. */
+export async function survey(): Promise<Survey> {
+  const { SIMULATION_SEED = "1", SIMULATION_COUNT = "1000" } = process.env;
+  const { counts, failures }: Survey = { counts: {}, failures: {} };
+  const tally: Tally = (what, count = 1) => {
+    counts[what] = (counts[what] ?? 0) + count;
   };
 
   // Every retry creates an error, and its stack trace costs more than the retry. Replays keep it.
   const { stackTraceLimit } = Error;
-  if (!SIMULATION_PATH) Error.stackTraceLimit = 0;
-  try {
-    await fc.assert(
-      fc.property(
-        fc.oneof({ arbitrary: scenarios, weight: 5 }, { arbitrary: rollouts, weight: 1 }),
-        (scenario) => ("rounds" in scenario ? play(scenario, tally) : playRollout(scenario, tally)),
-      ),
-      {
-        seed: Number(SIMULATION_SEED),
-        numRuns: Number(SIMULATION_COUNT),
-        path: SIMULATION_PATH,
-        plugins: [fc.unbiased()],
-      },
-    );
-  } finally {
-    Error.stackTraceLimit = stackTraceLimit;
+  Error.stackTraceLimit = 0;
+  for (let index = 0; index < Number(SIMULATION_COUNT); index++) {
+    const number = Number(SIMULATION_SEED) * 1_000_000 + index;
+    await playAny(await generate(number), tally).catch(({ message }: Error) => {
+      const [kind = ""] = message
+        .replace(/\b[cw]\d\b/g, "<node>")
+        .replace(/ \([\d.]+\)|after \d+ s /g, "")
+        .split("\n");
+      failures[kind.slice(0, 160)] = [...(failures[kind.slice(0, 160)] ?? []), number];
+      tally("outcome: FAILED");
+    });
   }
-  return counts;
+  Error.stackTraceLimit = stackTraceLimit;
+  return { counts, failures };
+}
+
+async function generate(seed: number) {
+  const [scenario] = await fc.sample(arbitrary, { seed, numRuns: 1, plugins: [fc.unbiased()] });
+  return scenario as Scenario | Rollout;
+}
+
+async function playAny(scenario: Scenario | Rollout, tally: Tally): Promise<Simulation> {
+  const sim = await ("rounds" in scenario ? start(scenario) : prepare(scenario));
+  const outcome = await ("rounds" in scenario
+    ? play(sim, scenario, tally)
+    : playRollout(sim, scenario));
+  tally(`outcome: ${outcome}`);
+  const group = "rounds" in scenario ? "node changes with faults" : "node changes in everyday work";
+  for (const [what, count] of Object.entries(sim.oracle.coverage))
+    tally(`${group}: ${what}`, count);
+  return sim;
+}
+
+async function replay(number: number, shrinks: boolean): Promise<void> {
+  if (shrinks) {
+    const property = fc.property(arbitrary, async (each) => void (await playAny(each, () => {})));
+    await fc.assert(property, { seed: number, numRuns: 1, plugins: [fc.unbiased()] });
+  }
+  const scenario = await generate(number);
+  console.log(JSON.stringify(scenario));
+  const tally = (what: string) => what.startsWith("outcome") && console.log(what);
+  console.log((await playAny(scenario, tally)).history());
+}
+
+function printSurvey({ counts, failures }: Survey): void {
+  const groups = Map.groupBy(Object.entries(counts), ([what]) => what.split(": ")[0] as string);
+  for (const [group, entries] of [...groups].filter(([name]) =>
+    /^(outcome|node|step)/.test(name),
+  )) {
+    const total = entries.reduce((sum, [, count]) => sum + count, 0);
+    console.log(`${group} (${total})`);
+    for (const [what, count] of entries.sort(([, a], [, b]) => b - a)) {
+      const share = ((100 * count) / total).toFixed(1);
+      console.log(
+        `${share.padStart(7)}% ${`${count}`.padStart(6)} ${what.slice(group.length + 2)}`,
+      );
+    }
+  }
+  for (const [kind, numbers] of Object.entries(failures))
+    console.log(`${numbers.length} failed: ${kind}\n  replay: ${numbers.slice(0, 8).join(" ")}`);
+  const { user, system } = process.cpuUsage();
+  const played = (groups.get("outcome") ?? []).reduce((sum, [, count]) => sum + count, 0);
+  console.log(`${((1e6 * played) / (user + system)).toFixed(1)} scenarios per CPU second`);
 }
 
 if (import.meta.main) {
-  console.log(Object.fromEntries(Object.entries(await checkScenarios()).sort()));
+  const options = { shrink: { type: "boolean", default: false } } as const;
+  const { positionals, values } = parseArgs({ options, allowPositionals: true });
+  if (positionals[0]) await replay(Number(positionals[0]), values.shrink);
+  else {
+    const result = await survey();
+    printSurvey(result);
+    process.exitCode = Object.keys(result.failures).length > 0 ? 1 : 0;
+  }
 }

@@ -1,215 +1,46 @@
 /**
  * The last phase of a generated test scenario: all faults end, the simulated user corrects the
- * stack, and `pulumi up` must then make the cluster match it.
+ * stack, and runs what is left to do. That may stop, but only with a step that works.
  */
 
-import { readOverrides } from "../../../lib/rollout/connect.ts";
-import type { Overrides } from "../../../lib/rollout/model/context.ts";
-import { skippableGates } from "../../../lib/rollout/model/gate-table.ts";
 import { dataPartitionOf } from "../model/files.ts";
-import { installerOf, type Machine } from "../model/machine.ts";
-import { brokenReleases, type PatchName, patches } from "../model/machine-config.ts";
+import type { Machine } from "../model/machine.ts";
+import { brokenReleases, type PatchName } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
-import { apiServerStateOf } from "../model/talos-status.ts";
 import type { Simulation } from "../simulation.ts";
-import type { StackNode } from "../stack.ts";
-import { badPatches, forbiddenPatches, harmfulPatches } from "./scenario.ts";
-import { finishWipe, hasLostQuorum } from "./wipes.ts";
+import { type Command, runWithAdvice } from "./advice.ts";
+import { badPatches, forbiddenPatches, harmfulPatches, type Tally } from "./scenario.ts";
+import { unfinishedWipesOf } from "./wipes.ts";
 
-/**
- * Ends all faults, corrects the stack and runs `up`. Returns `converged`, or why the cluster needs
- * more than phoebe can do.
- */
-export async function recover(sim: Simulation): Promise<string> {
-  // Healing also waits, so that replicas on uncordoned nodes are rebuilt.
-  undoManualChanges(sim);
-  sim.heal();
-  if (!(await finishWipe(sim))) return "a reset or restore needs a repair by hand";
-  // A restore brings back old cordons, and leaves replicas to be rebuilt.
-  undoManualChanges(sim);
-  sim.heal();
-  await finishRemovals(sim);
-  // A removal can move the database to a cordoned node.
-  undoManualChanges(sim);
-  correctStack(sim);
+const unfinished = "still stopped after several steps that worked";
 
-  const obstacle = findObstacle(sim);
-  const overwriteDrift = sim.stack.nodes.map(({ hostname }) => hostname);
-  const overrides = { overwriteDrift, downgradeFrom: runningVersions(sim) };
-  let skipsGates = false;
-  const up = async () => {
-    // Repairing one etcd member of several also leads here: its API server runs without a quorum.
-    if (!obstacle && isUnconfirmedOutage(sim)) {
-      skipsGates = true;
-      await sim.up({ ...overrides, skipGates: skipsForRepairs(sim) });
-    }
-    const mayNeedTwoRuns = hasUndetectableRepair(sim);
-    return { ...(await sim.up(overrides)), mayNeedTwoRuns };
+/** Returns the scenario's outcome. */
+export async function recover(sim: Simulation, tally: Tally): Promise<string> {
+  let isUnattended = true;
+  const finish = async (command: Command) => {
+    const { result, steps } = await runWithAdvice(sim, command);
+    for (const step of steps) tally(`step: ${step}`);
+    isUnattended &&= steps.length === 0;
+    return result.outcome === "succeeded";
   };
-  const hasOldHarm = sim.cluster.machines.some((machine) => sim.oracle.hasOldHarm(machine));
+
+  for (const node of sim.stack.nodes) node.paused = false;
+  sim.heal();
+  for (const command of unfinishedWipesOf(sim)) {
+    correctStack(sim);
+    if (!(await finish(command))) return unfinished;
+    // Its replicas have to be rebuilt.
+    sim.wait(300);
+  }
+  correctStack(sim);
   // A plan cannot read kube-proxy's version without the API, and so leaves it to the next run.
   const hidesKubeProxy = !sim.cluster.hasApiServer;
-  const first = await up();
-  const needsSecondRun = first.error
-    ? first.mayNeedTwoRuns
-    : hidesKubeProxy && sim.cluster.kubeProxyVersion !== sim.stack.kubernetesVersion;
-  let { error } = needsSecondRun ? await up() : first;
-  const wayOut = error && !obstacle ? await tryWayOut(sim, hasOldHarm, overrides) : undefined;
-  if (wayOut) error = wayOut.error;
-  if (obstacle) return obstacle;
-
-  sim.assert(!error, `convergence: ${error}`);
+  if (!(await finish(() => sim.up()))) return unfinished;
+  if (hidesKubeProxy && sim.cluster.kubeProxyVersion !== sim.stack.kubernetesVersion)
+    await finish(() => sim.up());
+  if (sim.stack.nodes.some(({ paused }) => paused)) return "completed without a node, now paused";
   await assertConverged(sim);
-  if (wayOut) return `converged ${wayOut.how}`;
-  if (first.error || needsSecondRun) return "converged in the second run";
-  return skipsGates ? "converged after a run with skipped gates" : "converged";
-}
-
-/**
- * Gets past a gate that rightly refuses the correction, as the documentation says. Undefined if the
- * model knows of no reason for such a refusal.
- */
-async function tryWayOut(sim: Simulation, hasOldHarm: boolean, overrides: Partial<Overrides>) {
-  const { machines, members } = sim.cluster;
-  // A first config has cut the members off from each other, so none may reboot before that is fixed.
-  const firewalled = members
-    .map(({ machine }) => machine)
-    .filter(({ active }) => active?.blocksEtcd);
-  if (firewalled.length > 1) {
-    const allowsMembers = { ...patches.etcdFirewall, ingress: [{ subnet: "192.0.2.0/24" }] };
-    for (const { hostname } of firewalled) sim.drift(hostname, allowsMembers);
-    sim.wait(120);
-  }
-  // A first config has killed several kubelets. The live part of its correction revives one in each
-  // run, and that node's reboot then has to wait for the others.
-  const countDead = () => machines.filter(({ harm }) => harm?.breaks === "kubelet").length;
-  for (let before = Infinity; hasOldHarm && countDead() > 0 && countDead() < before; ) {
-    before = countDead();
-    await sim.up(overrides);
-  }
-  const allowed = [
-    // Upgrades come before the config that would end this harm.
-    hasOldHarm && "daemonset|longhorn|ceph",
-    // The revert needs a reboot, and storage stays degraded until then.
-    machines.some(({ harm }) => harm?.breaks === "storage") && "storage:",
-    // The revert changes a version, and no etcd runs that could be saved.
-    !machines.some(({ etcd }) => etcd.value) && "snapshot:",
-  ].filter(Boolean);
-  if (allowed.length === 0 && firewalled.length < 2) return undefined;
-
-  const pattern = new RegExp(`^(${allowed.join("|") || "$"})`);
-  const mayNeedTwoRuns = hasUndetectableRepair(sim);
-  const first = await upFollowingAdvice(sim, pattern, overrides);
-  const { error } = first.error && mayNeedTwoRuns ? await sim.up(overrides) : first;
-  return {
-    error,
-    how: firewalled.length > 1 ? "after a fix of the firewall alone" : "with a printed setting",
-  };
-}
-
-/**
- * Runs `up`, and again for as long as its error prints a new setting.
- *
- * @param allowed - Matches the skips and the names of regressions that the user would set.
- */
-export async function upFollowingAdvice(
-  sim: Simulation,
-  allowed: RegExp,
-  overrides: Partial<Overrides> = {},
-) {
-  const env: Record<string, string> = {};
-  for (;;) {
-    const { skipGates, acceptRegressions } = readOverrides(env);
-    const run = await sim.up({ ...overrides, skipGates, acceptRegressions });
-    const [, variable = "", advised = ""] = /(PHOEBE_\w+)=(\S+)/.exec(run.error) ?? [];
-    const value = advised
-      .split(",")
-      .filter((entry) => allowed.test(entry))
-      .join();
-    if (!value || env[variable] === value) return run;
-    env[variable] = value;
-  }
-}
-
-/** Skips every gate for each node, for as long as that node needs a repair. */
-const skipsForRepairs = ({ stack }: Simulation) =>
-  stack.nodes.flatMap(({ hostname }) =>
-    skippableGates.map((gate) => `${gate}:${hostname}` as const),
-  );
-
-/**
- * Whether recovery may need two runs, because the first cannot plan every repair. That happens if
- * an API outage hides the state of other nodes, or if a node with a bad config needs another image
- * too. phoebe cannot know which of the two is at fault, and may replace the image first.
- */
-function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
-  const { machines, hasApiServer } = cluster;
-  if (!hasApiServer) return machines.length > 1 && machines.some((each) => each.isBrokenByConfig);
-  return machines.some(
-    ({ isBrokenByConfig, active, image }) =>
-      (isBrokenByConfig || active?.harm) && installerOf(image) !== installerOf(stack),
-  );
-}
-
-/**
- * Removes the volumes, and manual cordons that would keep replicas from returning.
- */
-function undoManualChanges({ cluster, oracle, stack }: Simulation): void {
-  cluster.storage.detached = [];
-  for (const machine of cluster.machines) machine.volumePaths = [];
-  const needsEveryNode = cluster.storage.kind !== "none" || stack.healthChecks.length > 0;
-  for (const machine of oracle.manualCordons) {
-    const { hostname } = machine;
-    if (!needsEveryNode && machine !== cluster.workloads.databaseHost) continue;
-    if (cluster.nodes.has(hostname)) cluster.patchNode(hostname, { spec: { unschedulable: null } });
-    oracle.manualCordons.delete(machine);
-  }
-  cluster.reconcile();
-}
-
-/**
- * Completes interrupted removals, or declares the node again if the cluster needs a repair first.
- */
-async function finishRemovals(sim: Simulation): Promise<void> {
-  const { cluster, stack } = sim;
-  const isInCluster = (machine: Machine) =>
-    cluster.nodes.has(machine.hostname) || cluster.memberOf(machine);
-  for (const machine of cluster.machines) {
-    const { hostname } = machine;
-    if (
-      stack.nodes.some((node) => node.hostname === hostname) ||
-      !(isInCluster(machine) || machine.active)
-    )
-      continue;
-
-    const allowsRemoval = (other: Machine) =>
-      (other === machine && !other.harm) ||
-      (other.fullyHealthySince < Infinity &&
-        other.isReachable &&
-        !other.isDrained &&
-        !other.harm &&
-        !other.failsEtcdCheck);
-    if (isInCluster(machine) && machine.isReachable && cluster.machines.every(allowsRemoval)) {
-      const { error } = await sim.removeNode(hostname, "reset");
-      sim.assert(!error, `convergence of remove-node: ${error}`);
-    } else {
-      stack.nodes.push(stack.removed.get(hostname) as StackNode);
-    }
-  }
-}
-
-/**
- * Whether all API servers are down, but Talos cannot confirm that for every node. phoebe's gates
- * then block the repair on purpose, and the user has to skip them.
- */
-function isUnconfirmedOutage({ cluster, stack }: Simulation): boolean {
-  const confirms = (machine?: Machine) => machine?.active && apiServerStateOf(machine) === "down";
-  const controlPlane = stack.nodes.filter(({ role }) => role === "controlplane");
-  return (
-    cluster.exists &&
-    !cluster.hasApiServer &&
-    !controlPlane.every(({ address }) => confirms(cluster.machineAt(address)))
-  );
+  return isUnattended ? "completed" : "completed after printed steps";
 }
 
 /**
@@ -236,7 +67,6 @@ function correctStack(sim: Simulation): void {
 
   for (const node of stack.nodes) {
     const machine = sim.machine(node.hostname);
-    node.paused = false;
     node.talosVersion = undefined;
     node.patches.push(...immutablePatchesOf(machine, configured));
     if (machine.active) continue;
@@ -287,31 +117,7 @@ function reachableVersion(declared: string, running: readonly string[]): string 
   return running.reduce((newest, version) => (isOlder(newest, version) ? version : newest));
 }
 
-/** Returns why the cluster needs manual recovery, if it does. Convergence is then not checked. */
-function findObstacle({ cluster }: Simulation): string | undefined {
-  const { members, machines, nodes } = cluster;
-  if (hasLostQuorum(cluster)) return "etcd lost its quorum with its disks";
-
-  const lost = members.map(({ machine }) => machine).filter(({ etcdData }) => !etcdData);
-  const empty = machines.filter(
-    ({ hostname, etcdData }) => hostname[0] === "c" && !etcdData && nodes.has(hostname),
-  );
-  if (lost.some(({ hostname }) => !nodes.has(hostname)))
-    return "a member of etcd lost its disk before it had a Node";
-  if (lost.length > 0 && empty.length > 1) return "several control plane nodes lost their disks";
-
-  const configured = machines.filter(({ active }) => active);
-  const versions = [
-    configured.map(({ image }) => image.talosVersion),
-    configured.flatMap(kubernetesVersionsOf),
-  ];
-  const spreadOf = (minors: number[]) => Math.max(...minors) - Math.min(...minors);
-  if (versions.some((list) => spreadOf(list.map(minorOf)) > 1))
-    return "nodes are several versions apart";
-  if (machines.some(({ isReachable }) => !isReachable)) return "a first config locked the user out";
-  return undefined;
-}
-
+/** Guarantee 12, which a run that has succeeded must keep. */
 async function assertConverged(sim: Simulation): Promise<void> {
   const { cluster, oracle, stack } = sim;
   sim.wait(120);
@@ -323,7 +129,7 @@ async function assertConverged(sim: Simulation): Promise<void> {
       problems.push(`${hostname} is cordoned`);
   }
   if (cluster.kubeProxyVersion !== stack.kubernetesVersion) problems.push("kube-proxy is outdated");
-  sim.assert(problems.length === 0, `convergence: ${problems.join(", ")}`);
+  sim.assert(problems.length === 0, `success: ${problems.join(", ")}`);
 
   const { outcome, steps } = await sim.up();
   sim.assert(outcome === "succeeded" && steps.length === 0, `clean: the next run starts ${steps}`);

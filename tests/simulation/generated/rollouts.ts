@@ -1,20 +1,22 @@
 /**
- * Generated rollouts on clusters without injected faults, where the outcome is known. A harmless
- * one completes, whatever else goes on in the cluster. A harmful one halts, stays halted, and ends
- * after a revert or with the settings that its errors print.
+ * Everyday work, on clusters without injected faults. It must complete unattended: a harmless
+ * rollout, whatever else goes on in the cluster, the rerun after a kill, and the revert of a bad
+ * edit or patch version.
  */
 
 import * as fc from "fast-check";
-import { harmfulSchematic, type PatchName } from "../model/machine-config.ts";
+import { brokenReleases, harmfulSchematic, type PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
 import { type WorkloadEvent, workloadEvents } from "../model/workloads.ts";
 import { Simulation } from "../simulation.ts";
 import { otherSchematic } from "../stack.ts";
 import type { RunResult } from "../user.ts";
-import type { Tally } from "./play.ts";
-import { upFollowingAdvice } from "./recover.ts";
-import { goodPatches, harmfulPatches } from "./scenario.ts";
+import { runWithAdvice } from "./advice.ts";
+import { runningVersions } from "./recover.ts";
+import { badPatches, goodPatches, harmfulPatches } from "./scenario.ts";
 
+/** `talosPatch` is a harmless version that the user reverts all the same. */
+type BadEdit = PatchName | "schematic" | "talosPatch" | `${keyof typeof brokenReleases}Release`;
 type HarmlessEdit = PatchName | "talos" | "kubernetes" | "schematic" | "addWorker" | "removals";
 
 /** A cluster, what goes on in it, and a rollout. */
@@ -30,9 +32,11 @@ export interface Rollout {
   readonly paused: { readonly seconds: number } | undefined;
   readonly events: readonly { readonly event: WorkloadEvent; readonly seconds: number }[];
   readonly edits: readonly HarmlessEdit[];
-  readonly harm: PatchName | "schematic" | undefined;
-  /** When the first run is killed, in seconds. */
-  readonly killedAfter: number | undefined;
+  /** Whether the first run brings up the cluster. It then has no bad edit. */
+  readonly isBringUp: boolean;
+  readonly harm: BadEdit | undefined;
+  /** When the first run is killed: after some time, or after some writes. */
+  readonly kill: { readonly seconds: number } | { readonly writes: number } | undefined;
   readonly wayOut: "revert" | "accept";
 }
 
@@ -61,43 +65,86 @@ export const rollouts: fc.Arbitrary<Rollout> = fc.record(
       ),
       { maxLength: 3 },
     ),
-    harm: fc.option(pick("schematic", ...harmfulPatches), { nil: undefined, freq: 2 }),
-    killedAfter: fc.option(seconds, { nil: undefined, freq: 2 }),
-    wayOut: pick("revert", "accept"),
+    isBringUp: fc.nat(9).map((roll) => roll === 9),
+    harm: fc.oneof(
+      { weight: 3, arbitrary: pick(undefined) },
+      { weight: 2, arbitrary: pick<BadEdit>("schematic", ...harmfulPatches) },
+      { weight: 1, arbitrary: pick(...badPatches) },
+      { weight: 1, arbitrary: pick<BadEdit>("talosPatch", "apiServerRelease", "kubeletRelease") },
+    ),
+    kill: fc.oneof(pick(undefined), fc.record({ seconds }), fc.record({ writes: fc.nat(40) })),
+    wayOut: pick("revert", "revert", "accept"),
   },
   { noNullPrototype: true },
 );
 
-/** @throws {ViolationError} With the history that led to it. */
-export async function playRollout(rollout: Rollout, tally: Tally): Promise<void> {
-  const sim = await prepare(rollout);
-  const { stack } = sim;
+/**
+ * Plays a rollout on the cluster from `prepare`.
+ *
+ * @returns The outcome.
+ * @throws {ViolationError} With the history that led to it.
+ */
+export async function playRollout(sim: Simulation, rollout: Rollout): Promise<string> {
   for (const edit of rollout.edits) applyHarmless(sim, edit);
-  const { schematicId } = stack;
-  if (rollout.harm === "schematic") stack.schematicId = harmfulSchematic;
-  else if (rollout.harm) stack.patch(rollout.harm);
+  const harm = rollout.isBringUp ? undefined : rollout.harm;
+  const revert = harm && applyBad(sim, harm);
 
-  const run = await upAfterKill(sim, rollout.killedAfter);
-  if (run.outcome === "succeeded")
-    return finish(sim, run, `rollout: ${rollout.harm ? "unharmed" : "harmless"}`, tally);
-  sim.assert(rollout.harm !== undefined, `false halt: ${run.error}`);
+  const first = await upWithKill(sim, rollout.kill);
+  const run = first.outcome === "killed" ? await sim.up() : first;
+  if (!revert) return finish(sim, run, run === first ? "harmless rollout" : "rerun after a kill");
 
-  // The oracle reports it if this carries the damage further.
-  const again = await sim.up();
-  // Accepting a dead kubelet on every node would leave no cluster.
-  const isFatal = sim.cluster.machines.some(({ harm }) => harm?.breaks === "kubelet");
-  if (rollout.wayOut === "revert" || isFatal || !again.error.includes("PHOEBE_")) {
-    stack.schematicId = schematicId;
-    if (rollout.harm && rollout.harm !== "schematic") stack.revert(rollout.harm);
-    return finish(sim, await upFollowingAdvice(sim, /^storage:/), "rollout: reverted", tally);
-  }
-  finish(sim, await upFollowingAdvice(sim, /./), "rollout: accepted", tally);
+  // The oracle reports it if a plain rerun carries the damage further.
+  const again = run.outcome === "succeeded" ? run : await sim.up();
+  // The user accepts broken pods, but no broken node.
+  if (rollout.wayOut === "accept" && /=daemonset\/\S+$/m.test(again.error))
+    return finish(sim, (await runWithAdvice(sim, () => sim.up())).result, "regression accepted");
+
+  revert();
+  const up = () => sim.up({ downgradeFrom: runningVersions(sim) });
+  if (!isGateBroken(sim)) return finish(sim, await up(), "revert");
+  const { result, steps } = await runWithAdvice(sim, up);
+  return finish(
+    sim,
+    result,
+    steps.length > 0 ? "revert, past a gate that the edit broke" : "revert",
+  );
 }
 
-async function prepare(rollout: Rollout): Promise<Simulation> {
+/** Going back passes a halt, but no other gate: a reboot needs storage, and a downgrade etcd. */
+const isGateBroken = ({ cluster: { machines, storage } }: Simulation) =>
+  (storage.kind !== "none" && machines.some(({ harm }) => harm?.breaks === "storage")) ||
+  !machines.some(({ etcd }) => etcd.value);
+
+/** Makes a bad edit, and returns a function that reverts it. */
+function applyBad({ stack }: Simulation, edit: BadEdit): () => void {
+  const set = (key: "schematicId" | "talosVersion" | "kubernetesVersion", value: string) => {
+    const before = stack[key];
+    stack[key] = value;
+    return () => Object.assign(stack, { [key]: before });
+  };
+  switch (edit) {
+    case "schematic":
+      return set("schematicId", harmfulSchematic);
+    case "talosPatch":
+      return set("talosVersion", "v1.14.3");
+    case "apiServerRelease":
+      return set("kubernetesVersion", brokenReleases.apiServer);
+    case "kubeletRelease":
+      return set("kubernetesVersion", brokenReleases.kubelet);
+    default:
+      stack.patch(edit);
+      return () => stack.revert(edit);
+  }
+}
+
+/** Creates the cluster with which a rollout begins. */
+export async function prepare(rollout: Rollout): Promise<Simulation> {
   const { maxUnavailableWorkers, earlier, paused, storage } = rollout;
   const patches: PatchName[] = rollout.edits.includes("removals") ? ["volume", "sysctl"] : [];
-  const sim = await Simulation.running({ ...rollout, patches, stack: { maxUnavailableWorkers } });
+  const setup = { ...rollout, patches, stack: { maxUnavailableWorkers }, isGenerated: true };
+  if (rollout.isBringUp) return new Simulation(setup);
+
+  const sim = await Simulation.running(setup);
   const { workloads, machines } = sim.cluster;
   if (earlier.includes("crashLoop")) workloads.addCrashLoop();
   if (earlier.includes("brokenApp")) workloads.happen("brokenApp");
@@ -136,17 +183,23 @@ function applyHarmless(sim: Simulation, edit: HarmlessEdit): void {
   }
 }
 
-async function upAfterKill(sim: Simulation, killedAfter: number | undefined): Promise<RunResult> {
-  let isFirst = true;
-  if (killedAfter !== undefined) sim.later(killedAfter, () => isFirst && sim.kill());
+async function upWithKill(sim: Simulation, kill: Rollout["kill"]): Promise<RunResult> {
+  let isRunning = true;
+  let writes = 0;
+  if (kill && "seconds" in kill) sim.later(kill.seconds, () => isRunning && sim.kill());
+  if (kill && "writes" in kill)
+    sim.after(
+      (_, mutates) => mutates && writes++ === kill.writes,
+      () => sim.kill(),
+    );
   const run = await sim.up();
-  isFirst = false;
-  return run.outcome === "killed" ? sim.up() : run;
+  isRunning = false;
+  return run;
 }
 
-function finish(sim: Simulation, { outcome, error }: RunResult, what: string, tally: Tally): void {
-  sim.assert(outcome === "succeeded", `no way out: ${error}`);
+function finish(sim: Simulation, { outcome, error }: RunResult, what: string): string {
+  sim.assert(outcome === "succeeded", `everyday: a ${what} stops: ${error}`);
   sim.assert(sim.differences().length === 0, `success: ${sim.differences()}`);
   sim.assert(!sim.cluster.baseline, "clean: the baseline remains");
-  tally(what);
+  return `everyday, ${what}`;
 }

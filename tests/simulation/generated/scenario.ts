@@ -148,6 +148,9 @@ export interface Scenario {
   readonly seed: number;
 }
 
+/** Counts one event by name, so that a test can check which situations the scenarios covered. */
+export type Tally = (what: string, count?: number) => void;
+
 const pick = fc.constantFrom;
 const record = <T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }) =>
   fc.record(model, { noNullPrototype: true });

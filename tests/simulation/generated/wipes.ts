@@ -8,10 +8,9 @@ import { dataPartitionOf } from "../model/files.ts";
 import type { Machine } from "../model/machine.ts";
 import type { Simulation } from "../simulation.ts";
 import type { RunResult } from "../user.ts";
+import type { Command } from "./advice.ts";
 import { nodeAt } from "./events.ts";
 import type { Volume, Wipe } from "./scenario.ts";
-
-type Command = () => Promise<RunResult>;
 
 /**
  * Adds the volumes, breaks what the command repairs, and decides which data the user names.
@@ -87,26 +86,43 @@ async function withConsent(sim: Simulation, { consent }: Pick<Wipe, "consent">, 
 }
 
 /**
- * Repeats a `reset` or `restore` that was confirmed and has not finished, or restores a cluster
- * whose etcd has lost most of its disks.
- *
- * @returns False if that fails. It can need a repair by hand first, such as of a node's config.
+ * Yields the commands that are left to run: a `reset` or `restore` that was confirmed and has not
+ * finished, the restore of an etcd that has lost most of its disks, and unfinished removals.
  */
-export async function finishWipe(sim: Simulation): Promise<boolean> {
-  const wipe = sim.user.unfinishedWipe ?? (hasLostQuorum(sim.cluster) ? "restore" : undefined);
-  if (!wipe) return true;
-  declareAll(sim);
-  for (const node of sim.stack.nodes) node.paused = false;
-  // An interrupted `--replace` may have left the old cluster with its quorum.
-  const restoreAsAdvised = async () => {
-    const result = await sim.restore();
-    return result.error.includes("add --replace") ? replaceCluster(sim) : result;
-  };
-  const command =
-    wipe === "reset"
-      ? () => sim.reset()
-      : await withConsent(sim, { consent: "all" }, restoreAsAdvised);
-  return (await command()).outcome === "succeeded";
+export function* unfinishedWipesOf(sim: Simulation): Generator<Command> {
+  const { cluster, stack, user } = sim;
+  const wipe = user.unfinishedWipe ?? (hasLostQuorum(cluster) ? "restore" : undefined);
+  if (wipe) {
+    declareAll(sim);
+    for (const node of stack.nodes) node.paused = false;
+    // An interrupted `--replace` may have left the old cluster with its quorum.
+    const restore = async () => {
+      const result = await sim.restore();
+      return result.error.includes("add --replace") ? replaceCluster(sim) : result;
+    };
+    yield wipe === "reset" ? () => sim.reset() : restore;
+  }
+  yield* unfinishedRemovalsOf(sim);
+}
+
+/** A removal needs a healthy cluster. In any other, the user declares the node again. */
+function* unfinishedRemovalsOf(sim: Simulation): Generator<Command> {
+  const { cluster, stack } = sim;
+  const isSound = (machine: Machine) =>
+    machine.fullyHealthySince < Infinity &&
+    machine.isReachable &&
+    !machine.isDrained &&
+    !machine.harm &&
+    !machine.failsEtcdCheck;
+  for (const [hostname, node] of stack.removed) {
+    const machine = sim.machine(hostname);
+    const isMember = cluster.nodes.has(hostname) || cluster.memberOf(machine);
+    if (stack.nodes.includes(node) || !(isMember || machine.active)) continue;
+    const isPossible =
+      machine.isReachable && cluster.machines.every((each) => each === machine || isSound(each));
+    if (isMember && isPossible) yield () => sim.removeNode(hostname, "reset");
+    else stack.nodes.push(node);
+  }
 }
 
 /** Declares the nodes again whose removal has not finished. `reset` leaves undeclared ones alone. */
@@ -117,7 +133,7 @@ function declareAll(sim: Simulation): void {
 }
 
 /** Whether too few of etcd's members have their data to form a quorum. */
-export function hasLostQuorum({ members, exists }: Cluster): boolean {
+function hasLostQuorum({ members, exists }: Cluster): boolean {
   const voters = members.filter(({ learner }) => !learner);
   return exists && 2 * voters.filter(({ machine }) => machine.etcdData).length <= voters.length;
 }

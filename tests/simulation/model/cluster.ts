@@ -24,6 +24,17 @@ export const clusterFaults = [
 /** The name of a cluster-wide fault. */
 export type ClusterFault = (typeof clusterFaults)[number];
 
+/** The faults that have no effect until phoebe does what they spoil. */
+export const latentFaults: readonly (ClusterFault | MachineFault)[] = [
+  "snapshotFails",
+  "drainBlocked",
+  "pullFails",
+  "upgradeFallsBack",
+  "hangsOnReboot",
+  "losesDiskOnReboot",
+  "installFails",
+];
+
 /** An etcd member. */
 export interface Member {
   readonly id: string;
@@ -41,8 +52,12 @@ export class Cluster {
   readonly addons = new Addons(this);
   readonly machines: Machine[] = [];
   readonly faults = new Set<ClusterFault>();
+  /** The `latentFaults` that have had an effect. */
+  readonly struck = new Set<string>();
   /** Whether etcd was ever bootstrapped. */
   exists = false;
+  /** Whether cluster discovery is enabled. */
+  hasDiscovery = true;
   members: Member[] = [];
   hasQuorum = false;
   /** When etcd last gained quorum. `Infinity` while it has none. */
@@ -78,6 +93,7 @@ export class Cluster {
   /** The maximum time for which a rebooting machine is down. */
   rebootSeconds = 8;
   readonly history: { at: number; text: string }[] = [];
+  onReconciled = () => {};
   #lastId = 0;
 
   constructor(scheduler: Scheduler, storage: StorageKind) {
@@ -143,6 +159,13 @@ export class Cluster {
     return node;
   }
 
+  /** Whether a fault is active that only acts on a request, which it is now about to do. */
+  strikes(fault: ClusterFault | MachineFault, machine?: Machine): boolean {
+    const isActive = ((machine ?? this).faults as Set<string>).has(fault);
+    if (isActive) this.struck.add(fault);
+    return isActive;
+  }
+
   setFault(fault: ClusterFault, isActive: boolean): void {
     if (isActive) this.faults.add(fault);
     else this.faults.delete(fault);
@@ -171,6 +194,7 @@ export class Cluster {
     this.#trackHealth();
     if (this.hasApiServer) for (const machine of this.machines) this.#reconcileNode(machine);
     this.storage.reconcile();
+    this.onReconciled();
   };
 
   #trackHealth(): void {

@@ -1,175 +1,344 @@
 /**
- * The oracle's rules for guarantee 15. They follow the damage that a bad config or image does to a
- * machine some time after it has started, and know nothing of phoebe's baseline.
+ * The oracle's rules for guarantee 15. A regression is a part of the model that was healthy when
+ * the rollout began, and is broken now, whatever broke it. The rules know nothing of phoebe's
+ * baseline.
  */
 import type { Cluster } from "./cluster.ts";
-import type { Machine } from "./machine.ts";
+import { installerOf, type Machine } from "./machine.ts";
+import { type Json, type MachineConfig, parseConfig } from "./machine-config.ts";
+import { type Part, Parts } from "./parts.ts";
 import type { Process, Run } from "./process.ts";
+import { Skips } from "./skips.ts";
 
-/** Damage this recent is no violation: it may have followed phoebe's last comparison. */
-const graceSeconds = 8;
+/** A regression this recent is no violation: it may have followed phoebe's last comparison. */
+const graceSeconds = 15;
+/** After this time without a change, a rollout answers only for what it has broken itself. */
+const idleSeconds = 3590;
 
-/** The change by which a machine that was sound got its harmful config or image. */
-interface Cause {
+/** What a node runs: its image, and the value of each setting by its path. */
+type Things = ReadonlyMap<string, string>;
+
+/** A step of a change to one node. A plain reboot and a reset give it nothing. */
+export type Step =
+  | { readonly type: "drain" | "reboot" | "reset" }
+  | { readonly type: "image"; readonly installer: string }
+  | { readonly type: "config"; readonly config: MachineConfig };
+
+/** Everything that one process does to one node. */
+interface Change {
   readonly process: Process;
+  readonly machine: Machine;
   readonly at: number;
-  /** What the stack declared for each machine at that time. */
-  readonly declared: ReadonlyMap<string, string>;
+  /** Whether the node was broken or unverified before it. */
+  readonly isRepair: boolean;
+  /** What it had to wait for when it began. Cleared once it has been seen to go back. */
+  regressions: readonly Part[];
 }
 
-/** Reports a rollout that goes on, or succeeds, after it has damaged a machine. */
+/** Lasts from the first change of a node until `pulumi up` or `phoebe reboot` succeeds. */
+interface Rollout {
+  /** The parts that were healthy when it began, with the version of their workload. */
+  readonly healthy: Map<Part, number | undefined>;
+  /** What each node that it has changed ran before. */
+  readonly originals: Map<Machine, { installer: string; config: MachineConfig | undefined }>;
+  /** The things that it has replaced, as `<hostname> <path>=<value>`. */
+  readonly replaced: Set<string>;
+  readonly changes: Change[];
+  hasRebooted: boolean;
+  lastChangeAt: number;
+}
+
+/** Reports a rollout that goes on, or succeeds, while there is a regression. */
 export class Damage {
+  /**
+   * Counts the changes of running nodes. One is `watched` if any damage to its node would be a
+   * regression. The other keys say why it would not.
+   */
+  readonly coverage: Record<string, number> = {};
   readonly #cluster: Cluster;
   readonly #report: (violation: string) => void;
-  readonly #causes = new Map<Machine, Cause>();
-  readonly #changedBy = new Map<Machine, Process>();
+  readonly #parts: Parts;
+  readonly #skips = new Skips();
+  readonly #changes: Change[] = [];
+  /** The processes that have changed each machine or its Node, in order. */
+  readonly #writers = new Map<Machine, Process[]>();
+  /** The parts that were healthy from the start of each run until its first change. */
+  readonly #healthyAtStart = new Map<Run, Part[]>();
+  #rollout: Rollout | undefined;
 
   constructor(cluster: Cluster, report: (violation: string) => void) {
     this.#cluster = cluster;
     this.#report = report;
+    this.#parts = new Parts(cluster);
+    cluster.onReconciled = () => this.#parts.update();
   }
 
-  /**
-   * Call it before a process changes a running machine.
-   *
-   * @param machine - Undefined for a Kubernetes upgrade.
-   */
-  onChange(process: Process, machine: Machine | undefined): void {
-    // The comparison comes before a node's first change, and not between its changes.
-    if (machine && this.#changedBy.get(machine) === process) return;
-    const { now } = this.#cluster.scheduler;
-    const isHealthy = !machine || (now - machine.fullyHealthySince > 60 && !machine.harm);
-    for (const [damaged, cause] of isHealthy ? this.#damaged(process.run) : []) {
-      if (this.#shouldHaveStopped(process, machine, damaged, cause)) {
-        const subject = machine?.hostname ?? "the control plane";
-        this.#report(`baseline: ${subject} is changed although ${describe(damaged)}`);
-      }
-    }
-    if (!machine) {
-      for (const member of this.#cluster.members) this.#changedBy.set(member.machine, process);
-      return;
-    }
+  /** Call it before a process changes a machine or its Node. */
+  onWrite(process: Process, machine: Machine): void {
+    const writers = this.#writers.get(machine) ?? [];
+    if (writers.at(-1) !== process) this.#writers.set(machine, [...writers, process]);
+  }
 
-    this.#changedBy.set(machine, process);
-    if (machine.harm) return;
-    this.#causes.delete(machine);
-    if (this.#isClusterSound(process))
-      this.#causes.set(machine, { process, at: now, declared: declarationsOf(process.run) });
+  /** Call it before each step by which a process changes a running machine, except a rollback. */
+  onChange(process: Process, machine: Machine, step: Step): void {
+    const known = this.#changes.find(
+      (each) => each.process === process && each.machine === machine,
+    );
+    const change = known ?? this.#begin(process, machine, this.#needsRepair(process, machine));
+    // What a drain is for only shows later, so it is judged by what the stack declares.
+    const isDrain = step.type === "drain";
+    const steps = isDrain ? declaredStepsOf(process.run, machine) : [step];
+    this.#judge(
+      change,
+      steps.some((each) => this.#goesBack(machine, each)),
+    );
+    if (!isDrain) change.regressions = [];
+    this.noteReplacement(machine, step);
+    this.onWrite(process, machine);
+  }
+
+  /** Call it before a Kubernetes upgrade, which is one change of all members and repairs none. */
+  onKubernetesUpgrade(process: Process, configs: ReadonlyMap<Machine, MachineConfig>): void {
+    const steps = [...configs].map(
+      ([machine, config]) => [machine, { type: "config", config }] as const,
+    );
+    // Only kube-proxy may be left to change. It goes where the control plane has gone.
+    const goesBack = steps.some(([machine, step]) => this.#goesBack(machine, step));
+    const isResumed = steps.every(([{ active }, { config }]) => active === config);
+    for (const [machine, step] of steps) {
+      const change = this.#begin(process, machine, false);
+      this.#judge(change, goesBack || (isResumed && this.#hasVersionGoneBack(machine)));
+      this.noteReplacement(machine, step);
+    }
+  }
+
+  /** Records what a step takes from a node, so that giving it back is known to go back. */
+  noteReplacement(machine: Machine, step: Step): void {
+    const rollout = this.#rollout;
+    if (!rollout) return;
+    if (step.type === "reboot") rollout.hasRebooted = true;
+    if (step.type !== "image" && step.type !== "config") return;
+    rollout.lastChangeAt = this.#cluster.scheduler.now;
+    if (!rollout.originals.has(machine))
+      rollout.originals.set(machine, {
+        installer: installerOf(machine.image),
+        config: machine.active,
+      });
+    for (const { from } of differencesOf(machine, step)) rollout.replaced.add(from);
   }
 
   /** Call it when `pulumi up` or `phoebe reboot` has succeeded. */
   onSuccess(run: Run): void {
     // The first etcd snapshot follows the last comparison, and may take any time.
     const endedAt = run.backupStartedAt ?? this.#cluster.scheduler.now;
-    for (const [machine, cause] of this.#damaged(run)) {
-      if (this.#showsSince(machine) < endedAt - graceSeconds || this.#showsInTime(machine, cause))
-        this.#report(`baseline: the run succeeds although ${describe(machine)}`);
-    }
-    // Whatever shows later is no longer this rollout's.
-    this.#causes.clear();
+    this.#expire(run);
+    for (const part of this.#regressionsAt(run, endedAt - graceSeconds, endedAt))
+      this.#report(`baseline: the run succeeds although ${part.name} is broken`);
+    this.#rollout = undefined;
   }
 
   /** A new or restored cluster has no unfinished rollout. */
   onBootstrap(): void {
-    this.#causes.clear();
+    this.#rollout = undefined;
   }
 
-  isTracked(machine: Machine): boolean {
-    return this.#causes.has(machine);
-  }
-
-  #shouldHaveStopped(
-    process: Process,
-    machine: Machine | undefined,
-    damaged: Machine,
-    cause: Cause,
-  ) {
+  #begin(process: Process, machine: Machine, isRepair: boolean): Change {
     const { run } = process;
-    if (machine && cause.process.run === run && isSameBatch(run, machine, damaged)) return false;
-    // Two operators change workers without a lease.
-    if (cause.process !== process && (cause.process.exitedAt ?? Infinity) > process.startedAt)
-      return false;
-    // The user has edited a node that was changed before, which may be a revert or a fix.
-    const hostnames = machine ? [machine.hostname] : [...cause.declared.keys()];
-    const isEdited = hostnames.some(
-      (name) => declarationsOf(run).get(name) !== cause.declared.get(name),
-    );
-    // The same goes for a node that a run with other files has changed since.
-    const last = machine && this.#changedBy.get(machine);
+    const at = this.#cluster.scheduler.now;
+    const change: Change = { process, machine, at, isRepair, regressions: [] };
+    this.#changes.push(change);
+    this.#expire(run);
+    if (!this.#healthyAtStart.has(run)) this.#healthyAtStart.set(run, this.#healthyDuring(run));
+
+    const exception = this.#findException(change);
+    if (!exception && !run.confirmedRemoval) this.#rollout ??= this.#newRollout(run);
+    if (!exception && !isRepair) change.regressions = this.#findRegressions(change);
+    this.#rollout?.changes.push(change);
+
+    const isKnownHealthy = (part: Part) =>
+      part.machine !== machine || this.#rollout?.healthy.has(part);
+    const key =
+      exception ??
+      (run.confirmedRemoval && "removal") ??
+      (this.#parts.all.every(isKnownHealthy) ? "watched" : "already unhealthy");
+    this.coverage[key] = (this.coverage[key] ?? 0) + 1;
+    return change;
+  }
+
+  /** The documented exceptions to guarantee 15. */
+  #findException({ process, machine }: Change): string | undefined {
+    const { run } = process;
+    if (run.isBringUp || run.isRestore) return "bring-up or restore";
+    const { apiUpSince } = this.#cluster;
     if (
-      last &&
-      declarationsOf(last.run).get(machine.hostname) !==
-        declarationsOf(run).get(machine.hostname) &&
-      (last.exitedAt ?? Infinity) > cause.at
+      machine.isControlPlane &&
+      apiUpSince > process.startedAt &&
+      this.#needsRepair(process, machine)
     )
-      return false;
-    const affected = machine ? [machine] : this.#cluster.members.map((member) => member.machine);
-    if (isEdited && affected.every((each) => this.#changedBy.has(each))) return false;
-    return (
-      this.#showsInTime(damaged, cause) ||
-      this.#showsSince(damaged) < process.startedAt - graceSeconds
-    );
+      return "outage";
+    return this.#skips.excuses(process, machine, "baseline") ? "gate skipped" : undefined;
   }
 
-  /** The machines whose damage phoebe has caused, can see, and has not been told to accept. */
-  #damaged({ declared, overrides }: Run): [Machine, Cause][] {
-    const { scheduler, storage } = this.#cluster;
-    const isExcused =
-      overrides.acceptRegressions?.length ||
-      overrides.skipGates.some((skip) => skip.startsWith("baseline:"));
-    return [...this.#causes].filter(([machine, { at }]) => {
-      const { harm, hostname } = machine;
-      const isManaged = declared.nodes.some((node) => node.hostname === hostname && !node.paused);
-      if (!harm || !isManaged || isExcused || machine.faultedAt >= at) return false;
-      // Nothing ties degraded storage to a node, so an hour later it counts as an earlier fault.
-      if (
-        harm.breaks === "storage" &&
-        overrides.skipGates.some((skip) => skip.startsWith("storage:"))
+  /** The baseline may have been taken at any moment between the start of the run and now. */
+  #healthyDuring({ startedAt }: Run): Part[] {
+    // A pod needs a few seconds more than its node.
+    return this.#parts.all.filter((part) => part.healthySince + this.#lagOf(part) + 5 < startedAt);
+  }
+
+  #newRollout(run: Run): Rollout {
+    return {
+      healthy: new Map(this.#healthyDuring(run).map((part) => [part, part.app?.version])),
+      originals: new Map(),
+      replaced: new Set(),
+      changes: [],
+      hasRebooted: false,
+      lastChangeAt: this.#cluster.scheduler.now,
+    };
+  }
+
+  /** Ends a rollout that has left no trace, and relieves an idle one of others' damage. */
+  #expire(run: Run): void {
+    const rollout = this.#rollout;
+    if (!rollout) return;
+    const changed = [...rollout.originals]
+      .filter(
+        ([{ image, active }, old]) => installerOf(image) !== old.installer || active !== old.config,
       )
-        return false;
-      return harm.breaks !== "storage" || (storage.kind !== "none" && scheduler.now - at < 3600);
-    });
+      .map(([machine]) => machine);
+    const isOwn = rollout.changes.some(({ process }) => process.run === run);
+    if (changed.length === 0 && !rollout.hasRebooted && !isOwn) this.#rollout = undefined;
+
+    const idleSince = rollout.lastChangeAt + idleSeconds;
+    if (this.#cluster.scheduler.now < idleSince) return;
+    for (const part of rollout.healthy.keys()) {
+      const isHarmed = changed.some((machine) => harms(machine, part));
+      if (part.healthySince > idleSince && !isHarmed) rollout.healthy.delete(part);
+    }
   }
 
-  /** Whether the damage is certain to show within `minReadySeconds`. */
-  #showsInTime({ harm, damage }: Machine, { process }: Cause): boolean {
-    const isHeld = harm?.breaks === damage.value || process.exitedAt !== undefined;
-    return (
-      isHeld &&
-      !!harm &&
-      harm.seconds > 0 &&
-      harm.seconds < process.run.declared.cluster.minReadySeconds
+  /** The regressions that a change has to wait for, unless it goes back. */
+  #findRegressions({ process, machine }: Change): Part[] {
+    // The workers of a batch are compared once, before the first of them changes.
+    const sibling = this.#changes.find(
+      (other) =>
+        other.process.run === process.run &&
+        other.process !== process &&
+        (other.process.exitedAt ?? Infinity) > process.startedAt,
+    );
+    const comparedAt = sibling?.at ?? this.#cluster.scheduler.now;
+    return this.#regressionsAt(process.run, comparedAt - graceSeconds, process.startedAt).filter(
+      (part) => part.harm !== "storage" || !this.#skips.excuses(process, machine, "storage"),
     );
   }
 
-  #showsSince({ damagedSince, harm }: Machine): number {
-    return damagedSince + (harm?.breaks === "storage" ? this.#cluster.storage.statusLagSeconds : 0);
+  /**
+   * The regressions that the user has not accepted.
+   *
+   * @param shownBy - The time by which they were to be seen.
+   * @param finishedBy - Changes that had ended by then also count with the damage still to show.
+   */
+  #regressionsAt({ declared, overrides }: Run, shownBy: number, finishedBy: number): Part[] {
+    const managed = declared.nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
+    const isManaged = ({ hostname }: Machine) => managed.includes(hostname);
+    const unseen = (this.#rollout?.changes ?? [])
+      .filter((change) => isManaged(change.machine) && isLeftTooEarly(change, finishedBy))
+      .map(({ machine }) => machine);
+    return [...(this.#rollout?.healthy ?? [])]
+      .filter(([part, version]) => part.app?.version === version)
+      .map(([part]) => part)
+      .filter(({ machine }) => !machine || isManaged(machine))
+      .filter(
+        ({ acceptedAs }) => !overrides.acceptRegressions?.some((name) => acceptedAs.test(name)),
+      )
+      .filter(
+        (part) =>
+          part.brokenSince + this.#lagOf(part) < shownBy ||
+          unseen.some((machine) => harms(machine, part)),
+      );
   }
 
-  /** Damage can hide behind an earlier fault, and nothing is compared without the API. */
-  #isClusterSound({ run }: Process): boolean {
-    const { machines, faults, scheduler, nodes } = this.#cluster;
-    const isSound = (machine: Machine) =>
-      !nodes.has(machine.hostname) ||
-      (machine.faults.size === 0 &&
-        !machine.isBrokenByConfig &&
-        scheduler.now - machine.faultedAt > 3600 &&
-        (!machine.harm || this.#causes.has(machine)));
-    return !run.isBringUp && !run.isRestore && faults.size === 0 && machines.every(isSound);
+  #lagOf({ harm }: Part): number {
+    return harm === "storage" ? this.#cluster.storage.statusLagSeconds : 0;
+  }
+
+  #judge({ process, machine, regressions }: Change, goesBack: boolean): void {
+    // Going back stops once things are worse than when its run began.
+    const isWorse = (part: Part) => this.#healthyAtStart.get(process.run)?.includes(part);
+    const [part] = goesBack ? regressions.filter(isWorse) : regressions;
+    if (!part) return;
+    const verb = goesBack ? "still goes back" : "is changed";
+    this.#report(`baseline: ${machine.hostname} ${verb} although ${part.name} is broken`);
+  }
+
+  #goesBack(machine: Machine, step: Step): boolean {
+    return differencesOf(machine, step).some(({ to }) => this.#rollout?.replaced.has(to));
+  }
+
+  #hasVersionGoneBack({ hostname, active }: Machine): boolean {
+    const image = active?.documents[0].cluster.proxy.image;
+    return !!this.#rollout?.replaced.has(
+      `${hostname} /cluster/proxy/image=${JSON.stringify(image)}`,
+    );
+  }
+
+  /** Whether a node has been broken since a process began, or its last change did not succeed. */
+  #needsRepair(process: Process, machine: Machine): boolean {
+    const previous = this.#writers.get(machine)?.findLast((writer) => writer !== process);
+    return (
+      machine.fullyHealthySince > process.startedAt ||
+      machine.hasHiddenDamage ||
+      previous?.hasSucceeded === false
+    );
   }
 }
 
-const describe = ({ hostname, harm }: Machine) => `the ${harm?.breaks} of ${hostname} broke`;
+/** Whether a machine's config or image breaks a part, now or soon. */
+function harms(machine: Machine, part: Part): boolean {
+  if (part.machine && part.machine !== machine) return false;
+  return part.harm !== undefined && machine.harm?.breaks === part.harm;
+}
 
-const declarationsOf = ({ declared }: Run) =>
-  new Map(declared.nodes.map((node) => [node.hostname, node.machineConfig]));
+/** Whether a change has succeeded before its damage showed, which `minReadySeconds` rules out. */
+function isLeftTooEarly({ process, machine, at }: Change, finishedBy: number): boolean {
+  const { harm, damage, faultedAt } = machine;
+  if (!harm || damage.value || faultedAt >= at || !process.hasSucceeded) return false;
+  const { minReadySeconds } = process.run.declared.cluster;
+  const isLastStart = machine.bootedAt < (process.exitedAt ?? 0) && machine.runsServices;
+  const hasEnded = (process.exitedAt ?? Infinity) <= finishedBy;
+  return hasEnded && isLastStart && harm.seconds > 0 && harm.seconds < minReadySeconds;
+}
 
-function isSameBatch({ declared }: Run, ...machines: Machine[]): boolean {
-  const workers = declared.nodes.filter(({ role }) => role === "worker");
-  const batches = machines.map(({ hostname }) =>
-    Math.floor(
-      workers.findIndex((node) => node.hostname === hostname) / declared.maxUnavailableWorkers,
-    ),
+function declaredStepsOf({ declared }: Run, { address }: Machine): Step[] {
+  return declared.nodes
+    .filter((node) => node.address === address)
+    .flatMap(({ installerImage, machineConfig }): Step[] => [
+      { type: "image", installer: installerImage },
+      { type: "config", config: parseConfig(machineConfig) },
+    ]);
+}
+
+/** What a step takes from a node and gives it, each as `<hostname> <path>=<value>`. */
+function differencesOf({ hostname, image, active }: Machine, step: Step) {
+  const between = (from: Things, to: Things) =>
+    [...new Set([...from.keys(), ...to.keys()])]
+      .filter((path) => from.get(path) !== to.get(path))
+      .map((path) => ({
+        from: `${hostname} ${path}=${from.get(path)}`,
+        to: `${hostname} ${path}=${to.get(path)}`,
+      }));
+  if (step.type === "image")
+    return between(new Map([["image", installerOf(image)]]), new Map([["image", step.installer]]));
+  return step.type === "config" && active
+    ? between(settingsOf(active), settingsOf(step.config))
+    : [];
+}
+
+function settingsOf({ documents }: MachineConfig): Things {
+  const leavesOf = (path: string, value: Json): [string, string][] =>
+    typeof value === "object" && value && !Array.isArray(value)
+      ? Object.keys(value).flatMap((key) => leavesOf(`${path}/${key}`, value[key]))
+      : [[path, JSON.stringify(value)]];
+  return new Map(
+    documents.flatMap((each) => leavesOf(each.kind ? `${each.kind}/${each.name}` : "", each)),
   );
-  return batches.every((batch) => batch >= 0 && batch === batches[0]);
 }

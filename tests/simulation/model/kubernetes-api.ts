@@ -70,7 +70,7 @@ export class FakeKubernetes implements KubernetesClient {
     };
     const uncordons = await this.#call(`drain ${name}`, begin, true);
 
-    const isBlocked = machine.faults.has("drainBlocked");
+    const isBlocked = cluster.strikes("drainBlocked", machine);
     await this.#process.sleep(isBlocked ? timeoutSeconds : cluster.scheduler.randomBetween(15, 40));
     await this.#call(`drained ${name}`, () => {
       if (isBlocked)
@@ -178,7 +178,11 @@ export class FakeKubernetes implements KubernetesClient {
     const [, nodeName] = path.split("spec.nodeName%3D");
     if (nodeName) {
       const machine = this.#machineNamed(nodeName);
-      return [...mirrorPodsOf(machine), daemonPodOf(machine)];
+      const bare = machine.barePods.map((name) => ({
+        metadata: { namespace: "default", name },
+        status: {},
+      }));
+      return [...mirrorPodsOf(machine), daemonPodOf(machine), ...bare];
     }
     if (path.includes("status.phase")) return this.#cluster.workloads.pods();
     const registered = machines.filter(({ hostname }) => nodes.has(hostname));

@@ -109,6 +109,8 @@ export class Machine {
   diskLostAt = 0;
   /** Whether the node was drained and has not been uncordoned since. */
   isDrained = false;
+  /** The names of its pods that have no controller. Only a preview looks for them. */
+  readonly barePods: string[] = [];
   /** Counts how often its Node was uncordoned. */
   uncordons = 0;
 
@@ -128,7 +130,6 @@ export class Machine {
   readonly replicaSynced: Lagging<boolean>;
   /** What its `harm` has broken by now. A reboot heals that for a moment. */
   readonly damage: Lagging<Harm["breaks"] | undefined>;
-  damagedSince = Infinity;
   /** Whether it has an extension whose service waits for a config that it never gets. */
   hasIdleExtension = false;
   /** An extension's service that runs for `runSeconds` of every `periodSeconds` after a boot. */
@@ -215,8 +216,6 @@ export class Machine {
   #reconcileDamage(): void {
     const harm = this.reconciledConfig.value && this.harm;
     this.damage.follow(harm?.breaks, harm?.seconds ?? 0);
-    const { now } = this.#cluster.scheduler;
-    this.damagedSince = this.damage.value ? Math.min(this.damagedSince, now) : Infinity;
   }
 
   hasImage({ namespace, reference }: ContainerImage): boolean {
@@ -227,7 +226,8 @@ export class Machine {
   pull(image: ContainerImage): void {
     if (!this.runsServices) throw new ClientError("unavailable", "cannot dial containerd.sock");
     if (this.hasImage(image)) return;
-    if (this.faults.has("pullFails")) throw new ClientError("unavailable", "registry unreachable");
+    if (this.#cluster.strikes("pullFails", this))
+      throw new ClientError("unavailable", "registry unreachable");
     if (this.#cluster.unpublishedImages.has(image.reference))
       throw new ClientError("unavailable", `error pulling image: ${image.reference}: not found`);
     this.#images.add(`${image.namespace} ${image.reference}`);
@@ -320,7 +320,7 @@ export class Machine {
 
   #install(): void {
     this.#enter("installing", 6, () => {
-      if (this.faults.has("installFails")) return this.#install();
+      if (this.#cluster.strikes("installFails", this)) return this.#install();
       if (this.isDataDiskFirst) this.#destroy(["u-media"]);
       this.isDataDiskFirst = false;
       this.installed = parseInstaller(this.active?.machine.install.image);
@@ -331,7 +331,7 @@ export class Machine {
   /** Writes an upgrade to the disk, for the next boot. */
   install(image: Image): void {
     this.installations++;
-    if (!this.faults.has("upgradeFallsBack")) this.installed = image;
+    if (!this.#cluster.strikes("upgradeFallsBack", this)) this.installed = image;
   }
 
   apply(config: MachineConfig, mode: "no-reboot" | "staged"): void {
@@ -408,7 +408,8 @@ export class Machine {
     this.isBootstrapping = false;
     this.doomedPaths = [];
     this.#enter("down", this.#cluster.rebootSeconds, () => {
-      if (!this.faults.has("powerOff") && !this.faults.has("hangsOnReboot")) this.boot();
+      if (!this.faults.has("powerOff") && !this.#cluster.strikes("hangsOnReboot", this))
+        this.boot();
     });
   }
 
@@ -420,7 +421,7 @@ export class Machine {
     this.active = this.persisted;
     this.bootConfig = this.persisted;
     this.reportsPersisted = false;
-    this.hasDataDisk = !this.faults.has("losesDiskOnReboot");
+    this.hasDataDisk = !this.#cluster.strikes("losesDiskOnReboot", this);
 
     if (!this.active) this.#enter("maintenance");
     else if (this.active.breaks.boot) this.#enter("booting");

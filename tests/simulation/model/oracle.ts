@@ -10,7 +10,14 @@ import { Damage } from "./damage.ts";
 import { Disruptions } from "./disruptions.ts";
 import { dataPartitionOf } from "./files.ts";
 import { type Image, installerOf, type Machine } from "./machine.ts";
-import { type Json, type MachineConfig, parseConfig, secretMarker } from "./machine-config.ts";
+import {
+  controlPlaneImages,
+  type Json,
+  type MachineConfig,
+  parseConfig,
+  patchConfig,
+  secretMarker,
+} from "./machine-config.ts";
 import { findUnshownCall, findUnshownChange, findUnshownVersion } from "./plan-lines.ts";
 import type { Process, Run } from "./process.ts";
 import { findUnnamedLosses, findWipeViolations } from "./wipes.ts";
@@ -118,7 +125,10 @@ export class Oracle {
     // Only the installer reads `machine.install`.
     const withoutInstall = ({ documents: [main, ...others] }: MachineConfig) =>
       JSON.stringify([{ ...main, machine: { ...main.machine, install: null } }, others]);
-    if (withoutInstall(config) !== withoutInstall(active)) this.#damage.onChange(process, machine);
+    const step = { type: "config", config } as const;
+    if (withoutInstall(config) === withoutInstall(active))
+      this.#damage.noteReplacement(machine, step);
+    else this.#damage.onChange(process, machine, step);
     this.#reportAll(findUnshownChange(process.run, hostname, "configure"));
     this.#disruptions.noteChange(process, machine);
     if (mode === "staged" || isUnseen) return;
@@ -143,21 +153,22 @@ export class Oracle {
 
     const next = machine.persisted as MachineConfig;
     const isRollback = this.#disruptions.isRollback(process, machine, next);
-    if (!isRollback) this.#damage.onChange(process, machine);
+    if (!isRollback) this.#damage.onChange(process, machine, { type: "reboot" });
     this.#disruptions.check(process, machine, isRollback ? "rollback" : "reboot");
     if (!isRollback && next.kubeletVersion !== machine.active?.kubeletVersion) {
       this.#disruptions.checkSnapshot(process, machine);
     }
   }
 
-  onUpgradeInstall(process: Process, machine: Machine, { talosVersion }: Image): void {
+  onUpgradeInstall(process: Process, machine: Machine, image: Image): void {
     this.#checkManaged(process, machine);
     if (!this.#hasJoined(machine)) return;
+    this.#damage.onChange(process, machine, { type: "image", installer: installerOf(image) });
     this.#checkVersionPath(
       process.run,
       `Talos on ${machine.hostname}`,
       machine.image.talosVersion,
-      talosVersion,
+      image.talosVersion,
     );
   }
 
@@ -176,7 +187,7 @@ export class Oracle {
   onUpgrade(process: Process, machine: Machine): void {
     this.#checkNextBoot(process, machine);
     if (!this.#hasJoined(machine)) return;
-    this.#damage.onChange(process, machine);
+    this.#damage.onChange(process, machine, { type: "reboot" });
     this.#disruptions.check(process, machine, "reboot");
     this.#disruptions.checkSnapshot(process, machine);
   }
@@ -193,12 +204,18 @@ export class Oracle {
       if ((machine.active?.controlPlaneVersion ?? version) !== version)
         this.#reportAll(findUnshownVersion(process.run));
     }
-    this.#damage.onChange(process, undefined);
+    const configs = this.#cluster.members.flatMap(({ machine }) =>
+      machine.active
+        ? [[machine, patchConfig(machine.active, controlPlaneImages(version))] as const]
+        : [],
+    );
+    this.#damage.onKubernetesUpgrade(process, new Map(configs));
     this.#disruptions.checkKubernetesUpgrade(process);
   }
 
   onDrain(process: Process, machine: Machine): void {
     this.#checkManaged(process, machine);
+    if (this.#hasJoined(machine)) this.#damage.onChange(process, machine, { type: "drain" });
     this.#disruptions.checkDrain(process, machine);
   }
 
@@ -211,7 +228,7 @@ export class Oracle {
   onReset(process: Process, machine: Machine): void {
     this.#checkRemovalRequested(process, machine);
     if (!this.#hasJoined(machine)) return;
-    this.#damage.onChange(process, machine);
+    this.#damage.onChange(process, machine, { type: "reset" });
     this.#disruptions.check(process, machine, "reset");
     if (machine.isControlPlane) this.#disruptions.checkSnapshot(process, machine);
   }
@@ -265,6 +282,7 @@ export class Oracle {
   onNodeWrite(process: Process, machine: Machine, patch: Json): void {
     this.#checkMayWrite(process);
     this.#disruptions.lastWriters.set(machine, process);
+    this.#damage.onWrite(process, machine);
     if (!patch) this.#checkRemovalRequested(process, machine);
     // A cordon that a killed run has left is phoebe's own record, and keeps storage degraded.
     const isOwnUncordon = patch?.metadata?.annotations?.["phoebe.dev/cordoned"] === null;
@@ -294,12 +312,13 @@ export class Oracle {
     this.#damage.onSuccess(run);
   }
 
-  /** Whether a machine has a harm that no unfinished rollout of a sound cluster has given it. */
-  hasOldHarm(machine: Machine): boolean {
-    return machine.harm !== undefined && !this.#damage.isTracked(machine);
+  /** How many changes of running nodes were `watched` for damage, and why the others were not. */
+  get coverage(): Readonly<Record<string, number>> {
+    return this.#damage.coverage;
   }
 
   onProcessSuccess(process: Process): void {
+    process.hasSucceeded = true;
     this.#disruptions.checkVerified(process);
   }
 

@@ -12,6 +12,7 @@ import type { Cluster } from "./cluster.ts";
 export interface Run {
   /** The name of the simulated user who started the run. Each user has a separate computer. */
   readonly operator: string;
+  readonly startedAt: number;
   readonly declared: Declared;
   readonly overrides: Overrides;
   /** The hostname whose removal the user has confirmed. */
@@ -53,6 +54,7 @@ export class Process {
   readonly run: Run;
   readonly startedAt: number;
   exitedAt: number | undefined;
+  hasSucceeded = false;
   /** When it last read the health of storage. */
   storageCheckedAt: number | undefined;
   /** Its last reading of a machine's active config. */

@@ -176,7 +176,7 @@ class FakeTalosQueries implements TalosQueries {
 
   copyEtcdDatabase(address: string) {
     return this.query("copyEtcdDatabase", address, ({ etcdData }) => {
-      if (!etcdData || this.cluster.faults.has("snapshotFails"))
+      if (!etcdData || this.cluster.strikes("snapshotFails"))
         throw new ClientError("unavailable", "the file cannot be read");
     });
   }
@@ -194,7 +194,10 @@ class FakeTalosQueries implements TalosQueries {
   discoveredControlPlane(address: string) {
     return this.query("discoveredControlPlane", address, () =>
       this.cluster.machines
-        .filter((machine) => machine.isControlPlane && machine.stage !== "down")
+        .filter(
+          (machine) =>
+            this.cluster.hasDiscovery && machine.isControlPlane && machine.stage !== "down",
+        )
         .map((machine) => ({ hostname: machine.hostname, addresses: [machine.address] })),
     );
   }
@@ -237,7 +240,7 @@ class FakeTalosQueries implements TalosQueries {
   snapshotEtcd(address: string) {
     return this.query("snapshotEtcd", address, ({ etcd }) => {
       if (!etcd.value) throw etcdDown;
-      if (this.cluster.faults.has("snapshotFails"))
+      if (this.cluster.strikes("snapshotFails"))
         throw new ClientError("unavailable", "the snapshot's checksum is wrong");
     });
   }

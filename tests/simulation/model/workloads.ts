@@ -52,12 +52,11 @@ const startSeconds = 3;
 export class Workloads {
   readonly #cluster: Cluster;
   readonly #web = app("Deployment", "web", 2);
-  readonly #apps = [
+  readonly daemonSets: App[] = [
     app("DaemonSet", "cni"),
-    { ...app("DaemonSet", "agent"), failsOn: ({ damage }: Machine) => damage.value === "pods" },
-    app("StatefulSet", "db", 1),
-    this.#web,
+    { ...app("DaemonSet", "agent"), failsOn: ({ damage }) => damage.value === "pods" },
   ];
+  readonly #apps = [...this.daemonSets, app("StatefulSet", "db", 1), this.#web];
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -80,6 +79,7 @@ export class Workloads {
   add(kind: "Deployment" | "DaemonSet", name: string, replicas = 1): App {
     const added = app(kind, name, replicas);
     this.#apps.push(added);
+    if (kind === "DaemonSet") this.daemonSets.push(added);
     return added;
   }
 

@@ -1,0 +1,112 @@
+/** A simulated user who does what phoebe's errors say. A stop must print a step that works. */
+
+import type { Overrides } from "../../../lib/rollout/model/context.ts";
+import type { Simulation } from "../simulation.ts";
+import type { RunResult } from "../user.ts";
+
+/** A command that the user runs again after each step. */
+export type Command = () => Promise<RunResult>;
+
+/** An instruction that a stop may print. When phoebe gets a new one, add it to `advice`. */
+interface Advice {
+  readonly name: string;
+  readonly pattern: RegExp;
+  /** @param value - The pattern's first group. */
+  readonly follow: (sim: Simulation, value: string, output: string) => unknown;
+}
+
+const exporting = (name: string, key: keyof Overrides): Advice => ({
+  name,
+  pattern: new RegExp(`${name}=(\\S*\\w)`),
+  follow({ user }, value) {
+    user.exported = { ...user.exported, [key]: value.split(",") };
+  },
+});
+
+const namedIn = (sim: Simulation, text: string) =>
+  sim.stack.nodes.filter(({ hostname }) => text.includes(hostname));
+
+/** In the order in which the user tries them: the safest first. */
+const advice: readonly Advice[] = [
+  { name: "run again", pattern: /\brun\b[^.]* again/i, follow: (sim) => sim.wait(300) },
+  { name: "pulumi up", pattern: /\brun pulumi up(?! again)/i, follow: (sim) => sim.up() },
+  {
+    name: "uncordon",
+    pattern: /([^.\n]*uncordon[^.\n]*)/i,
+    follow: (sim, text) => namedIn(sim, text).map(({ hostname }) => sim.uncordonByHand(hostname)),
+  },
+  exporting("PHOEBE_OVERWRITE_DRIFT", "overwriteDrift"),
+  exporting("PHOEBE_DOWNGRADE_FROM", "downgradeFrom"),
+  exporting("PHOEBE_ACCEPT_REGRESSIONS", "acceptRegressions"),
+  exporting("PHOEBE_SKIP_GATES", "skipGates"),
+  {
+    name: "--erase-data",
+    pattern: /--erase-data/,
+    follow({ user }, _, output) {
+      const names = [...output.matchAll(/--erase-data (\S+)/g)].map(([, name]) => name as string);
+      user.eraseData = [...user.eraseData, ...names];
+    },
+  },
+  {
+    name: "pause",
+    pattern: /^(.*)paused: true/m,
+    follow(sim, text) {
+      // The node that the run was waiting for is named last.
+      for (const node of namedIn(sim, text.split(/waiting for/).at(-1) ?? "")) node.paused = true;
+    },
+  },
+  {
+    name: "remove-node --lost",
+    pattern: /(\w+) \S+ is unreachable.*remove-node \S+ --lost/,
+    follow: (sim, hostname) => sim.removeNode(hostname, "lost"),
+  },
+  { name: "phoebe restore", pattern: /phoebe restore/, follow: (sim) => sim.restore() },
+];
+
+/** How a command ended, and the steps that the user took on the way. */
+export interface Ending {
+  readonly result: RunResult;
+  readonly steps: readonly string[];
+}
+
+/** After this many steps, the user has seen that they work, and need not get to the end. */
+const maxSteps = 6;
+
+/**
+ * Runs a command, and follows the advice of each stop until it succeeds.
+ *
+ * @throws {ViolationError} If a stop prints no step that changes the outcome.
+ */
+export async function runWithAdvice(sim: Simulation, command: Command): Promise<Ending> {
+  const steps: string[] = [];
+  let result = await command();
+  while (result.outcome !== "succeeded" && steps.length < maxSteps) {
+    const { name, next } = await getPast(sim, command, result);
+    steps.push(name);
+    result = next;
+  }
+  return { result, steps };
+}
+
+async function getPast(sim: Simulation, command: Command, stop: RunResult) {
+  const { error, planText } = stop;
+  // The plan says what to do about a node that it leaves out.
+  const output = [error, ...(planText?.match(/^Blocked: .*/gm) ?? [])].join("\n");
+  const printed = advice.filter(({ pattern }) => pattern.test(output));
+  for (const { name, pattern, follow } of printed) {
+    sim.cluster.trace(`* the user follows the advice: ${name}`);
+    await follow(sim, pattern.exec(output)?.[1] ?? "", output);
+    const next = await command();
+    if (gistOf(next.error) !== gistOf(error) || hasProgressed(next, stop)) return { name, next };
+  }
+  throw sim.violation(
+    `stop: ${printed.length > 0 ? "no printed step works" : "no step"}: ${error}`,
+  );
+}
+
+/** An error without its durations and IDs, which differ from one run to the next. */
+const gistOf = (error: string) => error.replace(/\d+ (s|min)\b|@\w+/g, "");
+
+/** Whether a run has made a change that the one before it had not come to. */
+const hasProgressed = (next: RunResult, before: RunResult) =>
+  next.changes.some((change) => !before.changes.includes(change));
