@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { ExecaError, execa } from "execa";
+import { argv } from "../lib/clients/arguments.ts";
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { stackFiles } from "../lib/config/settings.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
@@ -27,7 +28,7 @@ export async function diffAgainst(
   const [checkout, before] = [join(folder, "checkout"), join(folder, "before")];
   try {
     const { stdout: prefix } = await run`git rev-parse --show-prefix`;
-    await run`git worktree add --quiet --detach ${checkout} ${commit}`;
+    await run("git", argv`worktree add --quiet --detach ${checkout} ${commit}`);
 
     const project = join(checkout, prefix);
     mkdirSync(before);

@@ -15,6 +15,7 @@ import { createHash } from "node:crypto";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { devNull, tmpdir } from "node:os";
 import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
+import { argv } from "../../clients/arguments.ts";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { UnreadableError } from "../../util/files.ts";
@@ -100,7 +101,7 @@ export function runKustomize(
 }
 
 function runKubectl(file: string, copy: Copy, target: string): string {
-  const { status, stdout, stderr, error } = spawnSync("kubectl", ["kustomize", target], {
+  const { status, stdout, stderr, error } = spawnSync("kubectl", argv`kustomize ${target}`, {
     encoding: "utf8",
     env: kubectlEnvironment(),
     maxBuffer: 2 ** 28,
