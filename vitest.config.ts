@@ -13,6 +13,16 @@ const isolatedTests = globSync(fastTests, { cwd: import.meta.dirname }).filter((
 // The timeouts allow for a busy machine.
 const fastTimeouts = { testTimeout: 60_000, hookTimeout: 60_000 };
 
+const labTests = {
+  // With two labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
+  env: { GOMAXPROCS: "1" },
+  testTimeout: 1_500_000,
+  hookTimeout: 120_000,
+};
+
+/** These run only with the official Kubernetes plugin, whose build is too slow for every run. */
+const appTests = "tests/e2e/{apps,flux}.test.ts";
+
 /** The end-to-end files that take longest, in descending order. */
 const longestFiles = [
   "bring-up",
@@ -36,7 +46,7 @@ const longestFiles = [
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const weightOf = ({ moduleId, project }: TestSpecification) =>
-      project.name === "e2e"
+      ["e2e", "plugins"].includes(project.name)
         ? longestFiles.toReversed().indexOf(basename(moduleId, ".test.ts"))
         : -1;
     return (await super.sort(files)).toSorted((a, b) => weightOf(b) - weightOf(a));
@@ -66,10 +76,18 @@ export default defineConfig({
         test: {
           name: "e2e",
           include: ["tests/e2e/*.test.ts"],
-          // With two labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
-          env: { GOMAXPROCS: "1" },
-          testTimeout: 1_500_000,
-          hookTimeout: 120_000,
+          exclude: [appTests],
+          ...labTests,
+        },
+      },
+      {
+        // package.test.ts uses `cluster.provider`. In `e2e`, it covers the packaged stand-in.
+        extends: true,
+        test: {
+          name: "plugins",
+          include: [appTests, "tests/e2e/package.test.ts"],
+          ...labTests,
+          env: { ...labTests.env, LAB_KUBERNETES_PLUGIN: "official" },
         },
       },
       {

@@ -116,6 +116,7 @@ function runTokenOf(trigger: Trigger): string | undefined {
 
 function inputsIgnoredWithoutWork({ when }: Trigger): string[] {
   if (when === "new-or-changed" || when === "changed") return ["environment.RUN"];
-  // Ignoring only some inputs would let the others start a run with an outdated request.
-  return ["create", "stdin", "environment"];
+  // Naming them would not do. For a named top-level input, the command plugin compares the old input
+  // with the old output, and an output that is secret never equals its plain input.
+  return ["*"];
 }

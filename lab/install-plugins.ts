@@ -1,6 +1,6 @@
 /**
  * Installs Pulumi's official plugins. One that cannot be downloaded is replaced by its stand-in
- * from `lab/plugins`.
+ * from `lab/plugins`, or by a program from `lab/tools`.
  */
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
 import { createRequire } from "node:module";

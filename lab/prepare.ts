@@ -14,6 +14,7 @@ import { quote, writeScript } from "./shell.ts";
 import { ensureSimulator, packagedSimulator, simulatorPath } from "./simulator.ts";
 import {
   etcd,
+  goPlugin,
   helmCli,
   helmHelper,
   kubernetes,
@@ -45,8 +46,7 @@ export async function prepareTools(
   const tools = [pulumi(), talosctl, etcd(), helmCli(), ...controlPlanes];
   const plugins = missingPlugins(pulumiHome).map(({ name }) => name);
   const online = (plugins.length > 0 || tools.some(isMissing)) && (await isOnline());
-  // The lab's offline replacement for the Kubernetes plugin needs a helper to install releases.
-  if (!online && plugins.includes("kubernetes")) tools.push(helmHelper());
+  if (!online) tools.push(...toolsToReplace(plugins));
 
   announceSetup(tools.filter(isMissing), plugins, { online });
   await ensureTools(tools);
@@ -54,9 +54,22 @@ export async function prepareTools(
   linkCommands(join(folder, "commands"), talosctl, kubernetesVersion);
   process.env.PATH = labVariables(folder, "").PATH;
 
-  const standIns = await installPlugins(programOf(pulumi()), pulumiHome, { online });
-  if (standIns.includes("kubernetes")) await ensureTools([helmHelper()]);
-  return standIns;
+  const replaced = await installPlugins(programOf(pulumi()), pulumiHome, { online });
+  await ensureTools(toolsToReplace(replaced));
+  return replaced.filter((name) => name !== "kubernetes" || !buildsKubernetesPlugin());
+}
+
+/** That build takes ten minutes of CPU time, so the lab has a stand-in by default. */
+const buildsKubernetesPlugin = () => process.env.LAB_KUBERNETES_PLUGIN === "official";
+
+/** Lists the Go programs that take the place of plugins which cannot be downloaded. */
+function toolsToReplace(plugins: readonly string[]): Tool[] {
+  // The stand-in for the Kubernetes plugin needs a helper to install releases.
+  const forKubernetes = buildsKubernetesPlugin() ? goPlugin("kubernetes") : helmHelper();
+  return [
+    ...(plugins.includes("command") ? [goPlugin("command")] : []),
+    ...(plugins.includes("kubernetes") ? [forKubernetes] : []),
+  ];
 }
 
 function announceSetup(
@@ -76,8 +89,8 @@ function announceSetup(
 /** Describes the one-time setup. Returns no lines if there is nothing to download or build. */
 function formatSetup(downloads: readonly string[], builds: readonly string[]): string[] {
   if (downloads.length + builds.length === 0) return [];
-  // On 2 cores with an empty Go cache, all seven builds together took 16 minutes.
-  const minutes = Math.ceil(downloads.length * 0.3 + builds.length * 2.3);
+  // On 2 cores with an empty Go cache, all eight builds together take about 17 minutes.
+  const minutes = Math.ceil(downloads.length * 0.3 + builds.length * 2.1);
   return [
     `One-time setup, roughly ${minutes} min. The tools are kept in ${toolCache}.`,
     ...downloads.map((name) => `  download ${name}`),
@@ -101,9 +114,13 @@ function linkCommands(commands: string, talosctl: Tool, kubernetesVersion: strin
   }
 
   writeScript(join(commands, "phoebe"), [`exec node ${quote(packageScript("cli/main.ts"))} "$@"`]);
+  const execIfNamed = (name: "command" | "kubernetes") =>
+    `[ "$plugin" != ${name} ] || exec ${quote(programOf(goPlugin(name)))} "$@"`;
   writeScript(join(commands, "phoebe-lab-plugin"), [
     "plugin=$1",
     "shift",
+    execIfNamed("command"),
+    ...(buildsKubernetesPlugin() ? [execIfNamed("kubernetes")] : []),
     `export NODE_COMPILE_CACHE=${quote(join(projectRoot, "node_modules/.cache/node"))}`,
     `exec node "${packageScript("lab/plugins/$plugin.ts")}" "$@"`,
   ]);

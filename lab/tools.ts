@@ -2,7 +2,9 @@
  * The third-party tools of the lab: their versions, downloads and locations. Each version is pinned
  * by a Go module in `lab/tools/`, from which the tool is built if it cannot be downloaded.
  */
+import { createHash } from "node:crypto";
 import { existsSync, globSync, readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { packageRoot, projectRoot, userCacheDir } from "../lib/util/paths.ts";
 import { minorOf, sortVersions } from "../lib/util/versions.ts";
@@ -157,6 +159,25 @@ export function kubernetesVersions(): string[] {
   return globSync("tools/kubernetes-*", { cwd: join(packageRoot, "lab") })
     .map((module) => pinnedVersion(module, "k8s.io/kubernetes"))
     .sort();
+}
+
+/**
+ * A resource plugin that is built from `lab/tools/<name>-plugin`: the stand-in for `command`, or the
+ * official `kubernetes` plugin. It reports the version of its SDK, whatever its source's version is.
+ */
+export function goPlugin(plugin: "command" | "kubernetes"): Tool {
+  const name = `${plugin}-plugin`;
+  const module = `tools/${name}`;
+  const sdk = createRequire(import.meta.url)(`@pulumi/${plugin}/package.json`).pulumi.version;
+  const hash = createHash("sha256");
+  for (const file of ["go.mod", "main.go"])
+    hash.update(readFileSync(join(packageRoot, "lab", module, file)));
+  return {
+    name,
+    version: `v${sdk}-${hash.digest("hex").slice(0, 8)}`,
+    downloads: [],
+    source: { module, packages: { [name]: "." }, variables: { "main.version": `v${sdk}` } },
+  };
 }
 
 /** The Go program that `lab/plugins/kubernetes.ts` runs to install Helm releases. */

@@ -54,6 +54,7 @@ const suites: Record<string, Record<string, Stage>> = {
     go: { command: go("test", "-vet=off"), tools: "lab" },
     e2e: { command: vitest("e2e"), tools: "lab" },
   },
+  plugins: { plugins: { command: vitest("plugins"), tools: "lab" } },
   coverage: { coverage: { command: vitest("unit*", "--coverage"), tools: "fast" } },
   bench: { bench: { command: vitest("bench"), tools: "lab" } },
 };
@@ -128,6 +129,8 @@ function lookUp<T>(table: Record<string, T>, name: string): T {
 const [suiteName = "fast", ...requested] = process.argv.slice(2);
 const suite = lookUp(suites, suiteName);
 const names = requested.length > 0 ? requested : Object.keys(suite);
+// Build the plugin now, rather than within a test's timeout.
+if (suiteName === "plugins") process.env.LAB_KUBERNETES_PLUGIN = "official";
 await prepareTools(names.map((name) => lookUp(suite, name)));
 
 const summary = new Map<string, string>();

@@ -48,3 +48,6 @@ jobs:
       - run: npm run test:e2e
         env:
           GITHUB_TOKEN: ${{ github.token }}
+      - run: npm run test:plugins
+        env:
+          GITHUB_TOKEN: ${{ github.token }}

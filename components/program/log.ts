@@ -37,5 +37,7 @@ export function printNow(text: string): void {
 export function throwForPulumi(error: unknown): never {
   const text = filterText(error instanceof UserError ? error.message : inspect(error));
   // Inside an `apply`, Pulumi prints the stack even of a RunError.
-  throw Object.assign(new pulumi.RunError(text), { stack: text });
+  const shown = Object.assign(new pulumi.RunError(text), { stack: text });
+  // For each input that awaits the error, Pulumi would prepend "error serializing property".
+  throw Object.defineProperty(shown, "message", { get: () => text, set: () => {} });
 }

@@ -7,8 +7,6 @@
 import { randomBytes } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import grpc from "@grpc/grpc-js";
-import { EngineClient } from "@pulumi/pulumi/proto/engine_grpc_pb.js";
-import engine from "@pulumi/pulumi/proto/engine_pb.js";
 import info from "@pulumi/pulumi/proto/plugin_pb.js";
 import { ResourceProviderService } from "@pulumi/pulumi/proto/provider_grpc_pb.js";
 import provider from "@pulumi/pulumi/proto/provider_pb.js";
@@ -260,21 +258,4 @@ async function read(plugin: Plugin, request: provider.ReadRequest) {
     .setId(id)
     .setInputs(toResult(plugin, state.inputs, request.getInputs()))
     .setProperties(toResult(plugin, state.outputs, request.getInputs()));
-}
-
-let engineClient: EngineClient | undefined;
-
-/** Shows a status line beside a resource in Pulumi's progress display. */
-export function showStatus(urn: string, line: string): void {
-  const engineAddress = process.argv[2] ?? "";
-  engineClient ??= new EngineClient(engineAddress, grpc.credentials.createInsecure(), {
-    "grpc.enable_http_proxy": 0,
-  });
-  const request = new engine.LogRequest()
-    .setSeverity(engine.LogSeverity.INFO)
-    .setMessage(line)
-    .setUrn(urn)
-    .setEphemeral(true);
-  // Errors are ignored, because the engine may have exited.
-  engineClient.log(request, () => {});
 }

@@ -150,12 +150,21 @@ export function protectedChanges(
  * The first still matches after a harmless manual change. The second does not depend on which
  * settings are protected, so it still matches after an update of phoebe has changed that. The
  * cluster's random tokens are in both, so neither helps in guessing a weak secret.
+ *
+ * A third hash recognizes no config. It tells whether a setting that needs a reboot has drifted.
  */
-export function hashesOfConfig(config: string): [ofProtected: string, ofAll: string] {
+export function hashesOfConfig(
+  config: string,
+): [ofProtected: string, ofAll: string, ofRebootOnly: string] {
   // Comparing with an empty config lists every setting. The hashes must not depend on the node's
   // version. Talos 1.13 has the most reboot-only settings.
   const all = changesBetween(config, "");
-  return [hashSettings(protectedChanges(all, "v1.13.0")), hashSettings(all)];
+  const rebootOnly = changesNeedingReboot(all, "v1.13.0");
+  return [
+    hashSettings(protectedChanges(all, "v1.13.0")),
+    hashSettings(all),
+    hashSettings(rebootOnly),
+  ];
 }
 
 function hashSettings(settings: readonly SettingChange[]): string {

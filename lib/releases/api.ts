@@ -22,7 +22,7 @@ export interface ApiContext extends WaitContext {
 /** Returns the HTTP status of a failed request, or undefined if there was no answer. */
 export const statusOf = (error: unknown) => (error instanceof ApiError ? error.status : undefined);
 
-/** The field manager of the objects that an app declares. */
+/** The field manager of the objects that Pulumi keeps up to date. */
 export const appFieldManager = "pulumi-phoebe";
 
 /** Whether Pulumi's Kubernetes provider, or a command that Pulumi ran, has written to an object. */

@@ -49,7 +49,7 @@ export async function createCrds(context: AppsContext, release: BootstrapRelease
   const crds = rendered.map(({ crd, isTemplate }) =>
     isTemplate ? withHelmOwnership(release, crd) : crd,
   );
-  const created = await createIfAbsent(context, crds);
+  const created = await createIfAbsent(context, crds, "helm-controller");
   await waitUntilEstablished(context, crds);
 
   await apply(context, inventoryPath(release), {

@@ -6,20 +6,9 @@
  */
 import { identityOf, type KubernetesObject } from "../config/apps/types.ts";
 import { RetryableError } from "../util/errors.ts";
-import { type ApiContext, statusOf, waitForApi } from "./api.ts";
+import { type ApiContext, waitForApi } from "./api.ts";
+import { type Fields, type LiveObject, setFieldManagers } from "./managed-fields.ts";
 import { findCollection } from "./objects.ts";
-
-/** A set of fields in Kubernetes' `FieldsV1` format. */
-interface Fields {
-  readonly [key: string]: Fields;
-}
-
-interface LiveObject {
-  readonly metadata: {
-    readonly resourceVersion: string;
-    readonly managedFields?: { manager: string; subresource?: string; fieldsV1?: Fields }[];
-  };
-}
 
 const takenOver = /^(kubectl|before-first-apply|pulumi-(resource-)?kubernetes)/;
 
@@ -42,7 +31,7 @@ export function keepUndeclaredFields(
     const atRisk = entries.filter(
       (entry) => entry !== own && !entry.subresource && takenOver.test(entry.manager),
     );
-    if (atRisk.length === 0) return;
+    if (!live || atRisk.length === 0) return;
 
     const managedFields = entries.map((entry) => {
       if (!atRisk.includes(entry)) return entry;
@@ -50,14 +39,7 @@ export function keepUndeclaredFields(
       const manager = `kept-${resourceVersion}-${entry.manager}`;
       return { ...entry, manager, fieldsV1: subtract(entry.fieldsV1, own?.fieldsV1) };
     });
-    const patch = context.api.request(path, {
-      method: "PATCH",
-      patchType: "merge-patch+json",
-      body: { metadata: { resourceVersion, managedFields } },
-    });
-    await patch.catch((error) => {
-      throw statusOf(error) === 409 ? new RetryableError("the object has just changed") : error;
-    });
+    await setFieldManagers(context.api, { path, live }, managedFields);
   });
 }
 

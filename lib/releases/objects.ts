@@ -2,14 +2,8 @@
 
 import type { KubernetesObject } from "../config/apps/types.ts";
 import { ApiError, RetryableError } from "../util/errors.ts";
-import {
-  type ApiContext,
-  type ApiReader,
-  type AppsApi,
-  appFieldManager,
-  statusOf,
-  waitForApi,
-} from "./api.ts";
+import { type ApiContext, type ApiReader, type AppsApi, waitForApi } from "./api.ts";
+import { handOverFields, type LiveObject } from "./managed-fields.ts";
 
 /** The discovery document of one API version. */
 export interface ResourceList {
@@ -20,49 +14,69 @@ export interface ResourceList {
 export const isCrd = ({ kind }: KubernetesObject) => kind === "CustomResourceDefinition";
 
 /** Whether an object exists in any API version: an upgrade may have removed the declared one. */
-export async function objectExists(api: ApiReader, object: KubernetesObject): Promise<boolean> {
+export const objectExists = async (api: ApiReader, object: KubernetesObject) =>
+  (await findObject(api, object)) !== undefined;
+
+async function findObject(api: ApiReader, object: KubernetesObject) {
   const collection =
     (await findCollection(api, object)) ?? (await findCollectionInAnyVersion(api, object));
-  if (!collection) return false;
-  return (await api.find(`${collection}/${object.metadata.name}`)) !== undefined;
+  if (!collection) return undefined;
+  const path = `${collection}/${object.metadata.name}`;
+  const live = await api.find<LiveObject>(path);
+  return live && { path, live };
 }
 
-/** Creates the absent objects, namespaces and CRDs first. Returns how many it created. */
+/**
+ * Creates the absent objects, namespaces and CRDs first. Returns how many it created.
+ *
+ * @param manager - The Flux controller that will apply them. They are applied in its name, because
+ *   it cannot remove a field that another field manager owns too. It also gets the fields of the
+ *   existing objects that Pulumi has managed until now.
+ * @see https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management
+ */
 export async function createIfAbsent(
   context: ApiContext,
   objects: readonly KubernetesObject[],
+  manager: "kustomize-controller" | "helm-controller",
 ): Promise<number> {
-  const isPrerequisite = (object: KubernetesObject) => isCrd(object) || object.kind === "Namespace";
   let created = 0;
   for (const object of objects.toSorted(
     (a, b) => Number(isPrerequisite(b)) - Number(isPrerequisite(a)),
   )) {
-    const what = `${object.kind} ${object.metadata.name}`;
-    if (await waitForApi(context, what, () => createObject(context.api, object))) created++;
+    await waitForApi(context, `${object.kind} ${object.metadata.name}`, async () => {
+      const existing = await findObject(context.api, object);
+      if (!existing) created += Number(await createObject(context.api, object, manager));
+      // A namespace or a chart's CRD may be declared in `apps/` too, and so stay managed.
+      else if (!isPrerequisite(object)) await handOverFields(context.api, existing, manager);
+    });
   }
   return created;
 }
 
-async function createObject(api: AppsApi, object: KubernetesObject): Promise<boolean> {
-  if (await objectExists(api, object)) return false;
+const isPrerequisite = (object: KubernetesObject) => isCrd(object) || object.kind === "Namespace";
+
+/** Returns false if someone else has created the object in the meantime. */
+async function createObject(api: AppsApi, object: KubernetesObject, manager: string) {
   const collection = await findCollection(api, object);
   if (!collection)
     throw new RetryableError(`the cluster does not serve this kind in ${object.apiVersion}`);
 
   try {
-    // Unlike an apply, a POST cannot overwrite an object that has appeared in the meantime.
-    await api.request(`${collection}?fieldManager=${appFieldManager}`, {
-      method: "POST",
-      body: object,
+    await api.request(`${collection}/${object.metadata.name}?fieldManager=${manager}`, {
+      method: "PATCH",
+      patchType: "apply-patch+yaml",
+      // No object has this version, so the apply cannot update one. A creation ignores it.
+      body: { ...object, metadata: { ...object.metadata, resourceVersion: "1" } },
     });
     return true;
   } catch (error) {
-    const status = statusOf(error);
-    if (status === 409) return false;
+    if (!(error instanceof ApiError)) throw error;
+    if (error.status === 409) return false;
+    // The API server answers 500 to an unknown field or a wrong type, but a retry cannot help.
+    const status = error.message.includes("failed to create typed patch") ? 400 : error.status;
     // Validation errors can quote the values that they reject.
-    if (object.kind === "Secret" && status)
-      throw new ApiError(status, `the API server answered ${status}. Check the manifest`);
-    throw error;
+    const hidden = `the API server answered ${error.status}. Check the manifest`;
+    throw new ApiError(status, object.kind === "Secret" ? hidden : error.message);
   }
 }
 

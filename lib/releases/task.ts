@@ -12,7 +12,7 @@ export type AppTask =
 /** Runs a task and returns a summary for the log. */
 export async function runAppTask(context: AppsContext, task: AppTask): Promise<string> {
   if (task.kind === "objects") {
-    const created = await createIfAbsent(context, task.objects);
+    const created = await createIfAbsent(context, task.objects, "kustomize-controller");
     return `Created ${created} of ${task.objects.length} objects. Existing ones are unchanged.`;
   }
   if (task.kind === "crds")

@@ -58,6 +58,9 @@ export const variables: Record<string, Record<string, string>> = {
   "The lab": {
     LAB_HELM:
       "The absolute path of the Helm CLI for the lab, such as Helm 4. Defaults to the lab's Helm 3",
+    LAB_KUBERNETES_PLUGIN:
+      "With `official`, the lab builds Pulumi's Kubernetes plugin if it cannot download it, " +
+      "instead of using a stand-in",
     LAB_TOOLS:
       "The folder for the lab's tools. Defaults to the project's `.lab/tools` if that exists, " +
       "and otherwise to `phoebe/tools` in the cache directory",

@@ -37,7 +37,7 @@ test("a comparison with the baseline", async () => {
     nodes: nodes("comparison", "10.163.0", { controlPlane: 1, workers: 1 }),
     apps: "apps",
   });
-  await lab.up();
+  await lab.upWithoutCheck();
   await lab.writeCredentials();
   const { stack, context, api } = await connectToLab({
     folder: lab.folder,

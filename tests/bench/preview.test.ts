@@ -87,7 +87,7 @@ test("a preview of 4 nodes, compared with a plain program", async () => {
     ["the package", fromPackage],
     ["a source checkout", {}],
   ] as const) {
-    await lab.up(env);
+    await lab.upWithoutCheck(env);
     plainOptions ??= await deployPlainProject(lab);
     const [plain = 0, phoebe = 0] = await compare(
       () => timePreview(lab, plainOptions),
@@ -120,7 +120,7 @@ async function startCluster(nodeCount: number): Promise<Lab> {
     nodes: nodes("bench", subnet, { controlPlane: 1, workers: nodeCount - 1 }),
     allowSchedulingOnControlPlanes: true,
   });
-  await lab.up(fromPackage);
+  await lab.upWithoutCheck(fromPackage);
   return lab;
 }
 

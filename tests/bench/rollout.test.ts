@@ -79,7 +79,7 @@ test("bring-up from bare machines to Flux", async () => {
   // Helm polls every two seconds, which makes a single sample unreliable.
   for (let round = 0; round < 3; round++) {
     const lab = await startFourMachines();
-    phoebe.push(await measureSeconds(() => lab.up(fromPackage)));
+    phoebe.push(await measureSeconds(() => lab.upWithoutCheck(fromPackage)));
     const stack = await prepareScript(lab);
     const seconds = await measureSeconds(() => runScript(lab, stack));
     script.push(seconds);
@@ -108,12 +108,12 @@ async function rebootOneByOne(lab: Lab): Promise<void> {
 
 test("a Talos upgrade", async () => {
   const lab = await startFourMachines();
-  await lab.up(fromPackage);
+  await lab.upWithoutCheck(fromPackage);
   await lab.writeCredentials();
   const reboots = await measureSeconds(() => rebootOneByOne(lab));
 
   await lab.configure({ talosVersion: "v1.14.2" });
-  const upgrade = await measureSeconds(() => lab.up(fromPackage));
+  const upgrade = await measureSeconds(() => lab.upWithoutCheck(fromPackage));
   report("4 nodes rebooted with talosctl, one by one", `${reboots.toFixed(1)} s`);
   report("4 nodes upgraded by pulumi up", `${upgrade.toFixed(1)} s`);
   report("  overhead per node", `${((upgrade - reboots) / 4).toFixed(1)} s`);
@@ -121,17 +121,17 @@ test("a Talos upgrade", async () => {
 
 test("a rollout with a slow registry", async () => {
   const lab = await startFourMachines();
-  await lab.up(fromPackage);
+  await lab.upWithoutCheck(fromPackage);
   await lab.writeCredentials();
   await lab.configure({ talosVersion: "v1.14.2" });
-  const fast = await measureSeconds(() => lab.up(fromPackage));
+  const fast = await measureSeconds(() => lab.upWithoutCheck(fromPackage));
 
   for (const { name } of await lab.machines()) await lab.fault(name, "slow-pull");
   const pull = await measureSeconds(() => lab.talosctl(firstNode, "image", "pull", "example/a:1"));
   await lab.configure({ talosVersion: "v1.14.3" });
   let output = "";
   const slow = await measureSeconds(async () => {
-    output = (await lab.up(fromPackage)).text;
+    output = (await lab.upWithoutCheck(fromPackage)).text;
   });
 
   report("one pull from a slow registry", `${pull.toFixed(1)} s`);

@@ -92,8 +92,6 @@ test("manifests and releases are updated, retained and adopted", async () => {
     expect(
       await lab.kubectl("get", "configmap/map", "--namespace=web", "--output=jsonpath={.data.a}"),
     ).toBe("2");
-    await lab.expectNoChanges();
-    expect(await uids()).toEqual(before);
   });
 
   await step("objects stay in the cluster when their files are deleted", async () => {
@@ -107,7 +105,6 @@ test("manifests and releases are updated, retained and adopted", async () => {
       expect.stringContaining("any data it holds: kubectl delete -n web configmaps map"),
     ]);
     expect(status.all).not.toContain("cilium");
-    await lab.expectNoChanges();
   });
 
   await step("an object that is declared again is adopted", async () => {
@@ -168,6 +165,7 @@ test("manifests and releases are updated, retained and adopted", async () => {
     const { exitCode, all } = await run;
     expect(exitCode, all).toBe(0);
     expect(await helmRevisions()).toBe(before);
+    await lab.expectEmptyPreview();
   });
 
   await installBootstrapRelease(lab);

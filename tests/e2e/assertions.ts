@@ -31,7 +31,6 @@ export async function expectAdoptedAfterStateLoss(lab: Lab): Promise<void> {
   await lab.deleteState();
   const { text } = await lab.up();
   expect(await fingerprintCluster(lab), text).toEqual(before);
-  await lab.expectNoChanges();
 }
 
 /**

@@ -141,6 +141,22 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
     expect(await read("probe/one", operations)).toBe("Update");
   });
 
+  await step("Flux can remove a field from an object that phoebe created", async () => {
+    lab.write("git.yaml", "{ apiVersion: v1, kind: Namespace, metadata: { name: tools } }");
+    const asFlux = ["--server-side", "--field-manager=kustomize-controller"];
+    await lab.kubectl("apply", "--filename", lab.path("git.yaml"), ...asFlux);
+    expect(await read("namespace/tools", ".metadata.labels.team")).toBe("");
+    const owners = ".metadata.managedFields[?(@.operation=='Apply')].manager";
+    expect(await read("crd/alarms.example.org", owners)).toBe("helm-controller");
+  });
+
+  await step("the API server does not let that apply overwrite an object", async () => {
+    const metadata = { name: "tools", resourceVersion: "1", labels: { team: "c" } };
+    lab.write("late.yaml", JSON.stringify({ apiVersion: "v1", kind: "Namespace", metadata }));
+    const apply = lab.kubectl("apply", "--server-side", "--filename", lab.path("late.yaml"));
+    await expect(apply).rejects.toThrow("the object has been modified");
+  });
+
   await step("a version bump in a HelmRelease changes nothing, and needs no chart", async () => {
     lab.write("flux/tools/watched.yaml", watchedHelmRelease("2.0.0"));
     await lab.expectNoChanges();

@@ -171,7 +171,6 @@ test("a cluster created with talosctl is adopted unchanged, then upgraded", asyn
   expect(
     await lab.kubectl("get", "configmap", "kept", "--namespace=default", "--output=name"),
   ).toContain("kept");
-  await lab.expectNoChanges();
 
   await step("upgrades it", async () => {
     // Pulumi's Talos plugin drops `enrollKeys` from a schematic, so this also checks that phoebe

@@ -246,8 +246,41 @@ export class Lab {
     );
   }
 
-  /** Runs `pulumi up`, which must succeed. */
+  /** Runs `pulumi up`, which must succeed, and must leave nothing for the next preview to show. */
   async up(env: Record<string, string> = {}): Promise<UpResult> {
+    const result = await this.upWithoutCheck(env);
+    // phoebe's own variables apply to one run. The others may be needed to reach the nodes.
+    const lasting = Object.entries(env).filter(([name]) => !name.startsWith("PHOEBE_"));
+    await this.expectEmptyPreview(Object.fromEntries(lasting));
+    return result;
+  }
+
+  /** Checks that a preview shows no change. It retries, because health checks flap under load. */
+  async expectEmptyPreview(env: Record<string, string> = {}): Promise<void> {
+    const args = ["preview", "--non-interactive", "--color=never"];
+    const changesIn = (text: string) =>
+      [...text.matchAll(/^ [-+~=<>]+ +(\S+:\S+ .*)$/gm)]
+        .map(([, row = ""]) => row)
+        .filter((row) => !this.#isApiServerSwitch(row));
+    let text = "";
+    for (let attempt = 0; attempt < 3; attempt++) {
+      const { exitCode, all } = await this.spawn("pulumi", args, { env });
+      expect(exitCode, all).toBe(0);
+      expect(all).toMatch(/^ +(\d+ changes?\. )?\d+ unchanged$/m);
+      text = all;
+      if (changesIn(text).length === 0) return;
+    }
+    expect(changesIn(text), `the preview is not empty:\n${text}`).toEqual([]);
+  }
+
+  /** The Kubernetes provider goes back to the first API server once a run has repaired that. */
+  #isApiServerSwitch(row: string): boolean {
+    const declared = this.read(`Pulumi.${this.#stack}.yaml`).match(/role: controlplane/g) ?? [];
+    return declared.length > 1 && /^pulumi:providers:kubernetes .* \[diff: ~kubeconfig\]/.test(row);
+  }
+
+  /** Runs `pulumi up`, which must succeed. */
+  async upWithoutCheck(env: Record<string, string> = {}): Promise<UpResult> {
     const { exitCode, all: text } = await this.spawnUp(env);
     const diagnostics = text.slice(Math.max(0, text.indexOf("\nDiagnostics:")));
     if (exitCode !== 0) throw new Error(`pulumi up exited with code ${exitCode}:\n${diagnostics}`);
@@ -267,7 +300,7 @@ export class Lab {
   /** Checks that `pulumi up` changes no resource and no machine. */
   async expectNoChanges(): Promise<void> {
     const before = await this.machines();
-    const { changes, text } = await this.up();
+    const { changes, text } = await this.upWithoutCheck();
     expect(Object.keys(changes), text).toEqual(["unchanged"]);
     expect(await this.machines()).toEqual(before);
   }

@@ -42,7 +42,7 @@ test("a cluster waits for the machines that the same program creates", async () 
 
   await step("one up, with its preview, creates the machine and then the cluster", async () => {
     await upWithPreview();
-    await lab.expectNoChanges();
+    await lab.expectEmptyPreview();
   });
 
   await step("a refused edit is reported once, and deletes nothing", async () => {

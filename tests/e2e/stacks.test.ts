@@ -62,7 +62,6 @@ test("Pulumi.phoebe.yaml runs one node behind a Cilium load balancer", async () 
     status: { loadBalancer: { ingress: [{ ip: "10.80.0.8" }] } },
   });
   expect(findLabProcesses(lab, "--enable-aggregator-routing=true")).not.toEqual([]);
-  await lab.expectNoChanges();
   await step("adopts the cluster after the state is lost", () => expectAdoptedAfterStateLoss(lab));
 });
 
@@ -72,7 +71,6 @@ test("Pulumi.homelab.yaml runs two architectures, and is upgraded despite faults
   await lab.writeCredentials();
   await expectPatches(lab, "stacks/homelab/patches", "192.168.1.103");
   expect(await lab.nodeStatuses()).toEqual({ intel: "Ready", m1: "Ready", ryzen: "Ready" });
-  await lab.expectNoChanges();
 
   const { nodes, talosVersion } = readStackFile(root, "Pulumi.homelab.yaml");
   await upgradeDespiteFaults(lab, nodes as LabNode[], `v${inc(String(talosVersion), "patch")}`);

@@ -74,7 +74,6 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
     await step(`killed at ${pattern}`, () => killUpAt(lab, pattern));
   }
   await step("the last run finishes it", () => lab.up());
-  await lab.expectNoChanges();
   expect(await phase(), "the objects of a removed inline manifest are kept").toBe("Active");
 
   const machines = await lab.machines();

@@ -146,6 +146,7 @@ describe("drift", () => {
     const sim = await smallCluster();
     sim.drift("w1", "volume");
     sim.stack.patch("volume", "w1");
+    expect(await previewText(sim), "it took effect without a reboot").not.toContain("reboot");
     expect((await converge(sim)).changes).toEqual([]);
     sim.stack.revert("volume");
     await converge(sim);

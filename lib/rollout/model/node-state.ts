@@ -198,8 +198,17 @@ export function hasConfigDrifted(node: KubernetesNode | undefined, active: strin
   return configHashes.length > 0 && !isAmong(configHashes, active);
 }
 
-const isAmong = (hashes: readonly string[], config: string) =>
-  hashesOfConfig(config).some((hash) => hashes.includes(hash));
+function isAmong(hashes: readonly string[], config: string): boolean {
+  const [ofProtected, ofAll] = hashesOfConfig(config);
+  return hashes.includes(ofProtected) || hashes.includes(ofAll);
+}
+
+/** Whether a node's config has drifted in a setting that needs a reboot. */
+export function haveBootSettingsDrifted(node: KubernetesNode | undefined, active: string): boolean {
+  if (!hasConfigDrifted(node, active)) return false;
+  const [, , ofRebootOnly] = hashesOfConfig(active);
+  return !nodeStateOf(node).configHashes.includes(ofRebootOnly);
+}
 
 /** Whether this is the image that a node ran when it last matched its declaration. */
 export const isRecordedImage = (node: KubernetesNode | undefined, image: TalosImage) =>

@@ -4,7 +4,7 @@ import { protectedChanges } from "../../machine-config/impact.ts";
 import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
 import { isOlder } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
-import { hasConfigDrifted, isRecordedImage } from "../model/node-state.ts";
+import { hasConfigDrifted, haveBootSettingsDrifted, isRecordedImage } from "../model/node-state.ts";
 import { runbook } from "../model/wait.ts";
 import { type ConfiguredNode, runsOtherImage } from "../observe/observe.ts";
 
@@ -53,15 +53,15 @@ export function findProtectedDrift(
 }
 
 /**
- * Warns about a manual change to a protected setting that the stack now declares. Talos applies a
- * reboot-only setting without a reboot, and does not report that it has no effect yet.
+ * Warns about a manual change to a reboot-only setting that the stack now declares. Talos applies
+ * such a setting without a reboot, and does not report that it has no effect yet.
  */
 export function findDeclaredDrift(
   { hostname, machineConfig }: NodeSpec,
   { active, talosVersion }: ConfiguredNode,
   kubeNode: KubernetesNode | undefined,
 ): string[] {
-  if (!hasConfigDrifted(kubeNode, active)) return [];
+  if (!haveBootSettingsDrifted(kubeNode, active)) return [];
   if (protectedChanges(changesBetween(active, machineConfig), talosVersion).length > 0) return [];
   return [
     "it was changed outside phoebe, in a way that the stack declares. That may need a reboot to " +

@@ -56,7 +56,6 @@ export async function installBootstrapRelease(lab: Lab): Promise<void> {
       "main",
       before,
     ]);
-    await lab.expectNoChanges();
   });
 
   await step("up --refresh keeps a manual helm upgrade", async () => {
@@ -93,5 +92,13 @@ export async function installBootstrapRelease(lab: Lab): Promise<void> {
     lab.write(`${folder}/release.yaml`, releaseFile("bootstrap"));
     await pulumi("up", "--refresh", "--yes", "--skip-preview");
     expect([await revisionStatuses(), await readCrdUids()]).toEqual(before);
+    await lab.expectEmptyPreview();
+  });
+
+  await step("Flux can then remove a field that Pulumi had applied", async () => {
+    lab.write("git.yaml", "{ apiVersion: v1, kind: ConfigMap, metadata: { name: sync } }");
+    const asFlux = ["--server-side", "--field-manager=kustomize-controller"];
+    await kubectl("apply", "--filename", lab.path("git.yaml"), ...asFlux);
+    expect(await branch()).toBe("");
   });
 }

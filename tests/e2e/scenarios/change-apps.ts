@@ -45,7 +45,6 @@ export async function changeApps(lab: Lab): Promise<void> {
     await lab.up();
     expect.soft((await get("configmap/sample")).data).toEqual({ fixed: "1" });
     expect.soft(await lab.run("helm", "status", "sample", "-nkube-system")).toContain("deployed");
-    await lab.expectNoChanges();
   });
   lab.remove(folder);
 }

@@ -98,7 +98,7 @@ export async function changeConfigs(lab: Lab): Promise<void> {
         /first-w1 +config: applied live\s+machine.sysctls.vm.swappiness: "10" → \(unset\)/,
       );
     }
-    await lab.expectNoChanges();
+    await lab.expectEmptyPreview();
     await lab.expectHealthy();
   });
 }

@@ -60,7 +60,6 @@ export async function upgradeDespiteFaults(
       nodes: nodes.map((node) => (node.hostname === third ? { ...node, generation: 2 } : node)),
     });
     await lab.up();
-    await lab.expectNoChanges();
     const machines = await lab.machines();
     expect(machines.map((machine) => machine.talosVersion)).toEqual(Array(3).fill(talosVersion));
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready"]);

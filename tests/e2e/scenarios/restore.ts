@@ -69,6 +69,7 @@ export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
     const before = await lab.machines();
     await lab.run("pulumi", "up", "--refresh", "--yes", "--skip-preview");
     expect(await lab.machines()).toEqual(before);
+    await lab.expectEmptyPreview();
   });
 }
 

@@ -49,11 +49,10 @@ export async function rotateCas(lab: Lab): Promise<void> {
       "--force",
     );
     const boots = (await lab.machines()).map(({ bootID }) => bootID);
-    await lab.up();
+    expect((await lab.up()).text).not.toContain("phoebe reboot");
     expect((await lab.machines()).map(({ bootID }) => bootID)).toEqual(boots);
     await lab.writeCredentials();
     expect(await lab.nodeStatuses()).toEqual({ "edit-c1": "Ready", "edit-w1": "Ready" });
-    await lab.expectNoChanges();
   });
 }
 

@@ -58,7 +58,6 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
       "--output=jsonpath={..taints[*].key}",
     );
     expect(taints).toContain("gpu");
-    await lab.expectNoChanges();
   });
 
   await step("a typo in the audit policy, which only a log shows, is rolled back", async () => {

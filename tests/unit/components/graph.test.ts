@@ -290,7 +290,7 @@ describe("the run token", () => {
 });
 
 test("the first snapshot is not taken again when its request changes", () => {
-  expect(registrationOf("backup").ignoreChanges).toContain("stdin");
+  expect(registrationOf("backup").ignoreChanges).toEqual(["*"]);
 });
 
 test("no input holds the project's absolute path", () => {
@@ -325,7 +325,7 @@ test("an install step ignores input changes only while the release is known to e
   const installed = { lifecycle: "bootstrap", needsInstall: false, missingObjects: [] } as const;
   const absent = absentApps(stack);
   await register(undefined, { ...absent, releases: new Map([["web/site", installed]]) });
-  expect(registrationOf("web/site").ignoreChanges).toContain("stdin");
+  expect(registrationOf("web/site").ignoreChanges).toEqual(["*"]);
   expect(registrationOf("kube-system/cilium").ignoreChanges).toEqual([]);
 
   await register(undefined, absent);

@@ -102,6 +102,16 @@ describe.each(["v1.13", "v1.14"])(
       expect(shown).not.toContain("PRIVATE KEY");
     });
 
+    test("has CAs that are protected, but need no reboot", () => {
+      const { os, k8s } = bundle.certs;
+      const replace = (text: string, old: string) => text.replaceAll(old, "bmV3");
+      const rotated = [os.crt, os.key, k8s.crt, k8s.key].reduce(replace, active);
+      const rebootHash = (config: string) => hashesOfConfig(config)[2];
+      expect(hashProtectedSettings(rotated)).not.toBe(hashProtectedSettings(active));
+      expect(rebootHash(rotated)).toBe(rebootHash(active));
+      expect(rebootHash(active + environment)).not.toBe(rebootHash(active));
+    });
+
     test("has protected environment variables, but unprotected versions and firewall", () => {
       const hash = hashProtectedSettings(active);
       expect(

@@ -102,10 +102,50 @@ describe("an object of a bootstrap release", () => {
       "/apis/crds/v1": { resources: [{ name: "crds", kind: crd.kind }] },
     });
     await create(clients, secret, crd);
-    expect(clients.api.request.mock.calls).toEqual([
-      [expect.stringContaining("/apis/crds/v1/crds?"), { method: "POST", body: crd }],
-      [expect.stringContaining("/namespaces/system/secrets?"), { method: "POST", body: secret }],
+    expect(clients.api.request.mock.calls.map(([path]) => path.split("?")[0])).toEqual([
+      "/apis/crds/v1/crds/git",
+      "/api/v1/namespaces/system/secrets/git",
     ]);
+  });
+
+  test("is applied in Flux's name, so that Flux can remove its fields", async () => {
+    const clients = fakeClients();
+    await create(clients, secret);
+    const body = { ...secret, metadata: { ...secret.metadata, resourceVersion: "1" } };
+    expect(clients.api.request).toHaveBeenCalledExactlyOnceWith(
+      expect.stringMatching(/\?fieldManager=kustomize-controller$/),
+      { method: "PATCH", patchType: "apply-patch+yaml", body },
+    );
+  });
+
+  test("that Pulumi has managed gets Flux as the owner of those fields", async () => {
+    const entry = (manager: string, data: object) => ({
+      manager,
+      operation: "Apply",
+      fieldsV1: { "f:data": data },
+    });
+    const other = entry("other", { "f:c": {} });
+    const managedFields = [
+      entry("pulumi-phoebe", { "f:a": {} }),
+      entry("kustomize-controller", { "f:b": {} }),
+      other,
+    ];
+    const clients = fakeClients([], {
+      "/api/v1/namespaces/system/secrets/git": {
+        metadata: { resourceVersion: "7", managedFields },
+      },
+    });
+    await create(clients, secret);
+    expect(clients.api.request.mock.lastCall?.[1].body.metadata).toEqual({
+      resourceVersion: "7",
+      managedFields: [other, entry("kustomize-controller", { "f:a": {}, "f:b": {} })],
+    });
+  });
+
+  test("fails at once if it has a field that its kind lacks", async () => {
+    const clients = fakeClients();
+    clients.api.request.mockRejectedValue(httpError(500, "failed to create typed patch object"));
+    await expect(create(clients, secret)).rejects.toThrow(/Secret git was rejected/);
   });
 
   test("is left alone if it exists, even if its API version is no longer served", async () => {
