@@ -3,7 +3,7 @@ import type { OpenedStack } from "../lib/config/load.ts";
 /**
  * Lists what a step must not print. The list is an input of the step, so its order is stable.
  *
- * @param withCaKeys - Whether the step sends the CAs' keys to a node. No other step receives them.
+ * @param withCaKeys - Whether its request has a config with the CAs' keys. No other step gets them.
  */
 export function secretsToHide(
   { secretValues, bundle }: Pick<OpenedStack, "secretValues" | "bundle">,

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
-import type { Approval } from "../lib/rollout/model/step.ts";
+import type { Approval, RunSettings } from "../lib/rollout/model/step.ts";
 import type { StepRequest } from "../lib/steps/protocol.ts";
 import { isSourceCheckout } from "../lib/util/paths.ts";
 import { type LastRun, lastRunReader } from "./program/last-run.ts";
@@ -14,7 +14,7 @@ import { type LastRun, lastRunReader } from "./program/last-run.ts";
  * | `when` | It is new | Its request changed | It has work | Used for |
  * |---|---|---|---|---|
  * | `new-or-changed` | runs | runs | runs | configs, `bootstrap`, `ready`, schematics |
- * | `changed` | no | runs | runs | `repair`, `preflight`, upgrades |
+ * | `planned` | no | no | runs | `repair`, `preflight`, upgrades |
  * | `new-or-missing` | runs | no | runs | CRDs, and what Flux takes over |
  * | `new` | runs | no | never has any | `backup` |
  *
@@ -29,7 +29,7 @@ import { type LastRun, lastRunReader } from "./program/last-run.ts";
  * downloads no chart.
  */
 export type Trigger =
-  | { readonly when: "new-or-changed" | "changed"; readonly approval?: Approval }
+  | { readonly when: "new-or-changed" | "planned"; readonly approval?: Approval }
   | { readonly when: "new-or-missing"; readonly isMissing: boolean | undefined }
   | { readonly when: "new" };
 
@@ -40,6 +40,11 @@ export type WithInputs<T> = { readonly [Key in keyof T]: pulumi.Input<T[Key]> };
 export interface StepArgs {
   /** What the step does. It is encrypted in Pulumi's state. */
   readonly request: WithInputs<StepRequest>;
+  /**
+   * How a step of the rollout does it. A change of these does not run the step. So one that runs
+   * without work has those of its first run, or of its last run with work.
+   */
+  readonly settings?: RunSettings;
   /** When it runs. */
   readonly trigger: Trigger;
 }
@@ -64,24 +69,24 @@ const command = isSourceCheckout
 export class Step extends Command {
   /** Whether the step runs even if its request is unchanged. */
   readonly hasWork: boolean;
-  /** Only meaningful in a preview. Undefined if the step is new. */
+  /** Only meaningful in a preview, for a `new-or-changed` step. Undefined if the step is new. */
   readonly lastRun: pulumi.Output<LastRun | undefined>;
 
-  constructor(name: string, { request, trigger }: StepArgs, opts?: pulumi.CustomResourceOptions) {
+  constructor(name: string, args: StepArgs, opts?: pulumi.CustomResourceOptions) {
+    const { request, settings, trigger } = args;
     const token = runTokenOf(trigger);
     const stdin = pulumi.secret(request).apply((resolved) => JSON.stringify(resolved));
     const reader = lastRunReader(name);
     super(
       name,
       {
-        // Without `update`, an update runs `create` again.
-        ...(trigger.when === "changed"
-          ? { create: `[ -z "$RUN" ] || ${command}`, update: command }
-          : { create: command }),
+        // An update runs this too.
+        create: trigger.when === "planned" ? `[ -z "$RUN" ] || ${command}` : command,
         stdin,
         environment: {
           // An approval quotes settings, whose values may come from secret references.
           RUN: token ? pulumi.secret(token) : "",
+          ...(settings && { RUN_SETTINGS: pulumi.secret(JSON.stringify(settings)) }),
           NODE_COMPILE_CACHE: "node_modules/.cache/node",
         },
         logging: "stderr",
@@ -103,7 +108,7 @@ export class Step extends Command {
 function runTokenOf(trigger: Trigger): string | undefined {
   switch (trigger.when) {
     case "new-or-changed":
-    case "changed":
+    case "planned":
       return trigger.approval && JSON.stringify(trigger.approval);
     case "new-or-missing":
       // If the cluster could not be read, a preview shows no change, and `pulumi up` runs the step,
@@ -115,8 +120,8 @@ function runTokenOf(trigger: Trigger): string | undefined {
 }
 
 function inputsIgnoredWithoutWork({ when }: Trigger): string[] {
-  if (when === "new-or-changed" || when === "changed") return ["environment.RUN"];
-  // Naming them would not do. For a named top-level input, the command plugin compares the old input
-  // with the old output, and an output that is secret never equals its plain input.
+  if (when === "new-or-changed") return ["environment.RUN", "environment.RUN_SETTINGS"];
+  // Do not list them. For a top-level input that is ignored by name, the command plugin compares the
+  // old input with the old output, and an output that is secret never equals its plain input.
   return ["*"];
 }

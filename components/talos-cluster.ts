@@ -32,8 +32,12 @@ import * as pulumi from "@pulumi/pulumi";
 import { kubeconfigFor, talosconfigFor } from "../lib/clients/credentials.ts";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
 import { hasTalosCni } from "../lib/rollout/declare.ts";
-import { type ClusterSettings, isControlPlane } from "../lib/rollout/model/declared.ts";
-import { workerBatchesOf } from "../lib/rollout/plan/steps.ts";
+import {
+  type ClusterSettings,
+  isControlPlane,
+  sortByHostname,
+} from "../lib/rollout/model/declared.ts";
+import { entryOf, workerBatchesOf } from "../lib/rollout/plan/steps.ts";
 import { snapshotsIn } from "../lib/rollout/snapshot-store.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { Bootstrap } from "./bootstrap.ts";
@@ -48,9 +52,9 @@ import { throwForPulumi } from "./program/log.ts";
 import { oncePerRun } from "./program/once-per-run.ts";
 import { followRun } from "./program/progress.ts";
 import { reportPreview } from "./program/report.ts";
-import { type RolloutSteps, rolloutSteps } from "./rollout-steps.ts";
+import { type Rollout, RolloutStep, rolloutOf } from "./rollout-step.ts";
 import { Schematic } from "./schematic.ts";
-import { Step } from "./step.ts";
+import type { Step } from "./step.ts";
 import { secretsToHide } from "./step-secrets.ts";
 import { TalosNode } from "./talos-node.ts";
 
@@ -161,7 +165,7 @@ export class TalosCluster extends pulumi.ComponentResource {
   #createResources(planned: PlannedStack): Created {
     const { stack, declared, observed } = planned;
     const { clusterName, endpoint, imageFactoryUrl, bundle } = stack;
-    const { cluster, nodes } = declared;
+    const { cluster, nodes, expectsCni, apps } = declared;
 
     const byId = new Map(stack.nodes.map(({ schematic }) => [schematic.id, schematic]));
     const schematics = [...byId].map(([id, schematic]) => {
@@ -171,13 +175,14 @@ export class TalosCluster extends pulumi.ComponentResource {
 
     const secrets = new ClusterSecrets("secrets", { clusterName, nodes, bundle }, { parent: this });
 
-    const step = rolloutSteps(planned, secrets.talosCredentials);
-    const { controlPlane, workers, steps } = this.#createNodes(planned, step, schematics);
+    const rollout = rolloutOf(planned, secrets.talosCredentials);
+    const { controlPlane, workers, steps } = this.#createNodes(planned, rollout, schematics);
 
-    const bootstrap = new Bootstrap("bootstrap", step("bootstrap"), {
-      parent: this,
-      dependsOn: configStepsOf(controlPlane),
-    });
+    const bootstrap = new Bootstrap(
+      "bootstrap",
+      { controlPlane: nodes.filter(isControlPlane), rollout },
+      { parent: this, dependsOn: configStepsOf(controlPlane) },
+    );
 
     const apiAvailable = planned.cniState === "missing-or-unhealthy" ? [] : [bootstrap];
     const kubeconfig = new Kubeconfig(
@@ -215,10 +220,11 @@ export class TalosCluster extends pulumi.ComponentResource {
         { parent: this, providers: [provider], dependsOn: apiAvailable },
       );
     const createReady = (cni?: pulumi.Resource) =>
-      new Step("ready", step("ready"), {
-        parent: this,
-        dependsOn: [bootstrap, ...configStepsOf(workers), ...(cni ? [cni] : [])],
-      });
+      new RolloutStep(
+        "ready",
+        { kind: "ready", nodes: sortByHostname(nodes).map(entryOf), expectsCni, apps, rollout },
+        { parent: this, dependsOn: [bootstrap, ...configStepsOf(workers), ...(cni ? [cni] : [])] },
+      );
 
     const earlyReady = planned.cniState === "healthy" ? createReady() : undefined;
     const waitsFor = earlyReady
@@ -229,13 +235,17 @@ export class TalosCluster extends pulumi.ComponentResource {
     // Talos's own Flannel has no release to wait for.
     const network = cni ?? (nodes.some(hasTalosCni) ? ready : undefined);
     // This takes only the first etcd snapshot. Upgrades take their own.
-    const backup = new Step("backup", step("backup"), { parent: this, dependsOn: ready });
+    const backup = new RolloutStep(
+      "backup",
+      { kind: "backup", label: "first", rollout },
+      { parent: this, dependsOn: ready },
+    );
 
-    const rollout = [...steps, bootstrap.step, ready, backup];
-    if (pulumi.runtime.isDryRun()) reportPreview(planned, rollout);
+    const allSteps = [...steps, bootstrap.step, ready, backup];
+    if (pulumi.runtime.isDryRun()) reportPreview(planned, allSteps);
     else followRun(planned, { cluster: this, nodes: [...controlPlane, ...workers] });
 
-    const mayTakeSnapshot = [backup, ...rollout.filter(({ hasWork }) => hasWork)];
+    const mayTakeSnapshot = [backup, ...allSteps.filter(({ hasWork }) => hasWork)];
     return {
       clusterId: bundle.cluster.id,
       kubeconfig: kubeconfig.forUsers,
@@ -252,44 +262,53 @@ export class TalosCluster extends pulumi.ComponentResource {
    */
   #createNodes(
     { declared, plan }: PlannedStack,
-    step: RolloutSteps,
+    rollout: Rollout,
     schematics: readonly Schematic[],
   ) {
+    const { nodes, kubernetesVersion } = declared;
     const images = schematics.map(({ verified }) => verified);
     // A new cluster has no quorum or workloads to protect, so its machines install in parallel.
     const after = (previous: pulumi.Input<pulumi.Resource>) =>
       plan.isNewCluster ? images : [previous];
 
-    const repair = new Step("repair", step("repair"), { parent: this, dependsOn: images });
-    const preflight = new Step("preflight", step("preflight"), {
-      parent: this,
-      dependsOn: after(repair),
-    });
+    const repair = new RolloutStep(
+      "repair",
+      { kind: "repair", nodes: sortByHostname(nodes), kubernetesVersion, rollout },
+      { parent: this, dependsOn: images },
+    );
+    const preflight = new RolloutStep(
+      "preflight",
+      { kind: "preflight", rollout },
+      { parent: this, dependsOn: after(repair) },
+    );
 
     // Kubernetes is upgraded after the last node's Talos, and before the first node's config.
     const [lastUpgrade, setLastUpgrade] = pulumi.deferredOutput<pulumi.Resource>();
-    const kubernetes = new Step("kubernetes", step("kubernetes"), {
-      parent: this,
-      dependsOn: after(lastUpgrade),
-    });
+    const paused = nodes.some((node) => isControlPlane(node) && node.paused);
+    const kubernetes = new RolloutStep(
+      "kubernetes",
+      { kind: "kubernetes", kubernetesVersion, paused, rollout },
+      { parent: this, dependsOn: after(lastUpgrade) },
+    );
 
     const controlPlane: TalosNode[] = [];
     let previous = { upgraded: preflight, configured: kubernetes };
-    for (const { hostname } of declared.nodes.filter(isControlPlane)) {
-      const upgrade = { ...step(`${hostname}-talos`), after: after(previous.upgraded) };
-      const config = { ...step(`${hostname}-config`), after: after(previous.configured) };
-      const node = new TalosNode(hostname, { upgrade, config }, { parent: this });
-      controlPlane.push(node);
-      previous = node;
+    for (const node of nodes.filter(isControlPlane)) {
+      const upgradeAfter = after(previous.upgraded);
+      const configureAfter = after(previous.configured);
+      const args = { node, kubernetesVersion, upgradeAfter, configureAfter, rollout };
+      const member = new TalosNode(node.hostname, args, { parent: this });
+      controlPlane.push(member);
+      previous = member;
     }
     setLastUpgrade(pulumi.output(previous.upgraded));
 
     const workers: TalosNode[] = [];
     let waitsFor: pulumi.Input<pulumi.Resource>[] = after(previous.configured);
     for (const batch of workerBatchesOf(declared, plan)) {
-      const members = batch.map(({ hostname }) => {
-        const config = { ...step(`${hostname}-config`), after: waitsFor };
-        return new TalosNode(hostname, { config }, { parent: this });
+      const members = batch.map((node) => {
+        const args = { node, kubernetesVersion, configureAfter: waitsFor, rollout };
+        return new TalosNode(node.hostname, args, { parent: this });
       });
       workers.push(...members);
       waitsFor = configStepsOf(members);

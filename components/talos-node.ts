@@ -1,18 +1,20 @@
 import * as pulumi from "@pulumi/pulumi";
-import { Step, type StepArgs } from "./step.ts";
+import { isControlPlane, type NodeSpec } from "../lib/rollout/model/declared.ts";
+import { type Rollout, RolloutStep } from "./rollout-step.ts";
 
-/** One of a node's steps. */
-interface NodeStepArgs extends StepArgs {
-  /** What the step waits for. */
-  readonly after: pulumi.Input<pulumi.Input<pulumi.Resource>[]>;
-}
+type Dependencies = pulumi.Input<pulumi.Resource>[];
 
 /** The arguments of {@link TalosNode}. */
 export interface TalosNodeArgs {
-  /** Upgrades Talos on a control plane node. A worker's `config` step does that too. */
-  readonly upgrade?: NodeStepArgs;
-  /** Installs the node, or applies its machine config. */
-  readonly config: NodeStepArgs;
+  /** The node's address, Talos version, schematic and machine config. */
+  readonly node: NodeSpec;
+  /** The version that the control plane has to run before the node gets its config. */
+  readonly kubernetesVersion: string;
+  /** What a control plane node's upgrade waits for. A worker's is part of its `config` step. */
+  readonly upgradeAfter?: Dependencies;
+  /** What the node's installation, or a change of its config, waits for. */
+  readonly configureAfter: Dependencies;
+  readonly rollout: Rollout;
 }
 
 /**
@@ -25,19 +27,28 @@ export class TalosNode extends pulumi.ComponentResource {
   /** The same as the component's name. */
   readonly hostname: string;
   /** The step after which the node runs its declared Talos version. */
-  readonly upgraded: Step;
+  readonly upgraded: RolloutStep;
   /** The step after which the node has its declared config. */
-  readonly configured: Step;
+  readonly configured: RolloutStep;
   /** Both steps, or a worker's only one. */
-  readonly steps: readonly Step[];
+  readonly steps: readonly RolloutStep[];
 
   constructor(name: string, args: TalosNodeArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:TalosNode", name, {}, opts);
-    const createStep = (suffix: string, { after, ...step }: NodeStepArgs) =>
-      new Step(`${name}-${suffix}`, step, { parent: this, dependsOn: after });
+    const { node, kubernetesVersion, rollout } = args;
 
-    const upgrade = args.upgrade && createStep("talos", args.upgrade);
-    this.configured = createStep("config", args.config);
+    const upgrade = isControlPlane(node)
+      ? new RolloutStep(
+          `${name}-talos`,
+          { kind: "talos", node, rollout },
+          { parent: this, dependsOn: args.upgradeAfter },
+        )
+      : undefined;
+    this.configured = new RolloutStep(
+      `${name}-config`,
+      { kind: "config", node, kubernetesVersion, rollout },
+      { parent: this, dependsOn: args.configureAfter },
+    );
     this.upgraded = upgrade ?? this.configured;
     this.steps = upgrade ? [upgrade, this.configured] : [this.configured];
     this.hostname = name;

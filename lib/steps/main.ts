@@ -35,6 +35,7 @@ try {
     log: limitOutput(console.error),
     journal: "cluster" in request ? openSharedJournal(projectRoot, request.cluster) : undefined,
     token: process.env.RUN || undefined,
+    settings: process.env.RUN_SETTINGS ?? "",
     lastResult: process.env.PULUMI_COMMAND_STDOUT || undefined,
   });
   printJson(result);

@@ -6,6 +6,7 @@
  * |---|---|
  * | Standard input | A {@link StepRequest}, as JSON |
  * | `RUN` | The run token. For a step of the rollout, that is its approval, as JSON |
+ * | `RUN_SETTINGS` | For a step of the rollout, its `RunSettings`, as JSON |
  * | `PULUMI_COMMAND_STDOUT` | The result of the step's last successful run |
  * | Standard error | The log, which Pulumi displays |
  * | Standard output | The result, as JSON |
@@ -13,8 +14,7 @@
 
 import type { Credentials } from "../clients/credentials.ts";
 import type { AppTask } from "../releases/task.ts";
-import type { ClusterSettings } from "../rollout/model/declared.ts";
-import type { StepInput } from "../rollout/model/step.ts";
+import type { ClusterRef, StepInput } from "../rollout/model/step.ts";
 import type { Journal } from "../rollout/progress/journal.ts";
 
 /** What a step is asked to do. It holds secrets. */
@@ -28,7 +28,7 @@ interface CommonRequest {
 /** Runs one step of the rollout. The result is a `StepRecord`. */
 export interface RolloutRequest extends CommonRequest {
   readonly kind: "rollout";
-  readonly cluster: ClusterSettings;
+  readonly cluster: ClusterRef;
   readonly input: StepInput;
   /** For the Talos API. */
   readonly credentials: Credentials;
@@ -38,7 +38,7 @@ export interface RolloutRequest extends CommonRequest {
 export interface AppRequest extends CommonRequest {
   readonly kind: "app";
   /** Identifies the run's journal. */
-  readonly cluster: ClusterSettings;
+  readonly cluster: ClusterRef;
   readonly task: AppTask;
   /** An administrator's kubeconfig that points to a control plane node. */
   readonly kubeconfig: string;
@@ -67,6 +67,8 @@ export interface StepHost {
   readonly journal: Journal | undefined;
   /** The run token, if the step has ever had work. */
   readonly token: string | undefined;
+  /** The settings beside the run token, as JSON. */
+  readonly settings: string;
   /** The result of the step's last successful run, as JSON. */
   readonly lastResult: string | undefined;
 }

@@ -8,10 +8,13 @@ import type { RolloutRequest, StepHost } from "./protocol.ts";
 /** Runs one step of the rollout against the real cluster. */
 export function runRolloutStep(
   { cluster, input, credentials }: RolloutRequest,
-  { signal, log, journal, token, lastResult }: StepHost,
+  { signal, log, journal, token, settings, lastResult }: StepHost,
 ): Promise<StepRecord> {
   registerSecrets([credentials.key]);
-  const context = connect(cluster, { talos: credentials, signal, log });
+  const context = connect(
+    { ...cluster, ...JSON.parse(settings) },
+    { talos: credentials, signal, log },
+  );
   return applyStep(
     journal ? withJournal(context, journal) : context,
     input,

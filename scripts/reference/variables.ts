@@ -79,6 +79,7 @@ export const variables: Record<string, Record<string, string>> = {
   },
   "Internal (do not set)": {
     RUN: "What the plan allows a step to do. A new value makes Pulumi run the step",
+    RUN_SETTINGS: "The timeouts and health checks for a step. A new value does not run it",
     PULUMI_COMMAND_STDOUT: "The output of a step's previous run",
     PULUMI_CONFIG_SECRET_KEYS: "The settings that Pulumi has decrypted for the program",
     PHOEBE_EXEC_CREDENTIAL: "Passes Kubernetes credentials to Helm",

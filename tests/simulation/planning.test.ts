@@ -286,8 +286,8 @@ describe("the order of a run", () => {
     sim.stack.patch("needsReboot", "w1");
     await converge(sim);
 
-    // The new timeout makes Pulumi run every step, with the approvals that it has stored.
-    sim.stack.nodeTimeoutSeconds++;
+    // New inputs make Pulumi run the `config` steps, with the approvals that it has stored.
+    for (const hostname of ["c1", "w1"]) sim.stack.node(hostname).generation++;
     sim.after("componentFailures c1", () => sim.drift("w1", "kubelet"));
     expectStopped(await sim.up(), /w1 .* more than this run planned/);
   });
@@ -433,4 +433,18 @@ test("an edit that replaces every key of an encrypted volume is refused", async 
   sim.stack.revert(before);
   sim.stack.patch(withKey({ slot: 0, tpm: {} }));
   expectStopped(await sim.up(), "STATE would lose every key");
+});
+
+describe("the steps that run", () => {
+  test("are none after an edit of a timeout", async () => {
+    const sim = await Simulation.running({ controlPlane: 1, workers: 1 });
+    sim.stack.nodeTimeoutSeconds += 30;
+    expect((await sim.up()).steps).toEqual([]);
+  });
+
+  test("include no repair or upgrade after an edit of the config", async () => {
+    const sim = await Simulation.running({ controlPlane: 1, workers: 1 });
+    sim.stack.patch("label", "c1");
+    expect((await sim.up()).steps).toEqual(["c1-config", "ready"]);
+  });
 });

@@ -8,7 +8,7 @@ import { createHash, randomUUID } from "node:crypto";
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { filterText, redactValues } from "../../util/redact.ts";
-import type { ClusterSettings } from "../model/declared.ts";
+import type { ClusterRef } from "../model/step.ts";
 import { applyEvent, type RunProgress, type TimedEvent } from "./state.ts";
 
 /** Relative to the project. */
@@ -69,7 +69,7 @@ export function createJournal(
 }
 
 /** Writes the file through which the steps open this journal. */
-export function shareJournal(root: string, cluster: ClusterSettings, journal: Journal): void {
+export function shareJournal(root: string, cluster: ClusterRef, journal: Journal): void {
   const header: Header = { run: redactValues(journal.read()), logFile: journal.logFile };
   ignoreErrors(() =>
     writeFileSync(sharedPath(root, cluster), `${JSON.stringify(header)}\n`, { mode: 0o600 }),
@@ -77,12 +77,12 @@ export function shareJournal(root: string, cluster: ClusterSettings, journal: Jo
 }
 
 /** Deletes the shared events. The log stays. */
-export function removeSharedJournal(root: string, cluster: ClusterSettings): void {
+export function removeSharedJournal(root: string, cluster: ClusterRef): void {
   ignoreErrors(() => rmSync(sharedPath(root, cluster)));
 }
 
 /** Opens the journal of the current `pulumi up`. Undefined if there is none. */
-export function openSharedJournal(root: string, cluster: ClusterSettings): Journal | undefined {
+export function openSharedJournal(root: string, cluster: ClusterRef): Journal | undefined {
   const path = sharedPath(root, cluster);
   // What follows the last line break is still being written.
   const readLines = () => readFileSync(path, "utf8").split("\n").slice(0, -1);
@@ -113,7 +113,7 @@ export function openSharedJournal(root: string, cluster: ClusterSettings): Journ
  * settings, because passing a per-run path as an input would make Pulumi run every step every time.
  * Runs do not collide, because Pulumi allows one update of a stack at a time.
  */
-function sharedPath(root: string, { name, controlPlane }: ClusterSettings): string {
+function sharedPath(root: string, { name, controlPlane }: ClusterRef): string {
   const addresses = controlPlane.map(({ address }) => address).join();
   const hash = createHash("sha256").update(addresses).digest("hex").slice(0, 8);
   return join(root, logFolder, `.${name}-${hash}.jsonl`);

@@ -49,9 +49,8 @@ export async function changeConfigs(lab: Lab): Promise<void> {
   await step("reverting that edit changes no node", async () => {
     lab.remove("patches/controller/etcd.yaml");
     const machines = await lab.machines();
-    // The step that repairs unhealthy nodes ran before the failure, so Pulumi stored the bad edit
-    // in its inputs. The `ready` step ends the rollout.
-    expect((await lab.up()).changes).toEqual({ updated: 2, unchanged: expect.any(Number) });
+    // The `ready` step ends the rollout.
+    expect((await lab.up()).changes).toEqual({ updated: 1, unchanged: expect.any(Number) });
     expect(await lab.machines()).toEqual(machines);
   });
 

@@ -35,6 +35,8 @@ beforeAll(async () => {
   await register();
 });
 
+const requestOf = (name: string) =>
+  JSON.parse(JSON.parse(registrationOf(name).unmaskedInputs).stdin.value);
 const observedCluster = (drifted?: string) => observe(stack, drifted);
 const register = (observed?: Observed, apps?: ObservedApps, cniState?: PlannedStack["cniState"]) =>
   registerCluster(stack, { observed, apps, cniState });
@@ -133,7 +135,7 @@ describe("the order", () => {
   });
 });
 
-describe("the rollout's steps have the order that the simulation tests", () => {
+describe("the rollout's steps have the order and the inputs that the simulation tests", () => {
   const newMachines = (): Observed => ({
     nodes: new Map(stack.nodes.map(({ hostname }) => [hostname, { state: "maintenance" }])),
     api: { state: "unknown", reason: "" },
@@ -172,6 +174,8 @@ describe("the rollout's steps have the order that the simulation tests", () => {
     const commands = [...registrations].filter(([, { type }]) => type === "command:local:Command");
     expect(commands.map(([name]) => name).sort()).toEqual(names.toSorted());
     expect(orderBy(waitsFor)).toEqual(orderBy(waitsInSimulation));
+    for (const { name, input } of stepsOf(declare(stack), planned, ""))
+      expect(requestOf(name).input, name).toEqual(input);
   });
 });
 
@@ -204,7 +208,7 @@ test("secrets are marked wherever they go", () => {
 
 test("every step of the rollout receives the secrets to hide", () => {
   for (const name of ["repair", "c1-talos", "kubernetes", "w1-config", "bootstrap", "ready"]) {
-    const { secrets } = JSON.parse(JSON.parse(registrationOf(name).unmaskedInputs).stdin.value);
+    const { secrets } = requestOf(name);
     expect(secrets, name).toEqual(expect.arrayContaining([plantedSecret, bundle.trustdinfo.token]));
   }
 });
@@ -239,13 +243,17 @@ test("a step's log is encrypted in the state", () => {
   expect(registrationOf("c1-config").secretOutputs).toContain("stderr");
 });
 
-test("CA keys reach only the steps that configure the control plane, as secrets", () => {
+test("CA keys reach only the steps that have a control plane config, and these hide them", () => {
   const steps = [...registrations].filter(([, { type }]) => type === "command:local:Command");
   for (const [path, key] of bundleValues(bundle).filter(([path]) => path.endsWith(".key"))) {
     const holders = steps
       .filter(([, { unmaskedInputs }]) => unmaskedInputs.includes(key))
       .map(([name]) => name);
-    expect(holders.sort(), path).toEqual(["c1-config", "c2-config", "c3-config", "repair"]);
+    expect(holders.sort(), path).toEqual([
+      ...["c1", "c2", "c3"].flatMap((node) => [`${node}-config`, `${node}-talos`]),
+      "repair",
+    ]);
+    for (const name of holders) expect(requestOf(name).secrets, name).toContain(key);
     for (const [name, { inputs }] of registrations) expect(inputs.includes(key), name).toBe(false);
   }
 });
@@ -257,20 +265,26 @@ describe("the run token", () => {
   };
   const stdinOf = (name: string) => JSON.parse(registrationOf(name).unmaskedInputs).stdin;
 
-  test("is empty, and the only ignored input, while a step has no work", () => {
-    for (const name of [
-      "repair",
-      "preflight",
-      "c1-talos",
-      "kubernetes",
-      "c1-config",
-      "bootstrap",
-    ]) {
-      expect([tokenOf(name), registrationOf(name).ignoreChanges], name).toEqual([
-        "",
-        ["environment.RUN"],
-      ]);
-    }
+  test.each(["c1-config", "bootstrap"])("of %s is empty and ignored without work", (name) => {
+    expect(tokenOf(name)).toBe("");
+    expect(registrationOf(name).ignoreChanges).toEqual([
+      "environment.RUN",
+      "environment.RUN_SETTINGS",
+    ]);
+  });
+
+  test.each(["repair", "preflight", "c1-talos", "kubernetes"])("is all that runs %s", (name) => {
+    expect([tokenOf(name), registrationOf(name).ignoreChanges]).toEqual(["", ["*"]]);
+  });
+
+  test("has the timeouts and health checks beside it, so that they are in no request", async () => {
+    onTestFinished(() => register());
+    const before = stdinOf("c1-config");
+    const healthChecks = [{ apiVersion: "v1", kind: "Node", expr: "true" }];
+    await registerCluster({ ...stack, drainTimeout: 7, healthChecks } as OpenedStack, {});
+    expect(stdinOf("c1-config")).toEqual(before);
+    const { RUN_SETTINGS } = JSON.parse(registrationOf("c1-config").unmaskedInputs).environment;
+    expect(JSON.parse(RUN_SETTINGS.value)).toMatchObject({ drainTimeoutSeconds: 7, healthChecks });
   });
 
   test("runs only a drifted node's step, and again for the same drift", async () => {

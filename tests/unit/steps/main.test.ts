@@ -8,8 +8,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { kubeconfigFor } from "../../../lib/clients/credentials.ts";
-import type { ClusterSettings } from "../../../lib/rollout/model/declared.ts";
-import type { StepInput } from "../../../lib/rollout/model/step.ts";
+import { type StepInput, splitSettings } from "../../../lib/rollout/model/step.ts";
 import { createJournal, shareJournal } from "../../../lib/rollout/progress/journal.ts";
 import { initialProgress } from "../../../lib/rollout/progress/state.ts";
 import type { StepRequest } from "../../../lib/steps/protocol.ts";
@@ -19,7 +18,7 @@ import { project } from "../../project.ts";
 const secrets = ["from-the-vault"];
 const credentials = { ca: "", crt: "", key: "" };
 /** Nothing listens at its address. */
-const cluster: ClusterSettings = {
+const [cluster, settings] = splitSettings({
   id: "0a1b2c3d",
   name: "home",
   controlPlane: [{ hostname: "c1", address: "127.77.0.9", role: "controlplane" }],
@@ -28,7 +27,7 @@ const cluster: ClusterSettings = {
   minReadySeconds: 30,
   allowQuorumLoss: false,
   backupDir: "backups",
-};
+});
 const step = '"$NODE" "$STEP"';
 
 function start(request: StepRequest, { env = {}, command = `exec ${step}`, cwd = project() } = {}) {
@@ -39,6 +38,7 @@ function start(request: StepRequest, { env = {}, command = `exec ${step}`, cwd =
       NODE: process.execPath,
       STEP: packageScript("lib/steps/main.ts"),
       NODE_COMPILE_CACHE: join(packageRoot, "node_modules/.cache/node"),
+      RUN_SETTINGS: JSON.stringify(settings),
       ...env,
     },
   });
@@ -69,7 +69,9 @@ describe("a step of the rollout", () => {
   });
 
   test("says what it waits for, and fails with advice instead of a stack trace", async () => {
-    const { code, stderr } = await start(waiting, { env: { PHOEBE_NODE_TIMEOUT: "1" } }).finish();
+    const { code, stderr } = await start(waiting, {
+      env: { RUN_SETTINGS: JSON.stringify({ ...settings, nodeTimeoutSeconds: 1 }) },
+    }).finish();
     expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*troubleshoot.md#\S+\n$/);
     expect(code).toBe(1);
   });

@@ -54,8 +54,8 @@ async function send(before: Annotations, transition: Transition) {
   return { ...(await applyTransition(api, nodeWith(before), transition)), bodies };
 }
 
-const oldConfig = "machine: { token: a, nodeLabels: { a: b } }";
-const newConfig = "machine: { token: b, sysctls: { vm.swappiness: '1' } }";
+const oldConfig = "machine: { token: a, ca: { crt: a }, nodeLabels: { a: b } }";
+const newConfig = "machine: { token: b, ca: { crt: a }, sysctls: { vm.swappiness: '1' } }";
 const [oldHash, newHash] = [hashesOfConfig(oldConfig).join(), hashesOfConfig(newConfig).join()];
 const effects = changedOsSettings(oldConfig, newConfig);
 const image = { schematicId: "abc", talosVersion: "v1.14.1" };
