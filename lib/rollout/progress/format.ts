@@ -10,7 +10,7 @@ import {
 } from "./state.ts";
 
 /** Formats seconds as `45s`, `3m05s` or `1h20m`. */
-export function formatDuration(seconds: number): string {
+function formatDuration(seconds: number): string {
   const whole = Math.max(0, Math.floor(seconds));
   const minutes = Math.floor(whole / 60);
   const remainder = (value: number) => String(value % 60).padStart(2, "0");
