@@ -29,7 +29,14 @@ const namedIn = (sim: Simulation, text: string) =>
 /** In the order in which the user tries them: the safest first. */
 const advice: readonly Advice[] = [
   { name: "run again", pattern: /\brun\b[^.]* again/i, follow: (sim) => sim.wait(300) },
-  { name: "pulumi up", pattern: /\brun pulumi up(?! again)/i, follow: (sim) => sim.up() },
+  {
+    name: "pulumi up",
+    pattern: /\brun pulumi up(?! again)/i,
+    follow(sim) {
+      const others = advice.filter(({ name }) => name !== "pulumi up");
+      return runWithAdvice(sim, () => sim.up(), others);
+    },
+  },
   {
     name: "uncordon",
     pattern: /([^.\n]*uncordon[^.\n]*)/i,
@@ -45,6 +52,23 @@ const advice: readonly Advice[] = [
     follow({ user }, _, output) {
       const names = [...output.matchAll(/--erase-data (\S+)/g)].map(([, name]) => name as string);
       user.eraseData = [...user.eraseData, ...names];
+    },
+  },
+  {
+    name: "one minor version",
+    pattern: /^- (.* one minor version at a time.*)/m,
+    follow(sim, text) {
+      const version = `${/first (v1\.\d+)/.exec(text)?.[1]}.0`;
+      if (text.includes("Kubernetes")) sim.stack.kubernetesVersion = version;
+      else for (const node of namedIn(sim, text)) node.talosVersion = version;
+    },
+  },
+  {
+    name: "keep the running version",
+    pattern: /set phoebe:(\w+Version to v[\d.]+\d)/,
+    follow({ stack }, text) {
+      const [key, version] = text.split(" to ") as [string, string];
+      Object.assign(stack, { [key]: version });
     },
   },
   {
@@ -77,27 +101,38 @@ const maxSteps = 6;
  *
  * @throws {ViolationError} If a stop prints no step that changes the outcome.
  */
-export async function runWithAdvice(sim: Simulation, command: Command): Promise<Ending> {
+export async function runWithAdvice(
+  sim: Simulation,
+  command: Command,
+  known = advice,
+): Promise<Ending> {
   const steps: string[] = [];
+  const stops: RunResult[] = [];
   let result = await command();
   while (result.outcome !== "succeeded" && steps.length < maxSteps) {
-    const { name, next } = await getPast(sim, command, result);
+    stops.push(result);
+    const { name, next } = await getPast(sim, command, stops, known);
     steps.push(name);
     result = next;
   }
   return { result, steps };
 }
 
-async function getPast(sim: Simulation, command: Command, stop: RunResult) {
-  const { error, planText } = stop;
+async function getPast(
+  sim: Simulation,
+  command: Command,
+  stops: readonly RunResult[],
+  known: readonly Advice[],
+) {
+  const { error, planText } = stops.at(-1) as RunResult;
   // The plan says what to do about a node that it leaves out.
   const output = [error, ...(planText?.match(/^Blocked: .*/gm) ?? [])].join("\n");
-  const printed = advice.filter(({ pattern }) => pattern.test(output));
+  const printed = known.filter(({ pattern }) => pattern.test(output));
   for (const { name, pattern, follow } of printed) {
     sim.cluster.trace(`* the user follows the advice: ${name}`);
     await follow(sim, pattern.exec(output)?.[1] ?? "", output);
     const next = await command();
-    if (gistOf(next.error) !== gistOf(error) || hasProgressed(next, stop)) return { name, next };
+    if (!stops.some((stop) => repeats(next, stop))) return { name, next };
   }
   throw sim.violation(
     `stop: ${printed.length > 0 ? "no printed step works" : "no step"}: ${error}`,
@@ -107,6 +142,7 @@ async function getPast(sim: Simulation, command: Command, stop: RunResult) {
 /** An error without its durations and IDs, which differ from one run to the next. */
 const gistOf = (error: string) => error.replace(/\d+ (s|min)\b|@\w+/g, "");
 
-/** Whether a run has made a change that the one before it had not come to. */
-const hasProgressed = (next: RunResult, before: RunResult) =>
-  next.changes.some((change) => !before.changes.includes(change));
+/** Whether a run ends like an earlier one, without a change that the other had not come to. */
+const repeats = (next: RunResult, earlier: RunResult) =>
+  gistOf(next.error) === gistOf(earlier.error) &&
+  next.changes.every((change) => earlier.changes.includes(change));

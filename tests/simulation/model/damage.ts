@@ -166,16 +166,11 @@ export class Damage {
   }
 
   /** The documented exceptions to guarantee 15. */
-  #findException({ process, machine }: Change): string | undefined {
+  #findException({ process, machine, at }: Change): string | undefined {
     const { run } = process;
     if (run.isBringUp || run.isRestore) return "bring-up or restore";
-    const { apiUpSince } = this.#cluster;
-    if (
-      machine.isControlPlane &&
-      apiUpSince > process.startedAt &&
-      this.#needsRepair(process, machine)
-    )
-      return "outage";
+    const neededAt = Math.max(process.startedAt, at - graceSeconds);
+    if (this.#parts.apiSince > neededAt) return "no Kubernetes API";
     return this.#skips.excuses(process, machine, "baseline") ? "gate skipped" : undefined;
   }
 

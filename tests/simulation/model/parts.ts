@@ -47,6 +47,8 @@ const stateOf = (isBroken: unknown, isHealthy: unknown): State =>
 /** Follows the health of every part, including those of machines and workloads that are added. */
 export class Parts {
   readonly all: Part[] = [];
+  /** Since when phoebe can use the Kubernetes API. */
+  apiSince = Infinity;
   readonly #cluster: Cluster;
   readonly #watchedApps = new Map<Machine, number>();
 
@@ -57,7 +59,7 @@ export class Parts {
 
   /** Call it after any change of state. */
   update(): void {
-    const { machines, workloads, scheduler } = this.#cluster;
+    const { machines, workloads, scheduler, faults } = this.#cluster;
     const { daemonSets } = workloads;
     for (const machine of machines) {
       const watched = this.#watchedApps.get(machine);
@@ -67,6 +69,12 @@ export class Parts {
       this.#watchedApps.set(machine, daemonSets.length);
     }
     for (const part of this.all) part.update(scheduler.now);
+
+    const isUsable =
+      machines.some((machine) => machine.apiServer.value && !machine.faults.has("unreachable")) &&
+      !faults.has("apiUnreachable") &&
+      !faults.has("apiUnauthorized");
+    this.apiSince = isUsable ? Math.min(this.apiSince, scheduler.now) : Infinity;
   }
 }
 

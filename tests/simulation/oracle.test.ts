@@ -1,0 +1,86 @@
+/** The oracle's halt rule, tried on a client that passes no gate. */
+
+import { expect, test } from "vitest";
+import type { Overrides } from "../../lib/rollout/model/context.ts";
+import { smallCluster } from "./helpers.ts";
+import type { Simulation } from "./simulation.ts";
+
+const violation = /^baseline: w2 .* agent on w1 is broken/;
+
+/** Gives a node its declared config, without any check. */
+function applyUnchecked(sim: Simulation, hostname: string, exported: Partial<Overrides> = {}) {
+  const node = sim.stack.declare().nodes.find((each) => each.hostname === hostname);
+  if (!node) throw new Error(`${hostname} is not declared`);
+  sim.user.exported = exported;
+  return sim.command(async ({ talos }) => {
+    await talos.applyConfig(node.address, node.machineConfig, { mode: "no-reboot" });
+  });
+}
+
+/** A rollout has given w2 a label, and then broken the agent's pod on w1. */
+async function withRegression(prepare?: (sim: Simulation) => void) {
+  const sim = await smallCluster({ workers: 3 });
+  prepare?.(sim);
+  sim.stack.patch("label", "w2");
+  await applyUnchecked(sim, "w2");
+  sim.stack.patch("breakPodsLive", "w1");
+  await applyUnchecked(sim, "w1");
+  sim.wait(60);
+  sim.stack.patch("sysctl", "w2");
+  return sim;
+}
+
+test("an unrelated edit of a changed node is a violation", async () => {
+  await expect(applyUnchecked(await withRegression(), "w2")).rejects.toThrow(violation);
+});
+
+test("so is a drain", async () => {
+  const sim = await withRegression();
+  const { address } = sim.machine("c1");
+  const drain = sim.command(({ kubernetes }) => kubernetes(address).drain("w2", 60));
+  await expect(drain).rejects.toThrow(violation);
+});
+
+test("an older fault of another node does not excuse it", async () => {
+  const sim = await withRegression((each) => each.inject("kubeletDown", "w3"));
+  await expect(applyUnchecked(sim, "w2")).rejects.toThrow(violation);
+});
+
+test("an hour without a change does not excuse it", async () => {
+  const sim = await withRegression();
+  sim.wait(7200);
+  await expect(applyUnchecked(sim, "w2")).rejects.toThrow(violation);
+});
+
+test("accepting another regression does not excuse it", async () => {
+  const sim = await withRegression();
+  const run = applyUnchecked(sim, "w2", { acceptRegressions: ["daemonset/apps/cni"] });
+  await expect(run).rejects.toThrow(violation);
+});
+
+test("accepting that regression excuses it", async () => {
+  const acceptRegressions = ["daemonset/apps/agent"];
+  const run = await applyUnchecked(await withRegression(), "w2", { acceptRegressions });
+  expect(run.changes).toHaveLength(1);
+});
+
+test("a change that gives one setting back is none", async () => {
+  const sim = await withRegression();
+  sim.stack.revert("label");
+  expect((await applyUnchecked(sim, "w2")).changes).toHaveLength(1);
+});
+
+test("the repair of a broken node is none", async () => {
+  const sim = await withRegression();
+  sim.inject("kubeletDown", "w2");
+  expect((await applyUnchecked(sim, "w2")).changes).toHaveLength(1);
+});
+
+test("a fault that the rollout has not caused is a regression too", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.stack.patch("label");
+  await applyUnchecked(sim, "w1");
+  sim.inject("kubeletDown", "c1");
+  sim.wait(60);
+  await expect(applyUnchecked(sim, "w2")).rejects.toThrow(/^baseline: w2 .* kubelet of c1/);
+});
