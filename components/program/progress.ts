@@ -7,7 +7,7 @@ import * as pulumi from "@pulumi/pulumi";
 import { currentProcess, systemClock } from "../../lib/clients/system.ts";
 import type { Stack } from "../../lib/config/load.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
-import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
 import {
   createJournal,

@@ -4,7 +4,7 @@ import type { Binding } from "../../lib/operations/binding.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { readOverrides } from "../../lib/rollout/connect.ts";
 import { addAppFindings, type Plan } from "../../lib/rollout/model/plan.ts";
-import { formatRefusals, formatWork, noticesOf } from "../../lib/rollout/plan/format.ts";
+import { formatRefusals, formatWork, noticesOf } from "../../lib/rollout/format/plan.ts";
 import { limitsOf } from "../../lib/rollout/plan/limits.ts";
 import { generationsIn, planWithRecord } from "../../lib/rollout/plan/recorded.ts";
 import { UserError } from "../../lib/util/errors.ts";

@@ -13,7 +13,7 @@ import { repairScopeOf } from "../rollout/model/skips.ts";
 import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../rollout/model/wait.ts";
 import { findDataLosses } from "../rollout/observe/data/inventory.ts";
 import { checkMembers, memberName, readMembership } from "../rollout/observe/etcd.ts";
-import { messagesOf, unmet } from "../rollout/observe/health.ts";
+import { messagesOf, unmet } from "../rollout/model/conditions.ts";
 import {
   hostnameOf,
   internalAddressesOf,
@@ -22,7 +22,7 @@ import {
   withApi,
 } from "../rollout/observe/kubernetes.ts";
 import { identify } from "../rollout/observe/observe.ts";
-import { providesEndpoint } from "../rollout/plan/removals.ts";
+import { providesEndpoint } from "../rollout/validation/removals.ts";
 import { normalizeAddress } from "../util/address.ts";
 import { failedAs, RetryableError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";

@@ -25,14 +25,14 @@ import {
   nodeSubject,
   requestFailed,
   unmet,
-} from "../rollout/observe/health.ts";
+} from "../rollout/model/conditions.ts";
 import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
 import { findNode, isNodeReady, readyApiServer } from "../rollout/observe/kubernetes.ts";
 import { nodeObjectOf, type Observed, type ObservedNode } from "../rollout/observe/observe.ts";
 import { readNodeConditions } from "../rollout/observe/read-node.ts";
-import { explainNode } from "../rollout/plan/causes.ts";
-import type { PlannedRun } from "../rollout/plan/run.ts";
-import { hideQuotedValues } from "../rollout/plan/show-changes.ts";
+import { explainNode } from "../rollout/observe/causes.ts";
+import type { PlannedRun } from "../rollout/plan-run.ts";
+import { hideQuotedValues } from "../rollout/model/show-changes.ts";
 import { RetryableError } from "../util/errors.ts";
 
 /** The versions and health of one node. Fields that could not be read are absent. */

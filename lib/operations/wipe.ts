@@ -15,8 +15,8 @@ import { consentNameOf, type DataLoss, detailsOf } from "../rollout/observe/data
 import { isUp } from "../rollout/observe/etcd.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
 import { assertPinnedMachine, type PinnedNode } from "../rollout/observe/pin.ts";
-import { describeAmbiguity } from "../rollout/plan/addresses.ts";
-import { otherClusterMessage } from "../rollout/plan/identity.ts";
+import { describeAmbiguity } from "../rollout/validation/addresses.ts";
+import { otherClusterMessage } from "../rollout/validation/identity.ts";
 import { RetryableError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
 

@@ -5,7 +5,7 @@ import { test } from "vitest";
 import { connectToLab } from "../../lab/connect.ts";
 import { readClusterHealth } from "../../lib/rollout/observe/cluster-health.ts";
 import { listItems } from "../../lib/rollout/observe/kubernetes.ts";
-import { baselineFor, findRegressions } from "../../lib/rollout/plan/regressions.ts";
+import { baselineFor, findRegressions } from "../../lib/rollout/health/regressions.ts";
 import { Lab, nodes, root } from "../e2e/lab.ts";
 import { measureSeconds, median, report } from "./measure.ts";
 

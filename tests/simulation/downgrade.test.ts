@@ -1,6 +1,6 @@
 /** Tests going back a patch version. Clusters start at Talos v1.14.1 and Kubernetes v1.35.1. */
 import { describe, expect, test } from "vitest";
-import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
 import { brokenReleases } from "./model/machine-config.ts";
 import { type Setup, Simulation } from "./simulation.ts";

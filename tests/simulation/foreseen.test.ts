@@ -1,6 +1,6 @@
 /** The plan refuses a config that is certain to fail, and warns about one that may. */
 import { describe, expect, test } from "vitest";
-import { formatFinding } from "../../lib/rollout/plan/format.ts";
+import { formatFinding } from "../../lib/rollout/format/plan.ts";
 import { expectStopped, previewText, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
 import type { Patch } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";

@@ -10,7 +10,7 @@ import type {
 import { readOverrides } from "../../lib/rollout/connect.ts";
 import { gatesThatNeedApi } from "../../lib/rollout/gates/gates.ts";
 import type { Skip } from "../../lib/rollout/model/skips.ts";
-import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
 import type { Machine } from "./model/machine.ts";

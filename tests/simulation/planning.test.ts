@@ -3,7 +3,7 @@
  * v1.14.1 and Kubernetes v1.35.1. `smallCluster` has the control plane node c1 and the worker w1.
  */
 import { describe, expect, test } from "vitest";
-import { formatRefusals } from "../../lib/rollout/plan/format.ts";
+import { formatRefusals } from "../../lib/rollout/format/plan.ts";
 import {
   converge,
   disruptionsOf,

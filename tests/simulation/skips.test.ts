@@ -1,7 +1,7 @@
 /** A skip covers one gate of one node, ends by itself, and is shown. Storage halts have a cause. */
 import { describe, expect, test } from "vitest";
 import { runbook } from "../../lib/rollout/model/wait.ts";
-import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import {
   advisedSkips,
   converge,

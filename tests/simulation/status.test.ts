@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { type ClusterStatus, readStatus } from "../../lib/operations/status.ts";
 import { acquireLease, readLeaseHolder, whileHoldingLease } from "../../lib/rollout/gates/lease.ts";
 import { anyApiServer } from "../../lib/rollout/observe/kubernetes.ts";
-import { planRun } from "../../lib/rollout/plan/run.ts";
+import { planRun } from "../../lib/rollout/plan-run.ts";
 import { rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
 import { referencedSecret, secretMarker } from "./model/machine-config.ts";
 import { timestamp } from "./model/storage.ts";

@@ -1,5 +1,5 @@
 import { applyStep } from "../../lib/rollout/apply.ts";
-import { planRun } from "../../lib/rollout/plan/run.ts";
+import { planRun } from "../../lib/rollout/plan-run.ts";
 import { stepsOf } from "../../lib/rollout/plan/steps.ts";
 import type { Simulation } from "./simulation.ts";
 

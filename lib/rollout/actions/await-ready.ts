@@ -14,7 +14,7 @@ import type { NodeEntry } from "../model/step.ts";
 import { attempt, orUnknown, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
 import { hasCni } from "../observe/cni.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
-import { messagesOf } from "../observe/health.ts";
+import { messagesOf } from "../model/conditions.ts";
 import {
   anyApiServer,
   findNode,
@@ -24,7 +24,7 @@ import {
   withApi,
 } from "../observe/kubernetes.ts";
 import { readyCondition } from "../observe/node-conditions.ts";
-import { explainNodes } from "../plan/causes.ts";
+import { explainNodes } from "../observe/causes.ts";
 import { assertInstalled } from "./install.ts";
 import { applyNodeMetadata, readSystemState, resumeVerification, verifyConfig } from "./verify.ts";
 

@@ -11,10 +11,10 @@ import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/d
 import type { Approval, NodeEntry } from "../model/step.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, holdsEtcdData, readMembership } from "../observe/etcd.ts";
-import { retryUnlessMet } from "../observe/health.ts";
+import { retryUnlessMet } from "../model/conditions.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
 import { describeJoinedWorkers } from "../plan/bootstrap.ts";
-import { explainNode, explainNodes } from "../plan/causes.ts";
+import { explainNode, explainNodes } from "../observe/causes.ts";
 import { askForEtcdData } from "./install.ts";
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Changes the machine config of a running node. `plan/change-verification.ts` decides how, and this
+ * Changes the machine config of a running node. `health/verification.ts` decides how, and this
  * file carries that out.
  */
 
@@ -24,7 +24,7 @@ import {
 import { skippedGates } from "../model/skips.ts";
 import { orUnknown, RolloutError, runbook, sleep, TimeoutError, waitFor } from "../model/wait.ts";
 import type { KnownFault } from "../observe/baseline.ts";
-import { failing, unmetAtTimeout } from "../observe/health.ts";
+import { failing, unmetAtTimeout } from "../model/conditions.ts";
 import { anyApiServer, getNode, hasRegistered } from "../observe/kubernetes.ts";
 import { conditionsOf, hasJoined, mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { readNodeConditions } from "../observe/read-node.ts";
@@ -41,9 +41,9 @@ import {
   selectRollback,
   selectRollbackRule,
   selectVerification,
-} from "../plan/change-verification.ts";
-import { isEssential, toleranceOf } from "../plan/regressions.ts";
-import { skipScopeOf } from "../plan/skips.ts";
+} from "../health/verification.ts";
+import { isEssential, toleranceOf } from "../health/regressions.ts";
+import { skipScopeOf } from "../validation/skips.ts";
 import {
   beforeChangeOf,
   type ChangeTarget,

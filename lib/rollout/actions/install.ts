@@ -31,13 +31,13 @@ import {
   nodeSubject,
   requestFailed,
   retryUnlessMet,
-} from "../observe/health.ts";
+} from "../model/conditions.ts";
 import { readInstallDisks } from "../observe/install-disk.ts";
 import { findMachine, identify } from "../observe/observe.ts";
 import { assertPinnedMachine } from "../observe/pin.ts";
-import { explainNode } from "../plan/causes.ts";
-import { otherClusterMessage } from "../plan/identity.ts";
-import { wipeCommand } from "../plan/install-disk.ts";
+import { explainNode } from "../observe/causes.ts";
+import { otherClusterMessage } from "../validation/identity.ts";
+import { wipeCommand } from "../validation/install-disk.ts";
 import { tryTransition } from "./change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
 

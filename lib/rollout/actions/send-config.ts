@@ -11,7 +11,7 @@ import type { Context } from "../model/context.ts";
 import { type NodeSpec, nameOf } from "../model/declared.ts";
 import { attempt, orUnknown, RolloutError, sleep, waitFor, waitUpTo } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
-import { hideQuotedValues } from "../plan/show-changes.ts";
+import { hideQuotedValues } from "../model/show-changes.ts";
 import type { NotApplied } from "./change.ts";
 
 /** The pause after an apply. Talos acknowledges a config before its controllers act on it. */

@@ -9,8 +9,8 @@ import { RolloutError, runbook, waitFor } from "../model/wait.ts";
 import type { KnownFault } from "../observe/baseline.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
-import { selectDisruption, selectRebootVerification } from "../plan/change-verification.ts";
-import { toleranceOf } from "../plan/regressions.ts";
+import { selectDisruption, selectRebootVerification } from "../health/verification.ts";
+import { toleranceOf } from "../health/regressions.ts";
 import {
   beforeChangeOf,
   type ChangeTarget,

@@ -1,5 +1,5 @@
 /**
- * Waits for a node's conditions after a change, and then records it as verified. observe/health.ts
+ * Waits for a node's conditions after a change, and then records it as verified. model/conditions.ts
  * lists the conditions.
  */
 
@@ -41,7 +41,7 @@ import {
   UnmetError,
   unmet,
   unmetAtTimeout,
-} from "../observe/health.ts";
+} from "../model/conditions.ts";
 import { anyApiServer, getNode, withApi } from "../observe/kubernetes.ts";
 import {
   componentsCondition,
@@ -52,8 +52,8 @@ import {
 } from "../observe/node-conditions.ts";
 import { identify } from "../observe/observe.ts";
 import { readControllerConditions, readNodeConditions } from "../observe/read-node.ts";
-import { explainNode } from "../plan/causes.ts";
-import { describeWrongMachine, reinstallAdvice } from "../plan/identity.ts";
+import { explainNode } from "../observe/causes.ts";
+import { describeWrongMachine, reinstallAdvice } from "../validation/identity.ts";
 import {
   acceptAdvice,
   isEssential,
@@ -61,8 +61,8 @@ import {
   toleranceOf,
   withoutAccepted,
   worseThan,
-} from "../plan/regressions.ts";
-import { hideQuotedValues } from "../plan/show-changes.ts";
+} from "../health/regressions.ts";
+import { hideQuotedValues } from "../model/show-changes.ts";
 
 /** A config that has to be active and effective. */
 interface ExpectedConfig {
@@ -73,7 +73,7 @@ interface ExpectedConfig {
 
 /**
  * What a node must satisfy to pass full verification, besides what its pending change lists.
- * plan/change-verification.ts selects the verification for each change.
+ * health/verification.ts selects the verification for each change.
  */
 export interface ExpectedState extends ExpectedConfig {
   /** The faults that do not fail it. */

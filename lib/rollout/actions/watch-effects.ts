@@ -12,9 +12,9 @@ import { type NodeRef, nameOf } from "../model/declared.ts";
 import { RolloutError, runbook, sleep, waitUpTo } from "../model/wait.ts";
 import { controllerCondition, unrecovered } from "../observe/controllers.ts";
 import { type EtcdLink, etcdLinkConditions, readEtcdLinks } from "../observe/etcd-links.ts";
-import { type Condition, failing, messagesOf } from "../observe/health.ts";
-import { explainNode } from "../plan/causes.ts";
-import { acceptAdvice } from "../plan/regressions.ts";
+import { type Condition, failing, messagesOf } from "../model/conditions.ts";
+import { explainNode } from "../observe/causes.ts";
+import { acceptAdvice } from "../health/regressions.ts";
 
 /** What a node was like before its config changed. */
 export interface EffectsBefore {

@@ -22,7 +22,7 @@ import {
   readMembership,
 } from "../observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
-import { retryUnlessMet } from "../observe/health.ts";
+import { retryUnlessMet } from "../model/conditions.ts";
 import {
   anyApiServer,
   findNode,

@@ -23,11 +23,11 @@ import {
   retryUnlessMet,
   type Tolerance,
   unmet,
-} from "../observe/health.ts";
+} from "../model/conditions.ts";
 import { anyApiServer, findNode, hasRegistered, listNodes } from "../observe/kubernetes.ts";
 import { readyCondition, serviceConditions } from "../observe/node-conditions.ts";
 import { findMachine } from "../observe/observe.ts";
-import { isEssential, toleranceOf } from "../plan/regressions.ts";
+import { isEssential, toleranceOf } from "../health/regressions.ts";
 
 interface Scope {
   /**

@@ -4,7 +4,7 @@ import { timeoutSecondsOf } from "../../config/health-checks.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { waitFor } from "../model/wait.ts";
-import { retryUnlessMet } from "../observe/health.ts";
+import { retryUnlessMet } from "../model/conditions.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
 import { anyApiServer } from "../observe/kubernetes.ts";
 

@@ -7,7 +7,7 @@ import { abbreviate } from "../../util/strings.ts";
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { attempt, orUnknown, runbook, sleep, TimeoutError } from "../model/wait.ts";
-import { condition, conditionId, messagesOf, requestFailed } from "../observe/health.ts";
+import { condition, conditionId, messagesOf, requestFailed } from "../model/conditions.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import {
   awaitedIn,

@@ -37,7 +37,7 @@
  *
  * `draining`, `changing` and `failed` are "unverified": the next run repairs such a node first, and
  * disrupts no healthy node while it is unhealthy. "Paused" is not a state but a setting, and
- * "blocked" is a finding of the plan (plan/refusals.ts).
+ * "blocked" is a finding of the plan (validation/refusals.ts).
  *
  * The two states are independent, because a Node outlives its machine. A `changing` node is
  * `unreachable` during its reboot. A machine in `maintenance` that has a Node has lost its disk.

@@ -27,7 +27,7 @@ import {
   readStages,
   type Stages,
   type Tolerance,
-} from "./health.ts";
+} from "../model/conditions.ts";
 import { anyApiServer, getNode, isNodeReady, listPodsOn, readyApiServer } from "./kubernetes.ts";
 import {
   inventoryCondition,

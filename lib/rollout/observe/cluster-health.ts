@@ -18,7 +18,7 @@ import {
   requestFailed,
   type Subject,
   unmet,
-} from "./health.ts";
+} from "../model/conditions.ts";
 import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
 import { readNodeConditions } from "./read-node.ts";
 import { readStorage, type StorageCondition } from "./storage/checks.ts";

@@ -2,7 +2,7 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { type Condition, condition, type Subject } from "./health.ts";
+import { type Condition, condition, type Subject } from "../model/conditions.ts";
 import { isPodReady, listControlPlanePods, listItems } from "./kubernetes.ts";
 
 /** The age at which a leader's Lease counts as expired. It allows for clock skew. */

@@ -6,7 +6,7 @@
 
 import type { ControllerFailure } from "../../clients/talos/logs.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { type Condition, condition, nodeSubject } from "./health.ts";
+import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
 
 /** How many failures in a row count as "keeps failing". */
 const persistentCount = 3;

@@ -12,7 +12,7 @@ import { ApiError, RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
-import { type Condition, condition, nodeSubject } from "./health.ts";
+import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
 import { anyApiServer, findNode, listNodes, readyApiServer } from "./kubernetes.ts";
 
 const peerPort = 2380;

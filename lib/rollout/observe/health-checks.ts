@@ -6,7 +6,7 @@ import { CelError, type Predicate } from "../../util/cel.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { attempt } from "../model/wait.ts";
-import { type Condition, condition, type Fault, requestFailed } from "./health.ts";
+import { type Condition, condition, type Fault, requestFailed } from "../model/conditions.ts";
 import { listItems } from "./kubernetes.ts";
 
 interface CheckedObject {

@@ -8,7 +8,7 @@ import type { IneffectiveSetting } from "../../machine-config/os-settings.ts";
 import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
 import type { NodeRef } from "../model/declared.ts";
 import type { Inventory } from "../model/node-state.ts";
-import { type Condition, condition, nodeSubject, requestFailed } from "./health.ts";
+import { type Condition, condition, nodeSubject, requestFailed } from "../model/conditions.ts";
 import { isNodeReady, isPodReady } from "./kubernetes.ts";
 
 /**

@@ -16,7 +16,7 @@ import { attempt, orUnknown } from "../model/wait.ts";
 import { type Baseline, readBaseline } from "./baseline.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
 import type { EvictionObstacle } from "./evictions.ts";
-import { type Condition, condition, failing, nodeSubject } from "./health.ts";
+import { type Condition, condition, failing, nodeSubject } from "../model/conditions.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
 import { readyCondition } from "./node-conditions.ts";

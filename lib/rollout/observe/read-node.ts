@@ -7,7 +7,7 @@ import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { controllerCondition, keepFailing } from "./controllers.ts";
-import { type Condition, condition, failing, nodeSubject, requestFailed } from "./health.ts";
+import { type Condition, condition, failing, nodeSubject, requestFailed } from "../model/conditions.ts";
 import {
   componentsCondition,
   machineConditions,

@@ -7,7 +7,7 @@ import { changesBetween, endpointIn, type SettingChange } from "../../machine-co
 import { hostOf } from "../../util/address.ts";
 import { type ApiInterruption, reboots } from "../model/plan.ts";
 import type { PlannedNode } from "./node.ts";
-import type { RunningNode } from "./running.ts";
+import type { RunningNode } from "../observe/running.ts";
 
 /**
  * Returns why the endpoint will be unavailable for a while. A load balancer is assumed to route

@@ -16,7 +16,7 @@ import {
   mostDisruptive,
   type Plan,
 } from "../model/plan.ts";
-import { describeKubernetesUpgrade, describeOperation } from "./format.ts";
+import { describeKubernetesUpgrade, describeOperation } from "../format/plan.ts";
 
 /** The most that a preview has shown. It is plain data without secrets. */
 export interface Limits {

@@ -6,7 +6,7 @@ import type { NodeSpec } from "../model/declared.ts";
 import type { Operation, Plan } from "../model/plan.ts";
 import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 import type { NodePlan } from "./node.ts";
-import { runningTalosVersion } from "./running.ts";
+import { runningTalosVersion } from "../observe/running.ts";
 
 /** Lists a paused node's pending operations, and what would prevent them once it is unpaused. */
 export function describePaused(

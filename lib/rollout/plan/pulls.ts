@@ -15,7 +15,7 @@ import {
   type Observed,
 } from "../observe/observe.ts";
 import type { PlannedNode } from "./node.ts";
-import type { RunningNode } from "./running.ts";
+import type { RunningNode } from "../observe/running.ts";
 
 /**
  * Lists the images that are new to each configured node, apart from those of its repair, which

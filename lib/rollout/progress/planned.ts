@@ -7,8 +7,8 @@ import type { Declared, NodeSpec } from "../model/declared.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import type { Plan } from "../model/plan.ts";
 import { nodeObjectOf } from "../observe/observe.ts";
-import { onlyFollowsUpgrade } from "../plan/format.ts";
-import type { PlannedRun } from "../plan/run.ts";
+import { onlyFollowsUpgrade } from "../format/plan.ts";
+import type { PlannedRun } from "../plan-run.ts";
 import { initialProgress, type Progress, type RunProgress } from "./state.ts";
 
 /** Marks as pending whatever the plan has work for. */

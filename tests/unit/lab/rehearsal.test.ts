@@ -6,7 +6,7 @@ import { findUnrehearsedReleases } from "../../../lab/rehearsal/findings.ts";
 import { formatReport, type Success } from "../../../lab/rehearsal/report.ts";
 import { readApps } from "../../../lib/config/apps/read.ts";
 import type { Release } from "../../../lib/config/apps/types.ts";
-import { formatPlan } from "../../../lib/rollout/plan/format.ts";
+import { formatPlan } from "../../../lib/rollout/format/plan.ts";
 import { readText } from "../../../lib/util/reader.ts";
 import { git, project } from "../../project.ts";
 import { planWith } from "../rollout/plan/plans.ts";

@@ -23,8 +23,8 @@ import { bothForms, factAbout } from "../../../lib/machine-config/lookup.ts";
 import { changesBetween, rawDocumentsIn } from "../../../lib/machine-config/parse.ts";
 import type { Form } from "../../../lib/machine-config/settings.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
-import { findRemovalWarnings } from "../../../lib/rollout/plan/removals.ts";
-import { showChanges } from "../../../lib/rollout/plan/show-changes.ts";
+import { findRemovalWarnings } from "../../../lib/rollout/validation/removals.ts";
+import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
 import { SecretExtractor } from "../../../lib/setup/import/secrets.ts";
 
 const hashProtectedSettings = (config: string) => hashesOfConfig(config)[0];

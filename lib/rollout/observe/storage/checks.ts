@@ -13,7 +13,7 @@ import { RetryableError } from "../../../util/errors.ts";
 import { abbreviate } from "../../../util/strings.ts";
 import type { ReadContext } from "../../model/context.ts";
 import { attempt } from "../../model/wait.ts";
-import { type Condition, condition, messagesOf, unmet } from "../health.ts";
+import { type Condition, condition, messagesOf, unmet } from "../../model/conditions.ts";
 import { listItems, listPodsOn } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";

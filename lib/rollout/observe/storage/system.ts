@@ -1,6 +1,6 @@
 /** The interface to storage systems that replicate data across nodes. */
 import type { Pod } from "../../../clients/kubernetes/types.ts";
-import type { ConditionType, Fault } from "../health.ts";
+import type { ConditionType, Fault } from "../../model/conditions.ts";
 
 /** A custom resource of a storage system. */
 export interface StorageObject {

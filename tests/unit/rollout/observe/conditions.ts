@@ -1,4 +1,4 @@
-import type { Condition } from "../../../../lib/rollout/observe/health.ts";
+import type { Condition } from "../../../../lib/rollout/model/conditions.ts";
 
 /** The node that the conditions are about. */
 export const node = { hostname: "c1", address: "192.0.2.11", role: "controlplane" } as const;

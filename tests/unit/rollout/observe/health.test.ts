@@ -10,7 +10,7 @@ import {
   requestFailed,
   type Stages,
   unmet,
-} from "../../../../lib/rollout/observe/health.ts";
+} from "../../../../lib/rollout/model/conditions.ts";
 import { type ConfiguredNode, conditionsOf } from "../../../../lib/rollout/observe/observe.ts";
 import { ClientError } from "../../../../lib/util/errors.ts";
 
@@ -74,7 +74,7 @@ describe("reading in stages", () => {
 });
 
 test("the header of health.ts describes every condition", () => {
-  const file = new URL("../../../../lib/rollout/observe/health.ts", import.meta.url);
+  const file = new URL("../../../../lib/rollout/model/conditions.ts", import.meta.url);
   const source = readFileSync(file, "utf8");
   const words = new Set(source.slice(0, source.indexOf("*/")).split(/\W+/));
   const types = source.match(/(?<=^ {2}\| ")\w+/gm) ?? [];

@@ -13,7 +13,7 @@ import {
   selectRollback,
   selectRollbackRule,
   selectVerification,
-} from "../../../../lib/rollout/plan/change-verification.ts";
+} from "../../../../lib/rollout/health/verification.ts";
 
 type Before = Partial<BeforeChange>;
 

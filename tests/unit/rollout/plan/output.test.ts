@@ -2,13 +2,13 @@
 
 import { describe, expect, test } from "vitest";
 import { type Action, addAppFindings } from "../../../../lib/rollout/model/plan.ts";
-import { formatPlan } from "../../../../lib/rollout/plan/format.ts";
-import { formatChange } from "../../../../lib/rollout/plan/format-change.ts";
+import { formatPlan } from "../../../../lib/rollout/format/plan.ts";
+import { formatChange } from "../../../../lib/rollout/format/change.ts";
 import {
   hideOldValues,
   hideQuotedValues,
   showChanges,
-} from "../../../../lib/rollout/plan/show-changes.ts";
+} from "../../../../lib/rollout/model/show-changes.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
 import { planWith, upgrade } from "./plans.ts";
 

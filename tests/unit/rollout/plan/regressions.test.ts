@@ -12,10 +12,10 @@ import {
   condition,
   nodeSubject,
   requestFailed,
-} from "../../../../lib/rollout/observe/health.ts";
+} from "../../../../lib/rollout/model/conditions.ts";
 import type { StorageCondition } from "../../../../lib/rollout/observe/storage/checks.ts";
 import { listWorkloads, type WorkloadObjects } from "../../../../lib/rollout/observe/workloads.ts";
-import { judgeAdmission } from "../../../../lib/rollout/plan/admission.ts";
+import { judgeAdmission } from "../../../../lib/rollout/health/halt.ts";
 import { withoutChange } from "../../../../lib/rollout/plan/changed-nodes.ts";
 import {
   acceptAdvice,
@@ -24,7 +24,7 @@ import {
   forgetRepaired,
   isAmended,
   severitiesOf,
-} from "../../../../lib/rollout/plan/regressions.ts";
+} from "../../../../lib/rollout/health/regressions.ts";
 
 const now = 1_800_000_000;
 const ago = (seconds: number) => new Date((now - seconds) * 1000).toISOString();

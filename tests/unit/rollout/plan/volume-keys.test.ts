@@ -8,7 +8,7 @@ import {
   changedOsSettings,
   findIneffectiveSettings,
 } from "../../../../lib/machine-config/os-settings.ts";
-import { findLostVolumeKeys } from "../../../../lib/rollout/plan/removals.ts";
+import { findLostVolumeKeys } from "../../../../lib/rollout/validation/removals.ts";
 
 const configFormats = {
   document: (keys: string) =>

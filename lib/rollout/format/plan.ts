@@ -10,8 +10,8 @@ import {
   reboots,
   type ShownChange,
 } from "../model/plan.ts";
-import { formatChange } from "./format-change.ts";
-import { formatSummary } from "./format-summary.ts";
+import { formatChange } from "./change.ts";
+import { formatSummary } from "./summary.ts";
 
 /** Something in a plan that needs the user's attention. */
 export interface Notice {

@@ -7,7 +7,7 @@ import { aboutCluster, type Finding, type Plan } from "../model/plan.ts";
 import { orUnknown, runbook } from "../model/wait.ts";
 import type { Baseline } from "../observe/baseline.ts";
 import { type ClusterHealth, readClusterHealth } from "../observe/cluster-health.ts";
-import type { Condition } from "../observe/health.ts";
+import type { Condition } from "../model/conditions.ts";
 import type { Observed } from "../observe/observe.ts";
 import {
   baselineFor,
@@ -17,7 +17,7 @@ import {
   findWorkloadFaults,
   severitiesOf,
   worseThan,
-} from "./regressions.ts";
+} from "../health/regressions.ts";
 
 /** It reads nothing for a plan without work. A failed request loses only the warnings. */
 export async function addHealthWarnings<Run extends { plan: Plan; observed: Observed }>(

@@ -18,7 +18,7 @@ import {
   conditionId,
   type Subject,
   type Tolerance,
-} from "../observe/health.ts";
+} from "../model/conditions.ts";
 import { isAboutExtension } from "../observe/read-node.ts";
 import { digestOf, type Workload, workloadsIn } from "../observe/workloads.ts";
 

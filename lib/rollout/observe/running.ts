@@ -6,7 +6,7 @@ import {
   mayHaveJoined,
   nodeObjectOf,
   type Observed,
-} from "../observe/observe.ts";
+} from "./observe.ts";
 
 /** A node that answers, and may have joined the cluster. */
 export interface RunningNode {

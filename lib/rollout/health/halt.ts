@@ -7,7 +7,7 @@ import type { NodeRef } from "../model/declared.ts";
 import type { Batch } from "../model/step.ts";
 import type { Baseline } from "../observe/baseline.ts";
 import type { ClusterHealth } from "../observe/cluster-health.ts";
-import { type Condition, failing } from "../observe/health.ts";
+import { type Condition, failing } from "../model/conditions.ts";
 import type { StorageCondition } from "../observe/storage/checks.ts";
 import {
   findRegressions,

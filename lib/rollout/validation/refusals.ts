@@ -59,7 +59,7 @@ import { findUnnamedPartitions } from "./install-data.ts";
 import { checkInstallDisk } from "./install-disk.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
 import { findLostVolumeKeys, findVolumeFormatChanges } from "./removals.ts";
-import { type RunningNode, runningNodes } from "./running.ts";
+import { type RunningNode, runningNodes } from "../observe/running.ts";
 import {
   findKubernetesRefusals,
   findTalosDowngrade,

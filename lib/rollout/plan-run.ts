@@ -1,21 +1,21 @@
 /** Reads the cluster and plans a run, for both Pulumi and the CLI. It changes nothing. */
 
-import type { ReadContext } from "../model/context.ts";
-import { type Declared, isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
-import { isUnverified } from "../model/node-state.ts";
-import { type Plan, reboots } from "../model/plan.ts";
-import { orUnknown, retryIfAny, waitUpTo } from "../model/wait.ts";
-import { readEvictionObstacles } from "../observe/evictions.ts";
-import { messagesOf } from "../observe/health.ts";
-import { readHealthChecks } from "../observe/health-checks.ts";
-import { addKubeProxy } from "../observe/kube-proxy.ts";
-import { isOffline, nodeObjectOf, type Observed, observe } from "../observe/observe.ts";
-import { describeStorageProblems } from "../observe/storage/checks.ts";
-import { addHealthWarnings } from "./health-warnings.ts";
-import { type Limits, refuseExcess } from "./limits.ts";
-import { plan } from "./plan.ts";
-import { hideOldValues } from "./show-changes.ts";
-import { addUncheckedStorage } from "./unchecked-storage.ts";
+import type { ReadContext } from "./model/context.ts";
+import { type Declared, isControlPlane, type NodeRef, nameOf } from "./model/declared.ts";
+import { isUnverified } from "./model/node-state.ts";
+import { type Plan, reboots } from "./model/plan.ts";
+import { orUnknown, retryIfAny, waitUpTo } from "./model/wait.ts";
+import { readEvictionObstacles } from "./observe/evictions.ts";
+import { messagesOf } from "./model/conditions.ts";
+import { readHealthChecks } from "./observe/health-checks.ts";
+import { addKubeProxy } from "./observe/kube-proxy.ts";
+import { isOffline, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
+import { describeStorageProblems } from "./observe/storage/checks.ts";
+import { addHealthWarnings } from "./format/health.ts";
+import { type Limits, refuseExcess } from "./plan/limits.ts";
+import { plan } from "./plan/plan.ts";
+import { hideOldValues } from "./model/show-changes.ts";
+import { addUncheckedStorage } from "./observe/unchecked-storage.ts";
 
 /** A plan, with the observation that it is based on. */
 export interface PlannedRun {

@@ -28,7 +28,7 @@
  *
  * - verify (actions/verify.ts) waits until they are True after a change, and again after
  *   `phoebe:minReadySeconds`. Faults that are older than the rollout may only be warnings
- *   (plan/change-verification.ts says when).
+ *   (health/verification.ts says when).
  * - halt (gates/halt.ts) requires them of every other node: `u` only of an unverified one, summed
  *   up as `Verified`, `c` of a control plane node's kubelet, and `NodeReady` before a reboot. It
  *   lets a node pass regardless if the change may be its repair.
@@ -67,14 +67,14 @@
  *
  * A Deployment, StatefulSet, DaemonSet or APIService has `ReplicasAvailable` (workloads.ts).
  *
- * The comparison with the baseline (plan/regressions.ts) reads all nodes' own conditions, those of
+ * The comparison with the baseline (health/regressions.ts) reads all nodes' own conditions, those of
  * the control plane and of storage, and the workloads' (cluster-health.ts).
  *
  * Each of `phoebe:healthChecks` is a condition `CheckPassed` (health-checks.ts). Only the checks
  * gate and the preview read them.
  *
  * `phoebe status` (operations/status.ts) reports each node's False conditions (read-node.ts) and the
- * control plane's, and quotes the failing components (plan/causes.ts).
+ * control plane's, and quotes the failing components (observe/causes.ts).
  * It adds `Installed`, `NodeRegistered`, `Schedulable`, `EtcdMemberListed` and
  * `Declared`. The actions also wait for `Installed` (actions/install.ts).
  *
@@ -83,7 +83,7 @@
  */
 
 import { RetryableError } from "../../util/errors.ts";
-import { attempt } from "../model/wait.ts";
+import { attempt } from "./wait.ts";
 
 /** What a condition is about. */
 export interface Subject {

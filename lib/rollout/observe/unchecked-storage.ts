@@ -6,9 +6,9 @@ import { pluralize } from "../../util/strings.ts";
 import type { ReadContext } from "../model/context.ts";
 import { type Plan, reboots } from "../model/plan.ts";
 import { attempt, runbook } from "../model/wait.ts";
-import type { Observed } from "../observe/observe.ts";
-import { describeIgnoredStorage } from "../observe/storage/checks.ts";
-import { findUncheckedDrivers } from "../observe/storage/drivers.ts";
+import type { Observed } from "./observe.ts";
+import { describeIgnoredStorage } from "./storage/checks.ts";
+import { findUncheckedDrivers } from "./storage/drivers.ts";
 
 /**
  * Names what a label excludes, even without work, so that the label is not forgotten. If nodes

@@ -6,8 +6,8 @@ import { truncate } from "../../util/redact.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { orUnknown } from "../model/wait.ts";
-import { keepFailing } from "../observe/controllers.ts";
-import { hideQuotedValues } from "./show-changes.ts";
+import { keepFailing } from "./controllers.ts";
+import { hideQuotedValues } from "../model/show-changes.ts";
 
 const maxErrorLength = 500;
 

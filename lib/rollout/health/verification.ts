@@ -14,7 +14,7 @@
  * verification stays unverified (model/node-state.ts), unless its rollback passes it.
  *
  * machine-config/impact.ts derives a config change's `mode` and `tryFirst` from the edit, and
- * observe/health.ts says what "healthy" means. Three kinds of change need no decision:
+ * model/conditions.ts says what "healthy" means. Three kinds of change need no decision:
  *
  * - A new node is verified by the `ready` step (actions/await-ready.ts).
  * - An edit that only the installer reads is applied without gates or verification.
@@ -28,7 +28,7 @@ import { changedOsSettings, encryptionKeysIdOf } from "../../machine-config/os-s
 import type { Role } from "../../machine-config/parse.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { Disruption, Gate } from "../model/gate-table.ts";
-import { type Condition, failing } from "../observe/health.ts";
+import { type Condition, failing } from "../model/conditions.ts";
 import type { ObservedApi } from "../observe/observe.ts";
 import { hostnameIn } from "./regressions.ts";
 

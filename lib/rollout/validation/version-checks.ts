@@ -21,7 +21,7 @@ import {
   runsOtherImage,
 } from "../observe/observe.ts";
 import { mayDowngrade } from "./downgrade.ts";
-import { type RunningNode, runningKubernetesVersions, runningTalosVersion } from "./running.ts";
+import { type RunningNode, runningKubernetesVersions, runningTalosVersion } from "../observe/running.ts";
 
 /** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
 export const maxKubeletSkew = 3;

@@ -12,7 +12,7 @@ import { rawDocumentsIn, type SettingChange } from "../../machine-config/parse.t
 import { anywhere } from "../../machine-config/settings.ts";
 import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
 import { isMapping, stringsIn } from "../../util/yaml.ts";
-import type { Operation, Plan, ShownChange } from "../model/plan.ts";
+import type { Operation, Plan, ShownChange } from "./plan.ts";
 
 /** Combines patterns into one that matches if any of them does. */
 const anyOf = (patterns: readonly RegExp[], flags = "") =>
