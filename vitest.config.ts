@@ -109,6 +109,7 @@ export default defineConfig({
     },
     // The tests must pass on two cores, where more than two labs at once time out.
     maxWorkers: 2,
+    chaiConfig: { truncateThreshold: 1200 },
     sequence: { sequencer: LongestFirst },
   },
 });

@@ -1,8 +1,8 @@
 /** Formats the results of the pull request checks, and posts them on GitHub. */
 
 import { httpFetch } from "../../lib/clients/net/http.ts";
-import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { formatPlan, formatRefusals } from "../../lib/rollout/format/plan.ts";
+import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { UserError } from "../../lib/util/errors.ts";
 
 /** The combined length of the results. GitHub allows 65,536 characters, headings included. */

@@ -1,7 +1,7 @@
 /** The text of `phoebe status`. */
 import { styleText } from "node:util";
-import type { LeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import { formatFinding, formatPlan } from "../../lib/rollout/format/plan.ts";
+import type { LeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import { alignColumns } from "../../lib/rollout/progress/format.ts";
 import type { StackStatus } from "./read.ts";
 

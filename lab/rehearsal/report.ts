@@ -2,8 +2,8 @@
 
 import { relative } from "node:path";
 import { isKubernetesImagePath } from "../../lib/machine-config/kubernetes-versions.ts";
-import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
+import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { pluralize } from "../../lib/util/strings.ts";
 import type { MachineStatus } from "../control.ts";
 import type { EngineResult } from "../engine.ts";

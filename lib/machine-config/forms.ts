@@ -8,7 +8,8 @@ import { minorOf } from "../util/versions.ts";
 import { deepMerge, valueAt } from "../util/yaml.ts";
 import { bothForms, isStatedAt, pathOf, pathsOf, settingsWith } from "./lookup.ts";
 import { documentId } from "./parse.ts";
-import { type Form, type SettingName, type SettingWith, settings } from "./settings.ts";
+import type { Form } from "./settings/row.ts";
+import { type SettingName, type SettingWith, settings } from "./settings.ts";
 
 /** The name of a setting whose form phoebe has to choose, such as `kubelet`. */
 export type TwoFormSetting = SettingWith<"forms">;

@@ -1,12 +1,6 @@
 /** Answers questions about the table in `settings.ts`. */
-import {
-  type Facts,
-  type Form,
-  type Setting,
-  type SettingName,
-  type SettingWith,
-  settings,
-} from "./settings.ts";
+import type { Facts, Form, Setting } from "./settings/row.ts";
+import { type SettingName, type SettingWith, settings } from "./settings.ts";
 
 /** The keys that lead to a value, without list indexes. Outside v1alpha1, the first is the kind. */
 export type KeyPath = readonly string[];
@@ -15,8 +9,10 @@ export type KeyPath = readonly string[];
 export const bothForms = ["legacy", "document"] as const;
 
 /** Returns a setting's dotted paths in one form, or in both. */
-export function pathsOf(name: SettingName, form?: Form): string[] {
-  return (form ? [form] : bothForms).flatMap((each) => settings[name][each] ?? []);
+export function pathsOf(name: SettingName, form?: Form): readonly string[] {
+  if (!form) return [...pathsOf(name, "legacy"), ...pathsOf(name, "document")];
+  const paths = settings[name][form] ?? [];
+  return typeof paths === "string" ? [paths] : paths;
 }
 
 /** Returns the path at which a setting is written in a form. */

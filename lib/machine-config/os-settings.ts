@@ -13,8 +13,8 @@ import { declaredVolumes, volumeIdOf, volumeKeysIn } from "./volumes.ts";
 export interface IneffectiveSetting {
   /** Stable across runs and config formats, such as "sysctl vm.swappiness". */
   readonly id: string;
-  /** Names the setting, and quotes Talos's reason. */
-  readonly message: string;
+  /** Talos's reason, which may quote a secret. */
+  readonly error: string;
   /** False if the setting may still take effect. */
   readonly final: boolean;
 }
@@ -64,7 +64,7 @@ export function findIneffectiveSettings(
   return settingsIn(documents).flatMap((setting) => {
     const problem = findProblem(setting, status, documents);
     if (!problem) return [];
-    return [{ id: setting.id, message: `${setting.id}: ${problem.reason}`, final: problem.final }];
+    return [{ id: setting.id, error: problem.reason, final: problem.final }];
   });
 }
 

@@ -1,7 +1,8 @@
 /** Reads settings from a parsed machine config, by their names in `settings.ts`. */
 import { valueAt } from "../util/yaml.ts";
 import { matchesKey, pathsOf } from "./lookup.ts";
-import type { Form, SettingName } from "./settings.ts";
+import type { Form } from "./settings/row.ts";
+import type { SettingName } from "./settings.ts";
 
 /** A machine config's documents by `kind` or `kind name`. The v1alpha1 document has the key "". */
 export type Documents = ReadonlyMap<string, unknown>;

@@ -10,7 +10,8 @@ import { addAppFindings } from "../rollout/model/plan.ts";
 import { orUnknown } from "../rollout/model/wait.ts";
 import { isCniHealthy } from "../rollout/observe/cni.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
-import { type PlannedRun, planRun } from "../rollout/plan-run.ts";
+import type { PlannedRun } from "../rollout/plan/plan.ts";
+import { planRun } from "../rollout/plan-run.ts";
 
 /** The plan for a stack's nodes and apps, with its inputs. */
 export interface PlannedStack extends PlannedRun {

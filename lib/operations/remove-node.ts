@@ -4,18 +4,19 @@ import pMap from "p-map";
 import type { EtcdMember } from "../clients/talos/api.ts";
 import { staticAddressesIn } from "../machine-config/network.ts";
 import { roleIn } from "../machine-config/parse.ts";
-import { tryTransition } from "../rollout/actions/change.ts";
-import { withGates } from "../rollout/gates/gates.ts";
+import { tryTransition } from "../rollout/actions/pending-change.ts";
+import { compareAfterRemoval } from "../rollout/gates/baseline.ts";
+import { Gates, withGates } from "../rollout/gates/gates.ts";
+import { messagesOf, unmet } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.ts";
 import { uncordon } from "../rollout/model/node-state.ts";
+import { hostnameOf } from "../rollout/model/pods.ts";
 import { repairScopeOf } from "../rollout/model/skips.ts";
 import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../rollout/model/wait.ts";
 import { findDataLosses } from "../rollout/observe/data/inventory.ts";
 import { checkMembers, memberName, readMembership } from "../rollout/observe/etcd.ts";
-import { messagesOf, unmet } from "../rollout/model/conditions.ts";
 import {
-  hostnameOf,
   internalAddressesOf,
   isNodeReady,
   listNodes,
@@ -215,35 +216,39 @@ async function resetMachine(
   const assertUnchanged = async () => void (await readIdentifiedMachine(context, node));
   const assertNoDataLost = async () =>
     assertLossesNamed(await findDataLosses(context, wipeOf(node, machine, peers)), eraseData);
-  const cleanUp = () => tryTransition(context, node, uncordon);
-  // The gates also drain the node.
-  await withGates(
-    context,
-    {
-      disruption: "reset",
-      node,
-      skipScope: repairScopeOf(node),
-      peers,
-      assertUnchanged,
-      assertNoDataLost,
-      cleanUp,
-    },
-    async (recheckSafety) => {
-      await recheckSafety();
-      context.report({ type: "phase", phase: "resetting" });
-      context.log(`resetting ${nameOf(node)}`);
-      const error = await attempt(
-        context.talos.reset(node.address, { partitions, graceful: true }),
-      );
-      await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
-        const { state } = await identify(context, node);
-        // The reset erases a static address, and the machine's next DHCP lease is unknown.
-        if (state === "unreachable" && hasStaticAddress && !error)
-          return assertAddressReleased(context, node);
-        if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
-      });
-    },
-  );
+  const gates = await Gates.select(context, {
+    disruption: "reset",
+    node,
+    skipScope: repairScopeOf(node),
+    peers,
+    assertUnchanged,
+    assertNoDataLost,
+  });
+  await gates.takeLease();
+  try {
+    do {
+      await gates.waitForStorageAndChecks();
+      await gates.compareBeforeRemoval();
+    } while (!(await gates.stillPass()));
+    await gates.drain();
+    await gates.recheck();
+    context.report({ type: "phase", phase: "resetting" });
+    context.log(`resetting ${nameOf(node)}`);
+    const error = await attempt(context.talos.reset(node.address, { partitions, graceful: true }));
+    await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
+      const { state } = await identify(context, node);
+      // The reset erases a static address, and the machine's next DHCP lease is unknown.
+      if (state === "unreachable" && hasStaticAddress && !error)
+        return assertAddressReleased(context, node);
+      if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
+    });
+    if (gates.baseline) await compareAfterRemoval(context, peers, gates.baseline);
+  } catch (error) {
+    if (!context.signal.aborted) await tryTransition(context, node, uncordon);
+    throw error;
+  } finally {
+    await gates.releaseLease();
+  }
 }
 
 /** Throws a `RetryableError` while Talos, etcd or Kubernetes still see the node. */

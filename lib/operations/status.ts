@@ -1,21 +1,8 @@
 /** Collects the data for `phoebe status`: the plan, and additional health checks. */
 
 import pMap from "p-map";
-import type { KubernetesNode } from "../clients/kubernetes/types.ts";
+import type { KubernetesNode, Pod } from "../clients/kubernetes/types.ts";
 import { changesBetween } from "../machine-config/parse.ts";
-import type { ReadContext } from "../rollout/model/context.ts";
-import { type Declared, isControlPlane, type NodeSpec } from "../rollout/model/declared.ts";
-import { hasOurCordon } from "../rollout/model/node-state.ts";
-import type { Plan } from "../rollout/model/plan.ts";
-import { attempt, orUnknown, runbook } from "../rollout/model/wait.ts";
-import { checkControlPlane, checkControlPlanePods } from "../rollout/observe/control-plane.ts";
-import {
-  checkMembers,
-  isMemberOf,
-  type Membership,
-  memberName,
-  readMembership,
-} from "../rollout/observe/etcd.ts";
 import {
   type Condition,
   condition,
@@ -26,13 +13,37 @@ import {
   requestFailed,
   unmet,
 } from "../rollout/model/conditions.ts";
-import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
-import { findNode, isNodeReady, readyApiServer } from "../rollout/observe/kubernetes.ts";
-import { nodeObjectOf, type Observed, type ObservedNode } from "../rollout/observe/observe.ts";
-import { readNodeConditions } from "../rollout/observe/read-node.ts";
-import { explainNode } from "../rollout/observe/causes.ts";
-import type { PlannedRun } from "../rollout/plan-run.ts";
+import type { ReadContext } from "../rollout/model/context.ts";
+import { type Declared, isControlPlane, type NodeSpec } from "../rollout/model/declared.ts";
+import { hasOurCordon } from "../rollout/model/node-state.ts";
+import type { Plan } from "../rollout/model/plan.ts";
+import { isCrashLooping } from "../rollout/model/pods.ts";
 import { hideQuotedValues } from "../rollout/model/show-changes.ts";
+import { attempt, orUnknown, runbook } from "../rollout/model/wait.ts";
+import { explainNode } from "../rollout/observe/causes.ts";
+import { checkControlPlane } from "../rollout/observe/control-plane.ts";
+import {
+  checkMembers,
+  isMemberOf,
+  type Membership,
+  memberName,
+  readMembership,
+} from "../rollout/observe/etcd.ts";
+import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
+import {
+  findNode,
+  isNodeReady,
+  listControlPlanePods,
+  readyApiServer,
+} from "../rollout/observe/kubernetes.ts";
+import {
+  inKubernetes,
+  nodeObjectOf,
+  type Observed,
+  type ObservedNode,
+} from "../rollout/observe/observe.ts";
+import { readNodeHealth } from "../rollout/observe/read-node.ts";
+import type { PlannedRun } from "../rollout/plan/plan.ts";
 import { RetryableError } from "../util/errors.ts";
 
 /** The versions and health of one node. Fields that could not be read are absent. */
@@ -160,8 +171,8 @@ async function readNodeStatus(
     };
   }
 
-  const [own, otherDisk] = await Promise.all([
-    readNodeConditions(context, node, kubeNode),
+  const [{ conditions: own }, otherDisk] = await Promise.all([
+    readNodeHealth(context, node, inKubernetes(context, observed, node)),
     findUndeclaredSystemDisk(context, node),
   ]);
   const etcd = isControlPlane(node)
@@ -172,9 +183,9 @@ async function readNodeStatus(
     config: changesBetween(observedNode.active, node.machineConfig).length > 0 ? "differs" : "same",
     etcd: etcd?.state,
     conditions: [
-      // The column `kubernetes` shows if the Node could not be read.
-      ...own.filter(({ type, status }) => type !== "NodeReady" || status === "False"),
-      ...(observed.api.state === "ready" ? nodeObjectConditions(node, kubeNode) : []),
+      // The column `kubernetes` shows if the API does not answer.
+      ...own.filter(({ type, status }) => type === "Reachable" || status === "False"),
+      ...(kubeNode ? [schedulableCondition(node, kubeNode)] : []),
       ...(etcd?.conditions ?? []),
     ],
     causes: failing(own).length > 0 ? await explainNode(context, node, [node.machineConfig]) : [],
@@ -188,19 +199,14 @@ function kubernetesStateOf(kubeNode: KubernetesNode | undefined): NodeStatus["ku
   return kubeNode.spec.unschedulable ? "cordoned" : "Ready";
 }
 
-function nodeObjectConditions(node: NodeSpec, kubeNode: KubernetesNode | undefined): Condition[] {
-  const subject = nodeSubject(node);
-  if (!kubeNode) {
-    const message = "it has no Kubernetes Node";
-    return [condition(subject, "NodeRegistered", { reason: "NoNode", message })];
-  }
+function schedulableCondition(node: NodeSpec, kubeNode: KubernetesNode): Condition {
   const cordon = hasOurCordon(kubeNode)
     ? {
         reason: "CordonedByRun",
         message: "an unfinished run cordoned it: if that run has stopped, run pulumi up",
       }
     : { reason: "Cordoned", message: `it is cordoned: kubectl uncordon ${kubeNode.metadata.name}` };
-  return [condition(subject, "Schedulable", kubeNode.spec.unschedulable && cordon)];
+  return condition(nodeSubject(node), "Schedulable", kubeNode.spec.unschedulable && cordon);
 }
 
 async function readEtcdState(
@@ -250,10 +256,8 @@ async function checkApiServers(
   const now = context.clock.now();
   const ask = async (node: NodeSpec) => {
     const api = await readyApiServer(context, node.address);
-    return [
-      ...(await checkControlPlane(api, node, now)),
-      ...(await checkControlPlanePods(api, now)),
-    ];
+    const pods = (await listControlPlanePods(api)).filter((pod) => isCrashLooping(pod, now));
+    return [...(await checkControlPlane(api, node, now)), ...pods.map(crashLoopCondition)];
   };
   const answers = members.map(async (node) => {
     const answer = await attempt(ask(node));
@@ -263,6 +267,13 @@ async function checkApiServers(
   });
   return (await Promise.all(answers)).flat();
 }
+
+/** Talos reports such a pod as ready whenever it runs. */
+const crashLoopCondition = ({ metadata: { name } }: Pod) =>
+  condition({ kind: "control plane", name }, "Stable", {
+    reason: "CrashLoop",
+    message: `${name} is crash-looping: see its logs`,
+  });
 
 function findUndeclared(
   { nodes }: Declared,

@@ -1,29 +1,23 @@
 /** Reads the cluster and plans a run, for both Pulumi and the CLI. It changes nothing. */
 
+import { describeHealth } from "./format/health.ts";
+import { messagesOf } from "./model/conditions.ts";
 import type { ReadContext } from "./model/context.ts";
 import { type Declared, isControlPlane, type NodeRef, nameOf } from "./model/declared.ts";
 import { isUnverified } from "./model/node-state.ts";
-import { type Plan, reboots } from "./model/plan.ts";
+import { reboots } from "./model/plan.ts";
+import { hideOldValues } from "./model/show-changes.ts";
 import { orUnknown, retryIfAny, waitUpTo } from "./model/wait.ts";
+import { readClusterHealth } from "./observe/cluster-health.ts";
 import { readEvictionObstacles } from "./observe/evictions.ts";
-import { messagesOf } from "./model/conditions.ts";
 import { readHealthChecks } from "./observe/health-checks.ts";
 import { addKubeProxy } from "./observe/kube-proxy.ts";
 import { isOffline, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
 import { describeStorageProblems } from "./observe/storage/checks.ts";
-import { addHealthWarnings } from "./format/health.ts";
-import { type Limits, refuseExcess } from "./plan/limits.ts";
-import { plan } from "./plan/plan.ts";
-import { hideOldValues } from "./model/show-changes.ts";
 import { addUncheckedStorage } from "./observe/unchecked-storage.ts";
-
-/** A plan, with the observation that it is based on. */
-export interface PlannedRun {
-  readonly plan: Plan;
-  readonly observed: Observed;
-  /** Whether there is an etcd snapshot of this cluster. */
-  readonly hasSnapshot?: boolean;
-}
+import { type Limits, refuseExcess } from "./plan/limits.ts";
+import type { PlannedRun } from "./plan/plan.ts";
+import { plan } from "./plan/plan.ts";
 
 /**
  * Observes the cluster and plans a run. A preview observes once. `up` first waits for nodes that
@@ -45,6 +39,20 @@ export async function planRun(
   return mode === "preview"
     ? addHealthWarnings(context, declared, await addFailingChecks(context, run))
     : run;
+}
+
+/** It reads nothing for a plan without work. A failed request loses only the warnings. */
+async function addHealthWarnings(context: ReadContext, { nodes }: Declared, run: PlannedRun) {
+  const { api } = run.observed;
+  if (api.state !== "ready" || !run.plan.needsComparison) return run;
+  const peers = nodes.filter(({ paused }) => !paused);
+  const health = await orUnknown(
+    readClusterHealth(context, context.kubernetes(api.address), peers),
+  );
+  const healthWarnings = health
+    ? describeHealth(api.baseline, health, run.plan, context.overrides.acceptRegressions)
+    : [];
+  return { ...run, plan: { ...run.plan, healthWarnings } };
 }
 
 async function addFailingChecks(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {

@@ -3,9 +3,9 @@ import { setTimeout as delay } from "node:timers/promises";
 import pMap from "p-map";
 import { test } from "vitest";
 import { connectToLab } from "../../lab/connect.ts";
+import { baselineFor, findRegressions } from "../../lib/rollout/health/regressions.ts";
 import { readClusterHealth } from "../../lib/rollout/observe/cluster-health.ts";
 import { listItems } from "../../lib/rollout/observe/kubernetes.ts";
-import { baselineFor, findRegressions } from "../../lib/rollout/health/regressions.ts";
 import { Lab, nodes, root } from "../e2e/lab.ts";
 import { measureSeconds, median, report } from "./measure.ts";
 

@@ -153,7 +153,7 @@ describe("while a worker is NotReady", () => {
   test("an edit without a reboot reaches every node, with a warning", async () => {
     const sim = await withW1NotReady();
     sim.stack.patch("kubelet");
-    expect(await previewText(sim)).toMatch(/Already unhealthy.*w1: its kubelet/);
+    expect(await previewText(sim)).toMatch(/unhealthy before this run.*w1: its kubelet/);
     await converge(sim);
   });
 
@@ -219,7 +219,7 @@ describe("a halt", () => {
     expect(run.error).toMatchInlineSnapshot(`
       "The rollout is halted. This was healthy when it began:
       - DaemonSet apps/agent lacks 1 of 5 pods (agent-1 on w1: CrashLoopBackOff (Error, exit code 1))
-      Revert or fix the change. See docs/guides/troubleshoot.md#a-regression-halts-the-rollout.
+      Revert the change. See docs/guides/troubleshoot.md#a-regression-halts-the-rollout.
       To go on because this is intended or unrelated, set PHOEBE_ACCEPT_REGRESSIONS=daemonset/apps/agent
       Changed so far: the config on w1."
     `);
@@ -368,7 +368,9 @@ describe("a fault that is older than the run", () => {
     const sim = await smallCluster();
     rewriteApi(/kube-system\/leases\/kube-scheduler$/, () => ({ spec: {} }));
     sim.stack.talosVersion = "v1.14.2";
-    expect(await previewText(sim)).toMatch(/Already unhealthy.*kube-scheduler has no leader/);
+    expect(await previewText(sim)).toMatch(
+      /unhealthy before this run.*kube-scheduler has no leader/,
+    );
     expect((await converge(sim)).log.join("\n")).toMatch(
       /c1 has an earlier problem: kube-scheduler/,
     );

@@ -218,7 +218,7 @@ describe("an old, unrelated fault", () => {
   test("is only a warning for a new user volume", async () => {
     const sim = await withKubeletDown();
     sim.stack.patch("volume", "w1");
-    expect((await converge(sim)).log.join("\n")).toMatch(/warning: w1.*kubelet not healthy/);
+    expect((await converge(sim)).log.join("\n")).toMatch(/warning: w1.*kubelet is unhealthy/);
   });
 
   test("in the cluster is only a warning for a label", async () => {
@@ -260,7 +260,7 @@ describe("an old, unrelated fault", () => {
 
   test("does not prevent the rollback of an edit that breaks another component", async () => {
     const sim = await Simulation.running();
-    const old = { component: "kube-scheduler", instance: "old", error: "out of memory" };
+    const old = { component: "kube-scheduler", error: "out of memory" };
     rewriteTalos("componentFailures", (failures) => [...failures, old]);
     sim.stack.patch("crashApiServer", "c1");
     expect((await sim.up()).error).toContain("was rolled back");

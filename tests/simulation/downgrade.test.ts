@@ -92,7 +92,7 @@ test.each([{ talosVersion: "v1.15.0" }, { kubernetesVersion: "v1.36.0" }])(
 describe("a rollout that has halted is reverted", () => {
   test.each([
     [3, "c2", ["c2", "c1"]],
-    [3, "w1", ["w1", "c1", "c2", "c3"]],
+    [3, "w1", ["w1", "c3", "c2", "c1"]],
     [1, "c1", ["c1"]],
   ])(
     "with %i members, after Talos broke the kubelet of %s",

@@ -32,7 +32,7 @@ describe("a pod that restarted eight minutes before the rollout", () => {
     return { sim, csi };
   }
 
-  test.fails("does not excuse the other pods of its workload", async () => {
+  test("does not excuse the other pods of its workload", async () => {
     const { sim, csi } = await withRestartOnW3();
     csi.failsOn = isUpgraded;
     const run = await sim.up();
@@ -40,7 +40,7 @@ describe("a pod that restarted eight minutes before the rollout", () => {
     expect(upgradesOf(run)).toEqual(["upgrade c1"]);
   });
 
-  test.fails("does not excuse another pod of a Deployment", async () => {
+  test("does not excuse another pod of a Deployment", async () => {
     const { sim, workloads } = await beforeUpgrade();
     const api = workloads.add("Deployment", "api", 4);
     api.crashedAt.set(sim.machine("w3"), sim.cluster.scheduler.now - 480);
@@ -62,7 +62,7 @@ describe("a pod that restarted eight minutes before the rollout", () => {
     await converge(await withAnotherCrash());
   });
 
-  test.fails("is listed at the end if it has failed again", async () => {
+  test("is listed at the end if it has failed again", async () => {
     const sim = await withAnotherCrash();
     await converge(sim);
     expect(closingOutput(sim)).toContain("apps/csi");
@@ -70,7 +70,7 @@ describe("a pod that restarted eight minutes before the rollout", () => {
 });
 
 describe("a workload that is updated during the rollout", () => {
-  test.fails("is compared again once its new revision has been healthy", async () => {
+  test("is compared again once its new revision has been healthy", async () => {
     const { sim, workloads } = await beforeUpgrade();
     const csi = workloads.add("DaemonSet", "csi");
     sim.after("upgrade c1", () => csi.version++);
@@ -80,7 +80,7 @@ describe("a workload that is updated during the rollout", () => {
     expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
   });
 
-  test.fails("is listed at the end if its new revision never starts", async () => {
+  test("is listed at the end if its new revision never starts", async () => {
     const { sim, workloads } = await beforeUpgrade();
     sim.after("upgrade c1", () => workloads.happen("brokenUpdate"));
     await converge(sim);
@@ -89,7 +89,7 @@ describe("a workload that is updated during the rollout", () => {
 });
 
 describe("an autoscaler", () => {
-  test.fails("that takes workloads to zero gets them listed at the end", async () => {
+  test("that takes workloads to zero gets them listed at the end", async () => {
     const { sim, workloads } = await beforeUpgrade();
     const apps = ["plex", "sonarr"].map((name) => workloads.add("Deployment", name));
     sim.after("upgrade c1", () => {
@@ -100,7 +100,7 @@ describe("an autoscaler", () => {
     expect(closingOutput(sim)).toContain("apps/sonarr");
   });
 
-  test.fails("that adds a replica does not excuse a pod that crashes", async () => {
+  test("that adds a replica does not excuse a pod that crashes", async () => {
     const { sim, workloads } = await beforeUpgrade();
     const api = workloads.add("Deployment", "api", 2);
     api.failsOn = isUpgraded;
@@ -112,7 +112,7 @@ describe("an autoscaler", () => {
 });
 
 describe("the end of a run", () => {
-  test.fails("lists a regression that the user has accepted", async () => {
+  test("lists a regression that the user has accepted", async () => {
     const { sim, workloads } = await beforeUpgrade();
     workloads.add("DaemonSet", "csi").failsOn = isUpgraded;
     await converge(sim, { acceptRegressions: ["daemonset/apps/csi"] });
@@ -145,9 +145,9 @@ describe("a service that has always been restarting", () => {
     }
   }
 
-  test.fails("does not get an innocent edit rolled back", () =>
+  test("does not get an innocent edit rolled back", () =>
     expectNoStop(({ stack }) => stack.patch("kubelet")));
 
-  test.fails("does not stop an upgrade", () =>
+  test("does not stop an upgrade", () =>
     expectNoStop(({ stack }) => Object.assign(stack, { talosVersion: "v1.14.2" })));
 });

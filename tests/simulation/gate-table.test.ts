@@ -20,7 +20,7 @@ const hazards: Partial<Record<Gate, (sim: Simulation) => unknown>> = {
     await sim.up();
   },
   // The rollout must halt while another node is down.
-  halt: (sim) => sim.inject("unreachable", "w1"),
+  peers: (sim) => sim.inject("unreachable", "w1"),
   etcd: (sim) => sim.inject("etcdDown", "c5"),
   checks: (sim) => sim.inject("backupRunning"),
   storage: (sim) => sim.inject("replicaFailed", "w1"),

@@ -227,13 +227,14 @@ describe("storage", () => {
       const times: number[] = [];
       // The health check lists the volumes that lack the label phoebe.dev/ignore.
       rewriteApi(/volumes\?.*!phoebe/, (answer) => {
-        // The comparisons with the baseline come before the gate's readings, and after the drain.
-        if (!sim.cluster.baseline || sim.history().includes("> drain")) return answer;
+        // The comparisons with the baseline follow the gate's readings.
+        if (sim.cluster.baseline || sim.history().includes("> drain")) return answer;
         if (times.push(sim.cluster.scheduler.now) === failing) throw new ApiError(429, "slow down");
         return answer;
       });
       await converge(sim);
-      expect(times).toHaveLength(3);
+      // The last one is that of the first comparison.
+      expect(times).toHaveLength(4);
       expect(Math.max(...times) - Math.min(...times)).toBeLessThan(70);
     },
   );
@@ -350,7 +351,7 @@ describe("a halted rollout", () => {
 
     sim.stack.patch("needsReboot", "c1");
     expectStopped(await sim.up(), "lacks the disk /dev/sdb");
-    expectStopped(await targetedUp(sim, "c1"), runbook.halted);
+    expectStopped(await targetedUp(sim, "c1"), runbook.peers);
     expect(sim.isCordoned("w1")).toBe(true);
     restoreDisk();
     await converge(sim);
@@ -391,7 +392,7 @@ describe("every failed wait names its cause and a troubleshooting section", () =
     ["its previous system", "unhealthy", (sim) => sim.inject("upgradeFallsBack", "c1")],
     ["lacks the resource cpu", "unhealthy", (sim) => sim.after("upgrade c1", () => loseCpu(sim))],
     ["Unauthorized", "api", (sim) => sim.after("drained", () => sim.inject("apiUnauthorized"))],
-    ["is unreachable", "halted", (sim) => sim.inject("unreachable", "w1")],
+    ["is unreachable", "peers", (sim) => sim.inject("unreachable", "w1")],
   ])("%s", async (cause, section, injectFault) => {
     const sim = await smallCluster({ storage: "longhorn" });
     sim.stack.talosVersion = "v1.14.2";

@@ -10,7 +10,7 @@ import { survey } from "./generated/property.ts";
 import type { Round } from "./generated/scenario.ts";
 
 // This test needs no timeout, because the simulation detects an endless run in virtual time.
-test("generated scenarios keep the guarantees and converge", { timeout: 0 }, async () => {
+test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
   const { counts, failures } = await survey();
   expect(failures, "To replay one: node tests/simulation/generated/property.ts <number>").toEqual(
     {},

@@ -53,7 +53,7 @@ describe("the revert of a bad edit", () => {
     await expectRevertedFirst(sim);
   });
 
-  test.fails("passes the halt after a run with a Talos upgrade has stopped at it", async () => {
+  test("passes the halt after a run with a Talos upgrade has stopped at it", async () => {
     const sim = await haltedAtW1();
     sim.stack.talosVersion = "v1.14.2";
     await sim.up();
@@ -113,9 +113,9 @@ describe("a change that does not go back", () => {
     expectStopped(await sim.up(), agent);
   }
 
-  test.fails("such as a Talos upgrade does not pass a halt", () => expectHalted("a Talos upgrade"));
+  test("such as a Talos upgrade does not pass a halt", () => expectHalted("a Talos upgrade"));
 
-  test.fails("such as a new label does not pass a halt", () => expectHalted("a new label"));
+  test("such as a new label does not pass a halt", () => expectHalted("a new label"));
 
   test("such as a Kubernetes upgrade does not pass a halt", () =>
     expectHalted("a Kubernetes upgrade"));
@@ -137,7 +137,7 @@ test("a node that is only unverified by its drain does not reboot while a peer i
   expectStopped(await sim.up(), /w2 .*unreachable/);
 });
 
-test.fails("a regression that appears during the wait for storage stops the next drain", async () => {
+test("a regression that appears during the wait for storage stops the next drain", async () => {
   const sim = await smallCluster({ workers: 3, storage: "longhorn" });
   sim.cluster.storage.rebuildSeconds = 1800;
   const csi = sim.cluster.workloads.add("DaemonSet", "csi");

@@ -8,9 +8,9 @@ import type {
   TalosClient,
 } from "../../lib/clients/talos/api.ts";
 import { readOverrides } from "../../lib/rollout/connect.ts";
+import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { gatesThatNeedApi } from "../../lib/rollout/gates/gates.ts";
 import type { Skip } from "../../lib/rollout/model/skips.ts";
-import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
 import type { Machine } from "./model/machine.ts";

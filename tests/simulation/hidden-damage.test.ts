@@ -62,7 +62,9 @@ test("any controller that keeps failing after an edit that restarts nothing fail
     const hasEdit = sim.cluster.machineAt(address)?.reconciledConfig.value?.machine.nodeLabels;
     return hasEdit ? [{ ...failure, count: Math.ceil(failedAt - start) }] : failures;
   });
-  expect(await expectRolledBackFromFirst(sim, "label")).toContain("new.Controller: any text");
+  expect(await expectRolledBackFromFirst(sim, "label")).toContain(
+    "new.Controller keeps failing: any text",
+  );
 });
 
 test.each<PatchName>(["auditTypo", "etcdFirewall"])(

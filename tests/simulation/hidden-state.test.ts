@@ -35,7 +35,7 @@ test("after a failed key sync, STATE's keys are rolled back before the node rebo
   sim.stack.patch(stateKeys(tpm), "w1");
 
   const { error, changes } = await sim.up();
-  expect(error).toContain("encryption keys of STATE: error adding key slot 1");
+  expect(error).toContain("encryption keys of STATE has no effect: error adding key slot 1");
   expect(changes.slice(-3)).toEqual([
     "applyConfig w1 no-reboot",
     "applyConfig w1 staged",
@@ -86,7 +86,7 @@ describe("a new schematic whose extension service waits for its config", () => {
   test("fails after a config that does not start the service", async () => {
     const sim = await withService("ext-nut");
     sim.stack.patch("label");
-    expect((await sim.up()).error).toMatch(/c1 .* failed verification .* it is booting/);
+    expect((await sim.up()).error).toMatch(/halted.*c1: its ext-nut.*the config on c1\./s);
   });
 });
 
@@ -180,7 +180,7 @@ test("the old pod's error does not reveal a secret of the replaced config", asyn
   sim.drift("c1", patch);
   sim.wait(300);
 
-  const failures = [{ component: "kube-apiserver", instance: "old", error: "bad hunter2-old" }];
+  const failures = [{ component: "kube-apiserver", error: "bad hunter2-old" }];
   sim.before("applyConfig c1", () => {
     rewriteTalos("componentFailures", () => failures);
     rewriteTalos("staticPods", () => []);

@@ -266,14 +266,15 @@ test("storage that was degraded between two healthy readings is read once more",
   let readings = 0;
   // The health check lists the volumes that lack the label phoebe.dev/ignore.
   rewriteApi(/volumes\?.*!phoebe/, ({ items }) => {
-    // The comparisons with the baseline come before the gate's readings, and after the drain.
-    if (!sim.cluster.baseline || sim.history().includes("> drain")) return { items };
+    // The comparisons with the baseline follow the gate's readings.
+    if (sim.cluster.baseline || sim.history().includes("> drain")) return { items };
     return {
       items: ++readings === 2 ? [{ ...items[0], status: { robustness: "degraded" } }] : items,
     };
   });
   await expectSuccess(sim, sim.reboot("w1"));
-  expect(readings).toBe(4);
+  // The last one is that of the first comparison.
+  expect(readings).toBe(5);
 });
 
 test("phoebe reboot continues if a reboot's acknowledgement is lost", async () => {

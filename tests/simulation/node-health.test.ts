@@ -70,7 +70,7 @@ test.each<[string, (machine: Machine) => unknown, string]>([
   [
     "Talos lists no static pods",
     () => rewriteTalos("staticPods", () => []),
-    "has not listed its static pods",
+    "has no control plane pods",
   ],
   [
     "a static pod runs with an older config",
@@ -116,7 +116,7 @@ describe("a healthy node is not rebooted", () => {
     [
       "the kubelet of a control plane node is down",
       (sim) => sim.inject("kubeletDown", "c1"),
-      "the kubelet of c1",
+      "c1 (192.0.2.11): its kubelet",
     ],
   ])("while %s", async (_, arrange, reason) => {
     const sim = await smallCluster({ workers: 2 });

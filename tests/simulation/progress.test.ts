@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import { applyStep } from "../../lib/rollout/apply.ts";
 import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
-import { planRun } from "../../lib/rollout/plan-run.ts";
 import { stepsOf } from "../../lib/rollout/plan/steps.ts";
+import { planRun } from "../../lib/rollout/plan-run.ts";
 import { formatCount, formatSummary } from "../../lib/rollout/progress/format.ts";
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
 import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";

@@ -15,12 +15,12 @@ describe.each<{ patch: Patch; fault: OsSettingsStatus; cause: string }>([
   {
     patch: drbd,
     fault: { modules: { loaded: [], errors: { drbd: "module not found" } } },
-    cause: "module drbd: module not found",
+    cause: "module drbd has no effect: module not found",
   },
   {
     patch: "volume",
     fault: { volumes: { "u-data": { phase: "failed", error: mismatch } } },
-    cause: `volume u-data: ${mismatch}`,
+    cause: `volume u-data has no effect: ${mismatch}`,
   },
 ])("a setting that stops working ($cause)", ({ patch, fault, cause }) => {
   async function breakingWhen(isBroken: (sim: Simulation) => boolean): Promise<Simulation> {
@@ -84,8 +84,8 @@ describe("a node that has no GPU after its reboot", () => {
 
   test("fails verification, with the setting that accepts it", async () => {
     const sim = await losingGpu();
-    expect((await sim.up()).error).toMatch(/lacks the resource gpu.*\n.*=node\/w1\/hardware/);
-    await converge(sim, { acceptRegressions: ["node/w1/hardware"] });
+    expect((await sim.up()).error).toMatch(/lacks the resource gpu.*\n.*=node\/w1\/gpu/);
+    await converge(sim, { acceptRegressions: ["node/w1/gpu"] });
     expect(sim.isCordoned("w1")).toBe(false);
   });
 

@@ -32,12 +32,12 @@ describe("a control plane node whose kubelet failed without an annotation", () =
   test("halts a Kubernetes upgrade", async () => {
     const sim = await withFailedKubelet();
     sim.stack.kubernetesVersion = "v1.35.2";
-    expectStopped(await sim.up(), "the kubelet of c1");
+    expectStopped(await sim.up(), "c1 (192.0.2.11): its kubelet");
   });
 
   test("halts another node's reboot", async () => {
     const sim = await withFailedKubelet();
-    expectStopped(await sim.reboot("w1"), "the kubelet of c1");
+    expectStopped(await sim.reboot("w1"), "c1 (192.0.2.11): its kubelet");
   });
 });
 
@@ -52,14 +52,14 @@ describe("a config that ends an outage, but does not take full effect,", () => {
 
   test("halts the next run", async () => {
     const sim = await withPendingRepair("unknownSysctl");
-    expect((await sim.up()).error).toContain("has not taken effect");
+    expect((await sim.up()).error).toContain("has no effect");
     sim.stack.patch("needsReboot", "w1");
     expectStopped(await sim.up(), "vm.unknown");
   });
 
   test("is not mistaken for a manual change when it is reverted", async () => {
     const sim = await withPendingRepair("unmatchedVolume");
-    expect((await sim.up()).error).toContain("has not taken effect");
+    expect((await sim.up()).error).toContain("has no effect");
     sim.stack.revert("unmatchedVolume");
     await converge(sim);
   });
@@ -310,7 +310,8 @@ describe("a node's initial config", () => {
     sim.addNode("w1");
     sim.preinstallTalos("w1", "v1.13.0");
     sim.stack.patch("unknownSysctl", "w1");
-    expect((await sim.up()).error).toContain("It has joined the cluster");
+    expect((await sim.up()).error).toContain("vm.unknown has no effect");
+    expect(sim.machine("w1").active?.isIneffective).toBe(true);
   });
 
   test("that crashes one of the API servers fails the run", async () => {

@@ -1,7 +1,7 @@
 /** A skip covers one gate of one node, ends by itself, and is shown. Storage halts have a cause. */
 import { describe, expect, test } from "vitest";
-import { runbook } from "../../lib/rollout/model/wait.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
+import { runbook } from "../../lib/rollout/model/wait.ts";
 import {
   advisedSkips,
   converge,
@@ -31,7 +31,7 @@ describe("a skip", () => {
   });
 
   test.each<[string, (sim: Simulation) => unknown]>([
-    ["halt:c1", (sim) => sim.inject("unreachable", "w1")],
+    ["peers:c1", (sim) => sim.inject("unreachable", "w1")],
     ["storage:c1", (sim) => sim.inject("storageError")],
     ["drain:c1", (sim) => sim.inject("drainBlocked", "c1")],
   ])("%s is advised by its gate, and covers one change of a healthy node", async (skip, fault) => {
@@ -93,11 +93,11 @@ describe("a skip", () => {
     sim.inject("kubeletDown", "w1");
     sim.wait(120);
     sim.stack.patch("needsReboot", "w1", "w2");
-    const skipGates = ["halt:w1", "drain:w2", "halt:w2@000000", "drain:w3", "drain:w9"] as const;
+    const skipGates = ["peers:w1", "drain:w2", "peers:w2@000000", "drain:w3", "drain:w9"] as const;
     const text = formatPlan(await sim.preview({ skipGates })).join("\n");
-    expect(text).toMatch(/halt:w1 .* skips the halt gate for w1 until it is healthy/);
+    expect(text).toMatch(/peers:w1 .* skips the peers gate for w1 until it is healthy/);
     expect(text).toMatch(/drain:w2 .* w2 is healthy. drain:w2@\w{6} would cover its next change/);
-    expect(text).toMatch(/halt:w2@000000 .* has ended/);
+    expect(text).toMatch(/peers:w2@000000 .* has ended/);
     expect(text).toMatch(/drain:w3 .* has no effect/);
     expect(text).toMatch(/drain:w9 .* names no declared node/);
   });

@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import { type ClusterStatus, readStatus } from "../../lib/operations/status.ts";
-import { acquireLease, readLeaseHolder, whileHoldingLease } from "../../lib/rollout/gates/lease.ts";
+import { acquireLease, keepLease, readLeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import { anyApiServer } from "../../lib/rollout/observe/kubernetes.ts";
 import { planRun } from "../../lib/rollout/plan-run.ts";
 import { rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
@@ -42,7 +42,10 @@ test("the lease's holder and its node are named until it is released", async () 
       seen.push(await readLeaseHolder(api, context.clock.now() + laterSeconds));
     await look();
     await acquireLease(context, "w1");
-    await whileHoldingLease(context, () => look().then(() => look(600)));
+    const release = keepLease(context);
+    await look();
+    await look(600);
+    await release();
     await look();
   });
   const holder = expect.stringMatching(/^\S+.*, working on w1$/);
@@ -64,18 +67,23 @@ test("status reports the same plan as the preview", async () => {
 });
 
 test.each([
-  ["kube-controller-manager", "True", 5, "as declared"],
-  ["kube-controller-manager", "False", 5, "different"],
-  ["kube-apiserver", "True", 5, "different"],
-  ["kube-apiserver", "True", 120, "as declared"],
+  [15, 5, "different"],
+  [15, 120, "as declared"],
+  [3600, 5, "as declared"],
 ])(
-  "a restarted %s with Ready=%s for %i s gives the verdict %s",
-  async (name, ready, age, verdict) => {
+  "an API server that crashed after %i s, and is Ready for %i s, gives the verdict %s",
+  async (ran, age, verdict) => {
     const sim = await smallCluster();
-    const state = { running: { startedAt: timestamp(sim.cluster.scheduler.now - age) } };
+    const name = "kube-apiserver";
+    const [startedAt, finishedAt] = [ran + age, age].map((ago) =>
+      timestamp(sim.cluster.scheduler.now - ago),
+    );
+    const state = { running: { startedAt: finishedAt } };
     const status = {
-      conditions: [{ type: "Ready", status: ready }],
-      containerStatuses: [{ restartCount: 4, state }],
+      conditions: [{ type: "Ready", status: "True" }],
+      containerStatuses: [
+        { restartCount: 4, state, lastState: { terminated: { startedAt, finishedAt } } },
+      ],
     };
     rewriteApi(/k8s-app/, () => ({
       items: [{ metadata: { name, labels: { "k8s-app": name } }, status }],

@@ -1,10 +1,6 @@
 /** The Talos API as the rollout uses it. `talosctl.ts` implements it. */
-import type {
-  ComponentError,
-  ComponentFailure,
-  OsSettingKind,
-  OsSettingsStatus,
-} from "./diagnostics.ts";
+
+import type { ComponentError, OsSettingKind, OsSettingsStatus } from "./diagnostics.ts";
 import type { ControllerFailure } from "./logs.ts";
 
 /** The ID of the schematic without any customization. */
@@ -241,7 +237,7 @@ export interface TalosQueries {
   /** Reads the status of the node's volumes, kernel modules or sysctls. */
   osSettings(address: string, kinds: OsSettingKind[]): Promise<OsSettingsStatus>;
   /** Lists the components, such as the kubelet or etcd, that certainly cannot start. */
-  componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentFailure[]>;
+  componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentError[]>;
   /** Quotes each service and control plane pod that does not work at the moment. */
   componentErrors(address: string, role: "controlplane" | "worker"): Promise<ComponentError[]>;
   /** Lists the controllers that have failed, also those that have recovered since. */

@@ -2,6 +2,8 @@
  * Reads whether a config that Talos accepted has taken effect. No function waits or retries. Error
  * texts come from the node and may quote config values, so redact them before showing them.
  */
+
+import { isCrashLoop } from "../../util/crash-loop.ts";
 import { type Arguments, argv } from "../arguments.ts";
 import {
   blamesDependency,
@@ -63,15 +65,6 @@ export interface ComponentError {
   readonly error: string;
 }
 
-/** A component that is in a crash loop, or a halted boot. Waiting does not fix this. */
-export interface ComponentFailure extends ComponentError {
-  /**
-   * Identifies this failure. It stays the same during a crash loop, and changes with the boot, pod
-   * or error. It ignores the config, because a node shows the old failure for a while after a fix.
-   */
-  readonly instance: string;
-}
-
 /**
  * The state of a node's API server container, according to Talos. "running" describes the
  * container, and does not imply that the API server is ready.
@@ -94,7 +87,6 @@ interface ContainerState {
 }
 
 interface PodStatus {
-  readonly startTime?: string;
   readonly containerStatuses?: readonly {
     readonly name: string;
     readonly ready?: boolean;
@@ -164,13 +156,11 @@ export async function readComponentFailures(
   talos: TalosReader,
   address: string,
   role: "controlplane" | "worker",
-): Promise<ComponentFailure[]> {
+): Promise<ComponentError[]> {
   const machine = await readMachineStatus(talos, address);
   const isBooting = machine?.stage === "booting";
   if (!isBooting && (machine?.stage !== "running" || machine.status.ready)) return [];
 
-  // Read first, so that a failure is never attributed to a later boot.
-  const bootId = await talos.call(address, argv`read /proc/sys/kernel/random/boot_id`);
   const running = await readRunningServices(talos, address);
   const services = role === "controlplane" ? ["etcd", "kubelet"] : ["kubelet"];
   const failures = await Promise.all([
@@ -180,45 +170,37 @@ export async function readComponentFailures(
       .map((service) => readServiceFailure(talos, address, service)),
     role === "controlplane" ? readPodFailures(talos, address) : [],
   ]);
-  return failures.flat().map(({ component, error, podStart }) => ({
-    component,
-    error,
-    instance: JSON.stringify([bootId.trim(), component, podStart, error]),
-  }));
+  return failures.flat();
 }
 
-type Finding = Omit<ComponentFailure, "instance"> & { readonly podStart?: string };
-
-async function readBootFailure(talos: TalosReader, address: string): Promise<Finding[]> {
+async function readBootFailure(talos: TalosReader, address: string): Promise<ComponentError[]> {
   const error = findBootError(await talos.call(address, argv`dmesg`));
   return error ? [{ component: "boot", error }] : [];
 }
 
-/** How many runs must have ended with an error before that counts as a crash loop. */
-const crashLoopRuns = 3;
-
-const isCrashLoop = (error: string, runs: number) =>
-  runs >= crashLoopRuns && !blamesDependency(error);
+/** A program that is down, and has exited with the same error several times, will do so again. */
+const cannotStart = (error: string, runs: number) =>
+  isCrashLoop({ runs, lastRunSeconds: 0 }) && !blamesDependency(error);
 
 async function readServiceFailure(
   talos: TalosReader,
   address: string,
   component: string,
-): Promise<Finding[]> {
+): Promise<ComponentError[]> {
   const exit = findExit(await readLog(talos, address, argv`${component}`));
-  return exit && isCrashLoop(exit.error, exit.count) ? [{ component, error: exit.error }] : [];
+  return exit && cannotStart(exit.error, exit.count) ? [{ component, error: exit.error }] : [];
 }
 
-async function readPodFailures(talos: TalosReader, address: string): Promise<Finding[]> {
+async function readPodFailures(talos: TalosReader, address: string): Promise<ComponentError[]> {
   const containers = await readControlPlaneContainers(talos, address);
   const failures = containers.map(async (container) => {
-    const { name, podStart, state, lastState, restartCount = 0 } = container;
+    const { name, state, lastState, restartCount = 0 } = container;
     const { exitCode, containerID } = state.terminated ?? lastState?.terminated ?? {};
     if (state.running || !exitCode || !containerID) return [];
 
     const exit = findExit(await readLog(talos, address, logOf(container, containerID)));
-    if (!exit || !isCrashLoop(exit.error, restartCount + 1)) return [];
-    return [{ component: name, error: exit.error, podStart }];
+    if (!exit || !cannotStart(exit.error, restartCount + 1)) return [];
+    return [{ component: name, error: exit.error }];
   });
   return (await Promise.all(failures)).flat();
 }
@@ -318,7 +300,7 @@ async function readControlPlaneContainers(talos: TalosReader, address: string) {
     .filter(({ metadata }) =>
       /^kube-system\/kube-(apiserver|controller-manager|scheduler)-/.test(metadata.id),
     )
-    .flatMap(({ metadata, spec: { containerStatuses = [], startTime } }) =>
-      containerStatuses.map((status) => ({ ...status, pod: metadata.id, podStart: startTime })),
+    .flatMap(({ metadata, spec: { containerStatuses = [] } }) =>
+      containerStatuses.map((status) => ({ ...status, pod: metadata.id })),
     );
 }

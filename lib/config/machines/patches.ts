@@ -14,7 +14,7 @@ import {
   valueInDocument,
 } from "../../machine-config/forms.ts";
 import { pathOf } from "../../machine-config/lookup.ts";
-import type { Form } from "../../machine-config/settings.ts";
+import type { Form } from "../../machine-config/settings/row.ts";
 import { ConfigError, didYouMean, ErrorCollector, type Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { exists, isFolder, listFolder, readText } from "../../util/reader.ts";

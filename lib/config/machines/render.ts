@@ -18,7 +18,7 @@ import {
 } from "../../machine-config/forms.ts";
 import { endpointIn, rawDocumentsIn } from "../../machine-config/parse.ts";
 import { type Documents, valueAtPath } from "../../machine-config/read.ts";
-import type { Form } from "../../machine-config/settings.ts";
+import type { Form } from "../../machine-config/settings/row.ts";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";

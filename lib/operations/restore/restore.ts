@@ -108,10 +108,18 @@ export async function restoreCluster(
 
   const renew = () => renewRecord(context, recordStore);
   await finishEtcd(context, restore.controlPlane[0]).finally(renew);
-  await resynchronizeNodes(context, request.nodes, recordStore.read()?.bootIds ?? {}, renew);
+  const bootIds = recordStore.read()?.bootIds ?? {};
+  await resynchronizeNodes(context, request.nodes, bootIds, renew).catch((error) => {
+    if (error instanceof RolloutError) error.message += `\n${unfinishedAdvice}`;
+    throw error;
+  });
   recordStore.write(undefined);
   return outcome;
 }
+
+const unfinishedAdvice =
+  "etcd runs from the snapshot, but the nodes have not all been checked and rebooted. If a config " +
+  "is at fault, correct it and run pulumi up. Then run this again.";
 
 /** Returns what `restoreCluster` would erase. It changes nothing, and saves nothing. */
 export async function planRestore(context: Context, request: RestoreRequest): Promise<WipePlan> {

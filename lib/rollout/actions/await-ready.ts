@@ -1,7 +1,7 @@
 /** The last node check of `pulumi up`: all nodes are Ready, and new nodes' configs took effect. */
 
 import pMap from "p-map";
-import { changedOsSettings } from "../../machine-config/os-settings.ts";
+import { messagesOf } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeImage, nameOf } from "../model/declared.ts";
 import {
@@ -10,11 +10,12 @@ import {
   isUnverified,
   recordRunning,
 } from "../model/node-state.ts";
+import { newNodeReading } from "../model/reading.ts";
 import type { NodeEntry } from "../model/step.ts";
 import { attempt, orUnknown, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
+import { explainNodes } from "../observe/causes.ts";
 import { hasCni } from "../observe/cni.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
-import { messagesOf } from "../model/conditions.ts";
 import {
   anyApiServer,
   findNode,
@@ -24,9 +25,8 @@ import {
   withApi,
 } from "../observe/kubernetes.ts";
 import { readyCondition } from "../observe/node-conditions.ts";
-import { explainNodes } from "../observe/causes.ts";
 import { assertInstalled } from "./install.ts";
-import { applyNodeMetadata, readSystemState, resumeVerification, verifyConfig } from "./verify.ts";
+import { applyNodeMetadata, readSystemState, resumeVerification, verifyNode } from "./verify.ts";
 
 /**
  * Waits until every unpaused node is Ready. Then verifies the new nodes, and the unverified ones.
@@ -50,7 +50,7 @@ export async function awaitReadyNodes(
     {
       helpTopic: "unhealthy",
       hint: "Check the CNI's pods: kubectl -n kube-system get pods -o wide.",
-      explain: async () => explainNodes(context, await findSuspects(context, nodes)),
+      explain: async () => explainNodes(context, await findPossibleCauses(context, nodes)),
     },
   );
 
@@ -73,7 +73,10 @@ export async function awaitReadyNodes(
 }
 
 /** The nodes that can keep the cluster from being ready: the control plane, and those NotReady. */
-async function findSuspects(context: Context, nodes: readonly NodeEntry[]): Promise<NodeEntry[]> {
+async function findPossibleCauses(
+  context: Context,
+  nodes: readonly NodeEntry[],
+): Promise<NodeEntry[]> {
   const kubeNodes = await orUnknown(anyApiServer(context).then(listNodes));
   const isNotReady = (node: NodeEntry) =>
     kubeNodes && readyCondition(node, findNode(kubeNodes, node)).status !== "True";
@@ -121,16 +124,16 @@ async function assertHostname({ talos }: Context, node: NodeEntry): Promise<void
   );
 }
 
-/**
- * Waits for a new node's volumes, kernel modules and sysctls, which the installation does not wait
- * for. Then records its config on the Node.
- */
+/** Verifies a new node like a changed one, and then records its config on the Node. */
 async function verifyNewNode(context: Context, node: NodeEntry): Promise<void> {
   const system = await readSystemState(context, node);
-  const { active } = system;
-  const osSettings = changedOsSettings("", active);
-  if (osSettings.length > 0) await verifyConfig(context, node, { config: active, osSettings });
-  await recordConfig(context, node, active, system);
+  const { active: config } = system;
+  await verifyNode(context, node, {
+    config,
+    before: newNodeReading(node.hostname),
+    pending: "earlier",
+  });
+  await recordConfig(context, node, config, system);
 }
 
 /** Sets a worker's labels and taints, which a plan cannot compare while the API is down. */

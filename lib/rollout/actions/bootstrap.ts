@@ -6,15 +6,15 @@
 import pMap from "p-map";
 import type { SnapshotFile } from "../../clients/talos/api.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
+import { retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
 import type { Approval, NodeEntry } from "../model/step.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { explainNode, explainNodes } from "../observe/causes.ts";
 import { assertMembersDeclared, holdsEtcdData, readMembership } from "../observe/etcd.ts";
-import { retryUnlessMet } from "../model/conditions.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
 import { describeJoinedWorkers } from "../plan/bootstrap.ts";
-import { explainNode, explainNodes } from "../observe/causes.ts";
 import { askForEtcdData } from "./install.ts";
 
 /**
@@ -84,7 +84,8 @@ function findNodeWithEtcdData(
   };
   const hint =
     "A cluster is bootstrapped only when all of them answer. A node that is back in " +
-    "maintenance mode needs a higher generation.";
+    "maintenance mode needs a higher generation. One that its first config has cut off has to be " +
+    "reset at its console.";
   const explain = () => explainNodes(context, controlPlane);
   return waitFor(context, "every control plane node", check, { hint, explain });
 }

@@ -21,7 +21,7 @@ import {
 import { attempt, RolloutError, sleep, waitFor } from "../model/wait.ts";
 import { getNode, withApi } from "../observe/kubernetes.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
-import { type ChangeTarget, tryTransition } from "./change.ts";
+import { type ChangeTarget, tryTransition } from "./pending-change.ts";
 import { isRebooting, persistActiveConfig, sendReboot } from "./send-config.ts";
 
 /** What is known about an installation. Unless it was `refused`, the node is rebooting. */

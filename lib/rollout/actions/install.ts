@@ -10,11 +10,20 @@ import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll } from "../../machine-config/read.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { minorOf } from "../../util/versions.ts";
+import {
+  type Condition,
+  condition,
+  type Fault,
+  nodeSubject,
+  requestFailed,
+  retryUnlessMet,
+} from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
 import { forgetImage, recordReinstall } from "../model/node-state.ts";
 import type { Operation } from "../model/plan.ts";
 import { attempt, RolloutError, waitFor } from "../model/wait.ts";
+import { explainNode } from "../observe/causes.ts";
 import { findInstallLosses } from "../observe/data/install.ts";
 import { detailsOf } from "../observe/data/loss.ts";
 import {
@@ -24,21 +33,12 @@ import {
   isMemberOf,
   readMembership,
 } from "../observe/etcd.ts";
-import {
-  type Condition,
-  condition,
-  type Fault,
-  nodeSubject,
-  requestFailed,
-  retryUnlessMet,
-} from "../model/conditions.ts";
 import { readInstallDisks } from "../observe/install-disk.ts";
 import { findMachine, identify } from "../observe/observe.ts";
 import { assertPinnedMachine } from "../observe/pin.ts";
-import { explainNode } from "../observe/causes.ts";
 import { otherClusterMessage } from "../validation/identity.ts";
 import { wipeCommand } from "../validation/install-disk.ts";
-import { tryTransition } from "./change.ts";
+import { tryTransition } from "./pending-change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
 
 /** The oldest Talos that can be upgraded to the current one in a single step. */
@@ -91,7 +91,7 @@ export async function installNode(
 
   if (isReinstall) {
     const reinstall = { operatorId: context.thisProcess.id, generation: node.generation };
-    await tryTransition(context, node, recordReinstall({ ...reinstall, config, firstConfig }));
+    await tryTransition(context, node, recordReinstall({ ...reinstall, firstConfig }));
   }
   if (!existing) return "installing";
   await waitUntilUpgradable(context, node, etcd !== "absent");

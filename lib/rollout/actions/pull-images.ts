@@ -5,8 +5,8 @@ import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeImage, nameOf } from "../model/declared.ts";
 import type { NodePulls } from "../model/plan.ts";
-import { attempt, orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
+import { attempt, orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
 
 /** Talos's API makes one attempt, and public registries drop or throttle requests now and then. */
 const retryDelaysSeconds = [1, 3];

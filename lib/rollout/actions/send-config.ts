@@ -7,12 +7,12 @@ import type { ApplyOptions } from "../../clients/talos/api.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
 import type { RecheckSafety } from "../gates/gates.ts";
+import type { NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeSpec, nameOf } from "../model/declared.ts";
+import { hideQuotedValues } from "../model/show-changes.ts";
 import { attempt, orUnknown, RolloutError, sleep, waitFor, waitUpTo } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
-import { hideQuotedValues } from "../model/show-changes.ts";
-import type { NotApplied } from "./change.ts";
 
 /** The pause after an apply. Talos acknowledges a config before its controllers act on it. */
 export const settleSeconds = 3;

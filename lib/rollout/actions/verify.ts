@@ -1,97 +1,76 @@
-/**
- * Waits for a node's conditions after a change, and then records it as verified. model/conditions.ts
- * lists the conditions.
- */
+/** Waits for a node after a change. health/verification.ts decides which conditions fail it. */
 
 import { type KubernetesClient, patchNode } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { SystemState } from "../../clients/talos/api.ts";
-import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
 import { nodeMetadataPatch } from "../../machine-config/node-metadata.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
+import { acceptAdvice, quoteFault } from "../format/health.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import { withGates } from "../gates/gates.ts";
+import { mayAwaitConfig, withoutAccepted } from "../health/faults.ts";
+import { findFaults, selectEarlierFaults } from "../health/verification.ts";
+import type { Condition } from "../model/conditions.ts";
+import { failing, isEssential, retryUnlessMet, unmet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
-import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
-import { applyTransition, completeChange, requiredOsSettingsOf } from "../model/node-state.ts";
-import { repairScopeOf } from "../model/skips.ts";
-import {
-  orUnknown,
-  RolloutError,
-  runbook,
-  sleep,
-  type WaitOptions,
-  waitFor,
-} from "../model/wait.ts";
-import { type KnownFault, readBaseline } from "../observe/baseline.ts";
-import {
-  checkNode,
-  type HealthyNode,
-  readIneffectiveSettings,
-  readStarts,
-} from "../observe/check-node.ts";
-import { checkControlPlane } from "../observe/control-plane.ts";
-import { etcdLinkConditions, readEtcdLinks } from "../observe/etcd-links.ts";
-import {
-  type Condition,
-  conditionId,
-  messagesOf,
-  retryUnlessMet,
-  type Tolerance,
-  UnmetError,
-  unmet,
-  unmetAtTimeout,
-} from "../model/conditions.ts";
-import { anyApiServer, getNode, withApi } from "../observe/kubernetes.ts";
-import {
-  componentsCondition,
-  configCondition,
-  kubeletVersionCondition,
-  osSettingCondition,
-  restartConditions,
-} from "../observe/node-conditions.ts";
-import { identify } from "../observe/observe.ts";
-import { readControllerConditions, readNodeConditions } from "../observe/read-node.ts";
-import { explainNode } from "../observe/causes.ts";
-import { describeWrongMachine, reinstallAdvice } from "../validation/identity.ts";
-import {
-  acceptAdvice,
-  isEssential,
-  severitiesOf,
-  toleranceOf,
-  withoutAccepted,
-  worseThan,
-} from "../health/regressions.ts";
+import type { NodeRef, NodeSpec } from "../model/declared.ts";
+import { isControlPlane, nameOf } from "../model/declared.ts";
+import { applyTransition, completeChange, pendingReadingOf } from "../model/node-state.ts";
+import type { NodeReading } from "../model/reading.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
+import { repairScopeOf } from "../model/skips.ts";
+import type { ConfigAfterUpgrade } from "../model/step.ts";
+import type { WaitOptions } from "../model/wait.ts";
+import { RolloutError, retryIfAny, runbook, sleep, TimeoutError, waitFor } from "../model/wait.ts";
+import { explainNode } from "../observe/causes.ts";
+import { getNode, withApi } from "../observe/kubernetes.ts";
+import { configCondition, restartConditions } from "../observe/node-conditions.ts";
+import { identify } from "../observe/observe.ts";
+import { findInKubernetes, readNodeHealth, readOsSettingConditions } from "../observe/read-node.ts";
+import { describeWrongMachine, reinstallAdvice } from "../validation/identity.ts";
+import { assertNotTakenOver } from "./pending-change.ts";
 
-/** A config that has to be active and effective. */
-interface ExpectedConfig {
+/** What a node has to satisfy after a change. */
+export interface Verification {
+  /** The config that has to be active. */
   readonly config: string;
-  /** The IDs of the volumes, kernel modules and sysctls that have to take effect. */
-  readonly osSettings?: readonly string[];
+  /** The other configs whose secrets a component's error may quote. */
+  readonly otherConfigs?: readonly string[];
+  /** Undefined if nothing was changed, so that only essential faults count. */
+  readonly before: NodeReading | undefined;
+  /**
+   * Whose change is pending on the Node, if any.
+   *
+   * - `own`: this process's. Verification stops if another run begins one.
+   * - `earlier`: an earlier run's, whose reading then replaces `before`.
+   * - `ignored`: one that this verification says nothing about.
+   */
+  readonly pending: "own" | "earlier" | "ignored";
+  /** Whether the change can neither have repaired nor have broken a service. */
+  readonly isHarmless?: boolean;
+  /** The config change that follows an upgrade, and that some conditions may wait for. */
+  readonly awaitedConfig?: ConfigAfterUpgrade;
+  /** How much later the node has to pass again. The default is `phoebe:minReadySeconds`. */
+  readonly minReadySeconds?: number;
+  /** Whether a crash loop ends the wait at once, because no earlier config can be its cause. */
+  readonly failsFast?: boolean;
+  /** How long to wait beyond `phoebe:nodeTimeout`. */
+  readonly extraSeconds?: number;
 }
 
-/**
- * What a node must satisfy to pass full verification, besides what its pending change lists.
- * health/verification.ts selects the verification for each change.
- */
-export interface ExpectedState extends ExpectedConfig {
-  /** The faults that do not fail it. */
-  readonly tolerates: Tolerance;
-  /** How much later it has to pass again. The default is `phoebe:minReadySeconds`. */
-  readonly holdSeconds?: number;
-  /** The config that `config` replaces. A component's error may still quote its secrets. */
-  readonly replaced?: string;
-  /**
-   * The component failures that existed before the change. If this is set, a failure that is not in
-   * the list fails verification immediately instead of at the timeout.
-   */
-  readonly knownFailures?: readonly ComponentFailure[];
-  /** Throws if the Node must not be uncordoned, although it is healthy. */
-  readonly assertMayUncordon?: (kubeNode: KubernetesNode) => void;
-  /** Reads the damage that leaves a node looking healthy. The default reads its controllers. */
-  readonly checkEffects?: () => Promise<readonly Condition[]>;
-  readonly timeoutSeconds?: number;
+/** What to do about a node that stays unverified. */
+export const repairAdvice = ({ hostname }: NodeRef) =>
+  `Fix or revert what broke ${hostname}, and run pulumi up. To go on without it, set paused: true ` +
+  "in its entry.";
+
+/** A node has failed verification because of these conditions. */
+export class VerificationError extends RolloutError {
+  readonly faults: readonly Condition[];
+
+  constructor(message: string, faults: readonly Condition[]) {
+    super(message);
+    this.faults = faults;
+  }
 }
 
 /**
@@ -131,136 +110,176 @@ export async function readSystemState(context: Context, node: NodeRef): Promise<
   return (await waitFor(context, nameOf(node), read))[0] as SystemState;
 }
 
-/**
- * Waits until a node that was already unhealthy has no False conditions other than the known ones.
- * Its Node's readiness may stay Unknown, because this has to work without the Kubernetes API.
- *
- * @param expected.mustStart - Whether a component that rejects its config fails it in any case.
- */
-export async function verifyNoNewProblems(
-  context: Context,
-  node: NodeRef,
-  known: readonly KnownFault[],
-  expected: Pick<ExpectedState, "tolerates" | "timeoutSeconds"> & { readonly mustStart: boolean },
-): Promise<void> {
-  const check = async () => {
-    const kubeNode = await orUnknown(anyApiServer(context).then((api) => getNode(api, node)));
-    const conditions = await readNodeConditions(context, node, kubeNode);
-    const faults = unmet(conditions).filter(({ type }) => kubeNode || type !== "NodeReady");
-    if (expected.mustStart)
-      faults.push(
-        componentsCondition(node, await context.talos.componentFailures(node.address, node.role)),
-      );
-    retryUnlessMet(
-      worseThan(severitiesOf(known), faults).filter((fault) => !expected.tolerates(fault)),
-    );
-    warnOfUnrelated(context, node, faults);
-  };
-  if (expected.mustStart) await sleep(context, context.cluster.minReadySeconds);
-  await waitFor(context, `${nameOf(node)} to recover`, check, {
-    helpTopic: "unhealthy",
-    timeoutSeconds: expected.timeoutSeconds,
-    explain: () => explainNode(context, node),
-  });
-}
+/** How many readings in a row must show a final fault before it ends the wait. */
+const finalReadings = 3;
 
 /**
- * Waits until a node is healthy and its config has taken effect, and until that is so again after
- * the hold, without a restart in between. Then uncordons it. The hold need not be unbroken, because
- * real health checks flap under load.
+ * Waits until a node passes, and until it passes again `minReadySeconds` later, without a
+ * restart in between. It need not pass all that time, because real health checks flap under load.
  *
- * @throws {RolloutError} Quotes the failing component. The node stays annotated as unverified.
+ * @throws {VerificationError} Quotes the failing component.
  */
 export async function verifyNode(
   context: Context,
   node: NodeRef,
-  expected: ExpectedState,
+  verification: Verification,
 ): Promise<void> {
-  const { config, holdSeconds = context.cluster.minReadySeconds } = expected;
+  const { config, otherConfigs = [], extraSeconds = 0 } = verification;
+  const { minReadySeconds = context.cluster.minReadySeconds } = verification;
+  const quote = (faults: readonly Condition[]) =>
+    [...new Set(faults.map((fault) => quoteFault(fault, [config, ...otherConfigs])))].join("; ");
+  const isFinal = ({ isFinal, type }: Condition) =>
+    isFinal && (verification.failsFast || type === "OsSettingEffective");
   context.report({ type: "phase", phase: "verifying" });
-  const tolerated = new Map<string, Condition>();
-  const tolerates = (fault: Condition) => {
-    if (!expected.tolerates(fault)) return false;
-    tolerated.set(conditionId(fault), fault);
-    return true;
-  };
-  const pass = nodeChecker(context, node, { ...expected, tolerates });
-  let starts: Record<string, string> | undefined;
 
-  const check = async () => {
-    tolerated.clear();
-    let healthy = await pass();
-    if (holdSeconds > 0 && !starts) {
-      starts = await readStarts(context, node, healthy);
-      context.log(`${node.hostname} is healthy; checking again in ${holdSeconds} s`);
-      await sleep(context, holdSeconds);
-      healthy = await pass();
+  let last: Judgement = { faults: [], excused: [] };
+  let timesFinal = 0;
+  let firstStarts: Judgement["starts"];
+  const read = async () => {
+    last = await readAndJudge(context, node, verification, firstStarts);
+    if (last.faults.some(({ type }) => type === "Stable")) firstStarts = undefined;
+    timesFinal = last.faults.some(isFinal) ? timesFinal + 1 : 0;
+    if (timesFinal >= finalReadings) {
+      const causes = quote(last.faults.filter(isFinal));
+      throw failure(`On ${node.hostname}, ${causes}. See ${runbook.unhealthy}.`);
     }
-    if (starts) {
-      const faulty = [...tolerated.values()].map(({ subject }) => subject.part);
-      const restarts = restartConditions(
-        node,
-        starts,
-        await readStarts(context, node, healthy),
-      ).filter((restart) => !faulty.includes(restart.subject.part ?? "") && !tolerates(restart));
-      if (restarts.length > 0) starts = undefined;
-      retryUnlessMet(restarts);
-    }
-    await applyTransition(healthy.api, healthy.kubeNode, completeChange(config));
-    reportUncordoned(context, node.hostname, healthy.kubeNode);
+    if (last.faults.length === 0) return;
+    // A reading takes many requests, to a node that may be starting.
+    await sleep(context, 1);
+    throw new RetryableError(quote(last.faults));
   };
+  const failure = (message: string) => {
+    const mayAccept = last.faults.length > 0 && !last.faults.some(isEssential);
+    const advice = acceptAdvice(last.faults, context.overrides.acceptRegressions);
+    return new VerificationError(mayAccept ? `${message}\n${advice}` : message, last.faults);
+  };
+  const check = async () => {
+    await read();
+    if (minReadySeconds === 0 || firstStarts) return;
+    firstStarts = last.starts;
+    context.log(`${node.hostname} is healthy; checking again in ${minReadySeconds} s`);
+    await sleep(context, minReadySeconds);
+    await read();
+  };
+
   await waitFor(context, `${nameOf(node)} to be healthy`, check, {
     helpTopic: "unhealthy",
-    timeoutSeconds: (expected.timeoutSeconds ?? context.cluster.nodeTimeoutSeconds) + holdSeconds,
-    explain: () => explainNode(context, node, [expected.replaced ?? config]),
-  }).catch((error: Error) => {
-    const faults = unmetAtTimeout(error);
-    if (faults.length > 0 && !faults.some(isEssential))
-      error.message += `
-${acceptAdvice(faults, context.overrides.acceptRegressions)}`;
-    throw error;
+    timeoutSeconds: context.cluster.nodeTimeoutSeconds + extraSeconds + minReadySeconds,
+    explain: () => explainNode(context, node, otherConfigs, last.faults),
+  }).catch((error) => {
+    throw error instanceof TimeoutError ? failure(error.message) : error;
   });
-  warnOfUnrelated(context, node, [...tolerated.values()]);
+  warnOfEarlierFaults(context, node, last.excused, [config, ...otherConfigs]);
 }
 
-/** Returns a function that reads all of a node's conditions once, and throws unless they pass. */
-function nodeChecker(context: Context, node: NodeRef, expected: ExpectedState) {
-  const {
-    config,
-    tolerates,
-    checkEffects = () => readControllerConditions(context, node),
-  } = expected;
-  const explain = failureExplainer(context, node, expected);
-  const demand = (conditions: readonly Condition[]) =>
-    retryUnlessMet(unmet(conditions).filter((fault) => !tolerates(fault)));
+/** What one reading means for a verification. */
+interface Judgement {
+  readonly faults: readonly Condition[];
+  /** The conditions that are False, and do not fail it. */
+  readonly excused: readonly Condition[];
+  /** Present if there are no faults. */
+  readonly starts?: Readonly<Record<string, string>>;
+}
 
-  return async (): Promise<HealthyNode> => {
-    const { conditions, passed } = await checkNode(context, node, tolerates);
-    if (!passed) throw await explain(conditions);
+/** @param firstStarts - From the first reading that passed. Nothing may have restarted since. */
+async function readAndJudge(
+  context: Context,
+  node: NodeRef,
+  verification: Verification,
+  firstStarts: Judgement["starts"],
+): Promise<Judgement> {
+  const { config, pending, isHarmless = false, awaitedConfig } = verification;
+  const kubernetes = await findInKubernetes(context, node);
+  const { api, kubeNode } = kubernetes;
+  if (pending === "own") assertNotTakenOver(context, node, kubeNode);
+  const before = (pending === "earlier" && pendingReadingOf(kubeNode)) || verification.before;
+  // A worker's own controller fails for as long as its taints are not set.
+  if (api && kubeNode) await applyNodeMetadata(api, node, kubeNode, config);
 
-    const { api, kubeNode } = passed;
-    expected.assertMayUncordon?.(kubeNode);
-    demand([kubeletVersionCondition(node, kubeNode, config)]);
-    if (isControlPlane(node)) demand(await checkControlPlane(api, node, context.clock.now()));
-    const osSettings = [...(expected.osSettings ?? []), ...requiredOsSettingsOf(kubeNode)];
-    await assertConfigEffective(context, node, { ...expected, osSettings });
-    await applyNodeMetadata(api, node, kubeNode, config);
-    // After the line above: a worker's own controller fails for as long as its taints are not set.
-    demand(await checkEffects());
-    return passed;
-  };
+  const isAwaited = (fault: Condition) =>
+    awaitedConfig &&
+    (mayAwaitConfig(fault) || awaitedConfig.replacedOsSettings.includes(fault.subject.part ?? ""));
+  const faultsIn = (conditions: readonly Condition[], hasRebooted: boolean) =>
+    findFaults(conditions, {
+      before,
+      earlier: selectEarlierFaults(node, { hasRebooted, isHarmless }),
+      accepted: context.overrides.acceptRegressions,
+    }).filter((fault) => !isAwaited(fault));
+
+  const { conditions, inDepth } = await readNodeHealth(context, node, kubernetes, {
+    before,
+    unless: (first) => faultsIn(first, false).length > 0,
+  });
+  if (!inDepth) {
+    const faults = faultsIn(conditions, false);
+    // Even a request whose failure the user accepts leaves the config unverified.
+    return { faults: faults.length > 0 ? faults : unmet(conditions), excused: [] };
+  }
+  const { active, bootId, starts } = inDepth;
+  const all = [
+    ...conditions,
+    configCondition(node, active, config),
+    ...restartConditions(node, firstStarts ?? {}, starts),
+  ];
+  const faults = faultsIn(all, bootId !== before?.bootId);
+  return { faults, excused: failing(all).filter((each) => !faults.includes(each)), starts };
+}
+
+/** Logs faults that the current change has not caused, and that do not fail it. */
+function warnOfEarlierFaults(
+  context: Context,
+  node: NodeRef,
+  faults: readonly Condition[],
+  configs: readonly string[],
+): void {
+  for (const message of new Set(faults.map((fault) => quoteFault(fault, configs))))
+    context.log(`warning: ${node.hostname} has an earlier problem: ${message}`);
+}
+
+/** Records that a node has passed verification with a config, and removes phoebe's cordon. */
+export function markVerified(
+  context: Context,
+  node: NodeRef,
+  config: string,
+  pending: Verification["pending"],
+): Promise<void> {
+  return withApi(context, async (api) => {
+    const kubeNode = await getNode(api, node);
+    if (!kubeNode) return;
+    if (pending === "own") assertNotTakenOver(context, node, kubeNode);
+    await applyTransition(api, kubeNode, completeChange(config));
+    reportUncordoned(context, node.hostname, kubeNode);
+  });
 }
 
 /**
- * Waits until a config is active, and its volumes, kernel modules and sysctls have taken effect.
- * Unlike `verifyNode`, this needs neither Kubernetes nor a healthy node.
+ * Waits until a config is active, and some of its volumes, kernel modules and sysctls have taken
+ * effect. It warns of the others. Unlike `verifyNode`, this needs no cluster.
+ *
+ * @param required - The IDs of the settings that have to take effect.
  */
 export function verifyConfig(
   context: Context,
   node: NodeRef,
-  expected: ExpectedConfig,
+  config: string,
+  required: readonly string[],
 ): Promise<void> {
-  const check = () => assertConfigEffective(context, node, expected);
+  const check = async () => {
+    const { active } = await context.talos.configs(node.address);
+    retryUnlessMet([configCondition(node, active, config)]);
+
+    const settings = await readOsSettingConditions(context, node, config);
+    const faults = withoutAccepted(settings, context.overrides.acceptRegressions).filter(
+      ({ subject }) => required.includes(subject.part ?? ""),
+    );
+    const causes = faults.map((fault) => quoteFault(fault, [config]));
+    if (faults.some(({ isFinal }) => isFinal))
+      throw new RolloutError(
+        `On ${node.hostname}, ${causes.join("; ")}. See ${runbook.unhealthy}.`,
+      );
+    retryIfAny(causes);
+    warnOfEarlierFaults(context, node, settings, [config]);
+  };
   return waitFor(context, `the config of ${nameOf(node)} to take effect`, check, {
     helpTopic: "unhealthy",
   });
@@ -286,7 +305,7 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
  * Verifies and uncordons a node whose change an earlier run did not finish verifying. It checks the
  * node against its active config, which may differ from the declared one.
  *
- * @param after - A restore changes no config, and so cannot have caused an inessential fault.
+ * @param after - A restore changes no config, so passing once is enough.
  */
 export function resumeVerification(
   context: Context,
@@ -298,20 +317,20 @@ export function resumeVerification(
     context,
     { disruption: "verify", node, skipScope: repairScopeOf(node), peers: [] },
     async () => {
-      const { active } = await waitFor(context, nameOf(node), () =>
+      const { active: config } = await waitFor(context, nameOf(node), () =>
         context.talos.configs(node.address),
       );
-      if (after === "restore") {
-        const tolerates = (fault: Condition) => !isEssential(fault);
-        return verifyNode(context, node, { config: active, tolerates, holdSeconds: 0 });
-      }
-      const baseline = await withApi(context, readBaseline);
-      const tolerates = toleranceOf(baseline?.faults ?? [], context.overrides);
-      const checkEffects = async () => [
-        ...(await readControllerConditions(context, node)),
-        ...etcdLinkConditions(node, await readEtcdLinks(context, node), []),
-      ];
-      await verifyNode(context, node, { config: active, tolerates, checkEffects });
+      const minReadySeconds = after === "restore" ? 0 : undefined;
+      await verifyNode(context, node, {
+        config,
+        before: undefined,
+        pending: "earlier",
+        minReadySeconds,
+      }).catch((error) => {
+        if (error instanceof VerificationError) error.message += `\n${repairAdvice(node)}`;
+        throw error;
+      });
+      await markVerified(context, node, config, "earlier");
     },
   );
 }
@@ -328,64 +347,4 @@ export async function applyNodeMetadata(
 ) {
   const patch = isControlPlane(node) ? undefined : nodeMetadataPatch(config, kubeNode);
   if (patch) await patchNode(api, kubeNode.metadata.name, patch);
-}
-
-async function assertConfigEffective(
-  context: Context,
-  node: NodeRef,
-  { config, osSettings = [] }: ExpectedConfig,
-) {
-  const { active } = await context.talos.configs(node.address);
-  retryUnlessMet([configCondition(node, active, config)]);
-
-  const settings = (await readIneffectiveSettings(context, node, config)).map((setting) =>
-    osSettingCondition(node, setting, hideQuotedValues(setting.message, [config])),
-  );
-  const required = withoutAccepted(settings, context.overrides.acceptRegressions).filter(
-    ({ subject }) => osSettings.some((id) => id === subject.part),
-  );
-  if (required.some(({ reason }) => reason === "Failed")) {
-    throw new RolloutError(
-      `${nameOf(node)} has its config, but a part of it has not taken effect: ` +
-        `${messagesOf(required).join("; ")}. See ${runbook.unhealthy}.`,
-    );
-  }
-  retryUnlessMet(required);
-  warnOfUnrelated(context, node, settings);
-}
-
-/** Logs unmet conditions that the current change has not caused, and that do not fail it. */
-export function warnOfUnrelated(
-  context: Context,
-  node: NodeRef,
-  conditions: readonly Condition[],
-): void {
-  for (const message of messagesOf(conditions))
-    context.log(`warning: ${node.hostname} has an earlier problem: ${message}`);
-}
-
-/** Limits how often logs are read, because that takes several calls to a node that is starting. */
-const diagnosisIntervalSeconds = 5;
-
-/** Returns a function that ends the wait for a failed health check if a new crash loop is why. */
-function failureExplainer(context: Context, node: NodeRef, expected: ExpectedState) {
-  const { config, replaced = config, knownFailures } = expected;
-  let readAt = context.clock.now();
-  let failures: readonly ComponentFailure[] = [];
-  const quote = (subset: readonly ComponentFailure[]) =>
-    subset.map(({ component, error }) =>
-      hideQuotedValues(`${component} failed: ${error}`, [config, replaced]),
-    );
-  const isNew = ({ component, instance }: ComponentFailure) =>
-    knownFailures?.every((known) => known.component !== component || known.instance !== instance);
-
-  return async (conditions: readonly Condition[]): Promise<Error> => {
-    if (knownFailures && context.clock.now() - readAt >= diagnosisIntervalSeconds) {
-      failures = (await orUnknown(context.talos.componentFailures(node.address, node.role))) ?? [];
-      readAt = context.clock.now();
-    }
-    if (failures.some(isNew))
-      return new RolloutError(`On ${node.hostname}, ${quote(failures.filter(isNew)).join("; ")}.`);
-    return new UnmetError(conditions);
-  };
 }

@@ -18,6 +18,7 @@ import {
   nodeStateOf,
   uncordon,
 } from "../model/node-state.ts";
+import { hostnameOf } from "../model/pods.ts";
 import { RolloutError, runbook, waitUpTo } from "../model/wait.ts";
 import {
   canAcceptPods,
@@ -29,7 +30,6 @@ import {
   anyApiServer,
   findNode,
   getNode,
-  hostnameOf,
   listNodes,
   listPodsOn,
   withApi,

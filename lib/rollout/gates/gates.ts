@@ -2,6 +2,9 @@
 
 import pMap from "p-map";
 import { RetryableError } from "../../util/errors.ts";
+import type { RolloutChange } from "../health/halt.ts";
+import type { Baseline } from "../model/baseline.ts";
+import { retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import {
@@ -14,7 +17,6 @@ import {
 } from "../model/gate-table.ts";
 import { type SkipScope, skipAdvice, skippedGates } from "../model/skips.ts";
 import { orUnknown, RolloutError, type WaitOptions, waitFor } from "../model/wait.ts";
-import type { Baseline } from "../observe/baseline.ts";
 import {
   assertMembersDeclared,
   assertQuorumWithout,
@@ -22,7 +24,6 @@ import {
   readMembership,
 } from "../observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
-import { retryUnlessMet } from "../model/conditions.ts";
 import {
   anyApiServer,
   findNode,
@@ -33,17 +34,16 @@ import {
 } from "../observe/kubernetes.ts";
 import { areAllApiServersDown } from "../observe/observe.ts";
 import { findStorageSystems } from "../observe/storage/checks.ts";
-import type { RolloutChange } from "../plan/changed-nodes.ts";
 import {
-  type Admitted,
-  compareAroundRemoval,
+  compareBeforeRemoval,
   passBaselineGate,
   RegressionError,
+  recordInBaseline,
 } from "./baseline.ts";
 import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
-import { assertNotHalted } from "./halt.ts";
-import { waitForHealthChecks } from "./health-checks.ts";
-import { acquireLease, renewLease, whileHoldingLease } from "./lease.ts";
+import { doHealthChecksPass, waitForHealthChecks } from "./health-checks.ts";
+import { acquireLease, keepLease, renewLease } from "./lease.ts";
+import { assertPeersAllow } from "./peers.ts";
 import { ensureRecentSnapshot } from "./snapshot.ts";
 import { isStorageHealthy, waitForHealthyStorage } from "./storage.ts";
 
@@ -58,8 +58,6 @@ export interface GateRequest {
   readonly peers: readonly NodeRef[];
   /** The ID of the current `pulumi up`, if any. */
   readonly runId?: string;
-  /** Absent for a change that is not a part of a rollout, or that is made without the API. */
-  readonly rollout?: RolloutChange;
   /** The version being upgraded to, such as `talos-v1.14.2`. It labels the etcd snapshot. */
   readonly newVersion?: string;
   /** Whether the node reboots, which stops its etcd member temporarily. */
@@ -70,8 +68,6 @@ export interface GateRequest {
   readonly assertUnchanged?: () => Promise<void>;
   /** For a wipe: throws if it would destroy data that the user has not named. */
   readonly assertNoDataLost?: () => Promise<void>;
-  /** Runs after a failure, while the lease is still held. */
-  readonly cleanUp?: () => Promise<void>;
 }
 
 /**
@@ -89,103 +85,172 @@ type PeerBootIds = ReadonlyMap<NodeRef, string | undefined>;
 interface GateFacts {
   readonly hasReplicatedStorage: boolean;
   readonly isReportedNotReady: boolean;
-  readonly baseline?: Baseline;
   readonly drain?: Drain;
   /** The boot IDs of the other nodes before storage was found healthy. */
   readonly peerBootIds?: PeerBootIds;
 }
 
-/**
- * Takes the lease, waits for storage and health checks, and drains the node, as far as the disruption
- * requires, and then runs `act`. `act` must call `recheckSafety` immediately before each disruptive
- * request.
- *
- * @throws {StalePlanError} If the node has changed since it was planned.
- * @throws {RolloutError} If a gate does not pass in time. It names the setting that skips it.
- */
-export async function withGates<T>(
-  context: Context,
-  request: GateRequest,
-  act: (recheckSafety: RecheckSafety, baseline?: Baseline) => Promise<T>,
-): Promise<T> {
-  const { node, disruption } = request;
-  if (disruption !== "rollback") context.report({ type: "phase", phase: "checking" });
-  const advise = (gate: Gate | undefined) => adviseSkipping(context, request, gate ? [gate] : []);
-  let facts = await readFacts(context, request).catch(
-    adviseSkipping(context, request, gatesThatNeedApi(request)),
-  );
-  const required = selectGates(context, request, facts);
-  const recheckSafety = () =>
-    passTogether(context, checksFor(context, request, required, facts), advise);
-  const waitsForStorage = required.has("storage") && facts.hasReplicatedStorage;
+const noFacts: GateFacts = { hasReplicatedStorage: false, isReportedNotReady: false };
 
-  const prepare = async () => {
-    const waitsForHealth = waitsForStorage || required.has("checks");
-    // What follows evicts pods, or lists the whole control plane as changed.
-    if (waitsForHealth || required.has("drain") || disruption === "kubernetes")
-      await recheckSafety();
-    if (waitsForHealth && required.has("lease"))
-      await removeStaleCordons(context, node, request.peers);
-    if (waitsForStorage) facts = { ...facts, peerBootIds: await readPeerBootIds(context, request) };
-    await waitForHealth(context, request, {
-      storage: waitsForStorage,
-      checks: required.has("checks"),
-    });
-    if (required.has("drain")) {
-      const drain = await drainNode(context, node, {
-        before: disruption === "reset" ? "reset" : "reboot",
-        checksStorage: !isSkipped(context, request, "storage"),
-      }).catch(advise("drain"));
-      facts = { ...facts, drain };
-      context.report({ type: "phase", phase: "checking" });
+/**
+ * The gates of one disruption. Each method does nothing unless the gate table requires its gate, so
+ * a caller lists them all, in this order. `actions/change.ts` shows the whole sequence.
+ *
+ * A method throws a `RolloutError` if its gate does not pass in time, with the setting that skips
+ * it, and a `StalePlanError` if the node has changed since it was planned.
+ */
+export class Gates {
+  readonly #context: Context;
+  readonly #request: GateRequest;
+  readonly #required: ReadonlySet<Gate>;
+  #facts: GateFacts;
+  #releaseLease: (() => Promise<void>) | undefined;
+  #baseline: Baseline | undefined;
+
+  private constructor(context: Context, request: GateRequest, facts: GateFacts, required: Gate[]) {
+    this.#context = context;
+    this.#request = request;
+    this.#facts = facts;
+    this.#required = new Set(required);
+  }
+
+  /** Selects the gates from the table. That may need the Kubernetes API. */
+  static async select(context: Context, request: GateRequest): Promise<Gates> {
+    if (request.disruption !== "rollback") context.report({ type: "phase", phase: "checking" });
+    const facts = await readFacts(context, request).catch(
+      adviseSkipping(context, request, gatesThatNeedApi(request)),
+    );
+    return new Gates(context, request, facts, selectGates(context, request, facts));
+  }
+
+  /** For a machine that is not in a cluster. It only has to stay as it was planned. */
+  static none(context: Context, request: GateRequest): Gates {
+    return new Gates(context, request, noFacts, []);
+  }
+
+  /** The baseline of the last comparison. Undefined if there was none. */
+  get baseline(): Baseline | undefined {
+    return this.#baseline;
+  }
+
+  /** Call `releaseLease` afterwards, whatever happens. */
+  async takeLease(): Promise<void> {
+    if (!this.#required.has("lease")) return;
+    await acquireLease(this.#context, this.#request.node.hostname).catch(this.#advise("lease"));
+    this.#releaseLease = keepLease(this.#context);
+  }
+
+  async releaseLease(): Promise<void> {
+    await this.#releaseLease?.();
+  }
+
+  /** Waits until replicated storage is healthy, and then until the user's health checks pass. */
+  async waitForStorageAndChecks(): Promise<void> {
+    if (!this.#waitsForStorageOrChecks) return;
+    const [context, request] = [this.#context, this.#request];
+    // Storage cannot recover while a node is down or cordoned, and would hide that cause.
+    await this.recheck();
+    if (this.#required.has("lease")) await removeStaleCordons(context, request.node, request.peers);
+    if (this.#waitsForStorage) {
+      this.#facts = { ...this.#facts, peerBootIds: await readPeerBootIds(context, request) };
+      await waitForHealthyStorage(context, request.node).catch(this.#advise("storage"));
     }
+    if (this.#required.has("checks"))
+      await waitForHealthChecks(context, request.node).catch(this.#advise("checks"));
+  }
+
+  /**
+   * Waits until there is no regression, unless the change may pass a halt (health/halt.ts).
+   *
+   * @param change - Undefined for a change that is not a part of a rollout, or is made without the API.
+   */
+  async compareWithBaseline(change: RolloutChange | undefined): Promise<void> {
+    if (!change || !this.#required.has("baseline")) return;
+    this.#baseline = await passBaselineGate(this.#context, this.#request.peers, change, {
+      followsStorageGate: this.#waitsForStorage,
+      // Such workers take turns, which can be hours apart.
+      sharesWithBatch: !this.#waitsForStorageOrChecks,
+      isRepeated: this.#baseline !== undefined,
+    }).catch(this.#advise("baseline"));
+  }
+
+  /** Like `compareWithBaseline`, for a node that is about to be removed. */
+  async compareBeforeRemoval(): Promise<void> {
+    const { node, peers } = this.#request;
+    if (!this.#required.has("baseline")) return;
+    // The cordon of a killed rollout costs replicas, which would count as a regression.
+    if (this.#required.has("lease")) await removeStaleCordons(this.#context, node, peers);
+    this.#baseline = await compareBeforeRemoval(this.#context, peers);
+  }
+
+  /**
+   * Waits for the other nodes and for etcd. Returns false if the results of the methods above are
+   * out of date by now, because a later one had to wait.
+   */
+  async stillPass(): Promise<boolean> {
+    if (this.#request.disruption === "live") return true;
+    const { hasWaited } = await this.#passChecks();
+    if (hasWaited) return false;
+    // One reading is enough. Repeating the whole wait could collide with each next backup.
+    if (this.#waitsForStorage && !(await isStorageHealthy(this.#context))) return false;
+    return !this.#required.has("checks") || doHealthChecksPass(this.#context);
+  }
+
+  /** Cordons the node and evicts its pods. Nothing is compared after that: it costs replicas. */
+  async drain(): Promise<void> {
+    if (!this.#required.has("drain")) return;
+    const [context, request] = [this.#context, this.#request];
+    const drain = await drainNode(context, request.node, {
+      before: request.disruption === "reset" ? "reset" : "reboot",
+      checksStorage: !isSkipped(context, request, "storage"),
+    }).catch(this.#advise("drain"));
+    this.#facts = { ...this.#facts, drain };
+    context.report({ type: "phase", phase: "checking" });
+  }
+
+  /**
+   * Adds the change to the baseline that it was compared with. Call it before the first request.
+   *
+   * @returns False if there was no comparison.
+   */
+  async recordInBaseline(change: RolloutChange | undefined): Promise<boolean> {
+    if (!change || !this.#baseline) return false;
+    await recordInBaseline(this.#context, change, this.#baseline);
+    return true;
+  }
+
+  /** Call it immediately before each disruptive request. */
+  readonly recheck: RecheckSafety = async () => {
+    await this.#passChecks();
   };
-  const prepareAndAct = async (admitted?: Admitted) => {
-    try {
-      facts = { ...facts, baseline: admitted?.baseline };
-      await prepare();
-      await admitted?.recordChange();
-      return await act(recheckSafety, admitted?.baseline);
-    } catch (error) {
-      if (context.signal.aborted) throw error;
-      await request.cleanUp?.();
-      await admitted?.forgetUndoneChange();
-      throw error;
-    }
-  };
-  // The comparison comes first and is never repeated, because a drain makes workloads unavailable.
-  const run = async () => {
-    const { rollout, peers } = request;
-    if (!required.has("baseline")) return prepareAndAct();
-    if (disruption === "reset") {
-      // The cordon of a killed rollout keeps storage degraded, which would count as a regression.
-      if (required.has("lease")) await removeStaleCordons(context, node, peers);
-      return compareAroundRemoval(context, peers, prepareAndAct);
-    }
-    if (!rollout) return prepareAndAct();
-    const change = { ...rollout, precedesStorageGate: waitsForStorage };
-    return prepareAndAct(await passBaselineGate(context, peers, change).catch(advise("baseline")));
-  };
-  if (!required.has("lease")) return run();
-  await acquireLease(context, node.hostname).catch(advise("lease"));
-  return whileHoldingLease(context, run);
+
+  #passChecks() {
+    const checks = checksFor(this.#context, this.#request, this.#required, this.#facts);
+    return passTogether(this.#context, checks, (gate) => this.#advise(gate));
+  }
+
+  get #waitsForStorage(): boolean {
+    return this.#required.has("storage") && this.#facts.hasReplicatedStorage;
+  }
+
+  get #waitsForStorageOrChecks(): boolean {
+    return this.#waitsForStorage || this.#required.has("checks");
+  }
+
+  #advise(gate: Gate | undefined) {
+    return adviseSkipping(this.#context, this.#request, gate ? [gate] : []);
+  }
 }
 
-/** Waits until storage is healthy and the user's checks pass, both at the same time. */
-async function waitForHealth(
+/** Runs `act` under the lease, for a disruption that needs no comparison, wait or drain. */
+export async function withGates<T>(
   context: Context,
-  request: GateRequest,
-  required: Record<"storage" | "checks", boolean>,
-): Promise<void> {
-  const { node } = request;
-  const advise = (gate: Gate) => adviseSkipping(context, request, [gate]);
-  for (;;) {
-    if (required.storage) await waitForHealthyStorage(context, node).catch(advise("storage"));
-    if (!required.checks) return;
-    const { hasWaited } = await waitForHealthChecks(context, node).catch(advise("checks"));
-    // One reading is enough. Repeating the whole wait could collide with each next backup.
-    if (!hasWaited || !required.storage || (await isStorageHealthy(context))) return;
-  }
+  request: GateRequest & { readonly disruption: "forget" | "rollback" | "verify" },
+  act: (recheckSafety: RecheckSafety) => Promise<T>,
+): Promise<T> {
+  const gates = await Gates.select(context, request);
+  await gates.takeLease();
+  return act(gates.recheck).finally(() => gates.releaseLease());
 }
 
 /** The gates of a disruption that cannot pass without the Kubernetes API. */
@@ -218,8 +283,7 @@ async function readFacts(context: Context, request: GateRequest): Promise<GateFa
     .filter((gate) => !isSkipped(context, request, gate))
     .map((gate) => gateTable[disruption][gate]);
   // Only two rules need the API: "shared" depends on replicated storage, and "ready" on the Node.
-  if (!rules.includes("shared") && !rules.includes("ready"))
-    return { hasReplicatedStorage: false, isReportedNotReady: false };
+  if (!rules.includes("shared") && !rules.includes("ready")) return noFacts;
 
   return withApi(context, async (api) => {
     const [systems, nodes] = await Promise.all([findStorageSystems(api), listNodes(api)]);
@@ -235,7 +299,7 @@ async function readFacts(context: Context, request: GateRequest): Promise<GateFa
 const isSkipped = ({ overrides }: Context, { skipScope }: GateRequest, gate: Gate) =>
   skippedGates(overrides.skipGates, skipScope).includes(gate);
 
-function selectGates(context: Context, request: GateRequest, facts: GateFacts): Set<Gate> {
+function selectGates(context: Context, request: GateRequest, facts: GateFacts): Gate[] {
   const { disruption, node, newVersion } = request;
   const hasChecks = Boolean(context.cluster.healthChecks?.length);
   // A new cluster has no peers, and none of the objects that the checks are about.
@@ -254,7 +318,7 @@ function selectGates(context: Context, request: GateRequest, facts: GateFacts): 
   for (const gate of applicable.filter((gate) => isSkipped(context, request, gate))) {
     context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
   }
-  return new Set(applicable.filter((gate) => !isSkipped(context, request, gate)));
+  return applicable.filter((gate) => !isSkipped(context, request, gate));
 }
 
 interface Check extends WaitOptions {
@@ -289,18 +353,17 @@ function checksFor(
       helpTopic: "storage",
       run: async () => request.assertNoDataLost?.(),
     },
-    required.has("halt") && {
-      gate: "halt",
+    required.has("peers") && {
+      gate: "peers",
       what: "the other nodes",
-      helpTopic: "halted",
+      helpTopic: "peers",
       hint: "To go on without a node, set paused: true in its entry.",
       run: () =>
-        assertNotHalted(context, {
+        assertPeersAllow(context, {
           node: disruptedNode,
           peers,
           runId,
           reboots: request.reboots || disruption === "reset",
-          baseline: facts.baseline,
           wasUnverified: request.wasUnverified,
         }),
     },
@@ -335,8 +398,10 @@ async function passTogether(
   context: Context,
   checks: readonly Check[],
   advise: (gate: Gate | undefined) => (error: unknown) => never,
-): Promise<void> {
+): Promise<{ readonly hasWaited: boolean }> {
+  let rounds = 0;
   const round = async () => {
+    rounds++;
     for (const check of checks) {
       let attempts = 0;
       const run = () => {
@@ -348,9 +413,10 @@ async function passTogether(
     }
   };
   await waitFor(context, "all safety checks to pass together", round, {
-    helpTopic: "halted",
+    helpTopic: "peers",
     timeoutSeconds: 2 * context.cluster.nodeTimeoutSeconds,
   });
+  return { hasWaited: rounds > 1 };
 }
 
 /** Checks that the facts by which the gates were selected or passed are still true. */

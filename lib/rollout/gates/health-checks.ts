@@ -1,33 +1,31 @@
 /** Waits for the user's health checks. */
 
 import { timeoutSecondsOf } from "../../config/health-checks.ts";
+import { retryUnlessMet, unmet } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { waitFor } from "../model/wait.ts";
-import { retryUnlessMet } from "../model/conditions.ts";
+import { orUnknown, waitFor } from "../model/wait.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
 import { anyApiServer } from "../observe/kubernetes.ts";
 
 /**
  * Waits until all of `phoebe:healthChecks` pass together.
  *
- * @returns Whether it had to wait, which makes the results of other gates out of date.
  * @throws {TimeoutError} Names the checks and the objects that fail.
  */
-export async function waitForHealthChecks(
-  context: ReadContext,
-  node: NodeRef,
-): Promise<{ readonly hasWaited: boolean }> {
-  const { healthChecks = [] } = context.cluster;
-  let attempts = 0;
-  const check = async () => {
-    attempts++;
-    retryUnlessMet(await readHealthChecks(await anyApiServer(context), healthChecks));
-  };
-  await waitFor(context, "your health checks", check, {
-    timeoutSeconds: timeoutSecondsOf(healthChecks),
+export async function waitForHealthChecks(context: ReadContext, node: NodeRef): Promise<void> {
+  await waitFor(context, "your health checks", async () => retryUnlessMet(await read(context)), {
+    timeoutSeconds: timeoutSecondsOf(context.cluster.healthChecks ?? []),
     helpTopic: "checks",
     hint: `${node.hostname} was not touched.`,
   });
-  return { hasWaited: attempts > 1 };
 }
+
+/** Whether all checks pass in a single reading. An error does not pass. */
+export async function doHealthChecksPass(context: ReadContext): Promise<boolean> {
+  const conditions = await orUnknown(read(context));
+  return conditions !== undefined && unmet(conditions).length === 0;
+}
+
+const read = async (context: ReadContext) =>
+  readHealthChecks(await anyApiServer(context), context.cluster.healthChecks ?? []);

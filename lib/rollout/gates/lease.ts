@@ -64,25 +64,26 @@ export async function withLeaseIfAvailable<T>(
     skippedGates(context.overrides.skipGates, repairScopeOf(node)).includes("lease");
   if (context.cluster.controlPlane.some(isSkippedFor))
     context.log("skipping the lease gate, as PHOEBE_SKIP_GATES says");
-  else if (await acquireIfAvailable(context, workingOn))
-    return whileHoldingLease(context, () => work(() => assertLeaseNotTaken(context)));
+  else if (await acquireIfAvailable(context, workingOn)) {
+    const releaseLease = keepLease(context);
+    return work(() => assertLeaseNotTaken(context)).finally(releaseLease);
+  }
   return work(async () => {});
 }
 
 /**
- * Renews the acquired lease while `work` runs, and then releases it. Call `renewLease` right before
- * each disruption.
+ * Keeps renewing the acquired lease. Call `renewLease` right before each disruption.
+ *
+ * @returns A function that releases it.
  */
-export async function whileHoldingLease<T>(context: Context, work: () => Promise<T>): Promise<T> {
+export function keepLease(context: Context): () => Promise<void> {
   const done = new AbortController();
   const renewing = keepRenewing(context, done.signal);
-  try {
-    return await work();
-  } finally {
+  return async () => {
     done.abort();
     await renewing;
     await release(context);
-  }
+  };
 }
 
 /**
@@ -104,7 +105,7 @@ function trackExpiry({ clock }: Context): (lease: Lease | undefined) => boolean 
 }
 
 /**
- * Waits until the lease is free, and takes it. Pass the work to `whileHoldingLease` next.
+ * Waits until the lease is free, and takes it. Call `keepLease` next.
  *
  * @throws {TimeoutError} If another run keeps it, or the API does not answer.
  */

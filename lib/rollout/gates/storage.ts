@@ -4,10 +4,10 @@ import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
+import { condition, conditionId, messagesOf, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { attempt, orUnknown, runbook, sleep, TimeoutError } from "../model/wait.ts";
-import { condition, conditionId, messagesOf, requestFailed } from "../model/conditions.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import {
   awaitedIn,
@@ -93,16 +93,16 @@ export const stallSecondsOf = ({ delaySeconds = 0 }: StorageCondition, timeoutSe
  * Returns a function that takes each reading's problems, and says whether one of them has been in
  * the same state in every reading for as long as it may.
  *
- * @param patienceWith - How long that is for a problem, in seconds.
+ * @param timeoutOf - How long that is for a problem, in seconds.
  */
 export function stallDetector<Problem>(
   stateOf: (problem: Problem) => string,
-  patienceWith: (problem: Problem) => number,
+  timeoutOf: (problem: Problem) => number,
 ) {
   let since = new Map<string, number>();
   return (problems: readonly Problem[], now: number): boolean => {
     since = new Map(problems.map(stateOf).map((state) => [state, since.get(state) ?? now]));
-    return problems.some((each) => now - (since.get(stateOf(each)) ?? now) >= patienceWith(each));
+    return problems.some((each) => now - (since.get(stateOf(each)) ?? now) >= timeoutOf(each));
   };
 }
 

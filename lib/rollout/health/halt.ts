@@ -1,104 +1,108 @@
 /**
- * Decides whether a change may go ahead, given the regressions. It is pure. gates/baseline.ts reads
- * the cluster, waits, and stores the result.
+ * Decides what may change during a halt. While there is a regression, only two changes pass the
+ * baseline gate. Every other gate still applies to them.
+ *
+ * 1. The repair of a node that is broken or unverified.
+ * 2. A change that goes back: it gives a node at least one thing that this rollout replaced there,
+ *    be it the image, the Kubernetes version or a setting's value. It stops if there is a regression
+ *    that is new or worse since its run began.
+ *
+ * Anything else, including a fix that is no revert, waits until the regression clears or the user
+ * accepts it. The plan puts changes that go back first, and undoes the newest first (plan/node.ts).
  */
 
-import type { NodeRef } from "../model/declared.ts";
+import { createHmac } from "node:crypto";
+import { effectiveChanges } from "../../machine-config/impact.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { readSetting } from "../../machine-config/read.ts";
+import { isMapping } from "../../util/yaml.ts";
+import type { Baseline, RecordedChange } from "../model/baseline.ts";
+import type { Condition } from "../model/conditions.ts";
+import { isBroken } from "../model/conditions.ts";
 import type { Batch } from "../model/step.ts";
-import type { Baseline } from "../observe/baseline.ts";
-import type { ClusterHealth } from "../observe/cluster-health.ts";
-import { type Condition, failing } from "../model/conditions.ts";
-import type { StorageCondition } from "../observe/storage/checks.ts";
-import {
-  findRegressions,
-  forgetRepaired,
-  isAmended,
-  isEssential,
-  severitiesOf,
-  worseThan,
-} from "./regressions.ts";
+import { worseThan } from "./faults.ts";
+import type { ClusterHealth } from "./regressions.ts";
 
-/** A change that waits for the comparison. */
-export interface Candidate {
-  /** The nodes that change. Only a Kubernetes upgrade has several. */
-  readonly nodes: readonly NodeRef[];
-  readonly batch: Batch;
-  /** Whether the storage gate follows, which waits for healthy storage by itself. */
-  readonly precedesStorageGate: boolean;
+/** What a change takes from a node, and what it gives it instead. */
+export interface Exchange {
+  readonly replaces: readonly string[];
+  readonly sets: readonly string[];
 }
 
-/** What a comparison means for a change, and the baseline to store. */
-export type Admission = { readonly baseline: Baseline } & (
-  | /** The node is broken or unverified. The change may be its repair, so nothing holds it back. */
-  {
-      readonly type: "repair";
-      /** Whether only its own fault gets it past regressions. */
-      readonly passesHalt: boolean;
-      /** Whether it has an essential fault, and is not merely unverified. */
-      readonly isBroken: boolean;
-    }
-  /** The change may go ahead, and so may the rest of its batch. */
-  | { readonly type: "admitted" }
-  /** Only storage has regressed, and that is left to this change's storage gate. */
-  | { readonly type: "deferred" }
-  | { readonly type: "waiting"; readonly regressions: ClusterHealth["faults"] }
-);
+/** A change that waits for the comparison with the baseline. */
+export interface RolloutChange extends Exchange, Pick<RecordedChange, "kind" | "awaitsConfig"> {
+  /** The nodes that change. Only a Kubernetes upgrade has several. */
+  readonly hostnames: readonly string[];
+  readonly batch: Batch;
+  /** Whether it reboots a node or may restart a service. */
+  readonly disrupts: boolean;
+}
+
+/** What the regressions mean for a change. */
+export type Verdict =
+  /** The node is unverified, or it is broken. */
+  | { readonly type: "repair"; readonly of: "unverified" | "broken" }
+  /** The change may go ahead once this list is empty. */
+  | { readonly type: "wait"; readonly regressions: readonly Condition[] };
 
 /**
- * A change waits for every regression, with one exception. A revert or a fix of a changed node
- * (`isAmended`) only waits for those that its own run has added.
+ * Applies the rules at the top of this file.
  *
- * @param accepted - The names of the regressions that the user accepts.
+ * @param regressions - Those of `health`, without the ones that the user accepts.
  */
-export function judgeAdmission(
-  current: Baseline,
+export function judgeChange(
+  baseline: Baseline,
   health: ClusterHealth,
-  { nodes, batch: { runId, revisions }, precedesStorageGate }: Candidate,
-  accepted: readonly string[] | undefined,
-): Admission {
-  const found = findRegressions(current, health, accepted);
-  const compared = { ...forgetRepaired(current, health), regressions: severitiesOf(found) };
-  const inherited =
-    current.inherited?.runId === runId
-      ? current.inherited
-      : { runId, regressions: compared.regressions };
-  // While there are regressions, the earlier revisions remain, so that an edit stays a revert.
-  const duringHalt = { ...compared, inherited, revisions: { ...revisions, ...current.revisions } };
-  const goingOn = { ...compared, revisions: { ...current.revisions, ...revisions } };
-  const { isBroken, isUnverified } = stateOf(nodes, health);
-  if (isBroken || isUnverified) {
-    const baseline = found.length > 0 ? duringHalt : goingOn;
-    return { type: "repair", passesHalt: found.length > 0 && !isUnverified, isBroken, baseline };
+  regressions: readonly Condition[],
+  { hostnames, sets }: RolloutChange,
+): Verdict {
+  const [hostname = "", ...others] = hostnames;
+  if (others.length === 0) {
+    if (health.unverified.includes(hostname)) return { type: "repair", of: "unverified" };
+    // Only nodes with a Node are read. One that is in etcd without it has a broken kubelet.
+    const own = health.faults.filter(({ subject }) => subject.name === hostname);
+    if (isBroken(own) || !health.members.includes(hostname))
+      return { type: "repair", of: "broken" };
   }
 
-  const amends =
-    found.length > 0 &&
-    nodes.every(({ hostname }) => isAmended(current, hostname, revisions[hostname]));
-  const relevant = amends ? worseThan(inherited.regressions, found) : found;
-  const regressions = relevant.filter((each) => !(precedesStorageGate && mayHeal(each)));
-  if (regressions.length > 0)
-    return { type: "waiting", regressions, baseline: amends ? duringHalt : compared };
-  const type = relevant.length > 0 ? "deferred" : "admitted";
-  if (amends) return { type, baseline: duringHalt };
-  // The storage gate may yet halt it, and a revert of another node must then still be one.
-  return {
-    type,
-    baseline: type === "deferred" ? { ...compared, revisions: duringHalt.revisions } : goingOn,
-  };
+  const goesBack = hostnames.every((each) => findUndoneChange(baseline, each, sets) >= 0);
+  const inherited = goesBack ? baseline.atRunStart?.regressions : undefined;
+  return { type: "wait", regressions: worseThan(inherited ?? {}, regressions) };
 }
 
-/** A Kubernetes upgrade of several nodes is never the repair of one. */
-function stateOf([node, ...others]: readonly NodeRef[], health: ClusterHealth) {
-  const hostname = others.length === 0 ? node?.hostname : undefined;
-  // Only nodes with a Node are read. One that is in etcd without it has a broken kubelet.
-  const lacksNode = hostname !== undefined && !health.members.includes(hostname);
-  const isOwn = (fault: Condition) => isEssential(fault) && fault.subject.name === hostname;
-  return {
-    isBroken: lacksNode || failing(health.faults).some(isOwn),
-    isUnverified: health.unverified.some((name) => name === hostname),
+/**
+ * Finds the newest change of a node that replaced one of these values.
+ *
+ * @returns Its index in `baseline.changes`, or -1 if setting the values does not go back.
+ */
+export const findUndoneChange = (
+  { changes }: Baseline,
+  hostname: string,
+  sets: readonly string[],
+) =>
+  changes.findLastIndex(
+    (change) => change.hostname === hostname && change.replaced.some((id) => sets.includes(id)),
+  );
+
+/**
+ * What a config change exchanges, as one digest for each setting. The baseline is a ConfigMap, so
+ * the digests are keyed with the machine token. It is that of the config which the node has between
+ * a change and its revert, so that the two agree even if the change rotates the token.
+ */
+export function exchangeOfConfig(active: string, config: string): Exchange {
+  const changes = effectiveChanges(active, config);
+  const digests = (side: "before" | "after", keyConfig: string) => {
+    const key = String(readSetting(documentsIn(keyConfig), "machineToken") ?? keyConfig);
+    return changes.map((change) =>
+      createHmac("sha256", key)
+        .update(JSON.stringify([change.path, change.name, change[side]], sortKeys))
+        .digest("base64url")
+        .slice(0, 12),
+    );
   };
+  return { replaces: digests("before", config), sets: digests("after", active) };
 }
 
-/** Whether it is a problem of storage that the storage gate waits for. */
-export const mayHeal = (fault: Condition | StorageCondition): fault is StorageCondition =>
-  "waitPolicy" in fault && fault.waitPolicy !== "no-wait";
+/** A node may return a config's keys in another order than they were sent in. */
+const sortKeys = (_: string, value: unknown) =>
+  isMapping(value) ? Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)) : value;

@@ -1,52 +1,77 @@
 /**
  * Takes a baseline, and compares the cluster with it. A regression is a condition that is not True,
- * and that is not in the baseline or is worse than there. These decisions are pure.
- * gates/baseline.ts carries them out.
+ * and that is not in the baseline or is worse than there. An exemption is as small as its reason.
  */
 
-import type { NodeSpec } from "../model/declared.ts";
+import type { Baseline, KnownWorkload } from "../model/baseline.ts";
+import { emptyBaseline } from "../model/baseline.ts";
+import type { Condition, KnownFault } from "../model/conditions.ts";
 import {
-  type Baseline,
-  emptyBaseline,
-  type KnownFault,
-  type Severities,
-} from "../observe/baseline.ts";
-import type { ClusterHealth } from "../observe/cluster-health.ts";
-import {
-  type Condition,
+  asKnownFault,
   condition,
   conditionId,
-  type Subject,
-  type Tolerance,
+  hostnameIn,
+  isEssential,
 } from "../model/conditions.ts";
-import { isAboutExtension } from "../observe/read-node.ts";
-import { digestOf, type Workload, workloadsIn } from "../observe/workloads.ts";
+import { keyOf, mayAwaitConfig, severitiesOf, withoutAccepted, worseThan } from "./faults.ts";
+import type { Workload, WorkloadObjects } from "./workloads.ts";
+import { digestOf, workloadsIn } from "./workloads.ts";
+
+/** One reading of a cluster. */
+export interface ClusterHealth {
+  /** Seconds since the Unix epoch. */
+  readonly readAt: number;
+  /** The hostnames of the nodes that were read. */
+  readonly members: readonly string[];
+  /** Those of them whose last change has not passed verification. */
+  readonly unverified: readonly string[];
+  /** The conditions of the nodes, the control plane and storage that are not True. */
+  readonly faults: readonly Condition[];
+  readonly workloads: WorkloadObjects;
+  /** When each storage status that is still updated periodically was last refreshed. */
+  readonly refreshedAt: Readonly<Record<string, string>>;
+}
 
 /** After this time without a change, whatever else has broken is no longer blamed on a rollout. */
 const maxIdleSeconds = 3600;
+
+/** Whether a rollout has changed a node, even if it then rolled the node back. */
+export const hasBegun = ({ changes, hasDisrupted }: Baseline) => hasDisrupted || changes.length > 0;
+
+/** A run that stopped before it touched any node cannot have caused anything. */
+const ofRollout = (stored: Baseline | undefined, { unverified }: ClusterHealth) =>
+  stored && (hasBegun(stored) || unverified.length > 0) ? stored : emptyBaseline;
+
+/** Whether the baseline has to be taken. A date in the future would otherwise keep it for ever. */
+export const isBaselineDue = (stored: Baseline | undefined, health: ClusterHealth) =>
+  Math.abs(health.readAt - ofRollout(stored, health).updatedAt) >= maxIdleSeconds;
 
 /**
  * Returns the baseline that applies to a reading: the stored one, or else one that is taken from
  * the reading. No baseline ever excuses a regression that was recorded, or a new fault of a node
  * that is changed or unverified.
+ *
+ * @param restarting - The services that restart by themselves. A new baseline counts them as faults.
  */
-export function baselineFor(stored: Baseline | undefined, health: ClusterHealth): Baseline {
-  // A run that stopped before it touched any node cannot have caused anything.
-  const old = stored && (hasBegun(stored) || health.unverified.length > 0) ? stored : emptyBaseline;
-  if (health.readAt - old.updatedAt < maxIdleSeconds) return old;
+export function baselineFor(
+  stored: Baseline | undefined,
+  health: ClusterHealth,
+  restarting: readonly Condition[] = [],
+): Baseline {
+  const old = ofRollout(stored, health);
+  if (!isBaselineDue(stored, health)) return old;
 
-  const suspects = [...Object.keys(old.changed), ...health.unverified];
+  const changed = [...old.changes.map(({ hostname }) => hostname), ...health.unverified];
+  const isChanged = (hostname = "") => changed.includes(hostname);
   const staysAsItWas = (fault: KnownFault) =>
-    suspects.includes(hostnameIn(fault.subject) ?? "") || keyOf(fault) in old.regressions;
+    isChanged(hostnameIn(fault.subject)) || keyOf(fault) in old.regressions;
 
-  const workloads = workloadsIn(health.workloads, new Set(health.members), health.readAt);
-  const expectations = workloads.flatMap((workload): [string, Baseline["workloads"][string]][] => {
-    const { revision, desired, unavailable, isUnstable } = workload;
-    const before = old.workloads[revision];
-    const failsOnSuspect = workload.failsOn.some((hostname) => suspects.includes(hostname));
-    if (before && (failsOnSuspect || staysAsItWas(workloadCondition(workload))))
-      return [[revision, before]];
-    return isUnstable || unavailable >= desired ? [] : [[revision, [desired, unavailable]]];
+  const workloads = workloadsOf(health, health.members).map((workload) => {
+    const before = old.workloads[idOf(workload)];
+    const stays =
+      workload.pods.some((pod) => !pod.isAvailable && isChanged(pod.hostname)) ||
+      staysAsItWas(workloadCondition(workload));
+    return [idOf(workload), before && stays ? before : asKnownWorkload(workload)];
   });
   return {
     ...old,
@@ -54,213 +79,130 @@ export function baselineFor(stored: Baseline | undefined, health: ClusterHealth)
     members: health.members,
     faults: [
       ...old.faults.filter(staysAsItWas),
-      ...health.faults.filter((fault) => !staysAsItWas(fault)).map(asKnownFault),
+      ...[...health.faults, ...restarting].filter((each) => !staysAsItWas(each)).map(asKnownFault),
     ],
-    workloads: Object.fromEntries(expectations),
+    workloads: Object.fromEntries(workloads),
   };
 }
 
-/** Whether a rollout has changed a node, even if it then rolled the node back. */
-export const hasBegun = ({ changed, hasDisrupted }: Baseline) =>
-  hasDisrupted || Object.keys(changed).length > 0;
-
-const asKnownFault = ({ subject, type, status, count }: Condition): KnownFault => ({
-  subject,
-  type,
-  status,
-  count,
-});
-
-/** The node that a condition is about, if it is about one. */
-export function hostnameIn({ kind, name, part }: Subject): string | undefined {
-  if (kind === "node" || kind === "etcd member") return name;
-  return kind === "control plane" ? part : undefined;
-}
-
 /**
- * Compares a reading with the baseline.
- *
- * @param accepted - The names of the regressions that the user accepts. See `regressionName`.
+ * Ends the exemptions whose reason has gone: that of an essential fault that has cleared, and that
+ * of a new or updated workload that is now healthy.
  */
-export function findRegressions(
-  baseline: Baseline,
-  health: ClusterHealth,
-  accepted: readonly string[] = [],
-): ClusterHealth["faults"] {
-  // A node that has joined since is not expected to be healthy before the `ready` step.
-  const members = new Set(health.members.filter((name) => baseline.members.includes(name)));
-  const isCompared = (fault: Condition) => {
-    const hostname = hostnameIn(fault.subject);
-    if (hostname === undefined) return true;
-    return (
-      members.has(hostname) &&
-      !(baseline.awaitingConfig.includes(hostname) && mayAwaitConfig(fault))
-    );
-  };
-  const workloads = workloadsIn(health.workloads, members, health.readAt)
-    .filter((workload) => workload.unavailable > allowedUnavailable(baseline, workload))
-    .map(workloadCondition);
-  const faults = worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared));
-  return withoutAccepted([...faults, ...workloads], accepted);
-}
-
-/** The workloads that lack replicas, whether or not they did before. */
-export const findWorkloadFaults = ({ workloads, members, readAt }: ClusterHealth) =>
-  workloadsIn(workloads, new Set(members), readAt)
-    .filter(({ unavailable }) => unavailable > 0)
-    .map(workloadCondition);
-
-function allowedUnavailable(
-  { workloads }: Baseline,
-  { kind, revision, desired }: Workload,
-): number {
-  const before = workloads[revision];
-  // It was created or updated since, or it was unstable already.
-  if (!before) return Infinity;
-  const [desiredBefore, unavailableBefore] = before;
-  // An autoscaler's new replicas may not fit. A DaemonSet's are on new nodes, and are not counted.
-  return unavailableBefore + (kind === "DaemonSet" ? 0 : Math.max(0, desired - desiredBefore));
-}
-
-/** `ReplicasAvailable`, which is False. */
-function workloadCondition({ kind, name, desired, unavailable, cause }: Workload): Condition {
-  const state =
-    kind === "APIService" ? "is unavailable" : `lacks ${unavailable} of ${desired} pods`;
-  return condition({ kind: "workload", name: kind, part: name }, "ReplicasAvailable", {
-    reason: "Unavailable",
-    message: `${kind} ${name} ${state}${cause && ` (${cause})`}`,
-    count: unavailable,
-  });
-}
-
-/**
- * Whether a condition may fail between a node's upgrade and its config change. A new extension's
- * service waits for its config, which keeps Talos in the stage `booting`, and a controller may fail
- * at a kernel module that the new config no longer loads.
- */
-function mayAwaitConfig(fault: Condition): boolean {
-  const { type, reason } = fault;
-  if (type === "MachineRunning") return reason === "booting";
-  return type === "ControllerHealthy" || isAboutExtension(fault);
-}
-
-/**
- * Whether a node cannot do its job without this condition. Such a fault makes a change to the node
- * a repair, and would hide whatever that change breaks.
- */
-export function isEssential({ subject, type }: KnownFault): boolean {
-  if (subject.kind !== "node") return false;
-  // Talos stays in the stage `booting` for as long as any extension waits for its config.
-  if (subject.part === undefined) return type !== "MachineRunning";
-  return ["cri", "kubelet", "etcd", "kube-apiserver"].includes(subject.part);
-}
-
-/**
- * Which faults do not count against a node: those that the user accepts, and the inessential ones
- * that this rollout has not caused.
- *
- * @param options.awaitsConfig - Whether the node is between its upgrade and its config change.
- */
-export function toleranceOf(
-  earlier: readonly KnownFault[],
-  options: { readonly acceptRegressions?: readonly string[]; readonly awaitsConfig?: boolean },
-): Tolerance {
-  const known = severitiesOf(earlier.filter((fault) => !isEssential(fault)));
-  return (fault) =>
-    (options.awaitsConfig && mayAwaitConfig(fault)) ||
-    withoutAccepted(worseThan(known, [fault]), options.acceptRegressions).length === 0;
-}
-
-/**
- * Removes the essential faults that have cleared, so that their return is a regression. A service
- * that runs between two crashes has not recovered, and neither has a node that does not answer.
- */
-export function forgetRepaired(baseline: Baseline, health: ClusterHealth): Baseline {
+export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHealth): Baseline {
+  // A service that runs between two crashes has not recovered, nor has a node that does not answer.
   const current = health.faults.filter(isEssential);
   const mayRemain = ({ subject: { name, part } }: KnownFault) =>
     current.some(
       ({ subject, type }) =>
         subject.name === name && (subject.part === part || type === "Reachable"),
     );
-  const faults = baseline.faults.filter((fault) => !isEssential(fault) || mayRemain(fault));
-  return { ...baseline, faults };
+  const nowHealthy = workloadsOf(health, comparedMembers(baseline, health))
+    .filter(({ isUpdating, unavailable }) => !isUpdating && unavailable === 0)
+    .filter((workload) => baseline.workloads[idOf(workload)]?.revision !== workload.revision)
+    .map((workload) => [idOf(workload), asKnownWorkload(workload)]);
+  return {
+    ...baseline,
+    faults: baseline.faults.filter((fault) => !isEssential(fault) || mayRemain(fault)),
+    workloads: { ...baseline.workloads, ...Object.fromEntries(nowHealthy) },
+  };
 }
-
-const keyOf = (fault: KnownFault) => digestOf(conditionId(fault));
-
-const severityOf = ({ status, count = 1 }: KnownFault) =>
-  ({ True: 0, Unknown: 0.5, False: count })[status];
-
-/** Reduces conditions to what `worseThan` needs. */
-export const severitiesOf = (faults: readonly KnownFault[]): Severities =>
-  Object.fromEntries(faults.map((fault) => [keyOf(fault), severityOf(fault)]));
-
-/** The conditions that are not True, and are not among the known ones or are worse than there. */
-export const worseThan = <T extends Condition>(known: Severities, conditions: readonly T[]) =>
-  conditions.filter((current) => severityOf(current) > (known[keyOf(current)] ?? 0));
 
 /**
- * The name by which `PHOEBE_ACCEPT_REGRESSIONS` accepts a condition, such as `node/w1/kubelet`,
- * `deployment/media/plex` or `ceph/rook-ceph/rook-ceph/PG_DEGRADED`.
+ * Compares a reading with the baseline.
+ *
+ * @param options.accepted - The names of the regressions that the user accepts.
+ * @param options.isLast - Whether the rollout ends, so that no config is still to come.
  */
-function regressionName({ subject: { kind, name, part } }: KnownFault): string {
-  const prefix = kind === "node" ? "node" : kind === "etcd member" && "etcd";
-  return [prefix, name.toLowerCase(), part]
-    .filter(Boolean)
-    .join("/")
-    .replace(/[^\w./-]+/g, "-");
+export function findRegressions(
+  baseline: Baseline,
+  health: ClusterHealth,
+  options: { readonly accepted?: readonly string[]; readonly isLast?: boolean } = {},
+): Condition[] {
+  const members = comparedMembers(baseline, health);
+  const awaitsConfig = (hostname: string) =>
+    !options.isLast &&
+    baseline.changes.findLast((each) => each.hostname === hostname && each.kind !== "kubernetes")
+      ?.awaitsConfig;
+  const isCompared = (fault: Condition) => {
+    const hostname = hostnameIn(fault.subject);
+    if (hostname === undefined) return true;
+    return members.includes(hostname) && !(awaitsConfig(hostname) && mayAwaitConfig(fault));
+  };
+  const faults = worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared));
+  const workloads = workloadsOf(health, members)
+    .filter((workload) => hasRegressed(baseline.workloads[idOf(workload)], workload))
+    .map((workload) => workloadCondition(workload));
+  return withoutAccepted([...faults, ...workloads], options.accepted);
 }
 
-/** Leaves out the conditions that the user accepts. */
-export const withoutAccepted = <T extends Condition>(
-  conditions: readonly T[],
-  accepted: readonly string[] = [],
-) => conditions.filter((fault) => !accepted.includes(regressionName(fault)));
-
-/** How many conditions a message lists. */
-export const maxListed = 20;
-
-/** A sentence with the setting that accepts these conditions, and those that are accepted now. */
-export function acceptAdvice(regressions: readonly Condition[], accepted: readonly string[] = []) {
-  const names = new Set([...accepted, ...regressions.slice(0, maxListed).map(regressionName)]);
-  return `To go on because this is intended or unrelated, set PHOEBE_ACCEPT_REGRESSIONS=${[...names].join()}`;
-}
-
-/** Describes a condition outside the context of its node. */
-export const describeFault = ({ subject, message }: Condition) =>
-  subject.kind === "node" ? `${subject.name}: ${message}` : message;
-
-/** A digest of what a node should run. Its config's keys keep it from revealing a weak secret. */
-export const revisionOf = ({ talosVersion, schematicId, machineConfig }: NodeSpec) =>
-  digestOf([talosVersion, schematicId, machineConfig]);
-
-/** The revisions of several nodes, by hostname. */
-export const revisionsOf = (nodes: readonly NodeSpec[]) =>
-  Object.fromEntries(nodes.map((node) => [node.hostname, revisionOf(node)]));
-
-/**
- * Whether the rollout has changed a node, and the user has edited its declaration since. Its next
- * change is then a revert or a fix, whereas a plain rerun would carry the regression further.
- */
-export const isAmended = (baseline: Baseline, hostname: string, revision: string | undefined) =>
-  revision !== undefined &&
-  hostname in baseline.changed &&
-  revision !== baseline.revisions[hostname];
-
-const changeNames = {
-  talos: "Talos",
-  kubernetes: "Kubernetes",
-  config: "the config",
-  reboot: "a reboot",
-} as const;
-
-/** Says which nodes already have the rollout's changes. Empty if none has. */
-export function describeChanged({ changed }: Pick<Baseline, "changed">): string {
-  const parts = Object.entries(changeNames).flatMap(([kind, name]) => {
-    const hostnames = Object.keys(changed).filter((key) =>
-      changed[key]?.some((each) => each === kind),
-    );
-    return hostnames.length > 0 ? `${name} on ${hostnames.join(", ")}` : [];
+/** Lists all that is worse than in the baseline, including what an exemption or the user excuses. */
+export function findWorsened(baseline: Baseline, health: ClusterHealth): Condition[] {
+  const workloads = workloadsOf(health, comparedMembers(baseline, health)).flatMap((workload) => {
+    const before = baseline.workloads[idOf(workload)];
+    if (!before) return [];
+    // An autoscaler does that if the change has broken what the workload needs.
+    if (workload.desired === 0 && before.desired > before.unavailable)
+      return workloadCondition(workload, "was scaled to zero");
+    return workload.unavailable > before.unavailable ? workloadCondition(workload) : [];
   });
-  return parts.length > 0 ? `Changed so far: ${parts.join("; ")}.` : "";
+  const all = [...findRegressions(baseline, health, { isLast: true }), ...workloads];
+  return [...new Map(all.map((fault) => [conditionId(fault), fault])).values()];
+}
+
+/** The workloads that lack replicas, whether or not they did before. */
+export const findWorkloadFaults = (health: ClusterHealth) =>
+  workloadsOf(health, health.members)
+    .filter(({ unavailable }) => unavailable > 0)
+    .map((workload) => workloadCondition(workload));
+
+/** A node that has joined since is not expected to be healthy before the `ready` step. */
+const comparedMembers = (baseline: Baseline, { members }: ClusterHealth) =>
+  members.filter((hostname) => baseline.members.includes(hostname));
+
+const workloadsOf = ({ workloads, readAt }: ClusterHealth, members: readonly string[]) =>
+  workloadsIn(workloads, new Set(members), readAt);
+
+const idOf = ({ kind, name }: Workload) => digestOf([kind, name]);
+
+function asKnownWorkload(workload: Workload): KnownWorkload {
+  const { revision, desired, unavailable, pods, isUpdating } = workload;
+  const unsound = pods.filter((pod) => !pod.isAvailable || pod.hasCrashedRecently);
+  const missing = Math.max(0, unavailable - pods.filter((pod) => !pod.isAvailable).length);
+  return {
+    revision: isUpdating ? "" : revision,
+    desired,
+    unavailable,
+    excused: [...unsound.map(({ id }) => id), ...Array<string>(missing).fill("")],
+  };
+}
+
+/** Whether a workload lacks a pod that nothing excuses. */
+function hasRegressed(before: KnownWorkload | undefined, workload: Workload): boolean {
+  const { kind, revision, desired, unavailable, pods } = workload;
+  // It was created or updated since and has not been healthy yet, or it had no pod to lose.
+  if (before?.revision !== revision || before.unavailable >= before.desired) return false;
+
+  const down = pods.filter((pod) => !pod.isAvailable);
+  const stillExcused = down.filter(({ id }) => before.excused.includes(id)).length;
+  // The replacement of an excused pod inherits its excuse. One that was scaled away has none.
+  const gone = before.excused.filter((id) => !pods.some((pod) => pod.id === id)).length;
+  const replaced = Math.max(0, gone - Math.max(0, before.desired - desired));
+  // An autoscaler's new replicas may fit on no node. A DaemonSet's are on new nodes, which are not
+  // compared.
+  const added = kind === "DaemonSet" ? 0 : Math.max(0, desired - before.desired);
+  const placed = down.filter(({ hostname }) => hostname !== undefined).length;
+  const notFitting = Math.min(added, Math.max(0, unavailable - placed));
+  return unavailable > stillExcused + replaced + notFitting;
+}
+
+/** `ReplicasAvailable`, which is False. */
+function workloadCondition(workload: Workload, problem?: string): Condition {
+  const { kind, name, desired, unavailable, cause } = workload;
+  const lack = kind === "APIService" ? "is unavailable" : `lacks ${unavailable} of ${desired} pods`;
+  return condition({ kind: "workload", name: kind, part: name }, "ReplicasAvailable", {
+    reason: "Unavailable",
+    message: `${kind} ${name} ${problem ?? `${lack}${cause && ` (${cause})`}`}`,
+    count: unavailable,
+  });
 }

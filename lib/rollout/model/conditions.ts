@@ -1,89 +1,59 @@
 /**
- * What "healthy" means. Health is a list of conditions, each of them True, False or Unknown. Pure
- * functions build them from the clients' answers. Decisions read a condition's subject, type,
- * status and reason, and never its message.
+ * What "healthy" means. Health is a list of conditions, each of them True, False or Unknown.
+ * Decisions read a condition's subject, type, status and reason, and never its message.
  *
- * A node is healthy if all the conditions in the column "verify" are True.
+ * observe/read-node.ts reads a node's conditions, for the plan, the gates, verification and
+ * `phoebe status` alike:
  *
- * | A node (node-conditions.ts) | True if                                  | verify | halt | plan |
- * |-----------------------------|------------------------------------------|--------|------|------|
- * | Reachable                   | no request to it has failed              | x      | x    |      |
- * | Configured                  | it has a config of this cluster          |        | x    |      |
- * | MachineRunning              | Talos is in the stage `running`          | x      | u    | x    |
- * | TalosCheckPassed            | Talos lists no unmet condition           | x      | u    | x    |
- * | ServiceRunning              | a service runs, or has finished          | x      | u    | o    |
- * | ServiceHealthy              | it passes Talos's health check           | x      | u c  | o    |
- * | ControllerHealthy           | no Talos controller keeps failing        | x      |      | o    |
- * | EtcdLinkOpen                | etcd's members can connect to each other | x      |      |      |
- * | ApiServerReady              | its own API server is ready              | x      | u    |      |
- * | NodeRegistered              | its Node has reported since this boot    | x      | u    |      |
- * | StaticPodReady              | a pod is Ready, with its current config  | x      | u    |      |
- * | NodeReady                   | its Node is Ready. Waived without a CNI  | x      | u    | x    |
- * | InventoryComplete           | a reboot lost no disk or resource        | x      | u    |      |
- * | OsSettingEffective          | a volume, module or sysctl took effect   | x      | u    |      |
- * | KubeletCurrent              | the kubelet has the config's version     | x      |      |      |
- * | ConfigActive                | the expected config is the active one    | x      |      |      |
- * | Stable                      | nothing restarted within minReadySeconds | x      |      |      |
- * | ComponentsStart             | no component is in a crash loop          |        |      | o    |
+ * | A node             | True if                                                              |
+ * |--------------------|----------------------------------------------------------------------|
+ * | Reachable          | no request has failed                                                |
+ * | MachineRunning     | Talos is in the stage `running`                                      |
+ * | TalosCheckPassed   | Talos lists no unmet condition                                       |
+ * | ServiceRunning     | a service runs, or has finished                                      |
+ * | ServiceHealthy     | it passes Talos's health check                                       |
+ * | ControllerHealthy  | no Talos controller keeps failing                                    |
+ * | ComponentsStart    | the boot has not halted, and no component is in a crash loop         |
+ * | ApiServerReady     | its own API server is ready                                          |
+ * | StaticPodReady     | a control plane pod is Ready                                         |
+ * | NodeRegistered     | it has a Node                                                        |
+ * | NodeReady          | its Node is Ready. Waived without a CNI                              |
  *
- * - verify (actions/verify.ts) waits until they are True after a change, and again after
- *   `phoebe:minReadySeconds`. Faults that are older than the rollout may only be warnings
- *   (health/verification.ts says when).
- * - halt (gates/halt.ts) requires them of every other node: `u` only of an unverified one, summed
- *   up as `Verified`, `c` of a control plane node's kubelet, and `NodeReady` before a reboot. It
- *   lets a node pass regardless if the change may be its repair.
- * - plan (observe.ts, plan/) repairs a node first if one is False. `o` is only read for such a
- *   node, and orders the repairs. A node that has not joined is only repaired if `ComponentsStart`
- *   is False, and a joined worker only while the Kubernetes API answers. The conditions of a
- *   verified, Ready node that runs what is declared are not read: they are Unknown, which is no
- *   reason for a repair.
- * - Of a new node, the `ready` step (actions/await-ready.ts) requires less: `NodeReady`,
- *   `OsSettingEffective`, and on the control plane a vote in etcd and a ready API server.
+ * A node that is being changed is read in depth. Its Node and its pods must then be those of the
+ * current boot and config, and it also has:
  *
- * | The control plane (control-plane.ts) | True if                                              |
- * |--------------------------------------|------------------------------------------------------|
- * | LeaderElected                        | the scheduler, or controller manager, has a leader   |
- * | CertificateValid                     | an API server's certificate has its Service address  |
- * | TokensAccepted                       | an API server accepts the tokens that it issues      |
- * | PodStable                            | a control plane pod is not crash-looping             |
- * | EtcdMemberHealthy (etcd.ts)          | it votes, has the common leader, has no alarm, and   |
- * |                                      | passes Talos's health check                          |
+ * | KubeletCurrent     | the kubelet has the config's version                                 |
+ * | OsSettingEffective | a volume, kernel module or sysctl took effect                        |
+ * | HardwarePresent    | a disk or a resource is back after a reboot                          |
+ * | EtcdLinkOpen       | etcd's members can connect to each other                             |
+ * | ConfigActive       | the expected config is the active one                                |
+ * | Stable             | it has not restarted                                                 |
  *
- * Verifying a control plane node requires the first three.
- * The etcd gate and a new member require `EtcdMemberHealthy` of all other members, and
- * `remove-node` of a majority. etcd-rules.ts says what the state of a node's own etcd allows.
+ * | The control plane  | True if (observe/control-plane.ts and observe/etcd.ts)               |
+ * |--------------------|----------------------------------------------------------------------|
+ * | LeaderElected      | the scheduler, or controller manager, has a leader                   |
+ * | CertificateValid   | an API server's certificate has its Service address                  |
+ * | TokensAccepted     | an API server accepts the tokens that it issues                      |
+ * | EtcdMemberHealthy  | it votes, has the common leader and no alarm, and passes its check   |
  *
- * | Storage (storage/) | True if                                                               |
- * |--------------------|-----------------------------------------------------------------------|
- * | VolumeReplicated   | a Longhorn volume is not degraded without a rebuild                   |
- * | RebuildsFinished   | Longhorn rebuilds no volume                                           |
- * | VolumesAvailable   | no Longhorn volume is faulted. Waiting cannot help, so it only warns  |
- * | CephCheckPassed    | Ceph reports no error, degraded or unavailable data, or lost monitor  |
- * | StatusCurrent      | Rook has refreshed Ceph's status                                      |
- * | InstancesReady     | all instances of a CloudNativePG cluster are ready                    |
+ * | Storage            | True if (observe/storage/)                                           |
+ * |--------------------|----------------------------------------------------------------------|
+ * | VolumeReplicated   | a Longhorn volume is not degraded without a rebuild                  |
+ * | RebuildsFinished   | Longhorn rebuilds no volume                                          |
+ * | VolumesAvailable   | no Longhorn volume is faulted. Waiting cannot help, so it only warns |
+ * | CephCheckPassed    | Ceph reports no error, degraded or unavailable data, or lost monitor |
+ * | StatusCurrent      | Rook has refreshed Ceph's status                                     |
+ * | InstancesReady     | all instances of a CloudNativePG cluster are ready                   |
  *
- * The storage gate (gates/storage.ts) requires them before a drain, and the preview warns of them.
- * It takes a change in Ceph's summary text as progress, because Rook publishes no other counts.
+ * A workload has `ReplicasAvailable`, and each of `phoebe:healthChecks` has `CheckPassed`. The
+ * gates and installations also ask whether a machine is `Configured` and `Installed`, and `phoebe
+ * status` adds `Schedulable`, `EtcdMemberListed` and `Declared`. Where the parts are not known in
+ * advance, a list holds only the conditions that are not True.
  *
- * A Deployment, StatefulSet, DaemonSet or APIService has `ReplicasAvailable` (workloads.ts).
- *
- * The comparison with the baseline (health/regressions.ts) reads all nodes' own conditions, those of
- * the control plane and of storage, and the workloads' (cluster-health.ts).
- *
- * Each of `phoebe:healthChecks` is a condition `CheckPassed` (health-checks.ts). Only the checks
- * gate and the preview read them.
- *
- * `phoebe status` (operations/status.ts) reports each node's False conditions (read-node.ts) and the
- * control plane's, and quotes the failing components (observe/causes.ts).
- * It adds `Installed`, `NodeRegistered`, `Schedulable`, `EtcdMemberListed` and
- * `Declared`. The actions also wait for `Installed` (actions/install.ts).
- *
- * Where the parts are not known in advance (Talos's checks, OS settings, storage), a list holds
- * only the conditions that are not True.
+ * The folder health/ decides what conditions mean for a change.
  */
 
 import { RetryableError } from "../../util/errors.ts";
-import { attempt } from "./wait.ts";
 
 /** What a condition is about. */
 export interface Subject {
@@ -108,20 +78,18 @@ export type ConditionType =
   | "NodeRegistered"
   | "StaticPodReady"
   | "NodeReady"
-  | "InventoryComplete"
+  | "HardwarePresent"
   | "OsSettingEffective"
   | "KubeletCurrent"
   | "ConfigActive"
   | "ComponentsStart"
   | "ApiServerReady"
   | "Stable"
-  | "Verified"
   | "Schedulable"
   | "Declared"
   | "LeaderElected"
   | "CertificateValid"
   | "TokensAccepted"
-  | "PodStable"
   | "EtcdMemberListed"
   | "EtcdMemberHealthy"
   | "ReplicasAvailable"
@@ -149,18 +117,52 @@ export interface Condition {
   readonly message: string;
   /** How many replicas or volumes are affected, if there can be several. More is worse. */
   readonly count?: number;
+  /** Set if waiting does not help, as in a crash loop. */
+  readonly isFinal?: true;
+  /** The component's own words, which may quote a secret. Show them only through `quoteFault`. */
+  readonly error?: string;
 }
 
+/** A condition that is not True, without its texts, so that it can be stored in the cluster. */
+export type KnownFault = Pick<Condition, "subject" | "type" | "status" | "count">;
+
+/** Drops a condition's texts. */
+export const asKnownFault = ({ subject, type, status, count }: Condition): KnownFault => ({
+  subject,
+  type,
+  status,
+  count,
+});
+
+/** Whether a stored value has the shape of a `KnownFault`. Anyone may have edited it. */
+export function isKnownFault(value: unknown): value is KnownFault {
+  const { subject, type, status, count = 1 } = (value ?? {}) as Partial<KnownFault>;
+  return (
+    areStrings([subject?.kind, subject?.name, subject?.part ?? "", type]) &&
+    (status === "False" || status === "Unknown") &&
+    Number.isFinite(count)
+  );
+}
+
+/** Whether a stored value is a list of strings. */
+export const areStrings = (list: unknown): list is string[] =>
+  Array.isArray(list) && list.every((item) => typeof item === "string");
+
 /** Why a condition is not True. The default status is False. */
-export type Fault = Pick<Condition, "reason" | "message" | "count"> & {
+export type Fault = Pick<Condition, "reason" | "message" | "count" | "isFinal" | "error"> & {
   readonly status?: "Unknown";
 };
 
 /** Builds a condition, which is True if there is no fault. */
 export function condition(subject: Subject, type: ConditionType, fault?: Fault | false): Condition {
   if (!fault) return { subject, type, status: "True", reason: "", message: "" };
-  const { status = "False", reason, message, count } = fault;
-  return { subject, type, status, reason, message, ...(count && { count }) };
+  const { status = "False", reason, message, count, isFinal, error } = fault;
+  const optional = {
+    ...(count && { count }),
+    ...(isFinal && { isFinal }),
+    ...(error && { error }),
+  };
+  return { subject, type, status, reason, message, ...optional };
 }
 
 /** The fault that stands for a request without a usable answer. */
@@ -182,7 +184,7 @@ export const unmet = <T extends Condition>(conditions: readonly T[]) =>
   conditions.filter(({ status }) => status !== "True");
 
 /** The conditions that are False. Only these are evidence of a fault. */
-export const failing = (conditions: readonly Condition[]) =>
+export const failing = <T extends KnownFault>(conditions: readonly T[]) =>
   conditions.filter(({ status }) => status === "False");
 
 /** Whether a condition of this type, and about this part if one is given, is False. */
@@ -190,6 +192,27 @@ export const isFailing = (conditions: readonly Condition[], type: ConditionType,
   failing(conditions).some(
     (found) => found.type === type && (part === undefined || found.subject.part === part),
   );
+
+/** Whether a service is that of a system extension. */
+export const isExtension = (service = "") => service.startsWith("ext-");
+
+/** Whether a node cannot do its job without this condition. */
+export function isEssential({ subject, type }: KnownFault): boolean {
+  if (subject.kind !== "node") return false;
+  // Talos stays in the stage `booting` until every service is up, even an inessential one.
+  if (subject.part === undefined) return type !== "MachineRunning";
+  return ["boot", "cri", "kubelet", "etcd", "kube-apiserver"].includes(subject.part);
+}
+
+/** Whether these conditions show that a node cannot do its job. Unknown is no evidence of that. */
+export const isBroken = (conditions: readonly KnownFault[]) =>
+  failing(conditions).some(isEssential);
+
+/** The node that a condition is about, if it is about one. */
+export function hostnameIn({ kind, name, part }: Subject): string | undefined {
+  if (kind === "node" || kind === "etcd member") return name;
+  return kind === "control plane" ? part : undefined;
+}
 
 /** A string that is the same for two readings of one condition. */
 export const conditionId = ({
@@ -202,60 +225,7 @@ export const messagesOf = (conditions: readonly Condition[]) => [
   ...new Set(unmet(conditions).map(({ message }) => message)),
 ];
 
-/** A check has failed because of these conditions. */
-export class UnmetError extends RetryableError {
-  readonly conditions: readonly Condition[];
-
-  constructor(conditions: readonly Condition[]) {
-    super(messagesOf(conditions).join("; "));
-    this.conditions = unmet(conditions);
-  }
-}
-
 /** Makes `waitFor` retry, with the conditions' messages, unless all of them are True. */
 export function retryUnlessMet(conditions: readonly Condition[]): void {
-  if (unmet(conditions).length > 0) throw new UnmetError(conditions);
-}
-
-/** The conditions that were still not True when a wait timed out. Empty if a request failed. */
-export const unmetAtTimeout = ({ cause }: Error) =>
-  cause instanceof UnmetError ? cause.conditions : [];
-
-/** Says whether a condition that is not True may be passed over. */
-export type Tolerance = (fault: Condition) => boolean;
-
-/**
- * Reads conditions in stages. Each `yield` is one stage, so `yield*` makes a stage of each element
- * of a list. It returns what it read on the way, or nothing if it could not go on.
- */
-export type Stages<T> = AsyncGenerator<Condition | readonly Condition[], T | undefined>;
-
-/** The conditions that were read. `passed` is the stages' result, and set only if all are True. */
-export interface Reading<T> {
-  readonly conditions: readonly Condition[];
-  readonly passed?: T;
-}
-
-/**
- * Runs stages until one has a condition that is not True. The later ones would only report its
- * consequences, after waiting for their requests to time out. A failed request ends the list with
- * `Reachable` as Unknown. Tolerated conditions are left out.
- */
-export async function readStages<T>(
-  subject: Subject,
-  stages: Stages<T>,
-  tolerates: Tolerance = () => false,
-): Promise<Reading<T>> {
-  const conditions: Condition[] = [];
-  while (unmet(conditions).length === 0) {
-    const stage = await attempt(stages.next());
-    if (stage instanceof RetryableError)
-      conditions.push(condition(subject, "Reachable", requestFailed(stage.message)));
-    else if (stage.done) return { conditions, passed: stage.value };
-    else
-      conditions.push(
-        ...[stage.value].flat().filter((each) => each.status === "True" || !tolerates(each)),
-      );
-  }
-  return { conditions };
+  if (unmet(conditions).length > 0) throw new RetryableError(messagesOf(conditions).join("; "));
 }

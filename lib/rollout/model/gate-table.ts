@@ -9,7 +9,7 @@
  *
  * - `lease`: this run holds the lease.
  * - `baseline`: nothing that was healthy when the rollout began is unhealthy.
- * - `halt`: no other node is down, or still unhealthy after its last change.
+ * - `peers`: no other node is down, or still unhealthy after its last change.
  * - `etcd`: all other etcd members are healthy.
  * - `storage`: replicated storage is healthy.
  * - `checks`: the user's health checks pass. A new cluster has none.
@@ -20,7 +20,7 @@
 export const gates = [
   "lease",
   "baseline",
-  "halt",
+  "peers",
   "etcd",
   "storage",
   "checks",
@@ -55,7 +55,7 @@ const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =
  */
 // biome-ignore format: a table
 export const gateTable = {
-  //              lease     baseline  halt      etcd      storage  checks   data      drain     snapshot
+  //              lease     baseline  peers     etcd      storage  checks   data      drain     snapshot
   live:       row("-",      "always", "-",      "-",      "-",     "-",     "-",      "-",      "-"),
   restart:    row("cp",     "always", "always", "cp",     "-",     "-",     "-",      "-",      "version"),
   reboot:     row("shared", "always", "always", "cp",     "ready", "ready", "-",      "ready",  "version"),

@@ -28,7 +28,7 @@
  *
  * - A change that needs no drain begins in `settled`, or in `unrecorded`.
  * - `cancelChange` returns to the state before the change, which may be `failed`.
- * - `completeChange` also ends `draining`. `completeOwnChange` ends a change, but keeps a cordon.
+ * - `completeChange` also ends `draining`.
  * - `recordReinstall` leads from any state to `failed`. So does `failUnrecordedChange`, except that
  *   a node which another run is `changing` stays so.
  * - `discardRestoredChange` ends a drain or a change that an etcd snapshot has brought back.
@@ -47,7 +47,10 @@
 import { type KubernetesClient, patchNode } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { hashesOfConfig } from "../../machine-config/impact.ts";
-import { changedOsSettings } from "../../machine-config/os-settings.ts";
+import { areStrings } from "./conditions.ts";
+import { hostnameOf } from "./pods.ts";
+import type { NodeReading } from "./reading.ts";
+import { isNodeReading, newNodeReading } from "./reading.ts";
 
 /** The state of phoebe's work on a node, with what it has recorded about the node. */
 export type NodeState = NodeRecord &
@@ -69,7 +72,7 @@ interface NodeRecord {
    * By the time, a run can tell that its cordon was removed and another one was set.
    */
   readonly cordonTime: string | undefined;
-  /** Whether it has rebooted since the inventory of its pending change was taken. */
+  /** Whether it has rebooted since its pending change began. */
   readonly hasRebooted: boolean;
 }
 
@@ -80,21 +83,8 @@ export interface PendingChange {
   readonly operatorId: string;
   /** The ID of the `pulumi up` or the command that is making the change. Absent once `failed`. */
   readonly runId?: string;
-  /** The IDs of the changed volumes, kernel modules and sysctls, which have to take effect. */
-  readonly effects: readonly string[];
-  /** Taken if the change reboots a Ready node. */
-  readonly inventory?: Inventory;
-}
-
-/** What a node had before a reboot, and must have again afterwards. */
-export interface Inventory {
-  readonly bootId: string;
-  /** Descriptions by WWID or serial number. */
-  readonly disks: Readonly<Record<string, string>>;
-  /** The names in the Node's `allocatable`: GPUs, hugepages and so on. */
-  readonly resources: readonly string[];
-  /** The IDs of the volumes, kernel modules and sysctls that were in effect. */
-  readonly osSettings: readonly string[];
+  /** Absent after a reinstall: nothing that the old machine lacked is excused. */
+  readonly reading?: NodeReading;
 }
 
 interface TalosImage {
@@ -122,9 +112,9 @@ export function nodeStateOf(node: KubernetesNode | undefined): NodeState {
     imageId: read("image"),
     generation: /^[1-9]\d{0,8}$/.test(read("generation") ?? "") ? Number(read("generation")) : 1,
     cordonTime: read("cordoned"),
-    hasRebooted: change?.inventory
-      ? change.inventory.bootId !== node?.status.nodeInfo.bootID
-      : false,
+    hasRebooted:
+      change?.reading?.hardware !== undefined &&
+      change.reading.bootId !== node?.status.nodeInfo.bootID,
   };
 
   if (change) return { ...record, state: change.runId ? "changing" : "failed", change };
@@ -135,7 +125,7 @@ export function nodeStateOf(node: KubernetesNode | undefined): NodeState {
 function parseChange(text: string | undefined): PendingChange | undefined {
   if (text === undefined) return undefined;
   // An annotation that was damaged by hand still means that the node is unverified.
-  const unknown: PendingChange = { kind: "config", operatorId: "", effects: [] };
+  const unknown: PendingChange = { kind: "config", operatorId: "" };
   try {
     const change = { ...unknown, ...JSON.parse(text) };
     return isWellFormed(change) ? change : unknown;
@@ -145,22 +135,10 @@ function parseChange(text: string | undefined): PendingChange | undefined {
 }
 
 /** A kubelet can write the annotations of its own Node, so they are input like any other. */
-function isWellFormed({
-  kind,
-  operatorId,
-  runId = "",
-  effects,
-  inventory,
-}: PendingChange): boolean {
-  const areTexts = (list: unknown) =>
-    Array.isArray(list) && list.every((item) => typeof item === "string");
-  const lists = [[operatorId, runId], effects];
-  if (inventory !== undefined) {
-    const { bootId, disks, resources, osSettings } = inventory;
-    lists.push([bootId, ...Object.values(disks)], resources, osSettings);
-  }
-  return ["upgrade", "config"].includes(kind) && lists.every(areTexts);
-}
+const isWellFormed = ({ kind, operatorId, runId = "", reading }: PendingChange) =>
+  ["upgrade", "config"].includes(kind) &&
+  areStrings([operatorId, runId]) &&
+  (reading === undefined || isNodeReading(reading));
 
 const changeIn = (node: NodeState) => ("change" in node ? node.change : undefined);
 
@@ -185,7 +163,7 @@ export function isChangingInRun(node: KubernetesNode | undefined, runId: string)
 export const hasOurCordon = (node: KubernetesNode | undefined) =>
   nodeStateOf(node).cordonTime !== undefined;
 
-/** Whether a node has rebooted since the inventory of its pending change was taken. */
+/** Whether a node has rebooted since its pending change began. */
 export const hasRebooted = (node: KubernetesNode | undefined) => nodeStateOf(node).hasRebooted;
 
 /** Whether any config is recorded. A new or adopted node has none, even while it is changing. */
@@ -226,17 +204,10 @@ export function pendingInstallationOf(
   return recordedBootId === bootId ? imageId : undefined;
 }
 
-/** The IDs of the volumes, kernel modules and sysctls that a Node's pending change affects. */
-export const unverifiedOsSettingsOf = (node: KubernetesNode | undefined) =>
-  pendingChangeOf(node)?.effects ?? [];
-
-/**
- * The IDs of the volumes, kernel modules and sysctls that must be in effect for a Node to pass
- * verification: those that were changed, and those that worked before its reboot.
- */
-export function requiredOsSettingsOf(node: KubernetesNode): string[] {
-  const working = hasRebooted(node) ? pendingChangeOf(node)?.inventory?.osSettings : undefined;
-  return [...unverifiedOsSettingsOf(node), ...(working ?? [])];
+/** The reading that a Node's pending change is verified against. Undefined if there is no change. */
+export function pendingReadingOf(node: KubernetesNode | undefined): NodeReading | undefined {
+  const change = pendingChangeOf(node);
+  return node && change && (change.reading ?? newNodeReading(hostnameOf(node.metadata.name)));
 }
 
 // Transitions
@@ -248,7 +219,7 @@ export type Transition = (node: NodeState) => AnnotationUpdate;
 type AnnotationUpdate = Partial<Record<keyof typeof keys, string | null>>;
 
 /** A change that this process makes. */
-export interface OwnChange extends Pick<PendingChange, "kind" | "operatorId"> {
+export interface OwnChange extends Pick<PendingChange, "kind" | "operatorId" | "reading"> {
   /** The node's config before the change. */
   readonly active: string;
   /** The configs that the change makes active. */
@@ -263,22 +234,13 @@ export function cordon(time: string): Transition {
 /** Removes phoebe's cordon, but never a manual one. A pending change remains. */
 export const uncordon: Transition = () => ({ cordoned: null });
 
-/**
- * Before a change's first disruptive request.
- *
- * @param details.inherited - The node's earlier pending change, whose effects are still owed.
- */
-export function beginChange(
-  change: OwnChange,
-  details: Pick<PendingChange, "runId" | "inventory"> & { readonly inherited?: PendingChange },
-): Transition {
-  const { inherited, runId, inventory } = details;
-  const { kind, operatorId } = change;
-  const pending = { kind, effects: effectsOf(change, inherited), operatorId, runId, inventory };
-  return (node) => markPending(node, pending, change);
+/** Before a change's first disruptive request. */
+export function beginChange(change: OwnChange, runId: string | undefined): Transition {
+  const { kind, operatorId, reading } = change;
+  return (node) => markPending(node, { kind, operatorId, runId, reading }, change);
 }
 
-/** After full verification with `config`, whichever run began the change. */
+/** After verification with `config`, whichever run began the change. */
 export function completeChange(config: string): Transition {
   // A config is never added here: if it is missing, it was changed outside phoebe.
   return ({ configHashes }) => ({
@@ -286,14 +248,6 @@ export function completeChange(config: string): Transition {
     cordoned: null,
     configHashes: isAmong(configHashes, config) ? withHashesOf([config], []) : undefined,
   });
-}
-
-/**
- * After the partial verification of a node that was already unhealthy. That is not enough to
- * uncordon it, or to complete another process's change.
- */
-export function completeOwnChange(operatorId: string): Transition {
-  return (node) => (changeIn(node)?.operatorId === operatorId ? { unverified: null } : {});
 }
 
 /**
@@ -314,12 +268,9 @@ export function failChange(operatorId: string): Transition {
  * change is pending, this one is added to it.
  */
 export function failUnrecordedChange(change: OwnChange): Transition {
-  const { kind, operatorId } = change;
-  return (node) => {
-    const earlier = changeIn(node);
-    const pending = { operatorId, ...earlier, kind, effects: effectsOf(change, earlier) };
-    return markPending(node, pending, change);
-  };
+  const { kind, operatorId, reading } = change;
+  return (node) =>
+    markPending(node, { ...(changeIn(node) ?? { operatorId, reading }), kind }, change);
 }
 
 /**
@@ -392,18 +343,16 @@ export const forgetImage: Transition = () => ({ image: null });
  * the old hardware. The new change belongs to no run, so it halts others until it is verified.
  * Recording the generation prevents a second reinstall.
  *
- * @param reinstall.firstConfig - What was sent. For an older Talos, that is less than `config`.
+ * @param reinstall.firstConfig - What was sent. For an older Talos, that is less than is declared.
  */
 export function recordReinstall(reinstall: {
   readonly operatorId: string;
   readonly generation: number;
-  readonly config: string;
   readonly firstConfig: string;
 }): Transition {
-  const { operatorId, generation, config, firstConfig } = reinstall;
-  const effects = changedOsSettings("", config);
+  const { operatorId, generation, firstConfig } = reinstall;
   return () => ({
-    unverified: JSON.stringify({ kind: "config", operatorId, effects } satisfies PendingChange),
+    unverified: JSON.stringify({ kind: "config", operatorId } satisfies PendingChange),
     generation: String(generation),
     configHashes: withHashesOf([firstConfig], []),
   });
@@ -420,7 +369,7 @@ export function discardRestoredChange(bootId: string | undefined): Transition {
   return (node) => ({
     cordoned: null,
     image: null,
-    unverified: changeIn(node)?.inventory?.bootId === bootId ? undefined : null,
+    unverified: changeIn(node)?.reading?.bootId === bootId ? undefined : null,
   });
 }
 
@@ -437,11 +386,6 @@ function markPending(
     // Until an upgrade is verified, the node may run either image.
     image: pending.kind === "upgrade" ? null : undefined,
   };
-}
-
-function effectsOf({ active, configs }: OwnChange, earlier: PendingChange | undefined): string[] {
-  const changed = configs.flatMap((config) => changedOsSettings(active, config));
-  return [...new Set([...(earlier?.effects ?? []), ...changed])];
 }
 
 const withHashesOf = (configs: readonly string[], hashes: readonly string[]) =>

@@ -18,7 +18,7 @@ export const runbook = {
   api: docLink("guides/troubleshoot.md#the-kubernetes-api-is-unavailable"),
   etcd: docLink("guides/troubleshoot.md#etcd-is-unhealthy"),
   lease: docLink("guides/troubleshoot.md#another-run-holds-the-lease"),
-  halted: docLink("guides/troubleshoot.md#the-rollout-is-halted"),
+  peers: docLink("guides/troubleshoot.md#another-node-is-down"),
   regression: docLink("guides/troubleshoot.md#a-regression-halts-the-rollout"),
   storage: docLink("guides/troubleshoot.md#storage-is-degraded"),
   checks: docLink("guides/health-checks.md"),

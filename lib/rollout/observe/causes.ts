@@ -3,11 +3,12 @@
 import pMap from "p-map";
 import { blamesDependency } from "../../clients/talos/logs.ts";
 import { truncate } from "../../util/redact.ts";
+import type { Condition } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { orUnknown } from "../model/wait.ts";
-import { keepFailing } from "./controllers.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
+import { orUnknown } from "../model/wait.ts";
+import { controllerConditions, keepsFailing } from "./controllers.ts";
 
 const maxErrorLength = 500;
 
@@ -17,23 +18,27 @@ const maxErrorLength = 500;
  * several calls, and its text is for people only.
  *
  * @param otherConfigs - Configs besides the active one whose secrets an error may quote.
+ * @param quoted - Faults whose errors the caller shows itself.
  */
 export async function explainNode(
   { talos, clock }: ReadContext,
-  { address, role }: NodeRef,
+  node: NodeRef,
   otherConfigs: readonly string[] = [],
+  quoted: readonly Condition[] = [],
 ): Promise<string[]> {
+  const { address, role } = node;
   const [components = [], controllers = []] = await Promise.all([
     orUnknown(talos.componentErrors(address, role)),
     orUnknown(talos.controllerFailures(address)),
   ]);
   const errors = [
     ...components,
-    ...keepFailing(controllers, clock.now()).map(({ controller: component, error }) => ({
-      component,
-      error,
-    })),
-  ];
+    ...controllerConditions(node, controllers, clock.now())
+      .filter(keepsFailing)
+      .map(({ subject, error = "" }) => ({ component: subject.part, error })),
+  ].filter(
+    ({ component }) => !quoted.some(({ subject, error }) => error && subject.part === component),
+  );
   // Without the node's config, its secrets could not be hidden.
   const configs = errors.length > 0 ? await orUnknown(talos.configs(address)) : undefined;
   if (!configs) return [];

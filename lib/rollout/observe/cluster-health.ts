@@ -1,16 +1,8 @@
-/** Reads the health of a whole cluster, for the comparison with the baseline. See health.ts. */
+/** Reads the health of a whole cluster, for the comparison with the baseline. */
 
-import pMap from "p-map";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
-import type { ReadContext } from "../model/context.ts";
-import { isControlPlane, type NodeRef } from "../model/declared.ts";
-import { isUnverified } from "../model/node-state.ts";
-import { attempt } from "../model/wait.ts";
-import { hasCni } from "./cni.ts";
-import { checkControlPlane } from "./control-plane.ts";
-import { checkMembers, isMemberOf, readMembership } from "./etcd.ts";
+import type { ClusterHealth } from "../health/regressions.ts";
 import {
   type Condition,
   condition,
@@ -19,25 +11,16 @@ import {
   type Subject,
   unmet,
 } from "../model/conditions.ts";
-import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
-import { readNodeConditions } from "./read-node.ts";
-import { readStorage, type StorageCondition } from "./storage/checks.ts";
-import { listWorkloads, type WorkloadObjects } from "./workloads.ts";
-
-/** One reading of a cluster. */
-export interface ClusterHealth {
-  /** Seconds since the Unix epoch. */
-  readonly readAt: number;
-  /** The hostnames of the nodes that were read. */
-  readonly members: readonly string[];
-  /** Those of them whose last change has not passed verification. */
-  readonly unverified: readonly string[];
-  /** The conditions of the nodes, the control plane and storage that are not True. */
-  readonly faults: readonly (Condition | StorageCondition)[];
-  readonly workloads: WorkloadObjects;
-  /** When each storage status that is still updated periodically was last refreshed. */
-  readonly refreshedAt: Readonly<Record<string, string>>;
-}
+import type { ReadContext } from "../model/context.ts";
+import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import { isUnverified } from "../model/node-state.ts";
+import { attempt } from "../model/wait.ts";
+import { checkControlPlane } from "./control-plane.ts";
+import { checkMembers, isMemberOf, readMembership } from "./etcd.ts";
+import { findNode, hasRegistered, listNodes, readyApiServer } from "./kubernetes.ts";
+import { readNodeHealth } from "./read-node.ts";
+import { readStorage } from "./storage/checks.ts";
+import { listWorkloads } from "./workloads.ts";
 
 /**
  * Reads those of the nodes that have joined, the control plane, storage and the workloads. The
@@ -56,12 +39,13 @@ export async function readClusterHealth(
   const members = nodes.filter((node) => hasRegistered(findNode(kubeNodes, node)));
   const controlPlane = members.filter(isControlPlane);
 
-  const readNode = (node: NodeRef) => readNodeConditions(context, node, findNode(kubeNodes, node));
-  const [workloads, storage, canBeReady, ...conditions] = await Promise.all([
+  // All at once, so that the Talos client can ask several nodes in one call.
+  const readNode = async (node: NodeRef) =>
+    (await readNodeHealth(context, node, { api, kubeNode: findNode(kubeNodes, node) })).conditions;
+  const [workloads, storage, ...conditions] = await Promise.all([
     listWorkloads(api),
     attempt(readStorage(context, api)),
-    canNodesBeReady(api, kubeNodes),
-    pMap(members, readNode, { concurrency: 4 }).then((byNode) => byNode.flat()),
+    ...members.map(readNode),
     orUnreachable({ kind: "control plane", name: "etcd" }, checkEtcd(context, controlPlane)),
     ...controlPlane.map((node) =>
       orUnreachable(
@@ -83,9 +67,7 @@ export async function readClusterHealth(
     (each) =>
       each.type === "VolumesAvailable" || !("waitPolicy" in each) || each.waitPolicy !== "no-wait",
   );
-  const faults = unmet([...conditions.flat(), ...ofStorage]).filter(
-    ({ type }) => canBeReady || type !== "NodeReady",
-  );
+  const faults = unmet([...conditions.flat(), ...ofStorage]);
   const isOutdated = (name: string) =>
     report.conditions.some(
       ({ type, subject }) => type === "StatusCurrent" && subject.part === name,
@@ -103,10 +85,6 @@ export async function readClusterHealth(
     ),
   };
 }
-
-/** Whether a Node that is NotReady has a fault. Without a CNI, none can be Ready. */
-export const canNodesBeReady = async (api: KubernetesClient, nodes: readonly KubernetesNode[]) =>
-  nodes.some(isNodeReady) || hasCni(api);
 
 async function checkEtcd(context: ReadContext, controlPlane: readonly NodeRef[]) {
   const { members, talosEndpoint } = await readMembership(context, controlPlane[0]);

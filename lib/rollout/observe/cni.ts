@@ -2,7 +2,7 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
-import { listItems } from "./kubernetes.ts";
+import { isNodeReady, listItems } from "./kubernetes.ts";
 
 interface DaemonSet {
   readonly spec: { template: { spec: { volumes?: { hostPath?: { path: string } }[] } } };
@@ -36,3 +36,7 @@ export async function isCniHealthy(
   const daemonSets = await listCniDaemonSets(api);
   return daemonSets.length > 0 && daemonSets.every(isReady);
 }
+
+/** Whether a Node that is NotReady has a fault. Without a CNI, none can be Ready. */
+export const canNodesBeReady = async (api: KubernetesClient, nodes: readonly KubernetesNode[]) =>
+  nodes.some(isNodeReady) || hasCni(api);

@@ -1,18 +1,11 @@
 /** The control plane's conditions: faults that a node's own miss, because only new pods fail. */
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { Pod } from "../../clients/kubernetes/types.ts";
-import type { NodeRef } from "../model/declared.ts";
 import { type Condition, condition, type Subject } from "../model/conditions.ts";
-import { isPodReady, listControlPlanePods, listItems } from "./kubernetes.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { listItems } from "./kubernetes.ts";
 
 /** The age at which a leader's Lease counts as expired. It allows for clock skew. */
 const leaderTimeoutSeconds = 120;
-
-/**
- * How long a restarted API server must run before it counts as stable. A crashing pod is "Running,
- * Ready" for up to 18 s at a time (observed on Talos 1.13).
- */
-const stableAfterSeconds = 30;
 
 interface Lease {
   readonly spec: { readonly renewTime?: string };
@@ -72,11 +65,6 @@ async function reviewToken(api: KubernetesClient): Promise<TokenReview> {
     expirationSeconds: 600,
   });
   return post("/apis/authentication.k8s.io/v1/tokenreviews", "TokenReview", { token });
-}
-
-/** Reads `PodStable` for each control plane pod. */
-export async function checkControlPlanePods(api: KubernetesClient, now: number) {
-  return (await listControlPlanePods(api)).map((pod) => stabilityCondition(pod, now));
 }
 
 const componentSubject = (name: string, part?: string): Subject => ({
@@ -144,26 +132,3 @@ export const tokensCondition = (node: NodeRef, { authenticated, error }: TokenRe
       message: `the API refuses the tokens of pods: ${error ?? "no reason given"}`,
     },
   );
-
-/**
- * `PodStable`. Restarts alone mean nothing: the controller manager restarts a few times whenever
- * the only API server starts.
- */
-export function stabilityCondition(pod: Pod, now: number): Condition {
-  const { restartCount = 0, state } = pod.status.containerStatuses?.[0] ?? {};
-  // The API server's pod may have no probes, and is then Ready between crashes. So for this pod,
-  // a recent start also counts as a sign of a crash loop.
-  const mayLackProbes = pod.metadata.labels?.["k8s-app"] === "kube-apiserver";
-  const startedRecently =
-    now - Date.parse(state?.running?.startedAt ?? "") / 1000 < stableAfterSeconds;
-  const isLooping = restartCount >= 3 && (!isPodReady(pod) || (mayLackProbes && startedRecently));
-  // Reboots count as restarts too, so a Ready pod is only a suspect.
-  const problem = isPodReady(pod)
-    ? `has just started, after ${restartCount} restarts: if it keeps restarting, see its logs`
-    : `is crash-looping (${restartCount} restarts): see its logs`;
-  return condition(
-    componentSubject(pod.metadata.name),
-    "PodStable",
-    isLooping && { reason: "CrashLoop", message: `${pod.metadata.name} ${problem}` },
-  );
-}

@@ -5,33 +5,40 @@
  */
 
 import type { ControllerFailure } from "../../clients/talos/logs.ts";
-import type { NodeRef } from "../model/declared.ts";
+import { blamesDependency } from "../../clients/talos/logs.ts";
+import { hasRecovered, isCrashLoop } from "../../util/crash-loop.ts";
 import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
+import type { NodeRef } from "../model/declared.ts";
 
-/** How many failures in a row count as "keeps failing". */
-const persistentCount = 3;
+/** Talos's delay between a controller's runs grows, so that this many failures take about 25 s. */
+const finalCount = 9;
 
 /**
- * The controllers that have failed and not recovered yet. Talos logs no success, so a controller
- * has recovered once it has run clearly longer than it last took to fail.
+ * `ControllerHealthy`, which is False, for each controller that has failed and not recovered yet.
+ * The reason is `KeepsFailing` for one in a crash loop, and otherwise `Failed`.
  *
  * @param localNow - Seconds since the Unix epoch. The log corrects a clock that is behind.
  */
-export function unrecovered(failures: readonly ControllerFailure[], localNow: number) {
+export function controllerConditions(
+  node: NodeRef,
+  failures: readonly ControllerFailure[],
+  localNow: number,
+): Condition[] {
   const now = Math.max(localNow, ...failures.map(({ failedAt }) => failedAt));
-  return failures.filter(
-    ({ restartedAt, runSeconds }) =>
-      restartedAt === undefined || now - restartedAt < 1.5 * runSeconds + 2,
-  );
+  return failures.flatMap(({ controller, error, count, runSeconds, restartedAt }) => {
+    const upSeconds = restartedAt === undefined ? undefined : now - restartedAt;
+    const crashes = { runs: count, lastRunSeconds: runSeconds, upSeconds };
+    // Talos logs no success.
+    if (hasRecovered(crashes)) return [];
+    const isLooping = isCrashLoop(crashes);
+    return condition(nodeSubject(node, controller), "ControllerHealthy", {
+      reason: isLooping ? "KeepsFailing" : "Failed",
+      message: `its controller ${controller} ${isLooping ? "keeps failing" : "has failed"}`,
+      ...(count >= finalCount && !blamesDependency(error) && { isFinal: true }),
+      error,
+    });
+  });
 }
 
-/** The controllers that have failed several times in a row, and not recovered yet. */
-export const keepFailing = (failures: readonly ControllerFailure[], localNow: number) =>
-  unrecovered(failures, localNow).filter(({ count }) => count >= persistentCount);
-
-/** `ControllerHealthy`, which is False. It leaves out the error, which may quote a secret. */
-export const controllerCondition = (node: NodeRef, { controller }: ControllerFailure): Condition =>
-  condition(nodeSubject(node, controller), "ControllerHealthy", {
-    reason: "KeepsFailing",
-    message: `its controller ${controller} keeps failing`,
-  });
+/** Whether a result of `controllerConditions` is more than a passing error. */
+export const keepsFailing = ({ reason }: Condition) => reason === "KeepsFailing";

@@ -9,25 +9,15 @@
  */
 
 import { ApiError, RetryableError } from "../../util/errors.ts";
+import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import type { EtcdLink } from "../model/reading.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
-import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
 import { anyApiServer, findNode, listNodes, readyApiServer } from "./kubernetes.ts";
 
 const peerPort = 2380;
 const connectTimeoutMs = 5000;
-
-/** One direction between two control plane nodes, by hostname. */
-export interface EtcdLink {
-  readonly from: string;
-  readonly to: string;
-  /**
-   * `unknown` is the state if etcd does not listen on the address of the Node, for example, and
-   * `untested` if the API server could not be asked.
-   */
-  readonly state: "open" | "blocked" | "unknown" | "untested";
-}
 
 /** Tests both directions between a node and each other control plane node. A worker has none. */
 export async function readEtcdLinks(context: ReadContext, node: NodeRef): Promise<EtcdLink[]> {
@@ -80,15 +70,17 @@ export function etcdLinkConditions(
       ? to === node.hostname && state === "blocked" && stateIn(links, to, from) === "open"
       : stateIn(before, from, to) === "open";
 
+  // If only some links cannot be tested, the cause is a peer that is down, and not this node.
+  const isUnread = links.every(({ state }) => state === "untested");
   return links
-    .filter((link) => link.state !== "open" && isRequired(link))
+    .filter((link) => (link.state === "blocked" || isUnread) && isRequired(link))
     .map(({ from, to, state }) => {
       const target = `etcd on ${to} (port ${peerPort})`;
       return condition(
         nodeSubject(node, `${from} to ${to}`),
         "EtcdLinkOpen",
         state === "blocked"
-          ? { reason: "Blocked", message: `${from} cannot connect to ${target}` }
+          ? { reason: "Blocked", isFinal: true, message: `${from} cannot connect to ${target}` }
           : {
               status: "Unknown",
               reason: "NotTested",

@@ -2,11 +2,17 @@
 
 import type { EtcdMember, EtcdStatus, MachineStatus } from "../../clients/talos/api.ts";
 import { RetryableError } from "../../util/errors.ts";
+import {
+  type Condition,
+  condition,
+  type Fault,
+  requestFailed,
+  retryUnlessMet,
+} from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { askEach, attempt, RolloutError } from "../model/wait.ts";
 import { etcdSatisfies, etcdServiceIn } from "./etcd-rules.ts";
-import { type Condition, condition, type Fault, requestFailed, retryUnlessMet } from "../model/conditions.ts";
 
 /** Formats a member for messages: `c1 (10.60.0.10)`. */
 export const memberName = ({ hostname, address }: EtcdMember) =>

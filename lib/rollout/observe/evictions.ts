@@ -8,7 +8,8 @@ import pMap from "p-map";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { findNode, isNodeReady, isPodReady, listItems, listPodsOn } from "./kubernetes.ts";
+import { isPodReady } from "../model/pods.ts";
+import { findNode, isNodeReady, listItems, listPodsOn } from "./kubernetes.ts";
 import { storageSystems } from "./storage/checks.ts";
 
 /** A reason why a pod cannot be evicted now. Names are `namespace/name`. */

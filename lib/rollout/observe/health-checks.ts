@@ -5,8 +5,8 @@ import { compileCheck, type HealthCheck } from "../../config/health-checks.ts";
 import { CelError, type Predicate } from "../../util/cel.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { abbreviate } from "../../util/strings.ts";
-import { attempt } from "../model/wait.ts";
 import { type Condition, condition, type Fault, requestFailed } from "../model/conditions.ts";
+import { attempt } from "../model/wait.ts";
 import { listItems } from "./kubernetes.ts";
 
 interface CheckedObject {

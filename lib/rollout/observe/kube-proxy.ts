@@ -6,7 +6,7 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
 import { deploysKubeProxy } from "../../machine-config/addons.ts";
-import { versionOfImage } from "../../machine-config/kubernetes-versions.ts";
+import { versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";

@@ -5,6 +5,7 @@ import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { ClientError, RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
+import { hostnameOf } from "../model/pods.ts";
 import { waitFor } from "../model/wait.ts";
 
 /**
@@ -61,9 +62,6 @@ export function listControlPlanePods(api: KubernetesClient): Promise<Pod[]> {
   return listItems(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
 }
 
-/** Strips the domain, if any, from a Node's name. */
-export const hostnameOf = (nodeName: string) => nodeName.split(".")[0] as string;
-
 /** A Node's addresses of the type `InternalIP`. */
 export const internalAddressesOf = ({ status }: KubernetesNode) =>
   (status.addresses ?? [])
@@ -92,10 +90,6 @@ export async function getNode(api: KubernetesClient, node: NodeRef) {
 /** Whether a Node's `Ready` condition is true. */
 export const isNodeReady = ({ status }: KubernetesNode) =>
   status.conditions?.find(({ type }) => type === "Ready")?.status === "True";
-
-/** Whether a pod's `Ready` condition is true. */
-export const isPodReady = (pod: Pod) =>
-  pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;
 
 /**
  * Whether a kubelet has ever reported this Node's status. The object's existence does not prove

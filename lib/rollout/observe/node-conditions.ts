@@ -1,84 +1,139 @@
-/** Pure functions that build a node's conditions. health.ts lists them, and who requires which. */
+/** Pure functions that build a node's conditions. model/conditions.ts lists them. */
 
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import type { MachineStatus, Service, StaticPod } from "../../clients/talos/api.ts";
-import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
+import type { ComponentError } from "../../clients/talos/diagnostics.ts";
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import type { IneffectiveSetting } from "../../machine-config/os-settings.ts";
 import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
+import { crashMemorySeconds } from "../../util/crash-loop.ts";
+import type { Fault } from "../model/conditions.ts";
+import {
+  type Condition,
+  condition,
+  isEssential,
+  isExtension,
+  nodeSubject,
+} from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
-import type { Inventory } from "../model/node-state.ts";
-import { type Condition, condition, nodeSubject, requestFailed } from "../model/conditions.ts";
-import { isNodeReady, isPodReady } from "./kubernetes.ts";
+import { isControlPlane } from "../model/declared.ts";
+import { isCrashLooping, isPodReady } from "../model/pods.ts";
+import type { Hardware } from "../model/reading.ts";
+import { isNodeReady } from "./kubernetes.ts";
 
 /**
- * `MachineRunning`, and `TalosCheckPassed` for each of Talos's own unmet conditions. The latter's
- * reason is Talos's, which names the services or pods that fail.
+ * `MachineRunning`, and Talos's own unmet conditions. Talos sums up all services in one of them,
+ * and all static pods in another. Each gets a condition of its own, so that an old fault of one
+ * does not hide a new fault of another. Readiness is read from Kubernetes instead.
+ *
+ * An extension that waits for its config keeps Talos in the stage `booting`, although the node runs
+ * its pods as usual. That is a fault of the extension alone.
  */
 export function machineConditions(
   node: NodeRef,
   { stage, unmetConditions }: MachineStatus,
+  services: readonly Service[] = [],
 ): Condition[] {
-  return [
-    condition(
-      nodeSubject(node),
-      "MachineRunning",
-      stage !== "running" && { reason: stage, message: `it is ${stage}` },
+  const unmetChecks = unmetConditions.flatMap(({ name, reason }) => {
+    if (name === "nodeReady" || name === "services") return [];
+    const fault = { reason, message: `${name}: ${reason}` };
+    if (name !== "staticPods") return condition(nodeSubject(node, name), "TalosCheckPassed", fault);
+    return reason.split(", ").map((problem) =>
+      condition(nodeSubject(node, podNameIn(problem, node)), "StaticPodReady", {
+        reason: "NotReady",
+        message: `its pod ${problem.replace(" ", " is ")}`,
+      }),
+    );
+  });
+  const awaitsExtension =
+    stage === "booting" &&
+    services.some(({ name, state }) => isExtension(name) && state === "Waiting");
+  const fault = stage !== "running" &&
+    !awaitsExtension && { reason: stage, message: `it is ${stage}` };
+  return [condition(nodeSubject(node), "MachineRunning", fault), ...unmetChecks];
+}
+
+/** `kube-apiserver` in "kube-system/kube-apiserver-c1 not ready". */
+const podNameIn = (problem: string, { hostname }: NodeRef) =>
+  problem.split(" ")[0]?.split("/").at(-1)?.split(`-${hostname}`)[0];
+
+/**
+ * `ServiceRunning` and `ServiceHealthy` for each service. Only the kubelet and etcd must exist.
+ * Another service may finish, or have no health check.
+ */
+export function serviceConditions(node: NodeRef, services: readonly Service[]): Condition[] {
+  const required = isControlPlane(node) ? ["kubelet", "etcd"] : ["kubelet"];
+  const all: Service[] = [
+    ...required.map(
+      (name) =>
+        services.find((each) => each.name === name) ?? {
+          name,
+          state: "not started",
+          healthy: false,
+        },
     ),
-    ...unmetConditions
-      // Readiness is checked through Kubernetes: without a CNI no Node can be Ready.
-      .filter(({ name }) => name !== "nodeReady")
-      .map(({ name, reason }) =>
-        condition(nodeSubject(node, name), "TalosCheckPassed", {
-          reason,
-          message: `${name}: ${reason}`,
-        }),
-      ),
+    ...services
+      .filter(({ name, state }) => !required.includes(name) && !hasEnded(state))
+      .map((each) => ({ ...each, healthy: each.state === "Running" && !each.failing })),
   ];
+  return all.flatMap(({ name, state, healthy }) => {
+    const fault = { reason: state, message: `its ${name} is unhealthy (${state})` };
+    return [
+      condition(nodeSubject(node, name), "ServiceRunning", state !== "Running" && fault),
+      condition(nodeSubject(node, name), "ServiceHealthy", !healthy && fault),
+    ];
+  });
 }
 
-/** `ServiceRunning` and `ServiceHealthy`. Both are Unknown if `services` could not be read. */
-export function serviceConditions(
+const hasEnded = (state: string) => state === "Finished" || state === "Skipped";
+
+/** Services that start within this time of the first one have started with the boot. */
+const bootSeconds = 60;
+
+/**
+ * `Stable`, which is False, for each inessential service that has restarted in the last ten minutes,
+ * or is between two runs. The kubelet is left out, because many edits restart it.
+ *
+ * @param starts - When each running service started, in RFC 3339 format.
+ * @param now - Seconds since the Unix epoch.
+ */
+export function restartingServiceConditions(
   node: NodeRef,
-  name: string,
-  services: readonly Service[] | undefined,
-): [running: Condition, healthy: Condition] {
-  const { state = "not started", healthy } = services?.find((found) => found.name === name) ?? {};
-  const fault = services
-    ? { reason: state, message: `its ${name} is unhealthy (${state})` }
-    : requestFailed("its services could not be read");
-  const subject = nodeSubject(node, name);
-  return [
-    condition(subject, "ServiceRunning", state !== "Running" && fault),
-    condition(subject, "ServiceHealthy", !healthy && fault),
-  ];
+  services: readonly Service[],
+  starts: Readonly<Record<string, string>>,
+  now: number,
+): Condition[] {
+  const startOf = (name: string) => Date.parse(starts[name] ?? "") / 1000;
+  const bootedAt = Math.min(...Object.keys(starts).map(startOf));
+  const hasRestarted = (name: string) =>
+    !(name in starts) || startOf(name) > Math.max(bootedAt + bootSeconds, now - crashMemorySeconds);
+  return services
+    .filter(({ name, state }) => !hasEnded(state) && hasRestarted(name))
+    .map(({ name }) => restartCondition(node, name))
+    .filter((fault) => !isEssential(fault));
 }
 
-/** `ComponentsStart`. It is Unknown if `failures` could not be read. */
-export function componentsCondition(
-  node: NodeRef,
-  failures: readonly ComponentFailure[] | undefined,
-): Condition {
-  // The components' errors are left out, because they may quote secrets.
-  const names = failures?.map(({ component }) => component).join(", ");
-  const fault = failures
-    ? failures.length > 0 && { reason: "CannotStart", message: `${names} cannot start` }
-    : requestFailed("its components could not be read");
-  return condition(nodeSubject(node), "ComponentsStart", fault);
-}
+/** `ComponentsStart`, which is False. */
+export const componentCondition = (node: NodeRef, { component, error }: ComponentError) =>
+  condition(nodeSubject(node, component), "ComponentsStart", {
+    reason: "CannotStart",
+    message: `${component} failed`,
+    isFinal: true,
+    error,
+  });
 
 /** `NodeRegistered`. After a reboot, a Node keeps the previous boot's status for a while. */
 export function registrationCondition(
   node: NodeRef,
   kubeNode: KubernetesNode | undefined,
-  bootId: string,
+  bootId = kubeNode?.status.nodeInfo.bootID,
 ): Condition {
   const fault = kubeNode
     ? kubeNode.status.nodeInfo.bootID !== bootId && {
         reason: "PreviousBoot",
         message: "its Node has not reported since the boot",
       }
-    : { reason: "NoNode", message: "it has no Node yet" };
+    : { reason: "NoNode", message: "it has no Kubernetes Node" };
   return condition(nodeSubject(node), "NodeRegistered", fault);
 }
 
@@ -103,31 +158,41 @@ export function readyCondition(node: NodeRef, kubeNode: KubernetesNode | undefin
   );
 }
 
+/** `StaticPodReady`. Talos's own check passes if it could not render any pod. */
+export const podsListedCondition = (node: NodeRef, pods: readonly StaticPod[]) =>
+  condition(
+    nodeSubject(node),
+    "StaticPodReady",
+    pods.length === 0 && { reason: "NotListed", message: "it has no control plane pods" },
+  );
+
 /**
  * `StaticPodReady` for each pod that Talos has rendered.
  *
  * @param pods - The pods on the node.
+ * @param now - Seconds since the Unix epoch.
  */
 export function staticPodConditions(
   node: NodeRef,
   kubeNode: KubernetesNode,
   wanted: readonly StaticPod[],
   pods: readonly Pod[],
+  now: number,
 ): Condition[] {
-  if (wanted.length === 0) {
-    const message = "Talos has not listed its static pods yet";
-    return [condition(nodeSubject(node), "StaticPodReady", { reason: "NotListed", message })];
-  }
-  return wanted.map(({ name, versions }) => {
+  const faultOf = ({ name, versions }: StaticPod): Fault | undefined => {
     const pod = pods.find(({ metadata }) => metadata.name === `${name}-${kubeNode.metadata.name}`);
     const isCurrent =
       pod &&
       Object.entries(versions).every(([key, value]) => pod.metadata.annotations?.[key] === value);
-    const fault = isCurrent
-      ? !isPodReady(pod) && { reason: "NotReady", message: `${name} is not ready` }
-      : { reason: "Outdated", message: `${name} does not run with its new config yet` };
-    return condition(nodeSubject(node, name), "StaticPodReady", fault);
-  });
+    if (!isCurrent)
+      return { reason: "Outdated", message: `${name} does not run with its new config yet` };
+    if (isCrashLooping(pod, now))
+      return { reason: "CrashLoop", message: `${name} is crash-looping: see its logs` };
+    return isPodReady(pod) ? undefined : { reason: "NotReady", message: `${name} is not ready` };
+  };
+  return wanted.map((pod) =>
+    condition(nodeSubject(node, pod.name), "StaticPodReady", faultOf(pod)),
+  );
 }
 
 /** The names of the resources that a Node offers, such as GPUs. */
@@ -136,59 +201,51 @@ export const resourcesOf = ({ status }: KubernetesNode) =>
     amount === "0" ? [] : [name],
   );
 
-/** `InventoryComplete`: compares what a node has now with what it had before its reboot. */
-export function inventoryCondition(
-  node: NodeRef,
-  before: Inventory,
-  now: { kubeNode: KubernetesNode; disks: Inventory["disks"] },
-): Condition {
-  const { kubeNode, disks } = now;
-  const missing = [
-    ...Object.entries(before.disks).flatMap(([id, disk]) =>
-      disks[id] ? [] : [`the disk ${disk}`],
-    ),
+/** `HardwarePresent`, which is False, for each part that a node had before its reboot and lacks. */
+export function hardwareConditions(node: NodeRef, before: Hardware, now: Hardware): Condition[] {
+  const missing = (part: string, what: string) =>
+    condition(nodeSubject(node, part), "HardwarePresent", {
+      reason: "Missing",
+      message: `since it rebooted it lacks ${what}`,
+    });
+  return [
+    ...Object.entries(before.disks)
+      .filter(([id]) => !now.disks[id])
+      .map(([id, disk]) => missing(`disk/${id}`, `the disk ${disk}`)),
     ...before.resources
-      .filter((name) => !resourcesOf(kubeNode).includes(name))
-      .map((name) => `the resource ${name}`),
+      .filter((name) => !now.resources.includes(name))
+      .map((name) => missing(name, `the resource ${name}`)),
   ];
-  const message = `since it rebooted it lacks ${missing.join(", ")}`;
-  return condition(
-    nodeSubject(node, "hardware"),
-    "InventoryComplete",
-    missing.length > 0 && { reason: "Missing", message },
-  );
 }
 
-/**
- * `OsSettingEffective`, which is False. The reason is `Failed` if waiting will not help.
- *
- * @param message - The default leaves out Talos's error, which may quote a secret.
- */
-export const osSettingCondition = (
-  node: NodeRef,
-  { id, final }: IneffectiveSetting,
-  message = `${id} has no effect`,
-) =>
+/** `OsSettingEffective`, which is False. */
+export const osSettingCondition = (node: NodeRef, { id, error, final }: IneffectiveSetting) =>
   condition(nodeSubject(node, id), "OsSettingEffective", {
-    reason: final ? "Failed" : "Pending",
-    message,
+    reason: "Ineffective",
+    message: `${id} has no effect`,
+    ...(final && { isFinal: true }),
+    error,
   });
 
-/** `Stable`, which is False, for each part that has restarted between two results of `readStarts`. */
-export function restartConditions(
+/**
+ * `Stable`, which is False, for each part that has restarted between two readings.
+ *
+ * @param before - What identifies each part's run, by its name. The machine's name is empty.
+ */
+export const restartConditions = (
   node: NodeRef,
   before: Readonly<Record<string, string>>,
   after: Readonly<Record<string, string>>,
-): Condition[] {
-  return Object.keys(before)
+): Condition[] =>
+  Object.keys(before)
     .filter((part) => part in after && after[part] !== before[part])
-    .map((part) =>
-      condition(nodeSubject(node, part || undefined), "Stable", {
-        reason: "Restarted",
-        message: part ? `its ${part} keeps restarting` : "it keeps rebooting",
-      }),
-    );
-}
+    .map((part) => restartCondition(node, part));
+
+const restartCondition = (node: NodeRef, part: string) =>
+  condition(nodeSubject(node, part || undefined), "Stable", {
+    reason: "Restarted",
+    message: part ? `its ${part} keeps restarting` : "it keeps rebooting",
+  });
 
 /** `KubeletCurrent`. It is True for a config that names no version. */
 export function kubeletVersionCondition(node: NodeRef, kubeNode: KubernetesNode, config: string) {

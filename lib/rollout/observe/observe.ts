@@ -8,20 +8,21 @@ import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts
 import { changesBetween, endpointIn, roleIn } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
+import type { Baseline } from "../model/baseline.ts";
+import { type Condition, failing, isBroken } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "../model/declared.ts";
-import { isUnverified, pendingInstallationOf } from "../model/node-state.ts";
+import { isUnverified, pendingInstallationOf, pendingReadingOf } from "../model/node-state.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
-import { type Baseline, readBaseline } from "./baseline.ts";
+import { readBaseline } from "./baseline.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
 import type { EvictionObstacle } from "./evictions.ts";
-import { type Condition, condition, failing, nodeSubject } from "../model/conditions.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
-import { readyCondition } from "./node-conditions.ts";
 import { readPinnedHardware } from "./pin.ts";
-import { readCauses, readMachineConditions } from "./read-node.ts";
+import type { NodeInKubernetes } from "./read-node.ts";
+import { readNodeFaults } from "./read-node.ts";
 import { explainUnreachable, type UnreachableNode } from "./unreachable.ts";
 
 /** How many nodes are queried at a time where a call cannot be batched. */
@@ -34,10 +35,10 @@ interface NodeDetails {
   readonly bootId: string;
   /** Whether it is part of a bootstrapped cluster. Undefined if that is unknown. */
   readonly joined: boolean | undefined;
-  /** What Talos and Kubernetes report about its health. Read it with `conditionsOf`. */
+  /** Empty until Talos is installed. */
   readonly conditions: readonly Condition[];
-  /** Why it is unhealthy, as far as the order of repairs depends on that. */
-  readonly causes: readonly Condition[];
+  /** Those of them that show it to be broken, or that fail the verification of its last change. */
+  readonly faults: readonly Condition[];
   /** Present until Talos is installed. */
   readonly installation?: { readonly error?: string; readonly disks?: InstallDisks };
   /** Set only if the node needs another image. */
@@ -278,7 +279,8 @@ async function addDetails(
       if (observedNode.state !== "configured" || !needsDetails(node, observedNode, kubeNode))
         return [node.hostname, observedNode];
 
-      const details = await attempt(readDetails(context, node, observedNode, kubeNode));
+      const kubernetes = inKubernetes(context, basics, node);
+      const details = await attempt(readDetails(context, node, observedNode, kubernetes));
       return [
         node.hostname,
         details instanceof RetryableError
@@ -335,18 +337,23 @@ export function nodeObjectOf({ api }: Observed, node: NodeRef): KubernetesNode |
   return hasRegistered(kubeNode) ? kubeNode : undefined;
 }
 
+/** What `readNodeHealth` needs from an observation. */
+export function inKubernetes(
+  context: ReadContext,
+  observed: Observed,
+  node: NodeRef,
+): NodeInKubernetes {
+  const { api } = observed;
+  if (api.state !== "ready") return { error: api.reason };
+  return { api: context.kubernetes(api.address), kubeNode: nodeObjectOf(observed, node) };
+}
+
 /** The baseline of an unfinished rollout; undefined if there is none, or the API did not answer. */
 export const baselineIn = ({ api }: Observed) => (api.state === "ready" ? api.baseline : undefined);
 
-/** A node's observed conditions. If its details were not read, its health is Unknown. */
-export function conditionsOf(node: NodeRef, { details }: ConfiguredNode): readonly Condition[] {
-  const notRead = { status: "Unknown", reason: "NotRead", message: "it was not asked" } as const;
-  return details?.conditions ?? [condition(nodeSubject(node), "MachineRunning", notRead)];
-}
-
-/** Whether one of a node's observed conditions is False. The opposite is not "healthy". */
-export const isKnownUnhealthy = (node: NodeRef, observedNode: ConfiguredNode) =>
-  failing(conditionsOf(node, observedNode)).length > 0;
+/** Whether a node was observed to be broken. The opposite is not "healthy": it may be unread. */
+export const isObservedBroken = ({ details }: ConfiguredNode) =>
+  isBroken(details?.conditions ?? []);
 
 /** Whether no node answered, as in a pull request without access to the cluster. */
 export const isOffline = ({ nodes }: Observed) =>
@@ -384,9 +391,10 @@ async function readDetails(
   context: ReadContext,
   node: NodeToObserve,
   observedNode: SystemState,
-  kubeNode: KubernetesNode | undefined,
+  kubernetes: NodeInKubernetes,
 ): Promise<NodeDetails> {
   const { talos } = context;
+  const { kubeNode } = kubernetes;
   const { address } = node;
   const [hostname, bootId, [machine], variant, newEndpointAnswers] = await Promise.all([
     talos.hostname(address),
@@ -404,20 +412,15 @@ async function readDetails(
   const joined =
     hasReported || (!installation && (await askIfJoined(context, node, observedNode, kubeNode)));
 
-  const conditions = [
-    ...(await readMachineConditions(context, node, machine)),
-    readyCondition(node, kubeNode),
-  ];
+  const { conditions, faults } = installation
+    ? { conditions: [], faults: [] }
+    : await readNodeFaults(context, node, kubernetes, pendingReadingOf(kubeNode));
   return {
     hostname,
     bootId,
     joined,
     conditions,
-    causes: await readCauses(context, node, {
-      isUnhealthy: failing(conditions).length > 0,
-      joined,
-      awaitsUpgrade: runsOtherImage(node, observedNode),
-    }),
+    faults: failing(faults),
     installation,
     ...variant,
     newEndpointAnswers,

@@ -1,151 +1,264 @@
-/** Reads all of one node's conditions at once, for comparisons and for `phoebe status`. */
+/**
+ * Reads a node's conditions, for the plan, the gates, verification and `phoebe status`. It changes
+ * nothing. model/conditions.ts lists the conditions.
+ */
 
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
-import type { MachineStatus, Service, StaticPod } from "../../clients/talos/api.ts";
-import { RetryableError } from "../../util/errors.ts";
+import type { StaticPod } from "../../clients/talos/api.ts";
+import { findIneffectiveSettings, osSettingKindsIn } from "../../machine-config/os-settings.ts";
+import { ApiError, RetryableError } from "../../util/errors.ts";
+import { findFaults } from "../health/verification.ts";
+import type { Condition } from "../model/conditions.ts";
+import { condition, isBroken, isFailing, nodeSubject, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
-import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { isControlPlane } from "../model/declared.ts";
+import type { Hardware, NodeReading } from "../model/reading.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
-import { controllerCondition, keepFailing } from "./controllers.ts";
-import { type Condition, condition, failing, nodeSubject, requestFailed } from "../model/conditions.ts";
+import { canNodesBeReady } from "./cni.ts";
+import { checkControlPlane } from "./control-plane.ts";
+import { controllerConditions, keepsFailing } from "./controllers.ts";
+import { etcdLinkConditions, readEtcdLinks } from "./etcd-links.ts";
 import {
-  componentsCondition,
+  anyApiServer,
+  getNode,
+  isNodeReady,
+  listNodes,
+  listPodsOn,
+  readyApiServer,
+} from "./kubernetes.ts";
+import {
+  componentCondition,
+  hardwareConditions,
+  kubeletVersionCondition,
   machineConditions,
+  osSettingCondition,
+  podsListedCondition,
   readyCondition,
+  registrationCondition,
+  resourcesOf,
+  restartingServiceConditions,
   serviceConditions,
+  staticPodConditions,
 } from "./node-conditions.ts";
 
-/**
- * Reads a node's conditions with at most four parallel Talos calls. Unlike `checkNode`, it does not
- * stop at the first that is not True. No message quotes a component, so all are safe to store.
- *
- * Talos's checks, single pods and controllers are only listed while they fail. A call without an
- * answer adds `Reachable` as Unknown, so a missing condition proves nothing while that is listed.
- *
- * @param kubeNode - Its Node. Without one, `NodeReady` is Unknown.
- */
-export async function readNodeConditions(
+/** A ready API server and the node's Node, or why there is no such server. */
+export type NodeInKubernetes =
+  | { readonly api: KubernetesClient; readonly kubeNode: KubernetesNode | undefined }
+  | { readonly api?: undefined; readonly kubeNode?: undefined; readonly error: string };
+
+/** A node's conditions at one moment. */
+export interface NodeHealth {
+  /** A failed request adds `Reachable` as Unknown. A missing condition then proves nothing. */
+  readonly conditions: readonly Condition[];
+  /** Present if the node was read in depth. */
+  readonly inDepth?: {
+    readonly bootId: string;
+    /** The active config, with secrets. */
+    readonly active: string;
+    /** What identifies the current run of each service and static pod, for `restartConditions`. */
+    readonly starts: Readonly<Record<string, string>>;
+  };
+}
+
+/** Asks for the conditions that only a node which is being changed needs. */
+export interface Depth {
+  /** The reading that the node's hardware and etcd's links are compared with. */
+  readonly before?: NodeReading;
+  /** Saves the further requests if the first conditions have already decided. */
+  readonly unless?: (conditions: readonly Condition[]) => boolean;
+}
+
+/** Looks a node up in Kubernetes. It does not throw if the API is unavailable. */
+export async function findInKubernetes(
   context: ReadContext,
   node: NodeRef,
-  kubeNode: KubernetesNode | undefined,
+): Promise<NodeInKubernetes> {
+  const find = async (api: KubernetesClient) => ({ api, kubeNode: await getNode(api, node) });
+  const found = await attempt(anyApiServer(context).then(find));
+  return found instanceof RetryableError ? { error: found.message } : found;
+}
+
+/** Reads a node's conditions. It neither waits, nor throws if a request fails. */
+export async function readNodeHealth(
+  context: ReadContext,
+  node: NodeRef,
+  kubernetes: NodeInKubernetes,
+  depth?: Depth,
+): Promise<NodeHealth> {
+  const { talos, clock } = context;
+  const { address } = node;
+  const conditions: Condition[] = [];
+  const ask = async <T>(request: Promise<T>): Promise<T | undefined> => {
+    const answer = await attempt(request);
+    if (!(answer instanceof RetryableError)) return answer;
+    if (!conditions.some(({ type }) => type === "Reachable"))
+      conditions.push(condition(nodeSubject(node), "Reachable", requestFailed(answer.message)));
+    return undefined;
+  };
+
+  const [[machine] = [], services, failures = [], staticPods, apiServer, ofNode = []] =
+    await Promise.all([
+      ask(talos.machineStatuses([address])),
+      ask(talos.services(address)),
+      ask(talos.controllerFailures(address)),
+      isControlPlane(node) ? ask(talos.staticPods(address)) : undefined,
+      isControlPlane(node) ? readApiServerCondition(context, node, kubernetes) : undefined,
+      ask(readKubeNodeConditions(node, kubernetes)),
+    ]);
+  const controllers = controllerConditions(node, failures, clock.now());
+  conditions.push(
+    ...(machine ? machineConditions(node, machine, services) : []),
+    ...(services ? serviceConditions(node, services) : []),
+    ...controllers.filter(keepsFailing),
+    ...(staticPods ? [podsListedCondition(node, staticPods)] : []),
+    ...(apiServer ? [apiServer] : []),
+    ...ofNode,
+  );
+
+  // Telling a crash loop from a slow start takes several requests.
+  if (machine && (isBroken(conditions) || isFailing(conditions, "StaticPodReady"))) {
+    const components = (await ask(talos.componentFailures(address, node.role))) ?? [];
+    conditions.push(...components.map((component) => componentCondition(node, component)));
+  }
+
+  if (!depth || !machine || depth.unless?.(conditions)) return { conditions };
+  const more = await ask(readInDepth(context, node, kubernetes, { conditions, staticPods }, depth));
+  if (!more) return { conditions };
+  conditions.push(...controllers.filter((each) => !keepsFailing(each)), ...more.conditions);
+  return { conditions, inDepth: more.inDepth };
+}
+
+/** An API server that only this computer may be unable to reach is Unknown. */
+async function readApiServerCondition(
+  context: ReadContext,
+  node: NodeRef,
+  { api }: NodeInKubernetes,
+): Promise<Condition> {
+  const subject = nodeSubject(node, "kube-apiserver");
+  const error = await attempt(readyApiServer(context, node.address));
+  if (!(error instanceof RetryableError)) return condition(subject, "ApiServerReady");
+
+  const message = `its API server is not ready: ${error.message}`;
+  const isDown =
+    error instanceof ApiError ||
+    (api && (await orUnknown(anyApiServer(context)))) ||
+    (await orUnknown(context.talos.apiServerState(node.address))) === "down";
+  const fault = isDown ? { reason: "NotReady", message } : requestFailed(message);
+  return condition(subject, "ApiServerReady", fault);
+}
+
+async function readKubeNodeConditions(
+  node: NodeRef,
+  kubernetes: NodeInKubernetes,
 ): Promise<Condition[]> {
-  const reads = [readServiceConditions(context, node), readControllerConditions(context, node)];
-  if (isControlPlane(node))
-    reads.push(
-      context.talos.staticPods(node.address).then((pods) => [podsListedCondition(node, pods)]),
-    );
-
-  const answers = await Promise.all(reads.map(attempt));
-  const error = answers.find((answer) => answer instanceof RetryableError);
-  return [
-    condition(nodeSubject(node), "Reachable", error && requestFailed(error.message)),
-    ...answers.flatMap((answer) => (answer instanceof RetryableError ? [] : answer)),
-    readyCondition(node, kubeNode),
-  ];
+  if (!kubernetes.api)
+    return [condition(nodeSubject(node), "NodeReady", requestFailed(kubernetes.error))];
+  const { api, kubeNode } = kubernetes;
+  if (!kubeNode) return [registrationCondition(node, undefined)];
+  const isWaived = !isNodeReady(kubeNode) && !(await canNodesBeReady(api, await listNodes(api)));
+  return isWaived ? [] : [readyCondition(node, kubeNode)];
 }
 
-/** Reads Talos's own checks, and each service's conditions. It throws if a call fails. */
-export async function readServiceConditions({ talos }: ReadContext, node: NodeRef) {
-  const [machines, services] = await Promise.all([
-    talos.machineStatuses([node.address]),
-    talos.services(node.address),
+/** `MachineStatus` is not enough: it is "ready" with the Node and the pods of the previous boot. */
+async function readInDepth(
+  context: ReadContext,
+  node: NodeRef,
+  { api, kubeNode }: NodeInKubernetes,
+  known: { conditions: readonly Condition[]; staticPods: readonly StaticPod[] | undefined },
+  { before }: Depth,
+): Promise<Required<Pick<NodeHealth, "conditions" | "inDepth">>> {
+  const { talos, clock } = context;
+  const { address } = node;
+  const [bootId, { active }, serviceStarts, pods] = await Promise.all([
+    talos.bootId(address),
+    talos.configs(address),
+    talos.serviceStarts(address),
+    api && kubeNode ? listPodsOn(api, kubeNode.metadata.name) : [],
   ]);
-  return [
-    ...machines.flatMap((machine) => talosConditions(node, machine)),
-    ...allServiceConditions(node, services),
-  ];
+  const conditions = await readOsSettingConditions(context, node, active);
+
+  // Only a working kubelet updates its Node.
+  if (kubeNode && !isFailing(known.conditions, "ServiceHealthy", "kubelet")) {
+    conditions.push(
+      registrationCondition(node, kubeNode, bootId),
+      kubeletVersionCondition(node, kubeNode, active),
+      ...staticPodConditions(node, kubeNode, known.staticPods ?? [], pods, clock.now()),
+    );
+  }
+  if (kubeNode && before?.hardware && before.bootId !== bootId) {
+    const hardware = await readHardware(context, node, kubeNode);
+    conditions.push(...hardwareConditions(node, before.hardware, hardware));
+  }
+  if (known.conditions.some(({ type, status }) => type === "ApiServerReady" && status === "True")) {
+    conditions.push(...(await checkControlPlane(context.kubernetes(address), node, clock.now())));
+    if (before?.etcdLinks) {
+      const links = await readEtcdLinks(context, node);
+      conditions.push(...etcdLinkConditions(node, links, before.etcdLinks));
+    }
+  }
+
+  const podStarts = pods
+    .filter(({ metadata }) => metadata.annotations?.["kubernetes.io/config.mirror"])
+    .map(({ metadata, status }) => [
+      metadata.name.replace(`-${kubeNode?.metadata.name}`, ""),
+      (status.containerStatuses ?? []).map(({ restartCount }) => restartCount).join(),
+    ]);
+  const starts = { "": bootId, ...serviceStarts, ...Object.fromEntries(podStarts) };
+  return { conditions, inDepth: { bootId, active, starts } };
 }
 
-/**
- * Builds the conditions that decide whether a node needs a repair. An extension without a config
- * keeps Talos in the stage `booting` indefinitely, although the node runs its pods as usual.
- */
-export async function readMachineConditions(
+/** Lists the volumes, kernel modules and sysctls that Talos accepted, but has not carried out. */
+export async function readOsSettingConditions(
   { talos }: ReadContext,
   node: NodeRef,
-  machine: MachineStatus,
+  config: string,
 ): Promise<Condition[]> {
-  const conditions = machineConditions(node, machine);
-  if (failing(conditions).length === 0) return conditions;
-
-  const services = failing(allServiceConditions(node, await talos.services(node.address)));
-  if (services.length === 0 || !services.every(isAboutExtension)) return conditions;
-  return machineConditions(node, {
-    stage: machine.stage === "booting" ? "running" : machine.stage,
-    unmetConditions: machine.unmetConditions.filter(({ name }) => name !== "services"),
-  });
+  const kinds = osSettingKindsIn(config);
+  if (kinds.length === 0) return [];
+  const settings = findIneffectiveSettings(config, await talos.osSettings(node.address, kinds));
+  return settings.map((setting) => osSettingCondition(node, setting));
 }
 
-/** Reads what decides whether a node is repaired before its upgrade, and before which others. */
-export async function readCauses(
-  context: ReadContext,
-  node: NodeRef,
-  state: { isUnhealthy: boolean; joined: boolean | undefined; awaitsUpgrade: boolean },
-): Promise<Condition[]> {
-  const { talos } = context;
-  if (state.joined === false) {
-    if (!state.isUnhealthy || !state.awaitsUpgrade) return [];
-    const failures = await orUnknown(talos.componentFailures(node.address, node.role));
-    return [componentsCondition(node, failures)];
-  }
-  if (!isControlPlane(node)) return [];
-  if (!state.isUnhealthy) return (await orUnknown(readControllerConditions(context, node))) ?? [];
-  const services = await orUnknown(talos.services(node.address));
-  return ["etcd", "kubelet"].flatMap((name) => serviceConditions(node, name, services));
-}
-
-/** Whether a condition is about the service of a system extension. */
-export const isAboutExtension = ({ subject }: Condition) =>
-  subject.part?.startsWith("ext-") ?? false;
-
-/** Lists the controllers that keep failing. It throws if the call fails. */
-export async function readControllerConditions({ talos, clock }: ReadContext, node: NodeRef) {
-  const failures = keepFailing(await talos.controllerFailures(node.address), clock.now());
-  return failures.map((failure) => controllerCondition(node, failure));
+/** Reads the parts of a machine that a reboot can lose. */
+export async function readHardware(
+  { talos }: ReadContext,
+  { address }: NodeRef,
+  kubeNode: KubernetesNode,
+): Promise<Hardware> {
+  return { disks: await talos.disks(address), resources: resourcesOf(kubeNode) };
 }
 
 /**
- * Talos sums up all services in one check, and all static pods in another. Each gets a condition of
- * its own here, so that an old fault of one does not hide a new fault of another.
+ * Lists the services that restart by themselves, even if they happen to run. They are faults only of
+ * a baseline or a reading: after a change, a restart is expected.
  */
-function talosConditions(node: NodeRef, { stage, unmetConditions }: MachineStatus): Condition[] {
-  const others = unmetConditions.filter(({ name }) => name !== "services" && name !== "staticPods");
-  const pods = unmetConditions
-    .filter(({ name }) => name === "staticPods")
-    .flatMap(({ reason }) => reason.split(", "));
-  return [
-    ...machineConditions(node, { stage, unmetConditions: others }),
-    ...pods.map((problem) =>
-      condition(nodeSubject(node, podNameIn(problem, node)), "StaticPodReady", {
-        reason: "NotReady",
-        message: `its pod ${problem.replace(" ", " is ")}`,
-      }),
-    ),
-  ];
+export async function readRestartingServices(
+  { talos, clock }: ReadContext,
+  node: NodeRef,
+): Promise<Condition[]> {
+  const [services, starts] = await Promise.all([
+    talos.services(node.address),
+    talos.serviceStarts(node.address),
+  ]);
+  return restartingServiceConditions(node, services, starts, clock.now());
 }
 
-/** `kube-apiserver` in "kube-system/kube-apiserver-c1 not ready". */
-const podNameIn = (problem: string, { hostname }: NodeRef) =>
-  problem.split(" ")[0]?.split("/").at(-1)?.split(`-${hostname}`)[0];
-
-/** Only the kubelet and etcd must exist. Another service may finish, or have no health check. */
-function allServiceConditions(node: NodeRef, services: readonly Service[]): Condition[] {
-  const required = isControlPlane(node) ? ["kubelet", "etcd"] : ["kubelet"];
-  const others = services
-    .filter(
-      ({ name, state }) => !required.includes(name) && !["Finished", "Skipped"].includes(state),
-    )
-    .map((service) => ({ ...service, healthy: service.state === "Running" && !service.failing }));
-  return [
-    ...required.flatMap((name) => serviceConditions(node, name, services)),
-    ...others.flatMap(({ name }) => serviceConditions(node, name, others)),
-  ];
+/**
+ * Reads a node's conditions, and those of them that count against it: the essential faults, and
+ * whatever else would fail the verification of its pending change.
+ *
+ * @param before - The reading of that change, if it has one (`pendingReadingOf`).
+ */
+export async function readNodeFaults(
+  context: ReadContext,
+  node: NodeRef,
+  kubernetes: NodeInKubernetes,
+  before: NodeReading | undefined,
+): Promise<NodeHealth & { readonly faults: readonly Condition[] }> {
+  const health = await readNodeHealth(context, node, kubernetes, before && { before });
+  const accepted = context.overrides.acceptRegressions;
+  const faults = findFaults(health.conditions, { before, earlier: "inessential", accepted });
+  return { ...health, faults };
 }
-
-/** Talos's own check passes if it could not render any pod. */
-const podsListedCondition = (node: NodeRef, pods: readonly StaticPod[]) =>
-  condition(
-    nodeSubject(node),
-    "StaticPodReady",
-    pods.length === 0 && { reason: "NotListed", message: "it has no control plane pods" },
-  );

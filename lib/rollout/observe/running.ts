@@ -1,12 +1,7 @@
 /** Which nodes are in the cluster, and which versions they run. */
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
-import {
-  type ConfiguredNode,
-  mayHaveJoined,
-  nodeObjectOf,
-  type Observed,
-} from "./observe.ts";
+import { type ConfiguredNode, mayHaveJoined, nodeObjectOf, type Observed } from "./observe.ts";
 
 /** A node that answers, and may have joined the cluster. */
 export interface RunningNode {

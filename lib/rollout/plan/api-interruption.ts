@@ -6,8 +6,8 @@ import { staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts
 import { changesBetween, endpointIn, type SettingChange } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
 import { type ApiInterruption, reboots } from "../model/plan.ts";
-import type { PlannedNode } from "./node.ts";
 import type { RunningNode } from "../observe/running.ts";
+import type { PlannedNode } from "./node.ts";
 
 /**
  * Returns why the endpoint will be unavailable for a while. A load balancer is assumed to route

@@ -5,8 +5,8 @@ import { isOlder } from "../../util/versions.ts";
 import { type Declared, isControlPlane } from "../model/declared.ts";
 import type { Plan } from "../model/plan.ts";
 import type { Observed } from "../observe/observe.ts";
-import { downgradeCommand, mayDowngrade } from "../validation/downgrade.ts";
 import { runningKubernetesVersions, runningNodes } from "../observe/running.ts";
+import { downgradeCommand, mayDowngrade } from "../validation/downgrade.ts";
 
 /** Returns the upgrade that the cluster needs, if any, or warnings that say why there is none. */
 export function planKubernetesUpgrade(

@@ -4,6 +4,7 @@
  */
 
 import { docLink } from "../../util/paths.ts";
+import { describeKubernetesUpgrade, describeOperation } from "../format/plan.ts";
 import {
   aboutCluster,
   exceeds,
@@ -16,7 +17,6 @@ import {
   mostDisruptive,
   type Plan,
 } from "../model/plan.ts";
-import { describeKubernetesUpgrade, describeOperation } from "../format/plan.ts";
 
 /** The most that a preview has shown. It is plain data without secrets. */
 export interface Limits {

@@ -5,8 +5,8 @@ import { isOlder } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import type { Operation, Plan } from "../model/plan.ts";
 import { nodeObjectOf, type Observed } from "../observe/observe.ts";
-import type { NodePlan } from "./node.ts";
 import { runningTalosVersion } from "../observe/running.ts";
+import type { NodePlan } from "./node.ts";
 
 /** Lists a paused node's pending operations, and what would prevent them once it is unpaused. */
 export function describePaused(

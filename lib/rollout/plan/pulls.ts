@@ -10,12 +10,12 @@ import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import type { NodePulls, Plan } from "../model/plan.ts";
 import {
   type ConfiguredNode,
-  isKnownUnhealthy,
+  isObservedBroken,
   mayHaveJoined,
   type Observed,
 } from "../observe/observe.ts";
-import type { PlannedNode } from "./node.ts";
 import type { RunningNode } from "../observe/running.ts";
+import type { PlannedNode } from "./node.ts";
 
 /**
  * Lists the images that are new to each configured node, apart from those of its repair, which
@@ -59,7 +59,7 @@ export function planPulls(
 
     const distinct = new Map(images.map((image) => [image.reference, image]));
     const { hostname, address } = node;
-    const onFailure = isFailureConclusive(node, machine, final, images) ? "stop" : "warn";
+    const onFailure = isFailureConclusive(machine, final, images) ? "stop" : "warn";
     return [{ hostname, address, images: [...distinct.values()], onFailure }];
   });
 }
@@ -99,13 +99,12 @@ const pullSettings = [
 
 /** Whether a pull that fails now would also fail when the node needs the image. */
 function isFailureConclusive(
-  node: NodeSpec,
   machine: ConfiguredNode,
   final: string,
   images: readonly Image[],
 ): boolean {
   // This run may be what gives it a working container runtime.
-  if (!mayHaveJoined(machine) || isKnownUnhealthy(node, machine)) return false;
+  if (!mayHaveJoined(machine) || isObservedBroken(machine)) return false;
   // The kubelet pulls a pod's image with credentials that Talos's own pull does not have.
   const hasProviders = readSetting(documentsIn(final), "credentialProviders") !== undefined;
   if (hasProviders && images.some(({ namespace }) => namespace === "cri")) return false;

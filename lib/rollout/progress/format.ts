@@ -41,7 +41,7 @@ const labelByWaitTopic: Readonly<Record<string, string>> = {
   etcd: "etcd",
   lease: "lease",
   api: "API",
-  halted: "peers",
+  peers: "peers",
   drain: "pods",
   unreachable: "node",
   unhealthy: "health",

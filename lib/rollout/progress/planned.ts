@@ -3,12 +3,12 @@
  * whose end marks a node, or the cluster, as done.
  */
 
+import { onlyFollowsUpgrade } from "../format/plan.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import type { Plan } from "../model/plan.ts";
 import { nodeObjectOf } from "../observe/observe.ts";
-import { onlyFollowsUpgrade } from "../format/plan.ts";
-import type { PlannedRun } from "../plan-run.ts";
+import type { PlannedRun } from "../plan/plan.ts";
 import { initialProgress, type Progress, type RunProgress } from "./state.ts";
 
 /** Marks as pending whatever the plan has work for. */

@@ -1,11 +1,11 @@
 /** Checks that the images in a node's new config are the versions that the stack declares. */
 
 import { deploysKubeProxy } from "../../machine-config/addons.ts";
+import { versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import {
   type Component,
   imageIn,
   staticPodComponents,
-  versionOfImage,
 } from "../../machine-config/kubernetes-versions.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";

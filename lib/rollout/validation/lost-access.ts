@@ -1,7 +1,7 @@
 /** Finds the ways to the Kubernetes API that the edits of all nodes together would close. */
 import { type Declared, isControlPlane } from "../model/declared.ts";
-import { checkKubePrism, checkVirtualIps } from "./removals.ts";
 import type { RunningNode } from "../observe/running.ts";
+import { checkKubePrism, checkVirtualIps } from "./removals.ts";
 
 /** Reports the virtual IPs that no control plane node would hold any more. */
 export function checkRemovedVirtualIps({ nodes }: Declared, running: readonly RunningNode[]) {

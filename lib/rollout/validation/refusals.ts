@@ -28,6 +28,7 @@ import {
   runsOtherImage,
 } from "../observe/observe.ts";
 import { findPinRefusal } from "../observe/pin.ts";
+import { type RunningNode, runningNodes } from "../observe/running.ts";
 import {
   checkAddressSource,
   checkFirstAddress,
@@ -59,7 +60,6 @@ import { findUnnamedPartitions } from "./install-data.ts";
 import { checkInstallDisk } from "./install-disk.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
 import { findLostVolumeKeys, findVolumeFormatChanges } from "./removals.ts";
-import { type RunningNode, runningNodes } from "../observe/running.ts";
 import {
   findKubernetesRefusals,
   findTalosDowngrade,

@@ -1,24 +1,15 @@
 /** Decides which skips cover a node, and describes them for the plan. */
 
-import { type Declared, isControlPlane, type NodeRef } from "../model/declared.ts";
+import type { Declared, NodeRef } from "../model/declared.ts";
 import type { Finding } from "../model/plan.ts";
 import { covers, partsOf, type Skip, type SkipScope, skipFor, stateIdOf } from "../model/skips.ts";
-import {
-  type ConfiguredNode,
-  isKnownUnhealthy,
-  type Observed,
-  type ObservedApi,
-} from "../observe/observe.ts";
+import { type ConfiguredNode, isObservedBroken, type Observed } from "../observe/observe.ts";
 
 /** The scope of a change to a running node. An API that merely does not answer is no repair. */
-export function skipScopeOf(
-  node: NodeRef,
-  observedNode: ConfiguredNode,
-  api: ObservedApi["state"],
-): SkipScope {
+export function skipScopeOf(node: NodeRef, observedNode: ConfiguredNode): SkipScope {
   return {
     hostname: node.hostname,
-    isRepair: isKnownUnhealthy(node, observedNode) || (api === "down" && isControlPlane(node)),
+    isRepair: isObservedBroken(observedNode),
     stateId: stateIdOf(observedNode.active, observedNode.details?.bootId),
   };
 }
@@ -50,7 +41,7 @@ function describeEffect(skip: Skip, node: NodeRef, observed: Observed): string {
   const observedNode = observed.nodes.get(hostname);
   if (observedNode?.state !== "configured") return active;
 
-  const scope = skipScopeOf(node, observedNode, observed.api.state);
+  const scope = skipScopeOf(node, observedNode);
   if (covers(skip, scope)) return active;
   if (covers(skip, kubernetesSkipScopeOf(node, observedNode.active)))
     return `${skipsGate} the Kubernetes upgrade`;

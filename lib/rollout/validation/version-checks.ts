@@ -20,8 +20,12 @@ import {
   type Observed,
   runsOtherImage,
 } from "../observe/observe.ts";
+import {
+  type RunningNode,
+  runningKubernetesVersions,
+  runningTalosVersion,
+} from "../observe/running.ts";
 import { mayDowngrade } from "./downgrade.ts";
-import { type RunningNode, runningKubernetesVersions, runningTalosVersion } from "../observe/running.ts";
 
 /** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
 export const maxKubeletSkew = 3;

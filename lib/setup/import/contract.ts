@@ -7,7 +7,7 @@ import {
   isPartOf,
   settingsInNonDefaultForm,
 } from "../../machine-config/forms.ts";
-import type { Form } from "../../machine-config/settings.ts";
+import type { Form } from "../../machine-config/settings/row.ts";
 import { diffTrees } from "../../util/diff.ts";
 import type { SourceNode } from "./read.ts";
 

@@ -16,7 +16,7 @@ import {
 import { factAbout, type KeyPath } from "../../machine-config/lookup.ts";
 import { normalizeDocuments } from "../../machine-config/parse.ts";
 import { type Documents, kindInKey, readByDocument } from "../../machine-config/read.ts";
-import type { Form } from "../../machine-config/settings.ts";
+import type { Form } from "../../machine-config/settings/row.ts";
 import { diffTrees } from "../../util/diff.ts";
 import { isMapping } from "../../util/yaml.ts";
 import { type Groups, groupsOf, nameGroups, type SharedValue } from "./groups.ts";

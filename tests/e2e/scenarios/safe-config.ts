@@ -69,7 +69,7 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
       configDocument("KubeAuditPolicyConfig", { configuration }),
     );
     expect(await lab.expectUpFails(600)).toMatch(
-      /was rolled back.*RenderConfigsStaticPodController: .*unknown field "omitStage"/,
+      /was rolled back.*RenderConfigsStaticPodController keeps failing: .*unknown field "omitStage"/,
     );
     expect(await lab.machineConfig(controlPlane.address)).toBe(before);
   });

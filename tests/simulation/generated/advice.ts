@@ -84,6 +84,19 @@ const advice: readonly Advice[] = [
     pattern: /(\w+) \S+ is unreachable.*remove-node \S+ --lost/,
     follow: (sim, hostname) => sim.removeNode(hostname, "lost"),
   },
+  {
+    name: "reset at the console",
+    pattern: /^(.*)reset at its console/m,
+    follow(sim, text) {
+      for (const node of namedIn(sim, text).filter(
+        (each) => !sim.machine(each.hostname).isReachable,
+      )) {
+        sim.wipe(node.hostname);
+        Object.assign(node, { paused: false, generation: node.generation + 1 });
+      }
+      sim.wait(60);
+    },
+  },
   { name: "phoebe restore", pattern: /phoebe restore/, follow: (sim) => sim.restore() },
 ];
 

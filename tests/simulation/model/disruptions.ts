@@ -312,7 +312,7 @@ export class Disruptions {
         this.#fail(
           process,
           machine,
-          "halt",
+          "peers",
           `${subject} is disrupted while ${hostname} is down or broken`,
         );
       }

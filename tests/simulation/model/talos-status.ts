@@ -9,7 +9,6 @@ import type {
 import type {
   ApiServerState,
   ComponentError,
-  ComponentFailure,
   OsSettingsStatus,
 } from "../../../lib/clients/talos/diagnostics.ts";
 import type { Cluster } from "./cluster.ts";
@@ -78,6 +77,7 @@ export function servicesOf(machine: Machine, { hasQuorum, scheduler }: Cluster):
 export function serviceStartsOf(machine: Machine, now: number): Record<string, string> {
   const extensionStart = extensionStartOf(machine, now);
   return {
+    machined: timestamp(machine.bootedAt),
     kubelet: timestamp(machine.startedAt.kubelet),
     ...(extensionStart !== undefined && { "ext-tailscale": timestamp(extensionStart) }),
   };
@@ -117,24 +117,18 @@ export function apiServerStateOf({ staticPodConfig, etcd }: Machine): ApiServerS
 
 /** The components that cannot start with a machine's config. */
 export function failuresOf({
-  bootId,
   bootConfig,
   reconciledConfig,
   staticPodConfig,
-  starts,
   etcdData,
-}: Machine): ComponentFailure[] {
-  const failure = (component: string, error: string, start = 0) => ({
-    component,
-    error,
-    instance: `${bootId} ${component} ${start}`,
-  });
+}: Machine): ComponentError[] {
+  const failure = (component: string, error: string) => ({ component, error });
   const unknownFlag = "unknown flag: --unknown-flag";
   return [
     bootConfig?.breaks.boot && failure("boot", "create operation not allowed outside of /var"),
     etcdData && bootConfig?.breaks.etcd && failure("etcd", unknownFlag),
     reconciledConfig.value?.breaks.kubelet && failure("kubelet", unknownFlag),
-    staticPodConfig.value?.breaks.apiServer && failure("kube-apiserver", unknownFlag, starts.pods),
+    staticPodConfig.value?.breaks.apiServer && failure("kube-apiserver", unknownFlag),
   ].filter((found) => typeof found === "object");
 }
 

@@ -15,13 +15,13 @@ import {
 } from "../../../lib/machine-config/kubernetes-versions.ts";
 import { changesBetween } from "../../../lib/machine-config/parse.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
+import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
 import { checkFirstAddress } from "../../../lib/rollout/validation/addresses.ts";
 import {
   checkKubePrism,
   checkVirtualIps,
   findRemovalWarnings,
 } from "../../../lib/rollout/validation/removals.ts";
-import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
 import { runTool } from "../../programs.ts";
 import { defaultSettings } from "../../project.ts";
 import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";

@@ -21,10 +21,10 @@ import {
 } from "../../../lib/machine-config/impact.ts";
 import { bothForms, factAbout } from "../../../lib/machine-config/lookup.ts";
 import { changesBetween, rawDocumentsIn } from "../../../lib/machine-config/parse.ts";
-import type { Form } from "../../../lib/machine-config/settings.ts";
+import type { Form } from "../../../lib/machine-config/settings/row.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
-import { findRemovalWarnings } from "../../../lib/rollout/validation/removals.ts";
 import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
+import { findRemovalWarnings } from "../../../lib/rollout/validation/removals.ts";
 import { SecretExtractor } from "../../../lib/setup/import/secrets.ts";
 
 const hashProtectedSettings = (config: string) => hashesOfConfig(config)[0];

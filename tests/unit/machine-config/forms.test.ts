@@ -10,7 +10,7 @@ import { replaceValues } from "../../../lib/config/secrets/placeholders.ts";
 import { defaultForm, documentWith, twoFormSettings } from "../../../lib/machine-config/forms.ts";
 import { pathOf } from "../../../lib/machine-config/lookup.ts";
 import { changedPathsOf, changesBetween, documentsIn } from "../../../lib/machine-config/parse.ts";
-import type { Form } from "../../../lib/machine-config/settings.ts";
+import type { Form } from "../../../lib/machine-config/settings/row.ts";
 import { defaultSettings, project } from "../../project.ts";
 
 async function render(stack: object, ...patches: string[]): Promise<string> {

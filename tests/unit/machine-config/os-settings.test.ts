@@ -63,7 +63,7 @@ test("changedOsSettings lists only new and changed settings", () => {
 
 test("a volume that matches no disk has failed", () => {
   expect(findIneffectiveSettings(volume, { volumes: { "u-data": noDisk } })).toEqual([
-    { id: "volume u-data", message: `volume u-data: ${noDisk.error}`, final: true },
+    { id: "volume u-data", error: noDisk.error, final: true },
   ]);
 });
 
@@ -99,7 +99,7 @@ test.each([
     const error = `${operation} /proc/sys/${path}: no such file or directory`;
     const sysctls = { applied: {}, errors: { [`/proc/sys/${path}`]: error } };
     expect(findIneffectiveSettings(`machine: { sysctls: { ${name}: a } }`, { sysctls })).toEqual([
-      { id: `sysctl ${name}`, message: `sysctl ${name}: ${error}`, final },
+      { id: `sysctl ${name}`, error, final },
     ]);
   },
 );

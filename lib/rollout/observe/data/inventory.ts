@@ -15,16 +15,11 @@ import { RetryableError } from "../../../util/errors.ts";
 import { valueAt } from "../../../util/yaml.ts";
 import type { ReadContext } from "../../model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../../model/declared.ts";
+import { hostnameOf } from "../../model/pods.ts";
 import { mayProbe } from "../../model/probe-subnet.ts";
 import { attempt, orUnknown, waitFor } from "../../model/wait.ts";
 import { readInstallDisks } from "../install-disk.ts";
-import {
-  anyApiServer,
-  hostnameOf,
-  internalAddressesOf,
-  isNodeReady,
-  listNodes,
-} from "../kubernetes.ts";
+import { anyApiServer, internalAddressesOf, isNodeReady, listNodes } from "../kubernetes.ts";
 import { disposablePathsOf, identityPaths, isWithin, relate } from "./disposable.ts";
 import { findContent, hasContent } from "./files.ts";
 import { findInstallLosses } from "./install.ts";

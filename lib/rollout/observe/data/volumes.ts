@@ -2,7 +2,8 @@
 import { posix } from "node:path";
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
 import type { Metadata, Pod } from "../../../clients/kubernetes/types.ts";
-import { hostnameOf, isPodReady, listItems } from "../kubernetes.ts";
+import { hostnameOf, isPodReady } from "../../model/pods.ts";
+import { listItems } from "../kubernetes.ts";
 import { ceph } from "../storage/ceph.ts";
 import { findStorageSystems } from "../storage/checks.ts";
 import { cloudNativePg } from "../storage/cloudnative-pg.ts";

@@ -1,5 +1,5 @@
 import { abbreviate } from "../../../util/strings.ts";
-import { hostnameOf } from "../kubernetes.ts";
+import { hostnameOf } from "../../model/pods.ts";
 import type { ListResources, StorageObject, StorageProblem, StorageSystem } from "./system.ts";
 
 interface Volume extends StorageObject {

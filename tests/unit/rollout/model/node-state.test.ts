@@ -3,13 +3,11 @@ import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
 import { hashesOfConfig } from "../../../../lib/machine-config/impact.ts";
-import { changedOsSettings } from "../../../../lib/machine-config/os-settings.ts";
 import {
   applyTransition,
   beginChange,
   cancelChange,
   completeChange,
-  completeOwnChange,
   cordon,
   discardRestoredChange,
   failChange,
@@ -24,7 +22,6 @@ import {
   recordOutageRepair,
   recordReinstall,
   recordRunning,
-  requiredOsSettingsOf,
   type Transition,
   uncordon,
 } from "../../../../lib/rollout/model/node-state.ts";
@@ -57,20 +54,14 @@ async function send(before: Annotations, transition: Transition) {
 const oldConfig = "machine: { token: a, ca: { crt: a }, nodeLabels: { a: b } }";
 const newConfig = "machine: { token: b, ca: { crt: a }, sysctls: { vm.swappiness: '1' } }";
 const [oldHash, newHash] = [hashesOfConfig(oldConfig).join(), hashesOfConfig(newConfig).join()];
-const effects = changedOsSettings(oldConfig, newConfig);
 const image = { schematicId: "abc", talosVersion: "v1.14.1" };
-const inventory = {
-  bootId: "this-boot",
-  disks: {},
-  resources: [],
-  osSettings: ["working"],
-};
-const rebooted = { ...inventory, bootId: "last-boot" };
+const hardware = { disks: {}, resources: [] };
+const reading = { bootId: "this-boot", configId: "old", faults: [], hardware };
+const rebooted = { ...reading, bootId: "last-boot" };
 
 const pendingBy = (operatorId: string, runId?: string) => ({
   kind: "config" as const,
   operatorId,
-  effects: ["earlier"],
   runId,
 });
 const [ours, theirs, theirFailure] = [
@@ -110,15 +101,15 @@ describe("parsing", () => {
     { kind: "other" },
     { operatorId: 1 },
     { runId: {} },
-    { effects: null },
-    { effects: [1] },
-    { inventory: null },
-    { inventory: { bootId: "a" } },
-    { inventory: { ...inventory, resources: "a" } },
+    { reading: null },
+    { reading: { bootId: "a" } },
+    { reading: { ...reading, faults: [null] } },
+    { reading: { ...reading, etcdLinks: [1] } },
+    { reading: { ...reading, hardware: { ...hardware, resources: "a" } } },
   ])("a change with %j is an unknown change that has failed", (fields) => {
     expect(nodeStateOf(nodeWith({ unverified: { ...ours, ...fields } }))).toMatchObject({
       state: "failed",
-      change: { kind: "config", operatorId: "", effects: [] },
+      change: { kind: "config", operatorId: "" },
     });
   });
 
@@ -136,16 +127,6 @@ describe("parsing", () => {
       cordonTime: "noon",
       hasRebooted: false,
     });
-  });
-
-  test.each([
-    ["without an inventory", undefined, ["earlier"]],
-    ["before the reboot", inventory, ["earlier"]],
-    ["after the reboot", rebooted, ["earlier", "working"]],
-  ])("the settings that are required %s", (_, taken, required) => {
-    expect(requiredOsSettingsOf(nodeWith({ unverified: { ...ours, inventory: taken } }))).toEqual(
-      required,
-    );
   });
 
   test.each<[string, Annotations, boolean]>([
@@ -170,7 +151,7 @@ describe("transitions", () => {
     configs: [newConfig],
   };
   const upgrade: OwnChange = { ...edit, kind: "upgrade", configs: [] };
-  const begun = { kind: "config", operatorId: "us", runId: "run", effects };
+  const begun = { kind: "config", operatorId: "us", runId: "run" };
   const bothHashes = { "config-hashes": `${oldHash},${newHash}` };
   const ended = { unverified: null, cordoned: null };
   const cancel = (attempt: Parameters<typeof cancelChange>[1], exited = "") =>
@@ -183,37 +164,30 @@ describe("transitions", () => {
     ["uncordon", draining, uncordon, { cordoned: null }, "settled"],
     ["uncordon keeps a change", changing, uncordon, { cordoned: null }, "changing"],
 
-    ["beginChange adds the new hash", draining, beginChange(edit, { runId: "run" }),
+    ["beginChange adds the new hash", draining, beginChange(edit, "run"),
       { unverified: begun, ...bothHashes }, "changing"],
-    ["beginChange records an adopted node's config too", {}, beginChange(edit, { runId: "run" }),
+    ["beginChange records an adopted node's config too", {}, beginChange(edit, "run"),
       { unverified: begun, ...bothHashes }, "changing"],
     ["beginChange does not legitimize drift", { "config-hashes": "x" },
-      beginChange(edit, { runId: "run" }),
+      beginChange(edit, "run"),
       { unverified: begun, "config-hashes": `x,${newHash}` }, "changing"],
-    ["beginChange inherits effects", { ...changing, unverified: theirFailure },
-      beginChange(edit, { runId: "run", inherited: theirFailure }),
-      { unverified: { ...begun, effects: ["earlier", ...effects] } }, "changing"],
     ["beginChange of an upgrade forgets the image, and records no config", { image: "old" },
-      beginChange(upgrade, { runId: "run", inventory }),
-      { unverified: { ...begun, kind: "upgrade", effects: [], inventory }, image: null },
+      beginChange({ ...upgrade, reading }, "run"),
+      { unverified: { ...begun, kind: "upgrade", reading }, image: null },
       "changing"],
 
     ["completeChange keeps only the current hash", takenOver, completeChange(newConfig),
       { ...ended, "config-hashes": newHash }, "settled"],
     ["completeChange does not legitimize drift", draining, completeChange(newConfig),
       { cordoned: null }, "settled"],
-    ["completeOwnChange keeps the cordon", changing, completeOwnChange("us"),
-      { unverified: null }, "draining"],
-    ["completeOwnChange keeps another's change", takenOver, completeOwnChange("us"),
-      {}, "changing"],
 
     ["failChange", changing, failChange("us"), { unverified: pendingBy("us") }, "failed"],
     ["failChange keeps another's change", takenOver, failChange("us"), {}, "changing"],
     ["failChange does not undo a verification", settled, failChange("us"), {}, "settled"],
     ["failUnrecordedChange", settled, failUnrecordedChange(edit),
       { unverified: { ...begun, runId: undefined }, ...bothHashes }, "failed"],
-    ["failUnrecordedChange adds to another's change", takenOver, failUnrecordedChange(edit),
-      { unverified: { ...theirs, effects: ["earlier", ...effects] } }, "changing"],
+    ["failUnrecordedChange keeps another's change", takenOver, failUnrecordedChange(edit),
+      {}, "changing"],
 
     ["cancelChange", changing, cancel({ wasRecorded: true }), ended, "settled"],
     ["cancelChange after a drain", draining, cancel({ wasRecorded: false }),
@@ -232,7 +206,7 @@ describe("transitions", () => {
       cancel({ wasRecorded: true, inherited: theirs }, "them"),
       { unverified: theirs, cordoned: null }, "changing"],
     ["cancelChange keeps the cordon of a node that has rebooted",
-      { ...changing, unverified: { ...ours, inventory: rebooted } },
+      { ...changing, unverified: { ...ours, reading: rebooted } },
       cancel({ wasRecorded: true, inherited: theirFailure }),
       { unverified: theirFailure }, "failed"],
 
@@ -246,15 +220,15 @@ describe("transitions", () => {
       { "config-hashes": newHash }, "settled"],
     ["recordImage", settled, recordImage(image), { image: "abc:v1.14.1" }, "settled"],
     ["forgetImage", settled, forgetImage, { image: null }, "settled"],
-    ["recordReinstall drops the old inventory", { ...changing, unverified: { ...theirs, inventory } },
-      recordReinstall({ operatorId: "us", generation: 3, config: newConfig, firstConfig: oldConfig }),
+    ["recordReinstall drops the old reading", { ...changing, unverified: { ...theirs, reading } },
+      recordReinstall({ operatorId: "us", generation: 3, firstConfig: oldConfig }),
       { unverified: { ...begun, runId: undefined }, generation: "3", "config-hashes": oldHash },
       "failed"],
 
-    ["discardRestoredChange", { ...changing, unverified: { ...theirs, inventory: rebooted } },
+    ["discardRestoredChange", { ...changing, unverified: { ...theirs, reading: rebooted } },
       discardRestoredChange("this-boot"), { ...ended, image: null }, "settled"],
     ["discardRestoredChange keeps the restore's own reboot",
-      { ...changing, unverified: { ...theirs, inventory } }, discardRestoredChange("this-boot"),
+      { ...changing, unverified: { ...theirs, reading } }, discardRestoredChange("this-boot"),
       { cordoned: null, image: null }, "changing"],
   ];
 

@@ -2,7 +2,6 @@ import { expect, test } from "vitest";
 import {
   certificateCondition,
   leaderCondition,
-  stabilityCondition,
   tokensCondition,
 } from "../../../../lib/rollout/observe/control-plane.ts";
 import { node, outcomeOf } from "./conditions.ts";
@@ -35,32 +34,3 @@ test.each([
 ])("the token review %j is %s", (review, expected) => {
   expect(outcomeOf(tokensCondition(node, review))).toBe(expected);
 });
-
-test.each([
-  ["kube-scheduler", 2, "False", 5, "True"],
-  ["kube-scheduler", 3, "False", 5, "False CrashLoop"],
-  ["kube-scheduler", 3, "True", 5, "True"],
-  ["kube-apiserver", 3, "True", 5, "False CrashLoop"],
-  ["kube-apiserver", 3, "True", 30, "True"],
-])("%s, restarted %i times, Ready %s, up for %i s: %s", (name, restartCount, status, age, is) => {
-  const pod = podOf(name, restartCount, status, age);
-  expect(outcomeOf(stabilityCondition(pod, now))).toBe(is);
-});
-
-test.each([
-  ["True", "kube-apiserver has just started, after 3 restarts"],
-  ["False", "kube-apiserver is crash-looping (3 restarts)"],
-])("an API server with Ready %s is described as: %s", (status, message) => {
-  expect(stabilityCondition(podOf("kube-apiserver", 3, status, 5), now).message).toContain(message);
-});
-
-function podOf(name: string, restartCount: number, status: string, age: number) {
-  return {
-    metadata: { name, namespace: "kube-system", labels: { "k8s-app": name } },
-    spec: { containers: [] },
-    status: {
-      conditions: [{ type: "Ready", status }],
-      containerStatuses: [{ restartCount, state: { running: { startedAt: ago(age) } } }],
-    },
-  };
-}

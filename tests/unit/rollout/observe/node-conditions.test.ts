@@ -2,14 +2,15 @@ import { expect, test } from "vitest";
 import type { KubernetesNode, Pod } from "../../../../lib/clients/kubernetes/types.ts";
 import type { MachineStatus, Service } from "../../../../lib/clients/talos/api.ts";
 import {
-  componentsCondition,
+  componentCondition,
   configCondition,
-  inventoryCondition,
+  hardwareConditions,
   kubeletVersionCondition,
   machineConditions,
   osSettingCondition,
   readyCondition,
   registrationCondition,
+  restartingServiceConditions,
   serviceConditions,
   staticPodConditions,
 } from "../../../../lib/rollout/observe/node-conditions.ts";
@@ -42,24 +43,33 @@ test.each<[MachineStatus, string[]]>([
   expect(machineConditions(node, status).map(outcomeOf)).toEqual(expected);
 });
 
-test.each<[Service[] | undefined, string, string]>([
+test.each<[Service[], string, string]>([
   [[service("etcd", "Running", true)], "True", "True"],
   [[service("etcd", "Running")], "True", "False Running"],
   [[service("etcd", "Stopping", true)], "False Stopping", "True"],
   [[service("kubelet", "Running", true)], "False not started", "False not started"],
-  [undefined, "Unknown RequestFailed", "Unknown RequestFailed"],
 ])("with the services %j, etcd runs: %s, and is healthy: %s", (services, ...expected) => {
-  expect(serviceConditions(node, "etcd", services).map(outcomeOf)).toEqual(expected);
+  const etcd = serviceConditions(node, services).filter(({ subject }) => subject.part === "etcd");
+  expect(etcd.map(outcomeOf)).toEqual(expected);
+});
+
+test("a component's error is kept out of its message", () => {
+  expect(componentCondition(node, { component: "kubelet", error: "hunter2" }).message).toBe(
+    "kubelet failed",
+  );
 });
 
 test.each([
-  [[], "True"],
-  [[{ component: "kubelet", error: "bad flag hunter2", instance: "1" }], "False CannotStart"],
-  [undefined, "Unknown RequestFailed"],
-])("with the failures %j, the components start: %s", (failures, expected) => {
-  const found = componentsCondition(node, failures);
-  expect(outcomeOf(found)).toBe(expected);
-  expect(found.message).not.toContain("hunter2");
+  ["started with the boot", "ext-ups", 5, 100, false],
+  ["has just restarted", "ext-ups", 990, 1000, true],
+  ["restarted an hour ago", "ext-ups", 990, 4600, false],
+  ["stopped between the two requests", "ext-ups", undefined, 1000, true],
+  ["is the kubelet", "kubelet", 990, 1000, false],
+])("a service that %s counts as restarting (%#)", (_, name, startedAt, now, expected) => {
+  const at = (seconds: number) => new Date(seconds * 1000).toISOString();
+  const starts = { machined: at(0), ...(startedAt && { [name]: at(startedAt) }) };
+  const found = restartingServiceConditions(node, [service(name, "Running")], starts, now);
+  expect(found.length > 0).toBe(expected);
 });
 
 test.each([
@@ -83,35 +93,36 @@ test.each([
 const wanted = [{ name: "kube-scheduler", versions: { config: "2" } }];
 const scheduler = (config: string, status: string) =>
   pod({ name: "kube-scheduler-c1", annotations: { config } }, ready(status));
+const betweenCrashes = scheduler("2", "True");
+const [startedAt, finishedAt] = [0, 15_000].map((time) => new Date(time).toISOString());
+const state = { running: { startedAt: finishedAt } };
+const container = { restartCount: 3, state, lastState: { terminated: { startedAt, finishedAt } } };
+Object.assign(betweenCrashes.status, { containerStatuses: [container] });
 test.each([
   ["True", wanted, [scheduler("2", "True")]],
   ["False NotReady", wanted, [scheduler("2", "False")]],
   ["False Outdated", wanted, [scheduler("1", "True")]],
   ["False Outdated", wanted, []],
-  ["False NotListed", [], [scheduler("2", "True")]],
+  ["False CrashLoop", wanted, [betweenCrashes]],
 ])("StaticPodReady can be %s", (expected, rendered, pods) => {
-  expect(staticPodConditions(node, kubeNode(), rendered, pods).map(outcomeOf)).toEqual([expected]);
+  expect(staticPodConditions(node, kubeNode(), rendered, pods, 25).map(outcomeOf)).toEqual([
+    expected,
+  ]);
 });
 
 test.each([
-  ["has everything again", {}, "True"],
-  ["lacks a disk", { disks: {} }, "False Missing"],
-  ["has no GPU left", { kubeNode: kubeNode({ allocatable: { gpu: "0" } }) }, "False Missing"],
-])("the inventory of a node that %s", (_, change, expected) => {
-  const disks = { serial: "sdb" };
-  const before = { bootId: "boot-1", disks, resources: ["gpu"], osSettings: [] };
-  const withGpu = kubeNode({ allocatable: { gpu: "1" } });
-  const now = { kubeNode: withGpu, disks, ...change };
-  expect(outcomeOf(inventoryCondition(node, before, now))).toBe(expected);
+  ["has everything again", {}, []],
+  ["lacks a disk", { disks: {} }, ["disk/serial"]],
+  ["has no GPU left", { resources: [] }, ["gpu"]],
+])("a node that %s has one condition for each lost part", (_, change, expected) => {
+  const before = { disks: { serial: "sdb" }, resources: ["gpu"] };
+  const found = hardwareConditions(node, before, { ...before, ...change });
+  expect(found.map(({ subject }) => subject.part)).toEqual(expected);
 });
 
-test.each([
-  [true, "False Failed"],
-  [false, "False Pending"],
-])("an ineffective setting (final: %s) is %s, without Talos's error", (final, expected) => {
-  const found = osSettingCondition(node, { id: "volume data", message: "key hunter2", final });
-  expect(outcomeOf(found)).toBe(expected);
-  expect(found.message).toBe("volume data has no effect");
+test.each([true, false])("an ineffective setting (final: %s) hides Talos's error", (final) => {
+  const found = osSettingCondition(node, { id: "volume data", error: "key hunter2", final });
+  expect([found.message, !!found.isFinal]).toEqual(["volume data has no effect", final]);
 });
 
 const configWith = (version: string) =>

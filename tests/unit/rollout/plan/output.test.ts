@@ -1,9 +1,9 @@
 /** What the plan in `pulumi preview` shows, and which secrets it hides. */
 
 import { describe, expect, test } from "vitest";
-import { type Action, addAppFindings } from "../../../../lib/rollout/model/plan.ts";
-import { formatPlan } from "../../../../lib/rollout/format/plan.ts";
 import { formatChange } from "../../../../lib/rollout/format/change.ts";
+import { formatPlan } from "../../../../lib/rollout/format/plan.ts";
+import { type Action, addAppFindings } from "../../../../lib/rollout/model/plan.ts";
 import {
   hideOldValues,
   hideQuotedValues,

@@ -105,7 +105,7 @@ test("a Command's output fits into the environment of its next run", () => {
   expect(printed.at(-1)).toContain("the run's log");
 });
 
-test.each(["storage", "etcd", "lease", "api", "halted", "drain", "unreachable", "unhealthy"])(
+test.each(["storage", "etcd", "lease", "api", "peers", "drain", "unreachable", "unhealthy"])(
   "the status of a wait for %s fits into Pulumi's display on a 100-column terminal",
   (topic) => {
     const waitingFor = { topic, condition: "it", reason: "Longhorn: 1 volume is rebuilding" };

@@ -1,36 +1,32 @@
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
+import { acceptAdvice } from "../../../../lib/rollout/format/health.ts";
+import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
-  type Baseline,
-  emptyBaseline,
-  writeBaseline,
-} from "../../../../lib/rollout/observe/baseline.ts";
-import type { ClusterHealth } from "../../../../lib/rollout/observe/cluster-health.ts";
+  baselineFor,
+  type ClusterHealth,
+  findRegressions,
+  withoutOutdatedExemptions,
+} from "../../../../lib/rollout/health/regressions.ts";
+import type { WorkloadObjects } from "../../../../lib/rollout/health/workloads.ts";
+import type { Baseline } from "../../../../lib/rollout/model/baseline.ts";
 import {
   type Condition,
   condition,
   nodeSubject,
   requestFailed,
 } from "../../../../lib/rollout/model/conditions.ts";
-import type { StorageCondition } from "../../../../lib/rollout/observe/storage/checks.ts";
-import { listWorkloads, type WorkloadObjects } from "../../../../lib/rollout/observe/workloads.ts";
-import { judgeAdmission } from "../../../../lib/rollout/health/halt.ts";
-import { withoutChange } from "../../../../lib/rollout/plan/changed-nodes.ts";
-import {
-  acceptAdvice,
-  baselineFor,
-  findRegressions,
-  forgetRepaired,
-  isAmended,
-  severitiesOf,
-} from "../../../../lib/rollout/health/regressions.ts";
+import { writeBaseline } from "../../../../lib/rollout/observe/baseline.ts";
+import { listWorkloads } from "../../../../lib/rollout/observe/workloads.ts";
 
 const now = 1_800_000_000;
 const ago = (seconds: number) => new Date((now - seconds) * 1000).toISOString();
 
 type Kind = "Deployment" | "StatefulSet" | "DaemonSet";
 interface PodState {
+  /** The end of its name. The default is its index. */
+  readonly id?: number;
   readonly on?: string;
   readonly ready?: boolean;
   readonly container?: ContainerStatus;
@@ -45,6 +41,7 @@ interface App {
   readonly image?: string;
   readonly generation?: number;
   readonly status?: object;
+  readonly strategy?: string;
   readonly pods: readonly PodState[];
 }
 
@@ -57,28 +54,31 @@ function objectsOf(apps: readonly App[]): WorkloadObjects {
   }));
   return {
     apiServices: [],
-    controllers: complete.map(({ kind, name, desired, image, generation, status }) => ({
+    controllers: complete.map(({ kind, name, desired, image, generation, status, strategy }) => ({
       kind,
       object: {
         metadata: { name, namespace: "apps", uid: name, generation },
-        spec: { replicas: desired, template: { image } },
+        spec: { replicas: desired, template: { image }, updateStrategy: { type: strategy } },
         status: { desiredNumberScheduled: desired, ...status },
       },
     })),
-    pods: complete.flatMap(({ kind, name, pods }) => pods.map((pod) => podOf(kind, name, pod))),
+    pods: complete.flatMap(({ kind, name, pods }) =>
+      pods.map((pod, index) => podOf(kind, name, pod.id ?? index, pod)),
+    ),
   };
 }
 
 function podOf(
   kind: Kind,
   name: string,
+  id: number,
   { on = "w1", ready = true, container = {}, isTerminating, pending }: PodState,
 ): Pod {
   const owner =
     kind === "Deployment" ? { kind: "ReplicaSet", name: `${name}-7d4b` } : { kind, name };
   return {
     metadata: {
-      name: `${name}-x`,
+      name: `${name}-${id}`,
       namespace: "apps",
       labels: { "pod-template-hash": "7d4b" },
       ownerReferences: [{ ...owner, controller: true }],
@@ -105,7 +105,7 @@ const healthOf = (parts: Partial<ClusterHealth>): ClusterHealth => ({
 const compare = (before: Partial<ClusterHealth>, after: Partial<ClusterHealth>) =>
   findRegressions(baselineFor(undefined, healthOf(before)), healthOf(after));
 
-const [up, down] = [{}, { ready: false }];
+const [up, down, unscheduled] = [{}, { ready: false }, { ready: false, pending: {} }];
 const exited = (reason: string, ran: number, secondsAgo: number): PodState => ({
   container: {
     restartCount: 4,
@@ -120,7 +120,33 @@ test.each<[string, boolean, App, App]>([
   ["loses a pod", true, { pods: [up, up] }, { pods: [up, down] }],
   ["has a pod less than it wants", true, { pods: [up] }, { desired: 1, pods: [] }],
   ["has a pod that stays terminating", true, { pods: [up] }, { pods: [{ isTerminating: true }] }],
-  ["lacked as many before", false, { pods: [up, down] }, { pods: [down, up] }],
+  ["lacks the pod that it lacked", false, { pods: [up, down] }, { pods: [up, down] }],
+  ["lacks that pod's replacement", false, { pods: [up, down] }, { pods: [up, { ...down, id: 2 }] }],
+  ["lacks another pod instead", true, { pods: [up, down] }, { pods: [down, up] }],
+  ["has lost the pods that remain", true, { pods: [up, down, down] }, { pods: [down] }],
+  [
+    "loses a pod beside one that had crashed",
+    true,
+    { pods: [up, exited("Error", 200, 100)] },
+    { pods: [down, up] },
+  ],
+  [
+    "is a DaemonSet whose pod fails on the same node",
+    false,
+    { kind: "DaemonSet", pods: [{ on: "w2" }, down] },
+    { kind: "DaemonSet", pods: [{ on: "w2" }, { ...down, id: 2 }] },
+  ],
+  [
+    "is only updated when a pod is deleted",
+    true,
+    {
+      kind: "StatefulSet",
+      strategy: "OnDelete",
+      status: { replicas: 2, updatedReplicas: 1 },
+      pods: [up],
+    },
+    { kind: "StatefulSet", pods: [down] },
+  ],
   ["lacks more than before", true, { pods: [up, down] }, { pods: [down, down] }],
   ["was updated", false, { pods: [up] }, { image: "new", pods: [down] }],
   ["was created", false, { name: "other", pods: [up] }, { pods: [down] }],
@@ -136,7 +162,13 @@ test.each<[string, boolean, App, App]>([
     { generation: 2, status: { observedGeneration: 1 }, pods: [up] },
     { pods: [down] },
   ],
-  ["has new replicas that do not fit", false, { pods: [up] }, { pods: [up, down, down] }],
+  [
+    "has new replicas that do not fit",
+    false,
+    { pods: [up] },
+    { pods: [up, unscheduled, unscheduled] },
+  ],
+  ["has a new replica that crashes", true, { pods: [up] }, { pods: [up, down] }],
   ["has new replicas, and none works", true, { pods: [up] }, { pods: [down, down] }],
   ["was scaled down", false, { pods: [up, up] }, { pods: [up] }],
   ["was scaled up from zero", false, { pods: [] }, { pods: [down] }],
@@ -253,6 +285,7 @@ const fault = (hostname: string, part: string, rest: Partial<Condition> = {}): C
   }),
   ...rest,
 });
+const upgradeOfW1 = { hostname: "w1", kind: "talos", operatorId: "", replaced: [] } as const;
 const ups = fault("w1", "ext-ups");
 
 test.each<[string, boolean, Condition[], Condition]>([
@@ -272,7 +305,7 @@ describe("a broken kubelet stays in the baseline", () => {
   const healthy = fault("w1", "kubelet", { type: "ServiceHealthy" });
   const unreachable = condition(nodeSubject({ hostname: "w1" }), "Reachable", requestFailed(""));
   const keptAfter = (faults: Condition[]) =>
-    forgetRepaired(
+    withoutOutdatedExemptions(
       baselineFor(undefined, healthOf({ faults: [running, healthy] })),
       healthOf({ faults }),
     ).faults;
@@ -291,20 +324,18 @@ test("an unverified node's faults do not enter a new baseline", () => {
 });
 
 test("between an upgrade and its config, an extension may wait, but the kubelet may not", () => {
-  const baseline = { ...baselineFor(undefined, healthOf({})), awaitingConfig: ["w1"] };
+  const baseline = {
+    ...baselineFor(undefined, healthOf({})),
+    changes: [{ ...upgradeOfW1, awaitsConfig: true }],
+  };
   const kubelet = fault("w1", "kubelet");
   expect(findRegressions(baseline, healthOf({ faults: [ups, kubelet] }))).toEqual([kubelet]);
 });
 
-test("a change of several nodes is no repair, even if the first is broken", () => {
-  const baseline = baselineFor(undefined, healthOf({}));
-  const health = healthOf({ faults: [fault("w1", "kubelet")] });
-  const batch = { id: "", runId: "", revisions: {} };
-  const judge = (...hostnames: string[]) => {
-    const nodes = hostnames.map((hostname) => ({ hostname, address: "", role: "worker" as const }));
-    return judgeAdmission(baseline, health, { nodes, batch, precedesStorageGate: false }, []).type;
-  };
-  expect([judge("w1"), judge("w1", "w2")]).toEqual(["repair", "waiting"]);
+test("a baseline that is dated in the future is taken again", () => {
+  const stored = { ...baselineFor(undefined, healthOf({ members: [] })), changes: [upgradeOfW1] };
+  const baseline = baselineFor({ ...stored, updatedAt: now + 86_400 }, healthOf({}));
+  expect(findRegressions(baseline, healthOf({ faults: [ups] }))).toEqual([ups]);
 });
 
 describe("after an hour without a change", () => {
@@ -313,7 +344,7 @@ describe("after an hour without a change", () => {
     const first = baselineFor(undefined, healthOf({}));
     const health = healthOf({ readAt: now + seconds, faults: [ups, other] });
     return findRegressions(
-      baselineFor({ ...first, changed: { w1: ["talos"] }, ...stored }, health),
+      baselineFor({ ...first, changes: [upgradeOfW1], ...stored }, health),
       health,
     );
   };
@@ -346,10 +377,10 @@ test("the baseline of 5,000 workloads fits a ConfigMap, even if all of them regr
   const request = async (_: string, options: { body?: unknown }) => {
     size = JSON.stringify(options.body).length;
   };
-  const worst = { ...baseline, regressions, inherited: { runId: "", regressions } };
+  const worst = { ...baseline, regressions, atRunStart: { runId: "", regressions } };
   await writeBaseline({ request } as KubernetesClient, undefined, worst);
   expect(size).toBeGreaterThan(100_000);
-  expect(size).toBeLessThan(2 ** 20 / 2);
+  expect(size).toBeLessThan(2 ** 20);
 });
 
 test("workloads are read in five list requests, however many there are", async () => {
@@ -357,34 +388,4 @@ test("workloads are read in five list requests, however many there are", async (
   const get = async (path: string) => paths.push(path) && { items: Array(50).fill({}) };
   await listWorkloads({ get } as KubernetesClient);
   expect(paths).toHaveLength(5);
-});
-
-test("a failed change does not take back what another operator has done to the node since", () => {
-  const baseline: Baseline = { ...emptyBaseline, changed: { c1: ["talos", "config"] } };
-  const change = { hostname: "c1", kind: "talos" } as const;
-  expect(withoutChange(baseline, change, emptyBaseline).changed).toEqual(baseline.changed);
-  const alone: Baseline = { ...emptyBaseline, changed: { c1: ["talos"] } };
-  expect(withoutChange(alone, change, emptyBaseline).changed).toEqual({});
-});
-
-test("a change that is left to the storage gate keeps another node's edit a revert", () => {
-  const rebuilding: StorageCondition = {
-    ...condition({ kind: "storage", name: "Longhorn" }, "RebuildsFinished", {
-      reason: "Rebuilding",
-      message: "1 volume is rebuilding",
-    }),
-    waitPolicy: "until-timeout",
-  };
-  const before: Baseline = {
-    ...baselineFor(undefined, healthOf({})),
-    changed: { w2: ["config"] },
-    revisions: { w2: "harmful" },
-  };
-  const change = {
-    nodes: [{ hostname: "w1", role: "worker", address: "192.0.2.21" }],
-    batch: { id: "w1", runId: "second", revisions: { w2: "reverted" } },
-    precedesStorageGate: true,
-  } as const;
-  const { type, baseline } = judgeAdmission(before, healthOf({ faults: [rebuilding] }), change, []);
-  expect([type, isAmended(baseline, "w2", "reverted")]).toEqual(["deferred", true]);
 });

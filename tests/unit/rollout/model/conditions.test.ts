@@ -1,18 +1,14 @@
 import { readFileSync } from "node:fs";
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import {
-  type Condition,
   condition,
   failing,
+  isBroken,
   isFailing,
   nodeSubject,
-  readStages,
   requestFailed,
-  type Stages,
   unmet,
 } from "../../../../lib/rollout/model/conditions.ts";
-import { type ConfiguredNode, conditionsOf } from "../../../../lib/rollout/observe/observe.ts";
-import { ClientError } from "../../../../lib/util/errors.ts";
 
 const node = { hostname: "c1", address: "192.0.2.11", role: "controlplane" } as const;
 const subject = nodeSubject(node, "etcd");
@@ -37,43 +33,18 @@ test("a failing condition is found by its type and its part", () => {
   expect(isFailing([unknown], "ServiceRunning", "etcd")).toBe(false);
 });
 
-test("the health of a node whose details were not read is Unknown", () => {
-  const conditions = conditionsOf(node, { state: "configured" } as ConfiguredNode);
-  expect(conditions.map(({ status }) => status)).toEqual(["Unknown"]);
-});
+test.each([
+  [failed, true],
+  [unknown, false],
+  [{ ...failed, subject: nodeSubject(node, "ext-ups") }, false],
+])(
+  "a node with the condition %# is broken only if that is essential and False",
+  (found, expected) => {
+    expect(isBroken([found])).toBe(expected);
+  },
+);
 
-describe("reading in stages", () => {
-  async function* stages(...steps: (Condition | Condition[] | Error)[]): Stages<string> {
-    for (const step of steps) {
-      if (step instanceof Error) throw step;
-      yield step;
-    }
-    return "result";
-  }
-
-  test("returns the result if all conditions are True", async () => {
-    const reading = await readStages(subject, stages(met, [met]));
-    expect(reading).toEqual({ conditions: [met, met], passed: "result" });
-  });
-
-  test.each([failed, unknown])("ends with the stage that is $status", async (found) => {
-    const reading = await readStages(subject, stages([found, met], new Error("read too far")));
-    expect(reading).toEqual({ conditions: [found, met] });
-  });
-
-  test("turns a failed request into Unknown", async () => {
-    const reading = await readStages(subject, stages(met, new ClientError("rejected", "denied")));
-    expect(reading).toEqual({
-      conditions: [met, condition(subject, "Reachable", requestFailed("denied"))],
-    });
-  });
-
-  test("does not hide a bug", async () => {
-    await expect(readStages(subject, stages(new TypeError("bug")))).rejects.toThrow("bug");
-  });
-});
-
-test("the header of health.ts describes every condition", () => {
+test("the header of conditions.ts describes every condition", () => {
   const file = new URL("../../../../lib/rollout/model/conditions.ts", import.meta.url);
   const source = readFileSync(file, "utf8");
   const words = new Set(source.slice(0, source.indexOf("*/")).split(/\W+/));

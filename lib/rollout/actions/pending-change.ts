@@ -1,0 +1,260 @@
+/**
+ * Records a change on its Node, so that a later run can tell that it failed or was interrupted, and
+ * can verify it against the same reading.
+ */
+
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { changedOsSettings } from "../../machine-config/os-settings.ts";
+import { changesBetween } from "../../machine-config/parse.ts";
+import { RetryableError } from "../../util/errors.ts";
+import { reportUncordoned } from "../gates/drain.ts";
+import { StalePlanError } from "../gates/gates.ts";
+import type { NodeChange } from "../model/change.ts";
+import { configsOf, disruptedBy } from "../model/change.ts";
+import type { Condition } from "../model/conditions.ts";
+import { asKnownFault, retryUnlessMet, unmet } from "../model/conditions.ts";
+import type { Context } from "../model/context.ts";
+import type { NodeRef, NodeSpec } from "../model/declared.ts";
+import { nameOf } from "../model/declared.ts";
+import type { OwnChange, PendingChange, Transition } from "../model/node-state.ts";
+import {
+  applyTransition,
+  beginChange,
+  cancelChange,
+  failChange,
+  failUnrecordedChange,
+  pendingChangeOf,
+  pendingReadingOf,
+} from "../model/node-state.ts";
+import type { NodePulls } from "../model/plan.ts";
+import type { EtcdLink, NodeReading } from "../model/reading.ts";
+import { stateIdOf } from "../model/skips.ts";
+import type { Batch, ConfigAfterUpgrade } from "../model/step.ts";
+import { orUnknown, RolloutError, waitFor, waitUpTo } from "../model/wait.ts";
+import { isUp } from "../observe/etcd.ts";
+import { readEtcdLinks } from "../observe/etcd-links.ts";
+import { anyApiServer, getNode, isNodeReady, listNodes, withApi } from "../observe/kubernetes.ts";
+import type { ConfiguredNode, ObservedApi } from "../observe/observe.ts";
+import { hasJoined, mayHaveJoined } from "../observe/observe.ts";
+import {
+  findInKubernetes,
+  readHardware,
+  readNodeHealth,
+  readRestartingServices,
+} from "../observe/read-node.ts";
+
+/** The node to change, and its state at the time when the change was planned. */
+export interface ChangeTarget {
+  readonly node: NodeSpec;
+  readonly observedNode: ConfiguredNode;
+  readonly api: ObservedApi["state"];
+  readonly wasUnverified: boolean;
+  /** Present if the run upgrades the node, and then changes its config. */
+  readonly configAfterUpgrade?: ConfigAfterUpgrade;
+  /** What the `preflight` step was to pull on the node. */
+  readonly pulls?: NodePulls;
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  /** The ID of the `pulumi up` or the command that makes the change. */
+  readonly runId: string | undefined;
+  /** Undefined outside a rollout: in a new cluster, and during a restore. */
+  readonly batch: Batch | undefined;
+}
+
+/** How far a change has got, which decides what it checks, and what its failure leaves behind. */
+export interface Attempt {
+  readonly target: ChangeTarget;
+  readonly change: NodeChange;
+  /** Undefined until the node has been read, and for a machine outside the cluster. */
+  before?: NodeReading;
+  /** Whether `beginChange` has been written to the Node. */
+  wasRecorded: boolean;
+  /** The change that an earlier run began on this node and did not verify, if any. */
+  inherited?: PendingChange;
+  /** Whether a disruptive request may have taken effect. */
+  hasBegun: boolean;
+}
+
+/** Whether a change can be recorded beforehand: its node is in a cluster whose API is ready. */
+export const canRecord = ({ observedNode, api }: ChangeTarget) =>
+  mayHaveJoined(observedNode) && api === "ready";
+
+/** How long a reading is retried while a request fails. What it lacks after that is not excused. */
+const readingSeconds = 15;
+
+/**
+ * Takes the reading that the change is verified against. If an earlier change is pending, its
+ * reading stays: a new one would excuse that change's damage.
+ */
+export async function readBeforeChange(context: Context, attempt: Attempt): Promise<void> {
+  const { target, change } = attempt;
+  const { node, observedNode } = target;
+  if (!mayHaveJoined(observedNode)) return;
+  const kubeNode = canRecord(target)
+    ? await withApi(context, (api) => getNode(api, node))
+    : undefined;
+  attempt.inherited = pendingChangeOf(kubeNode);
+
+  let reading = pendingReadingOf(kubeNode) ?? (await takeReading(context, target));
+  if (disruptedBy(change) !== "live" && !reading.etcdLinks)
+    reading = { ...reading, etcdLinks: await readLinksBefore(context, target) };
+  if (disruptedBy(change) === "reboot" && !reading.hardware && kubeNode && isNodeReady(kubeNode)) {
+    const hardware = await waitFor(context, nameOf(node), () =>
+      readHardware(context, node, kubeNode),
+    );
+    reading = { ...reading, bootId: kubeNode.status.nodeInfo.bootID, hardware };
+  }
+  if (reading.hardware && mayRemoveResources(attempt))
+    reading = { ...reading, hardware: { ...reading.hardware, resources: [] } };
+  // A volume, a key or a sysctl that the change edits has to work, even if it did not before.
+  const edited = configsOf(change).flatMap((each) => changedOsSettings(observedNode.active, each));
+  const faults = reading.faults.filter(({ subject }) => !edited.includes(subject.part ?? ""));
+  // The reading says nothing about how the config works with another image.
+  const configId = change.type === "upgrade" ? "" : reading.configId;
+  attempt.before = { ...reading, faults, configId };
+}
+
+async function takeReading(context: Context, target: ChangeTarget): Promise<NodeReading> {
+  const { node, observedNode } = target;
+  const isUnread = ({ type, status }: Condition) =>
+    type === "Reachable" || (target.api === "ready" && status === "Unknown");
+  let faults: Condition[] = [];
+  await waitUpTo(context, readingSeconds, `the conditions of ${nameOf(node)}`, async () => {
+    const kubernetes = await findInKubernetes(context, node);
+    faults = unmet((await readNodeHealth(context, node, kubernetes, {})).conditions);
+    retryUnlessMet(faults.filter(isUnread));
+    faults.push(...(await readRestartingServices(context, node)));
+  });
+  return {
+    bootId: observedNode.details?.bootId ?? "",
+    configId: stateIdOf(observedNode.active),
+    faults: faults.filter((fault) => !isUnread(fault)).map(asKnownFault),
+  };
+}
+
+/** A brief API outage must not hide that the links were open. */
+async function readLinksBefore(context: Context, { node, api }: ChangeTarget) {
+  let links: EtcdLink[] = [];
+  await waitUpTo(context, readingSeconds, "the connections between etcd's members", async () => {
+    links = await readEtcdLinks(context, node);
+    if (api === "ready" && links.length > 0 && links.every(({ state }) => state === "untested"))
+      throw new RetryableError("no API server could test them");
+  });
+  return links;
+}
+
+/**
+ * Whether a change may take a GPU or hugepages away on purpose, with an extension, a kernel module
+ * or a sysctl. The workloads that need them are still compared with the baseline.
+ */
+function mayRemoveResources({ target: { node, observedNode }, change }: Attempt): boolean {
+  if (change.type === "upgrade") return node.schematicId !== observedNode.schematicId;
+  return configsOf(change).some(
+    (config) => changedOsSettings(config, observedNode.active).length > 0,
+  );
+}
+
+/** Marks the node as unverified, if that can be recorded. */
+export async function recordOnNode(context: Context, attempt: Attempt): Promise<void> {
+  const { node, runId } = attempt.target;
+  if (!canRecord(attempt.target)) return;
+  await withApi(context, async (api) => {
+    const kubeNode = await getNode(api, node);
+    if (!kubeNode) return;
+    await applyTransition(api, kubeNode, beginChange(ownChangeOf(context, attempt), runId));
+    attempt.wasRecorded = true;
+  });
+}
+
+/** Leaves the node `failed` if it may have changed, and otherwise as it was before. */
+export async function recordFailure(context: Context, attempt: Attempt): Promise<void> {
+  const { target, hasBegun } = attempt;
+  const write = (transition: Transition) => tryTransition(context, target.node, transition);
+  if (hasBegun && canRecord(target)) await write(failChange(context.thisProcess.id));
+  else if (hasBegun) await write(failUnrecordedChange(ownChangeOf(context, attempt)));
+  else if (mayHaveJoined(target.observedNode))
+    await write(cancelChange(context.thisProcess, attempt));
+}
+
+const ownChangeOf = ({ thisProcess }: Context, { target, change, before }: Attempt): OwnChange => ({
+  kind: change.type === "upgrade" ? "upgrade" : "config",
+  operatorId: thisProcess.id,
+  reading: before,
+  active: target.observedNode.active,
+  configs: configsOf(change),
+});
+
+/**
+ * Creates the error that forces a new plan once the Kubernetes API is back. The old plan could not
+ * read the Node's annotations, so it may have missed drift or an unverified change.
+ */
+export const apiIsBack = () =>
+  new StalePlanError("The Kubernetes API is available again. Run this again.");
+
+/** Checks that the machine, its Node and the Kubernetes API are as they were planned. */
+export async function assertAsPlanned(context: Context, attempt: Attempt): Promise<void> {
+  const { target, change, hasBegun, wasRecorded } = attempt;
+  const { node } = target;
+  const isMember = mayHaveJoined(target.observedNode);
+  const mayBeBack = isMember && target.api !== "ready" && !hasBegun;
+  if (mayBeBack && (await orUnknown(anyApiServer(context).then(listNodes)))) throw apiIsBack();
+  await assertMachineUnchanged(context, target, hasBegun ? configsOf(change) : []);
+  // A node can join at any time, for example during an image pull. From then on the gates apply.
+  if (!isMember && (await hasJoined(context, node)))
+    throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
+  if (!wasRecorded) return;
+  const kubeNode = await getNode(await anyApiServer(context), node);
+  if (kubeNode && pendingChangeOf(kubeNode)?.operatorId !== context.thisProcess.id)
+    throw takenOverError(node);
+}
+
+/**
+ * Checks that the machine has neither rebooted nor got another config since it was planned.
+ *
+ * @param sentConfigs - The configs that this change may already have made active.
+ */
+async function assertMachineUnchanged(
+  { talos }: Context,
+  { node, observedNode }: ChangeTarget,
+  sentConfigs: readonly string[],
+): Promise<void> {
+  const [{ active }, bootId, [machine]] = await Promise.all([
+    talos.configs(node.address),
+    talos.bootId(node.address),
+    talos.machineStatuses([node.address]),
+  ]);
+  const expected = [observedNode.active, ...sentConfigs];
+  const isSame =
+    bootId === observedNode.details?.bootId &&
+    isUp(machine?.stage) &&
+    expected.some((config) => changesBetween(active, config).length === 0);
+  if (!isSame)
+    throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
+}
+
+/** Workers may be changed without the lease, so another run may have begun its own change. */
+export function assertNotTakenOver(
+  { thisProcess }: Context,
+  node: NodeRef,
+  kubeNode: KubernetesNode | undefined,
+): void {
+  const pending = pendingChangeOf(kubeNode);
+  if (pending?.runId && pending.operatorId !== thisProcess.id) throw takenOverError(node);
+}
+
+const takenOverError = (node: NodeRef) =>
+  new RolloutError(
+    `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
+  );
+
+/** Writes a transition, ignoring API failures. Use it only for those that the next run repeats. */
+export async function tryTransition(context: Context, node: NodeRef, transition: Transition) {
+  const send = async () => {
+    const api = await anyApiServer(context);
+    const kubeNode = await getNode(api, node);
+    if (!kubeNode) return;
+    const { uncordoned } = await applyTransition(api, kubeNode, transition);
+    if (uncordoned) reportUncordoned(context, node.hostname, kubeNode);
+  };
+  await orUnknown(send());
+}

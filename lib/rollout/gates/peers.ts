@@ -1,0 +1,126 @@
+/**
+ * Blocks further disruptions while a node is down, or is unverified and unhealthy, and reboots
+ * while one is NotReady. Unlike the baseline gate, it does not ask how old the fault is, and it is
+ * checked again right before each request.
+ */
+
+import { RetryableError } from "../../util/errors.ts";
+import {
+  type Condition,
+  condition,
+  failing,
+  messagesOf,
+  nodeSubject,
+  requestFailed,
+  retryUnlessMet,
+  unmet,
+} from "../model/conditions.ts";
+import type { ReadContext } from "../model/context.ts";
+import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
+import { isChangingInRun, isUnverified, pendingReadingOf } from "../model/node-state.ts";
+import { attempt } from "../model/wait.ts";
+import { canNodesBeReady } from "../observe/cni.ts";
+import { anyApiServer, findNode, hasRegistered, listNodes } from "../observe/kubernetes.ts";
+import { readyCondition, serviceConditions } from "../observe/node-conditions.ts";
+import { findMachine } from "../observe/observe.ts";
+import type { NodeInKubernetes } from "../observe/read-node.ts";
+import { readNodeFaults } from "../observe/read-node.ts";
+
+interface Scope {
+  /**
+   * The node that is about to be disrupted. Undefined for a Kubernetes upgrade, which affects the
+   * whole control plane.
+   */
+  readonly node?: NodeRef;
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  /** The ID of the current `pulumi up`, if any. */
+  readonly runId?: string;
+  /** Whether the disruption takes the node's pods away. */
+  readonly reboots?: boolean;
+  /** Whether an earlier change had left `node` unverified. Its own drain does not count. */
+  readonly wasUnverified?: boolean;
+}
+
+/**
+ * Checks that the other nodes allow a disruption. A node with a fault may always be repaired.
+ *
+ * @throws {RetryableError} While another node is down, or is still unhealthy after its last change,
+ *   unless `node` has a fault too.
+ */
+export async function assertPeersAllow(
+  context: ReadContext,
+  { node, peers, runId, reboots, wasUnverified }: Scope,
+): Promise<void> {
+  const api = await anyApiServer(context);
+  const kubeNodes = await listNodes(api);
+  const needsReadyPeers = reboots && (await canNodesBeReady(api, kubeNodes));
+  // The workers of one run go down together, as far as maxUnavailableWorkers allows.
+  const isParallelWorker = (peer: NodeRef) =>
+    runId !== undefined &&
+    node?.role === "worker" &&
+    !isControlPlane(peer) &&
+    isChangingInRun(findNode(kubeNodes, peer), runId);
+
+  const others = peers.filter(
+    (peer) => peer.hostname !== node?.hostname && !isParallelWorker(peer),
+  );
+  const byPeer = await Promise.all(
+    others.map(async (peer) => {
+      const kubeNode = findNode(kubeNodes, peer);
+      const conditions = unmet(await checkPeer(context, peer, { api, kubeNode }));
+      if (conditions.length > 0 || !needsReadyPeers || !hasRegistered(kubeNode)) return conditions;
+      return [named(peer, readyCondition(peer, kubeNode))];
+    }),
+  );
+  const blocking = unmet(byPeer.flat());
+  if (blocking.length === 0) return;
+  if (node) {
+    const kubeNode = findNode(kubeNodes, node);
+    // A verified node with an inessential fault still runs pods, and has them to lose.
+    const before = wasUnverified ? pendingReadingOf(kubeNode) : undefined;
+    const { faults } = await readNodeFaults(context, node, { api, kubeNode }, before);
+    if (failing(faults).length > 0) return;
+  }
+  retryUnlessMet(blocking);
+}
+
+/** Reads the conditions that another node has to meet. Their messages name it. */
+async function checkPeer(
+  context: ReadContext,
+  peer: NodeRef,
+  kubernetes: NodeInKubernetes,
+): Promise<Condition[]> {
+  const { kubeNode } = kubernetes;
+  const probe = await context.talos.probe(peer.address);
+  // "trusted" means that the node answers with a certificate from this cluster's CA.
+  const state =
+    probe === "trusted" ? "configured" : (await findMachine(context, peer, probe)).state;
+  // A new machine is not part of the cluster yet.
+  if (state === "maintenance" && !hasRegistered(kubeNode)) return [];
+  if (state !== "configured") {
+    const message = `${nameOf(peer)} is ${state === "maintenance" ? "in maintenance mode" : state}`;
+    const fault = state === "unreachable" ? requestFailed(message) : { reason: state, message };
+    return [condition(nodeSubject(peer), "Configured", fault)];
+  }
+
+  if (isUnverified(kubeNode)) {
+    const { faults } = await readNodeFaults(context, peer, kubernetes, pendingReadingOf(kubeNode));
+    const message = `${nameOf(peer)} has not passed verification: ${messagesOf(faults).join("; ")}`;
+    return faults.map((fault) => ({ ...fault, message }));
+  }
+  if (!isControlPlane(peer) || !hasRegistered(kubeNode)) return [];
+
+  // It may have been changed while the API was down, and then has no annotation even if that failed.
+  const services = await attempt(context.talos.services(peer.address));
+  const conditions =
+    services instanceof RetryableError
+      ? [condition(nodeSubject(peer), "Reachable", requestFailed(services.message))]
+      : serviceConditions(peer, services).filter(({ subject }) => subject.part === "kubelet");
+  return conditions.map((each) => named(peer, each));
+}
+
+const named = (peer: NodeRef, each: Condition) => ({
+  ...each,
+  message: `${nameOf(peer)}: ${each.message}`,
+});

@@ -1,0 +1,66 @@
+/**
+ * Decides when a change that has failed verification is rolled back. That needs evidence that the
+ * previous config is the better one:
+ *
+ * - A config is rolled back if a condition of its node that was True in the reading from before the
+ *   change is False when verification gives up: at the timeout, or at a new crash loop.
+ * - If the node was broken in that reading, only a new crash loop counts.
+ * - An upgrade, and the repair of an outage, are never rolled back.
+ * - Neither is a change that follows an unverified one, whose config no reading has seen working.
+ *
+ * A node that is not rolled back stays unverified, which halts the rollout.
+ */
+
+import type { Condition, KnownFault } from "../model/conditions.ts";
+import { hostnameIn, isBroken } from "../model/conditions.ts";
+import type { NodeReading } from "../model/reading.ts";
+
+/** What becomes of a change that has failed verification. */
+export type RollbackDecision =
+  | "roll-back"
+  /** The node was broken with its previous config too. */
+  | "was-broken"
+  /** The previous config had not passed verification either. */
+  | "was-unverified"
+  /** Only conditions that are Unknown, or that are not the node's, have failed. */
+  | "not-this-node";
+
+/** A config change that has failed verification. */
+export interface FailedConfig {
+  readonly hostname: string;
+  /** Undefined if the node was not in the cluster. */
+  readonly before: NodeReading | undefined;
+  /** Identifies the config that a rollback would restore (`stateIdOf`). */
+  readonly previousConfigId: string;
+  /** The conditions that have failed verification. */
+  readonly faults: readonly Condition[];
+  readonly isOutage: boolean;
+  readonly isOnlyControlPlaneNode: boolean;
+}
+
+/** Applies the rules at the top of this file. */
+export function decideRollback(failed: FailedConfig): RollbackDecision {
+  const { hostname, before, faults } = failed;
+  if (failed.isOutage) return "was-broken";
+  if (before?.configId !== failed.previousConfigId) return "was-unverified";
+
+  // No other API server can confirm that the only one is down.
+  const isFalse = ({ status, type }: Condition) =>
+    status === "False" || (type === "ApiServerReady" && failed.isOnlyControlPlaneNode);
+  const lost = faults.filter(
+    (fault) => hostnameIn(fault.subject) === hostname && isFalse(fault) && wasTrue(before, fault),
+  );
+  if (isBroken(before.faults))
+    return lost.some(({ type }) => type === "ComponentsStart") ? "roll-back" : "was-broken";
+  return lost.length > 0 ? "roll-back" : "not-this-node";
+}
+
+/**
+ * A pod that was not Ready may have been between two crashes. A service crashes at once, so a
+ * reading shows whether it was in a crash loop.
+ */
+function wasTrue({ faults }: NodeReading, { subject, type }: Condition): boolean {
+  const isSame = (earlier: KnownFault) =>
+    earlier.type === type || (type === "ComponentsStart" && !earlier.type.startsWith("Service"));
+  return !faults.some((earlier) => earlier.subject.part === subject.part && isSame(earlier));
+}

@@ -1,0 +1,202 @@
+/** Computes how many replicas each workload lacks. APIServices count as workloads with one replica. */
+
+import { createHash } from "node:crypto";
+import type { Pod } from "../../clients/kubernetes/types.ts";
+import {
+  containersOf,
+  hasCrashedRecently,
+  hostnameOf,
+  isCrashLooping,
+  isPodReady,
+} from "../model/pods.ts";
+
+/** The state of a Deployment, StatefulSet, DaemonSet or APIService. */
+export interface Workload {
+  readonly kind: "Deployment" | "StatefulSet" | "DaemonSet" | "APIService";
+  /** `<namespace>/<name>`, or the name of an APIService. */
+  readonly name: string;
+  /** A digest of its UID and its pod template. It changes when it is recreated or updated. */
+  readonly revision: string;
+  readonly desired: number;
+  /** How many replicas are not available, except those that are on nodes outside the rollout. */
+  readonly unavailable: number;
+  readonly pods: readonly WorkloadPod[];
+  /** Whether a rolling update is in progress, during which its availability varies by itself. */
+  readonly isUpdating: boolean;
+  /** What Kubernetes says about a replica that is not available. Empty if it says nothing. */
+  readonly cause: string;
+}
+
+/** One pod of a workload. Those on nodes outside the rollout count as available. */
+export interface WorkloadPod {
+  /** Its name. A DaemonSet's pods get new names, so they go by their node. */
+  readonly id: string;
+  /** The hostname of its node. Undefined while it is not scheduled, and may run anywhere. */
+  readonly hostname: string | undefined;
+  readonly isAvailable: boolean;
+  readonly hasCrashedRecently: boolean;
+}
+
+/** A Deployment, StatefulSet or DaemonSet. */
+export interface Controller {
+  readonly metadata: { name: string; namespace: string; uid: string; generation?: number };
+  readonly spec: {
+    readonly replicas?: number;
+    readonly template: object;
+    readonly updateStrategy?: { readonly type?: string };
+  };
+  readonly status?: {
+    readonly observedGeneration?: number;
+    readonly replicas?: number;
+    readonly updatedReplicas?: number;
+    readonly desiredNumberScheduled?: number;
+    readonly currentNumberScheduled?: number;
+    readonly numberMisscheduled?: number;
+    readonly updatedNumberScheduled?: number;
+  };
+}
+
+/** An APIService. */
+export interface ApiService {
+  readonly metadata: { readonly name: string; readonly uid: string };
+  readonly spec: { readonly service?: object | null };
+  readonly status?: { readonly conditions?: { type: string; status: string; message?: string }[] };
+}
+
+/** The kinds of workloads that have pods. */
+export const controllerKinds = ["Deployment", "StatefulSet", "DaemonSet"] as const;
+
+/** The API's answers, from which `workloadsIn` computes the workloads' states. */
+export interface WorkloadObjects {
+  readonly controllers: readonly { kind: (typeof controllerKinds)[number]; object: Controller }[];
+  readonly apiServices: readonly ApiService[];
+  readonly pods: readonly Pod[];
+}
+
+/**
+ * Computes the state of each workload. It counts pods instead of reading the controllers' statuses,
+ * which do not say where a pod is, and count a crash-looping pod while it runs.
+ *
+ * @param hostnames - The nodes whose pods have to be available.
+ * @param now - Seconds since the Unix epoch.
+ */
+export function workloadsIn(
+  { controllers, apiServices, pods }: WorkloadObjects,
+  hostnames: ReadonlySet<string>,
+  now: number,
+): Workload[] {
+  const podsByOwner = Map.groupBy(pods, ownerOf);
+  const isElsewhere = (pod: Pod) => {
+    const hostname = placeOf(pod);
+    return hostname !== undefined && !hostnames.has(hostname);
+  };
+  const isAvailable = (pod: Pod) =>
+    isPodReady(pod) && !pod.metadata.deletionTimestamp && !isCrashLooping(pod, now);
+
+  const workloads = controllers.map(({ kind, object }): Workload => {
+    const { metadata, spec } = object;
+    const name = `${metadata.namespace}/${metadata.name}`;
+    // A Deployment replaces a terminating pod at once. On a node that is down, the old one remains.
+    const own = (podsByOwner.get(`${kind}/${name}`) ?? []).filter(
+      (pod) => !(kind === "Deployment" && pod.metadata.deletionTimestamp && isElsewhere(pod)),
+    );
+    const here = own.filter((pod) => !isElsewhere(pod));
+    const missing = here.filter((pod) => !isAvailable(pod));
+    const stranded = own.filter((pod) => isElsewhere(pod) && !isAvailable(pod));
+    const desired = kind === "DaemonSet" ? daemonCountOf(object) : (spec.replicas ?? 0);
+    return {
+      kind,
+      name,
+      revision: digestOf([metadata.uid, spec.template]),
+      desired,
+      unavailable: Math.max(0, desired - (own.length - missing.length)),
+      pods: own.map((pod) => ({
+        id: (kind === "DaemonSet" && placeOf(pod)) || pod.metadata.name,
+        hostname: placeOf(pod),
+        isAvailable: isElsewhere(pod) || isAvailable(pod),
+        hasCrashedRecently: !isElsewhere(pod) && hasCrashedRecently(pod, now),
+      })),
+      isUpdating: isBeingUpdated(object, stranded.length),
+      cause: missing[0] ? describePod(missing[0]) : "",
+    };
+  });
+  // An APIService without a Service is a part of the API server itself.
+  return [...workloads, ...apiServices.filter(({ spec }) => spec.service).map(asWorkload)];
+}
+
+function asWorkload({ metadata, spec, status }: ApiService): Workload {
+  const available = status?.conditions?.find(({ type }) => type === "Available");
+  return {
+    kind: "APIService",
+    name: metadata.name,
+    revision: digestOf([metadata.uid, spec.service]),
+    desired: 1,
+    unavailable: available?.status === "True" ? 0 : 1,
+    pods: [],
+    isUpdating: false,
+    cause: available?.message ?? "",
+  };
+}
+
+/** A digest of 12 characters, which is short enough to store one for every workload. */
+export const digestOf = (value: unknown) =>
+  createHash("sha256").update(JSON.stringify(value)).digest("base64url").slice(0, 12);
+
+/** `<kind>/<namespace>/<name>` of a pod's controller. A ReplicaSet stands for its Deployment. */
+function ownerOf({ metadata: { namespace, labels, ownerReferences = [] } }: Pod): string {
+  const { kind, name = "" } = ownerReferences.find(({ controller }) => controller) ?? {};
+  const suffix = `-${labels?.["pod-template-hash"]}`;
+  return kind === "ReplicaSet" && name.endsWith(suffix)
+    ? `Deployment/${namespace}/${name.slice(0, -suffix.length)}`
+    : `${kind}/${namespace}/${name}`;
+}
+
+/**
+ * The hostname of a pod's node. A pending pod has one if it can run nowhere else, like that of a
+ * DaemonSet or of a Ceph OSD.
+ */
+function placeOf({ spec: { nodeName, nodeSelector, affinity } }: Pod): string | undefined {
+  const required = affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution;
+  const [term, ...alternatives] = required?.nodeSelectorTerms ?? [];
+  // The only field that a term can match is the Node's name, with exactly one value.
+  const named = alternatives.length === 0 ? term?.matchFields?.[0] : undefined;
+  const name =
+    nodeName ||
+    nodeSelector?.["kubernetes.io/hostname"] ||
+    (named?.operator === "In" ? named.values?.[0] : undefined);
+  return name && hostnameOf(name);
+}
+
+/** Kubernetes counts a pod as misscheduled once its node has a taint, such as `not-ready`. */
+const daemonCountOf = ({ status }: Controller) =>
+  (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
+
+/** @param stranded - How many pods are down on nodes outside the rollout, and may never be updated. */
+function isBeingUpdated({ metadata, spec, status = {} }: Controller, stranded: number): boolean {
+  // Nothing replaces such a workload's old pods, so it can stay partly updated for ever.
+  if (spec.updateStrategy?.type === "OnDelete") return false;
+  const current = status.replicas ?? status.currentNumberScheduled ?? 0;
+  const updated = status.updatedReplicas ?? status.updatedNumberScheduled ?? 0;
+  return (
+    updated + stranded < current || (status.observedGeneration ?? 0) < (metadata.generation ?? 0)
+  );
+}
+
+/** Quotes what keeps a pod from being available. */
+function describePod(pod: Pod): string {
+  const { metadata, spec, status } = pod;
+  const causes = [
+    ...containersOf(pod).flatMap(({ state, lastState }) => {
+      const { reason, message } = state?.waiting ?? {};
+      if (!reason || reason === "PodInitializing") return [];
+      const exit = lastState?.terminated;
+      const detail = exit ? `${exit.reason}, exit code ${exit.exitCode}` : message;
+      return detail ? `${reason} (${detail})` : reason;
+    }),
+    ...(status.conditions ?? []).flatMap(({ status, message }) =>
+      status === "True" ? [] : (message ?? []),
+    ),
+    metadata.deletionTimestamp ? "it is terminating" : "it is not ready, or keeps restarting",
+  ];
+  return `${metadata.name}${spec.nodeName ? ` on ${spec.nodeName}` : ""}: ${causes[0]}`;
+}

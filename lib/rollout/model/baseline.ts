@@ -1,0 +1,107 @@
+/**
+ * The baseline: what was already unhealthy when a rollout began, and what the rollout has done
+ * since. It is a ConfigMap (observe/baseline.ts), so that it outlasts the run, and every operator
+ * sees it. health/regressions.ts compares the cluster with it, and gates/baseline.ts writes it.
+ *
+ *   absent --- a run is about to change its first node ---> present
+ *   present --- the last comparison passes, or a restore ---> absent
+ */
+
+import { areStrings, isKnownFault, type KnownFault } from "./conditions.ts";
+
+/** The record of one rollout, which may take several runs. */
+export interface Baseline {
+  /** The hostnames of the nodes that are compared: those that had joined, or were changed. */
+  readonly members: readonly string[];
+  readonly faults: readonly KnownFault[];
+  /** By a digest of the workload's kind and name. */
+  readonly workloads: Readonly<Record<string, KnownWorkload>>;
+
+  /** When it was taken, or a node was last changed, in seconds since the Unix epoch. */
+  readonly updatedAt: number;
+  /** What the rollout has done so far, oldest first. */
+  readonly changes: readonly RecordedChange[];
+  /** Whether any change rebooted a node or restarted a service, even if it was rolled back. */
+  readonly hasDisrupted: boolean;
+
+  /** The last change before which the comparison found nothing. */
+  readonly lastPassed?: { readonly batchId: string; readonly hostname: string };
+  /** The regressions of the last comparison. */
+  readonly regressions: Severities;
+  /** The regressions of the latest run's first comparison. */
+  readonly atRunStart?: { readonly runId: string; readonly regressions: Severities };
+}
+
+/** How bad each of a set of faults is, by a digest of what identifies it. */
+export type Severities = Readonly<Record<string, number>>;
+
+/** What a workload was like before the rollout, or when its new revision was first healthy. */
+export interface KnownWorkload {
+  /** Empty if it was being updated. */
+  readonly revision: string;
+  readonly desired: number;
+  readonly unavailable: number;
+  /** The IDs of its pods that were unavailable or had crashed recently. Empty for a missing pod. */
+  readonly excused: readonly string[];
+}
+
+/** What a rollout can do to a node. */
+export const changeKinds = ["talos", "kubernetes", "config", "reboot"] as const;
+
+/** One thing that a rollout has done to a node. */
+export interface RecordedChange {
+  readonly hostname: string;
+  readonly kind: (typeof changeKinds)[number];
+  /** The ID of the process that made it. */
+  readonly operatorId: string;
+  /** The image, the Kubernetes versions, or the digests of the settings' values that it replaced. */
+  readonly replaced: readonly string[];
+  /** Whether it is an upgrade that a config change follows. */
+  readonly awaitsConfig?: boolean;
+}
+
+/** A baseline that excuses nothing, and is due to be taken again. */
+export const emptyBaseline: Baseline = {
+  members: [],
+  faults: [],
+  workloads: {},
+  updatedAt: 0,
+  changes: [],
+  hasDisrupted: false,
+  regressions: {},
+};
+
+/**
+ * Parses a stored baseline. One that is malformed counts as empty: whoever damaged it could have
+ * deleted it as well.
+ */
+export function parseBaseline(text: string | undefined): Baseline {
+  try {
+    const baseline = JSON.parse(text ?? "");
+    return isWellFormed(baseline) ? baseline : emptyBaseline;
+  } catch {
+    return emptyBaseline;
+  }
+}
+
+/** It may throw a `TypeError` instead of returning false. */
+function isWellFormed(baseline: Baseline): boolean {
+  const { members, faults, workloads, updatedAt, changes, regressions } = baseline;
+  const { lastPassed = { batchId: "", hostname: "" }, atRunStart = { runId: "", regressions } } =
+    baseline;
+  const areNumbers = (list: readonly unknown[]) => list.every(Number.isFinite);
+  return (
+    areStrings(members) &&
+    areStrings([lastPassed.batchId, lastPassed.hostname, atRunStart.runId]) &&
+    areNumbers([updatedAt, ...[regressions, atRunStart.regressions].flatMap(Object.values)]) &&
+    faults.every(isKnownFault) &&
+    Object.values(workloads).every(
+      ({ revision, desired, unavailable, excused }) =>
+        areStrings([revision]) && areStrings(excused) && areNumbers([desired, unavailable]),
+    ) &&
+    changes.every(
+      ({ hostname, kind, operatorId, replaced }) =>
+        changeKinds.includes(kind) && areStrings([hostname, operatorId]) && areStrings(replaced),
+    )
+  );
+}

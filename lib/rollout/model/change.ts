@@ -1,0 +1,55 @@
+/** A change to a running node, as plain data. actions/change.ts carries it out. */
+
+import type { ConfigMode } from "../../machine-config/impact.ts";
+import { livePartOf } from "../../machine-config/impact.ts";
+
+/** What is done to a running node. */
+export type NodeChange =
+  /** Installs the declared image, and reboots. */
+  | { readonly type: "upgrade" }
+  | ConfigChange
+  /** `resync` is a worker's reboot after an etcd restore, which skips the drain. */
+  | { readonly type: "reboot" | "resync" };
+
+/** A new machine config. */
+export interface ConfigChange {
+  readonly type: "config";
+  readonly config: string;
+  readonly mode: ConfigMode;
+  readonly delivery: Delivery;
+}
+
+/** How a config reaches the node. In try mode, Talos reverts a config that is not confirmed. */
+export type Delivery =
+  | { readonly method: "apply" | "try" | "stage-and-reboot" }
+  /** `livePart` is the config without the changes that need the reboot. */
+  | { readonly method: "try-then-reboot"; readonly livePart: string };
+
+/** Selects how a planned config is sent to a node. */
+export function configChangeOf(
+  { mode, tryFirst }: { readonly mode: ConfigMode; readonly tryFirst: boolean },
+  { active, talosVersion }: { readonly active: string; readonly talosVersion: string },
+  config: string,
+): ConfigChange {
+  const change = (delivery: Delivery): ConfigChange => ({ type: "config", config, mode, delivery });
+  if (mode !== "reboot") return change({ method: tryFirst ? "try" : "apply" });
+  if (!tryFirst) return change({ method: "stage-and-reboot" });
+  return change({ method: "try-then-reboot", livePart: livePartOf(active, config, talosVersion) });
+}
+
+/** What a change disrupts: nothing, some services, or the whole node. */
+export const disruptedBy = (change: NodeChange): ConfigMode =>
+  change.type === "config" ? change.mode : "reboot";
+
+/** The configs that a change makes active, in order. */
+export function configsOf(change: NodeChange): string[] {
+  if (change.type !== "config") return [];
+  const { delivery, config } = change;
+  return delivery.method === "try-then-reboot" ? [delivery.livePart, config] : [config];
+}
+
+/** The outcome of a request that certainly had no effect, so the node can be uncordoned. */
+export interface NotApplied {
+  /** Says what failed, and what to do. */
+  readonly message: string;
+}

@@ -1,0 +1,40 @@
+/** Reads facts from Pod objects. */
+
+import type { ContainerStatus, Pod } from "../../clients/kubernetes/types.ts";
+import { type Crashes, crashMemorySeconds, isCrashLoop } from "../../util/crash-loop.ts";
+
+/** Strips the domain, if any, from a Node's name. */
+export const hostnameOf = (nodeName: string) => nodeName.split(".")[0] as string;
+
+/** Whether a pod's `Ready` condition is true. */
+export const isPodReady = (pod: Pod) =>
+  pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;
+
+/** The statuses of a pod's init containers and containers. */
+export const containersOf = ({ status }: Pod) => [
+  ...(status.initContainerStatuses ?? []),
+  ...(status.containerStatuses ?? []),
+];
+
+/** Whether one of a pod's containers has crashed soon after its start, in the last ten minutes. */
+export const hasCrashedRecently = (pod: Pod, now: number) =>
+  containersOf(pod).some((container) => recentCrashesOf(container, now));
+
+/** Whether a pod is in a crash loop. One without probes is Ready whenever it runs. */
+export const isCrashLooping = (pod: Pod, now: number) =>
+  containersOf(pod)
+    .flatMap((container) => recentCrashesOf(container, now) ?? [])
+    .some(isCrashLoop);
+
+/** A reboot also ends a container, but after a long run, and with the reason `Unknown`. */
+function recentCrashesOf(container: ContainerStatus, now: number): Crashes | undefined {
+  const { restartCount = 0, state, lastState } = container;
+  const { startedAt, finishedAt, reason } = lastState?.terminated ?? {};
+  const [start, end] = [secondsOf(startedAt), secondsOf(finishedAt)];
+  const isRecent = end - start < crashMemorySeconds && now - end < crashMemorySeconds;
+  if (reason === "Unknown" || !isRecent) return undefined;
+  const upSeconds = state?.running && now - secondsOf(state.running.startedAt);
+  return { runs: restartCount + 1, lastRunSeconds: end - start, upSeconds };
+}
+
+const secondsOf = (time: string | undefined) => Date.parse(time ?? "") / 1000;

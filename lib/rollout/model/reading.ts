@@ -1,0 +1,66 @@
+/**
+ * What a node was like right before a change. It decides whether the change passes verification
+ * (health/verification.ts), and whether it is rolled back (health/rollback.ts). It is kept in the
+ * Node's pending change, or in memory if there is no Kubernetes API.
+ */
+
+import { areStrings, isKnownFault, type KnownFault, nodeSubject } from "./conditions.ts";
+
+/** One reading of a node. It holds no secrets. */
+export interface NodeReading {
+  readonly bootId: string;
+  /** Identifies the config that was active (`stateIdOf`). */
+  readonly configId: string;
+  readonly faults: readonly KnownFault[];
+  /** What must be back after the reboot. Only read before a Ready node reboots. */
+  readonly hardware?: Hardware;
+  /** Absent if the change cannot affect the network. */
+  readonly etcdLinks?: readonly EtcdLink[];
+}
+
+/** The parts of a machine that a reboot can lose. */
+export interface Hardware {
+  /** Descriptions by WWID or serial number. */
+  readonly disks: Readonly<Record<string, string>>;
+  /** The names in the Node's `allocatable`: GPUs, hugepages and so on. */
+  readonly resources: readonly string[];
+}
+
+/** One direction between two control plane nodes, by hostname. */
+export interface EtcdLink {
+  readonly from: string;
+  readonly to: string;
+  /**
+   * `unknown` is the state if etcd does not listen on the address of the Node, for example, and
+   * `untested` if the API server could not be asked.
+   */
+  readonly state: "open" | "blocked" | "unknown" | "untested";
+}
+
+/**
+ * Stands for the reading of a node that was installed. It only excuses the controller that applies
+ * the bootstrap manifests, which fails until a later release has installed the CRDs that they need.
+ */
+export const newNodeReading = (hostname: string): NodeReading => ({
+  bootId: "",
+  configId: "",
+  faults: [
+    {
+      subject: nodeSubject({ hostname }, "k8s.ManifestApplyController"),
+      type: "ControllerHealthy",
+      status: "False",
+    },
+  ],
+  etcdLinks: [],
+});
+
+/** Whether a stored value has the shape of a reading. It may throw a `TypeError` instead. */
+export function isNodeReading({ bootId, configId, faults, hardware, etcdLinks = [] }: NodeReading) {
+  return (
+    areStrings([bootId, configId]) &&
+    faults.every(isKnownFault) &&
+    etcdLinks.every(({ from, to, state }) => areStrings([from, to, state])) &&
+    (hardware === undefined ||
+      [Object.values(hardware.disks), hardware.resources].every(areStrings))
+  );
+}

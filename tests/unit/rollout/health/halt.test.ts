@@ -1,0 +1,64 @@
+import { expect, test } from "vitest";
+import { exchangeOfConfig, judgeChange } from "../../../../lib/rollout/health/halt.ts";
+import { emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
+import { condition, nodeSubject } from "../../../../lib/rollout/model/conditions.ts";
+
+test("a change of several nodes is no repair, even if the first is broken", () => {
+  const fault = { reason: "Waiting", message: "" };
+  const faults = [condition(nodeSubject({ hostname: "c1" }, "kubelet"), "ServiceRunning", fault)];
+  const workloads = { controllers: [], apiServices: [], pods: [] };
+  const health = {
+    readAt: 0,
+    members: ["c1", "c2"],
+    unverified: [],
+    faults,
+    workloads,
+    refreshedAt: {},
+  };
+  const change = {
+    kind: "kubernetes",
+    batch: { id: "", runId: "" },
+    disrupts: true,
+    replaces: [],
+    sets: [],
+  } as const;
+  const judge = (...hostnames: string[]) =>
+    judgeChange(emptyBaseline, health, faults, { ...change, hostnames }).type;
+  expect([judge("c1"), judge("c1", "c2")]).toEqual(["repair", "wait"]);
+});
+
+const configOf = (token: string, rest: string) => `machine: { token: ${token}, ${rest} }`;
+const [one, two] = ["env: { A: one }", "env: { A: two }"];
+
+test.each([
+  ["a value", configOf("t", one), configOf("t", two), configOf("t", one)],
+  [
+    "a new setting",
+    configOf("t", "type: worker"),
+    configOf("t", one),
+    configOf("t", "type: worker"),
+  ],
+  ["a rotated token", configOf("t", one), configOf("u", one), configOf("t", one)],
+  [
+    "a list whose keys are in another order",
+    configOf("t", "files: [{ path: a, op: b }]"),
+    configOf("t", "files: [{ path: c }]"),
+    configOf("t", "files: [{ op: b, path: a }]"),
+  ],
+])("the revert of %s sets what the edit replaced", (_, before, edited, reverted) => {
+  const { replaces } = exchangeOfConfig(before, edited);
+  expect(replaces).not.toEqual([]);
+  expect(exchangeOfConfig(edited, reverted).sets.toSorted()).toEqual(replaces.toSorted());
+});
+
+test("a third value is not what the edit replaced", () => {
+  const { replaces } = exchangeOfConfig(configOf("t", one), configOf("t", two));
+  const { sets } = exchangeOfConfig(configOf("t", two), configOf("t", "env: { A: three }"));
+  expect(sets).not.toEqual(replaces);
+});
+
+test("a replaced value cannot be guessed without the cluster's token", () => {
+  const replacedWith = (token: string) =>
+    exchangeOfConfig(configOf(token, one), configOf(token, two)).replaces;
+  expect(replacedWith("t")).not.toEqual(replacedWith("u"));
+});
