@@ -6,8 +6,6 @@ import { pathsOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";
 import { readSetting } from "./read.ts";
 
-export { versionOfImage };
-
 /** A Kubernetes component whose image is set in the machine config. */
 export type Component = keyof typeof imageSettings;
 

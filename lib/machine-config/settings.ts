@@ -25,7 +25,7 @@ import { machineRows } from "./settings/machine.ts";
 import { networkRows } from "./settings/network.ts";
 import type { Setting } from "./settings/row.ts";
 
-export type { Facts, Form, Setting } from "./settings/row.ts";
+export type { Setting } from "./settings/row.ts";
 
 const table = { ...machineRows, ...kubeletRows, ...networkRows, ...clusterRows };
 

@@ -160,7 +160,7 @@ export function readFromAllNodes<Node extends NodeRef, T>(
     hint:
       "A silent node may still have the cluster's data. If its disk is permanently gone, " +
       "remove its entry from the stack file. If it is in maintenance mode at another address, " +
-      "set maintenanceAddress.",
+      "set maintenanceAddress. If its config keeps it from booting, correct that and run pulumi up.",
   });
 }
 

@@ -28,7 +28,7 @@ export interface Workload {
 }
 
 /** One pod of a workload. Those on nodes outside the rollout count as available. */
-export interface WorkloadPod {
+interface WorkloadPod {
   /** Its name. A DaemonSet's pods get new names, so they go by their node. */
   readonly id: string;
   /** The hostname of its node. Undefined while it is not scheduled, and may run anywhere. */

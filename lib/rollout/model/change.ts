@@ -20,7 +20,7 @@ export interface ConfigChange {
 }
 
 /** How a config reaches the node. In try mode, Talos reverts a config that is not confirmed. */
-export type Delivery =
+type Delivery =
   | { readonly method: "apply" | "try" | "stage-and-reboot" }
   /** `livePart` is the config without the changes that need the reboot. */
   | { readonly method: "try-then-reboot"; readonly livePart: string };

@@ -13,13 +13,14 @@ import { listItems } from "./kubernetes.ts";
  */
 export async function listWorkloads(api: KubernetesClient): Promise<WorkloadObjects> {
   const active = encodeURIComponent("status.phase!=Succeeded,status.phase!=Failed");
-  const [pods, apiServices, ...controllers] = await Promise.all([
-    listItems<Pod>(api, `/api/v1/pods?fieldSelector=${active}`),
+  const [apiServices, ...controllers] = await Promise.all([
     listItems<ApiService>(api, "/apis/apiregistration.k8s.io/v1/apiservices"),
     ...controllerKinds.map(async (kind) => {
       const objects = await listItems<Controller>(api, `/apis/apps/v1/${kind.toLowerCase()}s`);
       return objects.map((object) => ({ kind, object }));
     }),
   ]);
+  // Last, so that the pods of an old revision never make a new one look healthy.
+  const pods = await listItems<Pod>(api, `/api/v1/pods?fieldSelector=${active}`);
   return { pods, apiServices, controllers: controllers.flat() };
 }

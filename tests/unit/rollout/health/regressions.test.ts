@@ -388,4 +388,5 @@ test("workloads are read in five list requests, however many there are", async (
   const get = async (path: string) => paths.push(path) && { items: Array(50).fill({}) };
   await listWorkloads({ get } as KubernetesClient);
   expect(paths).toHaveLength(5);
+  expect(paths.at(-1)).toContain("/pods");
 });
