@@ -2,6 +2,7 @@
 import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
+import { styleText } from "node:util";
 import { ExecaError, execa } from "execa";
 import { argv } from "../lib/clients/arguments.ts";
 import { abortOnSignals } from "../lib/clients/system.ts";
@@ -68,10 +69,12 @@ function prepareCliScript(project: string): string {
 }
 
 async function diffFolders(cwd: string): Promise<string> {
-  const color = process.stdout.isTTY && process.stdout.hasColors() ? "--color" : "--no-color";
-  const flags = ["--no-index", "--no-ext-diff", "--no-prefix", "--unified=5", color];
+  const flags = ["--no-index", "--no-ext-diff", "--no-prefix", "--unified=5", "--no-color"];
   const result = await execa("git", ["diff", ...flags, "before", "after"], { cwd, reject: false });
   // Exit code 1 means that there are differences.
   if (result.failed && result.exitCode !== 1) throw result;
-  return result.stdout;
+  // git's own colors are configurable, and the output filter would print them as text.
+  return result.stdout.replace(/^[-+].*/gm, (line) =>
+    styleText(line.startsWith("+") ? "green" : "red", line),
+  );
 }

@@ -8,7 +8,7 @@ import { identityOf, type KubernetesObject } from "../config/apps/types.ts";
 import { RetryableError } from "../util/errors.ts";
 import { type ApiContext, waitForApi } from "./api.ts";
 import { type Fields, type LiveObject, setFieldManagers } from "./managed-fields.ts";
-import { findCollection } from "./objects.ts";
+import { findCollection, pathIn } from "./objects.ts";
 
 const takenOver = /^(kubectl|before-first-apply|pulumi-(resource-)?kubernetes)/;
 
@@ -24,7 +24,7 @@ export function keepUndeclaredFields(
   return waitForApi(context, `the field managers of ${identityOf(object)}`, async () => {
     const collection = await findCollection(context.api, object);
     if (!collection) throw new RetryableError(`the cluster does not serve ${object.apiVersion}`);
-    const path = `${collection}/${object.metadata.name}`;
+    const path = pathIn(collection, object);
     const live = await context.api.find<LiveObject>(path);
     const { managedFields: entries = [], resourceVersion } = live?.metadata ?? {};
     const own = entries.find(({ manager }) => manager === ownManager);

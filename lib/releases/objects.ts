@@ -21,7 +21,7 @@ async function findObject(api: ApiReader, object: KubernetesObject) {
   const collection =
     (await findCollection(api, object)) ?? (await findCollectionInAnyVersion(api, object));
   if (!collection) return undefined;
-  const path = `${collection}/${object.metadata.name}`;
+  const path = pathIn(collection, object);
   const live = await api.find<LiveObject>(path);
   return live && { path, live };
 }
@@ -62,7 +62,7 @@ async function createObject(api: AppsApi, object: KubernetesObject, manager: str
     throw new RetryableError(`the cluster does not serve this kind in ${object.apiVersion}`);
 
   try {
-    await api.request(`${collection}/${object.metadata.name}?fieldManager=${manager}`, {
+    await api.request(`${pathIn(collection, object)}?fieldManager=${manager}`, {
       method: "PATCH",
       patchType: "apply-patch+yaml",
       // No object has this version, so the apply cannot update one. A creation ignores it.
@@ -80,6 +80,10 @@ async function createObject(api: AppsApi, object: KubernetesObject, manager: str
   }
 }
 
+/** Returns an object's API path. The name of a Role, for example, can contain "?" and "#". */
+export const pathIn = (collection: string, { metadata }: KubernetesObject) =>
+  `${collection}/${encodeURIComponent(metadata.name)}`;
+
 /** Returns the API path of an object's collection, unless the cluster does not serve its kind. */
 export async function findCollection(
   api: ApiReader,
@@ -89,7 +93,9 @@ export async function findCollection(
   const list = await api.find<ResourceList>(base);
   const resource = list?.resources.find((each) => each.kind === kind && !each.name.includes("/"));
   if (!resource) return undefined;
-  const scope = resource.namespaced ? `namespaces/${metadata.namespace}/` : "";
+  const scope = resource.namespaced
+    ? `namespaces/${encodeURIComponent(String(metadata.namespace))}/`
+    : "";
   return `${base}/${scope}${resource.name}`;
 }
 

@@ -7,6 +7,7 @@
  */
 
 import { existsSync } from "node:fs";
+import { unescape as percentDecode } from "node:querystring";
 
 /** What output shows instead of a secret. */
 export const redacted = "(redacted)";
@@ -30,8 +31,9 @@ export function registerSecrets(values: Iterable<string>): void {
   }
 }
 
-/** The names of variables such as SOPS_AGE_KEY, PULUMI_CONFIG_PASSPHRASE and GITHUB_TOKEN. */
-const credentialVariable = /(^|_)(TOKEN|KEY|SECRET|PASSWORD|PASSPHRASE|CREDENTIALS?)$/;
+/** The names of variables such as SOPS_AGE_KEY, GITHUB_TOKEN, PGPASSWORD and OP_SESSION_home. */
+const credentialVariable =
+  /(TOKEN|(^|_)(?<!PUB(LIC)?_)KEY|SECRET|PASSWORD|PASSPHRASE|CREDENTIALS?)$|^OP_SESSION_/i;
 
 /**
  * Hides the credentials in an environment: variables that are named like one, and the passwords in
@@ -39,9 +41,11 @@ const credentialVariable = /(^|_)(TOKEN|KEY|SECRET|PASSWORD|PASSPHRASE|CREDENTIA
  */
 export function registerCredentials(env: NodeJS.ProcessEnv): void {
   for (const [name, text = ""] of Object.entries(env)) {
-    const value = credentialVariable.test(name) ? text : URL.parse(text)?.password;
-    if (value && value.length >= 8 && !existsSync(value))
-      credentials.set(value, spellingsOf(value));
+    const password = URL.parse(text)?.password ?? "";
+    const values = credentialVariable.test(name) ? [text] : [password, percentDecode(password)];
+    for (const value of values) {
+      if (value.length >= 8 && !existsSync(value)) credentials.set(value, spellingsOf(value));
+    }
   }
 }
 
@@ -78,11 +82,15 @@ export function redact(text: string): string {
  * Writes control characters as `\u001b`, so that text from a cluster or a file cannot move the
  * cursor, hide lines or set the clipboard. Tabs, line breaks and the styles that phoebe uses are
  * kept. JSON stays valid.
+ *
+ * Pulumi's color directives are escaped too: an unknown one, such as `<{%a%}>`, crashes its CLI.
+ *
+ * @see https://github.com/pulumi/pulumi/blob/master/sdk/go/common/diag/colors/colors.go
  */
 export function escapeControls(text: string): string {
   return text.replace(
     // biome-ignore lint/suspicious/noControlCharactersInRegex: Finding them is the purpose.
-    /(\x1b\[(?:[0-2]|22|3[1-69]|90)m|\r?\n|\t)|\p{Cc}/gu,
+    /(\x1b\[(?:[0-24]|2[24]|3[1-69]|90)m|\r?\n|\t)|\p{Cc}|<(?=\{%)/gu,
     (match, kept) => kept ?? `\\u${match.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
 }

@@ -50,6 +50,11 @@ export function toObject(document: SourceDocument, defaultNamespace: string): Ku
   if (problem) throw fieldError(document, problem.path, problem.detail);
   assertReferencesAreInSecret(document, object);
   const { namespace = defaultNamespace, ...metadata } = object.metadata;
+  for (const [key, value] of Object.entries({ name: metadata.name, namespace })) {
+    // As the API server's rule for every kind. Such a name would lead to another API path.
+    if (/[/%]|^\.\.?$/.test(value))
+      throw fieldError(document, `metadata.${key}`, 'cannot contain "/" or "%", or be "." or ".."');
+  }
   const isClusterScoped = isBuiltIn && matchesAny(clusterScopedKinds, object.kind);
   return { ...object, metadata: isClusterScoped ? metadata : { namespace, ...metadata } };
 }

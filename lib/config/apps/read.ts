@@ -211,6 +211,7 @@ class AppsReader {
 
     const path = this.#resolve(file, "helmRelease", helmRelease, "file");
     const release = readHelmRelease(context, path, { ...location, lifecycle });
+    assertNamedLike(helmRelease, release.storageNamespace, "namespace", "the storage namespace");
     this.#declareNamespace(release.storageNamespace);
     const values = applyOverlay(release.values, declared.values);
     assertPlainData(helmRelease, { values });
@@ -349,11 +350,16 @@ const nameRules = {
   },
 };
 
-function assertNamedLike(folder: string, name: string, what: keyof typeof nameRules): void {
+function assertNamedLike(
+  location: string,
+  name: string,
+  what: keyof typeof nameRules,
+  path = "the folder's name",
+): void {
   const { pattern, text } = nameRules[what];
   if (pattern.test(name)) return;
   const detail = `is not a valid ${what} name. Use up to ${text}, with a letter or digit at each end`;
-  throw new ConfigError(folder, [{ path: "the folder's name", detail }]);
+  throw new ConfigError(location, [{ path, detail }]);
 }
 
 function assertPlainData(file: string, content: unknown): void {

@@ -150,6 +150,22 @@ test("render --diff works in a subfolder of the repository, and leaves no worktr
   expect((await run`git worktree list`).stdout.split("\n")).toHaveLength(1);
 });
 
+test("render --diff prints colors on a terminal, and none as text", async () => {
+  const { root } = cliProject();
+  const run = execa({ cwd: root, env: { FORCE_COLOR: "1" } });
+  await run`git init --quiet`;
+  await run`git add .`;
+  await run`git -c user.name=test -c user.email=test@example.org commit --message=first`;
+  writeFileSync(join(root, "patches/global/time.yaml"), "machine: { time: { servers: [new] } }");
+
+  const terminal =
+    "data:text/javascript,Object.assign(process.stdout,{isTTY:true,hasColors:()=>true})";
+  const main = join(process.cwd(), "cli/main.ts");
+  const { stdout } = await run`node --import ${terminal} ${main} render --diff HEAD`;
+  expect(stdout).toContain("\x1b[32m+");
+  expect(stdout).not.toContain("\\u001b");
+});
+
 test.each(["validate", "backup --stack home"])("%s refuses stackConfigDir", async (command) => {
   const { run } = cliProject({ "Pulumi.yaml": "name: infra\nstackConfigDir: config\n" });
   expect((await run(...command.split(" "))).stderr).toContain("stackConfigDir: config is not");

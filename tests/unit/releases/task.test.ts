@@ -108,6 +108,14 @@ describe("an object of a bootstrap release", () => {
     ]);
   });
 
+  test("cannot add a query to the request with its name", async () => {
+    const clients = fakeClients();
+    await create(clients, { ...secret, metadata: { ...secret.metadata, name: "a?force=true#" } });
+    expect(clients.api.request.mock.calls[0]?.[0]).toBe(
+      "/api/v1/namespaces/system/secrets/a%3Fforce%3Dtrue%23?fieldManager=kustomize-controller",
+    );
+  });
+
   test("is applied in Flux's name, so that Flux can remove its fields", async () => {
     const clients = fakeClients();
     await create(clients, secret);

@@ -1,3 +1,4 @@
+import { inspect } from "node:util";
 import { execa } from "execa";
 import { beforeEach, describe, expect, test } from "vitest";
 import { validateConfig } from "../../../lib/config/machines/generate.ts";
@@ -120,6 +121,18 @@ test.each(["\x1b]52;c;YQ==\x07", "\x1b[1A", "\x1b[8m", "\x1b[30m", "\x9b2K", "a\
   (text) => expect(escapeControls(text)).not.toMatch(/\p{Cc}/u),
 );
 
+test("a color directive, which can crash Pulumi, is escaped", () => {
+  const text = "a <{%unknown%}> b";
+  expect(escapeControls(text)).not.toContain("<{%");
+  expect(JSON.parse(escapeControls(JSON.stringify(text)))).toBe(text);
+});
+
+test("the styles of a stack trace are kept", () => {
+  const stack = "Error: a\n    at b (/project/node_modules/yaml/index.js:1:1)";
+  const text = inspect(Object.assign(new Error("a"), { stack }), { colors: true });
+  expect(escapeControls(text)).toBe(text);
+});
+
 test("colors, tabs and line breaks are kept", () => {
   const text = "\x1b[31ma\x1b[39m\tb\r\n→\n";
   expect(escapeControls(text)).toBe(text);
@@ -133,6 +146,10 @@ describe("the environment", () => {
     { PULUMI_CONFIG_PASSPHRASE: value },
     { AWS_SECRET_ACCESS_KEY: value },
     { SOPS_AGE_KEY: value },
+    { PGPASSWORD: value },
+    { OP_SESSION_home: value },
+    { npm_config__authToken: value },
+    { HTTPS_PROXY: `http://ci:${value.replace("-", "%2D")}@proxy` },
     { PULUMI_BACKEND_URL: `postgres://ci:${value}@db/state` },
   ])("has a credential in %j", (env) => {
     registerCredentials(env);
@@ -142,6 +159,8 @@ describe("the environment", () => {
   test.each([
     { SOPS_AGE_KEY_FILE: value },
     { USE_TOKEN: "true" },
+    { AGE_PUBLIC_KEY: value },
+    { HOTKEY: value },
     { GOOGLE_CREDENTIALS: process.execPath },
   ])("has none in %j", (env) => {
     registerCredentials(env);

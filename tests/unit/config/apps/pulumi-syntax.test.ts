@@ -61,6 +61,11 @@ test.each([{ "pulumi.com/patchFieldManager": "kustomize-controller" }, signed])(
   },
 );
 
+test.each([{ name: "../secrets/a" }, { name: ".." }, { name: "a", namespace: "a%2fb" }])(
+  "the metadata %j cannot choose an API path",
+  (metadata) => expect(readManifest({ metadata })).toThrow('cannot contain "/"'),
+);
+
 test("a manifest cannot set the provider's own fields", () => {
   expect(readManifest({ __fieldManager: "a" })).toThrow(special);
 });
@@ -70,6 +75,7 @@ test.each([
   { apiVersion: "kustomize.toolkit.fluxcd.io/v1", kind: "Kustomization" },
   { apiVersion: "helm.cattle.io/v1", kind: "HelmChart" },
   { apiVersion: "example.com/v1alpha1", kind: "ConfigPatch" },
+  { apiVersion: "rbac.authorization.k8s.io/v1", kind: "Role", metadata: { name: "system:a.b" } },
   { spec: { labels: { __address__: "a", __param_target: "b" }, note: "__pulumiAsset" } },
 ])("the ordinary manifest %j is accepted", (fields) => {
   expect(readManifest(fields)).not.toThrow();

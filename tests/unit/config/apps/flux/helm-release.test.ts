@@ -95,6 +95,13 @@ test("valuesFrom entries merge in order, then values", () => {
   expect(release?.values).toEqual({ map: { a: 1, b: 2, c: "greeter" }, list: [2] });
 });
 
+test.each([
+  [{ storageNamespace: "../a" }, "not a valid namespace name"],
+  [{ values: { a: { __pulumiAsset: true, path: "/etc/passwd" } } }, "special meaning to Pulumi"],
+])("a HelmRelease with %j is refused", (spec, message) => {
+  expect(() => read({ [helmReleasePath]: helmRelease(spec) })).toThrow(message);
+});
+
 test("with targetNamespace, Helm's history is stored in the HelmRelease's namespace", () => {
   const spec = { targetNamespace: "tools", releaseName: "greeter" };
   const apps = read({ [helmReleasePath]: helmRelease(spec, { namespace: "flux" }) });
