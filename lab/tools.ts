@@ -156,7 +156,7 @@ export function kubernetes(version: string): Tool {
 
 /** The Kubernetes versions that can be built from source. */
 export function kubernetesVersions(): string[] {
-  return globSync("tools/kubernetes-*", { cwd: join(packageRoot, "lab") })
+  return globSync("tools/kubernetes-[0-9]*", { cwd: join(packageRoot, "lab") })
     .map((module) => pinnedVersion(module, "k8s.io/kubernetes"))
     .sort();
 }

@@ -6,7 +6,7 @@ import { minorOf } from "../util/versions.ts";
 import { isMapping, valueAt } from "../util/yaml.ts";
 import { onlyMovesEtcd } from "./etcd-move.ts";
 import { factAbout, factsBelow, isKnownKind, isWithin } from "./lookup.ts";
-import { changesBetween, memoize, type SettingChange } from "./parse.ts";
+import { changesBetween, type SettingChange } from "./parse.ts";
 
 /** Classifies changes: they apply live, may restart services, or need a reboot on this Talos. */
 export function modeOf(changes: readonly SettingChange[], talosVersion: string): ConfigMode {
@@ -153,19 +153,19 @@ export function protectedChanges(
  *
  * A third hash recognizes no config. It tells whether a setting that needs a reboot has drifted.
  */
-export const hashesOfConfig = memoize(
-  (config): readonly [ofProtected: string, ofAll: string, ofRebootOnly: string] => {
-    // Comparing with an empty config lists every setting. The hashes must not depend on the node's
-    // version. Talos 1.13 has the most reboot-only settings.
-    const all = changesBetween(config, "");
-    const rebootOnly = changesNeedingReboot(all, "v1.13.0");
-    return [
-      hashSettings(protectedChanges(all, "v1.13.0")),
-      hashSettings(all),
-      hashSettings(rebootOnly),
-    ];
-  },
-);
+export function hashesOfConfig(
+  config: string,
+): [ofProtected: string, ofAll: string, ofRebootOnly: string] {
+  // Comparing with an empty config lists every setting. The hashes must not depend on the node's
+  // version. Talos 1.13 has the most reboot-only settings.
+  const all = changesBetween(config, "");
+  const rebootOnly = changesNeedingReboot(all, "v1.13.0");
+  return [
+    hashSettings(protectedChanges(all, "v1.13.0")),
+    hashSettings(all),
+    hashSettings(rebootOnly),
+  ];
+}
 
 function hashSettings(settings: readonly SettingChange[]): string {
   // Sort the keys, so that their order in the YAML does not affect the hash.

@@ -39,7 +39,7 @@ const maxCacheEntries = 4096;
  * and each check reads them again. Checking one edit on 50 nodes takes 3.2 s of CPU without this,
  * 0.6 s if whole configs are remembered, and 0.3 s if their documents are too.
  */
-export function memoize<Value>(parse: (text: string) => Value): (text: string) => Value {
+function memoize<Value>(parse: (text: string) => Value): (text: string) => Value {
   const cache = new Map<string, Value>();
   return (text) => {
     if (cache.size >= maxCacheEntries) cache.clear();

@@ -229,7 +229,8 @@ async function resetMachine(
     do {
       await gates.waitForStorageAndChecks();
       await gates.compareBeforeRemoval();
-    } while (!(await gates.stillPass()));
+      await gates.checkSnapshotPeersAndEtcd();
+    } while (await gates.areOutOfDate());
     await gates.drain();
     await gates.recheck();
     context.report({ type: "phase", phase: "resetting" });

@@ -102,6 +102,13 @@ describe("an edit that cuts off an etcd member", () => {
     await expectRolledBackFromFirst(sim, "blackholeRoute");
   });
 
+  test("does not pass because the other member goes down before the link is tested", async () => {
+    const sim = await Simulation.running();
+    sim.stack.patch("blackholeRoute", "c1");
+    sim.after("applyConfig c1 try", () => sim.inject("etcdDown", "c3"));
+    expect((await sim.up()).error).toContain("unknown whether c1 can connect to etcd on c3");
+  });
+
   test("does not reach the second node if the run is killed", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("etcdFirewall");
@@ -164,7 +171,8 @@ test("an unverified node with a failing controller is repaired before a cordoned
   sim.drift("c1", "auditTypo");
   sim.wait(600);
   sim.stack.patch("needsReboot", "c2");
-  const annotations = { "phoebe.dev/unverified": JSON.stringify({ kind: "config", effects: [] }) };
+  const reading = { bootId: sim.machine("c1").bootId, configId: "", faults: [] };
+  const annotations = { "phoebe.dev/unverified": JSON.stringify({ kind: "config", reading }) };
   sim.cluster.patchNode("c1", { metadata: { annotations } });
   expect((await converge(sim)).changes[0]).toBe("applyConfig c1 no-reboot");
 });

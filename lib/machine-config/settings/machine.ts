@@ -48,6 +48,7 @@ export const machineRows = {
   environment: { legacy: "machine.env", document: "EnvironmentConfig", readAtBoot: {} },
   files: { legacy: "machine.files", readAtBoot: {} },
   securityProfile: { document: "SecurityProfileConfig", readAtBoot: {} },
+  extensionServices: { document: "ExtensionServiceConfig" },
   extensionServiceFiles: {
     document: "ExtensionServiceConfig.configFiles.content",
     // A file can hold a password in any syntax: `MONITOR ups@host 1 user <password>`.

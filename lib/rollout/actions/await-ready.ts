@@ -130,7 +130,7 @@ async function verifyNewNode(context: Context, node: NodeEntry): Promise<void> {
   const { active: config } = system;
   await verifyNode(context, node, {
     config,
-    before: newNodeReading(node.hostname),
+    before: newNodeReading,
     pending: "earlier",
   });
   await recordConfig(context, node, config, system);

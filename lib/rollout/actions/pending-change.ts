@@ -4,6 +4,7 @@
  */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { isWithin } from "../../machine-config/lookup.ts";
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { RetryableError } from "../../util/errors.ts";
@@ -12,7 +13,7 @@ import { StalePlanError } from "../gates/gates.ts";
 import type { NodeChange } from "../model/change.ts";
 import { configsOf, disruptedBy } from "../model/change.ts";
 import type { Condition } from "../model/conditions.ts";
-import { asKnownFault, retryUnlessMet, unmet } from "../model/conditions.ts";
+import { asKnownFault, isBroken, retryUnlessMet, unmet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { nameOf } from "../model/declared.ts";
@@ -35,7 +36,7 @@ import { isUp } from "../observe/etcd.ts";
 import { readEtcdLinks } from "../observe/etcd-links.ts";
 import { anyApiServer, getNode, isNodeReady, listNodes, withApi } from "../observe/kubernetes.ts";
 import type { ConfiguredNode, ObservedApi } from "../observe/observe.ts";
-import { hasJoined, mayHaveJoined } from "../observe/observe.ts";
+import { hasJoined, isObservedBroken, mayHaveJoined } from "../observe/observe.ts";
 import {
   findInKubernetes,
   readHardware,
@@ -79,8 +80,8 @@ export interface Attempt {
 export const canRecord = ({ observedNode, api }: ChangeTarget) =>
   mayHaveJoined(observedNode) && api === "ready";
 
-/** How long a reading is retried while a request fails. What it lacks after that is not excused. */
-const readingSeconds = 15;
+/** How long a doubtful reading is retried. Talos checks etcd every 20 s. */
+const readingSeconds = 25;
 
 /**
  * Takes the reading that the change is verified against. If an earlier change is pending, its
@@ -106,13 +107,23 @@ export async function readBeforeChange(context: Context, attempt: Attempt): Prom
   }
   if (reading.hardware && mayRemoveResources(attempt))
     reading = { ...reading, hardware: { ...reading.hardware, resources: [] } };
-  // A volume, a key or a sysctl that the change edits has to work, even if it did not before.
-  const edited = configsOf(change).flatMap((each) => changedOsSettings(observedNode.active, each));
-  const faults = reading.faults.filter(({ subject }) => !edited.includes(subject.part ?? ""));
+  const edited = configsOf(change).flatMap((each) => editedParts(observedNode.active, each));
   // The reading says nothing about how the config works with another image.
   const configId = change.type === "upgrade" ? "" : reading.configId;
-  attempt.before = { ...reading, faults, configId };
+  attempt.before = {
+    ...reading,
+    configId,
+    edited: [...new Set([...(reading.edited ?? []), ...edited])],
+  };
 }
+
+/** The volumes, keys, kernel modules, sysctls and extensions' services that an edit is about. */
+const editedParts = (active: string, config: string) => [
+  ...changedOsSettings(active, config),
+  ...changesBetween(active, config)
+    .filter(({ path, after }) => isWithin(path, "extensionServices") && after !== undefined)
+    .map(({ name }) => `ext-${name}`),
+];
 
 async function takeReading(context: Context, target: ChangeTarget): Promise<NodeReading> {
   const { node, observedNode } = target;
@@ -122,8 +133,10 @@ async function takeReading(context: Context, target: ChangeTarget): Promise<Node
   await waitUpTo(context, readingSeconds, `the conditions of ${nameOf(node)}`, async () => {
     const kubernetes = await findInKubernetes(context, node);
     faults = unmet((await readNodeHealth(context, node, kubernetes, {})).conditions);
-    retryUnlessMet(faults.filter(isUnread));
     faults.push(...(await readRestartingServices(context, node)));
+    // Health checks flap under load, and one bad sample would rule a rollback out.
+    const mayFlap = (fault: Condition) => !isObservedBroken(observedNode) && isBroken([fault]);
+    retryUnlessMet(faults.filter((fault) => isUnread(fault) || mayFlap(fault)));
   });
   return {
     bootId: observedNode.details?.bootId ?? "",

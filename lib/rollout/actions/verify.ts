@@ -46,6 +46,8 @@ export interface Verification {
    * - `ignored`: one that this verification says nothing about.
    */
   readonly pending: "own" | "earlier" | "ignored";
+  /** Whether `before` is the reading of an earlier run. */
+  readonly isResumed?: boolean;
   /** Whether the change can neither have repaired nor have broken a service. */
   readonly isHarmless?: boolean;
   /** The config change that follows an upgrade, and that some conditions may wait for. */
@@ -169,7 +171,8 @@ export async function verifyNode(
   }).catch((error) => {
     throw error instanceof TimeoutError ? failure(error.message) : error;
   });
-  warnOfEarlierFaults(context, node, last.excused, [config, ...otherConfigs]);
+  const kind = verification.before?.isNew ? "a problem" : "an earlier problem";
+  warnOf(context, `${node.hostname} has ${kind}`, last.excused, [config, ...otherConfigs]);
 }
 
 /** What one reading means for a verification. */
@@ -199,15 +202,17 @@ async function readAndJudge(
   const isAwaited = (fault: Condition) =>
     awaitedConfig &&
     (mayAwaitConfig(fault) || awaitedConfig.replacedOsSettings.includes(fault.subject.part ?? ""));
-  const faultsIn = (conditions: readonly Condition[], hasRebooted: boolean) =>
+  const faultsIn = (conditions: readonly Condition[], hasRebooted: boolean, active?: string) =>
     findFaults(conditions, {
       before,
+      active,
       earlier: selectEarlierFaults(node, { hasRebooted, isHarmless }),
       accepted: context.overrides.acceptRegressions,
     }).filter((fault) => !isAwaited(fault));
 
   const { conditions, inDepth } = await readNodeHealth(context, node, kubernetes, {
     before,
+    isResumed: verification.isResumed || pending === "earlier",
     unless: (first) => faultsIn(first, false).length > 0,
   });
   if (!inDepth) {
@@ -221,19 +226,19 @@ async function readAndJudge(
     configCondition(node, active, config),
     ...restartConditions(node, firstStarts ?? {}, starts),
   ];
-  const faults = faultsIn(all, bootId !== before?.bootId);
+  const faults = faultsIn(all, bootId !== before?.bootId, active);
   return { faults, excused: failing(all).filter((each) => !faults.includes(each)), starts };
 }
 
 /** Logs faults that the current change has not caused, and that do not fail it. */
-function warnOfEarlierFaults(
+function warnOf(
   context: Context,
-  node: NodeRef,
+  heading: string,
   faults: readonly Condition[],
   configs: readonly string[],
 ): void {
   for (const message of new Set(faults.map((fault) => quoteFault(fault, configs))))
-    context.log(`warning: ${node.hostname} has an earlier problem: ${message}`);
+    context.log(`warning: ${heading}: ${message}`);
 }
 
 /** Records that a node has passed verification with a config, and removes phoebe's cordon. */
@@ -278,7 +283,7 @@ export function verifyConfig(
         `On ${node.hostname}, ${causes.join("; ")}. See ${runbook.unhealthy}.`,
       );
     retryIfAny(causes);
-    warnOfEarlierFaults(context, node, settings, [config]);
+    warnOf(context, `${node.hostname} has an earlier problem`, settings, [config]);
   };
   return waitFor(context, `the config of ${nameOf(node)} to take effect`, check, {
     helpTopic: "unhealthy",

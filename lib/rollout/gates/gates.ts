@@ -90,6 +90,11 @@ interface GateFacts {
   readonly peerBootIds?: PeerBootIds;
 }
 
+/** A comparison is repeated if the checks that follow it wait longer than this. */
+const maxComparisonAgeSeconds = 10;
+/** How often the gates start again before the cluster counts as too unsteady for a disruption. */
+const maxRounds = 10;
+
 const noFacts: GateFacts = { hasReplicatedStorage: false, isReportedNotReady: false };
 
 /**
@@ -106,6 +111,8 @@ export class Gates {
   #facts: GateFacts;
   #releaseLease: (() => Promise<void>) | undefined;
   #baseline: Baseline | undefined;
+  #waitedSeconds = 0;
+  #rounds = 0;
 
   private constructor(context: Context, request: GateRequest, facts: GateFacts, required: Gate[]) {
     this.#context = context;
@@ -168,9 +175,8 @@ export class Gates {
     if (!change || !this.#required.has("baseline")) return;
     this.#baseline = await passBaselineGate(this.#context, this.#request.peers, change, {
       followsStorageGate: this.#waitsForStorage,
-      // Such workers take turns, which can be hours apart.
-      sharesWithBatch: !this.#waitsForStorageOrChecks,
-      isRepeated: this.#baseline !== undefined,
+      // After a wait, which may have taken an hour, no earlier comparison counts.
+      sharesWithBatch: !this.#waitsForStorageOrChecks && this.#rounds === 0,
     }).catch(this.#advise("baseline"));
   }
 
@@ -183,17 +189,31 @@ export class Gates {
     this.#baseline = await compareBeforeRemoval(this.#context, peers);
   }
 
+  /** Takes an etcd snapshot if one is due, and waits until the other nodes and etcd are healthy. */
+  async checkSnapshotPeersAndEtcd(): Promise<void> {
+    const { clock } = this.#context;
+    const start = clock.now();
+    const hasWaited = this.#request.disruption !== "live" && (await this.#passChecks()).hasWaited;
+    this.#waitedSeconds = hasWaited ? clock.now() - start : 0;
+  }
+
   /**
-   * Waits for the other nodes and for etcd. Returns false if the results of the methods above are
-   * out of date by now, because a later one had to wait.
+   * Whether the results of the methods above no longer hold, because a later one had to wait.
+   *
+   * @throws {RolloutError} If that has happened too often.
    */
-  async stillPass(): Promise<boolean> {
-    if (this.#request.disruption === "live") return true;
-    const { hasWaited } = await this.#passChecks();
-    if (hasWaited) return false;
+  async areOutOfDate(): Promise<boolean> {
+    const context = this.#context;
     // One reading is enough. Repeating the whole wait could collide with each next backup.
-    if (this.#waitsForStorage && !(await isStorageHealthy(this.#context))) return false;
-    return !this.#required.has("checks") || doHealthChecksPass(this.#context);
+    const isCurrent =
+      (this.#waitedSeconds <= maxComparisonAgeSeconds || !this.#baseline) &&
+      (!this.#waitsForStorage || (await isStorageHealthy(context))) &&
+      (!this.#required.has("checks") || (await doHealthChecksPass(context)));
+    if (isCurrent || ++this.#rounds < maxRounds) return !isCurrent;
+    throw new RolloutError(
+      `${nameOf(this.#request.node)} was not touched: ${maxRounds} times, one safety check failed ` +
+        "while another was waited for. Run this again once phoebe status shows a calm cluster.",
+    );
   }
 
   /** Cordons the node and evicts its pods. Nothing is compared after that: it costs replicas. */

@@ -24,13 +24,15 @@ import { worseThan } from "./faults.ts";
 import type { ClusterHealth } from "./regressions.ts";
 
 /** What a change takes from a node, and what it gives it instead. */
-export interface Exchange {
+export interface ReplacedValues {
   readonly replaces: readonly string[];
   readonly sets: readonly string[];
 }
 
 /** A change that waits for the comparison with the baseline. */
-export interface RolloutChange extends Exchange, Pick<RecordedChange, "kind" | "awaitsConfig"> {
+export interface RolloutChange
+  extends ReplacedValues,
+    Pick<RecordedChange, "kind" | "awaitsConfig"> {
   /** The nodes that change. Only a Kubernetes upgrade has several. */
   readonly hostnames: readonly string[];
   readonly batch: Batch;
@@ -39,7 +41,7 @@ export interface RolloutChange extends Exchange, Pick<RecordedChange, "kind" | "
 }
 
 /** What the regressions mean for a change. */
-export type Verdict =
+export type HaltDecision =
   /** The node is unverified, or it is broken. */
   | { readonly type: "repair"; readonly of: "unverified" | "broken" }
   /** The change may go ahead once this list is empty. */
@@ -55,7 +57,7 @@ export function judgeChange(
   health: ClusterHealth,
   regressions: readonly Condition[],
   { hostnames, sets }: RolloutChange,
-): Verdict {
+): HaltDecision {
   const [hostname = "", ...others] = hostnames;
   if (others.length === 0) {
     if (health.unverified.includes(hostname)) return { type: "repair", of: "unverified" };
@@ -85,11 +87,11 @@ export const findUndoneChange = (
   );
 
 /**
- * What a config change exchanges, as one digest for each setting. The baseline is a ConfigMap, so
+ * What a config change replaces and sets, as one digest for each setting. The baseline is a ConfigMap, so
  * the digests are keyed with the machine token. It is that of the config which the node has between
  * a change and its revert, so that the two agree even if the change rotates the token.
  */
-export function exchangeOfConfig(active: string, config: string): Exchange {
+export function replacedValuesOf(active: string, config: string): ReplacedValues {
   const changes = effectiveChanges(active, config);
   const digests = (side: "before" | "after", keyConfig: string) => {
     const key = String(readSetting(documentsIn(keyConfig), "machineToken") ?? keyConfig);

@@ -4,9 +4,12 @@
  *
  * - A config is rolled back if a condition of its node that was True in the reading from before the
  *   change is False when verification gives up: at the timeout, or at a new crash loop.
+ * - A volume, key, module, sysctl or extension that the change edits counts as having been True.
  * - If the node was broken in that reading, only a new crash loop counts.
  * - An upgrade, and the repair of an outage, are never rolled back.
- * - Neither is a change that follows an unverified one, whose config no reading has seen working.
+ * - Neither is a config unless the reading saw the previous one at work. It has not if the node was
+ *   outside the cluster, or had an unverified config or image.
+ * - A node that does not return from its reboot cannot be reached for a rollback.
  *
  * A node that is not rolled back stays unverified, which halts the rollout.
  */
@@ -59,7 +62,10 @@ export function decideRollback(failed: FailedConfig): RollbackDecision {
  * A pod that was not Ready may have been between two crashes. A service crashes at once, so a
  * reading shows whether it was in a crash loop.
  */
-function wasTrue({ faults }: NodeReading, { subject, type }: Condition): boolean {
+function wasTrue({ faults, edited }: NodeReading, { subject, type }: Condition): boolean {
+  // The old fault says nothing about the edited setting, which may be worse: a node whose only disk
+  // key cannot be added does not boot again.
+  if (edited?.includes(subject.part ?? "")) return true;
   const isSame = (earlier: KnownFault) =>
     earlier.type === type || (type === "ComponentsStart" && !earlier.type.startsWith("Service"));
   return !faults.some((earlier) => earlier.subject.part === subject.part && isSame(earlier));

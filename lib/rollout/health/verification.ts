@@ -8,7 +8,8 @@ import { isEssential, unmet } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { NodeReading } from "../model/reading.ts";
-import { severitiesOf, withoutAccepted, worseThan } from "./faults.ts";
+import { stateIdOf } from "../model/skips.ts";
+import { mayAwaitConfig, severitiesOf, withoutAccepted, worseThan } from "./faults.ts";
 
 /**
  * Which of the reading's faults may remain.
@@ -36,23 +37,31 @@ export function selectEarlierFaults(
  * Lists the conditions that fail a node's verification.
  *
  * @param options.before - Undefined if nothing was changed. Only essential faults count then.
+ * @param options.active - Its config, if that has been read.
  * @param options.accepted - The names of the regressions that the user accepts.
  */
 export function findFaults(
   conditions: readonly Condition[],
   options: {
     readonly before: NodeReading | undefined;
+    readonly active?: string;
     readonly earlier: EarlierFaults;
     readonly accepted: readonly string[] | undefined;
   },
 ): Condition[] {
-  const { before, earlier, accepted } = options;
+  const { before, active, earlier, accepted } = options;
   if (!before) return withoutAccepted(unmet(conditions).filter(isEssential), accepted);
 
   const mayRemain = (fault: KnownFault) =>
     !isEssential(fault) ||
     earlier === "all" ||
     (earlier === "worker" && fault.status === "False" && fault.type !== "ComponentsStart");
-  const excused = severitiesOf(before.faults.filter(mayRemain));
-  return withoutAccepted(worseThan(excused, conditions), accepted);
+  // What the change edits has to work, unless the node is back at its previous config.
+  const isEdited = ({ subject }: KnownFault) =>
+    before.edited?.includes(subject.part ?? "") && active && stateIdOf(active) !== before.configId;
+  const excused = severitiesOf(before.faults.filter((each) => mayRemain(each) && !isEdited(each)));
+  // On a new node, these may wait for something that Flux installs, such as a CRD or an approver
+  // of the kubelet's certificate.
+  const compared = conditions.filter((each) => !(before.isNew && mayAwaitConfig(each)));
+  return withoutAccepted(worseThan(excused, compared), accepted);
 }

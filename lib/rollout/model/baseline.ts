@@ -24,8 +24,8 @@ export interface Baseline {
   /** Whether any change rebooted a node or restarted a service, even if it was rolled back. */
   readonly hasDisrupted: boolean;
 
-  /** The last change before which the comparison found nothing. */
-  readonly lastPassed?: { readonly batchId: string; readonly hostname: string };
+  /** The ID of the last batch before which the comparison found nothing. */
+  readonly passedBatch?: string;
   /** The regressions of the last comparison. */
   readonly regressions: Severities;
   /** The regressions of the latest run's first comparison. */
@@ -87,12 +87,11 @@ export function parseBaseline(text: string | undefined): Baseline {
 /** It may throw a `TypeError` instead of returning false. */
 function isWellFormed(baseline: Baseline): boolean {
   const { members, faults, workloads, updatedAt, changes, regressions } = baseline;
-  const { lastPassed = { batchId: "", hostname: "" }, atRunStart = { runId: "", regressions } } =
-    baseline;
+  const { passedBatch = "", atRunStart = { runId: "", regressions } } = baseline;
   const areNumbers = (list: readonly unknown[]) => list.every(Number.isFinite);
   return (
     areStrings(members) &&
-    areStrings([lastPassed.batchId, lastPassed.hostname, atRunStart.runId]) &&
+    areStrings([passedBatch, atRunStart.runId]) &&
     areNumbers([updatedAt, ...[regressions, atRunStart.regressions].flatMap(Object.values)]) &&
     faults.every(isKnownFault) &&
     Object.values(workloads).every(

@@ -119,7 +119,7 @@ export interface Condition {
   readonly count?: number;
   /** Set if waiting does not help, as in a crash loop. */
   readonly isFinal?: true;
-  /** The component's own words, which may quote a secret. Show them only through `quoteFault`. */
+  /** The component's own words, which may quote a secret. Apply `hideQuotedValues` first. */
   readonly error?: string;
 }
 

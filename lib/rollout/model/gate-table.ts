@@ -41,7 +41,7 @@ export const skippableGates: readonly Gate[] = gates.filter((gate) => gate !== "
  * - `shared`: to control plane nodes, and to workers if the cluster has replicated storage or
  *   health checks. Otherwise two workers could both find them healthy, and go down together.
  * - `ready`: unless Kubernetes reports the node as NotReady. An unreachable API does not count.
- * - `version`: if the kubelet's version changes.
+ * - `version`: if the version of the kubelet or of etcd changes.
  */
 export type Rule = "-" | "always" | "cp" | "shared" | "ready" | "version";
 

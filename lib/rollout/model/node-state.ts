@@ -48,7 +48,6 @@ import { type KubernetesClient, patchNode } from "../../clients/kubernetes/clien
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { hashesOfConfig } from "../../machine-config/impact.ts";
 import { areStrings } from "./conditions.ts";
-import { hostnameOf } from "./pods.ts";
 import type { NodeReading } from "./reading.ts";
 import { isNodeReading, newNodeReading } from "./reading.ts";
 
@@ -207,7 +206,7 @@ export function pendingInstallationOf(
 /** The reading that a Node's pending change is verified against. Undefined if there is no change. */
 export function pendingReadingOf(node: KubernetesNode | undefined): NodeReading | undefined {
   const change = pendingChangeOf(node);
-  return node && change && (change.reading ?? newNodeReading(hostnameOf(node.metadata.name)));
+  return change && (change.reading ?? newNodeReading);
 }
 
 // Transitions

@@ -4,14 +4,17 @@
  * Node's pending change, or in memory if there is no Kubernetes API.
  */
 
-import { areStrings, isKnownFault, type KnownFault, nodeSubject } from "./conditions.ts";
+import { areStrings, isKnownFault, type KnownFault } from "./conditions.ts";
 
 /** One reading of a node. It holds no secrets. */
 export interface NodeReading {
   readonly bootId: string;
-  /** Identifies the config that was active (`stateIdOf`). */
+  /** Identifies the config that was active (`stateIdOf`). Empty once the node has another image. */
   readonly configId: string;
   readonly faults: readonly KnownFault[];
+  /** The parts of the node that the change edits, such as a volume. No old fault excuses them. */
+  readonly edited?: readonly string[];
+  readonly isNew?: true;
   /** What must be back after the reboot. Only read before a Ready node reboots. */
   readonly hardware?: Hardware;
   /** Absent if the change cannot affect the network. */
@@ -37,27 +40,21 @@ export interface EtcdLink {
   readonly state: "open" | "blocked" | "unknown" | "untested";
 }
 
-/**
- * Stands for the reading of a node that was installed. It only excuses the controller that applies
- * the bootstrap manifests, which fails until a later release has installed the CRDs that they need.
- */
-export const newNodeReading = (hostname: string): NodeReading => ({
+/** Stands for the reading of a node that was just installed. */
+export const newNodeReading: NodeReading = {
+  isNew: true,
   bootId: "",
   configId: "",
-  faults: [
-    {
-      subject: nodeSubject({ hostname }, "k8s.ManifestApplyController"),
-      type: "ControllerHealthy",
-      status: "False",
-    },
-  ],
+  faults: [],
   etcdLinks: [],
-});
+};
 
 /** Whether a stored value has the shape of a reading. It may throw a `TypeError` instead. */
-export function isNodeReading({ bootId, configId, faults, hardware, etcdLinks = [] }: NodeReading) {
+export function isNodeReading(reading: NodeReading) {
+  const { bootId, configId, faults, hardware, edited = [], etcdLinks = [] } = reading;
   return (
     areStrings([bootId, configId]) &&
+    areStrings(edited) &&
     faults.every(isKnownFault) &&
     etcdLinks.every(({ from, to, state }) => areStrings([from, to, state])) &&
     (hardware === undefined ||

@@ -70,10 +70,8 @@ export function etcdLinkConditions(
       ? to === node.hostname && state === "blocked" && stateIn(links, to, from) === "open"
       : stateIn(before, from, to) === "open";
 
-  // If only some links cannot be tested, the cause is a peer that is down, and not this node.
-  const isUnread = links.every(({ state }) => state === "untested");
   return links
-    .filter((link) => (link.state === "blocked" || isUnread) && isRequired(link))
+    .filter((link) => link.state !== "open" && isRequired(link))
     .map(({ from, to, state }) => {
       const target = `etcd on ${to} (port ${peerPort})`;
       return condition(

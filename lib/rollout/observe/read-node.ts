@@ -10,7 +10,14 @@ import { findIneffectiveSettings, osSettingKindsIn } from "../../machine-config/
 import { ApiError, RetryableError } from "../../util/errors.ts";
 import { findFaults } from "../health/verification.ts";
 import type { Condition } from "../model/conditions.ts";
-import { condition, isBroken, isFailing, nodeSubject, requestFailed } from "../model/conditions.ts";
+import {
+  condition,
+  failing,
+  isBroken,
+  isFailing,
+  nodeSubject,
+  requestFailed,
+} from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
@@ -66,6 +73,11 @@ export interface NodeHealth {
 export interface Depth {
   /** The reading that the node's hardware and etcd's links are compared with. */
   readonly before?: NodeReading;
+  /**
+   * Whether an earlier run took that reading. A link that cannot be tested is then no fault: its
+   * peer may have gone down since, and be waiting for this node's repair.
+   */
+  readonly isResumed?: boolean;
   /** Saves the further requests if the first conditions have already decided. */
   readonly unless?: (conditions: readonly Condition[]) => boolean;
 }
@@ -167,7 +179,7 @@ async function readInDepth(
   node: NodeRef,
   { api, kubeNode }: NodeInKubernetes,
   known: { conditions: readonly Condition[]; staticPods: readonly StaticPod[] | undefined },
-  { before }: Depth,
+  { before, isResumed }: Depth,
 ): Promise<Required<Pick<NodeHealth, "conditions" | "inDepth">>> {
   const { talos, clock } = context;
   const { address } = node;
@@ -194,8 +206,8 @@ async function readInDepth(
   if (known.conditions.some(({ type, status }) => type === "ApiServerReady" && status === "True")) {
     conditions.push(...(await checkControlPlane(context.kubernetes(address), node, clock.now())));
     if (before?.etcdLinks) {
-      const links = await readEtcdLinks(context, node);
-      conditions.push(...etcdLinkConditions(node, links, before.etcdLinks));
+      const links = etcdLinkConditions(node, await readEtcdLinks(context, node), before.etcdLinks);
+      conditions.push(...(isResumed ? failing(links) : links));
     }
   }
 
@@ -257,8 +269,18 @@ export async function readNodeFaults(
   kubernetes: NodeInKubernetes,
   before: NodeReading | undefined,
 ): Promise<NodeHealth & { readonly faults: readonly Condition[] }> {
-  const health = await readNodeHealth(context, node, kubernetes, before && { before });
+  const health = await readNodeHealth(
+    context,
+    node,
+    kubernetes,
+    before && { before, isResumed: true },
+  );
   const accepted = context.overrides.acceptRegressions;
-  const faults = findFaults(health.conditions, { before, earlier: "inessential", accepted });
+  const faults = findFaults(health.conditions, {
+    before,
+    active: health.inDepth?.active,
+    earlier: "inessential",
+    accepted,
+  });
   return { ...health, faults };
 }

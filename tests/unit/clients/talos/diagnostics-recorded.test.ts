@@ -5,10 +5,6 @@ import { c2, c3, edited, recorded, replay, talos, to, w1 } from "./replay.ts";
 
 vi.mock("node:child_process");
 
-const bootId = (address: string) => ({
-  command: to(address, "read /proc/sys/kernel/random/boot_id"),
-  stdout: "first\n",
-});
 const get = (address: string, type: string, name: string) =>
   recorded(name, to(address, `get ${type} -o json`));
 const servicesWithoutKubelet = edited(
@@ -59,7 +55,6 @@ test("controllers that have restarted without failing have no errors", async () 
 test("a crashing API server's error is read from its latest container", async () => {
   replay(
     recorded("get-machinestatus-pod-pending"),
-    bootId(c2),
     get(c2, "services", "get-services"),
     recorded("get-staticpodstatuses-crashing"),
     recorded("logs-apiserver-unknown-flag"),
@@ -72,7 +67,6 @@ test("a crashing API server's error is read from its latest container", async ()
 test("a node that is not ready has no failure while its components run", async () => {
   replay(
     recorded("get-machinestatus-booting"),
-    bootId(c3),
     recorded("get-services"),
     recorded("get-staticpodstatuses"),
   );
@@ -82,7 +76,6 @@ test("a node that is not ready has no failure while its components run", async (
 test("a crashing kubelet's error is quoted", async () => {
   replay(
     get(w1, "machinestatus", "get-machinestatus-no-static-pods"),
-    bootId(w1),
     servicesWithoutKubelet,
     // The recording ends after the second run.
     edited(recorded("logs-kubelet-unknown-flag"), /.*command failed.*\n/, "$&$&"),
@@ -95,7 +88,6 @@ test("a crashing kubelet's error is quoted", async () => {
 test("a halted boot's cause is quoted, without the errors that follow it", async () => {
   replay(
     get(w1, "machinestatus", "get-machinestatus-booting"),
-    bootId(w1),
     servicesWithoutKubelet,
     recorded("dmesg-boot-halted"),
     { command: to(w1, "logs kubelet --tail=1000"), stdout: "" },

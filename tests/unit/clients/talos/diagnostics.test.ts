@@ -42,7 +42,6 @@ const fatal = (error: string) =>
   `E0101 10:00:00.000000       1 run.go:72] "command failed" err=${JSON.stringify(error)}`;
 const machine = (stage: string, ready = false) => ({ machine: { stage, status: { ready } } });
 const running = { running: true };
-const readBootIdCommand = "read /proc/sys/kernel/random/boot_id";
 const pod = "kube-system/kube-apiserver-c1";
 const podLogCommand = `logs --kubernetes ${pod}:kube-apiserver:0123456789ab`;
 const exited = { terminated: { exitCode: 1, containerID: "containerd://0123456789abcdef" } };
@@ -59,7 +58,6 @@ const podWith = (state: object, startTime = "10:00", restartCount = 2) => ({
 const crashing = {
   machinestatus: machine("running"),
   services: { cri: running, etcd: running, kubelet: running },
-  [readBootIdCommand]: "first\n",
   [podLogCommand]: log("2026-01-01T10:00:00.1Z stderr F Error: unknown flag: --x"),
   ...podWith({ waiting: { reason: "CrashLoopBackOff" } }),
 };
@@ -84,12 +82,10 @@ test("only the machine status is read from a ready or rebooting node", async () 
     );
 });
 
-test("repeated crashes count as one failure until a new pod or a reboot", async () => {
-  const first = await failuresWith({});
-  expect(first).toMatchObject([{ component: "kube-apiserver", error: "unknown flag: --x" }]);
-  expect(await failuresWith(podWith(exited))).toEqual(first);
-  expect(await failuresWith(podWith(exited, "11:00"))).not.toEqual(first);
-  expect(await failuresWith({ [readBootIdCommand]: "second" })).not.toEqual(first);
+test("a pod that has exited several times with one error is a failure", async () => {
+  const expected = [{ component: "kube-apiserver", error: "unknown flag: --x" }];
+  expect(await failuresWith({})).toEqual(expected);
+  expect(await failuresWith(podWith(exited))).toEqual(expected);
 });
 
 test.each([

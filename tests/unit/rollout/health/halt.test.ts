@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { exchangeOfConfig, judgeChange } from "../../../../lib/rollout/health/halt.ts";
+import { judgeChange, replacedValuesOf } from "../../../../lib/rollout/health/halt.ts";
 import { emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
 import { condition, nodeSubject } from "../../../../lib/rollout/model/conditions.ts";
 
@@ -46,19 +46,19 @@ test.each([
     configOf("t", "files: [{ op: b, path: a }]"),
   ],
 ])("the revert of %s sets what the edit replaced", (_, before, edited, reverted) => {
-  const { replaces } = exchangeOfConfig(before, edited);
+  const { replaces } = replacedValuesOf(before, edited);
   expect(replaces).not.toEqual([]);
-  expect(exchangeOfConfig(edited, reverted).sets.toSorted()).toEqual(replaces.toSorted());
+  expect(replacedValuesOf(edited, reverted).sets.toSorted()).toEqual(replaces.toSorted());
 });
 
 test("a third value is not what the edit replaced", () => {
-  const { replaces } = exchangeOfConfig(configOf("t", one), configOf("t", two));
-  const { sets } = exchangeOfConfig(configOf("t", two), configOf("t", "env: { A: three }"));
+  const { replaces } = replacedValuesOf(configOf("t", one), configOf("t", two));
+  const { sets } = replacedValuesOf(configOf("t", two), configOf("t", "env: { A: three }"));
   expect(sets).not.toEqual(replaces);
 });
 
 test("a replaced value cannot be guessed without the cluster's token", () => {
   const replacedWith = (token: string) =>
-    exchangeOfConfig(configOf(token, one), configOf(token, two)).replaces;
+    replacedValuesOf(configOf(token, one), configOf(token, two)).replaces;
   expect(replacedWith("t")).not.toEqual(replacedWith("u"));
 });

@@ -40,7 +40,7 @@ test.each([
     { changes: [{ ...change, replaced: 1 }] },
     { regressions: null },
     { atRunStart: { runId: "a" } },
-    { lastPassed: null },
+    { passedBatch: null },
   ].map((fields) => JSON.stringify({ ...valid, ...fields })),
 ])("the malformed baseline %# excuses nothing, and can be replaced", async (text) => {
   expect(await read(text)).toEqual({ ...emptyBaseline, resourceVersion: "7" });

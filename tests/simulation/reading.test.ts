@@ -1,0 +1,97 @@
+/** A change is verified against one reading of its node, which excuses no more than it has to. */
+
+import { expect, test } from "vitest";
+import { converge, rewriteTalos, smallCluster } from "./helpers.ts";
+import { timestamp } from "./model/storage.ts";
+import { Simulation } from "./simulation.ts";
+
+test("an extension that has just restarted is not excused from an edit of its config", async () => {
+  const sim = await smallCluster();
+  const restartedAt = timestamp(sim.cluster.scheduler.now - 300);
+  const hasTypo = (address: string) =>
+    sim.cluster.machineAt(address)?.active?.text.includes("typo") === true;
+  rewriteTalos("serviceStarts", (starts) => ({ ...starts, "ext-vpn": restartedAt }));
+  rewriteTalos("services", (services, address) => [
+    ...services,
+    { name: "ext-vpn", state: hasTypo(address) ? "Waiting" : "Running", healthy: false },
+  ]);
+  const kind = "ExtensionServiceConfig";
+  sim.stack.patch({ apiVersion: "v1alpha1", kind, name: "vpn", environment: ["typo"] });
+  expect((await sim.up()).error).toMatch(/c1 .* was rolled back.*ext-vpn/);
+});
+
+test("a health check that fails just before a change does not prevent its rollback", async () => {
+  const sim = await Simulation.running();
+  sim.stack.patch("auditTypo", "c1");
+  let until = 0;
+  sim.after("POST /api/v1/namespaces/kube-system/configmaps", () => {
+    until = sim.cluster.scheduler.now + 8;
+  });
+  rewriteTalos("services", (services, address) => {
+    const flaps = address === sim.machine("c1").address && sim.cluster.scheduler.now < until;
+    return services.map((each) =>
+      flaps && each.name === "kubelet" ? { ...each, healthy: false } : each,
+    );
+  });
+  expect((await sim.up()).error).toContain("was rolled back");
+});
+
+test("a volume that fails with its old and its new config fails the edit, but not its revert", async () => {
+  const sim = await smallCluster({ patches: ["unmatchedVolume"] });
+  const provisioning = { diskSelector: { match: "disk.size > 1u" } };
+  const edit = {
+    apiVersion: "v1alpha1",
+    kind: "UserVolumeConfig",
+    name: "unmatched",
+    provisioning,
+  };
+  sim.stack.patch(edit, "w1");
+  expect((await sim.up()).error).toMatch(/was rolled back.*no disks matched/);
+  sim.stack.revert(edit);
+  await converge(sim);
+});
+
+test("a new node is verified like a changed one", async () => {
+  const sim = new Simulation({ controlPlane: 1, workers: 1 });
+  sim.after("serviceStarts w1", () => sim.later(5, () => sim.inject("kubeletDown", "w1")));
+  expect((await sim.up()).error).toMatch(/w1 .* to be healthy: .*kubelet/);
+});
+
+test("an extension without a config is only a warning for a new node", async () => {
+  const sim = new Simulation({ controlPlane: 1, workers: 1 });
+  sim.machine("w1").hasIdleExtension = true;
+  expect((await converge(sim)).log.join("\n")).toContain("w1 has a problem: its ext-nut-client");
+});
+
+test("a regression between a worker's upgrade and its next reboot stops that reboot", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.cluster.storage.rebuildSeconds = 1800;
+  const csi = sim.cluster.workloads.add("DaemonSet", "csi");
+  sim.stack.node("w1").talosVersion = "v1.14.2";
+  sim.stack.patch("needsReboot", "w1");
+  sim.after("upgrade w1", () =>
+    sim.later(300, () => {
+      csi.failsOn = ({ hostname }) => hostname === "c1";
+    }),
+  );
+  const { error, changes } = await sim.up();
+  expect(error).toContain("apps/csi");
+  expect(changes).not.toContain("reboot w1");
+});
+
+test("gates that never pass together end the run, instead of holding the lease", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.stack.patch("needsReboot", "w1");
+  // w2 stops answering for a while whenever the peers are checked after a comparison.
+  let hasCompared = false;
+  rewriteTalos("controllerFailures", (failures, address) => {
+    hasCompared ||= address === sim.machine("w2").address;
+    return failures;
+  });
+  rewriteTalos("bootId", (bootId) => {
+    if (hasCompared) sim.injectFor(15, "unreachable", "w2");
+    hasCompared = false;
+    return bootId;
+  });
+  expect((await sim.up()).error).toContain("w1 (192.0.2.21) was not touched: 10 times");
+});
