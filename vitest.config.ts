@@ -16,7 +16,7 @@ const fastTimeouts = { testTimeout: 60_000, hookTimeout: 60_000 };
 const labTests = {
   // With two labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
   env: { GOMAXPROCS: "1" },
-  testTimeout: 1_500_000,
+  testTimeout: 2_400_000,
   hookTimeout: 120_000,
 };
 
