@@ -276,7 +276,7 @@ export class Lab {
   /** The Kubernetes provider goes back to the first API server once a run has repaired that. */
   #isApiServerSwitch(row: string): boolean {
     const declared = this.read(`Pulumi.${this.#stack}.yaml`).match(/role: controlplane/g) ?? [];
-    return declared.length > 1 && /^pulumi:providers:kubernetes .* \[diff: ~kubeconfig\]/.test(row);
+    return declared.length > 1 && /^pulumi:providers:kubernetes \S+ update/.test(row);
   }
 
   /** Runs `pulumi up`, which must succeed. */
