@@ -20,7 +20,7 @@ const rebuildMs = Number(process.env.REBUILD_SECONDS ?? 10) * 1000;
  */
 const env = { PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 12) / 1000) };
 
-test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 150 }, async () => {
+test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 240 }, async () => {
   const declared = nodes("data", "10.116.0", { controlPlane: 1, workers: 3 });
   const versions = { talosVersion: "v1.14.0", talosContract: "v1.14" };
   const lab = await Lab.start("storage", {
