@@ -51,6 +51,25 @@ test("a volume that fails with its old and its new config fails the edit, but no
   await converge(sim);
 });
 
+test("a sysctl without effect is named, although its controller fails too", async () => {
+  const sim = await smallCluster();
+  rewriteTalos("controllerFailures", (failures, address) => {
+    if (!sim.cluster.machineAt(address)?.active?.isIneffective) return failures;
+    const failedAt = sim.cluster.scheduler.now;
+    return [
+      {
+        controller: "runtime.KernelParamSpecController",
+        error: "",
+        count: 3,
+        runSeconds: 0,
+        failedAt,
+      },
+    ];
+  });
+  sim.stack.patch("unknownSysctl", "w1");
+  expect((await sim.up()).error).toMatch(/rolled back\. On w1, sysctl vm.unknown has no effect/);
+});
+
 test("a new node is verified like a changed one", async () => {
   const sim = new Simulation({ controlPlane: 1, workers: 1 });
   sim.after("serviceStarts w1", () => sim.later(5, () => sim.inject("kubeletDown", "w1")));

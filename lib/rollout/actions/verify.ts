@@ -213,7 +213,7 @@ async function readAndJudge(
   const { conditions, inDepth } = await readNodeHealth(context, node, kubernetes, {
     before,
     isResumed: verification.isResumed || pending === "earlier",
-    unless: (first) => faultsIn(first, false).length > 0,
+    unless: (first) => faultsIn(first, false).some(isEssential),
   });
   if (!inDepth) {
     const faults = faultsIn(conditions, false);
