@@ -63,7 +63,10 @@ export function disarmAlarms(context: Context, node: NodeRef): Promise<void> {
     context.log(`warning: disarming the alarm that came with the snapshot (${status.errors})`);
     await context.talos.disarmEtcdAlarms(address);
   };
-  return waitFor(context, `etcd on ${nameOf(node)}`, disarm, { helpTopic: "etcd" });
+  return waitFor(context, `etcd on ${nameOf(node)}`, disarm, {
+    helpTopic: "etcd",
+    hint: "If its config is at fault, correct that and run pulumi up.",
+  });
 }
 
 /**

@@ -180,5 +180,9 @@ export async function startEtcd(
   const check = async () => {
     if (!(await holdsEtcdData(context, node))) throw new RetryableError("it has no data yet");
   };
-  await waitFor(context, `etcd on ${nameOf(node)}`, check, { helpTopic: "etcd", explain });
+  await waitFor(context, `etcd on ${nameOf(node)}`, check, {
+    helpTopic: "etcd",
+    hint: "If its config is at fault, correct that and run pulumi up.",
+    explain,
+  });
 }

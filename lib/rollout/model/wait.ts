@@ -28,6 +28,11 @@ export const runbook = {
   lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
 } as const;
 
+/** What to do about a node that does not answer. */
+export const unreachableAdvice =
+  "To go on without it, set paused: true in its entry. If a config has cut it off, it has to be " +
+  "reset at its console.";
+
 /** The timeout of a wait, and the advice in its error. */
 export interface WaitOptions {
   /** The default is the stack's `nodeTimeout`. */

@@ -72,8 +72,28 @@ const advice: readonly Advice[] = [
     },
   },
   {
+    name: "reset at the console",
+    pattern: /^(.*)reset at its console/m,
+    follow(sim, text) {
+      for (const node of namedIn(sim, text).filter(
+        (each) => sim.machine(each.hostname).active?.breaks.access,
+      )) {
+        sim.wipe(node.hostname);
+        Object.assign(node, { paused: false, generation: node.generation + 1 });
+      }
+      sim.wait(60);
+    },
+  },
+  {
+    name: "unpause",
+    pattern: /^(.*)Remove paused: true/m,
+    follow(sim, text) {
+      for (const node of namedIn(sim, text)) node.paused = false;
+    },
+  },
+  {
     name: "pause",
-    pattern: /^(.*)paused: true/m,
+    pattern: /^(.*)(?<!Remove )paused: true/m,
     follow(sim, text) {
       // The node that the run was waiting for is named last.
       for (const node of namedIn(sim, text.split(/waiting for/).at(-1) ?? "")) node.paused = true;
@@ -83,19 +103,6 @@ const advice: readonly Advice[] = [
     name: "remove-node --lost",
     pattern: /(\w+) \S+ is unreachable.*remove-node \S+ --lost/,
     follow: (sim, hostname) => sim.removeNode(hostname, "lost"),
-  },
-  {
-    name: "reset at the console",
-    pattern: /^(.*)reset at its console/m,
-    follow(sim, text) {
-      for (const node of namedIn(sim, text).filter(
-        (each) => !sim.machine(each.hostname).isReachable,
-      )) {
-        sim.wipe(node.hostname);
-        Object.assign(node, { paused: false, generation: node.generation + 1 });
-      }
-      sim.wait(60);
-    },
   },
   { name: "phoebe restore", pattern: /phoebe restore/, follow: (sim) => sim.restore() },
 ];
