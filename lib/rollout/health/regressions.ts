@@ -86,8 +86,8 @@ export function baselineFor(
 }
 
 /**
- * Ends the exemptions whose reason has gone: that of an essential fault that has cleared, and that
- * of a new or updated workload that is now healthy.
+ * Ends the exemptions whose reason has gone: that of an essential fault that has cleared, of a
+ * request that is answered again, and of a new or updated workload that is now healthy.
  */
 export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHealth): Baseline {
   // A service that runs between two crashes has not recovered, nor has a node that does not answer.
@@ -97,13 +97,18 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
       ({ subject, type }) =>
         subject.name === name && (subject.part === part || type === "Reachable"),
     );
+  // Otherwise a later failure of that request would hide whatever it was to read.
+  const isAnswered = (fault: KnownFault) =>
+    fault.type === "Reachable" && !health.faults.some((each) => keyOf(each) === keyOf(fault));
   const nowHealthy = workloadsOf(health, comparedMembers(baseline, health))
     .filter(({ isUpdating, unavailable }) => !isUpdating && unavailable === 0)
     .filter((workload) => baseline.workloads[idOf(workload)]?.revision !== workload.revision)
     .map((workload) => [idOf(workload), asKnownWorkload(workload)]);
   return {
     ...baseline,
-    faults: baseline.faults.filter((fault) => !isEssential(fault) || mayRemain(fault)),
+    faults: baseline.faults.filter((fault) =>
+      isEssential(fault) ? mayRemain(fault) : !isAnswered(fault),
+    ),
     workloads: { ...baseline.workloads, ...Object.fromEntries(nowHealthy) },
   };
 }

@@ -18,7 +18,8 @@ test("from a subfolder of the project, only this cluster's snapshots are archive
   writeFileSync(
     join(cwd, "archive.mjs"),
     `import { connect } from ${JSON.stringify(packageScript("lib/rollout/connect.ts"))};
-    console.log(connect({ name: "home", id: "0a1b2c3d", backupDir: "backups" }, {}).snapshots.archive());`,
+    const cluster = { name: "home", id: "0a1b2c3d", backupDir: "backups", controlPlane: [] };
+    console.log(connect(cluster, {}).snapshots.archive());`,
   );
   const { stdout: archive } = await execaNode("archive.mjs", { cwd });
   expect(readdirSync(resolve(cwd, archive))).toEqual([".gitignore", homeSnapshot]);

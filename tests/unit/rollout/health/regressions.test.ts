@@ -315,6 +315,14 @@ describe("a broken kubelet stays in the baseline", () => {
   test("until it works", () => expect(keptAfter([ups])).toEqual([]));
 });
 
+test("storage that could not be read is excused only until it answers", () => {
+  const unread = condition({ kind: "storage", name: "storage" }, "Reachable", requestFailed(""));
+  const baseline = baselineFor(undefined, healthOf({ faults: [unread] }));
+  const keptAfter = (faults: Condition[]) =>
+    withoutOutdatedExemptions(baseline, healthOf({ faults })).faults.length;
+  expect([keptAfter([unread]), keptAfter([])]).toEqual([1, 0]);
+});
+
 test("the faults of a node that has joined since are left to the ready step", () => {
   expect(compare({ members: ["w2"] }, { faults: [ups] })).toEqual([]);
 });
