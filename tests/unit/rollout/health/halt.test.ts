@@ -25,6 +25,10 @@ test("a change of several nodes is no repair, even if the first is broken", () =
   const judge = (...hostnames: string[]) =>
     judgeChange(emptyBaseline, health, faults, { ...change, hostnames }).type;
   expect([judge("c1"), judge("c1", "c2")]).toEqual(["repair", "wait"]);
+
+  // Neither is that of a node whose API server only this computer cannot reach.
+  faults[0] = condition(nodeSubject({ hostname: "c1" }, "kube-apiserver"), "ApiServerReady", fault);
+  expect(judge("c1")).toBe("wait");
 });
 
 const configOf = (token: string, rest: string) => `machine: { token: ${token}, ${rest} }`;
