@@ -167,13 +167,18 @@ export function hashesOfConfig(
   ];
 }
 
-function hashSettings(settings: readonly SettingChange[]): string {
-  // Sort the keys, so that their order in the YAML does not affect the hash.
+/**
+ * One side of a change as text to hash. The order of keys does not affect it, because a node may
+ * return them in another order than they were sent in. The text may hold secrets.
+ */
+export function serializeSetting(change: SettingChange, side: "before" | "after"): string {
   const sortKeys = (_: string, value: unknown) =>
     isMapping(value) ? Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)) : value;
-  const lines = settings.map(({ path, name, before }) =>
-    JSON.stringify([path, name, before], sortKeys),
-  );
+  return JSON.stringify([change.path, change.name, change[side]], sortKeys);
+}
+
+function hashSettings(settings: readonly SettingChange[]): string {
+  const lines = settings.map((setting) => serializeSetting(setting, "before"));
   return createHash("sha256").update(lines.sort().join("\n")).digest("hex").slice(0, 16);
 }
 

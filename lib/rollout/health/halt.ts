@@ -12,10 +12,9 @@
  */
 
 import { createHmac } from "node:crypto";
-import { effectiveChanges } from "../../machine-config/impact.ts";
+import { effectiveChanges, serializeSetting } from "../../machine-config/impact.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
-import { isMapping } from "../../util/yaml.ts";
 import type { Baseline, RecordedChange } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
 import { isBroken } from "../model/conditions.ts";
@@ -100,14 +99,10 @@ export function replacedValuesOf(active: string, config: string): ReplacedValues
     const key = String(readSetting(documentsIn(keyConfig), "machineToken") ?? keyConfig);
     return changes.map((change) =>
       createHmac("sha256", key)
-        .update(JSON.stringify([change.path, change.name, change[side]], sortKeys))
+        .update(serializeSetting(change, side))
         .digest("base64url")
         .slice(0, 12),
     );
   };
   return { replaces: digests("before", config), sets: digests("after", active) };
 }
-
-/** A node may return a config's keys in another order than they were sent in. */
-const sortKeys = (_: string, value: unknown) =>
-  isMapping(value) ? Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)) : value;
