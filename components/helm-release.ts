@@ -5,9 +5,10 @@ import { type Release as DeclaredRelease, releaseKeyOf } from "../lib/config/app
 import { connectApps } from "../lib/releases/connect.ts";
 import type { ObservedRelease } from "../lib/releases/observe.ts";
 import { prepareManagedRelease } from "../lib/releases/releases.ts";
+import { explainRelease } from "../lib/rollout/observe/pod-errors.ts";
 import type { AppRequest } from "../lib/steps/protocol.ts";
 import { awaitOutput } from "./program/await-output.ts";
-import { throwForPulumi } from "./program/log.ts";
+import { log, throwForPulumi } from "./program/log.ts";
 import { Step, type WithInputs } from "./step.ts";
 
 /** What the step of an app needs besides its task: the cluster, a kubeconfig and the secrets. */
@@ -65,6 +66,7 @@ export class HelmRelease extends pulumi.ComponentResource {
         hooks: {
           beforeCreate: [preparationHook(resourceName, args, "create")],
           beforeUpdate: [preparationHook(resourceName, args, "update")],
+          onError: [explanationHook(resourceName, args)],
         },
       },
     );
@@ -118,5 +120,17 @@ function preparationHook(
   };
   return new pulumi.ResourceHook(`${resourceName}-before-${operation}`, prepare, {
     onDryRun: false,
+  });
+}
+
+/** Returns a hook that quotes a failed release's pods, which the provider's error does not. */
+function explanationHook(resourceName: string, { release, access }: HelmReleaseArgs) {
+  return new pulumi.ErrorHook(`${resourceName}-on-error`, async () => {
+    if (pulumi.runtime.isDryRun()) return false;
+    const { api } = connectApps(await awaitOutput(pulumi.output(access.kubeconfig)));
+    for (const cause of await explainRelease(api, release))
+      log("warn", `${releaseKeyOf(release)} is not ready: ${cause}`);
+    // True would make Pulumi try again.
+    return false;
   });
 }

@@ -23,7 +23,14 @@ export const roleChangeRefusal =
   "a node's role cannot change. Remove its entry from the stack file, run pulumi up and " +
   "phoebe remove-node <hostname> --reset, and then add it again";
 
-const secretsHint = "Check that phoebe:secrets names this cluster's secrets";
+/** What to do if the secrets file is lost, or is older than the cluster's last rotation. */
+export const currentSecretsAdvice = `take the current secrets from a node: see ${docLink(
+  "guides/secrets.md#take-the-secrets-from-a-node",
+)}`;
+
+const secretsHint =
+  "Check that phoebe:secrets names this cluster's secrets. If they were rotated, " +
+  currentSecretsAdvice;
 
 const rotationHint = (key: string) =>
   `${secretsHint}. To change it on purpose, set PHOEBE_ROTATE_SECRETS=${key}: ` +
@@ -33,8 +40,7 @@ const nodeMaskFlag = (flag: string) =>
   `${flag} cannot change, because the nodes' pod CIDRs are already allocated`;
 
 const certificateAuthority = (name: string) =>
-  `the ${name} CA differs from the running one. ${secretsHint}. ` +
-  `To rotate it, see ${docLink("guides/rotate-credentials.md")}`;
+  `the ${name} CA differs from the running one, and pulumi up cannot rotate it. ${secretsHint}`;
 
 function sharedSecret(name: ImmutableSetting): string {
   const { rotatable: key = name } = settings[name].immutable;
@@ -180,7 +186,8 @@ function describeLostKey({ resource, key }: MissingKey, after: Documents): strin
   const problem = renamed
     ? `would become unreadable as ${describeKey(renamed)}: each one names its key. Keep the name`
     : "would become unreadable, because that key is no longer declared. To rotate it, see " +
-      docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key");
+      docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key") +
+      `. If the cluster has the newer key, ${currentSecretsAdvice}`;
   return `${objects} are encrypted with ${describeKey(key)}, and ${problem}`;
 }
 

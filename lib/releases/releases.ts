@@ -1,5 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { HelmInstall } from "../clients/helm/install.ts";
+import { ProgramError } from "../clients/process.ts";
+import { explainRelease } from "../rollout/observe/pod-errors.ts";
 import { UserError } from "../util/errors.ts";
 import { type AppsApi, type AppsContext, type BootstrapRelease, waitForApi } from "./api.ts";
 import { upgradeCrds } from "./crds.ts";
@@ -47,7 +49,15 @@ export async function installIfAbsent(
   // Delete only Helm's record of the unfinished install, because `helm uninstall` would also delete
   // CRDs and volumes. The new install then adopts the existing objects.
   for (const revision of revisions) await deleteRevision(api, revision);
-  await helm.install({ ...release, chart, labels: { [installLabel]: "true" } });
+  try {
+    await helm.install({ ...release, chart, labels: { [installLabel]: "true" } });
+  } catch (error) {
+    // Of a timeout, Helm says only "context deadline exceeded".
+    const causes = error instanceof ProgramError ? await explainRelease(api, release) : [];
+    throw causes.length > 0
+      ? new UserError([(error as Error).message, ...causes].join("\n"))
+      : error;
+  }
 
   // The Helm CLI cannot store a release outside its namespace, but Flux can.
   const { namespace, storageNamespace = namespace } = release;

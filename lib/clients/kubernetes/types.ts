@@ -74,15 +74,18 @@ export interface ContainerStatus {
   readonly state?: {
     readonly running?: { readonly startedAt?: string };
     readonly waiting?: { readonly reason?: string; readonly message?: string };
+    readonly terminated?: ContainerExit;
   };
-  readonly lastState?: {
-    readonly terminated?: {
-      readonly reason?: string;
-      readonly exitCode?: number;
-      readonly startedAt?: string;
-      readonly finishedAt?: string;
-    };
-  };
+  readonly lastState?: { readonly terminated?: ContainerExit };
+}
+
+/** A core/v1 ContainerStateTerminated. */
+export interface ContainerExit {
+  readonly reason?: string;
+  readonly message?: string;
+  readonly exitCode?: number;
+  readonly startedAt?: string;
+  readonly finishedAt?: string;
 }
 
 /** The `metadata` of any object (meta/v1 ObjectMeta). */

@@ -91,7 +91,6 @@ interface PodStatus {
     readonly name: string;
     readonly ready?: boolean;
     readonly restartCount?: number;
-    readonly containerID?: string;
     readonly state: ContainerState;
     readonly lastState?: ContainerState;
   }[];
@@ -217,8 +216,9 @@ const logOf = ({ pod, name }: { pod: string; name: string }, containerID: string
   argv`--kubernetes ${pod}:${name}:${containerID.replace(/^.*\//, "").slice(0, 12)}`;
 
 /**
- * Quotes each service and control plane pod that does not work, and a halted boot, whatever they
- * say. It may be temporary, so this is for messages only. Rejects if the node does not answer.
+ * Quotes Talos's own diagnostics, each service and control plane pod that does not work, and a
+ * halted boot, whatever they say. It may be temporary, so this is for messages only. Rejects if the
+ * node does not answer.
  */
 export async function readComponentErrors(
   talos: TalosReader,
@@ -236,6 +236,7 @@ export async function readComponentErrors(
     return { component: name, error: logged ? `${logged} (${event})` : event };
   });
   const errors = await Promise.all([
+    readDiagnostics(talos, address),
     hasKubelet ? [] : readBootFailure(talos, address),
     Promise.all(errorsOfServices),
     role === "controlplane" ? readPodErrors(talos, address) : [],
@@ -243,13 +244,35 @@ export async function readComponentErrors(
   return errors.flat();
 }
 
+/**
+ * Reads the faults that Talos has recognized, such as `address-overlap`.
+ *
+ * @see https://talos.dev/diagnostic/address-overlap
+ */
+async function readDiagnostics(talos: TalosReader, address: string): Promise<ComponentError[]> {
+  type Spec = { message: string; details?: string[] | null };
+  const diagnostics = await talos.get<Spec>(address, "diagnostics").catch(() => []);
+  return diagnostics.map(({ metadata, spec }) => {
+    const details = spec.details?.join("; ").replaceAll('"', "");
+    const error = details ? `${spec.message} (${details})` : spec.message;
+    return { component: `diagnostic ${metadata.id}`, error };
+  });
+}
+
+/**
+ * Whether a container ended with an error of its own, rather than by SIGKILL, SIGTERM or a reboot.
+ * Any other log has only harmless errors, such as "The manifest file is empty" at each start.
+ */
+const hasFailed = ({ exitCode, reason }: NonNullable<ContainerState["terminated"]>) =>
+  ![0, 137, 143].includes(exitCode) && reason !== "Unknown";
+
 async function readPodErrors(talos: TalosReader, address: string): Promise<ComponentError[]> {
   const containers = await readControlPlaneContainers(talos, address);
   const errors = containers
     .filter(({ ready }) => !ready)
     .map(async (container) => {
       const { waiting, running, terminated = container.lastState?.terminated } = container.state;
-      const id = running ? container.containerID : terminated?.containerID;
+      const id = !running && terminated && hasFailed(terminated) && terminated.containerID;
       const logged = id && findLastError(await readLog(talos, address, logOf(container, id)));
       const exit =
         terminated && `${terminated.reason ?? "Error"}, exit code ${terminated.exitCode}`;

@@ -93,6 +93,12 @@ function findPatch(key: string, patches: readonly Patch[] = []): string | undefi
   return patches.findLast(({ text }) => assignment.test(text))?.file;
 }
 
+/** Kubernetes trims a gate's name and value, and reads the value with Go's `strconv.ParseBool`. */
+function normalizeGate(gate: string): string {
+  const [name = "", value = ""] = gate.split("=").map((part) => part.trim());
+  return `${name}=${/^(1|t|true)$/i.test(value)}`;
+}
+
 /** Lists a machine config's flags and feature gates. `name` has the format of the table's keys. */
 function settingsIn(config: string): { path: string; component: string; name: string }[] {
   const documents = documentsIn(config);
@@ -102,7 +108,7 @@ function settingsIn(config: string): { path: string; component: string; name: st
   return places.flatMap(({ setting, component, path }) =>
     Object.entries(valueAtPath(documents, path) ?? {}).flatMap(([key, value]) => {
       if (setting === "kubeletFeatureGates") return [{ path, component, name: `${key}=${value}` }];
-      const gates = key === "feature-gates" ? String(value).split(",") : [];
+      const gates = key === "feature-gates" ? String(value).split(",").map(normalizeGate) : [];
       const names = [`${component} --${key}`, ...gates];
       return names.map((name) => ({ path: `${path}.${key}`, component, name }));
     }),

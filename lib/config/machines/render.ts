@@ -22,7 +22,7 @@ import type { Form } from "../../machine-config/settings/row.ts";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";
-import { packageScript, projectRoot } from "../../util/paths.ts";
+import { docLink, packageScript, projectRoot } from "../../util/paths.ts";
 import { readExternalFile } from "../../util/reader.ts";
 import { redacted } from "../../util/redact.ts";
 import { sha256 } from "../../util/strings.ts";
@@ -236,7 +236,9 @@ export async function fillConfig(
     if (!isPlaceholder(value) && !isReference(value)) return undefined;
     const secret = secrets.get(value) ?? values.get(value);
     if (secret === undefined)
-      throw new UserError(`${hostname}: the secrets have no value for ${value}`);
+      throw new UserError(
+        `${hostname}: the secrets have no value for ${value}${adviseOnKeys(value)}`,
+      );
     used.add(value.replace(", PEM", ""));
     return secret;
   });
@@ -244,8 +246,8 @@ export async function fillConfig(
   const unused = bundleValues(bundle).find(([key]) => !used.has(`<${key}>`));
   if (role === "controlplane" && unused) {
     throw new UserError(
-      `${hostname}: its machine config does not use ${unused[0]} of the cluster's secrets. ` +
-        "Check that talosContract is the version that created the cluster.",
+      `${hostname}: its machine config does not use ${unused[0]} of the cluster's secrets` +
+        (adviseOnKeys(unused[0]) || ". Remove the patch that replaces or deletes it."),
     );
   }
   if ([...used].some(isReference)) {
@@ -255,6 +257,13 @@ export async function fillConfig(
   }
   return config;
 }
+
+/** talosctl uses one key for Secrets, and a cluster from before Talos 1.3 may have either or both. */
+const adviseOnKeys = (key: string) =>
+  key.includes("encryptionsecret")
+    ? ". Check that talosContract is the version that created the cluster. If its key for Secrets " +
+      `has changed since, add a patch: see ${docLink("guides/secrets.md#an-old-clusters-secrets")}`
+    : "";
 
 /**
  * Hides what a message quotes, unless the config had it before it was filled. Talos may quote only

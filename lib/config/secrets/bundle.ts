@@ -5,6 +5,7 @@ import { dirname, join, resolve } from "node:path";
 import { z } from "zod";
 import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
+import { currentSecretsAdvice } from "../../machine-config/immutable.ts";
 import { ConfigError, type Problem, parseWith } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { readArgument } from "../../util/files.ts";
@@ -93,9 +94,9 @@ export function readSecretsFile(
   const path = resolve(root, file);
   if (!existsSync(path)) {
     const detail =
-      "there is no such file. For a running cluster, copy it from your backup, or use phoebe " +
-      `import. For a new one, run talosctl gen secrets -o ${file}. To run a command, set ` +
-      "{ command: [program, argument, …] }";
+      "there is no such file. For a running cluster, copy it from your backup, or " +
+      `${currentSecretsAdvice}. For a new one, run talosctl gen secrets -o ${file}. To run a ` +
+      "command, set { command: [program, argument, …] }";
     throw new ConfigError("configuration", [{ path: "secrets", value: file, detail }]);
   }
 
@@ -115,7 +116,10 @@ export function readSecretsFile(
 
 function assertUsable(file: string, values: Iterable<[key: string, value: string]>): void {
   const problems = findBundleProblems(new Map(values));
-  if (problems.length > 0) throw new ConfigError(file, problems);
+  if (problems.length === 0) return;
+  const error = new ConfigError(file, problems);
+  error.message += `\nDo not generate new secrets for a running cluster. Instead, ${currentSecretsAdvice}`;
+  throw error;
 }
 
 /**

@@ -14,7 +14,7 @@ import { newNodeReading } from "../model/reading.ts";
 import type { NodeEntry } from "../model/step.ts";
 import { attempt, orUnknown, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
 import { explainNodes } from "../observe/causes.ts";
-import { hasCni } from "../observe/cni.ts";
+import { explainCni, hasCni } from "../observe/cni.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
 import {
   anyApiServer,
@@ -50,7 +50,10 @@ export async function awaitReadyNodes(
     {
       helpTopic: "unhealthy",
       hint: "Check the CNI's pods: kubectl -n kube-system get pods -o wide.",
-      explain: async () => explainNodes(context, await findPossibleCauses(context, nodes)),
+      explain: async () => [
+        ...((await orUnknown(anyApiServer(context).then(explainCni))) ?? []),
+        ...(await explainNodes(context, await findPossibleCauses(context, nodes))),
+      ],
     },
   );
 

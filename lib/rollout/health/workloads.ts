@@ -1,7 +1,8 @@
 /** Computes how many replicas each workload lacks. APIServices count as workloads with one replica. */
 
 import { createHash } from "node:crypto";
-import type { Pod } from "../../clients/kubernetes/types.ts";
+import type { ContainerExit, Pod } from "../../clients/kubernetes/types.ts";
+import { truncate } from "../../util/redact.ts";
 import {
   containersOf,
   hasCrashedRecently,
@@ -143,7 +144,7 @@ export const digestOf = (value: unknown) =>
   createHash("sha256").update(JSON.stringify(value)).digest("base64url").slice(0, 12);
 
 /** `<kind>/<namespace>/<name>` of a pod's controller. A ReplicaSet stands for its Deployment. */
-function ownerOf({ metadata: { namespace, labels, ownerReferences = [] } }: Pod): string {
+export function ownerOf({ metadata: { namespace, labels, ownerReferences = [] } }: Pod): string {
   const { kind, name = "" } = ownerReferences.find(({ controller }) => controller) ?? {};
   const suffix = `-${labels?.["pod-template-hash"]}`;
   return kind === "ReplicaSet" && name.endsWith(suffix)
@@ -183,14 +184,14 @@ function isBeingUpdated({ metadata, spec, status = {} }: Controller, stranded: n
 }
 
 /** Quotes what keeps a pod from being available. */
-function describePod(pod: Pod): string {
+export function describePod(pod: Pod): string {
   const { metadata, spec, status } = pod;
   const causes = [
     ...containersOf(pod).flatMap(({ state, lastState }) => {
       const { reason, message } = state?.waiting ?? {};
+      if (state?.terminated?.exitCode) return describeExit(state.terminated);
       if (!reason || reason === "PodInitializing") return [];
-      const exit = lastState?.terminated;
-      const detail = exit ? `${exit.reason}, exit code ${exit.exitCode}` : message;
+      const detail = lastState?.terminated ? describeExit(lastState.terminated) : message;
       return detail ? `${reason} (${detail})` : reason;
     }),
     ...(status.conditions ?? []).flatMap(({ status, message }) =>
@@ -199,4 +200,10 @@ function describePod(pod: Pod): string {
     metadata.deletionTimestamp ? "it is terminating" : "it is not ready, or keeps restarting",
   ];
   return `${metadata.name}${spec.nodeName ? ` on ${spec.nodeName}` : ""}: ${causes[0]}`;
+}
+
+/** The message is the runtime's error, or what the container left. Its last line has the cause. */
+function describeExit({ reason, exitCode, message }: ContainerExit): string {
+  const cause = message?.trim().split("\n").at(-1);
+  return `${reason}, exit code ${exitCode}${cause ? `: ${truncate(cause, 300)}` : ""}`;
 }

@@ -1,10 +1,12 @@
 /** Reads the state of the pod network, from the DaemonSets that install a CNI plugin. */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import type { KubernetesNode, Metadata } from "../../clients/kubernetes/types.ts";
 import { isNodeReady, listItems } from "./kubernetes.ts";
+import { explainWorkloads } from "./pod-errors.ts";
 
 interface DaemonSet {
+  readonly metadata: Metadata;
   readonly spec: { template: { spec: { volumes?: { hostPath?: { path: string } }[] } } };
   readonly status?: { readonly desiredNumberScheduled: number; readonly numberReady: number };
 }
@@ -40,3 +42,14 @@ export async function isCniHealthy(
 /** Whether a Node that is NotReady has a fault. Without a CNI, none can be Ready. */
 export const canNodesBeReady = async (api: KubernetesClient, nodes: readonly KubernetesNode[]) =>
   nodes.some(isNodeReady) || hasCni(api);
+
+/** Quotes the CNI's pods that are not ready, which keep their Nodes from being Ready. */
+export async function explainCni(api: KubernetesClient): Promise<string[]> {
+  const unready = (await listCniDaemonSets(api)).filter(
+    ({ status }) => status && status.numberReady < status.desiredNumberScheduled,
+  );
+  return explainWorkloads(
+    api,
+    unready.map(({ metadata }) => ({ kind: "DaemonSet", metadata })),
+  );
+}

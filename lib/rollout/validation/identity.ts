@@ -1,5 +1,5 @@
 /** Checks that the machine at a node's address is that node, and may be installed. */
-import { roleChangeRefusal } from "../../machine-config/immutable.ts";
+import { currentSecretsAdvice, roleChangeRefusal } from "../../machine-config/immutable.ts";
 import { roleIn } from "../../machine-config/parse.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
@@ -7,8 +7,9 @@ import { describeStaleDhcpLease } from "./addresses.ts";
 
 /** The refusal for a machine whose certificate is from another CA. */
 export const otherClusterMessage =
-  "the machine belongs to another cluster: its certificate is from another CA. Check the " +
-  "address, and that these are the cluster's own secrets. To reuse the machine, reset it there";
+  "its certificate is from another CA, so the machine belongs to another cluster, or the CA was " +
+  `rotated. Check the address and phoebe:secrets. After a rotation, ${currentSecretsAdvice}. ` +
+  "To reuse another cluster's machine, reset it there";
 
 /** Explains how to consent to reinstalling the machine at an address. */
 export const reinstallAdvice = (address: string) =>

@@ -45,6 +45,7 @@ export function recordRegistrations(): void {
       hooks.set(request.getName(), { onDryRun: request.getOnDryRun() });
       done(null);
     },
+    registerErrorHook: (_: unknown, done: (error: null) => void) => done(null),
   });
   const register = monitor.registerResource.bind(monitor);
   monitor.registerResource = (request, callback) =>

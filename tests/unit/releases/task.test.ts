@@ -4,6 +4,7 @@
  * install step or Pulumi's Kubernetes provider.
  */
 import { describe, expect, test } from "vitest";
+import { ProgramError } from "../../../lib/clients/process.ts";
 import { prepareManagedRelease } from "../../../lib/releases/releases.ts";
 import { runAppTask } from "../../../lib/releases/task.ts";
 import {
@@ -223,5 +224,50 @@ describe("a managed release", () => {
     await expect(prepareManagedRelease(clients, managed, "create")).rejects.toThrow(
       "already installed",
     );
+  });
+});
+
+describe("a release that times out", () => {
+  const task = { kind: "release", release: { ...release, chart: declaredRelease() } } as const;
+  const metadata = (name: string, owner: string) => ({
+    metadata: { name, namespace: "system", annotations: { "meta.helm.sh/release-name": owner } },
+  });
+  const podOf = (name: string, status: object) => ({
+    metadata: {
+      name: `${name}-x`,
+      namespace: "system",
+      ownerReferences: [{ kind: "DaemonSet", name, controller: true }],
+    },
+    spec: { nodeName: "c1" },
+    status,
+  });
+  const waiting = (reason: string, terminated?: object) => [
+    { state: { waiting: { reason } }, lastState: { terminated } },
+  ];
+  const noCaps = { reason: "StartError", exitCode: 128, message: "unable to apply caps" };
+  const events = `events?fieldSelector=${encodeURIComponent("involvedObject.name=agent-x,type=Warning")}`;
+
+  test.each([
+    [
+      { initContainerStatuses: waiting("CrashLoopBackOff", noCaps) },
+      "CrashLoopBackOff (StartError, exit code 128: unable to apply caps)",
+    ],
+    [
+      { containerStatuses: [{ state: { terminated: noCaps } }] },
+      "StartError, exit code 128: unable to apply caps",
+    ],
+    [{ containerStatuses: waiting("ContainerCreating") }, "ContainerCreating (no Secret key)"],
+  ])("quotes its own pod's error: %j", async (status, cause) => {
+    const clients = fakeClients([], {
+      "/apis/apps/v1/namespaces/system/daemonsets": {
+        items: [metadata("agent", "app"), metadata("other", "other")],
+      },
+      "/api/v1/namespaces/system/pods": { items: [podOf("other", status), podOf("agent", status)] },
+      [`/api/v1/namespaces/system/${events}`]: { items: [{ message: "no Secret key" }] },
+    });
+    clients.helm.install.mockRejectedValue(new ProgramError("context deadline exceeded"));
+    await expect(runAppTask(clients, task)).rejects.toMatchObject({
+      message: `context deadline exceeded\npod system/agent-x on c1: ${cause}`,
+    });
   });
 });

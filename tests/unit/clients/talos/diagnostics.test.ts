@@ -187,3 +187,40 @@ test.each([
 ])("the API server is %s if %s", async (state, _, answers) => {
   expect(await readApiServerState(talosWith({ ...crashing, ...answers }), address)).toBe(state);
 });
+
+const healthyStart = {
+  ...crashing,
+  service: [{ name: "kubelet", state: "Running" }],
+  [podLogCommand]: log(
+    "E1227 06:42:29.962677   1 options.go:205] The manifest file is empty, ignoring.",
+  ),
+};
+
+test.each([
+  [{ running: {} }, "not ready"],
+  [
+    { terminated: { ...exited.terminated, exitCode: 0, reason: "Completed" } },
+    "Completed, exit code 0",
+  ],
+  [{ terminated: { ...exited.terminated, exitCode: 137 } }, "Error, exit code 137"],
+  [
+    { terminated: { ...exited.terminated, exitCode: 255, reason: "Unknown" } },
+    "Unknown, exit code 255",
+  ],
+])("does not quote the log of a container that has not failed: %j", async (state, error) => {
+  const status = { name: "kube-apiserver", containerID: exited.terminated.containerID, state };
+  const staticpodstatuses = { [pod]: { containerStatuses: [status] } };
+  const talos = talosWith({ ...healthyStart, staticpodstatuses });
+  expect(await readComponentErrors(talos, address, "controlplane")).toEqual([
+    { component: "kube-apiserver", error },
+  ]);
+});
+
+test("quotes Talos's own diagnostics first", async () => {
+  const overlap = { message: "addresses overlap", details: ['host addresses: ["10.100.0.11/24"]'] };
+  const talos = talosWith({ ...healthyStart, diagnostics: { "address-overlap": overlap } });
+  expect((await readComponentErrors(talos, address, "controlplane"))[0]).toEqual({
+    component: "diagnostic address-overlap",
+    error: "addresses overlap (host addresses: [10.100.0.11/24])",
+  });
+});

@@ -26,6 +26,18 @@ test.each([
     /1.35 no longer accepts UserNamespacesPodSecurityStandards=true/,
   ],
   [
+    "refuses one after a space",
+    "v1.37.3",
+    featureGatesPatch(" SidecarContainers=true"),
+    /no longer accepts SidecarContainers=true/,
+  ],
+  [
+    "refuses one whose value is spelled differently",
+    "v1.37.3",
+    featureGatesPatch("SidecarContainers = True"),
+    /no longer accepts SidecarContainers=true/,
+  ],
+  [
     "accepts a locked feature gate at its locked value",
     "v1.36.3",
     featureGatesPatch("GitRepoVolumeDriver=false"),

@@ -155,6 +155,33 @@ test("an AES-CBC encryption key is never dropped silently", async () => {
   await expect(config("v1.13")).rejects.toThrow(/<?secrets.(aescbc|secretbox)encryptionsecret/);
 });
 
+describe("an old cluster's keys for Secrets", async () => {
+  const old = await generateSecrets("v1.2");
+  const { bootstraptoken, aescbcencryptionsecret } = old.secrets;
+  const secretboxencryptionsecret = Buffer.alloc(32, 7).toString("base64");
+  const [aescbc, secretbox] = ["aescbc", "secretbox"].map((name) => ({
+    kept: `${name}EncryptionSecret: <secrets.${name}encryptionsecret>`,
+    deleted: `${name}EncryptionSecret: { $patch: delete }`,
+  }));
+
+  test.each([
+    ["v1.2", { aescbcencryptionsecret, secretboxencryptionsecret }, aescbc?.kept, secretbox?.kept],
+    ["v1.13", { aescbcencryptionsecret, secretboxencryptionsecret }, aescbc?.kept, secretbox?.kept],
+    ["v1.2", { secretboxencryptionsecret }, aescbc?.deleted, secretbox?.kept],
+    ["v1.13", { aescbcencryptionsecret }, aescbc?.kept, secretbox?.deleted],
+  ])("are refused with advice that works: %s, case %#", async (talosContract, keys, ...lines) => {
+    const fill = async (patch: string) => {
+      const stack = { ...cluster, talosContract, nodes: cluster.nodes.slice(0, 1) };
+      const rendered = (await renderConfigs(stack, patches(patch))).get("c1") ?? "";
+      const bundle = { ...old, secrets: { bootstraptoken, ...keys } };
+      return fillConfig({ hostname: "c1", role: "controlplane" }, rendered, bundle, new Map());
+    };
+    await expect(fill("machine: {}")).rejects.toThrow("secrets.md#an-old-clusters-secrets");
+    const config = await fill(`cluster:\n  ${lines.join("\n  ")}`);
+    for (const key of Object.values(keys)) expect(config).toContain(key);
+  });
+});
+
 test("kernel arguments that an upgrade would lose cause a warning", async () => {
   const files = {
     "patches/global/install.yaml": "machine: { install: { extraKernelArgs: [net.ifnames=0] } }\n",
