@@ -29,7 +29,7 @@ import { parseDocuments } from "../../lib/util/yaml.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { type Findings, readCluster } from "./cluster.ts";
 import { connectReader } from "./connect.ts";
-import { findManualSteps } from "./manual-steps.ts";
+import { explainUnusedFlux, findManualSteps } from "./manual-steps.ts";
 import { formatReport } from "./report.ts";
 import { verifyStack } from "./verify.ts";
 
@@ -89,6 +89,9 @@ export async function importCluster(sources: string[], options: Options): Promis
   const verified = await verifyStack(name, imported, target);
   const backup = isNew ? [backupNote(name, imported)] : [];
   const notes = [...verified.notes, ...backup, ...findings.notes, ...added.notes];
+  // Apps that failed verification have their own note.
+  if (verified.rebuild.verdict === "nodes-only" && verified.notes.length === 0)
+    notes.push(...explainUnusedFlux(projectRoot, isNew));
   console.log(formatReport(name, imported, notes, verified.rebuild));
   if (imported.missingSchematics.length > 0) return exitCodes.error;
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;

@@ -2,7 +2,7 @@
 
 import { existsSync } from "node:fs";
 import { basename, dirname, relative, resolve, sep } from "node:path";
-import { kindOf, objectNameOf, type SourceDocument } from "../config/apps/documents.ts";
+import { fieldAt, kindOf, objectNameOf, type SourceDocument } from "../config/apps/documents.ts";
 import { findRoots } from "../config/apps/flux/clusters.ts";
 import {
   readHelmRelease,
@@ -21,7 +21,7 @@ import { referencesIn } from "../config/secrets/references.ts";
 import { attempt, UserError } from "../util/errors.ts";
 import { isFolder } from "../util/reader.ts";
 import { mostCommon } from "../util/strings.ts";
-import { proposeOverlay, proposeValuesFiles } from "./first-install-values.ts";
+import { proposeCrdOverlay, proposeOverlay, proposeValuesFiles } from "./first-install-values.ts";
 import { findNeededObjects, type NeededObject } from "./flux-secrets.ts";
 import {
   type BootstrapEntry,
@@ -128,7 +128,10 @@ class Discovery {
 
   propose(): FluxProposal {
     const folder = this.#tryOrOmit("The helmfile", () => this.#findBootstrapFolder());
-    const listed = folder ? this.#readHelmfiles(folder) : [];
+    const near = folder ?? this.#repository.projectRoot;
+    const listed = (folder ? this.#readHelmfiles(folder) : []).map((entry) =>
+      entry.crdsOnly ? this.#inFluxNamespace(entry, near) : entry,
+    );
     const entries = new Map(
       [...listed, ...this.#findEssentialReleases(listed)]
         // Sort CRD-only entries first, so that a full install of the same release replaces them.
@@ -138,7 +141,6 @@ class Discovery {
 
     const releases = new Map<string, Record<string, unknown>>();
     for (const [key, entry] of entries) {
-      const near = folder ?? this.#repository.projectRoot;
       const release = this.#tryOrOmit(key, () => this.#proposeRelease(entry, near));
       if (release) releases.set(key, release);
     }
@@ -308,6 +310,19 @@ class Discovery {
     return applied instanceof UserError ? written : applied;
   }
 
+  #chooseHelmRelease(entry: BootstrapEntry, near: string): SourceDocument | undefined {
+    const named = this.#findHelmReleases((name) => name === entry.name);
+    const inNamespace = named.filter((each) => releaseNamespaceOf(each) === entry.namespace);
+    return this.#choose(inNamespace.length > 0 ? inNamespace : named, near);
+  }
+
+  /** CRDs have no namespace, so a helmfile that takes only those works with any. */
+  #inFluxNamespace(entry: BootstrapEntry, near: string): BootstrapEntry {
+    const document = attempt(() => this.#chooseHelmRelease(entry, near));
+    if (!document || document instanceof UserError) return entry;
+    return { ...entry, namespace: releaseNamespaceOf(document) ?? entry.namespace };
+  }
+
   #proposeRelease(entry: BootstrapEntry, near: string): Record<string, unknown> {
     const key = releaseKeyOf(entry);
     if (!/^[a-z0-9-]+\/[a-z0-9][a-z0-9.-]*$/.test(key))
@@ -317,9 +332,7 @@ class Discovery {
     for (const command of entry.otherHooks)
       this.#omissions.push(`A hook of ${key} is left out: ${command.split("\n")[0]}`);
 
-    const named = this.#findHelmReleases((name) => name === entry.name);
-    const inNamespace = named.filter((each) => releaseNamespaceOf(each) === entry.namespace);
-    const document = this.#choose(inNamespace.length > 0 ? inNamespace : named, near);
+    const document = this.#chooseHelmRelease(entry, near);
     if (!document) return this.#proposeChart(entry, { lifecycle, cni });
 
     const manifests = entry.manifests
@@ -332,11 +345,16 @@ class Discovery {
     if (tree) this.#namespaceParents.push(tree);
 
     const context = this.#createContext(`${key}/release.yaml`);
-    const read = attempt(() => readHelmRelease(context, document.path, { ...entry, lifecycle }));
+    const readAs = (lifecycle: "crds" | "bootstrap") =>
+      attempt(() => readHelmRelease(context, document.path, { ...entry, lifecycle }));
+    const read = readAs(lifecycle);
     if (read instanceof UserError) return { ...release, todo: read.message };
     // A CRD-only helmfile rarely has values, and the HelmRelease's decide which CRDs Flux installs.
-    const own = entry.crdsOnly ? undefined : entry.values;
-    const { keys, note } = proposeOverlay(this.#repository, own, read.values);
+    const isPartial = () =>
+      fieldAt(document.content, "spec.valuesFrom") && readAs("bootstrap") instanceof UserError;
+    if (entry.crdsOnly && !isPartial()) return release;
+    const propose = entry.crdsOnly ? proposeCrdOverlay : proposeOverlay;
+    const { keys, note } = propose(this.#repository, entry.values, read.values);
     if (note) this.#omissions.push(`${key} ${note}`);
     return { ...release, ...keys };
   }

@@ -49,6 +49,26 @@ export function proposeOverlay(
   return { keys: { values }, note };
 }
 
+/**
+ * Returns the overlay of a CRD-only release whose HelmRelease has values that only the cluster
+ * knows. A chart may not render with a part of its values, but it does with the helmfile's.
+ */
+export function proposeCrdOverlay(
+  repository: Repository,
+  helmfile: HelmfileValues | undefined,
+  fromFlux: Values,
+): Proposed {
+  const own = helmfile && mergeLayers(repository, helmfile);
+  if (!own) return {};
+  const aboutCrds = Object.entries(fromFlux).filter(([key]) => /crd/i.test(key));
+  const values = difference(fromFlux, deepMerge(Object.fromEntries(aboutCrds), own));
+  if (Object.keys(values).length === 0) return {};
+  const note =
+    "gets its CRDs with the helmfile's values, because not all of its HelmRelease's can be read. " +
+    "See values in its release.yaml";
+  return { keys: { values }, note };
+}
+
 /** The inverse of `applyOverlay`. */
 function difference(from: Values, to: Values): Values {
   const entries = Object.keys({ ...from, ...to }).flatMap((key) => {

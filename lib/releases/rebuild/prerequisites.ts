@@ -15,7 +15,7 @@ const locate = (stack: Stack, source: Source, object: KubernetesObject) =>
   stack.locations.get(object) ?? source.name;
 
 /**
- * Warns of kinds that the cluster does not serve when their objects are created. Objects in `after/`
+ * Finds kinds that the cluster does not serve when their objects are created. Objects in `after/`
  * and Talos's manifests are exempt, because they wait for their CRDs.
  */
 export function checkKinds(stack: Stack, sources: readonly Source[]): Finding[] {
@@ -30,12 +30,27 @@ export function checkKinds(stack: Stack, sources: readonly Source[]): Finding[] 
       const kind = qualifiedKindOf(object);
       return !served.has(kind) && !(hookOf(object) && own.includes(kind));
     });
-    return [...Map.groupBy(unserved, qualifiedKindOf).values()].flatMap(([object]) => {
+    return [...Map.groupBy(unserved, qualifiedKindOf).values()].flatMap((objects): Finding[] => {
+      const [object] = objects;
       const detail = object && describeUnserved(stack, sources, source, object);
-      return detail ? [warning(locate(stack, source, object), detail)] : [];
+      if (!detail) return [];
+      const path = locate(stack, source, object);
+      // Helm resolves the kinds of all objects but hooks before it creates any.
+      return source.type === "release" && precedesOperators(source) && !objects.every(hookOf)
+        ? [{ severity: "error", subject: releaseKeyOf(source.release), path, detail }]
+        : [warning(path, detail)];
     });
   });
 }
+
+/** Whether no operator can have created a CRD yet. Before the CNI, it needs the host's network. */
+const precedesOperators = ({ release, earlier }: Extract<Source, { release: unknown }>) =>
+  release.cni &&
+  earlier.every(
+    (source) =>
+      source.state === "known" &&
+      !source.objects.some((object) => fieldAt(podSpecOf(object), "hostNetwork") === true),
+  );
 
 /** Matches the API groups of Kubernetes itself, but not those such as gateway.networking.k8s.io. */
 const builtInApi = /^(v\d\w*$|([a-z]+|[a-z]+\.k8s\.io|rbac\.authorization\.k8s\.io)\/)/;

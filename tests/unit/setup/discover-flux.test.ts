@@ -175,6 +175,35 @@ releases:
   });
 });
 
+describe("a helmfile entry that takes only CRDs", () => {
+  const proposeWith = (keys: string, spec: object = {}) =>
+    propose({
+      [`${app}/helmrelease.yaml`]: helmRelease(spec, { namespace: "tools" }),
+      "bootstrap/helmfile.d/00-crds.yaml": `releases: [{ name: greeter, ${keys} }]`,
+    });
+
+  test.each(["namespace: other", ""])("gets its HelmRelease's namespace: %j", (keys) => {
+    expect(proposeWith(keys)).toMatchObject({
+      releases: [{ namespace: "tools", name: "greeter", lifecycle: "crds" }],
+      incompleteReleases: [],
+    });
+  });
+
+  const values = { crds: { enabled: true }, ingress: { enabled: true } };
+  test("gets its HelmRelease's values if all of them can be read", () => {
+    expect(proposeWith("namespace: tools", { values }).releases[0]?.values).toEqual(values);
+  });
+
+  test.each([
+    { kind: "Secret", name: "a" },
+    { kind: "ConfigMap", name: "made-by-an-operator" },
+    { kind: "ConfigMap", name: "a", targetPath: "ingress.host" },
+  ])("keeps only the values about CRDs if others come from %j", (reference) => {
+    const { releases } = proposeWith("namespace: tools", { values, valuesFrom: [reference] });
+    expect(releases.map((release) => release.values)).toEqual([{ crds: { enabled: true } }]);
+  });
+});
+
 describe("a repository from flux bootstrap", () => {
   const inFluxSystem = (name: string) => ({ name, namespace: "flux-system" });
   const cluster = (name: string, gitSpec: object = { secretRef: { name: "git" } }) => ({

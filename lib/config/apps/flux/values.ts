@@ -30,7 +30,7 @@ export interface ReleaseContext extends FluxContext {
   readonly document: SourceDocument;
   /** The namespace of the HelmRelease object, which may differ from the release's. */
   readonly namespace: string;
-  /** If only the CRDs are needed, variables and Secrets may stay unknown. */
+  /** If only the CRDs are needed, variables and values from the cluster may stay unknown. */
   readonly crdsOnly: boolean;
 }
 
@@ -70,13 +70,17 @@ function readReference(context: ReleaseContext, reference: unknown): Values {
     const detail = `phoebe does not read the ${kind} ${name}. Have the chart read it`;
     throw fieldError(document, valuesFromField, `${detail}, ${declareChartHint}`);
   }
-  if (fieldAt(reference, "targetPath")) throw refuse(`targetPath of ${name} is not supported`);
+  if (fieldAt(reference, "targetPath")) {
+    if (crdsOnly) return {};
+    throw refuse(`targetPath of ${name} is not supported`);
+  }
 
   const { tree, namespace } = context;
   tree.substitution.assertKnown(context.file, reference);
   const configMap = tree.find({ kind, name, namespace }, context.object);
   if (configMap)
     return parseValues(context, tree.resolve(configMap, context), stringAt(reference, "valuesKey"));
+  if (crdsOnly) return {};
   const missing = `the ConfigMap ${namespace}/${name} is not among the objects that Flux applies`;
   if (fieldAt(reference, "optional") !== true) throw refuse(missing);
   context.warn(locate(document, "valuesFrom:"), `${missing}. It is optional, and is left out`);

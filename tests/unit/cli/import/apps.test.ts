@@ -1,4 +1,5 @@
 /** The apps that an import declares, and what it leaves to the user. */
+import { basename } from "node:path";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
 import { type ClusterReader, readCluster } from "../../../../cli/import/cluster.ts";
@@ -50,6 +51,15 @@ test("if Talos deploys everything that was found, no apps folder is mentioned", 
   expect(stdout).toContain("After a rebuild, install your apps yourself");
   expect(stdout).not.toContain("apps/ folder");
 });
+
+test.each(["flux/plex.yaml", ".flux/cilium.yaml"])(
+  "a stack that does not use %s says why it manages only the nodes",
+  async (path) => {
+    const { stdout } = await importIn({ [path]: helmRelease(basename(path, ".yaml")) }, noCni);
+    expect(stdout).toContain("Rebuild check: nodes only");
+    expect(stdout).toContain(`- Flux's files: are not used (${path}, for example), because `);
+  },
+);
 
 test("apps that validate would reject are written, but not used", async () => {
   const files = { "flux/cilium.yaml": helmRelease("cilium", "{ kubeProxyReplacement: true }") };

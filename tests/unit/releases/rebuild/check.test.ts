@@ -293,6 +293,25 @@ describe("kinds", () => {
   ])("%s", async (_, apps, files, expected) => {
     expect(await findingsAbout(/CRD|serve /, apps, files)).toEqual(containing(...expected));
   });
+
+  const hook = alarm.replace(
+    "name: one",
+    "name: one\n  annotations: { helm.sh/hook: post-install }",
+  );
+  const operator = (hostNetwork: boolean) =>
+    inline(manifest(workload("Deployment", "operator", { hostNetwork })));
+  test.each([
+    ["error", "nothing precedes it", alarm, {}],
+    ["error", "an earlier operator needs the CNI", alarm, operator(false)],
+    ["warning", "an earlier operator runs without it", alarm, operator(true)],
+    ["warning", "a URL may have the CRD", alarm, patch({ extraManifests: ["https://a.example"] })],
+    ["warning", "only a hook needs it", hook, {}],
+  ])("that the CNI lacks are an %s if %s", async (severity, _, templates, files) => {
+    const apps = { network: { ...network, templates }, alarms: alarms() };
+    expect(await findingsAbout(/CRD/, apps, files)).toEqual(
+      containing(`${severity} apps/kube-system/network: nothing installs the CRD of Alarm`),
+    );
+  });
 });
 
 describe("Secrets", () => {
