@@ -42,7 +42,7 @@ describe("a pod that restarted eight minutes before the rollout", () => {
 
   test("does not excuse another pod of a Deployment", async () => {
     const { sim, workloads } = await beforeUpgrade();
-    const api = workloads.add("Deployment", "api", 4);
+    const api = workloads.add("Deployment", "api", { replicas: 4 });
     api.crashedAt.set(sim.machine("w3"), sim.cluster.scheduler.now - 480);
     api.failsOn = isUpgraded;
     const run = await sim.up();
@@ -102,7 +102,7 @@ describe("an autoscaler", () => {
 
   test("that adds a replica does not excuse a pod that crashes", async () => {
     const { sim, workloads } = await beforeUpgrade();
-    const api = workloads.add("Deployment", "api", 2);
+    const api = workloads.add("Deployment", "api", { replicas: 3, spreads: true });
     api.failsOn = isUpgraded;
     sim.after("drain c1", () => api.replicas++);
     const run = await sim.up();
@@ -121,7 +121,7 @@ describe("the end of a run", () => {
 
   test("lists no workload that is as it was before", async () => {
     const { sim, workloads } = await beforeUpgrade();
-    workloads.add("Deployment", "dormant", 0);
+    workloads.add("Deployment", "dormant", { replicas: 0 });
     workloads.add("Deployment", "broken").failsOn = () => true;
     await converge(sim);
     expect(closingOutput(sim)).not.toContain("apps/");

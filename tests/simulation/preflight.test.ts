@@ -133,7 +133,7 @@ describe("images", () => {
 });
 
 describe("a drain that may not finish", () => {
-  const addBarePod = (sim: Simulation) => sim.machine("w1").barePods.push("debug");
+  const addBarePod = (sim: Simulation) => sim.cluster.workloads.add("Pod", "debug", { on: ["w1"] });
 
   test("is a warning of the preview", async () => {
     const sim = await smallCluster();
@@ -141,7 +141,7 @@ describe("a drain that may not finish", () => {
     sim.stack.patch("needsReboot");
     const { warnings, refusals } = await sim.preview();
     expect([warnings, refusals]).toEqual([
-      [{ hostnames: ["w1"], message: expect.stringContaining("default/debug has no controller") }],
+      [{ hostnames: ["w1"], message: expect.stringContaining("apps/debug has no controller") }],
       [],
     ]);
   });

@@ -39,6 +39,7 @@ export class Stack {
   allowQuorumLoss = false;
   maxUnavailableWorkers = 1;
   nodeTimeoutSeconds = 120;
+  drainTimeoutSeconds = 60;
   minReadySeconds = 30;
   healthChecks: HealthCheck[] = [];
   nodes: StackNode[] = [];
@@ -78,7 +79,7 @@ export class Stack {
       id: "0a1b2c3d",
       controlPlane: sortByHostname(nodes.filter(isControlPlane)).map(refOf),
       nodeTimeoutSeconds,
-      drainTimeoutSeconds: 60,
+      drainTimeoutSeconds: this.drainTimeoutSeconds,
       minReadySeconds: this.minReadySeconds,
       allowQuorumLoss,
       backupDir: "backups",

@@ -194,6 +194,7 @@ export class Cluster {
     this.#trackHealth();
     if (this.hasApiServer) for (const machine of this.machines) this.#reconcileNode(machine);
     this.storage.reconcile();
+    this.workloads.reconcile();
     this.onReconciled();
   };
 

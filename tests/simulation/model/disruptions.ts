@@ -2,7 +2,7 @@
 import type { Gate } from "../../../lib/rollout/model/gate-table.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
-import type { MachineConfig } from "./machine-config.ts";
+import type { Json, MachineConfig } from "./machine-config.ts";
 import type { Process } from "./process.ts";
 import { Skips } from "./skips.ts";
 
@@ -371,15 +371,28 @@ export class Disruptions {
   }
 
   #checkDrained(process: Process, machine: Machine, kind: DisruptionKind): void {
-    const { machines, nodes } = this.#cluster;
-    if (machine.isDrained || !nodes.has(machine.hostname)) return;
-    const canAcceptPods = (other: Machine) =>
-      other !== machine &&
-      other.readySince < process.startedAt &&
-      nodes.has(other.hostname) &&
-      !nodes.get(other.hostname).spec.unschedulable;
-    if (kind === "reset" || (!this.#isRecent(machine.readySince) && machines.some(canAcceptPods))) {
-      this.#fail(process, machine, "drain", `${kind} of ${machine.hostname} with its pods running`);
-    }
+    if (machine.isDrained || !this.#cluster.nodes.has(machine.hostname)) return;
+    const left = kind === "reset" ? "its pods" : this.#findUnmovedPods(process, machine);
+    if (left)
+      this.#fail(process, machine, "drain", `${kind} of ${machine.hostname} with ${left} running`);
+  }
+
+  /** Describes what should have left a node that was not drained, before its reboot. */
+  #findUnmovedPods(process: Process, machine: Machine): string | undefined {
+    const { machines, nodes, workloads } = this.#cluster;
+    if (this.#isRecent(machine.readySince)) return undefined;
+
+    const wasReady = (other: Machine) => other !== machine && other.readySince < process.startedAt;
+    const takesAnyPod = (other: Machine) => {
+      const spec = nodes.get(other.hostname)?.spec;
+      const isTainted = spec?.taints?.some(({ effect }: Json) => effect !== "PreferNoSchedule");
+      return wasReady(other) && spec && !spec.unschedulable && !isTainted;
+    };
+    // A pod that is evicted from a node that was cordoned by hand cannot return to it.
+    const isCordonedByHand = nodes.get(machine.hostname).metadata.annotations?.cordonedByHand;
+    if (!isCordonedByHand && machines.some(takesAnyPod)) return "its pods";
+    return workloads
+      .evictableOn(machine)
+      .find((pod) => !pod.isTerminating && workloads.placesFor(pod).some(wasReady))?.name;
   }
 }

@@ -6,6 +6,7 @@ import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
 import type { Oracle } from "./oracle.ts";
+import type { Pod } from "./pod.ts";
 import { noAnswer, type Process } from "./process.ts";
 import { timestamp } from "./storage.ts";
 import { staticPodsOf } from "./talos-status.ts";
@@ -13,11 +14,15 @@ import { staticPodsOf } from "./talos-status.ts";
 const refused = new ClientError("unavailable", "connection refused");
 const notFound = new ApiError(404, "not found");
 const conflict = new ApiError(409, "the object has been modified");
+const cannotEvict = "Cannot evict pod as it would violate its budget.";
+const declaresNoController =
+  "cannot delete Pods that declare no controller (use --force to override)";
 const serviceAddress = "172.17.0.1";
 const leaseApiPrefix = "/apis/coordination.k8s.io/v1/namespaces";
 const leases = `${leaseApiPrefix}/kube-system/leases`;
 const configMaps = "/api/v1/namespaces/kube-system/configmaps";
 const nodePrefix = "/api/v1/nodes/";
+const podPrefix = "/api/v1/namespaces/apps/pods/";
 
 /**
  * A fake Kubernetes client. It passes each write to the oracle, which checks it for safety. Tests
@@ -58,27 +63,42 @@ export class FakeKubernetes implements KubernetesClient {
     return this.#call("certificateNames", () => [serviceAddress]);
   }
 
+  /** Like kubectl, it lists the pods once, and retries each refused eviction until the timeout. */
   async drain(name: string, timeoutSeconds: number): Promise<void> {
     const cluster = this.#cluster;
+    const { scheduler, workloads, storage } = cluster;
     const machine = this.#machineNamed(name);
     const begin = () => {
       if (!cluster.nodes.has(name)) throw notFound;
       this.#oracle.onDrain(this.#process, machine);
       this.#process.run.changes.push(`drain ${name}`);
       cluster.patchNode(name, { spec: { unschedulable: true } });
-      return machine.uncordons;
+      const pods = workloads.evictableOn(machine);
+      // Even a terminating one stops kubectl, before it has evicted anything.
+      const bare = pods.find(({ app }) => app.kind === "Pod");
+      if (bare) throw new ClientError("rejected", `${declaresNoController}: apps/${bare.name}`);
+      return [machine.uncordons, pods.filter((pod) => !workloads.evict(pod))];
     };
-    const uncordons = await this.#call(`drain ${name}`, begin, true);
+    let [uncordons, remaining]: [number, Pod[]] = await this.#call(`drain ${name}`, begin, true);
 
-    const isBlocked = cluster.strikes("drainBlocked", machine);
-    await this.#process.sleep(isBlocked ? timeoutSeconds : cluster.scheduler.randomBetween(15, 40));
+    const deadline = scheduler.now + timeoutSeconds;
+    while (remaining.length > 0 && scheduler.now < deadline) {
+      await this.#process.sleep(5);
+      const present = workloads.evictableOn(machine);
+      remaining = remaining.filter((pod) => present.includes(pod) && !workloads.evict(pod));
+    }
+    const refusing = [
+      ...(cluster.strikes("drainBlocked", machine) ? ["default/app"] : []),
+      ...(storage.blocksDrainOf(machine) ? ["storage/instance-manager"] : []),
+      ...remaining.map((pod) => `apps/${pod.name}`),
+    ];
+    const isBlocked = refusing.length > 0;
+    await this.#process.sleep(
+      isBlocked ? deadline - scheduler.now : scheduler.randomBetween(15, 40),
+    );
     await this.#call(`drained ${name}`, () => {
-      if (isBlocked)
-        throw new ClientError(
-          "rejected",
-          "default/app: Cannot evict pod as it would violate its budget.",
-        );
-      // kubectl drain lists the pods once, and misses those that arrive later.
+      if (isBlocked) throw new ClientError("rejected", `${refusing.join(", ")}: ${cannotEvict}`);
+      // After an uncordon, pods may have arrived that are not in the list.
       if (machine.uncordons === uncordons) machine.isDrained = true;
       cluster.reconcile();
     });
@@ -122,7 +142,7 @@ export class FakeKubernetes implements KubernetesClient {
       case "/apis":
         return { groups: storage.apiGroups.map((name) => ({ name })) };
       case "/apis/policy/v1/poddisruptionbudgets":
-        return { items: [] };
+        return { items: this.#cluster.workloads.budgets() };
       case "/apis/apps/v1/daemonsets":
       case "/apis/apps/v1/deployments":
       case "/apis/apps/v1/statefulsets":
@@ -139,6 +159,7 @@ export class FakeKubernetes implements KubernetesClient {
     }
 
     if (path.startsWith(nodePrefix)) return this.#node(path.slice(nodePrefix.length));
+    if (path.startsWith(podPrefix)) return this.#podAt(path).toObject(scheduler.now);
     if (path.startsWith("/api/v1/pods?")) return { items: this.#pods(path) };
     if (path.includes("/token")) return { status: { token: "token", authenticated: true } };
     if (path.endsWith("/leases/phoebe")) {
@@ -169,28 +190,52 @@ export class FakeKubernetes implements KubernetesClient {
   #node(name: string): Json {
     const node = this.#cluster.nodes.get(name);
     if (!node) throw notFound;
-    const conditions = readiness(this.#machineNamed(name).reportedReady.value);
+    const { reportedReady, readyChangedAt } = this.#machineNamed(name);
+    const [ready] = readiness(reportedReady.value);
+    const conditions = [{ ...ready, lastTransitionTime: timestamp(readyChangedAt) }];
     return { metadata: node.metadata, spec: node.spec, status: { conditions, ...node.status } };
   }
 
   #pods(path: string): Json[] {
-    const { machines, nodes } = this.#cluster;
+    const { machines, nodes, workloads, scheduler } = this.#cluster;
+    const objectsOf = (pods: readonly Pod[]) => pods.map((pod) => pod.toObject(scheduler.now));
     const [, nodeName] = path.split("spec.nodeName%3D");
     if (nodeName) {
       const machine = this.#machineNamed(nodeName);
-      const bare = machine.barePods.map((name) => ({
-        metadata: { namespace: "default", name },
-        status: {},
-      }));
-      return [...mirrorPodsOf(machine), daemonPodOf(machine), ...bare];
+      const others = objectsOf(workloads.evictableOn(machine));
+      return [...mirrorPodsOf(machine), daemonPodOf(machine), ...others];
     }
-    if (path.includes("status.phase")) return this.#cluster.workloads.pods();
+    if (path.includes("status.phase")) return objectsOf(workloads.pods);
     const registered = machines.filter(({ hostname }) => nodes.has(hostname));
     return path.includes("k8s-app") ? registered.flatMap(mirrorPodsOf) : [];
   }
 
+  #podAt(path: string): Pod {
+    const [name] = path.slice(podPrefix.length).split(/[/?]/);
+    const pod = this.#cluster.workloads.pods.find((each) => each.name === name);
+    if (!pod) throw notFound;
+    return pod;
+  }
+
+  /** Deletes or evicts a pod. */
+  #removePod(method: string, path: string, body: Json): Json {
+    const { workloads } = this.#cluster;
+    const pod = this.#podAt(path);
+    const { uid = pod.uid } = (body?.deleteOptions ?? body)?.preconditions ?? {};
+    if (uid !== pod.uid) throw conflict;
+    if (pod.isTerminating) return {};
+
+    const how = method === "DELETE" ? "delete" : "evict";
+    this.#oracle.onPodRemoval(this.#process, pod, how);
+    if (how === "delete") workloads.delete(pod);
+    else if (!workloads.evict(pod)) throw new ApiError(429, cannotEvict);
+    this.#process.run.changes.push(`${how} ${pod.app.name}`);
+    return {};
+  }
+
   #write(method: string, path: string, body: Json): Json {
     const cluster = this.#cluster;
+    if (path.startsWith(podPrefix)) return this.#removePod(method, path, body);
     if (path.startsWith(leases)) return this.#writeLease(body);
     if (path.startsWith(configMaps)) return this.#writeBaseline(method, body);
     if (!path.startsWith(nodePrefix)) throw new Error(`The fake API server cannot write ${path}`);

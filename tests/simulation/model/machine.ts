@@ -65,6 +65,8 @@ export class Machine {
   fullyHealthySince = Infinity;
   /** When its Node last became Ready. */
   readySince = Infinity;
+  /** When its Node's Ready condition last changed. */
+  readyChangedAt = 0;
   /** When it joined the cluster. */
   joinedSince = Infinity;
 
@@ -109,8 +111,6 @@ export class Machine {
   diskLostAt = 0;
   /** Whether the node was drained and has not been uncordoned since. */
   isDrained = false;
-  /** The names of its pods that have no controller. Only a preview looks for them. */
-  readonly barePods: string[] = [];
   /** Counts how often its Node was uncordoned. */
   uncordons = 0;
 
@@ -290,6 +290,7 @@ export class Machine {
     const isFullyHealthy = this.isHealthy && this.reportedReady.value && isCurrent && isIntact;
     const { now } = this.#cluster.scheduler;
     this.fullyHealthySince = isFullyHealthy ? Math.min(this.fullyHealthySince, now) : Infinity;
+    if (this.reportedReady.value === (this.readySince === Infinity)) this.readyChangedAt = now;
     this.readySince = this.reportedReady.value ? Math.min(this.readySince, now) : Infinity;
   }
 

@@ -19,6 +19,7 @@ import {
   secretMarker,
 } from "./machine-config.ts";
 import { findUnshownCall, findUnshownChange, findUnshownVersion } from "./plan-lines.ts";
+import type { Pod } from "./pod.ts";
 import type { Process, Run } from "./process.ts";
 import { findUnnamedLosses, findWipeViolations } from "./wipes.ts";
 
@@ -32,6 +33,7 @@ const rankOf = (version: string) => minorOf(version) * 1000 + Number(version.spl
 const isRequestedDowngrade = ({ overrides }: Run, from: string, to: string) =>
   isOlder(to, from) && minorOf(to) === minorOf(from) && !!overrides.downgradeFrom?.includes(from);
 
+const allowedIn = (_: Run): string[] => [];
 const specOf = ({ declared }: Run, machine: Machine) =>
   declared.nodes.find(({ address }) => address === machine.address);
 
@@ -217,6 +219,24 @@ export class Oracle {
     this.#checkManaged(process, machine);
     if (this.#hasJoined(machine)) this.#damage.onChange(process, machine, { type: "drain" });
     this.#disruptions.checkDrain(process, machine);
+  }
+
+  /** Called before a request that deletes or evicts one pod. */
+  onPodRemoval(process: Process, pod: Pod, how: "delete" | "evict"): void {
+    const { machine, name } = pod;
+    if (!machine) return void this.report(`pod: ${name} is removed although it is on no node`);
+    this.#reportAll(findUnshownChange(process.run, machine.hostname, "reboot"));
+    this.onDrain(process, machine);
+    if (!this.#cluster.nodes.get(machine.hostname)?.spec.unschedulable)
+      this.report(`pod: ${name} is removed from a node that is not cordoned`);
+
+    // An eviction respects budgets, but nothing replaces a pod without a controller.
+    const isBare = pod.app.kind === "Pod";
+    const consent = isBare
+      ? `pod/apps/${name}`
+      : `budget/apps/${this.#cluster.workloads.budgetOf(pod)}`;
+    if ((isBare || how === "delete") && !allowedIn(process.run).includes(consent))
+      this.report(`consent: the pod ${name} is deleted without its name`);
   }
 
   /** Called for every reset, whichever command sends it. */

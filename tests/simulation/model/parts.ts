@@ -2,7 +2,7 @@
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Harm } from "./machine-config.ts";
-import type { App } from "./workloads.ts";
+import type { App } from "./pod.ts";
 
 /** `unsettled` is neither healthy nor known to stay broken, as during a reboot or a rebuild. */
 type State = "healthy" | "unsettled" | "broken";

@@ -27,8 +27,9 @@ const nodeCalls: Record<string, NodeChange> = {
   applyConfig: "touch",
 };
 
-/** Lease and ConfigMaps are phoebe's own records. The oracle checks a Node's patch by its body. */
-const exemptCall = /\/leases\b|\/configmaps(\/phoebe-.*)?$|^PATCH \/api\/v1\/nodes\//;
+/** Lease and ConfigMaps are phoebe's own records. The oracle checks writes to Nodes and pods. */
+const exemptCall =
+  /\/leases\b|\/configmaps(\/phoebe-.*)?$|^PATCH \/api\/v1\/nodes\/|\/apps\/pods\//;
 
 /** Returns the violations of a mutating call, such as `reboot c1`. An unknown call is one. */
 export function findUnshownCall(run: Run, call: string): string[] {

@@ -93,6 +93,11 @@ export class Lagging<T> {
     this.#onChange = onChange;
   }
 
+  /** When the value is going to change. `Infinity` if it is not. */
+  get changesAt(): number {
+    return this.#target === this.value ? Infinity : (this.#timer?.at ?? Infinity);
+  }
+
   /** Sets the value to `target` after a random delay between `seconds / 2` and `seconds`. */
   follow(target: T, seconds: number): void {
     if (target === this.#target && seconds > 0) return;

@@ -5,6 +5,7 @@
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
+import type { App } from "./pod.ts";
 
 /** The storage system of a simulated cluster. */
 export type StorageKind = "none" | "longhorn" | "ceph";
@@ -22,9 +23,19 @@ export class Storage {
   rebuildSeconds = 90;
   /** When the fault `storageError` was injected. */
   faultedAt = 0;
+  /** The placement groups of a Ceph pool that wants more replicas than there are nodes. */
+  undersized = { objects: 0, degradedPgs: 0, pgs: 0 };
+  /**
+   * How many replicas each of these Longhorn volumes lacks for want of space. It has one on every
+   * node, and its claim is `apps/<name>`.
+   */
+  readonly unschedulable = new Map<string, number>();
+  /** Longhorn's setting `node-drain-policy`. Its default is `block-if-contains-last-replica`. */
+  drainPolicy = "allow-if-replica-is-stopped";
 
   readonly #cluster: Cluster;
-  #state = { isDegraded: false, hasError: false };
+  /** `syncedAt` has the time at which each degraded replica catches up, which may be `Infinity`. */
+  #state = { syncedAt: [] as number[], hasError: false };
   #cephStatus = { ...this.#state, checkedAt: 0 };
 
   constructor(cluster: Cluster, kind: StorageKind) {
@@ -33,7 +44,40 @@ export class Storage {
   }
 
   get apiGroups(): string[] {
-    return { none: [], longhorn: ["longhorn.io"], ceph: ["ceph.rook.io"] }[this.kind];
+    return [
+      ...{ none: [], longhorn: ["longhorn.io"], ceph: ["ceph.rook.io"] }[this.kind],
+      ...(this.databases.length > 0 ? ["postgresql.cnpg.io"] : []),
+    ];
+  }
+
+  /** The CloudNativePG clusters. */
+  get databases(): App[] {
+    return this.#cluster.workloads.added.filter(({ kind }) => kind === "Cluster");
+  }
+
+  /**
+   * Adds a CloudNativePG cluster with one instance on each of these nodes. Removing its budget is
+   * `enablePDB: false`.
+   */
+  addDatabase(name: string, on: readonly string[]): App {
+    const labels = { "cnpg.io/cluster": name };
+    const primary = { ...labels, "cnpg.io/instanceRole": "primary" };
+    return this.#cluster.workloads.add("Cluster", name, {
+      replicas: on.length,
+      on,
+      pinnedBy: "volume",
+      startSeconds: 60,
+      labels,
+      leader: { index: 0, labels: primary },
+      budget: { name: `${name}-primary`, selector: primary, minAvailable: 1 },
+    });
+  }
+
+  /** Whether Longhorn keeps the budget of a node's instance manager closed. */
+  blocksDrainOf(machine: Machine): boolean {
+    const isLast = ({ volume }: { volume: string }) =>
+      this.detached.every((other) => other.volume !== volume || other.machine === machine);
+    return this.drainPolicy === "block-if-contains-last-replica" && this.detached.some(isLast);
   }
 
   /** How old a reported status can be. Rook asks Ceph once a minute. */
@@ -58,14 +102,19 @@ export class Storage {
     }
   }
 
-  /** Adds a local PersistentVolume, which the claim `app/<name>` has bound. */
-  addLocal(name: string, machine: Machine, path = `/var/openebs/local/${name}`): void {
+  /** Adds a local PersistentVolume, which the claim `<namespace>/<name>` has bound. */
+  addLocal(
+    name: string,
+    machine: Machine,
+    path = `/var/openebs/local/${name}`,
+    namespace = "app",
+  ): void {
     machine.volumePaths.push(path);
     const matchExpressions = [
       { key: "kubernetes.io/hostname", operator: "In", values: [machine.hostname] },
     ];
     const nodeAffinity = { required: { nodeSelectorTerms: [{ matchExpressions }] } };
-    const spec = { local: { path }, claimRef: { namespace: "app", name }, nodeAffinity };
+    const spec = { local: { path }, claimRef: { namespace, name }, nodeAffinity };
     this.persistentVolumes.push({ metadata: { name: `pvc-${name}` }, spec });
   }
 
@@ -92,7 +141,8 @@ export class Storage {
       nodes.has(machine.hostname) &&
       (machine.replicaSynced.value || this.#holders.includes(machine));
     this.#holders = machines.filter(holds);
-    this.#state = { isDegraded: this.degraded.length > 0, hasError: faults.has("storageError") };
+    const syncedAt = this.degraded.map(({ replicaSynced }) => replicaSynced.changesAt);
+    this.#state = { syncedAt, hasError: faults.has("storageError") };
   }
 
   #refreshCephStatus(): void {
@@ -102,28 +152,34 @@ export class Storage {
 
   /** The custom resources of a kind. */
   list(plural: string): Json[] {
-    const { isDegraded, hasError } = this.#state;
     const detached = [...new Set(this.detached.map(({ volume }) => volume))];
+    const attached = ["shared", ...this.unschedulable.keys()];
     switch (plural) {
       case "cephclusters":
         return [this.#cephCluster()];
+      case "clusters":
+        return this.databases.map((app) => this.#database(app));
       case "volumes":
         return [
-          volume("shared", isDegraded || hasError ? "degraded" : "healthy"),
-          ...detached.map((name) => volume(name, "unknown")),
+          ...attached.map((name) => this.#attachedVolume(name)),
+          ...detached.map((name) => {
+            const numberOfReplicas = this.detached.filter(({ volume }) => volume === name).length;
+            return resource(name, {
+              spec: { numberOfReplicas },
+              status: { robustness: "unknown" },
+            });
+          }),
         ];
-      case "engines": {
-        const rebuilds = this.degraded.some((m) => m.isHealthy && !m.isDrained && !m.faults.size);
-        // Longhorn marks a rebuilding replica as write-only (WO).
-        const status = { replicaModeMap: { replica: rebuilds ? "WO" : "RW" } };
-        return [resource("shared-e", { spec: { volumeName: "shared" }, status })];
-      }
+      case "engines":
+        return attached.map((name) => this.#engine(name));
       case "replicas":
         return [
-          ...this.#holders.map((machine) =>
-            replica(
-              { volume: "shared", machine, path: sharedPathOf(machine), diskId: machine.hostname },
-              machine.replicaSynced.value,
+          ...attached.flatMap((volume) =>
+            this.#holders.map((machine) =>
+              replica(
+                { volume, machine, path: sharedPathOf(machine, volume), diskId: machine.hostname },
+                machine.replicaSynced.value,
+              ),
             ),
           ),
           ...this.detached.map((each) => replica(each, true)),
@@ -133,20 +189,88 @@ export class Storage {
           .filter(({ hostname }) => this.#cluster.nodes.has(hostname))
           .map(longhornNode);
       case "settings":
-        return [resource("node-drain-policy", { value: "allow-if-replica-is-stopped" })];
+        return [resource("node-drain-policy", { value: this.drainPolicy })];
       default:
         return [];
     }
   }
 
+  #database(app: App): Json {
+    return {
+      metadata: { name: app.name, namespace: "apps" },
+      spec: { instances: app.replicas, enablePDB: app.budget !== undefined },
+      status: { readyInstances: this.#cluster.workloads.readyCountOf(app) },
+    };
+  }
+
+  #attachedVolume(name: string): Json {
+    const { syncedAt, hasError } = this.#state;
+    const lacking = this.unschedulable.get(name) ?? 0;
+    const failure = { type: "Scheduled", status: "False", message: "insufficient storage" };
+    return resource(name, {
+      spec: { numberOfReplicas: this.#holders.length + lacking + Number(hasError) },
+      status: {
+        robustness: lacking > 0 || syncedAt.length > 0 || hasError ? "degraded" : "healthy",
+        actualSize: 500 * 2 ** 30,
+        ...(lacking > 0 && {
+          conditions: [failure],
+          kubernetesStatus: { namespace: "apps", pvcName: name },
+        }),
+      },
+    });
+  }
+
+  /** Longhorn marks a rebuilding replica as write-only (WO), and drops a failed one. */
+  #engine(volumeName: string): Json {
+    const status: Json = { replicaModeMap: {}, rebuildStatus: {} };
+    for (const { hostname, replicaSynced } of this.#holders) {
+      const name = `${volumeName}-${hostname}`;
+      if (replicaSynced.value) status.replicaModeMap[name] = "RW";
+      else if (replicaSynced.changesAt !== Infinity) {
+        const left = this.#shareLeft(replicaSynced.changesAt, this.#cluster.scheduler.now);
+        status.replicaModeMap[name] = "WO";
+        status.rebuildStatus[name] = { isRebuilding: true, progress: Math.floor(100 * (1 - left)) };
+      }
+    }
+    return resource(`${volumeName}-e`, { spec: { volumeName }, status });
+  }
+
+  /** The share of a replica's data that is still to be copied. */
+  #shareLeft(syncedAt: number, now: number): number {
+    return Math.min(1, Math.max(0.001, (syncedAt - now) / this.rebuildSeconds));
+  }
+
+  /** The summary of the check `PG_DEGRADED`, in which a rebuild adds to the lasting counts. */
+  #describeDegradedPgs(): string | undefined {
+    const { syncedAt, checkedAt } = this.#cephStatus;
+    let { objects, degradedPgs, pgs } = this.undersized;
+    for (const time of syncedAt) {
+      const left = this.#shareLeft(time, checkedAt);
+      objects += Math.ceil(left * 20_000);
+      degradedPgs += Math.ceil(left * 33);
+      // An OSD that is back is in its placement groups again, although it is behind.
+      if (time === Infinity) pgs += 33;
+    }
+    const share = ((100 * objects) / 180_000).toFixed(3);
+    const countOf = (count: number, state: string) =>
+      count > 0 && `${count} ${count === 1 ? "pg" : "pgs"} ${state}`;
+    const parts = [
+      objects > 0 && `${objects}/180000 objects degraded (${share}%)`,
+      countOf(degradedPgs, "degraded"),
+      countOf(pgs, "undersized"),
+    ].filter(Boolean);
+    return parts.length > 0 ? `Degraded data redundancy: ${parts.join(", ")}` : undefined;
+  }
+
   #cephCluster(): Json {
     this.#refreshCephStatus();
-    const { isDegraded, hasError, checkedAt } = this.#cephStatus;
+    const { hasError, checkedAt } = this.#cephStatus;
+    const message = this.#describeDegradedPgs();
     const details = {
-      ...(isDegraded && { PG_DEGRADED: { severity: "HEALTH_WARN", message: "Degraded data" } }),
+      ...(message && { PG_DEGRADED: { severity: "HEALTH_WARN", message } }),
       ...(hasError && { PG_DAMAGED: { severity: "HEALTH_ERR", message: "Possible data damage" } }),
     };
-    const health = hasError ? "HEALTH_ERR" : isDegraded ? "HEALTH_WARN" : "HEALTH_OK";
+    const health = hasError ? "HEALTH_ERR" : message ? "HEALTH_WARN" : "HEALTH_OK";
     const ceph = { health, details, lastChecked: timestamp(checkedAt) };
     return resource("rook-ceph", { spec: {}, status: { ceph } });
   }
@@ -156,11 +280,8 @@ function resource(name: string, content: object): Json {
   return { metadata: { name, namespace: "storage" }, ...content };
 }
 
-function volume(name: string, robustness: string): Json {
-  return resource(name, { spec: {}, status: { robustness } });
-}
-
-const sharedPathOf = ({ hostname }: Machine) => `/var/mnt/media/replicas/shared-${hostname}`;
+const sharedPathOf = ({ hostname }: Machine, volume = "shared") =>
+  `/var/mnt/media/replicas/${volume}-${hostname}`;
 
 /** Longhorn gives a disk a new UUID when it finds it empty. */
 const systemDiskOf = ({ hostname, erasures }: Machine) => `${hostname}-system-${erasures}`;

@@ -1,8 +1,8 @@
-/** Simulated workloads. Their pods are computed from the machines' state whenever they are read. */
+/** Simulated workloads, with their controllers, the scheduler and the disruption budgets. */
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
-import { timestamp } from "./storage.ts";
+import { type App, Pod } from "./pod.ts";
 
 /** What happens to workloads without any rollout having caused it. */
 export const workloadEvents = [
@@ -17,46 +17,45 @@ export const workloadEvents = [
 /** The name of an event that is unrelated to any rollout. */
 export type WorkloadEvent = (typeof workloadEvents)[number];
 
-/** A workload in the namespace `apps`. Tests change it by assigning to its fields. */
-export interface App {
-  readonly kind: "Deployment" | "StatefulSet" | "DaemonSet";
-  readonly name: string;
-  replicas: number;
-  /** Raising it changes the pod template. */
-  version: number;
-  /** How many of its pods can start. The rest is pending. A crash-looping pod is Ready for half of the time. */
-  working: number | "crash-looping";
-  /** Whether its pod crash-loops on a machine. */
-  failsOn: (machine: Machine) => boolean;
-  /** When its pod on each machine last crashed. That pod has been running since. */
-  readonly crashedAt: Map<Machine, number>;
-}
+/** The fields of a workload that differ from those of a plain one, which starts in seconds. */
+export type AppOptions = Partial<Omit<App, "kind" | "name" | "crashedAt">>;
 
-const app = (kind: App["kind"], name: string, replicas = 0): App => ({
+const app = (kind: string, name: string, options: AppOptions = {}): App => ({
   kind,
   name,
-  replicas,
+  replicas: 1,
   version: 1,
   working: Infinity,
   failsOn: () => false,
   crashedAt: new Map(),
+  startSeconds: 3,
+  stopSeconds: 5,
+  ...options,
 });
 
-/** The seconds that a pod needs to become ready on a node that has just become Ready. */
-const startSeconds = 3;
+/** How long a pod tolerates a Node that is not Ready. This is Kubernetes's default. */
+const tolerationSeconds = 300;
 
 /**
  * The DaemonSets `cni` and `agent` run on every node. The Deployment `web` runs wherever it can,
- * and the StatefulSet `db` has a local volume on the first node. A bad config breaks `agent`.
+ * and the StatefulSet `db` only on the first node. A bad config breaks `agent`.
  */
 export class Workloads {
   readonly #cluster: Cluster;
-  readonly #web = app("Deployment", "web", 2);
+  readonly #web = app("Deployment", "web", { replicas: 2 });
+  readonly #db = app("StatefulSet", "db", { pinnedBy: "nodeSelector" });
   readonly daemonSets: App[] = [
     app("DaemonSet", "cni"),
-    { ...app("DaemonSet", "agent"), failsOn: ({ damage }) => damage.value === "pods" },
+    app("DaemonSet", "agent", { failsOn: ({ damage }) => damage.value === "pods" }),
   ];
-  readonly #apps = [...this.daemonSets, app("StatefulSet", "db", 1), this.#web];
+  /** The workloads that a test has added, except DaemonSets. */
+  readonly added: App[] = [];
+  readonly #pods = new Map<App, Pod[]>(
+    [...this.daemonSets, this.#db, this.#web].map((each) => [each, []]),
+  );
+  /** The machines that have a Node. */
+  #nodes: Machine[] = [];
+  #lastUid = 0;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -67,105 +66,245 @@ export class Workloads {
     this.#cluster.trace(`* workloads: ${event}`);
     if (event === "brokenUpdate") Object.assign(web, { version: web.version + 1, working: 0 });
     if (event === "brokenApp")
-      this.#apps.push({ ...app("Deployment", `new-${this.#apps.length}`, 1), working: 0 });
+      this.#pods.set(app("Deployment", `new-${this.#pods.size}`, { working: 0 }), []);
     if (event === "scaleDown") web.replicas = 1;
     if (event === "scaleUp") {
       web.working = Math.min(Number(web.working), 2);
       web.replicas += 3;
     }
+    this.reconcile();
   }
 
-  /** Adds a healthy workload. A DaemonSet ignores `replicas`. */
-  add(kind: "Deployment" | "DaemonSet", name: string, replicas = 1): App {
-    const added = app(kind, name, replicas);
-    this.#apps.push(added);
-    if (kind === "DaemonSet") this.daemonSets.push(added);
+  /** Adds a workload whose pods have been running for an hour. */
+  add(kind: string, name: string, options?: AppOptions): App {
+    const { scheduler, storage, machines } = this.#cluster;
+    const added = app(kind, name, options);
+    const pods: Pod[] = [];
+    this.#pods.set(added, pods);
+    (kind === "DaemonSet" ? this.daemonSets : this.added).push(added);
+
+    for (const [index, hostname] of (kind === "DaemonSet" ? [] : (added.on ?? [])).entries()) {
+      const machine = machines.find((each) => each.hostname === hostname) as Machine;
+      pods.push(Object.assign(this.#newPod(added, index), { machine }));
+      if (added.pinnedBy === "volume")
+        storage.addLocal(`${name}-${index}`, machine, undefined, "apps");
+    }
+    this.reconcile();
+    for (const pod of this.podsOf(added)) if (pod.machine) pod.start(scheduler.now - 3600);
+    this.#cluster.reconcile();
     return added;
   }
 
   /** Adds a Deployment whose pod is Ready for 20 s, and then down for 20 s. */
   addCrashLoop(): void {
-    const name = `flaky-${this.#apps.length}`;
-    this.#apps.push({ ...app("Deployment", name, 1), working: "crash-looping" });
+    this.add("Deployment", `flaky-${this.#pods.size}`, { working: "crash-looping" });
+  }
+
+  /** The pods of a workload, as of the last `reconcile`. */
+  podsOf(app: App): readonly Pod[] {
+    return this.#pods.get(app) ?? [];
+  }
+
+  /** All pods, as they are now. */
+  get pods(): Pod[] {
+    this.reconcile();
+    return [...this.#pods.values()].flat();
+  }
+
+  /** How many pods of a workload are Ready now. */
+  readyCountOf(app: App): number {
+    this.reconcile();
+    return this.podsOf(app).filter(isHealthy).length;
+  }
+
+  /** The pods that a drain has to remove from a machine. */
+  evictableOn(machine: Machine): Pod[] {
+    return this.pods.filter((pod) => pod.machine === machine && pod.app.kind !== "DaemonSet");
   }
 
   /** The objects of a resource, such as `deployments`. */
   list(plural: string): Json[] {
-    const desiredNumberScheduled = this.#nodes.length;
-    return this.#apps
-      .filter(({ kind }) => `${kind.toLowerCase()}s` === plural)
-      .map(({ name, replicas, version }) => {
+    this.reconcile();
+    return [...this.#pods]
+      .filter(([{ kind }]) => `${kind.toLowerCase()}s` === plural)
+      .map(([{ name, replicas, version }, pods]) => {
         const volumes = name === "cni" ? [{ hostPath: { path: "/etc/cni/net.d" } }] : [];
         return {
           metadata: { name, namespace: "apps", uid: name },
           spec: { replicas, template: { spec: { version, volumes } } },
-          status: { desiredNumberScheduled },
+          status: { desiredNumberScheduled: pods.length },
         };
       });
   }
 
-  pods(): Json[] {
-    return this.#apps.flatMap((each) =>
-      this.#placementOf(each).map((machine, index) => this.#pod(each, machine, index)),
-    );
+  /** The PodDisruptionBudgets. */
+  budgets(): Json[] {
+    this.reconcile();
+    return this.added.flatMap((app) => {
+      if (!app.budget) return [];
+      const { name = app.name, selector = { app: app.name }, ...limit } = app.budget;
+      const spec = { selector: { matchLabels: selector }, ...limit };
+      return { metadata: { name, namespace: "apps" }, spec, status: this.#budgetStatusOf(app) };
+    });
   }
 
-  /** The node that has the volume of `db`. */
-  get databaseHost(): Machine | undefined {
-    return this.#nodes[0];
+  /** The name of the budget that selects a pod, if any. */
+  budgetOf({ app, labels }: Pod): string | undefined {
+    const selector = Object.entries(app.budget?.selector ?? {});
+    const selects = app.budget && selector.every(([key, value]) => labels[key] === value);
+    return selects ? (app.budget?.name ?? app.name) : undefined;
   }
 
-  get #nodes(): Machine[] {
-    const { machines, nodes } = this.#cluster;
-    return machines.filter(({ hostname }) => nodes.has(hostname));
+  #budgetStatusOf(app: App) {
+    const { budget = { minAvailable: 0 }, replicas } = app;
+    const selected = this.podsOf(app).filter((pod) => this.budgetOf(pod));
+    const currentHealthy = selected.filter(isHealthy).length;
+    const [expectedPods, desiredHealthy] =
+      "minAvailable" in budget
+        ? [selected.length, budget.minAvailable]
+        : [replicas, Math.max(0, replicas - budget.maxUnavailable)];
+    const disruptionsAllowed = Math.max(0, currentHealthy - desiredHealthy);
+    return { disruptionsAllowed, currentHealthy, desiredHealthy, expectedPods };
   }
 
-  /** The node of each pod. Undefined for a pod that is pending. */
-  #placementOf({ kind, replicas, working }: App): (Machine | undefined)[] {
-    const nodes = this.#nodes;
-    if (kind === "DaemonSet") return nodes;
-    if (kind === "StatefulSet")
-      return [this.databaseHost?.isDrained ? undefined : this.databaseHost];
-    const usable = nodes.filter(
-      ({ isDrained, reportedReady }) => !isDrained && reportedReady.value,
-    );
-    return Array.from({ length: replicas }, (_, index) =>
-      working === "crash-looping" || index < working ? usable[index % usable.length] : undefined,
-    );
+  /**
+   * Deletes a pod, unless its budget refuses that. Returns whether the pod is terminating.
+   *
+   * @see https://kubernetes.io/docs/tasks/run-application/configure-pdb/#unhealthy-pod-eviction-policy
+   */
+  evict(pod: Pod): boolean {
+    const { app } = pod;
+    const { currentHealthy, desiredHealthy } = this.#budgetStatusOf(app);
+    const isProtected = this.budgetOf(pod) && !pod.isTerminating && pod.startedAt !== Infinity;
+    if (isProtected && currentHealthy - Number(pod.isReady) < desiredHealthy) {
+      if (app.migrationSeconds)
+        this.#cluster.scheduler.after(app.migrationSeconds, () => this.#migrate(pod));
+      return false;
+    }
+    this.delete(pod);
+    return true;
   }
 
-  #pod(app: App, machine: Machine | undefined, index: number): Json {
-    const { kind, name, working } = app;
+  /** Deletes a pod, whatever its budget says. */
+  delete(pod: Pod): void {
+    if (pod.isTerminating) return;
+    const { scheduler, reconcile } = this.#cluster;
+    pod.deletedAt = scheduler.now;
+    if (pod.app.kind === "Pod") pod.app.replicas = 0;
+    scheduler.after(pod.app.stopSeconds, reconcile);
+    this.reconcile();
+  }
+
+  #migrate(pod: Pod): void {
+    if (pod.isTerminating || !this.placesFor(pod).some((other) => other !== pod.machine)) return;
+    this.delete(pod);
+    for (const next of this.podsOf(pod.app)) if (!next.isTerminating) next.start(pod.startedAt);
+  }
+
+  /** The nodes on which the scheduler could put a pod now. */
+  placesFor({ app, index }: Pod): Machine[] {
+    if (typeof app.working === "number" && index >= app.working) return [];
+    const isTolerated = ({ key, effect }: Json) =>
+      effect === "PreferNoSchedule" || app.tolerates?.includes(key);
+    return this.#nodes.filter((machine) => {
+      const { unschedulable, taints = [] } = this.#cluster.nodes.get(machine.hostname).spec;
+      if (unschedulable || !machine.reportedReady.value || !taints.every(isTolerated)) return false;
+      if (app.pinnedBy) return machine.hostname === app.on?.[index];
+      return !app.spreads || !this.podsOf(app).some((other) => other.machine === machine);
+    });
+  }
+
+  /** Runs the controllers, the scheduler and the kubelets once. */
+  reconcile(): void {
+    const { machines, nodes, hasApiServer } = this.#cluster;
+    this.#nodes = machines.filter(({ hostname }) => nodes.has(hostname));
+    // `db` follows its volume, which the user restores when the first node is removed.
+    const first = this.#nodes[0]?.hostname;
+    if (first && first !== this.#db.on?.[0]) this.#db.on = [first];
+
+    for (const app of this.#pods.keys()) {
+      if (hasApiServer) this.#control(app);
+      for (const pod of this.podsOf(app)) this.#run(pod);
+      if (app.leader) this.#handOver(app, app.leader);
+    }
+  }
+
+  #run(pod: Pod): void {
+    const { scheduler, reconcile } = this.#cluster;
+    // The oracle follows the health of added workloads, and so has to see when a pod is Ready.
+    if (pod.update(scheduler.now) && this.added.includes(pod.app))
+      scheduler.after(pod.app.startSeconds, reconcile);
+  }
+
+  /** Removes the pods that are gone, and creates and schedules the missing ones. */
+  #control(app: App): void {
+    let pods = this.#pods.get(app) as Pod[];
+    if (pods.some((pod) => this.#isGone(pod))) {
+      pods = pods.filter((pod) => !this.#isGone(pod));
+      this.#pods.set(app, pods);
+    }
+    if (app.kind === "DaemonSet") this.#addDaemons(app, pods);
+    else this.#addReplicas(app, pods);
+    for (const pod of pods) if (!pod.machine) this.#schedule(pod);
+  }
+
+  #addReplicas(app: App, pods: Pod[]): void {
     const { now } = this.#cluster.scheduler;
-    const isBroken = !!machine && app.failsOn(machine);
-    const runs = working === "crash-looping" ? now % 40 < 20 : index < working && !isBroken;
-    const isReady = runs && !!machine && now - machine.readySince > startSeconds;
+    for (const pod of pods) {
+      const isLost = pod.machine?.readySince === Infinity;
+      if (isLost && now - (pod.machine as Machine).readyChangedAt > tolerationSeconds)
+        pod.deletedAt = Math.min(pod.deletedAt, now);
+    }
+    // A pod with a stable name is replaced only when it is gone.
+    const waits = app.kind === "StatefulSet" || app.pinnedBy === "volume";
+    for (let index = 0; index < app.replicas; index++) {
+      if (!pods.some((pod) => pod.index === index && (waits || !pod.isTerminating)))
+        pods.push(this.#newPod(app, index));
+    }
+  }
 
-    const isLooping = isBroken || working === "crash-looping";
-    const crashedAt = isLooping ? now - (now % 40) - 20 : machine && app.crashedAt.get(machine);
-    const isDeployment = kind === "Deployment";
-    const owner = isDeployment ? { kind: "ReplicaSet", name: `${name}-1a` } : { kind, name };
-    return {
-      metadata: {
-        name: `${name}-${index}`,
-        namespace: "apps",
-        labels: isDeployment ? { "pod-template-hash": "1a" } : {},
-        ownerReferences: [{ ...owner, controller: true }],
-      },
-      spec: { nodeName: machine?.hostname, containers: [] },
-      status: {
-        phase: machine ? "Running" : "Pending",
-        conditions: [{ type: "Ready", status: isReady ? "True" : "False" }],
-        containerStatuses: [containerStatus(runs, crashedAt)],
-      },
-    };
+  #addDaemons(app: App, pods: Pod[]): void {
+    if (pods.length === this.#nodes.length) return;
+    for (const [index, machine] of this.#nodes.entries()) {
+      const isWanted = app.on?.includes(machine.hostname) ?? true;
+      if (isWanted && !pods.some((pod) => pod.machine === machine))
+        pods.push(Object.assign(this.#newPod(app, index), { machine }));
+    }
+  }
+
+  #isGone({ app, machine, index, version, deletedAt, isTerminating }: Pod): boolean {
+    if (version !== app.version || (machine && !this.#nodes.includes(machine))) return true;
+    if (!isTerminating) return app.kind !== "DaemonSet" && index >= app.replicas;
+    // Only a kubelet confirms that a pod has ended.
+    const hasStopped = this.#cluster.scheduler.now >= deletedAt + app.stopSeconds;
+    return !machine || (hasStopped && machine.kubelet.value);
+  }
+
+  #newPod(app: App, index: number): Pod {
+    return new Pod(app, index, String(++this.#lastUid), this.#cluster.scheduler.now);
+  }
+
+  /** Prefers the node with the fewest pods of the same workload, and then with the fewest pods. */
+  #schedule(pod: Pod): void {
+    const places = this.placesFor(pod);
+    if (places.length === 0) return;
+    const all = [...this.#pods.values()].flat();
+    const loadOf = (machine: Machine) =>
+      all.reduce(
+        (sum, other) => sum + (other.machine !== machine ? 0 : other.app === pod.app ? 1000 : 1),
+        0,
+      );
+    pod.machine = places.reduce((best, each) => (loadOf(each) < loadOf(best) ? each : best));
+    pod.changedAt = this.#cluster.scheduler.now;
+  }
+
+  #handOver(app: App, leader: NonNullable<App["leader"]>): void {
+    const canLead = (pod: Pod) =>
+      isHealthy(pod) && !this.#cluster.nodes.get(pod.machine?.hostname ?? "")?.spec.unschedulable;
+    const candidates = this.podsOf(app).filter(canLead);
+    if (!candidates.some(({ index }) => index === leader.index))
+      leader.index = candidates[0]?.index ?? leader.index;
   }
 }
 
-function containerStatus(runs: boolean, crashedAt: number | undefined): Json {
-  const state = runs ? {} : { waiting: { reason: "CrashLoopBackOff" } };
-  if (crashedAt === undefined) return { state };
-  const [startedAt, finishedAt] = [crashedAt - 20, crashedAt].map(timestamp);
-  const terminated = { reason: "Error", exitCode: 1, startedAt, finishedAt };
-  return { state, restartCount: 1, lastState: { terminated } };
-}
+const isHealthy = (pod: Pod) => pod.isReady && !pod.isTerminating;

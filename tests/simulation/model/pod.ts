@@ -1,0 +1,197 @@
+/** One simulated pod, and the workload that it belongs to. */
+import type { Machine } from "./machine.ts";
+import type { Json } from "./machine-config.ts";
+import { timestamp } from "./storage.ts";
+
+type Labels = Readonly<Record<string, string>>;
+
+/** A PodDisruptionBudget. By default it has the name of its workload, and selects all its pods. */
+type Budget = { readonly name?: string; readonly selector?: Labels } & (
+  | { readonly minAvailable: number }
+  | { readonly maxUnavailable: number }
+);
+
+/** A workload in the namespace `apps`. Tests change it by assigning to its fields. */
+export interface App {
+  /**
+   * `Deployment`, `StatefulSet`, `DaemonSet`, or the kind of another controller, such as `Job`.
+   * `Pod` is a pod without a controller, which nothing replaces.
+   */
+  readonly kind: string;
+  readonly name: string;
+  /** A DaemonSet ignores it. */
+  replicas: number;
+  /** Raising it changes the pod template, and so replaces the pods. */
+  version: number;
+  /** How many of its pods fit on a node. A crash-looping pod is Ready for half of the time. */
+  working: number | "crash-looping";
+  /** Whether its pod crash-loops on a machine. */
+  failsOn: (machine: Machine) => boolean;
+  /** When its pod on each machine last crashed. That pod has been running since. */
+  readonly crashedAt: Map<Machine, number>;
+  /** The seconds from the start of a container until its pod is Ready. */
+  startSeconds: number;
+  /** The seconds for which a deleted pod is terminating. */
+  stopSeconds: number;
+  /** If set, a container that starts after this time runs, but is not Ready, like a sealed Vault. */
+  unsealedAt?: number;
+  /** The hostname of each replica's first node. A DaemonSet runs on only these. */
+  on?: readonly string[];
+  /** What keeps each replica on that node. */
+  pinnedBy?: "nodeSelector" | "volume";
+  /** Whether an anti-affinity keeps its pods on different nodes. */
+  spreads?: boolean;
+  /** The keys of the taints that its pods tolerate. */
+  tolerates?: readonly string[];
+  labels?: Labels;
+  budget?: Budget;
+  /** One replica has these labels. An operator hands them on when that one's node is cordoned. */
+  leader?: { index: number; readonly labels: Labels };
+  /** If set, a refused eviction makes an operator move the running pod within these seconds. */
+  migrationSeconds?: number;
+}
+
+/** A pod. Times are virtual seconds since the Unix epoch. */
+export class Pod {
+  readonly app: App;
+  readonly index: number;
+  readonly uid: string;
+  readonly name: string;
+  readonly version: number;
+  /** Undefined until it is scheduled. */
+  machine: Machine | undefined;
+  /** When its container last started. `Infinity` while it has none. */
+  startedAt = Infinity;
+  /** When it was deleted or evicted. `Infinity` unless it is terminating. */
+  deletedAt = Infinity;
+  isReady = false;
+  /** When `isReady` last changed, or else when it was created or scheduled. */
+  changedAt: number;
+  #readyAt = Infinity;
+  #boots = 0;
+
+  constructor(app: App, index: number, uid: string, now: number) {
+    const isNumbered = /^(Stateful|Daemon)Set$/.test(app.kind) || app.pinnedBy === "volume";
+    this.app = app;
+    this.index = index;
+    this.uid = uid;
+    this.name = app.kind === "Pod" ? app.name : `${app.name}-${isNumbered ? index : `x${uid}`}`;
+    this.version = app.version;
+    this.changedAt = now;
+  }
+
+  get isTerminating(): boolean {
+    return this.deletedAt !== Infinity;
+  }
+
+  /** Whether it stays unavailable, however long one waits. */
+  get isBroken(): boolean {
+    const { app, machine, startedAt } = this;
+    const isSealed = startedAt !== Infinity && startedAt > (app.unsealedAt ?? Infinity);
+    return !!machine && (isSealed || app.failsOn(machine));
+  }
+
+  get labels(): Labels {
+    const { kind, name, labels, leader } = this.app;
+    return {
+      app: name,
+      ...labels,
+      ...(kind === "Deployment" && { "pod-template-hash": "1a" }),
+      ...(leader?.index === this.index && leader.labels),
+    };
+  }
+
+  /** Starts its container at that time, which may be past. */
+  start(at: number): void {
+    this.startedAt = at;
+    this.#boots = this.machine?.boots ?? 0;
+  }
+
+  /** Does the kubelet's work. Returns whether it has started the container. */
+  update(now: number): boolean {
+    const { app, machine } = this;
+    if (!machine) return false;
+    this.#becomeReady(now);
+    const isDue = this.startedAt === Infinity || this.#boots !== machine.boots;
+    const starts = isDue && machine.kubelet.value && !this.isTerminating;
+    if (starts) this.start(now);
+
+    const isDown = this.isBroken || !this.#runsAt(now);
+    this.#readyAt = isDown
+      ? Infinity
+      : Math.max(this.startedAt + app.startSeconds, machine.readySince);
+    if (this.isReady && this.#readyAt > now) [this.isReady, this.changedAt] = [false, now];
+    this.#becomeReady(now);
+    return starts;
+  }
+
+  #becomeReady(now: number): void {
+    if (!this.isReady && this.#readyAt <= now)
+      [this.isReady, this.changedAt] = [true, this.#readyAt];
+  }
+
+  #runsAt(now: number): boolean {
+    const { app, machine } = this;
+    return app.working === "crash-looping" ? now % 40 < 20 : !(machine && app.failsOn(machine));
+  }
+
+  /** The object that the API returns. */
+  toObject(now: number): Json {
+    const { app, machine, index } = this;
+    const { kind, name, pinnedBy, tolerates } = app;
+    const owner =
+      kind === "Deployment" ? { kind: "ReplicaSet", name: `${name}-1a` } : { kind, name };
+    const claim = { name: "data", persistentVolumeClaim: { claimName: `${name}-${index}` } };
+    return {
+      metadata: {
+        name: this.name,
+        namespace: "apps",
+        uid: this.uid,
+        labels: this.labels,
+        ownerReferences: kind === "Pod" ? undefined : [{ ...owner, controller: true }],
+        deletionTimestamp: this.isTerminating ? timestamp(this.deletedAt + 30) : undefined,
+      },
+      spec: {
+        nodeName: machine?.hostname,
+        nodeSelector:
+          pinnedBy === "nodeSelector" ? { "kubernetes.io/hostname": app.on?.[index] } : undefined,
+        tolerations: tolerates?.map((key) => ({ key, operator: "Exists" })),
+        volumes: pinnedBy === "volume" ? [claim] : undefined,
+        containers: [],
+      },
+      status: machine ? this.#statusOn(machine, now) : this.#pendingStatus(),
+    };
+  }
+
+  #pendingStatus(): Json {
+    const why = { reason: "Unschedulable", message: "0 nodes are available" };
+    const lastTransitionTime = timestamp(this.changedAt);
+    const conditions = [{ type: "PodScheduled", status: "False", lastTransitionTime, ...why }];
+    return { phase: "Pending", conditions };
+  }
+
+  #statusOn(machine: Machine, now: number): Json {
+    const { app, isReady, startedAt } = this;
+    const ready = {
+      type: "Ready",
+      status: isReady ? "True" : "False",
+      lastTransitionTime: timestamp(this.changedAt),
+      message: isReady ? undefined : "containers with unready status: [app]",
+    };
+    if (startedAt === Infinity) return { phase: "Pending", conditions: [ready] };
+
+    const isLooping = app.failsOn(machine) || app.working === "crash-looping";
+    const crashedAt = isLooping ? now - (now % 40) - 20 : app.crashedAt.get(machine);
+    const container = containerStatus(this.#runsAt(now), startedAt, crashedAt);
+    return { phase: "Running", conditions: [ready], containerStatuses: [container] };
+  }
+}
+
+function containerStatus(runs: boolean, start: number, crashedAt: number | undefined): Json {
+  const running = { startedAt: timestamp(crashedAt ?? start) };
+  const state = runs ? { running } : { waiting: { reason: "CrashLoopBackOff" } };
+  if (crashedAt === undefined) return { state };
+  const [startedAt, finishedAt] = [crashedAt - 20, crashedAt].map(timestamp);
+  const terminated = { reason: "Error", exitCode: 1, startedAt, finishedAt };
+  return { state, restartCount: 1, lastState: { terminated } };
+}
