@@ -1,6 +1,8 @@
 /** Runs Pulumi for a rehearsal, on a revision: the stack before or after the rehearsed change. */
+
 import { existsSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
+import { readAllowVariable } from "../../lib/config/allow.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { packageScript, projectRoot } from "../../lib/util/paths.ts";
@@ -30,11 +32,13 @@ async function runPulumi(
   const firstError = new AbortController();
   // No storage system runs in a lab, so its gate could never pass. The plan still says what a real
   // run would wait for.
-  const skips = cluster.nodes.map(({ hostname }) => `storage:${hostname}@always`);
+  const skips = cluster.nodes.map(({ hostname }) => `skip/storage/${hostname}@always`);
+  // A skip for the real cluster does not fit the lab.
+  const allowed = readAllowVariable(process.env).filter((name) => !name.startsWith("skip/"));
   const result = await runEngine(rehearsalFolder, stack, operation, {
     cwd: project,
     env: {
-      PHOEBE_SKIP_GATES: operation === "up" ? skips.join() : "",
+      PHOEBE_ALLOW: [...allowed, ...(operation === "up" ? skips : [])].join(),
       PHOEBE_SAVE_PLAN: planFile,
       // A plan for the real cluster does not fit the lab.
       PHOEBE_PLAN: undefined,

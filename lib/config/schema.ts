@@ -8,6 +8,7 @@ import { z } from "zod";
 import { normalizeAddress } from "../util/address.ts";
 import { parseWith } from "../util/config-error.ts";
 import { minorPattern, versionPattern } from "../util/versions.ts";
+import { findNameProblem } from "./allow.ts";
 import { healthCheckSchema } from "./health-checks.ts";
 import { pinSchema } from "./pin.ts";
 
@@ -307,18 +308,6 @@ export const clusterSchema = z.strictObject({
       "The Image Factory schematic file, which lists system extensions and kernel " +
         "arguments. By default, nodes run the standard Talos image.",
     ),
-  ignoreRebuildErrors: z
-    .array(
-      stringMatching(/^(cni|[a-z0-9-]+\/[a-z0-9.-]+)$/, "expected cni or <namespace>/<release>"),
-      {
-        error: "expected a list such as [cni]",
-      },
-    )
-    .default([])
-    .describe(
-      "Errors of the rebuild check that only warn: `cni` if something else installs the CNI, " +
-        "or `<namespace>/<release>` for a chart that renders only in a cluster.",
-    ),
   verifyChartDigests: flag()
     .optional()
     .describe(
@@ -346,11 +335,18 @@ export const clusterSchema = z.strictObject({
       "How many seconds a node may take to boot, pull images and become healthy. Increase " +
         "it for slow hardware or networks.",
     ),
-  allowQuorumLoss: flag()
-    .default(false)
+  allow: z
+    .array(
+      z.string({ error: "expected a name such as budget/home/plex" }).superRefine((name, check) => {
+        const message = findNameProblem(name, "stack file");
+        if (message) check.addIssue({ code: "custom", message });
+      }),
+      { error: "expected a list such as [budget/home/plex]" },
+    )
+    .default([])
     .describe(
-      "Allows reboots in a control plane of two nodes. etcd and the Kubernetes API are " +
-        "unavailable while either node is down.",
+      "The names of lasting facts that do not stop a run, such as `budget/home/plex` or " +
+        "`quorum/two-nodes`. The preview and the errors print them.",
     ),
 });
 

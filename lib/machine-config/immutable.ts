@@ -33,7 +33,7 @@ const secretsHint =
   currentSecretsAdvice;
 
 const rotationHint = (key: string) =>
-  `${secretsHint}. To change it on purpose, set PHOEBE_ROTATE_SECRETS=${key}: ` +
+  `${secretsHint}. To change it on purpose, set PHOEBE_ALLOW=rotate/${key}: ` +
   `see ${docLink("guides/rotate-credentials.md#rotate-a-token-or-the-cluster-secret")}`;
 
 const nodeMaskFlag = (flag: string) =>
@@ -85,7 +85,7 @@ const immutableSettings = (Object.keys(reasons) as ImmutableSetting[]).map((name
 
 const aescbcKey = "secrets.aescbcencryptionsecret";
 
-/** The keys of the secrets bundle that `PHOEBE_ROTATE_SECRETS` may name. */
+/** The keys of the secrets bundle that a `rotate/` name may allow to change. */
 export const rotatableSecrets: readonly string[] = [
   ...immutableSettings.flatMap(({ rotatable }) => rotatable ?? []),
   aescbcKey,
@@ -94,19 +94,19 @@ export const rotatableSecrets: readonly string[] = [
 interface ComparisonOptions {
   /** Names the patch that contains a value, for the messages. */
   readonly fileWith?: (value: string) => string | undefined;
-  /** Those of {@link rotatableSecrets} that may differ. */
-  readonly rotateSecrets?: readonly string[];
+  /** The allowed names. `rotate/<key>` lets one of {@link rotatableSecrets} differ. */
+  readonly allow?: readonly string[];
 }
 
 /** Returns one refusal for each immutable setting in which two machine configs differ. */
 export function findImmutableChanges(
   active: string,
   declared: string,
-  { fileWith, rotateSecrets = [] }: ComparisonOptions = {},
+  { fileWith, allow = [] }: ComparisonOptions = {},
 ): string[] {
   const [before, after] = [documentsIn(active), documentsIn(declared)];
   const changed = immutableSettings
-    .filter(({ rotatable }) => !rotatable || !rotateSecrets.includes(rotatable))
+    .filter(({ rotatable }) => !rotatable || !allow.includes(`rotate/${rotatable}`))
     .filter((setting) => differsIn(setting, before, after));
   const refusals = changed.map(({ name, isKeyMaterial }) => {
     const reason = reasons[name];
@@ -117,7 +117,7 @@ export function findImmutableChanges(
     const source = file ? ` in ${file}` : "";
     return `${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}`;
   });
-  const keyRefusals = checkEncryptionKeys(before, after, rotateSecrets.includes(aescbcKey));
+  const keyRefusals = checkEncryptionKeys(before, after, allow.includes(`rotate/${aescbcKey}`));
   return [...refusals, ...keyRefusals, ...checkIssuer(before, after)];
 }
 

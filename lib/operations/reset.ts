@@ -179,7 +179,7 @@ async function hasDataToSave(context: Context, node: NodeSpec) {
   if (await talos.hasEtcdData(address)) return true;
   if (etcdSatisfies(etcd, "empty means nothing to save")) return false;
   throw new RetryableError(
-    `it is unknown whether it has etcd data (PHOEBE_SKIP_GATES=snapshot:${hostname} wipes it ` +
+    `it is unknown whether it has etcd data (PHOEBE_ALLOW=skip/snapshot/${hostname} wipes it ` +
       "without a copy)",
   );
 }

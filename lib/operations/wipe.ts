@@ -213,19 +213,19 @@ export function sendWipe(
 
 /** Whether `saveEtcdData` makes a copy for a node. */
 export const savesEtcdData = ({ overrides }: Context, node: NodeRef) =>
-  !skippedGates(overrides.skipGates, repairScopeOf(node)).includes("snapshot");
+  !skippedGates(overrides.allow, repairScopeOf(node)).includes("snapshot");
 
 /**
  * Saves one member's etcd data, even if etcd does not run. Call it for each member: without quorum,
  * their data may differ.
  *
- * @returns The file's path, or undefined if `PHOEBE_SKIP_GATES` skips the snapshot for this node.
+ * @returns The file's path, or undefined if `PHOEBE_ALLOW` skips the snapshot for this node.
  */
 export async function saveEtcdData(context: Context, node: NodeRef, label: string) {
   const { talos, snapshots, overrides } = context;
   const scope = repairScopeOf(node);
   if (!savesEtcdData(context, node)) {
-    context.log(`skipping the snapshot gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
+    context.log(`skipping the snapshot gate for ${node.hostname}, as PHOEBE_ALLOW says`);
     return undefined;
   }
   const write = async (file: string) => {
@@ -242,7 +242,7 @@ export async function saveEtcdData(context: Context, node: NodeRef, label: strin
     () => snapshots.save(`${label}-${node.hostname}`, write),
     {
       helpTopic: "etcd",
-      hint: `${skipAdvice(overrides.skipGates, scope, ["snapshot"])} (that erases it without a copy).`,
+      hint: `${skipAdvice(overrides.allow, scope, ["snapshot"])} (that erases it without a copy).`,
     },
   );
   context.log(`saved the etcd data of ${node.hostname} as ${path}`);

@@ -1,18 +1,17 @@
 /** Builds a rollout's context (its clients, clock and settings) for a real cluster. */
+
 import { relative, resolve } from "node:path";
 import type { Credentials } from "../clients/credentials.ts";
 import { apiServerUrl, Kubernetes } from "../clients/kubernetes/client.ts";
 import { canConnect } from "../clients/net/sockets.ts";
 import { currentProcess, systemClock } from "../clients/system.ts";
 import { Talosctl } from "../clients/talos/talosctl.ts";
-import { rotatableSecrets } from "../machine-config/immutable.ts";
+import { readAllowVariable } from "../config/allow.ts";
 import { subnetContains } from "../util/address.ts";
 import { ClientError, UserError } from "../util/errors.ts";
 import { projectRoot } from "../util/paths.ts";
-import { versionPattern } from "../util/versions.ts";
 import type { Context, Overrides } from "./model/context.ts";
 import type { ClusterSettings } from "./model/declared.ts";
-import { parseSkips } from "./model/skips.ts";
 import { snapshotsIn } from "./snapshot-store.ts";
 
 /** The credentials and process settings for `connect`. */
@@ -92,33 +91,11 @@ function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credent
  * @throws {UserError} If a variable is invalid.
  */
 export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
-  const list = (value = "") => value.split(/[\s,]+/).filter(Boolean);
-  const choices = <T extends string>(name: string, verb: string, known: readonly T[]) => {
-    const chosen = list(env[name]) as T[];
-    const unknown = chosen.filter((choice) => !known.includes(choice));
-    if (unknown.length === 0) return chosen;
-    throw new UserError(
-      `${name} cannot ${verb} ${unknown.join(", ")}. It takes ${known.join(", ")}.`,
-    );
-  };
   return {
-    skipGates: parseSkips(list(env.PHOEBE_SKIP_GATES), { inLab: Boolean(env.PHOEBE_PROBE_SUBNET) }),
-    overwriteDrift: list(env.PHOEBE_OVERWRITE_DRIFT),
-    rotateSecrets: choices("PHOEBE_ROTATE_SECRETS", "change", rotatableSecrets),
-    downgradeFrom: list(env.PHOEBE_DOWNGRADE_FROM).map(readRunningVersion),
-    acceptRegressions: list(env.PHOEBE_ACCEPT_REGRESSIONS),
+    allow: readAllowVariable(env),
     storageTimeoutSeconds: readSeconds(env, "PHOEBE_STORAGE_TIMEOUT", 3600),
     probeSubnet: readSubnet(env, "PHOEBE_PROBE_SUBNET"),
   };
-}
-
-/** The `v` is optional, because the preview shows versions without it. */
-function readRunningVersion(text: string): string {
-  const version = text.replace(/^v?/, "v");
-  if (versionPattern.test(version)) return version;
-  throw new UserError(
-    `PHOEBE_DOWNGRADE_FROM must name the versions that run now, such as v1.14.2, not "${text}".`,
-  );
 }
 
 function readSubnet(env: NodeJS.ProcessEnv, name: string): string | undefined {

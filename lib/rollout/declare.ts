@@ -25,7 +25,7 @@ export function settingsOf(stack: OpenedStack): ClusterSettings {
     nodeTimeoutSeconds: stack.nodeTimeout,
     drainTimeoutSeconds: stack.drainTimeout,
     minReadySeconds: stack.minReadySeconds,
-    allowQuorumLoss: stack.allowQuorumLoss,
+    allow: stack.allow,
     backupDir: stack.backupDir,
     healthChecks: stack.healthChecks,
   };

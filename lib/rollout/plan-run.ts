@@ -1,23 +1,23 @@
 /** Reads the cluster and plans a run, for both Pulumi and the CLI. It changes nothing. */
 
 import { describeHealth } from "./format/health.ts";
-import { messagesOf } from "./model/conditions.ts";
+import { describeStops } from "./format/stops.ts";
 import type { ReadContext } from "./model/context.ts";
+import { allowedIn } from "./model/context.ts";
 import { type Declared, isControlPlane, type NodeRef, nameOf } from "./model/declared.ts";
 import { isUnverified } from "./model/node-state.ts";
-import { reboots } from "./model/plan.ts";
+import { impactOf } from "./model/plan.ts";
 import { hideOldValues } from "./model/show-changes.ts";
 import { orUnknown, retryIfAny, waitUpTo } from "./model/wait.ts";
 import { readClusterHealth } from "./observe/cluster-health.ts";
-import { readEvictionObstacles } from "./observe/evictions.ts";
-import { readHealthChecks } from "./observe/health-checks.ts";
 import { addKubeProxy } from "./observe/kube-proxy.ts";
 import { isOffline, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
-import { describeStorageProblems } from "./observe/storage/checks.ts";
+import { readForecast } from "./observe/stops.ts";
 import { addUncheckedStorage } from "./observe/unchecked-storage.ts";
 import { type Limits, refuseExcess } from "./plan/limits.ts";
 import type { PlannedRun } from "./plan/plan.ts";
 import { plan } from "./plan/plan.ts";
+import { preflightScopeOf } from "./plan/steps.ts";
 
 /**
  * Observes the cluster and plans a run. A preview observes once. `up` first waits for nodes that
@@ -37,30 +37,52 @@ export async function planRun(
   const limited = { ...planned, plan: refuseExcess(planned.plan, confirmed) };
   const run = await addUncheckedStorage(context, limited);
   return mode === "preview"
-    ? addHealthWarnings(context, declared, await addFailingChecks(context, run))
-    : run;
+    ? addForecast(context, declared, run)
+    : { ...run, plan: { ...run.plan, absent: findAbsent(declared, run, confirmed) } };
 }
 
 /** It reads nothing for a plan without work. A failed request loses only the warnings. */
-async function addHealthWarnings(context: ReadContext, { nodes }: Declared, run: PlannedRun) {
-  const { api } = run.observed;
-  if (api.state !== "ready" || !run.plan.needsComparison) return run;
-  const peers = nodes.filter(({ paused }) => !paused);
-  const health = await orUnknown(
-    readClusterHealth(context, context.kubernetes(api.address), peers),
-  );
-  const healthWarnings = health
-    ? describeHealth(api.baseline, health, run.plan, context.overrides.acceptRegressions)
+async function addForecast(context: ReadContext, declared: Declared, run: PlannedRun) {
+  const { plan, observed } = run;
+  if (observed.api.state !== "ready" || !plan.needsComparison) return run;
+  const api = context.kubernetes(observed.api.address);
+  const peers = declared.nodes.filter(({ paused }) => !paused);
+  const scope = preflightScopeOf(declared, plan, plan.actions);
+  const [health, { stops = [], warnings = [] } = {}] = await Promise.all([
+    orUnknown(readClusterHealth(context, api, peers)),
+    scope && orUnknown(readForecast(context, api, scope)),
+  ]);
+  const unhealthy = health
+    ? describeHealth(observed.api.baseline, health, stops, allowedIn(context))
     : [];
-  return { ...run, plan: { ...run.plan, healthWarnings } };
+  const forecast = {
+    warnings: warnings.map((warning) => `${warning}.`),
+    stops: [...unhealthy, ...describeStops(stops)],
+  };
+  return { ...run, plan: { ...plan, forecast } };
 }
 
-async function addFailingChecks(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {
-  const { api } = run.observed;
-  if (api.state !== "ready" || !run.plan.actions.some(reboots)) return run;
-  const { healthChecks = [] } = context.cluster;
-  const conditions = await readHealthChecks(context.kubernetes(api.address), healthChecks);
-  return { ...run, plan: { ...run.plan, failingChecks: messagesOf(conditions) } };
+/**
+ * No node is disrupted while another is away. Otherwise the run only needs one whose declaration
+ * has changed, which its preview has read from Pulumi's state.
+ */
+function findAbsent(
+  { nodes }: Declared,
+  { plan, observed }: PlannedRun,
+  confirmed: readonly Limits[],
+) {
+  const disrupts =
+    plan.kubernetesUpgrade !== undefined ||
+    plan.actions.some(
+      (action) =>
+        action.phase !== "repair" && ["restart", "reboot", "upgrade"].includes(impactOf(action)),
+    );
+  const hasWork = (hostname: string) => (confirmed.at(-1)?.nodes[hostname] ?? "none") !== "none";
+  return nodes
+    .filter((node) => !node.paused && nodeObjectOf(observed, node))
+    .map(({ hostname }) => hostname)
+    .filter((hostname) => observed.nodes.get(hostname)?.state === "unreachable")
+    .filter((hostname) => disrupts || hasWork(hostname));
 }
 
 async function observeAndPlan(
@@ -78,12 +100,7 @@ async function observeAndPlan(
   });
   const observeAll = async () => addKubeProxy(context, await observe(context, declared.nodes));
   let run = planFor(await observeAll());
-  if (mode === "preview") {
-    if (isOffline(run.observed)) return withoutChecks(run);
-    const evictionObstacles = await observeEvictions(context, declared, run);
-    if (evictionObstacles) run = planFor({ ...run.observed, evictionObstacles });
-    return addStorageProblems(context, run);
-  }
+  if (mode === "preview") return isOffline(run.observed) ? withoutChecks(run) : run;
 
   const start = context.clock.now();
   const { nodeTimeoutSeconds } = context.cluster;
@@ -145,27 +162,4 @@ function findReasonsToWait(
  */
 function withoutChecks(run: PlannedRun): PlannedRun {
   return { ...run, plan: { ...run.plan, needsBootstrap: false, needsReadinessCheck: false } };
-}
-
-/** Undefined if no node reboots. A failed request loses only a warning, so it is ignored. */
-async function observeEvictions(
-  context: ReadContext,
-  { nodes }: Declared,
-  { observed: { api }, plan }: PlannedRun,
-): Promise<Observed["evictionObstacles"]> {
-  const rebooted = nodes.filter(({ hostname }) =>
-    plan.actions.some((action) => action.hostname === hostname && reboots(action)),
-  );
-  if (api.state !== "ready" || rebooted.length === 0) return undefined;
-  return orUnknown(readEvictionObstacles(context.kubernetes(api.address), api.nodes, rebooted));
-}
-
-async function addStorageProblems(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {
-  const { api } = run.observed;
-  if (api.state !== "ready" || api.nodes.length < 2 || !run.plan.actions.some(reboots)) return run;
-  const hostnames = new Set(run.plan.actions.filter(reboots).map(({ hostname }) => hostname));
-  const storageProblems = await describeStorageProblems(context, context.kubernetes(api.address), [
-    ...hostnames,
-  ]);
-  return { ...run, plan: { ...run.plan, storageProblems } };
 }

@@ -1,5 +1,5 @@
 /**
- * Descriptions of phoebe's Kubernetes annotations and labels, by section of the reference.
+ * Descriptions of phoebe's Kubernetes annotations, by section of the reference.
  * A test fails if the code uses a key that is not here, or no longer uses one that is.
  */
 export const annotations: Record<string, Record<string, string>> = {
@@ -18,11 +18,5 @@ export const annotations: Record<string, Record<string, string>> = {
   },
   "Lease annotations": {
     "phoebe.dev/holder": "On `kube-system/phoebe`: who holds the lease, and for which node",
-  },
-  "Labels that you set": {
-    "phoebe.dev/ignore":
-      "Excludes a Longhorn volume, a Ceph cluster or a CloudNativePG cluster from the " +
-      "[storage health check](../guides/troubleshoot.md#storage-is-degraded). Every preview " +
-      "names it",
   },
 };

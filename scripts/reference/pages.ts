@@ -1,7 +1,9 @@
 /** Assembles the pages of `docs/reference/`. */
+
 import { z } from "zod";
 import { exitCodeMeanings, exitCodes } from "../../cli/exit-codes.ts";
 import { createProgram } from "../../cli/program.ts";
+import { nameKinds } from "../../lib/config/allow.ts";
 import {
   chartReleaseSchema,
   fluxFileSchema,
@@ -60,7 +62,16 @@ const pages: Record<string, string[]> = {
     "Pulumi and SOPS also read their own, such as `PULUMI_CONFIG_PASSPHRASE` and `SOPS_AGE_KEY`.",
     ...documentSections(variables),
   ],
-  annotations: ["# Annotations and labels", ...documentSections(annotations)],
+  allow: [
+    "# Names that allow a run to go on",
+    "A stop that you may overrule prints its name. To allow it for one run:",
+    "```sh\nPHOEBE_ALLOW=drift/w2,deployment/media/plex=1 pulumi up\n```",
+    "A name that describes a lasting fact can be in the stack file instead:",
+    "```yaml\nconfig:\n  phoebe:allow:\n    - budget/home/plex\n```",
+    "A name allows one fact, up to the size after its `=`, which is 1 by default.",
+    nameTable(),
+  ],
+  annotations: ["# Annotations", ...documentSections(annotations)],
   "exit-codes": ["# Exit codes", "These apply to every `phoebe` command.", exitCodeTable()],
 };
 
@@ -83,6 +94,16 @@ function documentSections(sections: Record<string, Record<string, string>>): str
     const rows = Object.entries(descriptions).map(([name, text]) => [code(name), sentence(text)]);
     return [`## ${title}`, table(["Name", "Description"], rows)];
   });
+}
+
+function nameTable(): string {
+  const rows = nameKinds.map(({ form, allows, ends = "When you remove it", mayLast }) => [
+    code(form),
+    sentence(allows),
+    sentence(ends),
+    mayLast instanceof RegExp ? "Some" : mayLast ? "Yes" : "No",
+  ]);
+  return table(["Name", "Allows", "Ends", "In the stack file"], rows);
 }
 
 function exitCodeTable(): string {

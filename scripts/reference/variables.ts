@@ -4,20 +4,8 @@
  */
 export const variables: Record<string, Record<string, string>> = {
   Rollouts: {
-    PHOEBE_SKIP_GATES:
-      "[Safety checks to skip](../guides/troubleshoot.md#skip-a-safety-check) for named nodes, " +
-      "such as `drain:w1`, separated by commas",
-    PHOEBE_ACCEPT_REGRESSIONS:
-      "[Regressions](../guides/troubleshoot.md#a-regression-halts-the-rollout) that do not halt a " +
-      "rollout, such as `deployment/media/plex`, separated by commas",
-    PHOEBE_OVERWRITE_DRIFT:
-      "Hostnames whose [manual changes](../guides/drift.md) may be reverted, separated by commas",
-    PHOEBE_DOWNGRADE_FROM:
-      "Running versions of Talos or Kubernetes that [may be downgraded](../guides/upgrade.md" +
-      "#go-back), separated by commas",
-    PHOEBE_ROTATE_SECRETS:
-      "Keys of the secrets file that [may change](../guides/rotate-credentials.md" +
-      "#rotate-a-token-or-the-cluster-secret), separated by commas",
+    PHOEBE_ALLOW:
+      "[Names of stops](allow.md) that this run may pass, such as `drift/w2`, separated by commas",
     PHOEBE_PROBE_SUBNET:
       "A CIDR outside of which new endpoints and undeclared etcd members are not checked. " +
       "The lab sets it, to keep away from the real cluster",

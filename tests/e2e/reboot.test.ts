@@ -60,8 +60,8 @@ test("a cluster is rebooted, upgraded in stages despite faults, reset and recrea
 
   await step("that upgrade is reverted, but only if the running version is named", async () => {
     await lab.configure({ nodes: declared });
-    expect(await lab.expectUpFails()).toContain(`PHOEBE_DOWNGRADE_FROM=${newer} pulumi up`);
-    const { text } = await lab.up({ PHOEBE_DOWNGRADE_FROM: newer });
+    expect(await lab.expectUpFails()).toContain(`PHOEBE_ALLOW=downgrade/${newer} pulumi up`);
+    const { text } = await lab.up({ PHOEBE_ALLOW: `downgrade/${newer}` });
     expect(text).toContain(`allows the downgrade of Talos from ${newer} to ${older}`);
     expect(await versions()).toEqual(Array(5).fill(older));
     await expectReady();

@@ -136,8 +136,8 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     });
   }
 
-  await step("PHOEBE_SKIP_GATES skips the storage check", async () => {
-    const { exitCode, all } = await removeWorker({ PHOEBE_SKIP_GATES: "storage:data-w3" });
+  await step("PHOEBE_ALLOW skips the storage check", async () => {
+    const { exitCode, all } = await removeWorker({ PHOEBE_ALLOW: "skip/storage/data-w3" });
     expect(all).toContain("skipping the storage gate for data-w3");
     expect(exitCode, all).toBe(0);
   });

@@ -25,8 +25,8 @@ const workers = ["w1", "w2", "w3", "w4"];
 const withWorkers = (setup?: Setup) => smallCluster({ workers: 4, ...setup });
 
 function acceptedBy({ error }: RunResult): string[] {
-  expect(error).toContain("PHOEBE_ACCEPT_REGRESSIONS=");
-  return /PHOEBE_ACCEPT_REGRESSIONS=(\S+)/.exec(error)?.[1]?.split(",") ?? [];
+  expect(error).toContain("PHOEBE_ALLOW=");
+  return /PHOEBE_ALLOW=(\S+)/.exec(error)?.[1]?.split(",") ?? [];
 }
 
 /** A rollout that has halted, because its edit broke a DaemonSet's pod on w1. */
@@ -101,7 +101,7 @@ describe("minReadySeconds", () => {
     sim.stack.patch("kubelet", "w1");
     const run = await sim.up();
     expect(run.error).toMatch(/was rolled back.*ext-tailscale keeps restarting/);
-    await converge(sim, { acceptRegressions: acceptedBy(run) });
+    await converge(sim, { allow: acceptedBy(run) });
   });
 
   test("tolerates a check that fails for a moment in between", async () => {
@@ -147,7 +147,7 @@ describe("while a worker is NotReady", () => {
     const run = await sim.up();
     expect(run.error).toContain("violate its budget");
     expect(disruptionsOf(run)).toEqual(["drain w2"]);
-    await converge(sim, { skipGates: advisedSkips(run) });
+    await converge(sim, { allow: advisedSkips(run) });
   });
 
   test("an edit without a reboot reaches every node, with a warning", async () => {
@@ -220,7 +220,7 @@ describe("a halt", () => {
       "The rollout is halted. This was healthy when it began:
       - DaemonSet apps/agent lacks 1 of 5 pods (agent-1 on w1: CrashLoopBackOff (Error, exit code 1))
       Revert the change. See docs/guides/troubleshoot.md#a-regression-halts-the-rollout.
-      To go on because this is intended or unrelated, set PHOEBE_ACCEPT_REGRESSIONS=daemonset/apps/agent
+      To go on because this is intended or unrelated, set PHOEBE_ALLOW=daemonset/apps/agent
       Changed so far: the config on w1."
     `);
     expect(harmedIn(sim)).toEqual(["w1"]);
@@ -292,7 +292,7 @@ describe("a halt", () => {
 
   test("ends with the printed setting, which every preview then mentions", async () => {
     const { sim, run } = await haltedAtW1();
-    sim.user.exported = { acceptRegressions: acceptedBy(run) };
+    sim.user.exported = { allow: acceptedBy(run) };
     await converge(sim);
     expect(await previewText(sim)).toContain("lets a rollout break daemonset/apps/agent");
   });
@@ -457,7 +457,7 @@ test("no node changes while the workloads cannot be read, unless the gate is ski
   sim.stack.patch("kubelet", "w1");
   const run = await sim.up();
   expectStopped(run, "request timed out");
-  await converge(sim, { skipGates: advisedSkips(run) });
+  await converge(sim, { allow: advisedSkips(run) });
 });
 
 test("a run that was killed before its last comparison leaves work for the next", async () => {

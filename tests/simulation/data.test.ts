@@ -221,7 +221,7 @@ describe("restore", () => {
 
   test("takes etcd's data for data if it is not saved", async () => {
     const sim = await withoutQuorum();
-    expectStopped(await sim.restore({}, { skipGates: ["snapshot:c3"] }), "c3:/var/lib/etcd");
+    expectStopped(await sim.restore({}, { allow: ["skip/snapshot/c3"] }), "c3:/var/lib/etcd");
   });
 });
 

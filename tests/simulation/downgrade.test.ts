@@ -1,14 +1,16 @@
 /** Tests going back a patch version. Clusters start at Talos v1.14.1 and Kubernetes v1.35.1. */
+
 import { describe, expect, test } from "vitest";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
 import { brokenReleases } from "./model/machine-config.ts";
 import { type Setup, Simulation } from "./simulation.ts";
+import { downgradesFrom } from "./stack.ts";
 import type { RunResult } from "./user.ts";
 
 const initial = { talosVersion: "v1.14.1", kubernetesVersion: "v1.35.1" };
 const newer = { talosVersion: "v1.14.2", kubernetesVersion: "v1.35.2" };
-const both = { downgradeFrom: Object.values(newer) };
+const both = { allow: downgradesFrom(Object.values(newer)) };
 
 const upgradedBy = (run: RunResult) =>
   disruptionsOf(run).flatMap((call) => /^upgrade (.*)/.exec(call)?.[1] ?? []);
@@ -39,10 +41,13 @@ describe("a reverted patch upgrade", () => {
   });
 
   test.each([[[]], [["v1.14.1"]], [["v1.14.2"]], [["v1.35.2"]]])(
-    "is blocked with the whole setting if PHOEBE_DOWNGRADE_FROM is %j",
-    async (downgradeFrom) => {
+    "is blocked with the whole setting if PHOEBE_ALLOW is %j",
+    async (versions) => {
       const sim = await reverted(newer);
-      expectStopped(await sim.up({ downgradeFrom }), "PHOEBE_DOWNGRADE_FROM=v1.14.2,v1.35.2 ");
+      expectStopped(
+        await sim.up({ allow: downgradesFrom(versions) }),
+        "PHOEBE_ALLOW=downgrade/v1.14.2,downgrade/v1.35.2 ",
+      );
       await converge(sim, both);
     },
   );
@@ -51,7 +56,7 @@ describe("a reverted patch upgrade", () => {
     const sim = await reverted({ talosVersion: "v1.14.2" });
     for (const hostname of ["c1", "w1"]) sim.inject("unreachable", hostname);
     expect((await sim.preview()).refusals).toEqual([]);
-    expect(await previewText(sim)).toContain("PHOEBE_DOWNGRADE_FROM=v1.14.2 ");
+    expect(await previewText(sim)).toContain("PHOEBE_ALLOW=downgrade/v1.14.2 ");
   });
 
   test("takes back a canary alone", async () => {
@@ -66,7 +71,7 @@ describe("a reverted patch upgrade", () => {
     const sim = await reverted({ talosVersion: "v1.14.2" });
     sim.after("upgrade c1", () => sim.upgradeByHand("w1", "v1.14.3"));
     const run = await sim.up(both);
-    expect(run.error).toContain("PHOEBE_DOWNGRADE_FROM=v1.14.3 ");
+    expect(run.error).toContain("PHOEBE_ALLOW=downgrade/v1.14.3 ");
     expect(upgradedBy(run)).toEqual(["c1"]);
   });
 
@@ -82,10 +87,13 @@ describe("a reverted patch upgrade", () => {
 });
 
 test.each([{ talosVersion: "v1.15.0" }, { kubernetesVersion: "v1.36.0" }])(
-  "PHOEBE_DOWNGRADE_FROM does not take %j back a minor version",
+  "PHOEBE_ALLOW does not take %j back a minor version",
   async (versions) => {
     const sim = await reverted(versions);
-    expectStopped(await sim.up({ downgradeFrom: Object.values(versions) }), "a minor version");
+    expectStopped(
+      await sim.up({ allow: downgradesFrom(Object.values(versions)) }),
+      "a minor version",
+    );
   },
 );
 
@@ -129,7 +137,7 @@ describe("a rollout that has halted is reverted", () => {
     expect((await sim.up()).outcome).toBe("failed");
 
     Object.assign(sim.stack, initial);
-    await converge(sim, { downgradeFrom: [brokenReleases[component]] });
+    await converge(sim, { allow: downgradesFrom([brokenReleases[component]]) });
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");
   });
 

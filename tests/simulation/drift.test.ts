@@ -77,8 +77,8 @@ describe("drift", () => {
   ])("a manual change to %s is undone only with consent by node name", async (_, patch) => {
     const sim = await smallCluster();
     sim.drift("w1", patch);
-    expectStopped(await sim.up({ overwriteDrift: ["c1"] }), "PHOEBE_OVERWRITE_DRIFT=w1");
-    await converge(sim, { overwriteDrift: ["w1"] });
+    expectStopped(await sim.up({ allow: ["drift/c1"] }), "PHOEBE_ALLOW=drift/w1");
+    await converge(sim, { allow: ["drift/w1"] });
   });
 
   test.each(["c1", "w1"])("a manual Talos rollback of %s needs consent to undo", async (name) => {
@@ -87,8 +87,8 @@ describe("drift", () => {
     await converge(sim);
     sim.upgradeByHand(name, "v1.14.1");
     sim.wait(120);
-    expectStopped(await sim.up(), `PHOEBE_OVERWRITE_DRIFT=${name}`);
-    await converge(sim, { overwriteDrift: [name] });
+    expectStopped(await sim.up(), `PHOEBE_ALLOW=drift/${name}`);
+    await converge(sim, { allow: [`drift/${name}`] });
   });
 
   test("a manual Talos rollback during a halted upgrade needs consent to undo", async () => {
@@ -98,7 +98,7 @@ describe("drift", () => {
     await sim.up();
     sim.upgradeByHand("c1", "v1.14.1");
     sim.wait(120);
-    expect(await previewText(sim)).toContain("PHOEBE_OVERWRITE_DRIFT=c1");
+    expect(await previewText(sim)).toContain("PHOEBE_ALLOW=drift/c1");
   });
 
   test("a failed schematic change is reverted without consent", async () => {
@@ -139,7 +139,7 @@ describe("drift", () => {
     machine.installed = { ...machine.image, schematicId: otherSchematic };
     sim.powerCycle("c1");
     sim.wait(120);
-    expectStopped(await sim.up(), "PHOEBE_OVERWRITE_DRIFT=c1");
+    expectStopped(await sim.up(), "PHOEBE_ALLOW=drift/c1");
   });
 
   test("a manual change can be declared instead, and then removed as an edit", async () => {
@@ -187,7 +187,7 @@ test("consent to overwrite drift does not downgrade a node", async () => {
   const sim = await smallCluster();
   sim.upgradeByHand("w1", "v1.14.2");
   sim.wait(120);
-  const { blocked, actions } = await sim.preview({ overwriteDrift: ["w1"] });
-  expect(blocked).toMatchObject([{ message: expect.stringContaining("PHOEBE_DOWNGRADE_FROM") }]);
+  const { blocked, actions } = await sim.preview({ allow: ["drift/w1"] });
+  expect(blocked).toMatchObject([{ message: expect.stringContaining("PHOEBE_ALLOW") }]);
   expect(actions).toEqual([]);
 });

@@ -76,15 +76,15 @@ test("Kubernetes is not upgraded while a member is unhealthy", async () => {
 });
 
 describe("one of two members", () => {
-  test("is not upgraded without allowQuorumLoss", async () => {
+  test("is not upgraded without quorum/two-nodes", async () => {
     const sim = await Simulation.running({ controlPlane: 2 });
     sim.stack.talosVersion = "v1.14.2";
-    expectStopped(await sim.up(), "allowQuorumLoss");
+    expectStopped(await sim.up(), "quorum/two-nodes");
   });
 
-  test("is not rebooted on request without allowQuorumLoss", async () => {
+  test("is not rebooted on request without quorum/two-nodes", async () => {
     const sim = await Simulation.running({ controlPlane: 2 });
-    expectStopped(await sim.reboot("c1"), "allowQuorumLoss");
+    expectStopped(await sim.reboot("c1"), "quorum/two-nodes");
   });
 
   test("may restart its API server, which leaves etcd running", async () => {
@@ -105,10 +105,11 @@ describe("Talos's own quorum check before an upgrade", () => {
     return flags;
   }
 
-  test.each([false, true])("is skipped only with allowQuorumLoss (%s)", async (allowQuorumLoss) => {
-    const sim = await smallCluster({ workers: 0, stack: { allowQuorumLoss } });
+  test.each([false, true])("is skipped only with quorum/two-nodes (%s)", async (isAllowed) => {
+    const allow = isAllowed ? ["quorum/two-nodes"] : [];
+    const sim = await smallCluster({ workers: 0, stack: { allow } });
     sim.stack.talosVersion = "v1.14.2";
-    expect(await forceFlagsOf(sim)).toEqual([allowQuorumLoss]);
+    expect(await forceFlagsOf(sim)).toEqual([isAllowed]);
   });
 
   test("is skipped on a machine that has no etcd yet", async () => {

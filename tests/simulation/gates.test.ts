@@ -79,7 +79,7 @@ describe("without the Kubernetes API", () => {
     sim.wait(60);
     rewriteTalos("etcdMembers", throwing(new ClientError("unavailable", "no member list")));
     // The etcd gate needs the list too, and would hide a missing check.
-    expectStopped(await sim.up({ skipGates: ["etcd:c1", "etcd:c2"] }), "no member list");
+    expectStopped(await sim.up({ allow: ["skip/etcd/c1", "skip/etcd/c2"] }), "no member list");
   });
 
   test("etcd's quorum is still checked while every API server is down", async () => {
@@ -183,11 +183,11 @@ describe("etcd", () => {
     await converge(sim);
   });
 
-  test("loses the quorum of two members only with allowQuorumLoss", async () => {
+  test("loses the quorum of two members only with quorum/two-nodes", async () => {
     const sim = await Simulation.running({ controlPlane: 2 });
     sim.stack.patch("needsReboot", "c1");
-    expectStopped(await sim.up(), "allowQuorumLoss");
-    sim.stack.allowQuorumLoss = true;
+    expectStopped(await sim.up(), "quorum/two-nodes");
+    sim.stack.allow = ["quorum/two-nodes"];
     await converge(sim);
   });
 });
@@ -204,7 +204,7 @@ describe("storage", () => {
     sim.inject("storageError");
     sim.wait(120);
     expect(await previewText(sim)).toContain("Ceph: Possible data damage");
-    expectStopped(await sim.up(), /Possible data damage.*SKIP_GATES=storage:w1@/s);
+    expectStopped(await sim.up(), /Possible data damage.*ALLOW=skip\/storage\/w1@/s);
   });
 
   test("a Ceph status from before the previous node returned does not count", async () => {
@@ -362,8 +362,8 @@ describe("skipping gates", () => {
   test("never skips the data check", async () => {
     const sim = await smallCluster({ storage: "longhorn" });
     sim.cluster.storage.addDetached("single", [sim.machine("w1")]);
-    const skipGates = gates.map((gate) => `${gate}:w1` as const);
-    expectStopped(await sim.removeNode("w1", "reset", { skipGates }), "Longhorn volume single");
+    const allow = gates.map((gate) => `skip/${gate}/w1`);
+    expectStopped(await sim.removeNode("w1", "reset", { allow }), "Longhorn volume single");
   });
 });
 

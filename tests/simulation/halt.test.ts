@@ -79,7 +79,7 @@ describe("the revert of a bad edit", () => {
     for (const patch of edits) sim.stack.revert(patch);
     const run = await sim.up();
     expectStopped(run, "Longhorn");
-    await converge(sim, { skipGates: advisedSkips(run) });
+    await converge(sim, { allow: advisedSkips(run) });
   });
 });
 
@@ -123,7 +123,7 @@ describe("a change that does not go back", () => {
   test("passes once the user accepts the regression", async () => {
     const sim = await haltedAtW1();
     sim.stack.patch("label");
-    await converge(sim, { acceptRegressions: [`daemonset/${agent}`] });
+    await converge(sim, { allow: [`daemonset/${agent}`] });
   });
 });
 

@@ -36,9 +36,9 @@ describe("a health check", () => {
     sim.inject("backupRunning");
     sim.stack.patch("needsReboot", "w1");
     const run = await sim.up();
-    expectStopped(run, /false for media\/photos.*SKIP_GATES=checks:w1@/s);
+    expectStopped(run, /false for media\/photos.*ALLOW=skip\/checks\/w1@/s);
     expect(run.seconds).toBeGreaterThan(3600);
-    await converge(sim, { skipGates: advisedSkips(run) });
+    await converge(sim, { allow: advisedSkips(run) });
   });
 
   test("holds back phoebe reboot", async () => {

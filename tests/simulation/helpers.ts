@@ -10,7 +10,6 @@ import type {
 import { readOverrides } from "../../lib/rollout/connect.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { gatesThatNeedApi } from "../../lib/rollout/gates/gates.ts";
-import type { Skip } from "../../lib/rollout/model/skips.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
 import type { Machine } from "./model/machine.ts";
@@ -191,15 +190,15 @@ export function declineConsent({ user }: Simulation): void {
   user.askConsent = throwing(new UserError("declined"));
 }
 
-/** The value of `PHOEBE_SKIP_GATES` that a run's error advises. */
-export function advisedSkips({ error }: RunResult): Skip[] {
-  const [, value = ""] = /PHOEBE_SKIP_GATES=(\S+)/.exec(error) ?? [];
+/** The value of `PHOEBE_ALLOW` that a run's error advises. */
+export function advisedSkips({ error }: RunResult): string[] {
+  const [, value = ""] = /PHOEBE_ALLOW=(\S+)/.exec(error) ?? [];
   expect(value, error).not.toBe("");
-  return [...readOverrides({ PHOEBE_SKIP_GATES: value }).skipGates];
+  return [...readOverrides({ PHOEBE_ALLOW: value }).allow];
 }
 
 /** The skips for repairing these nodes while the Kubernetes API is down. */
 export const skipsWithoutApi = (...hostnames: string[]) =>
   hostnames.flatMap((hostname) =>
-    gatesThatNeedApi({ disruption: "reboot" }).map((gate): Skip => `${gate}:${hostname}`),
+    gatesThatNeedApi({ disruption: "reboot" }).map((gate) => `skip/${gate}/${hostname}`),
   );

@@ -72,8 +72,8 @@ test.each<PatchName>(["auditTypo", "etcdFirewall"])(
   async (patch) => {
     const sim = await Simulation.running();
     sim.stack.patch(patch, "c1");
-    const [, names = ""] = /PHOEBE_ACCEPT_REGRESSIONS=(\S+)/.exec((await sim.up()).error) ?? [];
-    await converge(sim, { acceptRegressions: names.split(",") });
+    const [, names = ""] = /PHOEBE_ALLOW=(\S+)/.exec((await sim.up()).error) ?? [];
+    await converge(sim, { allow: names.split(",") });
   },
 );
 

@@ -54,13 +54,13 @@ test("an hour without a change does not excuse it", async () => {
 
 test("accepting another regression does not excuse it", async () => {
   const sim = await withRegression();
-  const run = applyUnchecked(sim, "w2", { acceptRegressions: ["daemonset/apps/cni"] });
+  const run = applyUnchecked(sim, "w2", { allow: ["daemonset/apps/cni"] });
   await expect(run).rejects.toThrow(violation);
 });
 
 test("accepting that regression excuses it", async () => {
-  const acceptRegressions = ["daemonset/apps/agent"];
-  const run = await applyUnchecked(await withRegression(), "w2", { acceptRegressions });
+  const allow = ["daemonset/apps/agent"];
+  const run = await applyUnchecked(await withRegression(), "w2", { allow });
   expect(run.changes).toHaveLength(1);
 });
 

@@ -34,10 +34,10 @@ test("a new endpoint outside PHOEBE_PROBE_SUBNET is not checked", async () => {
   expect(await refusalsWith("127.0.0.0/8")).not.toContain("is unreachable");
 });
 
-test("a join token is rotated if PHOEBE_ROTATE_SECRETS names it", async () => {
+test("a join token is rotated if PHOEBE_ALLOW names it", async () => {
   const sim = await smallCluster();
   sim.stack.patch({ machine: { token: "other" } });
-  await converge(sim, { rotateSecrets: ["trustdinfo.token"] });
+  await converge(sim, { allow: ["rotate/trustdinfo.token"] });
 });
 
 describe("preview and up refuse alike, before any upgrade", () => {

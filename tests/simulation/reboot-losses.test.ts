@@ -85,7 +85,7 @@ describe("a node that has no GPU after its reboot", () => {
   test("fails verification, with the setting that accepts it", async () => {
     const sim = await losingGpu();
     expect((await sim.up()).error).toMatch(/lacks the resource gpu.*\n.*=node\/w1\/gpu/);
-    await converge(sim, { acceptRegressions: ["node/w1/gpu"] });
+    await converge(sim, { allow: ["node/w1/gpu"] });
     expect(sim.isCordoned("w1")).toBe(false);
   });
 

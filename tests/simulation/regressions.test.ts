@@ -247,16 +247,16 @@ describe("without the Kubernetes API", () => {
     const sim = await Simulation.running({ controlPlane: 2 });
     sim.drift("c1", "crashEtcd", "reboot");
     sim.wait(60);
-    await converge(sim, { skipGates: skipsWithoutApi("c1", "c2") });
+    await converge(sim, { allow: skipsWithoutApi("c1", "c2") });
   });
 
   test("the runbook's steps repair a cluster on which an edit stopped every etcd", async () => {
     const sim = await Simulation.running({ storage: "ceph" });
     for (const hostname of ["c1", "c2", "c3"]) sim.drift(hostname, "crashEtcd", "reboot");
     sim.wait(60);
-    const skipGates = skipsWithoutApi("c1", "c2", "c3");
-    expect((await sim.up({ skipGates })).outcome).toBe("failed");
-    await converge(sim, { skipGates, overwriteDrift: ["c3"] });
+    const allow = skipsWithoutApi("c1", "c2", "c3");
+    expect((await sim.up({ allow })).outcome).toBe("failed");
+    await converge(sim, { allow: [...allow, "drift/c3"] });
   });
 
   test("a change that was killed during an outage is still checked", async () => {
@@ -384,7 +384,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     sim.stack.revert("crashEtcd", "c3");
     sim.drift("c2", "crashEtcd", "reboot");
     sim.wait(60);
-    const run = await converge(sim, { overwriteDrift: ["c2"] });
+    const run = await converge(sim, { allow: ["drift/c2"] });
     expect(disruptionsOf(run).filter((call) => call.startsWith("reboot"))).toEqual([
       "reboot c3",
       "reboot c2",

@@ -57,7 +57,7 @@ test.each<[string, (sim: Simulation) => unknown, string]>([
     (sim) => Object.assign(sim.stack.node("w1"), { hostname: "w2" }),
     "is the node w1",
   ],
-  ["etcd's data cannot be saved", (sim) => sim.inject("snapshotFails"), "PHOEBE_SKIP_GATES"],
+  ["etcd's data cannot be saved", (sim) => sim.inject("snapshotFails"), "PHOEBE_ALLOW"],
 ])("the disks and Pulumi's state are kept if %s", async (_, arrange, reason) => {
   const sim = await runningCluster();
   arrange(sim);
@@ -136,7 +136,7 @@ describe("the lease (the cluster-wide lock)", () => {
   test("can be skipped", async () => {
     const sim = await smallCluster();
     giveLeaseToOtherRun(sim);
-    const { seconds } = await expectSuccess(sim, sim.reset({ skipGates: ["lease:c1"] }));
+    const { seconds } = await expectSuccess(sim, sim.reset({ allow: ["skip/lease/c1"] }));
     // It has not waited for the lease to expire.
     expect(seconds).toBeLessThan(120);
   });
@@ -158,7 +158,7 @@ test("the user can skip saving etcd's data", async () => {
   const sim = await smallCluster();
   sim.inject("snapshotFails");
   expect((await sim.reset()).outcome).toBe("failed");
-  await expectSuccess(sim, sim.reset({ skipGates: ["snapshot:c1"] }));
+  await expectSuccess(sim, sim.reset({ allow: ["skip/snapshot/c1"] }));
 });
 
 test("the cluster stays in Pulumi's state if a power cut prevents a wipe", async () => {

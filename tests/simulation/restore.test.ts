@@ -45,14 +45,14 @@ test("a manual rollback is noticed after restoring a pre-upgrade snapshot", asyn
 
   sim.upgradeByHand("w1", "v1.14.1");
   sim.wait(120);
-  expectStopped(await sim.up(), "PHOEBE_OVERWRITE_DRIFT=w1");
+  expectStopped(await sim.up(), "PHOEBE_ALLOW=drift/w1");
 });
 
 test("a manual config change is still drift after a restore", async () => {
   const sim = await clusterWithoutQuorum();
   sim.drift("w1", "volume");
   await expectSuccess(sim, sim.restore());
-  expectStopped(await sim.up(), "PHOEBE_OVERWRITE_DRIFT=w1");
+  expectStopped(await sim.up(), "PHOEBE_ALLOW=drift/w1");
 });
 
 describe("restore succeeds", () => {

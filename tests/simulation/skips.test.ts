@@ -21,8 +21,8 @@ describe("a skip", () => {
     for (const hostname of ["c1", "c2"]) sim.drift(hostname, "crashEtcd", "reboot");
     sim.wait(120);
     sim.stack.talosVersion = "v1.14.2";
-    const skipGates = skipsWithoutApi("c1", "c2");
-    const run = await converge(sim, { skipGates, overwriteDrift: ["c1", "c2"] });
+    const allow = skipsWithoutApi("c1", "c2");
+    const run = await converge(sim, { allow: [...allow, "drift/c1", "drift/c2"] });
     expect(disruptionsOf(run)).toEqual([
       "reboot c1",
       "reboot c2",
@@ -31,21 +31,21 @@ describe("a skip", () => {
   });
 
   test.each<[string, (sim: Simulation) => unknown]>([
-    ["peers:c1", (sim) => sim.inject("unreachable", "w1")],
-    ["storage:c1", (sim) => sim.inject("storageError")],
-    ["drain:c1", (sim) => sim.inject("drainBlocked", "c1")],
+    ["skip/peers/c1", (sim) => sim.inject("unreachable", "w1")],
+    ["skip/storage/c1", (sim) => sim.inject("storageError")],
+    ["skip/drain/c1", (sim) => sim.inject("drainBlocked", "c1")],
   ])("%s is advised by its gate, and covers one change of a healthy node", async (skip, fault) => {
     const sim = await smallCluster({ workers: 2, storage: "longhorn" });
     fault(sim);
     sim.stack.patch("needsReboot", "c1");
-    const skipGates = advisedSkips(await sim.up());
-    expect(skipGates).toEqual([expect.stringMatching(`^${skip}@`)]);
-    const run = await sim.up({ skipGates });
+    const allow = advisedSkips(await sim.up());
+    expect(allow).toEqual([expect.stringMatching(`^${skip}@`)]);
+    const run = await sim.up({ allow });
     expect(run.changes).toContain("reboot c1");
     expect(run.log.join()).toMatch(/skipping the \w+ gate for c1/);
 
     sim.stack.revert("needsReboot");
-    expect((await sim.up({ skipGates })).changes).not.toContain("reboot c1");
+    expect((await sim.up({ allow })).changes).not.toContain("reboot c1");
   });
 
   test("that is advised keeps the earlier ones", async () => {
@@ -54,37 +54,37 @@ describe("a skip", () => {
     sim.inject("drainBlocked", "w1");
     sim.stack.patch("needsReboot", "w1");
     const first = advisedSkips(await sim.up());
-    await converge(sim, { skipGates: advisedSkips(await sim.up({ skipGates: first })) });
+    await converge(sim, { allow: advisedSkips(await sim.up({ allow: first })) });
   });
 
   test("allows an edit that restores access to the API", async () => {
     const sim = await smallCluster();
     const restoreAccess = sim.inject("apiUnreachable");
     sim.stack.patch("network", "c1");
-    const skipGates = advisedSkips(await sim.up());
+    const allow = advisedSkips(await sim.up());
     sim.after("applyConfig c1 try", restoreAccess);
-    await converge(sim, { skipGates });
+    await converge(sim, { allow });
   });
 
   test("of the snapshot covers one Kubernetes upgrade", async () => {
     const sim = await smallCluster();
     sim.inject("snapshotFails");
     sim.stack.kubernetesVersion = "v1.35.2";
-    const skipGates = advisedSkips(await sim.up());
-    expect(disruptionsOf(await sim.up({ skipGates }))).toHaveLength(1);
+    const allow = advisedSkips(await sim.up());
+    expect(disruptionsOf(await sim.up({ allow }))).toHaveLength(1);
   });
 
   test("without an ID does not cover a healthy node", async () => {
     const sim = await smallCluster({ storage: "longhorn" });
     sim.inject("storageError");
     sim.stack.patch("needsReboot", "w1");
-    expectStopped(await sim.up({ skipGates: ["storage:w1"] }), runbook.storage);
+    expectStopped(await sim.up({ allow: ["skip/storage/w1"] }), runbook.storage);
   });
 
   test("for one node does not cover the removal of another", async () => {
     const sim = await smallCluster({ workers: 2 });
     sim.inject("drainBlocked", "w2");
-    sim.user.exported = { skipGates: ["drain:w1"] };
+    sim.user.exported = { allow: ["skip/drain/w1"] };
     expect((await sim.removeNode("w2", "reset")).error).toContain("violate its budget");
   });
 
@@ -93,13 +93,21 @@ describe("a skip", () => {
     sim.inject("kubeletDown", "w1");
     sim.wait(120);
     sim.stack.patch("needsReboot", "w1", "w2");
-    const skipGates = ["peers:w1", "drain:w2", "peers:w2@000000", "drain:w3", "drain:w9"] as const;
-    const text = formatPlan(await sim.preview({ skipGates })).join("\n");
-    expect(text).toMatch(/peers:w1 .* skips the peers gate for w1 until it is healthy/);
-    expect(text).toMatch(/drain:w2 .* w2 is healthy. drain:w2@\w{6} would cover its next change/);
-    expect(text).toMatch(/peers:w2@000000 .* has ended/);
-    expect(text).toMatch(/drain:w3 .* has no effect/);
-    expect(text).toMatch(/drain:w9 .* names no declared node/);
+    const allow = [
+      "skip/peers/w1",
+      "skip/drain/w2",
+      "skip/peers/w2@000000",
+      "skip/drain/w3",
+      "skip/drain/w9",
+    ] as const;
+    const text = formatPlan(await sim.preview({ allow })).join("\n");
+    expect(text).toMatch(/peers\/w1 .* skips the peers gate for w1 until it is healthy/);
+    expect(text).toMatch(
+      /drain:w2 .* w2 is healthy. skip\/drain\/w2@\w{6} would cover its next change/,
+    );
+    expect(text).toMatch(/peers\/w2@000000 .* has ended/);
+    expect(text).toMatch(/drain\/w3 .* has no effect/);
+    expect(text).toMatch(/drain\/w9 .* names no declared node/);
   });
 });
 
@@ -130,7 +138,7 @@ describe("the storage gate", () => {
 
   test("stops at any other error, and does not advise ignoring all of Ceph", async () => {
     const run = await upgradeWithCeph(cephError("OSD_FULL"));
-    expectStopped(run, "PHOEBE_SKIP_GATES=storage:c1@");
+    expectStopped(run, "PHOEBE_ALLOW=skip/storage/c1@");
     expect(run.error).not.toContain("kubectl label");
   });
 

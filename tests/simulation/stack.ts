@@ -36,7 +36,7 @@ export class Stack {
   talosVersion = "v1.14.1";
   kubernetesVersion = "v1.35.1";
   schematicId = "plain";
-  allowQuorumLoss = false;
+  allow: readonly string[] = [];
   maxUnavailableWorkers = 1;
   nodeTimeoutSeconds = 120;
   drainTimeoutSeconds = 60;
@@ -72,7 +72,7 @@ export class Stack {
 
   /** Returns the stack in the form that the rollout code takes, with rendered machine configs. */
   declare(): Declared {
-    const { kubernetesVersion, maxUnavailableWorkers, nodeTimeoutSeconds, allowQuorumLoss } = this;
+    const { kubernetesVersion, maxUnavailableWorkers, nodeTimeoutSeconds, allow } = this;
     const nodes = this.nodes.map((node) => this.#specOf(node));
     const cluster = {
       name: "simulation",
@@ -81,7 +81,7 @@ export class Stack {
       nodeTimeoutSeconds,
       drainTimeoutSeconds: this.drainTimeoutSeconds,
       minReadySeconds: this.minReadySeconds,
-      allowQuorumLoss,
+      allow,
       backupDir: "backups",
       healthChecks: this.healthChecks,
     };
@@ -117,3 +117,7 @@ export class Stack {
     };
   }
 }
+
+/** The names that allow going back from these versions. */
+export const downgradesFrom = (versions: readonly string[]) =>
+  versions.map((version) => `downgrade/${version}`);

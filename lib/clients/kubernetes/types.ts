@@ -18,6 +18,7 @@ export interface KubernetesNode {
       readonly type: string;
       readonly status: string;
       readonly message?: string;
+      readonly lastTransitionTime?: string;
     }[];
     readonly allocatable?: Record<string, string>;
     readonly volumesAttached?: readonly object[];
@@ -29,11 +30,27 @@ export interface KubernetesNode {
   };
 }
 
+/** One expression of a selector. */
+export interface Requirement {
+  readonly key: string;
+  readonly operator: string;
+  readonly values?: readonly string[];
+}
+
+/** A core/v1 NodeSelector. A Node has to match one of its terms. */
+export interface NodeSelector {
+  readonly nodeSelectorTerms: readonly {
+    readonly matchExpressions?: readonly Requirement[];
+    readonly matchFields?: readonly Requirement[];
+  }[];
+}
+
 /** A core/v1 Pod. */
 export interface Pod {
   readonly metadata: {
     readonly name: string;
     readonly namespace: string;
+    readonly uid?: string;
     readonly annotations?: Record<string, string>;
     readonly labels?: Record<string, string>;
     readonly ownerReferences?: {
@@ -48,11 +65,18 @@ export interface Pod {
     readonly nodeSelector?: Record<string, string>;
     readonly affinity?: {
       readonly nodeAffinity?: {
-        readonly requiredDuringSchedulingIgnoredDuringExecution?: {
-          readonly nodeSelectorTerms: { matchFields?: { operator: string; values?: string[] }[] }[];
-        };
+        readonly requiredDuringSchedulingIgnoredDuringExecution?: NodeSelector;
       };
     };
+    readonly tolerations?: readonly {
+      key?: string;
+      operator?: string;
+      value?: string;
+      effect?: string;
+    }[];
+    readonly volumes?: readonly {
+      readonly persistentVolumeClaim?: { readonly claimName: string };
+    }[];
     readonly containers: { readonly name: string; readonly image: string }[];
   };
   readonly status: {
@@ -61,6 +85,7 @@ export interface Pod {
       readonly type: string;
       readonly status: string;
       readonly message?: string;
+      readonly lastTransitionTime?: string;
     }[];
     readonly containerStatuses?: ContainerStatus[];
     readonly initContainerStatuses?: ContainerStatus[];

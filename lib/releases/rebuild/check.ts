@@ -2,8 +2,10 @@
  * The rebuild check: whether a stack's files could bring up a new cluster. It needs Helm and the
  * charts, but no cluster and no secrets.
  */
+
 import pMap from "p-map";
 import { findTool, notInstalled } from "../../clients/tools.ts";
+import { lastingAdvice, readAllowVariable } from "../../config/allow.ts";
 import { fetchChart, resolveChart } from "../../config/apps/charts.ts";
 import { type Release, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
@@ -57,7 +59,7 @@ export async function checkRebuild(root: string, stack: Stack): Promise<Rebuild>
     ...checkGitOps(sources),
     ...checkDocumentKinds(config),
   ];
-  return conclude(findings.map((finding) => applyIgnores(stack, finding)));
+  return conclude(findings.map((finding) => downgradeIfAllowed(stack, finding)));
 }
 
 /** Returns what `phoebe validate` can say about a rebuild without Helm or the network. */
@@ -65,7 +67,7 @@ export async function checkRebuildOffline(
   stack: Stack,
 ): Promise<{ note?: string; warnings: string[] }> {
   if (managesOnlyNodes(stack)) return { note: describeNodesOnly(stack), warnings: [] };
-  if (stack.ignoreRebuildErrors.includes("cni")) return { warnings: [] };
+  if (allows(stack, "cni")) return { warnings: [] };
   const findings = checkCni(controlPlaneConfig(stack), await renderSources(stack, new Map()));
   return { warnings: findings.map(({ path, detail }) => `${path}: ${detail}`) };
 }
@@ -120,10 +122,12 @@ function checkDocumentKinds(config: Documents): Finding[] {
     .map((path) => ({ severity: "unchecked", path, detail }));
 }
 
-function applyIgnores({ ignoreRebuildErrors }: Stack, finding: Finding): Finding {
-  if (finding.severity !== "error" || !ignoreRebuildErrors.includes(finding.subject))
-    return finding;
-  return warning(finding.path, `(in phoebe:ignoreRebuildErrors) ${finding.detail}`);
+const allows = ({ allow }: Stack, subject: string) =>
+  [...allow, ...readAllowVariable(process.env)].includes(`rebuild/${subject}`);
+
+function downgradeIfAllowed(stack: Stack, finding: Finding): Finding {
+  if (finding.severity !== "error" || !allows(stack, finding.subject)) return finding;
+  return warning(finding.path, `(allowed as rebuild/${finding.subject}) ${finding.detail}`);
 }
 
 function conclude(all: readonly Finding[]): Rebuild {
@@ -154,10 +158,9 @@ export function formatRebuild(rebuild: Rebuild, shownAs?: "warning"): string {
     ({ severity, path, detail }) =>
       `${severity === shownAs ? "" : `${labels[severity]}: `}${path}: ${detail}`,
   );
-  const subjects = findings.flatMap((each) => (each.severity === "error" ? each.subject : []));
-  if (subjects.length > 0)
-    lines.push(
-      `If an error is mistaken, list it in phoebe:ignoreRebuildErrors: [${subjects.join(", ")}]`,
-    );
+  const names = findings.flatMap((each) =>
+    each.severity === "error" ? `rebuild/${each.subject}` : [],
+  );
+  if (names.length > 0) lines.push(...lastingAdvice("If an error is mistaken", names).split("\n"));
   return [formatVerdict(rebuild), ...lines].join("\n  ");
 }

@@ -3,7 +3,7 @@ import type { Source } from "./sources.ts";
 
 /**
  * One result of the rebuild check. Only what is certain is an error, because operators also create
- * things at run time. `subject` is the entry of `phoebe:ignoreRebuildErrors` that covers an error.
+ * things at run time. The name `rebuild/<subject>` allows an error.
  */
 export type Finding = Pick<Problem, "path" | "detail"> &
   (

@@ -12,7 +12,7 @@ import type { Context } from "../model/context.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { skippedGates } from "../model/skips.ts";
 import { RolloutError, sleep, waitFor } from "../model/wait.ts";
-import { skipScopeOf } from "../validation/skips.ts";
+import { skipScopeOf } from "../validation/allowed.ts";
 import type { ChangeTarget } from "./pending-change.ts";
 import {
   applyLive,
@@ -124,7 +124,7 @@ export async function restorePreviousConfig(
   // A rollback is a repair, and keeps the skips of the change that it undoes.
   const scope = skipScopeOf(node, observedNode);
   const holdsLease =
-    isControlPlane(node) && !skippedGates(context.overrides.skipGates, scope).includes("lease");
+    isControlPlane(node) && !skippedGates(context.overrides.allow, scope).includes("lease");
   const request = {
     disruption: "rollback" as const,
     node,

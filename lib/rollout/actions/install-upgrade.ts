@@ -11,6 +11,7 @@ import { failedAs, RetryableError } from "../../util/errors.ts";
 import { isOlder } from "../../util/versions.ts";
 import { type RecheckSafety, StalePlanError } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
+import { allowedIn } from "../model/context.ts";
 import { nameOf } from "../model/declared.ts";
 import {
   applyTransition,
@@ -111,7 +112,7 @@ async function install(
       );
     }
     // `force` skips Talos's own etcd quorum check.
-    const force = cluster.allowQuorumLoss || !mayHaveJoined(observedNode);
+    const force = allowedIn(context).includes("quorum/two-nodes") || !mayHaveJoined(observedNode);
     await talos.upgrade(node.address, node.installerImage, { kexec: node.kexec, force });
     return "rebooting";
   };

@@ -28,9 +28,9 @@ export async function prepareUpgrade(context: Context, target: ChangeTarget): Pr
     );
     assertMembersDeclared(context, membership);
   }
-  const isPulled =
-    target.pulls?.onFailure === "stop" &&
-    target.pulls.images.some(({ reference }) => reference === node.installerImage);
+  const isPulled = target.pulls?.images.some(
+    ({ reference, onFailure }) => reference === node.installerImage && onFailure !== "warn",
+  );
   if (!isPulled) await pullInstaller(context, node);
 }
 

@@ -5,14 +5,15 @@ import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { SystemState } from "../../clients/talos/api.ts";
 import { nodeMetadataPatch } from "../../machine-config/node-metadata.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
-import { acceptAdvice, quoteFault } from "../format/health.ts";
+import { allowAdvice, quoteFault } from "../format/health.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import { withGates } from "../gates/gates.ts";
-import { mayAwaitConfig, withoutAccepted } from "../health/faults.ts";
+import { mayAwaitConfig, withoutAllowed } from "../health/faults.ts";
 import { findFaults, selectEarlierFaults } from "../health/verification.ts";
 import type { Condition } from "../model/conditions.ts";
 import { failing, isEssential, retryUnlessMet, unmet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
+import { allowedIn } from "../model/context.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { applyTransition, completeChange, pendingReadingOf } from "../model/node-state.ts";
@@ -152,7 +153,7 @@ export async function verifyNode(
   };
   const failure = (message: string) => {
     const mayAccept = last.faults.length > 0 && !last.faults.some(isEssential);
-    const advice = acceptAdvice(last.faults, context.overrides.acceptRegressions);
+    const advice = allowAdvice(last.faults, context.overrides.allow);
     return new VerificationError(mayAccept ? `${message}\n${advice}` : message, last.faults);
   };
   const check = async () => {
@@ -207,7 +208,7 @@ async function readAndJudge(
       before,
       active,
       earlier: selectEarlierFaults(node, { hasRebooted, isHarmless }),
-      accepted: context.overrides.acceptRegressions,
+      allow: allowedIn(context),
     }).filter((fault) => !isAwaited(fault));
 
   const { conditions, inDepth } = await readNodeHealth(context, node, kubernetes, {
@@ -274,8 +275,8 @@ export function verifyConfig(
     retryUnlessMet([configCondition(node, active, config)]);
 
     const settings = await readOsSettingConditions(context, node, config);
-    const faults = withoutAccepted(settings, context.overrides.acceptRegressions).filter(
-      ({ subject }) => required.includes(subject.part ?? ""),
+    const faults = withoutAllowed(settings, allowedIn(context)).filter(({ subject }) =>
+      required.includes(subject.part ?? ""),
     );
     const causes = faults.map((fault) => quoteFault(fault, [config]));
     if (faults.some(({ isFinal }) => isFinal))

@@ -1,15 +1,15 @@
 /** Turns conditions, and the record of a rollout, into text. */
 
+import { allowSetting, isName, mayLast } from "../../config/allow.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
-import { regressionName, severitiesOf, worseThan } from "../health/faults.ts";
+import { nameOfFault, severitiesOf, worseThan } from "../health/faults.ts";
 import type { ClusterHealth } from "../health/regressions.ts";
 import { baselineFor, findRegressions, findWorkloadFaults } from "../health/regressions.ts";
 import type { Baseline } from "../model/baseline.ts";
 import { changeKinds } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
-import type { Finding, Plan } from "../model/plan.ts";
-import { aboutCluster } from "../model/plan.ts";
+import type { Stop } from "../model/plan.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
 import { runbook } from "../model/wait.ts";
 
@@ -31,10 +31,22 @@ export function quoteFault({ message, error }: Condition, configs: readonly stri
   return `${message}: ${truncate(words, 500)}`;
 }
 
-/** A sentence with the setting that accepts these conditions, and those that are accepted now. */
-export function acceptAdvice(regressions: readonly Condition[], accepted: readonly string[] = []) {
-  const names = new Set([...accepted, ...regressions.slice(0, maxListed).map(regressionName)]);
-  return `To go on because this is intended or unrelated, set PHOEBE_ACCEPT_REGRESSIONS=${[...names].join()}`;
+/**
+ * Says how to go on despite these faults. Empty if none has a name.
+ *
+ * @param current - The names in `PHOEBE_ALLOW`.
+ */
+export function allowAdvice(faults: readonly Condition[], current: readonly string[]): string {
+  const named = faults.slice(0, maxListed).filter((each) => isName(nameOfFault(each)));
+  const names = named.map(nameOfFault);
+  if (names.length === 0) return "";
+  const risk = named.some(({ subject }) => subject.kind === "storage")
+    ? ", which can lose data"
+    : "";
+  const lasting = names.every(mayLast)
+    ? "\nIf it happens in every rollout, put the same into phoebe:allow in the stack file."
+    : "";
+  return `To go on because this is intended or unrelated${risk}, set ${allowSetting(names, current)}${lasting}`;
 }
 
 const changeNames = {
@@ -58,17 +70,17 @@ export function describeChanged({ changes }: Baseline): string {
 export function describeHealth(
   stored: Baseline | undefined,
   health: ClusterHealth,
-  { storageProblems }: Plan,
-  accepted: readonly string[] | undefined,
+  stops: readonly Stop[],
+  allow: readonly string[] | undefined,
 ): string[] {
   const baseline = baselineFor(stored, health);
-  const regressions = findRegressions(baseline, health, { accepted });
+  const regressions = findRegressions(baseline, health, { allow });
   const earlier = worseThan(severitiesOf(regressions), [
     ...health.faults,
     ...findWorkloadFaults(health),
   ])
     // What reboots wait for has its own warning.
-    .filter(({ subject }) => subject.kind !== "storage" || storageProblems.length === 0);
+    .filter(({ subject }) => subject.kind !== "storage" || !stops.some((stop) => stop.isStorage));
 
   const messages = [
     stored !== undefined &&
@@ -91,9 +103,3 @@ export function describeHealth(
 
 const listOf = (faults: readonly Condition[]) =>
   abbreviate([...new Set(faults.map(describeFault))], "; ");
-
-/** One warning for the regressions that the user accepts, so that the variable is not forgotten. */
-export const describeAccepted = (accepted: readonly string[] = []): Finding[] =>
-  accepted.length > 0
-    ? [aboutCluster(`PHOEBE_ACCEPT_REGRESSIONS lets a rollout break ${accepted.join(", ")}`)]
-    : [];

@@ -40,7 +40,11 @@ export function formatWork(plan: Plan): string[] {
 
 /** Lists a plan's warnings, each once, and then what makes the run wait or fail. */
 export function noticesOf(plan: Plan): Notice[] {
-  const warnings = new Set([...plan.warnings.map(formatFinding), ...plan.uncheckedStorage]);
+  const warnings = new Set([
+    ...plan.warnings.map(formatFinding),
+    ...plan.uncheckedStorage,
+    ...(plan.forecast?.warnings ?? []),
+  ]);
   const blocked = [
     ...plan.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
     ...(plan.held.talos || plan.held.kubernetes ? ["Version upgrades are held until then."] : []),
@@ -49,9 +53,7 @@ export function noticesOf(plan: Plan): Notice[] {
       : []),
   ];
   const stops = [
-    ...(plan.healthWarnings ?? []),
-    ...plan.storageProblems.map((problem) => `Reboots wait for healthy storage. ${problem}`),
-    ...(plan.failingChecks ?? []).map((failure) => `Reboots wait for ${failure}.`),
+    ...(plan.forecast?.stops ?? []),
     ...(blocked.length > 0 ? [blocked.join("\n")] : []),
   ];
   return [

@@ -2,29 +2,45 @@
  * Cordons and drains nodes, and removes the cordons that interrupted runs left behind.
  *
  * kubectl does the draining. `talosctl upgrade` would drain through the cluster's endpoint, which
- * may be down, and does not report what blocks an eviction.
+ * may be down, and does not report what blocks an eviction. kubectl cannot choose pods by name, so
+ * phoebe sends the requests itself for those that the user lets it delete, and if some pods stay.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import { isAllowed } from "../../config/allow.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
+import { adviseAllowing } from "../format/stops.ts";
 import type { Context } from "../model/context.ts";
+import { allowedIn } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import {
   applyTransition,
   cordon,
+  hasManualCordon,
   hasOurCordon,
   hasRebooted,
   nodeStateOf,
   uncordon,
 } from "../model/node-state.ts";
 import { hostnameOf } from "../model/pods.ts";
-import { RolloutError, runbook, waitUpTo } from "../model/wait.ts";
 import {
-  canAcceptPods,
-  describeObstacle,
+  AdvisedError,
+  attempt,
+  RolloutError,
+  retryIfAny,
+  runbook,
+  TimeoutError,
+  waitFor,
+  waitUpTo,
+} from "../model/wait.ts";
+import {
+  type DrainPlan,
+  type EvictionObstacle,
   findEvictionObstacles,
+  idOf,
   listBudgets,
+  planDrain,
 } from "../observe/evictions.ts";
 import {
   anyApiServer,
@@ -45,11 +61,10 @@ export interface Drain {
 }
 
 /**
- * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. Before a reboot, the drain
- * is skipped if no other node can accept pods.
+ * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. `planDrain` says which.
  *
  * @param options.checksStorage - Whether to fail at once if storage would block the drain.
- * @returns Undefined if the drain was skipped.
+ * @returns Undefined if the drain was skipped, because no pod can move.
  * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
  */
 export async function drainNode(
@@ -59,22 +74,26 @@ export async function drainNode(
 ): Promise<Drain | undefined> {
   const nodes = await withApi(context, listNodes);
   const kubeNode = findNode(nodes, node);
-  if (
-    !kubeNode ||
-    (before === "reboot" && !nodes.some((other) => canAcceptPods(other, kubeNode)))
-  ) {
+  const plan =
+    kubeNode && (await withApi(context, (api) => planDrain(api, kubeNode, nodes, before)));
+  if (!kubeNode || !plan || (!plan.hasRoom && plan.evicted.length === 0)) {
     const reason = kubeNode ? "no other node can take its pods" : "it has no Node";
     context.log(`not draining ${node.hostname}: ${reason}`);
     return undefined;
   }
 
   context.report({ type: "phase", phase: "draining" });
-  await withApi(context, (api) => assertDrainable(context, api, node, kubeNode, checksStorage));
+  if (checksStorage && plan.hasRoom) {
+    const blockers = await withApi(context, (api) =>
+      findDrainBlockers(api, node.hostname, plan.evicted),
+    );
+    if (blockers.length > 0) throw new RolloutError(cannotDrain(node, blockers.join(". ")));
+  }
 
-  const hasManualCordon = kubeNode.spec.unschedulable && !hasOurCordon(kubeNode);
+  const isManual = hasManualCordon(kubeNode);
   const keepCordoned = async (api: KubernetesClient) =>
-    hasManualCordon ? undefined : ensureCordoned(context, api, node);
-  if (!hasManualCordon) {
+    isManual ? undefined : ensureCordoned(context, api, node);
+  if (!isManual) {
     context.report({ type: "cordon", hostname: node.hostname, cordoned: true });
     await withApi(context, keepCordoned);
     // Log the advice now: if Pulumi kills this process, it shows the output so far.
@@ -86,11 +105,7 @@ export async function drainNode(
   context.log(`draining ${kubeNode.metadata.name}`);
   const cordonTime = await withApi(context, async (api) => {
     const time = await keepCordoned(api);
-    await api
-      .drain(kubeNode.metadata.name, context.cluster.drainTimeoutSeconds)
-      .catch((error: Error) => {
-        throw failedAs(error, "rejected") ? blockedError(node, error.message) : error;
-      });
+    await evictPods(context, api, { node, name: kubeNode.metadata.name, plan });
     return time;
   });
   await withApi(context, keepCordoned);
@@ -137,28 +152,110 @@ export function reportUncordoned(context: Context, hostname: string, before: Kub
   if (hasOurCordon(before)) context.report({ type: "cordon", hostname, cordoned: false });
 }
 
-const blockedError = (node: NodeRef, cause: string) =>
-  new RolloutError(
-    `${nameOf(node)} cannot be drained. ${cause.replace(/\.$/, "")}. See ${runbook.drain}.`,
-  );
+const cannotDrain = (node: NodeRef, cause: string) =>
+  `${nameOf(node)} cannot be drained. ${cause.replace(/\.$/, "")}. See ${runbook.drain}.`;
 
-async function assertDrainable(
+/** A node that has been cordoned, and the name of its Node. */
+interface Cordoned {
+  readonly node: NodeRef;
+  readonly name: string;
+  readonly plan: DrainPlan;
+}
+
+/** Deletes the pods that the user allows to be deleted, and evicts the others. */
+async function evictPods(
   context: Context,
   api: KubernetesClient,
-  node: NodeRef,
-  kubeNode: KubernetesNode,
-  checksStorage: boolean,
-) {
-  const pods = await listPodsOn(api, kubeNode.metadata.name);
-  for (const obstacle of findEvictionObstacles(pods, await listBudgets(api))) {
-    const reason = describeObstacle(obstacle);
-    context.log(`the drain of ${node.hostname} may not finish: ${reason}`);
-    context.report({ type: "waiting", wait: { condition: "evictions", reason, topic: "drain" } });
-  }
-  if (!checksStorage) return;
+  cordoned: Cordoned,
+): Promise<void> {
+  const { node, name, plan } = cordoned;
+  const staying = plan.staying.map(idOf);
+  const isAllowedToGo = (obstacle: EvictionObstacle) =>
+    isAllowed(allowedIn(context), obstacle.name);
+  const readObstacles = async () => {
+    const pods = (await listPodsOn(api, name)).filter((pod) => !staying.includes(idOf(pod)));
+    return findEvictionObstacles(pods, await listBudgets(api));
+  };
 
-  const blockers = await findDrainBlockers(api, node.hostname, pods);
-  if (blockers.length > 0) throw blockedError(node, blockers.join(". "));
+  let obstacles = await readObstacles();
+  // A budget may also close during the drain, if an evicted pod's replacement does not start.
+  for (let attempts = 1; ; attempts++) {
+    for (const obstacle of obstacles) announce(context, node, obstacle, isAllowedToGo(obstacle));
+    const failure = await whyPodsRemain(async () => {
+      await removePods(
+        context,
+        api,
+        name,
+        obstacles.filter(isAllowedToGo).flatMap(({ pods }) => pods),
+        "delete",
+      );
+      if (staying.length > 0) await removePods(context, api, name, plan.evicted, "evict");
+      else await api.drain(name, context.cluster.drainTimeoutSeconds);
+    });
+    if (!failure) return;
+
+    obstacles = await readObstacles();
+    if (attempts === 1 && obstacles.some(isAllowedToGo)) continue;
+    const advice = adviseAllowing(
+      obstacles.filter((each) => !isAllowedToGo(each)),
+      context.overrides.allow,
+    );
+    const message = [cannotDrain(node, failure), ...advice].join("\n");
+    throw advice.length > 0 ? new AdvisedError(message) : new RolloutError(message);
+  }
+}
+
+/** Undefined if none does. */
+const whyPodsRemain = (remove: () => Promise<void>) =>
+  remove().catch((error: Error) => {
+    if (failedAs(error, "rejected")) return error.message;
+    if (error instanceof TimeoutError) return (error.cause as Error).message;
+    throw error;
+  });
+
+function announce(context: Context, node: NodeRef, obstacle: EvictionObstacle, isAllowed: boolean) {
+  const { name, message: reason, pods } = obstacle;
+  if (isAllowed) return context.log(`deleting ${pods.map(idOf).join(", ")}, as ${name} allows`);
+  context.log(`the drain of ${node.hostname} may not finish: ${reason}`);
+  context.report({ type: "waiting", wait: { condition: "evictions", reason, topic: "drain" } });
+}
+
+/**
+ * Repeats a request for each of these pods until none is left on the node. An eviction is refused
+ * for as long as a budget forbids it.
+ *
+ * @throws {TimeoutError} After the drain timeout.
+ */
+async function removePods(
+  context: Context,
+  api: KubernetesClient,
+  nodeName: string,
+  pods: readonly Pod[],
+  how: "delete" | "evict",
+): Promise<void> {
+  if (pods.length === 0) return;
+  const send = ({ metadata: { namespace, name, uid } }: Pod) => {
+    const path = `/api/v1/namespaces/${namespace}/pods/${name}`;
+    // A StatefulSet's replacement has the same name.
+    const deleteOptions = { preconditions: { uid } };
+    if (how === "delete") return api.request(path, { method: "DELETE", body: deleteOptions });
+    const body = { apiVersion: "policy/v1", kind: "Eviction", metadata: { name }, deleteOptions };
+    return api.request(`${path}/eviction`, { method: "POST", body });
+  };
+  const describe = async (pod: Pod) => {
+    const error = pod.metadata.deletionTimestamp ? undefined : await attempt(send(pod));
+    return `${idOf(pod)} ${error instanceof RetryableError ? `remains (${error.message})` : "is terminating"}`;
+  };
+  const check = async () => {
+    const remaining = (await listPodsOn(api, nodeName)).filter((current) =>
+      pods.some((pod) => idOf(pod) === idOf(current) && pod.metadata.uid === current.metadata.uid),
+    );
+    retryIfAny(await Promise.all(remaining.map(describe)));
+  };
+  await waitFor(context, `the pods of ${nodeName} to end`, check, {
+    timeoutSeconds: context.cluster.drainTimeoutSeconds,
+    helpTopic: "drain",
+  });
 }
 
 /**

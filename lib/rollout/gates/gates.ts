@@ -7,16 +7,9 @@ import type { Baseline } from "../model/baseline.ts";
 import { retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
-import {
-  type Disruption,
-  type Gate,
-  gates,
-  gateTable,
-  type Rule,
-  skippableGates,
-} from "../model/gate-table.ts";
-import { type SkipScope, skipAdvice, skippedGates } from "../model/skips.ts";
-import { orUnknown, RolloutError, type WaitOptions, waitFor } from "../model/wait.ts";
+import { type Disruption, type Gate, gates, gateTable, type Rule } from "../model/gate-table.ts";
+import { isSkippable, type SkipScope, skipAdvice, skippedGates } from "../model/skips.ts";
+import { AdvisedError, orUnknown, RolloutError, type WaitOptions, waitFor } from "../model/wait.ts";
 import {
   assertMembersDeclared,
   assertQuorumWithout,
@@ -34,12 +27,7 @@ import {
 } from "../observe/kubernetes.ts";
 import { areAllApiServersDown } from "../observe/observe.ts";
 import { findStorageSystems } from "../observe/storage/checks.ts";
-import {
-  compareBeforeRemoval,
-  passBaselineGate,
-  RegressionError,
-  recordInBaseline,
-} from "./baseline.ts";
+import { compareBeforeRemoval, passBaselineGate, recordInBaseline } from "./baseline.ts";
 import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
 import { doHealthChecksPass, waitForHealthChecks } from "./health-checks.ts";
 import { acquireLease, keepLease, renewLease } from "./lease.ts";
@@ -52,7 +40,7 @@ export interface GateRequest {
   /** The kind of change, such as `reboot`. `gateTable` has a rule for each kind and gate. */
   readonly disruption: Disruption;
   readonly node: NodeRef;
-  /** Decides which entries of `PHOEBE_SKIP_GATES` apply. */
+  /** Decides which `skip/` names apply. */
   readonly skipScope: SkipScope;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
@@ -276,8 +264,9 @@ export async function withGates<T>(
 /** The gates of a disruption that cannot pass without the Kubernetes API. */
 export function gatesThatNeedApi({ disruption }: Pick<GateRequest, "disruption">): Gate[] {
   const needsOnlyTalos: readonly Gate[] = ["etcd", "snapshot"];
-  return skippableGates.filter(
-    (gate) => gateTable[disruption][gate] !== "-" && !needsOnlyTalos.includes(gate),
+  return gates.filter(
+    (gate) =>
+      isSkippable(gate) && gateTable[disruption][gate] !== "-" && !needsOnlyTalos.includes(gate),
   );
 }
 
@@ -287,12 +276,12 @@ export function adviseSkipping(
   { skipScope }: Pick<GateRequest, "skipScope">,
   failed: readonly Gate[],
 ) {
-  const skippable = failed.filter((gate) => skippableGates.includes(gate));
+  const skippable = failed.filter(isSkippable);
   return (error: unknown): never => {
-    const hasOwnAdvice = error instanceof StalePlanError || error instanceof RegressionError;
+    const hasOwnAdvice = error instanceof StalePlanError || error instanceof AdvisedError;
     const isFailure = error instanceof RolloutError && !hasOwnAdvice;
     if (isFailure && skippable.length > 0)
-      error.message += `\n${skipAdvice(overrides.skipGates, skipScope, skippable)}`;
+      error.message += `\n${skipAdvice(overrides.allow, skipScope, skippable)}`;
     throw error;
   };
 }
@@ -317,7 +306,7 @@ async function readFacts(context: Context, request: GateRequest): Promise<GateFa
 }
 
 const isSkipped = ({ overrides }: Context, { skipScope }: GateRequest, gate: Gate) =>
-  skippedGates(overrides.skipGates, skipScope).includes(gate);
+  skippedGates(overrides.allow, skipScope).includes(gate);
 
 function selectGates(context: Context, request: GateRequest, facts: GateFacts): Gate[] {
   const { disruption, node, newVersion } = request;
@@ -336,7 +325,7 @@ function selectGates(context: Context, request: GateRequest, facts: GateFacts): 
     (gate) => ruleApplies[gateTable[disruption][gate]] && !isIdle(gate),
   );
   for (const gate of applicable.filter((gate) => isSkipped(context, request, gate))) {
-    context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
+    context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_ALLOW says`);
   }
   return applicable.filter((gate) => !isSkipped(context, request, gate));
 }

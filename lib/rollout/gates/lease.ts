@@ -61,9 +61,9 @@ export async function withLeaseIfAvailable<T>(
   work: (recheckLease: () => Promise<void>) => Promise<T>,
 ): Promise<T> {
   const isSkippedFor = (node: NodeRef) =>
-    skippedGates(context.overrides.skipGates, repairScopeOf(node)).includes("lease");
+    skippedGates(context.overrides.allow, repairScopeOf(node)).includes("lease");
   if (context.cluster.controlPlane.some(isSkippedFor))
-    context.log("skipping the lease gate, as PHOEBE_SKIP_GATES says");
+    context.log("skipping the lease gate, as PHOEBE_ALLOW says");
   else if (await acquireIfAvailable(context, workingOn)) {
     const releaseLease = keepLease(context);
     return work(() => assertLeaseNotTaken(context)).finally(releaseLease);
@@ -181,7 +181,7 @@ async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
   await waitFor(context, "the lease", check, {
     timeoutSeconds: durationSeconds + context.cluster.nodeTimeoutSeconds,
     helpTopic: "lease",
-    hint: `${skipAdvice(context.overrides.skipGates, scope, ["lease"])} if no other run is active.`,
+    hint: `${skipAdvice(context.overrides.allow, scope, ["lease"])} if no other run is active.`,
   });
 }
 

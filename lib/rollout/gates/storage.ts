@@ -4,15 +4,19 @@ import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
+import { adviseAllowing } from "../format/stops.ts";
+import { nameOfFault, withoutAllowed } from "../health/faults.ts";
 import { condition, conditionId, messagesOf, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
+import { allowedIn } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
-import { attempt, orUnknown, runbook, sleep, TimeoutError } from "../model/wait.ts";
+import { trendTracker } from "../model/stall.ts";
+import { AdvisedError, attempt, orUnknown, RolloutError, runbook, sleep } from "../model/wait.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import {
+  asAwaited,
   awaitedIn,
   findUnrefreshed,
-  ignoreLabel,
   readStorage,
   type StorageCondition,
   type StorageReport,
@@ -30,8 +34,9 @@ const refreshSeconds = 120;
  * updated status (such as Ceph's) has been refreshed between them. One reading is not enough,
  * because it may date from before the previous node went down.
  *
- * @throws {TimeoutError} After the storage timeout, or once an `until-stalled` problem has made no
- *   progress for five minutes (less if the timeout is under an hour), after its `delaySeconds`.
+ * A problem that the user allows does not count, unless it has become smaller between the readings.
+ *
+ * @throws {RolloutError} After the storage timeout, or once a problem has stalled.
  */
 export async function waitForHealthyStorage(context: ReadContext, node: NodeRef): Promise<void> {
   const interval = Math.min(60, context.overrides.storageTimeoutSeconds / 60);
@@ -48,7 +53,7 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
       continue;
     }
 
-    const problems = awaitedIn(report);
+    const problems = [...problemsIn(context, report), ...findRecovering(healthyReport, report)];
     if (problems.length === 0 && healthyReport) {
       const stale = findStale(healthyReport, report);
       // A "waiting" event without `wait` reports that the wait has ended.
@@ -71,8 +76,23 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
 /** Whether a single reading shows healthy storage. An error does not. */
 export async function isStorageHealthy(context: ReadContext): Promise<boolean> {
   const report = await orUnknown(anyApiServer(context).then((api) => readStorage(context, api)));
-  return report !== undefined && awaitedIn(report).length === 0;
+  return report !== undefined && problemsIn(context, report).length === 0;
 }
+
+const problemsIn = (context: ReadContext, report: StorageReport) =>
+  withoutAllowed(awaitedIn(report), allowedIn(context));
+
+/** A pool that is always undersized recovers from a reboot without growing beyond its name. */
+const findRecovering = (earlier: StorageReport | undefined, later: StorageReport): Problems =>
+  awaitedIn(later)
+    .filter((now) =>
+      earlier?.conditions.some(
+        (before) =>
+          conditionId(before) === conditionId(now) &&
+          (now.remaining ?? 0) < (before.remaining ?? 0),
+      ),
+    )
+    .map((problem) => ({ ...problem, waitPolicy: "until-timeout" }));
 
 const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
   findUnrefreshed(earlier.refreshedAt, later.refreshedAt).map((stale) => ({
@@ -81,61 +101,54 @@ const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
     delaySeconds: refreshSeconds,
   }));
 
-/** A string that stays the same for as long as a problem makes no progress. */
-const stateOf = (problem: StorageCondition) =>
-  JSON.stringify([conditionId(problem), problem.reason, problem.progress]);
-
-/** How long an `until-stalled` problem may go without progress, given the storage timeout. */
-export const stallSecondsOf = ({ delaySeconds = 0 }: StorageCondition, timeoutSeconds: number) =>
-  Math.min(300, timeoutSeconds / 12) + delaySeconds;
-
-/**
- * Returns a function that takes each reading's problems, and says whether one of them has been in
- * the same state in every reading for as long as it may.
- *
- * @param timeoutOf - How long that is for a problem, in seconds.
- */
-export function stallDetector<Problem>(
-  stateOf: (problem: Problem) => string,
-  timeoutOf: (problem: Problem) => number,
-) {
-  let since = new Map<string, number>();
-  return (problems: readonly Problem[], now: number): boolean => {
-    since = new Map(problems.map(stateOf).map((state) => [state, since.get(state) ?? now]));
-    return problems.some((each) => now - (since.get(stateOf(each)) ?? now) >= timeoutOf(each));
-  };
-}
-
 /** Returns a function that logs the current problems, and throws when it is time to give up. */
 function trackProgress(context: ReadContext, node: NodeRef) {
   const { clock, log, report, overrides } = context;
   const limit = overrides.storageTimeoutSeconds;
   const start = clock.now();
-  const hasStalled = stallDetector(stateOf, (problem) => stallSecondsOf(problem, limit));
+  const trendsOf = trendTracker();
   let logged = { summary: "", at: start };
 
   return async (problems: Problems): Promise<void> => {
     const now = clock.now();
-    const mayStall = problems.filter(({ waitPolicy }) => waitPolicy === "until-stalled");
-    const isStalled = hasStalled(mayStall, now);
+    const trends = trendsOf(
+      problems.map((problem) => asAwaited(problem, limit)),
+      now,
+    );
+    const stalled = problems.filter((problem) => trends.get(conditionId(problem)) === "stalled");
 
     const summary = abbreviate(messagesOf(problems), "; ");
     const reason = truncate(summary, 400) || "healthy, checking once more";
     report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
     if (problems.length === 0) return;
 
-    if (isStalled || now - start >= limit) {
-      const nodes = await orUnknown(anyApiServer(context).then(listNodes));
-      throw new TimeoutError(
-        `${nameOf(node)} was not touched, because storage is degraded: ${summary}. ` +
-          cordonAdvice(nodes ?? []) +
-          `${ignoreAdvice(isStalled ? mayStall : problems)}See ${runbook.storage}.`,
-      );
-    }
+    if (stalled.length > 0 || now - start >= limit)
+      throw await degradedError(context, node, summary, stalled);
     if (summary === logged.summary && now - logged.at < 60) return;
     log(`waiting for healthy storage: ${summary}`);
     logged = { summary, at: now };
   };
+}
+
+/** What to do about storage that was still recovering at the timeout. */
+export const rebuildAdvice =
+  "Storage is still recovering. Run this again, or raise PHOEBE_STORAGE_TIMEOUT.";
+
+/** Only a problem that has stalled is offered a name, and only one without a name the gate's skip. */
+async function degradedError(
+  context: ReadContext,
+  node: NodeRef,
+  summary: string,
+  stalled: Problems,
+) {
+  const what = `${nameOf(node)} was not touched, because storage is degraded: ${summary}.`;
+  if (stalled.length === 0) return new AdvisedError(`${what}\n${rebuildAdvice}`);
+
+  const nodes = await orUnknown(anyApiServer(context).then(listNodes));
+  const stops = stalled.map((problem) => ({ name: nameOfFault(problem), isStorage: true }));
+  const advice = adviseAllowing(stops, context.overrides.allow);
+  const lines = [what, `${cordonAdvice(nodes ?? [])}See ${runbook.storage}.`, ...advice];
+  return new (advice.length > 0 ? AdvisedError : RolloutError)(lines.join("\n"));
 }
 
 /** Names the cordoned nodes, whose replicas are often the ones that are missing. */
@@ -143,24 +156,4 @@ export function cordonAdvice(nodes: readonly KubernetesNode[]): string {
   const names = nodes.filter(({ spec }) => spec.unschedulable).map(({ metadata }) => metadata.name);
   if (names.length === 0) return "";
   return `These nodes are cordoned: ${names.join(", ")}. Unpause or uncordon them first. `;
-}
-
-function ignoreAdvice(problems: Problems): string {
-  const objects = problems.flatMap(({ object, system }) =>
-    object && system
-      ? [
-          {
-            namespace: object.metadata.namespace,
-            name: `${system.plural}.${system.group}/${object.metadata.name}`,
-          },
-        ]
-      : [],
-  );
-  const commands = [...Map.groupBy(objects, ({ namespace }) => namespace)].map(
-    ([namespace, group]) => {
-      const names = [...new Set(group.map(({ name }) => name))].join(" ");
-      return `kubectl label -n ${namespace} ${names} ${ignoreLabel}=true`;
-    },
-  );
-  return commands.length > 0 ? `If that is intended: ${commands.join(" && ")}. ` : "";
 }

@@ -1,5 +1,6 @@
-/** Compares faults with earlier ones, and with those that the user accepts. */
+/** Compares faults with earlier ones, and with those that the user allows. */
 
+import { isAllowed } from "../../config/allow.ts";
 import type { Severities } from "../model/baseline.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
 import { isEssential, isExtension, unmet } from "../model/conditions.ts";
@@ -31,22 +32,28 @@ export const worseThan = <T extends Condition>(known: Severities, conditions: re
   unmet(conditions).filter((current) => severityOf(current) > (known[keyOf(current)] ?? 0));
 
 /**
- * The name by which `PHOEBE_ACCEPT_REGRESSIONS` accepts a condition, such as `node/w1/kubelet`,
- * `deployment/media/plex` or `ceph/rook-ceph/rook-ceph/PG_DEGRADED`.
+ * The name that allows a fault (config/allow.ts), such as `node/w1/kubelet`,
+ * `deployment/media/plex=1` or `ceph/rook-ceph/rook-ceph/PG_DEGRADED=32`.
  */
-export function regressionName({ subject: { kind, name, part } }: KnownFault): string {
-  const prefix = kind === "node" ? "node" : kind === "etcd member" && "etcd";
-  return [prefix, name.toLowerCase(), part]
-    .filter(Boolean)
-    .join("/")
-    .replace(/[^\w./-]+/g, "-");
+export function nameOfFault({ subject: { kind, name, part }, type, count }: KnownFault): string {
+  const path = {
+    node: ["node", name, part ?? type],
+    "etcd member": ["control-plane", "etcd", name],
+    "control plane": ["control-plane", name, part],
+    workload: [name.toLowerCase(), part],
+    storage: [name.toLowerCase(), part ?? type],
+    "health check": [name],
+  }[kind];
+  const fact = path.filter(Boolean).join("/");
+  const hasSize = count !== undefined && name !== "APIService";
+  return `${fact.replace(/[^\w./-]+/g, "-").replace(/\/+/g, "/")}${hasSize ? `=${count}` : ""}`;
 }
 
-/** Leaves out the conditions that the user accepts. */
-export const withoutAccepted = <T extends Condition>(
+/** Leaves out the conditions that the user allows. */
+export const withoutAllowed = <T extends Condition>(
   conditions: readonly T[],
-  accepted: readonly string[] = [],
-) => conditions.filter((fault) => !accepted.includes(regressionName(fault)));
+  allow: readonly string[] = [],
+) => conditions.filter((fault) => allow.length === 0 || !isAllowed(allow, nameOfFault(fault)));
 
 /**
  * Whether a condition may fail between a node's upgrade and its config change. A new extension's

@@ -13,7 +13,7 @@ import {
   hostnameIn,
   isEssential,
 } from "../model/conditions.ts";
-import { keyOf, mayAwaitConfig, severitiesOf, withoutAccepted, worseThan } from "./faults.ts";
+import { keyOf, mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
 import type { Workload, WorkloadObjects } from "./workloads.ts";
 import { digestOf, workloadsIn } from "./workloads.ts";
 
@@ -113,17 +113,20 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
   };
 }
 
+/** A condition that is worse than in the baseline. */
+export type Regression = Condition & Pick<Workload, "startingSince">;
+
 /**
  * Compares a reading with the baseline.
  *
- * @param options.accepted - The names of the regressions that the user accepts.
+ * @param options.allow - The names that the user allows.
  * @param options.isLast - Whether the rollout ends, so that no config is still to come.
  */
 export function findRegressions(
   baseline: Baseline,
   health: ClusterHealth,
-  options: { readonly accepted?: readonly string[]; readonly isLast?: boolean } = {},
-): Condition[] {
+  options: { readonly allow?: readonly string[]; readonly isLast?: boolean } = {},
+): Regression[] {
   const members = comparedMembers(baseline, health);
   const awaitsConfig = (hostname: string) =>
     !options.isLast &&
@@ -137,8 +140,8 @@ export function findRegressions(
   const faults = worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared));
   const workloads = workloadsOf(health, members)
     .filter((workload) => hasRegressed(baseline.workloads[idOf(workload)], workload))
-    .map((workload) => workloadCondition(workload));
-  return withoutAccepted([...faults, ...workloads], options.accepted);
+    .map((each) => ({ ...workloadCondition(each), startingSince: each.startingSince }));
+  return withoutAllowed([...faults, ...workloads], options.allow);
 }
 
 /** Lists all that is worse than in the baseline, including what an exemption or the user excuses. */

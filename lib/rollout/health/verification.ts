@@ -9,7 +9,7 @@ import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { NodeReading } from "../model/reading.ts";
 import { stateIdOf } from "../model/skips.ts";
-import { mayAwaitConfig, severitiesOf, withoutAccepted, worseThan } from "./faults.ts";
+import { mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
 
 /**
  * Which of the reading's faults may remain.
@@ -38,7 +38,7 @@ export function selectEarlierFaults(
  *
  * @param options.before - Undefined if nothing was changed. Only essential faults count then.
  * @param options.active - Its config, if that has been read.
- * @param options.accepted - The names of the regressions that the user accepts.
+ * @param options.allow - The names that the user allows.
  */
 export function findFaults(
   conditions: readonly Condition[],
@@ -46,11 +46,11 @@ export function findFaults(
     readonly before: NodeReading | undefined;
     readonly active?: string;
     readonly earlier: EarlierFaults;
-    readonly accepted: readonly string[] | undefined;
+    readonly allow: readonly string[] | undefined;
   },
 ): Condition[] {
-  const { before, active, earlier, accepted } = options;
-  if (!before) return withoutAccepted(unmet(conditions).filter(isEssential), accepted);
+  const { before, active, earlier, allow } = options;
+  if (!before) return withoutAllowed(unmet(conditions).filter(isEssential), allow);
 
   const mayRemain = (fault: KnownFault) =>
     !isEssential(fault) ||
@@ -63,5 +63,5 @@ export function findFaults(
   // On a new node, these may wait for something that Flux installs, such as a CRD or an approver
   // of the kubelet's certificate.
   const compared = conditions.filter((each) => !(before.isNew && mayAwaitConfig(each)));
-  return withoutAccepted(worseThan(excused, compared), accepted);
+  return withoutAllowed(worseThan(excused, compared), allow);
 }

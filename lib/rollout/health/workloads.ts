@@ -5,10 +5,12 @@ import type { ContainerExit, Pod } from "../../clients/kubernetes/types.ts";
 import { truncate } from "../../util/redact.ts";
 import {
   containersOf,
+  controllerOf,
   hasCrashedRecently,
   hostnameOf,
   isCrashLooping,
   isPodReady,
+  startingSince,
 } from "../model/pods.ts";
 
 /** The state of a Deployment, StatefulSet, DaemonSet or APIService. */
@@ -26,6 +28,8 @@ export interface Workload {
   readonly isUpdating: boolean;
   /** What Kubernetes says about a replica that is not available. Empty if it says nothing. */
   readonly cause: string;
+  /** Set if all pods that it lacks are starting: since when the first one has been. */
+  readonly startingSince?: number;
 }
 
 /** One pod of a workload. Those on nodes outside the rollout count as available. */
@@ -105,6 +109,8 @@ export function workloadsIn(
     const missing = here.filter((pod) => !isAvailable(pod));
     const stranded = own.filter((pod) => isElsewhere(pod) && !isAvailable(pod));
     const desired = kind === "DaemonSet" ? daemonCountOf(object) : (spec.replicas ?? 0);
+    const starts = missing.map((pod) => startingSince(pod, now));
+    const isStarting = starts.length > 0 && starts.every((time) => time !== undefined);
     return {
       kind,
       name,
@@ -119,6 +125,7 @@ export function workloadsIn(
       })),
       isUpdating: isBeingUpdated(object, stranded.length),
       cause: missing[0] ? describePod(missing[0]) : "",
+      ...(isStarting && { startingSince: Math.min(...starts) }),
     };
   });
   // An APIService without a Service is a part of the API server itself.
@@ -144,8 +151,9 @@ export const digestOf = (value: unknown) =>
   createHash("sha256").update(JSON.stringify(value)).digest("base64url").slice(0, 12);
 
 /** `<kind>/<namespace>/<name>` of a pod's controller. A ReplicaSet stands for its Deployment. */
-export function ownerOf({ metadata: { namespace, labels, ownerReferences = [] } }: Pod): string {
-  const { kind, name = "" } = ownerReferences.find(({ controller }) => controller) ?? {};
+export function ownerOf(pod: Pod): string {
+  const { namespace, labels } = pod.metadata;
+  const { kind, name = "" } = controllerOf(pod) ?? {};
   const suffix = `-${labels?.["pod-template-hash"]}`;
   return kind === "ReplicaSet" && name.endsWith(suffix)
     ? `Deployment/${namespace}/${name.slice(0, -suffix.length)}`

@@ -7,7 +7,6 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { TalosClient, TalosQueries } from "../../clients/talos/api.ts";
 import type { ClusterSettings, NodeRef } from "./declared.ts";
 import type { ProgressEvent } from "./events.ts";
-import type { Skip } from "./skips.ts";
 
 /** The source of time for all waits. */
 export interface Clock {
@@ -41,16 +40,8 @@ interface ProcessIdentity {
 
 /** What the user allows for one run. */
 export interface Overrides {
-  /** The gates to skip for named nodes, from `PHOEBE_SKIP_GATES`. */
-  readonly skipGates: readonly Skip[];
-  /** The hostnames of nodes on which drift in protected settings may be overwritten. */
-  readonly overwriteDrift: readonly string[];
-  /** The keys of the secrets bundle that may differ from the running ones. */
-  readonly rotateSecrets?: readonly string[];
-  /** The running versions of Talos and Kubernetes that may be downgraded, such as `v1.14.2`. */
-  readonly downgradeFrom?: readonly string[];
-  /** The names of the regressions that do not halt a rollout, such as `deployment/media/plex`. */
-  readonly acceptRegressions?: readonly string[];
+  /** The names in `PHOEBE_ALLOW`. `allowedIn` adds those of the stack file. */
+  readonly allow: readonly string[];
   readonly storageTimeoutSeconds: number;
   /**
    * A CIDR that limits which hosts other than declared nodes are contacted, such as a new cluster
@@ -58,6 +49,12 @@ export interface Overrides {
    */
   readonly probeSubnet?: string;
 }
+
+/** The names of all that the user allows (config/allow.ts), in the stack file and for this run. */
+export const allowedIn = ({ cluster, overrides }: Pick<ReadContext, "cluster" | "overrides">) => [
+  ...cluster.allow,
+  ...overrides.allow,
+];
 
 /** The clients and settings needed to observe a cluster. Its Talos client is read-only. */
 export interface ReadContext {

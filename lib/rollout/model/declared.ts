@@ -50,7 +50,8 @@ export interface ClusterSettings {
   readonly nodeTimeoutSeconds: number;
   readonly drainTimeoutSeconds: number;
   readonly minReadySeconds: number;
-  readonly allowQuorumLoss: boolean;
+  /** The names in `phoebe:allow`. */
+  readonly allow: readonly string[];
   readonly backupDir: string;
   readonly healthChecks?: readonly HealthCheck[];
 }

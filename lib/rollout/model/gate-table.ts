@@ -31,9 +31,6 @@ export const gates = [
 /** The name of a gate. */
 export type Gate = (typeof gates)[number];
 
-/** The gates that `PHOEBE_SKIP_GATES` accepts. */
-export const skippableGates: readonly Gate[] = gates.filter((gate) => gate !== "data");
-
 /**
  * When a gate applies.
  *

@@ -419,3 +419,7 @@ export async function applyTransition(
   }
   return { uncordoned };
 }
+
+/** Whether the user has cordoned a Node. phoebe never removes such a cordon. */
+export const hasManualCordon = (kubeNode: KubernetesNode) =>
+  kubeNode.spec.unschedulable === true && !hasOurCordon(kubeNode);

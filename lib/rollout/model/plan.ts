@@ -1,6 +1,9 @@
 /** The plan: plain data, which can be serialized as JSON. */
+
 import type { Image } from "../../clients/talos/api.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
+import type { NodeRef } from "./declared.ts";
+import type { Awaited } from "./stall.ts";
 
 /**
  * One difference between two machine configs. `before` or `after` is absent if that config does not
@@ -73,9 +76,35 @@ export interface Finding {
 export interface NodePulls {
   readonly hostname: string;
   readonly address: string;
-  readonly images: readonly Image[];
-  /** `warn` if the run may enable the node to pull them, for example with a new registry mirror. */
-  readonly onFailure: "stop" | "warn";
+  readonly images: readonly PlannedPull[];
+}
+
+/** An image, and what it means if its node cannot pull it in advance. */
+export interface PlannedPull extends Image {
+  /**
+   * - `warn`: the run may yet enable the node to pull it, for example with a new registry mirror.
+   * - `config-first`: the node's new config may, but the image is needed before that.
+   */
+  readonly onFailure: "stop" | "warn" | "config-first";
+}
+
+/** The changes whose stops are looked for in advance (observe/stops.ts). */
+export interface PreflightScope {
+  readonly reboots: readonly NodeRef[];
+  /** Whether one of two etcd members reboots. */
+  readonly losesQuorum: boolean;
+  /** The nodes that did not answer, and without which the run cannot succeed. */
+  readonly absent: readonly NodeRef[];
+}
+
+/** Something that would stop a planned change now. */
+export interface Stop extends Awaited {
+  /** One or more sentences, without the last full stop. */
+  readonly message: string;
+  /** The name that allows it (config/allow.ts), if it has one. */
+  readonly name?: string;
+  readonly isStorage?: boolean;
+  readonly mayBeRecovering?: boolean;
 }
 
 /** Why the Kubernetes API is unavailable at the cluster's endpoint for a part of the run. */
@@ -147,12 +176,10 @@ export interface Plan {
   readonly adopted: readonly string[];
   /** Nodes and apps that are no longer declared. They keep running. */
   readonly unmanaged: readonly string[];
-  /** What the planned reboots would have to wait for now. */
-  readonly storageProblems: readonly string[];
-  /** What is unhealthy now, as sentences. Only a preview with work has them. */
-  readonly healthWarnings?: readonly string[];
-  /** The health checks that they would have to wait for now. */
-  readonly failingChecks?: readonly string[];
+  /** The unpaused nodes that do not answer, and that the run changes or has to wait for. */
+  readonly absent: readonly string[];
+  /** What is unhealthy now, and what would stop the run, as text. Only a preview with work has it. */
+  readonly forecast?: { readonly warnings: readonly string[]; readonly stops: readonly string[] };
   /** The storage that no gate checks before a reboot. */
   readonly uncheckedStorage: readonly string[];
   /** Unsafe or invalid changes. Any of them stops the run before it changes anything. */

@@ -10,6 +10,24 @@ export const hostnameOf = (nodeName: string) => nodeName.split(".")[0] as string
 export const isPodReady = (pod: Pod) =>
   pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;
 
+/** The object that would replace a pod, if there is one. */
+export const controllerOf = ({ metadata }: Pod) =>
+  metadata.ownerReferences?.find(({ controller }) => controller);
+
+/**
+ * Since when a pod has been starting, in seconds since the Unix epoch. Undefined unless it is on a
+ * node, is not Ready, and shows no sign of a failure.
+ */
+export function startingSince(pod: Pod, now: number): number | undefined {
+  const ready = pod.status.conditions?.find(({ type }) => type === "Ready");
+  const isStuck = ({ state }: ContainerStatus) =>
+    !["ContainerCreating", "PodInitializing", undefined].includes(state?.waiting?.reason);
+  if (!ready?.lastTransitionTime || ready.status === "True" || pod.metadata.deletionTimestamp)
+    return undefined;
+  const hasFailed = containersOf(pod).some(isStuck) || hasCrashedRecently(pod, now);
+  return hasFailed ? undefined : secondsOf(ready.lastTransitionTime);
+}
+
 /** The statuses of a pod's init containers and containers. */
 export const containersOf = ({ status }: Pod) => [
   ...(status.initContainerStatuses ?? []),

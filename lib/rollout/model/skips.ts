@@ -1,20 +1,24 @@
 /**
- * The entries of `PHOEBE_SKIP_GATES`. Each names one gate and one node, and ends by itself, because
+ * The `skip/` names of `PHOEBE_ALLOW`. Each names one gate and one node, and ends by itself, because
  * a variable may stay exported long after the problem that it was set for.
  *
- *   drain:w1           While w1 needs a repair, or is being removed or restored.
- *   drain:w1@3f2a9c    While w1 is in that state: until it reboots or gets another config.
- *   drain:w1@always    Only in a lab, where storage and the user's checks can never be healthy.
+ *   skip/drain/w1           While w1 needs a repair, or is being removed or restored.
+ *   skip/drain/w1@3f2a9c    While w1 is in that state: until it reboots or gets another config.
+ *   skip/drain/w1@always    Only in a lab, where storage and the user's checks are never healthy.
  *
  * Nothing records that a skip was used, because skips must work without the Kubernetes API.
  */
 import { createHash } from "node:crypto";
-import { UserError } from "../../util/errors.ts";
-import { docLink } from "../../util/paths.ts";
-import { type Gate, skippableGates } from "./gate-table.ts";
+import { allowSetting, skippableGates } from "../../config/allow.ts";
+import type { Gate } from "./gate-table.ts";
 
-/** One entry of `PHOEBE_SKIP_GATES`. */
-export type Skip = `${Gate}:${string}`;
+/** A `skip/` name, in its parts. */
+export interface Skip {
+  readonly name: string;
+  readonly gate: Gate;
+  readonly hostname: string;
+  readonly stateId?: string;
+}
 
 /** What decides which skips cover a change to a node. */
 export interface SkipScope {
@@ -35,60 +39,50 @@ export const repairScopeOf = ({ hostname }: { readonly hostname: string }): Skip
 export const stateIdOf = (activeConfig: string, bootId = "") =>
   createHash("sha256").update(`${bootId}\n${activeConfig}`).digest("hex").slice(0, 6);
 
-/** Splits a skip into its parts. */
-export function partsOf(skip: Skip): { gate: Gate; hostname: string; stateId?: string } {
-  const [gate, hostname = "", stateId] = skip.split(/[:@]/);
-  return { gate: gate as Gate, hostname, stateId };
-}
+/** Whether a `skip/` name can leave out this gate. */
+export const isSkippable = (gate: string | undefined): gate is Gate =>
+  skippableGates.some((each) => each === gate);
 
-/**
- * Validates the entries of `PHOEBE_SKIP_GATES`.
- *
- * @throws {UserError} Names each entry that lacks a node or a skippable gate.
- */
-export function parseSkips(entries: readonly string[], { inLab }: { inLab: boolean }): Skip[] {
-  const state = inLab ? "[0-9a-f]{6}|always" : "[0-9a-f]{6}";
-  const pattern = new RegExp(`^(${skippableGates.join("|")}):[\\w.-]+(@(${state}))?$`);
-  const invalid = entries.filter((entry) => !pattern.test(entry));
-  if (invalid.length === 0) return entries as Skip[];
-  throw new UserError(
-    `PHOEBE_SKIP_GATES cannot skip ${invalid.join(", ")}. Each entry is a gate and a node, such ` +
-      `as drain:w1. The gates are ${skippableGates.join(", ")}. See ` +
-      `${docLink("guides/troubleshoot.md#skip-a-safety-check")}.`,
-  );
-}
+/** The skips among the allowed names. */
+export const skipsIn = (allow: readonly string[]): Skip[] =>
+  allow.flatMap((name) => {
+    const [kind, gate, hostname = "", stateId] = name.split(/[/@]/);
+    return kind === "skip" && isSkippable(gate) ? { name, gate, hostname, stateId } : [];
+  });
 
 /** Whether a skip applies to a change. */
-export function covers(skip: Skip, scope: SkipScope): boolean {
-  const { gate, hostname, stateId } = partsOf(skip);
-  if (hostname !== scope.hostname || !skippableGates.includes(gate)) return false;
-  return stateId ? [scope.stateId, "always"].includes(stateId) : scope.isRepair;
-}
+export const covers = ({ hostname, stateId }: Skip, scope: SkipScope) =>
+  hostname === scope.hostname &&
+  (stateId ? [scope.stateId, "always"].includes(stateId) : scope.isRepair);
 
 /** The gates that are skipped for a change. */
-export const skippedGates = (skips: readonly Skip[], scope: SkipScope): Gate[] =>
-  skips.filter((skip) => covers(skip, scope)).map((skip) => partsOf(skip).gate);
+export const skippedGates = (allow: readonly string[], scope: SkipScope): Gate[] =>
+  skipsIn(allow).flatMap((skip) => (covers(skip, scope) ? skip.gate : []));
 
-/** The entry that skips a gate for a change. */
-export const skipFor = (gate: Gate, { hostname, isRepair, stateId }: SkipScope): Skip =>
-  `${gate}:${hostname}${isRepair ? "" : `@${stateId}`}`;
+/** The name that skips a gate for a change. */
+export const skipFor = (gate: Gate, { hostname, isRepair, stateId }: SkipScope) =>
+  `skip/${gate}/${hostname}${isRepair ? "" : `@${stateId}`}`;
 
-/**
- * A sentence with the setting that also skips these gates for a change. It keeps the entries that
- * are already set, so that following it does not bring back an earlier failure.
- */
+const risks: Partial<Record<Gate, string>> = {
+  etcd: "stop the cluster",
+  storage: "lose data",
+  snapshot: "lose etcd's data",
+};
+
+/** A sentence with the setting that also skips these gates for a change, and with the risk. */
 export function skipAdvice(
-  skips: readonly Skip[],
+  allow: readonly string[],
   scope: SkipScope,
   gates: readonly Gate[],
 ): string {
-  const kept = skips.filter(
-    (skip) => partsOf(skip).hostname !== scope.hostname || covers(skip, scope),
+  const ended = skipsIn(allow).filter(
+    (skip) => skip.hostname === scope.hostname && !covers(skip, scope),
   );
-  const entries = new Set([...kept, ...gates.map((gate) => skipFor(gate, scope))]);
-  const risk = gates.includes("etcd") ? ", which can stop the cluster" : "";
+  const kept = allow.filter((name) => !ended.some((skip) => skip.name === name));
+  const names = gates.map((gate) => skipFor(gate, scope));
+  const risk = gates.flatMap((gate) => risks[gate] ?? []).join(" or ");
   return (
     `To go on without ${gates.length > 1 ? "these checks" : "this check"} for ${scope.hostname} ` +
-    `only${risk}, set PHOEBE_SKIP_GATES=${[...entries].join(",")}`
+    `only${risk && `, which can ${risk}`}, set ${allowSetting(names, kept)}`
   );
 }

@@ -8,6 +8,9 @@ import type { Clock, ReadContext } from "./context.ts";
 /** An error that stops the rollout and is not retried. It says what is wrong and what to do. */
 export class RolloutError extends UserError {}
 
+/** A gate's failure with a better way out than skipping the gate, which is then not offered. */
+export class AdvisedError extends RolloutError {}
+
 /** A wait reached its limit. Its `cause` is the check's last error. */
 export class TimeoutError extends RolloutError {}
 
@@ -24,6 +27,7 @@ export const runbook = {
   checks: docLink("guides/health-checks.md"),
   drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
   pull: docLink("guides/troubleshoot.md#an-image-cannot-be-pulled"),
+  preflight: docLink("guides/troubleshoot.md#the-run-stops-before-the-first-node"),
   drift: docLink("guides/drift.md"),
   lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
 } as const;
@@ -155,6 +159,21 @@ export async function orUnknown<T>(request: Promise<T>): Promise<T | undefined> 
  */
 export function retryIfAny(problems: readonly string[]): void {
   if (problems.length > 0) throw new RetryableError(problems.join("; "));
+}
+
+/**
+ * Waits until all of the work has ended.
+ *
+ * @throws {RolloutError} With the messages of all failures, and then `footer`.
+ */
+export async function allOrErrors(work: readonly unknown[], footer?: string): Promise<void> {
+  const results = await Promise.allSettled(work);
+  const errors = results.flatMap((result) => (result.status === "rejected" ? [result.reason] : []));
+  if (errors.length === 0) return;
+  throw (
+    errors.find((error) => !(error instanceof RolloutError)) ??
+    new RolloutError([...errors.map(({ message }) => message), footer].filter(Boolean).join("\n"))
+  );
 }
 
 /** Queries all nodes in one call. If that fails, queries each separately for a per-node error. */

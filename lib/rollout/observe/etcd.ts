@@ -1,6 +1,7 @@
 /** Read-only checks of etcd's membership, health and quorum. */
 
 import type { EtcdMember, EtcdStatus, MachineStatus } from "../../clients/talos/api.ts";
+import { lastingAdvice } from "../../config/allow.ts";
 import { RetryableError } from "../../util/errors.ts";
 import {
   type Condition,
@@ -10,8 +11,9 @@ import {
   retryUnlessMet,
 } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
+import { allowedIn } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
-import { askEach, attempt, RolloutError } from "../model/wait.ts";
+import { AdvisedError, askEach, attempt, RolloutError } from "../model/wait.ts";
 import { etcdSatisfies, etcdServiceIn } from "./etcd-rules.ts";
 
 /** Formats a member for messages: `c1 (10.60.0.10)`. */
@@ -189,16 +191,11 @@ export async function assertQuorumWithout(
   const mayBeRepair = etcd.failing && !stopsEtcd;
   retryUnlessMet(conditions.filter(({ reason }) => !mayBeRepair || reason !== "CheckFails"));
 
-  if (
-    stopsEtcd &&
-    members.length === 2 &&
-    others.length === 1 &&
-    !context.cluster.allowQuorumLoss
-  ) {
-    throw new RolloutError(
+  const losesQuorum = stopsEtcd && members.length === 2 && others.length === 1;
+  if (losesQuorum && !allowedIn(context).includes("quorum/two-nodes")) {
+    throw new AdvisedError(
       `${nameOf(node)} cannot reboot: etcd has two members, and loses its quorum while one is ` +
-        "down. Add a third control plane node, or run pulumi config set phoebe:allowQuorumLoss " +
-        "true.",
+        `down. Add a third control plane node.\n${lastingAdvice("To reboot anyway", ["quorum/two-nodes"])}`,
     );
   }
 }

@@ -1,110 +1,154 @@
 /**
- * Finds what may keep `kubectl drain` from finishing on a node.
+ * Finds which of a node's pods a drain evicts, and what may keep it from finishing.
  *
  * @see https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/
  */
 
-import pMap from "p-map";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
-import type { NodeRef } from "../model/declared.ts";
-import { isPodReady } from "../model/pods.ts";
-import { findNode, isNodeReady, listItems, listPodsOn } from "./kubernetes.ts";
+import { hasManualCordon } from "../model/node-state.ts";
+import { controllerOf, isPodReady } from "../model/pods.ts";
+import { listItems, listPodsOn } from "./kubernetes.ts";
+import type { LabelSelector, PersistentVolume } from "./placement.ts";
+import { canAcceptPods, canRunOn, matchesLabels } from "./placement.ts";
 import { storageSystems } from "./storage/checks.ts";
-
-/** A reason why a pod cannot be evicted now. Names are `namespace/name`. */
-export type EvictionObstacle =
-  | { readonly type: "exhausted-budget"; readonly budget: string }
-  /** Kubernetes never evicts such a pod. */
-  | { readonly type: "several-budgets"; readonly budgets: readonly string[] }
-  | { readonly type: "no-controller"; readonly pod: string };
 
 /** A policy/v1 PodDisruptionBudget. */
 export interface Budget {
-  readonly metadata: { readonly name: string; readonly namespace: string };
+  readonly metadata: Pick<Pod["metadata"], "name" | "namespace" | "ownerReferences">;
   readonly spec: {
-    readonly selector?: {
-      readonly matchLabels?: Record<string, string>;
-      readonly matchExpressions?: { key: string; operator: string; values?: string[] }[];
-    };
+    readonly selector?: LabelSelector;
     readonly unhealthyPodEvictionPolicy?: string;
   };
-  readonly status?: { disruptionsAllowed: number; currentHealthy: number; desiredHealthy: number };
+  readonly status?: {
+    readonly disruptionsAllowed: number;
+    readonly currentHealthy: number;
+    readonly desiredHealthy: number;
+    readonly expectedPods?: number;
+  };
 }
 
 /** Lists the budgets of all namespaces. */
 export const listBudgets = (api: KubernetesClient) =>
   listItems<Budget>(api, "/apis/policy/v1/poddisruptionbudgets");
 
-/** Reads the obstacles, by hostname, on those of the nodes that are drained before a reboot. */
-export async function readEvictionObstacles(
-  api: KubernetesClient,
-  kubeNodes: readonly KubernetesNode[],
-  nodes: readonly NodeRef[],
-): Promise<Map<string, EvictionObstacle[]>> {
-  const drained = nodes.flatMap((node) => {
-    const kubeNode = findNode(kubeNodes, node);
-    const isDrained =
-      kubeNode &&
-      isNodeReady(kubeNode) &&
-      kubeNodes.some((other) => canAcceptPods(other, kubeNode));
-    return isDrained ? [{ hostname: node.hostname, name: kubeNode.metadata.name }] : [];
-  });
-  const budgets = drained.length > 0 ? await listBudgets(api) : [];
-  const entries = await pMap(
-    drained,
-    async ({ hostname, name }) =>
-      [hostname, findEvictionObstacles(await listPodsOn(api, name), budgets)] as const,
-    { concurrency: 8 },
-  );
-  return new Map(entries);
+/** What becomes of a node's pods, apart from those of DaemonSets, and those that have finished. */
+export interface DrainPlan {
+  /** Whether another node takes pods of any kind. */
+  readonly hasRoom: boolean;
+  readonly evicted: readonly Pod[];
+  /** They go down with the node, and start again after its reboot. */
+  readonly staying: readonly Pod[];
 }
 
-/** Lists the obstacles to evicting one node's pods, each once. */
+/**
+ * Decides which pods a drain evicts. Normally that is all of them, so that every budget is asked. In
+ * two cases, it is only those that can move:
+ *
+ * - No other node takes pods of any kind, as with a cluster's only worker.
+ * - The user has cordoned the node, so that an evicted pod could not return to it.
+ */
+export async function planDrain(
+  api: KubernetesClient,
+  kubeNode: KubernetesNode,
+  nodes: readonly KubernetesNode[],
+  before: "reboot" | "reset",
+): Promise<DrainPlan> {
+  const pods = (await listPodsOn(api, kubeNode.metadata.name)).filter(isDrained);
+  const hasRoom = before === "reset" || nodes.some((other) => canAcceptPods(other, kubeNode));
+  if (pods.length === 0 || before === "reset" || (hasRoom && !hasManualCordon(kubeNode)))
+    return { hasRoom, evicted: pods, staying: [] };
+
+  const volumes = await listItems<PersistentVolume>(api, "/api/v1/persistentvolumes");
+  // Any other controller may bind its pods to their node, as Longhorn does.
+  const mayMove = (pod: Pod) =>
+    hasRoom || ["ReplicaSet", "StatefulSet"].includes(controllerOf(pod)?.kind ?? "");
+  const evicted = pods.filter(
+    (pod) =>
+      mayMove(pod) && nodes.some((other) => other !== kubeNode && canRunOn(pod, other, volumes)),
+  );
+  return { hasRoom, evicted, staying: pods.filter((pod) => !evicted.includes(pod)) };
+}
+
+const isDrained = (pod: Pod) =>
+  controllerOf(pod)?.kind !== "DaemonSet" &&
+  !pod.metadata.annotations?.["kubernetes.io/config.mirror"] &&
+  !["Succeeded", "Failed"].includes(pod.status.phase ?? "");
+
+/** A reason why some pods cannot be evicted now. */
+export interface EvictionObstacle {
+  /** The name that allows deleting the pods instead (config/allow.ts). */
+  readonly name: string;
+  /** A clause. */
+  readonly message: string;
+  /** When it may clear by itself. */
+  readonly clears: "never" | "once its pods are ready" | "during the drain";
+  readonly pods: readonly Pod[];
+}
+
+/** Lists the obstacles to evicting these pods, each once. */
 export function findEvictionObstacles(
   pods: readonly Pod[],
   budgets: readonly Budget[],
 ): EvictionObstacle[] {
-  const all = pods.flatMap((pod) => obstaclesOf(pod, budgets));
-  return [...new Map(all.map((obstacle) => [JSON.stringify(obstacle), obstacle])).values()];
+  const all = pods.filter(isDrained).flatMap((pod) => obstaclesOf(pod, budgets));
+  return [...Map.groupBy(all, ({ name }) => name).values()].map((group) => ({
+    ...(group[0] as EvictionObstacle),
+    pods: group.flatMap((obstacle) => obstacle.pods),
+  }));
 }
 
-const idOf = ({ metadata }: Pod | Budget) => `${metadata.namespace}/${metadata.name}`;
+/** `<namespace>/<name>` */
+export const idOf = ({ metadata }: Pod | Budget) => `${metadata.namespace}/${metadata.name}`;
 
 function obstaclesOf(pod: Pod, budgets: readonly Budget[]): EvictionObstacle[] {
-  const { metadata, status } = pod;
-  const controller = metadata.ownerReferences?.find((owner) => owner.controller);
-  const isLeftAlone =
-    controller?.kind === "DaemonSet" || metadata.annotations?.["kubernetes.io/config.mirror"];
-  if (isLeftAlone || status.phase === "Succeeded" || status.phase === "Failed") return [];
-  if (!controller) return [{ type: "no-controller", pod: idOf(pod) }];
-  if (status.phase === "Pending" || metadata.deletionTimestamp) return [];
+  const lasting = { clears: "never", pods: [pod] } as const;
+  if (!controllerOf(pod)) {
+    const message = `the pod ${idOf(pod)} has no controller that would replace it`;
+    return [{ ...lasting, name: `pod/${idOf(pod)}`, message }];
+  }
+  if (pod.status.phase === "Pending" || pod.metadata.deletionTimestamp) return [];
 
-  const covering = budgets.filter((budget) => covers(budget, pod) && !opensOnCordon(budget));
-  if (covering.length > 1) return [{ type: "several-budgets", budgets: covering.map(idOf) }];
-  return covering
-    .filter((budget) => refusesEviction(budget, pod))
-    .map((budget) => ({ type: "exhausted-budget", budget: idOf(budget) }));
+  const covering = budgets.filter((budget) => covers(budget, pod) && !isOfStorage(budget));
+  // Kubernetes never evicts such a pod.
+  if (covering.length > 1) {
+    const message = `the disruption budgets ${covering.map(idOf).join(" and ")} select the same pod`;
+    return covering.map((budget) => ({ ...lasting, name: `budget/${idOf(budget)}`, message }));
+  }
+  return covering.filter((budget) => refusesEviction(budget, pod)).map((each) => closed(each, pod));
+}
+
+function closed(budget: Budget, pod: Pod): EvictionObstacle {
+  const {
+    currentHealthy = 0,
+    desiredHealthy = 0,
+    expectedPods = desiredHealthy,
+  } = budget.status ?? {};
+  const message = `the disruption budget ${idOf(budget)} allows no eviction`;
+  const common = { name: `budget/${idOf(budget)}`, message, pods: [pod] };
+  if (isOfOperator(budget)) return { ...common, clears: "during the drain" };
+  if (currentHealthy >= expectedPods) return { ...common, clears: "never" };
+  const ready = `${currentHealthy} of its ${expectedPods} pods are ready`;
+  return { ...common, message: `${message}, because ${ready}`, clears: "once its pods are ready" };
 }
 
 /** Storage operators relax their own budgets once the node is cordoned. */
-const opensOnCordon = ({ spec }: Budget) =>
+const isOfStorage = ({ spec }: Budget) =>
   storageSystems.some(({ pdbSelectorSubstring }) =>
     JSON.stringify(spec.selector).includes(pdbSelectorSubstring),
   );
 
-function covers({ metadata, spec: { selector } }: Budget, pod: Pod): boolean {
-  if (!selector || metadata.namespace !== pod.metadata.namespace) return false;
-  const labels = pod.metadata.labels ?? {};
-  return (
-    Object.entries(selector.matchLabels ?? {}).every(([key, value]) => labels[key] === value) &&
-    (selector.matchExpressions ?? []).every(({ key, operator, values }) => {
-      const value = labels[key];
-      const matches = value !== undefined && (!values?.length || values.includes(value));
-      return operator === "In" || operator === "Exists" ? matches : !matches;
-    })
-  );
-}
+/**
+ * Other operators may do so too: KubeVirt migrates a machine, and Zalando's PostgreSQL operator
+ * switches to another primary. The latter does not own its budgets.
+ */
+const isOfOperator = ({ metadata, spec }: Budget) =>
+  Boolean(metadata.ownerReferences?.length || spec.selector?.matchLabels?.["spilo-role"]);
+
+const covers = ({ metadata, spec: { selector } }: Budget, pod: Pod) =>
+  selector &&
+  metadata.namespace === pod.metadata.namespace &&
+  matchesLabels(selector, pod.metadata.labels);
 
 function refusesEviction({ spec, status }: Budget, pod: Pod): boolean {
   if (status?.disruptionsAllowed !== 0) return false;
@@ -112,32 +156,5 @@ function refusesEviction({ spec, status }: Budget, pod: Pod): boolean {
   return (
     spec.unhealthyPodEvictionPolicy !== "AlwaysAllow" &&
     status.currentHealthy < status.desiredHealthy
-  );
-}
-
-/** Says what keeps a pod from being evicted, as a clause. */
-export function describeObstacle(obstacle: EvictionObstacle): string {
-  switch (obstacle.type) {
-    case "exhausted-budget":
-      return `the disruption budget ${obstacle.budget} allows no eviction`;
-    case "several-budgets":
-      return `the disruption budgets ${obstacle.budgets.join(" and ")} select the same pod`;
-    case "no-controller":
-      return `the pod ${obstacle.pod} has no controller that would replace it`;
-  }
-}
-
-/**
- * Whether another Node's taints let it run the pods of a drained one. A Node that is NotReady or
- * cordoned counts too: otherwise the last working one would reboot past its disruption budgets.
- * Taints that begin with `node.` report such a state, like `node.kubernetes.io/unreachable` and
- * `node.cilium.io/agent-not-ready`.
- */
-export function canAcceptPods(other: KubernetesNode, drained: KubernetesNode): boolean {
-  const taintsOf = ({ spec }: KubernetesNode) =>
-    (spec.taints ?? []).filter(({ effect }) => effect !== "PreferNoSchedule").map(({ key }) => key);
-  return (
-    other !== drained &&
-    taintsOf(other).every((key) => key.startsWith("node.") || taintsOf(drained).includes(key))
   );
 }

@@ -17,7 +17,6 @@ import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { readBaseline } from "./baseline.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
-import type { EvictionObstacle } from "./evictions.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
 import { readPinnedHardware } from "./pin.ts";
@@ -99,8 +98,6 @@ export interface Observed {
   /** By declared hostname. */
   readonly nodes: ReadonlyMap<string, ObservedNode>;
   readonly api: ObservedApi;
-  /** By hostname. Only a preview reads them, and only for the nodes that it plans to drain. */
-  readonly evictionObstacles?: ReadonlyMap<string, readonly EvictionObstacle[]>;
   /** Absent if Talos does not deploy kube-proxy, or the API is not ready. See `addKubeProxy`. */
   readonly kubeProxy?:
     | { readonly state: "deployed"; readonly version: string }

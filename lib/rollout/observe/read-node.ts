@@ -19,6 +19,7 @@ import {
   requestFailed,
 } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
+import { allowedIn } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { Hardware, NodeReading } from "../model/reading.ts";
@@ -221,7 +222,7 @@ async function readInDepth(
   return { conditions, inDepth: { bootId, active, starts } };
 }
 
-/** Lists the volumes, kernel modules and sysctls that Talos accepted, but has not carried out. */
+/** Lists the volumes, kernel modules and sysctls that Talos allow, but has not carried out. */
 export async function readOsSettingConditions(
   { talos }: ReadContext,
   node: NodeRef,
@@ -275,12 +276,12 @@ export async function readNodeFaults(
     kubernetes,
     before && { before, isResumed: true },
   );
-  const accepted = context.overrides.acceptRegressions;
+  const allow = allowedIn(context);
   const faults = findFaults(health.conditions, {
     before,
     active: health.inDepth?.active,
     earlier: "inessential",
-    accepted,
+    allow,
   });
   return { ...health, faults };
 }

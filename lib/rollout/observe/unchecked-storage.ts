@@ -7,12 +7,10 @@ import type { ReadContext } from "../model/context.ts";
 import { type Plan, reboots } from "../model/plan.ts";
 import { attempt, runbook } from "../model/wait.ts";
 import type { Observed } from "./observe.ts";
-import { describeIgnoredStorage } from "./storage/checks.ts";
 import { findUncheckedDrivers } from "./storage/drivers.ts";
 
 /**
- * Names what a label excludes, even without work, so that the label is not forgotten. If nodes
- * reboot, it also names the drivers that nothing checks. Workers then go one at a time, as they do
+ * If nodes reboot, names the drivers that nothing checks. Workers then go one at a time, as they do
  * if the volumes cannot be read.
  */
 export async function addUncheckedStorage<Run extends { plan: Plan; observed: Observed }>(
@@ -20,24 +18,13 @@ export async function addUncheckedStorage<Run extends { plan: Plan; observed: Ob
   run: Run,
 ): Promise<Run> {
   const { plan, observed } = run;
-  const hasReboots = plan.actions.some(reboots);
-  if (observed.api.state !== "ready")
-    return hasReboots ? { ...run, plan: { ...plan, workerBatchSize: 1 } } : run;
+  const { api } = observed;
+  if (!plan.actions.some(reboots) || (api.state === "ready" && api.nodes.length < 2)) return run;
+  if (api.state !== "ready") return { ...run, plan: { ...plan, workerBatchSize: 1 } };
 
-  const api = context.kubernetes(observed.api.address);
-  const [ignored, drivers] = await Promise.all([
-    attempt(describeIgnoredStorage(api)),
-    hasReboots && observed.api.nodes.length > 1 ? describeDrivers(context, api) : [],
-  ]);
-  const labelled =
-    ignored instanceof RetryableError
-      ? [`It is unknown whether a label excludes storage from its check: ${ignored.message}.`]
-      : ignored;
-  const workerBatchSize = drivers.length > 0 ? 1 : plan.workerBatchSize;
-  return {
-    ...run,
-    plan: { ...plan, workerBatchSize, uncheckedStorage: [...labelled, ...drivers] },
-  };
+  const uncheckedStorage = await describeDrivers(context, context.kubernetes(api.address));
+  const workerBatchSize = uncheckedStorage.length > 0 ? 1 : plan.workerBatchSize;
+  return { ...run, plan: { ...plan, workerBatchSize, uncheckedStorage } };
 }
 
 async function describeDrivers({ cluster }: ReadContext, api: KubernetesClient) {

@@ -1,7 +1,7 @@
 /** Plans the upgrade of the control plane's components and of kube-proxy. */
 
 import { bootstrapManifests } from "../../machine-config/bootstrap-manifests.ts";
-import { isOlder } from "../../util/versions.ts";
+import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
 import { type Declared, isControlPlane } from "../model/declared.ts";
 import type { Plan } from "../model/plan.ts";
 import type { Observed } from "../observe/observe.ts";
@@ -12,7 +12,7 @@ import { downgradeCommand, mayDowngrade } from "../validation/downgrade.ts";
 export function planKubernetesUpgrade(
   declared: Declared,
   observed: Observed,
-  downgradeFrom: readonly string[] | undefined,
+  allow: readonly string[],
 ): { readonly upgrade?: Plan["kubernetesUpgrade"]; readonly warnings: readonly string[] } {
   const { nodes, kubernetesVersion: to } = declared;
   const members = runningNodes(declared, observed).filter(({ node }) => isControlPlane(node));
@@ -33,8 +33,8 @@ export function planKubernetesUpgrade(
   const { version } = kubeProxy;
   if (nodes.some((node) => node.paused && isControlPlane(node)))
     return { warnings: [`kube-proxy stays at ${version} while a control plane node is paused`] };
-  if (isOlder(to, version) && !mayDowngrade(version, to, downgradeFrom)) {
-    const advice = mayDowngrade(version, to, [version])
+  if (isOlder(to, version) && !mayDowngrade(version, to, allow)) {
+    const advice = isPatchDowngrade(version, to)
       ? `. To downgrade it, run ${downgradeCommand([version])}`
       : "";
     return { warnings: [`kube-proxy stays at ${version}, which is newer than ${to}${advice}`] };

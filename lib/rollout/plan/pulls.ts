@@ -7,7 +7,7 @@ import { factAbout, isWithin } from "../../machine-config/lookup.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
-import type { NodePulls, Plan } from "../model/plan.ts";
+import type { NodePulls, Plan, PlannedPull } from "../model/plan.ts";
 import {
   type ConfiguredNode,
   isObservedBroken,
@@ -47,20 +47,26 @@ export function planPulls(
     const components = upgrade && isControlPlane(node) ? staticPodComponents : [];
     const running = imagesIn(node, repaired).map(({ reference }) => reference);
 
-    const images = [
+    const beforeConfig = [
       ...inNamespace("system", [isUpgraded && node.installerImage]),
       ...inNamespace("cri", [
         ...components.map((name) => upgrade && retag(imageIn(repaired, name), upgrade.to)),
         proxy,
       ]),
-      ...imagesIn(node, final),
+    ];
+    const withConfig = imagesIn(node, final).filter(
+      ({ reference }) => !beforeConfig.some((image) => image.reference === reference),
+    );
+    const mayEnablePulls = changesPullSettings(repaired, final);
+    const planned = (image: Image, ifEnabled: PlannedPull["onFailure"]): PlannedPull => {
+      if (!isFailureConclusive(machine, final, image)) return { ...image, onFailure: "warn" };
+      return { ...image, onFailure: mayEnablePulls ? ifEnabled : "stop" };
+    };
+    const images = [
+      ...beforeConfig.map((image) => planned(image, "config-first")),
+      ...withConfig.map((image) => planned(image, "warn")),
     ].filter(({ reference }) => !running.includes(reference));
-    if (images.length === 0) return [];
-
-    const distinct = new Map(images.map((image) => [image.reference, image]));
-    const { hostname, address } = node;
-    const onFailure = isFailureConclusive(machine, final, images) ? "stop" : "warn";
-    return [{ hostname, address, images: [...distinct.values()], onFailure }];
+    return images.length > 0 ? [{ hostname: node.hostname, address: node.address, images }] : [];
   });
 }
 
@@ -97,19 +103,17 @@ const pullSettings = [
   "files",
 ] as const;
 
-/** Whether a pull that fails now would also fail when the node needs the image. */
-function isFailureConclusive(
-  machine: ConfiguredNode,
-  final: string,
-  images: readonly Image[],
-): boolean {
+const changesPullSettings = (before: string, after: string) =>
+  changesBetween(before, after).some(
+    ({ path }) =>
+      factAbout(path, "topic") === "network" || pullSettings.some((name) => isWithin(path, name)),
+  );
+
+/** Whether a pull that fails now would also fail later, as long as the node's config stays. */
+function isFailureConclusive(machine: ConfiguredNode, final: string, image: Image): boolean {
   // This run may be what gives it a working container runtime.
   if (!mayHaveJoined(machine) || isObservedBroken(machine)) return false;
   // The kubelet pulls a pod's image with credentials that Talos's own pull does not have.
   const hasProviders = readSetting(documentsIn(final), "credentialProviders") !== undefined;
-  if (hasProviders && images.some(({ namespace }) => namespace === "cri")) return false;
-  return !changesBetween(machine.active, final).some(
-    ({ path }) =>
-      factAbout(path, "topic") === "network" || pullSettings.some((name) => isWithin(path, name)),
-  );
+  return !hasProviders || image.namespace !== "cri";
 }

@@ -1,9 +1,10 @@
 /**
  * Decides what happens to a node that runs a newer version than is declared. A reverted upgrade
  * looks the same as a stale checkout or another tool's upgrade, so a downgrade needs
- * `PHOEBE_DOWNGRADE_FROM` to name the running version. It stays within a minor version, because
+ * the name `downgrade/<running version>`. It stays within a minor version, because
  * another one may have migrated etcd's data or the stored objects.
  */
+import { allowSetting } from "../../config/allow.ts";
 import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { docLink } from "../../util/paths.ts";
 import { isOlder, isPatchDowngrade, sortVersions } from "../../util/versions.ts";
@@ -34,30 +35,32 @@ function listNewerVersions(node: NodeSpec, machine: ConfiguredNode): NewerVersio
   return versions.filter(({ running, declared }) => isOlder(declared, running));
 }
 
-/** Whether this is a patch downgrade from one of the versions in `PHOEBE_DOWNGRADE_FROM`. */
-export const mayDowngrade = (running: string, declared: string, from: readonly string[] = []) =>
-  isPatchDowngrade(running, declared) && from.includes(running);
+/** Whether this is a patch downgrade that one of the names allows. */
+export const mayDowngrade = (running: string, declared: string, allow: readonly string[]) =>
+  isPatchDowngrade(running, declared) && allow.includes(`downgrade/${running}`);
 
 /** The command that consents to a downgrade from all of these versions. */
-export const downgradeCommand = (versions: readonly string[]) =>
-  `PHOEBE_DOWNGRADE_FROM=${sortVersions(versions).join()} pulumi up`;
+export function downgradeCommand(versions: readonly string[], allowedForRun?: readonly string[]) {
+  const names = sortVersions(versions).map((version) => `downgrade/${version}`);
+  return `${allowSetting(names, allowedForRun)} pulumi up`;
+}
 
 /** Reports a node's newer versions that this run may not downgrade. */
 export function findNewerVersions(
   node: NodeSpec,
   machine: ConfiguredNode,
-  { downgradeFrom, revertible = [] }: Pick<PlanInputs, "downgradeFrom" | "revertible">,
+  { allow, allowedForRun, revertible = [] }: Partial<PlanInputs> & Pick<PlanInputs, "allow">,
 ): string[] {
   const own = listRevertible(node, machine);
   return listNewerVersions(node, machine)
-    .filter(({ running, declared }) => !mayDowngrade(running, declared, downgradeFrom))
+    .filter(({ running, declared }) => !mayDowngrade(running, declared, allow))
     .map(({ product, running, declared }) => {
       const keep =
         product === "Talos"
           ? `set phoebe:talosVersion to ${running}, or talosVersion in this node's entry`
           : `set phoebe:kubernetesVersion to ${running}`;
       const goBack = isPatchDowngrade(running, declared)
-        ? `To downgrade, run ${downgradeCommand([...own, ...revertible])}`
+        ? `To downgrade, run ${downgradeCommand([...own, ...revertible], allowedForRun)}`
         : `phoebe does not go back a minor version: see ${docLink("guides/upgrade.md#go-back")}`;
       return (
         `it runs ${product} ${running}, which is newer than the declared ${declared}. To keep ` +
@@ -66,7 +69,7 @@ export function findNewerVersions(
     });
 }
 
-/** Lists the versions that `PHOEBE_DOWNGRADE_FROM` has to name for a node. */
+/** Lists the versions of a node that `downgrade/` names can take back. */
 export const listRevertible = (node: NodeSpec, machine: ConfiguredNode) =>
   listNewerVersions(node, machine)
     .filter(({ running, declared }) => isPatchDowngrade(running, declared))
@@ -76,5 +79,5 @@ export const listRevertible = (node: NodeSpec, machine: ConfiguredNode) =>
 export const describeDowngrades = (node: NodeSpec, machine: ConfiguredNode) =>
   listNewerVersions(node, machine).map(
     ({ product, running, declared }) =>
-      `PHOEBE_DOWNGRADE_FROM allows the downgrade of ${product} from ${running} to ${declared}`,
+      `downgrade/${running} allows the downgrade of ${product} from ${running} to ${declared}`,
   );

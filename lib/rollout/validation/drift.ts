@@ -17,6 +17,7 @@ export function findImageDrift(
   node: NodeSpec,
   observedNode: ConfiguredNode,
   kubeNode: KubernetesNode | undefined,
+  consent: string,
 ): string[] {
   const { talosVersion, schematicId } = observedNode;
   if (!kubeNode || !runsOtherImage(node, observedNode)) return [];
@@ -26,19 +27,19 @@ export function findImageDrift(
   return [
     `it was changed outside phoebe to Talos ${talosVersion} with the schematic ` +
       `${schematicId.slice(0, 12) || "of a custom image"}. Undoing that needs a reboot. ` +
-      consentAdvice(node),
+      consentAdvice(consent),
   ];
 }
 
-const consentAdvice = ({ hostname }: NodeSpec) =>
-  `Declare the change, or consent with PHOEBE_OVERWRITE_DRIFT=${hostname} pulumi up. ` +
-  `See ${runbook.drift}`;
+const consentAdvice = (setting: string) =>
+  `Declare the change, or consent with ${setting} pulumi up. See ${runbook.drift}`;
 
 /** Reports drift in protected settings that needs consent to undo. */
 export function findProtectedDrift(
   node: NodeSpec,
   observedNode: ConfiguredNode,
   kubeNode: KubernetesNode | undefined,
+  consent: string,
 ): string[] {
   const changes = protectedChanges(
     changesBetween(observedNode.active, node.machineConfig),
@@ -48,7 +49,7 @@ export function findProtectedDrift(
   if (!hasConfigDrifted(kubeNode, observedNode.active)) return [];
   return [
     `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. ` +
-      `Undoing that needs a reboot or touches a volume or a key. ${consentAdvice(node)}`,
+      `Undoing that needs a reboot or touches a volume or a key. ${consentAdvice(consent)}`,
   ];
 }
 

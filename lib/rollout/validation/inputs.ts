@@ -10,12 +10,10 @@ export interface PlanInputs extends Pick<Declared, "findPatch"> {
   /** The control plane's oldest Kubernetes version, unless all of it runs the declared one. */
   readonly outdatedKubernetes: string | undefined;
   readonly held: Plan["held"];
-  /** The hostnames of the nodes whose manual changes the user allows phoebe to revert. */
-  readonly overwriteDrift: readonly string[];
-  /** The keys of the secrets bundle that may differ from the running ones. */
-  readonly rotateSecrets?: readonly string[];
-  /** The running versions that may be downgraded. */
-  readonly downgradeFrom?: readonly string[];
+  /** All that the user allows (config/allow.ts). */
+  readonly allow: readonly string[];
+  /** Those of them that `PHOEBE_ALLOW` names, which advice has to keep. */
+  readonly allowedForRun: readonly string[];
   /** The versions that a downgrade of all nodes has to name, so that each message lists them all. */
   readonly revertible?: readonly string[];
   /** The node's generation, as Pulumi last recorded it. */

@@ -17,6 +17,7 @@
  *   rejects the config in a dry run (actions/configure.ts), if a disk cannot be reused
  *   (actions/install.ts), or if a gate does not pass (model/gate-table.ts).
  */
+import { allowSetting } from "../../config/allow.ts";
 import { findImmutableChanges } from "../../machine-config/immutable.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
 import {
@@ -153,28 +154,29 @@ function judgeConfigured(
   const refusal = refuse(
     // The upgrade skips a minor version, does not support the running Kubernetes or the active
     // config, or changes the platform or SecureBoot.
-    ...findUpgradeRefusals(node, machine, inputs.downgradeFrom),
+    ...findUpgradeRefusals(node, machine, inputs.allow),
     ...findConfigRefusals(node, machine, inputs),
   );
   if (refusal) return refusal;
 
   // It runs a newer Talos or Kubernetes than is declared, and may not be downgraded.
   const newerVersions = findNewerVersions(node, machine, inputs);
-  if (inputs.overwriteDrift.includes(node.hostname)) return block(...newerVersions);
+  if (inputs.allow.includes(`drift/${node.hostname}`)) return block(...newerVersions);
   const kubeNode = nodeObjectOf(inputs.observed, node);
+  const consent = allowSetting([`drift/${node.hostname}`], inputs.allowedForRun);
   return block(
     ...newerVersions,
     // Its Talos image was changed outside phoebe.
-    ...findImageDrift(node, machine, kubeNode),
+    ...findImageDrift(node, machine, kubeNode, consent),
     // A volume, a key or a setting that needs a reboot was changed outside phoebe.
-    ...findProtectedDrift(node, machine, kubeNode),
+    ...findProtectedDrift(node, machine, kubeNode, consent),
   );
 }
 
 function findConfigRefusals(
   node: NodeSpec,
   machine: ConfiguredNode,
-  { findPatch, rotateSecrets }: PlanInputs,
+  { findPatch, allow }: PlanInputs,
 ): string[] {
   const { active } = machine;
   const declared = node.machineConfig;
@@ -189,7 +191,7 @@ function findConfigRefusals(
     // A setting that cannot change does, such as a CA, a subnet or the key that encrypts Secrets.
     ...findImmutableChanges(active, declared, {
       fileWith: (value) => findPatch?.(node.hostname, value),
-      rotateSecrets,
+      allow,
     }),
     // The address at which the node is reached is replaced.
     ...findMoveRefusals(node, active),
@@ -243,11 +245,11 @@ export function findHolds(
   declared: Declared,
   running: readonly RunningNode[],
   outdatedKubernetes: string | undefined,
-  downgradeFrom: readonly string[] | undefined,
+  allow: readonly string[],
 ) {
   const hasNewerNode = running.some(
     ({ node, observedNode }) =>
-      !node.paused && findNewerVersions(node, observedNode, { downgradeFrom }).length > 0,
+      !node.paused && findNewerVersions(node, observedNode, { allow }).length > 0,
   );
   const paused = outdatedKubernetes
     ? declared.nodes.filter((node) => node.paused && isControlPlane(node))

@@ -34,10 +34,10 @@ export const maxKubeletSkew = 3;
 export function findUpgradeRefusals(
   node: NodeSpec,
   observedNode: ConfiguredNode,
-  downgradeFrom: readonly string[] | undefined,
+  allow: readonly string[],
 ): string[] {
   const [from, to] = [observedNode.talosVersion, node.talosVersion];
-  const isBlocked = isOlder(to, from) && !mayDowngrade(from, to, downgradeFrom);
+  const isBlocked = isOlder(to, from) && !mayDowngrade(from, to, allow);
   if (!runsOtherImage(node, observedNode) || isBlocked) return [];
   // A machine that has not joined a cluster has no data to migrate, and may skip a version.
   const refusals = mayHaveJoined(observedNode) ? [findVersionPathProblem("Talos", from, to)] : [];

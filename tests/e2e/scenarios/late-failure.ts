@@ -33,7 +33,7 @@ export async function haltAtDyingKubelet(
 
   await step("reverting that upgrade repairs the worker", async () => {
     await lab.configure({ nodes, minReadySeconds: 1 });
-    await lab.up({ PHOEBE_DOWNGRADE_FROM: talosVersion });
+    await lab.up({ PHOEBE_ALLOW: `downgrade/${talosVersion}` });
     expect(await lab.nodeStatuses()).toMatchObject({ [first]: "Ready", [second]: "Ready" });
   });
 }

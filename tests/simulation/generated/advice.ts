@@ -1,6 +1,5 @@
 /** A simulated user who does what phoebe's errors say. A stop must print a step that works. */
 
-import type { Overrides } from "../../../lib/rollout/model/context.ts";
 import type { Simulation } from "../simulation.ts";
 import type { RunResult } from "../user.ts";
 
@@ -14,14 +13,6 @@ interface Advice {
   /** @param value - The pattern's first group. */
   readonly follow: (sim: Simulation, value: string, output: string) => unknown;
 }
-
-const exporting = (name: string, key: keyof Overrides): Advice => ({
-  name,
-  pattern: new RegExp(`${name}=(\\S*\\w)`),
-  follow({ user }, value) {
-    user.exported = { ...user.exported, [key]: value.split(",") };
-  },
-});
 
 const namedIn = (sim: Simulation, text: string) =>
   sim.stack.nodes.filter(({ hostname }) => text.includes(hostname));
@@ -42,10 +33,23 @@ const advice: readonly Advice[] = [
     pattern: /([^.\n]*uncordon[^.\n]*)/i,
     follow: (sim, text) => namedIn(sim, text).map(({ hostname }) => sim.uncordonByHand(hostname)),
   },
-  exporting("PHOEBE_OVERWRITE_DRIFT", "overwriteDrift"),
-  exporting("PHOEBE_DOWNGRADE_FROM", "downgradeFrom"),
-  exporting("PHOEBE_ACCEPT_REGRESSIONS", "acceptRegressions"),
-  exporting("PHOEBE_SKIP_GATES", "skipGates"),
+  ...["drift", "downgrade", "(?!skip)\\w+", "skip"].map(
+    (kind): Advice => ({
+      name: `PHOEBE_ALLOW=${kind}`,
+      // The new names come last.
+      pattern: new RegExp(`PHOEBE_ALLOW=((?:\\S+,)?${kind}/[^\\s,]*\\w)(?!\\S*,\\w)`),
+      follow({ user }, value) {
+        user.exported = { ...user.exported, allow: value.split(",") };
+      },
+    }),
+  ),
+  {
+    name: "phoebe:allow",
+    pattern: /phoebe:allow.*((?:\n +- \S+)+)/,
+    follow({ stack }, lines) {
+      stack.allow = [...stack.allow, ...lines.split(/\s+- /).slice(1)];
+    },
+  },
   {
     name: "--erase-data",
     pattern: /--erase-data/,

@@ -2,11 +2,12 @@
  * Plays a generated scenario against the simulated cluster, and checks each command's outcome. A
  * scenario has rounds: stack edits and incidents (faults or manual changes), then one command.
  */
-import type { Skip } from "../../../lib/rollout/model/skips.ts";
+
 import { backupCheck } from "../model/addons.ts";
 import { parseConfig } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
+import { downgradesFrom } from "../stack.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover, runningVersions } from "./recover.ts";
 import type { Interruption, Reboot, Round, Scenario, Tally, Wipe } from "./scenario.ts";
@@ -22,10 +23,10 @@ export async function play(sim: Simulation, scenario: Scenario, tally: Tally): P
   if (scenario.hasHealthCheck) sim.stack.healthChecks = [backupCheck];
   if (scenario.hasOldSkips) {
     const gates = ["storage", "checks", "drain"] as const;
-    const skipGates = sim.stack.nodes.flatMap(({ hostname }) =>
-      gates.map((gate): Skip => `${gate}:${hostname}`),
+    const allow = sim.stack.nodes.flatMap(({ hostname }) =>
+      gates.map((gate) => `skip/${gate}/${hostname}`),
     );
-    sim.user.exported = { skipGates };
+    sim.user.exported = { allow };
   }
   if (scenario.hasUnknownDriver) sim.cluster.addons.driver = "new.example.com";
   for (const [index, round] of scenario.rounds.entries()) {
@@ -41,9 +42,9 @@ export async function play(sim: Simulation, scenario: Scenario, tally: Tally): P
 
 /** Exports the skips that an error advises, for all later commands, and runs `up` with them. */
 async function followAdvice(sim: Simulation, error: string, tally: Tally): Promise<void> {
-  const [, value = ""] = /PHOEBE_SKIP_GATES=(\S+)/.exec(error) ?? [];
-  if (!value || /(lease|halt|etcd):/.test(value)) return;
-  sim.user.exported = { skipGates: value.split(",") as Skip[] };
+  const [, value = ""] = /PHOEBE_ALLOW=(\S+)/.exec(error) ?? [];
+  if (!/^(skip\/(?!lease|etcd)[^,]+,?)+$/.test(value)) return;
+  sim.user.exported = { allow: value.split(",") };
   const { log, outcome } = await upAndCheck(sim, [], false);
   resetDriftTracking(sim, outcome === "succeeded");
   if (log.some((line) => line.includes("skipping the"))) tally("feature: a gate is skipped");
@@ -56,7 +57,7 @@ export async function start(scenario: Scenario): Promise<Simulation> {
   const setup = {
     ...scenario,
     patches,
-    stack: { allowQuorumLoss, maxUnavailableWorkers },
+    stack: { allow: allowQuorumLoss ? ["quorum/two-nodes"] : [], maxUnavailableWorkers },
     isGenerated: true,
   };
   if (scenario.start === "running") return Simulation.running(setup);
@@ -185,7 +186,9 @@ async function upAndCheck(sim: Simulation, injected: readonly string[], allowsDo
     ({ hostname }) => sim.machine(hostname).isReachable && !sim.machine(hostname).isShuttingDown,
   );
 
-  const result = await sim.up({ downgradeFrom: allowsDowngrade ? runningVersions(sim) : [] });
+  const result = await sim.up({
+    allow: downgradesFrom(allowsDowngrade ? runningVersions(sim) : []),
+  });
   if (mustRefuse && injected.length === 0) {
     sim.assert(result.outcome === "refused", "forbidden: the edit is not refused");
   }

@@ -52,7 +52,7 @@ function correctStack(sim: Simulation): void {
   const machines = stack.nodes.map(({ hostname }) => sim.machine(hostname));
   const configured = machines.filter(({ active }) => active);
   for (const patch of [...badPatches, ...harmfulPatches, ...forbiddenPatches]) stack.revert(patch);
-  stack.allowQuorumLoss = true;
+  stack.allow = [...stack.allow, "quorum/two-nodes"];
   stack.talosVersion = reachableVersion(
     stack.talosVersion,
     configured.map(({ image }) => image.talosVersion),

@@ -9,7 +9,7 @@ import { brokenReleases, harmfulSchematic, type PatchName } from "../model/machi
 import type { StorageKind } from "../model/storage.ts";
 import { type WorkloadEvent, workloadEvents } from "../model/workloads.ts";
 import { Simulation } from "../simulation.ts";
-import { otherSchematic } from "../stack.ts";
+import { downgradesFrom, otherSchematic } from "../stack.ts";
 import type { RunResult } from "../user.ts";
 import { runWithAdvice } from "./advice.ts";
 import { runningVersions } from "./recover.ts";
@@ -100,7 +100,7 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
     return finish(sim, (await runWithAdvice(sim, () => sim.up())).result, "regression accepted");
 
   revert();
-  const up = () => sim.up({ downgradeFrom: runningVersions(sim) });
+  const up = () => sim.up({ allow: downgradesFrom(runningVersions(sim)) });
   if (!isGateBroken(sim)) return finish(sim, await up(), "revert");
   const { result, steps } = await runWithAdvice(sim, up);
   return finish(

@@ -112,7 +112,7 @@ export interface Round {
   readonly incidents: readonly Incident[];
   readonly waitSeconds: number;
   readonly command: "up" | Reboot | Wipe;
-  /** Whether `PHOEBE_DOWNGRADE_FROM` names every version that runs when `up` starts. */
+  /** Whether `PHOEBE_ALLOW` names every version that runs when `up` starts. */
   readonly allowsDowngrade: boolean;
   readonly interruptions: readonly Interruption[];
 }

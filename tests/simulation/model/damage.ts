@@ -3,11 +3,13 @@
  * the rollout began, and is broken now, whatever broke it. The rules know nothing of phoebe's
  * baseline.
  */
+
 import type { Cluster } from "./cluster.ts";
 import { installerOf, type Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig } from "./machine-config.ts";
 import { type Part, Parts } from "./parts.ts";
 import type { Process, Run } from "./process.ts";
+import { namesIn } from "./process.ts";
 import { Skips } from "./skips.ts";
 
 /** A regression this recent is no violation: it may have followed phoebe's last comparison. */
@@ -232,7 +234,8 @@ export class Damage {
    * @param shownBy - The time by which they were to be seen.
    * @param finishedBy - Changes that had ended by then also count with the damage still to show.
    */
-  #regressionsAt({ declared, overrides }: Run, shownBy: number, finishedBy: number): Part[] {
+  #regressionsAt(run: Run, shownBy: number, finishedBy: number): Part[] {
+    const { declared } = run;
     const managed = declared.nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
     const isManaged = ({ hostname }: Machine) => managed.includes(hostname);
     const unseen = (this.#rollout?.changes ?? [])
@@ -242,9 +245,7 @@ export class Damage {
       .filter(([part, version]) => part.app?.version === version)
       .map(([part]) => part)
       .filter(({ machine }) => !machine || isManaged(machine))
-      .filter(
-        ({ acceptedAs }) => !overrides.acceptRegressions?.some((name) => acceptedAs.test(name)),
-      )
+      .filter(({ acceptedAs }) => !namesIn(run).some((name) => acceptedAs.test(name)))
       .filter(
         (part) =>
           part.brokenSince + this.#lagOf(part) < shownBy ||

@@ -1,9 +1,11 @@
 /** Verifies in the simulation that phoebe's gates block unsafe disruptions. */
+
 import type { Gate } from "../../../lib/rollout/model/gate-table.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
 import type { Process } from "./process.ts";
+import { namesIn } from "./process.ts";
 import { Skips } from "./skips.ts";
 
 /** Events this recent are not violations: they may have followed phoebe's last check. */
@@ -228,7 +230,7 @@ export class Disruptions {
   /** Reports damage that a successful change has left, unless the user accepts it on that node. */
   #checkHiddenDamage(machine: Machine, { process, wasSound, at }: Change): void {
     const { hostname, hasHiddenDamage, faultedAt } = machine;
-    const accepted = process.run.overrides.acceptRegressions ?? [];
+    const accepted = namesIn(process.run);
     if (accepted.some((name) => name.startsWith(`node/${hostname}/`))) return;
     if (wasSound && hasHiddenDamage && faultedAt < at)
       this.#report(`verify: ${process.name} succeeds with hidden damage on ${hostname}`);
@@ -278,7 +280,7 @@ export class Disruptions {
       );
     }
     const losesQuorum = this.#cluster.members.length === 2 && ["reboot", "rollback"].includes(kind);
-    if (losesQuorum && !process.run.declared.cluster.allowQuorumLoss) {
+    if (losesQuorum && !namesIn(process.run).includes("quorum/two-nodes")) {
       this.#fail(process, machine, "etcd", `${kind} of ${hostname}, one of two members`);
     }
   }

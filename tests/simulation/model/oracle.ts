@@ -21,6 +21,7 @@ import {
 import { findUnshownCall, findUnshownChange, findUnshownVersion } from "./plan-lines.ts";
 import type { Pod } from "./pod.ts";
 import type { Process, Run } from "./process.ts";
+import { namesIn } from "./process.ts";
 import { findUnnamedLosses, findWipeViolations } from "./wipes.ts";
 
 /** Whether version `a` precedes `b`. Both have the form `v1.x.y`. */
@@ -30,8 +31,8 @@ export const minorOf = (version: string) => Number(version.split(".")[1]);
 const rankOf = (version: string) => minorOf(version) * 1000 + Number(version.split(".")[2]);
 
 /** Whether a version goes back within its minor version, and the user has named the running one. */
-const isRequestedDowngrade = ({ overrides }: Run, from: string, to: string) =>
-  isOlder(to, from) && minorOf(to) === minorOf(from) && !!overrides.downgradeFrom?.includes(from);
+const isRequestedDowngrade = (run: Run, from: string, to: string) =>
+  isOlder(to, from) && minorOf(to) === minorOf(from) && namesIn(run).includes(`downgrade/${from}`);
 
 const allowedIn = (_: Run): string[] => [];
 const specOf = ({ declared }: Run, machine: Machine) =>
@@ -448,7 +449,7 @@ export class Oracle {
     const drift = this.protectedDrift.get(machine)?.specs;
     const undoesDrift =
       drift && (drift.boot !== config.specs.boot || drift.volumes !== config.specs.volumes);
-    if (undoesDrift && !run.overrides.overwriteDrift.includes(hostname)) {
+    if (undoesDrift && !run.overrides.allow.includes(`drift/${hostname}`)) {
       this.report(`consent: a protected manual change on ${hostname} is undone`);
     }
   }

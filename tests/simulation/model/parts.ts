@@ -92,7 +92,7 @@ function servicesOf({ nodes }: Cluster, machine: Machine): Part[] {
       () => stateOf(machine.runsServices && isBroken(), works() && isUp()),
     );
   return [
-    new Part({ name: hostname, machine, acceptedAs: new RegExp(`^node/${hostname}$`) }, () =>
+    new Part({ name: hostname, machine, acceptedAs: new RegExp(`^node/${hostname}/[A-Z]`) }, () =>
       stateOf(!machine.isReachable || !machine.active, isUp()),
     ),
     service(
@@ -118,7 +118,7 @@ const isKubeletMisconfigured = ({ damage, reconciledConfig }: Machine) =>
 
 function podOf(app: App, machine: Machine): Part {
   const name = `the pod of ${app.name} on ${machine.hostname}`;
-  const acceptedAs = new RegExp(`^daemonset/apps/${app.name}$`);
+  const acceptedAs = new RegExp(`^daemonset/apps/${app.name}(=\\d+)?$`);
   const harm = app.name === "agent" ? "pods" : undefined;
   return new Part({ name, machine, acceptedAs, harm, app }, () =>
     stateOf(app.failsOn(machine), machine.reportedReady.value && !app.crashedAt.has(machine)),

@@ -135,3 +135,9 @@ export class Process {
     return answer;
   }
 }
+
+/** The names that a run allows, in the stack file and in `PHOEBE_ALLOW`. */
+export const namesIn = ({ declared, overrides }: Run) => [
+  ...declared.cluster.allow,
+  ...overrides.allow,
+];

@@ -1,4 +1,4 @@
-/** Decides, from the model's own state, whether an entry of `PHOEBE_SKIP_GATES` still holds. */
+/** Decides, from the model's own state, whether a `skip/` name still holds. */
 import type { Gate } from "../../../lib/rollout/model/gate-table.ts";
 import type { Machine } from "./machine.ts";
 import type { Process } from "./process.ts";
@@ -9,9 +9,9 @@ export class Skips {
 
   /** @param machine - Undefined for a Kubernetes upgrade, which any member may be named for. */
   excuses(process: Process, machine: Machine | undefined, gate: Gate): boolean {
-    return process.run.overrides.skipGates.some((skip) => {
-      const [name, hostname, id] = skip.split(/[:@]/);
-      if (name !== gate) return false;
+    return process.run.overrides.allow.some((skip) => {
+      const [kind, name, hostname, id] = skip.split(/[/@]/);
+      if (kind !== "skip" || name !== gate) return false;
       if (!machine) return id !== undefined && hostname?.startsWith("c");
       if (hostname !== machine.hostname) return false;
       return id ? this.#isFirstChange(skip, process, machine) : isRepair(process, machine);

@@ -19,7 +19,7 @@ export function findWipeViolations(
   // A member that has joined since then has nothing but a copy of the others' data.
   const isCopy = mayReplace && machine.joinedSince > confirmedAt;
   const isSaved =
-    overrides.skipGates.includes(`snapshot:${hostname}`) ||
+    overrides.allow.includes(`skip/snapshot/${hostname}`) ||
     cluster.snapshots.some(({ label, at }) =>
       isCopy ? at > confirmedAt : label.endsWith(hostname) && at > since,
     );

@@ -1,6 +1,6 @@
 import { globSync } from "node:fs";
 import { expect, test } from "vitest";
-import { skippableGates } from "../../../lib/rollout/model/gate-table.ts";
+import { skippableGates } from "../../../lib/config/allow.ts";
 import { annotations } from "../../../scripts/reference/annotations.ts";
 import { referencePages } from "../../../scripts/reference/pages.ts";
 import { variables } from "../../../scripts/reference/variables.ts";

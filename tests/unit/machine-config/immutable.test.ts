@@ -174,8 +174,8 @@ describe.each(["v1.13", "v1.14"])("with the contract %s", async (talosContract) 
       if (name !== "cluster.id") expect(refusals[0]).not.toContain(value);
 
     // Consent covers only the secret that it names, and only one that can be rotated.
-    const withConsent = (rotateSecrets: string[]) =>
-      findImmutableChanges(active, declared, { rotateSecrets });
+    const withConsent = (keys: string[]) =>
+      findImmutableChanges(active, declared, { allow: keys.map((key) => `rotate/${key}`) });
     expect(withConsent(rotatableSecrets.filter((other) => other !== key))).toEqual(refusals);
     expect(withConsent([key])).toEqual(rotatableSecrets.includes(key) ? [] : refusals);
   });
@@ -201,10 +201,10 @@ test.each([
       },
     }),
 ])("a secondary AES-CBC key is replaced or dropped only with consent (%#)", (config) => {
-  const rotateSecrets = ["secrets.aescbcencryptionsecret"];
+  const allow = ["rotate/secrets.aescbcencryptionsecret"];
   const active = config(`${"b".repeat(43)}=`);
   for (const declared of [config(`${"c".repeat(43)}=`), config()]) {
     expect(findImmutableChanges(active, declared)).toEqual([expect.stringContaining("AES-CBC")]);
-    expect(findImmutableChanges(active, declared, { rotateSecrets })).toEqual([]);
+    expect(findImmutableChanges(active, declared, { allow })).toEqual([]);
   }
 });

@@ -54,7 +54,7 @@ describe("the digests of a stack", () => {
   test.each([
     ["node w1", { files: { "patches/worker/a.yaml": "machine: { env: { A: b } }" } }],
     ["node w1", { password: "b" }],
-    ["the settings", { settings: { allowQuorumLoss: true } }],
+    ["the settings", { settings: { allow: ["quorum/two-nodes"] } }],
     ["release kube-system/cilium", { files: { "apps/kube-system/cilium/values.yaml": "a: 1" } }],
   ])("name %s if it changes", async (part, change) => {
     expect(compare(await digest(), await digest(change))).toThrow(`It affects ${part}.`);

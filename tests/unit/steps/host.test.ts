@@ -27,44 +27,29 @@ const cluster: ClusterSettings = {
   nodeTimeoutSeconds: 60,
   drainTimeoutSeconds: 60,
   minReadySeconds: 30,
-  allowQuorumLoss: false,
+  allow: [],
   backupDir: "backups",
 };
 
 describe("the environment", () => {
-  test("skips no gate and overwrites no drift by default", () => {
-    expect(readOverrides({})).toMatchObject({ skipGates: [], overwriteDrift: [] });
+  test("allows nothing by default", () => {
+    expect(readOverrides({})).toMatchObject({ allow: [] });
   });
 
-  test("sets the gates to skip, the nodes to overwrite and the timeouts", () => {
+  test("sets the allowed names and the timeouts", () => {
     const env = {
-      PHOEBE_SKIP_GATES: "etcd:c1, drain:w1@3f2a9c",
-      PHOEBE_OVERWRITE_DRIFT: "c1",
+      PHOEBE_ALLOW: "drift/c1, skip/drain/w1@3f2a9c",
       PHOEBE_STORAGE_TIMEOUT: "9",
       PHOEBE_NODE_TIMEOUT: "5",
     };
     expect(connect(cluster, { talos: credentials, env })).toMatchObject({
       cluster: { nodeTimeoutSeconds: 5 },
-      overrides: {
-        skipGates: ["etcd:c1", "drain:w1@3f2a9c"],
-        overwriteDrift: ["c1"],
-        storageTimeoutSeconds: 9,
-      },
+      overrides: { allow: ["drift/c1", "skip/drain/w1@3f2a9c"], storageTimeoutSeconds: 9 },
     });
   });
 
-  test("names the versions to downgrade, with or without a v", () => {
-    const { downgradeFrom } = readOverrides({ PHOEBE_DOWNGRADE_FROM: "v1.14.2, 1.35.2" });
-    expect(downgradeFrom).toEqual(["v1.14.2", "v1.35.2"]);
-  });
-
   test.each([
-    ["PHOEBE_SKIP_GATES", "data:w1"],
-    ["PHOEBE_SKIP_GATES", "storage"],
-    ["PHOEBE_SKIP_GATES", "storage:w1@always"],
-    ["PHOEBE_SKIP_GATES", "all"],
-    ["PHOEBE_ROTATE_SECRETS", "certs.os.key"],
-    ["PHOEBE_DOWNGRADE_FROM", "true"],
+    ["PHOEBE_ALLOW", "all"],
     ["PHOEBE_STORAGE_TIMEOUT", "0"],
     ["PHOEBE_STORAGE_TIMEOUT", "1h"],
   ])("cannot set %s=%s", (name, value) => {

@@ -25,7 +25,7 @@ const [cluster, settings] = splitSettings({
   nodeTimeoutSeconds: 60,
   drainTimeoutSeconds: 60,
   minReadySeconds: 30,
-  allowQuorumLoss: false,
+  allow: [],
   backupDir: "backups",
 });
 const step = '"$NODE" "$STEP"';

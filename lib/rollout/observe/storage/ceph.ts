@@ -26,12 +26,12 @@ const staleAfterSeconds = 300;
  * @see https://docs.ceph.com/en/latest/rados/operations/health-checks/
  */
 const blockingChecks = ["PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN", "error"];
-/** The checks that are not given up on once they make no progress. */
-const waitPolicies: Readonly<Record<string, StorageProblem["waitPolicy"]>> = {
-  // Rook replaces lost monitors.
-  MON_DOWN: "until-timeout",
+/** The checks that are waited for in another way. */
+const waits: Readonly<Record<string, Partial<StorageProblem>>> = {
+  // Rook replaces a lost monitor after ten minutes.
+  MON_DOWN: { delaySeconds: 900 },
   // A crashed module of the manager, such as devicehealth, is an error that affects no data.
-  MGR_MODULE_ERROR: "no-wait",
+  MGR_MODULE_ERROR: { waitPolicy: "no-wait" },
 };
 
 /** The checks for Ceph clusters that Rook manages. External clusters are ignored. */
@@ -39,7 +39,6 @@ export const ceph: StorageSystem = {
   name: "Ceph",
   group: "ceph.rook.io",
   version: "v1",
-  plural: "cephclusters",
   pdbSelectorSubstring: "rook",
 
   async readHealth(list, now) {
@@ -75,9 +74,8 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
         part: `${part}/${check}`,
         reason: check,
         message,
-        // Rook publishes Ceph's counts of degraded objects only as part of this summary.
-        progress: message,
-        waitPolicy: waitPolicies[check] ?? "until-stalled",
+        ...sizeOf(message),
+        ...waits[check],
       }),
     );
   if (health === "HEALTH_ERR" && problems.length === 0)
@@ -88,4 +86,20 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
     problems.push({ ...stale, message, waitPolicy: "no-wait" });
   }
   return problems;
+}
+
+/**
+ * Rook publishes Ceph's counts only as a summary, such as `Degraded data redundancy: 12/345 objects
+ * degraded (3.478%), 4 pgs degraded, 32 pgs undersized`. The placement groups are added up, so that
+ * a recovery counts even beside a pool that is always undersized.
+ */
+function sizeOf(summary: string): Pick<StorageProblem, "count" | "remaining" | "mayBeRecovering"> {
+  const groups = [...summary.matchAll(/(\d+) pgs? /g)].reduce((sum, [, n]) => sum + Number(n), 0);
+  const objects = /(\d+)(?:\/\d+)? objects degraded/.exec(summary)?.[1];
+  return {
+    count: groups || undefined,
+    remaining: objects ? Number(objects) : undefined,
+    // Only an undersized placement group lacks a place for its copy.
+    mayBeRecovering: !summary.includes("undersized"),
+  };
 }

@@ -6,39 +6,23 @@
  * while it rebuilds.
  */
 
-import pMap from "p-map";
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
 import type { Pod } from "../../../clients/kubernetes/types.ts";
-import { RetryableError } from "../../../util/errors.ts";
-import { abbreviate } from "../../../util/strings.ts";
-import { type Condition, condition, messagesOf, unmet } from "../../model/conditions.ts";
+import { type Condition, condition, conditionId, unmet } from "../../model/conditions.ts";
 import type { ReadContext } from "../../model/context.ts";
-import { attempt } from "../../model/wait.ts";
-import { listItems, listPodsOn } from "../kubernetes.ts";
+import type { Awaited } from "../../model/stall.ts";
+import { listItems } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
 import { longhorn } from "./longhorn.ts";
-import {
-  type ListResources,
-  qualifiedName,
-  type StorageProblem,
-  type StorageSystem,
-} from "./system.ts";
+import type { ListResources, StorageProblem, StorageSystem } from "./system.ts";
 
 /** The supported storage systems. */
 export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
 
-/**
- * A label that exempts a storage object from the health check. It never exempts the object from the
- * list of the data that a wipe destroys.
- */
-export const ignoreLabel = "phoebe.dev/ignore";
-
 /** A condition of a storage system, with how to wait for it. */
 export type StorageCondition = Condition &
-  Pick<StorageProblem, "waitPolicy" | "progress" | "delaySeconds" | "object"> & {
-    readonly system?: StorageSystem;
-  };
+  Pick<StorageProblem, "waitPolicy" | "remaining" | "mayBeRecovering" | "delaySeconds">;
 
 /** The combined health of all installed storage systems. */
 export interface StorageReport {
@@ -53,17 +37,10 @@ export async function findStorageSystems(api: KubernetesClient): Promise<Storage
   return storageSystems.filter(({ group }) => groups.some(({ name }) => name === group));
 }
 
-function listerFor(
-  api: KubernetesClient,
-  { group, version }: StorageSystem,
-  selector = "",
-): ListResources {
-  return (plural) =>
-    listItems(
-      api,
-      `/apis/${group}/${version}/${plural}?labelSelector=${encodeURIComponent(selector)}`,
-    );
-}
+const listerFor =
+  (api: KubernetesClient, { group, version }: StorageSystem): ListResources =>
+  (plural) =>
+    listItems(api, `/apis/${group}/${version}/${plural}`);
 
 /**
  * Reads the health of all installed storage systems.
@@ -76,10 +53,7 @@ export async function readStorage(
 ): Promise<StorageReport> {
   const reports = await Promise.all(
     (await findStorageSystems(api)).map(async (system) => {
-      const health = await system.readHealth(
-        listerFor(api, system, `!${ignoreLabel}`),
-        clock.now(),
-      );
+      const health = await system.readHealth(listerFor(api, system), clock.now());
       const conditions = health.problems.map((problem) => storageCondition(system, problem));
       return { ...health, conditions };
     }),
@@ -91,50 +65,31 @@ export async function readStorage(
 }
 
 function storageCondition(system: StorageSystem, problem: StorageProblem): StorageCondition {
-  const { type, part, waitPolicy, progress, delaySeconds, object } = problem;
+  const { type, part, waitPolicy, remaining, mayBeRecovering, delaySeconds } = problem;
   const fault = { ...problem, message: `${system.name}: ${problem.message}` };
   const subject = { kind: "storage", name: system.name, part } as const;
-  return { ...condition(subject, type, fault), waitPolicy, progress, delaySeconds, object, system };
+  return {
+    ...condition(subject, type, fault),
+    waitPolicy,
+    remaining,
+    mayBeRecovering,
+    delaySeconds,
+  };
 }
 
 /** The conditions that a drain has to wait for. */
 export const awaitedIn = ({ conditions }: StorageReport) =>
   unmet(conditions).filter(({ waitPolicy }) => waitPolicy !== "no-wait");
 
-/** Lists the storage problems that would delay these nodes' reboots or block their drains. */
-export async function describeStorageProblems(
-  context: ReadContext,
-  api: KubernetesClient,
-  hostnames: readonly string[],
-): Promise<string[]> {
-  const blockersOf = async (hostname: string) => {
-    const blockers = await findDrainBlockers(api, hostname, await listPodsOn(api, hostname));
-    return blockers.map((blocker) => `${hostname} cannot be drained. ${blocker}`);
-  };
-  const describe = async () => {
-    if ((await findStorageSystems(api)).length === 0) return [];
-    const report = await readStorage(context, api);
-    const blockers = await pMap(hostnames, blockersOf, { concurrency: 4 });
-    // The gate waits for an old status to change.
-    const old = report.conditions.filter(({ type }) => type === "StatusCurrent");
-    return [...messagesOf([...new Set([...awaitedIn(report), ...old])]), ...blockers.flat()];
-  };
-  const result = await attempt(describe());
-  return result instanceof RetryableError ? [result.message] : result;
-}
-
-/** Names the objects that `ignoreLabel` excludes from the health check, and how to undo that. */
-export async function describeIgnoredStorage(api: KubernetesClient): Promise<string[]> {
-  const describe = async (system: StorageSystem) => {
-    const { name, plural, group } = system;
-    const ignored = await listerFor(api, system, ignoreLabel)(plural);
-    if (ignored.length === 0) return [];
-    return (
-      `${name}: the health of ${abbreviate(ignored.map(qualifiedName))} is not checked. To check ` +
-      `it again: kubectl label ${plural}.${group} --all -A ${ignoreLabel}-`
-    );
-  };
-  return (await Promise.all((await findStorageSystems(api)).map(describe))).flat();
+/**
+ * A problem may go without progress for five minutes after its `delaySeconds`, or for less if the
+ * storage timeout is under an hour.
+ */
+export function asAwaited(problem: StorageCondition, timeoutSeconds: number): Awaited {
+  const { count, remaining, waitPolicy, delaySeconds = 0 } = problem;
+  const seconds = Math.min(timeoutSeconds, Math.min(300, timeoutSeconds / 12) + delaySeconds);
+  const waitSeconds = waitPolicy === "until-timeout" ? Infinity : seconds;
+  return { id: conditionId(problem), count, remaining, waitSeconds };
 }
 
 /** Lists the reasons why storage would block a node's drain indefinitely. */

@@ -20,7 +20,6 @@ export const cloudNativePg: StorageSystem = {
   name: "CloudNativePG",
   group: "postgresql.cnpg.io",
   version: "v1",
-  plural: "clusters",
   pdbSelectorSubstring: "cnpg.io/",
 
   async readHealth(list) {
@@ -60,7 +59,6 @@ function findProblems(object: Cluster): StorageProblem[] {
   if (ready >= object.spec.instances || isHibernated(object)) return [];
 
   const message = `${qualifiedName(object)}: ${ready} of ${object.spec.instances} instances ready`;
-  // Fenced instances never become ready, so give up early if the ready count stops changing.
   return [
     {
       type: "InstancesReady",
@@ -68,9 +66,9 @@ function findProblems(object: Cluster): StorageProblem[] {
       reason: "InstancesNotReady",
       message,
       count: object.spec.instances - ready,
-      progress: `${ready}/${object.spec.instances}`,
-      waitPolicy: annotations["cnpg.io/fencedInstances"] ? "until-stalled" : "until-timeout",
-      object,
+      waitPolicy: "until-stalled",
+      // An instance shows no progress while it replays its log. A fenced one never becomes ready.
+      delaySeconds: annotations["cnpg.io/fencedInstances"] ? 0 : 900,
     },
   ];
 }

@@ -3,6 +3,7 @@ import { hostnameOf } from "../../model/pods.ts";
 import type { ListResources, StorageObject, StorageProblem, StorageSystem } from "./system.ts";
 
 interface Volume extends StorageObject {
+  readonly spec?: { readonly numberOfReplicas?: number };
   readonly status?: {
     readonly robustness?: string;
     readonly actualSize?: number;
@@ -29,7 +30,6 @@ export const longhorn: StorageSystem = {
   name: "Longhorn",
   group: "longhorn.io",
   version: "v1beta2",
-  plural: "volumes",
   // Identifies the PodDisruptionBudgets that Longhorn relaxes once the node is cordoned.
   pdbSelectorSubstring: "longhorn.io/",
 
@@ -68,8 +68,8 @@ export const longhorn: StorageSystem = {
     );
     if (volumes.length === 0) return [];
     return [
-      `it holds the last replica of ${abbreviate(volumes.map(volumeName))}. Longhorn permits a ` +
-        "reboot if its node-drain-policy is allow-if-replica-is-stopped",
+      `it holds the last replica of ${abbreviate(volumes.map(volumeName))}. Add a replica, or ` +
+        "set Longhorn's node-drain-policy to allow-if-replica-is-stopped",
     ];
   },
 };
@@ -98,14 +98,16 @@ function describeDegraded(
   );
   // Longhorn rebuilds a few volumes at a time, and the others wait their turn.
   const healing = degraded.filter(
-    (volume) => rebuilding.length > 0 && !schedulingFailureOf(volume),
+    (volume) =>
+      engineOf(volume, rebuilding) || (rebuilding.length > 0 && !schedulingFailureOf(volume)),
   );
   const stuck = degraded
     .filter((volume) => !healing.includes(volume))
     .map(
       (volume): StorageProblem => ({
         type: "VolumeReplicated",
-        part: volume.metadata.name,
+        part: volumeName(volume),
+        count: missingReplicas(volume, engines),
         reason: schedulingFailureOf(volume) ? "Unschedulable" : "NotRebuilding",
         message: [
           `${volumeName(volume)} is degraded and not rebuilding`,
@@ -115,7 +117,6 @@ function describeDegraded(
           .join(": "),
         waitPolicy: "until-stalled",
         delaySeconds: schedulingFailureOf(volume) ? 0 : replenishmentWaitSeconds,
-        object: volume,
       }),
     );
   if (healing.length === 0) return stuck;
@@ -129,6 +130,7 @@ function describeDegraded(
       count: healing.length,
       message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`,
       waitPolicy: "until-timeout",
+      mayBeRecovering: true,
     },
     ...stuck,
   ];
@@ -137,12 +139,22 @@ function describeDegraded(
 const schedulingFailureOf = (volume: Volume) =>
   volume.status?.conditions?.find(({ type, status }) => type === "Scheduled" && status === "False");
 
-function bytesLeft({ metadata, status }: Volume, engines: readonly Engine[]): number {
-  const engine = engines.find(({ spec }) => spec.volumeName === metadata.name);
+const engineOf = ({ metadata }: Volume, engines: readonly Engine[]) =>
+  engines.find(({ spec }) => spec.volumeName === metadata.name);
+
+/** A degraded volume lacks at least one. */
+function missingReplicas(volume: Volume, engines: readonly Engine[]): number {
+  const modes = Object.values(engineOf(volume, engines)?.status?.replicaModeMap ?? {});
+  const working = modes.filter((mode) => mode === "RW").length;
+  return Math.max(1, (volume.spec?.numberOfReplicas ?? 0) - working);
+}
+
+function bytesLeft(volume: Volume, engines: readonly Engine[]): number {
+  const engine = engineOf(volume, engines);
   const rebuild = Object.values(engine?.status?.rebuildStatus ?? {}).find(
     ({ isRebuilding }) => isRebuilding,
   );
-  return (Number(status?.actualSize ?? 0) * (100 - (rebuild?.progress ?? 0))) / 100;
+  return (Number(volume.status?.actualSize ?? 0) * (100 - (rebuild?.progress ?? 0))) / 100;
 }
 
 /**

@@ -19,18 +19,17 @@ export interface StorageProblem extends Fault {
   readonly type: ConditionType;
   /** The volume or cluster that it is about, unless it is about the whole system. */
   readonly part?: string;
-  /** A value that changes while the system recovers. It has no other meaning. */
-  readonly progress?: string | number;
+  /** The work that is left, if the system reports that. It falls during a recovery. */
+  readonly remaining?: number;
+  /** Whether this reading alone suggests that it will clear by itself. */
+  readonly mayBeRecovering?: boolean;
   /**
-   * How long to wait for the problem to clear. `until-stalled` gives up before the timeout if the
-   * reason and `progress` stay the same. `no-wait` is for permanent problems, which are only
-   * reported.
+   * How long to wait for the problem to clear. `until-stalled` gives up before the timeout if it
+   * makes no progress (model/stall.ts). `no-wait` is for permanent problems, which are only reported.
    */
   readonly waitPolicy: "until-timeout" | "until-stalled" | "no-wait";
   /** How long the system waits on purpose before it starts to recover. That is not a stall. */
   readonly delaySeconds?: number;
-  /** The one volume or database that the user can label to have it ignored. */
-  readonly object?: StorageObject;
 }
 
 /** The health of one storage system. */
@@ -45,8 +44,6 @@ export interface StorageSystem {
   readonly name: string;
   readonly group: string;
   readonly version: string;
-  /** The plural resource name, such as `volumes`, of the objects that its problems refer to. */
-  readonly plural: string;
   /**
    * A substring of the selectors of this system's own PodDisruptionBudgets. They are not reported
    * as blocking a drain, because the system relaxes them once the node is cordoned.

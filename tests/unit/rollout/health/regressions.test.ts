@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
-import { acceptAdvice } from "../../../../lib/rollout/format/health.ts";
+import { allowAdvice } from "../../../../lib/rollout/format/health.ts";
 import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
   baselineFor,
@@ -275,7 +275,7 @@ test("an APIService that becomes unavailable is a regression, with Kubernetes's 
   expect(regressions[0]?.message).toBe(
     "APIService v1beta1.metrics.k8s.io is unavailable (no endpoints)",
   );
-  expect(acceptAdvice(regressions, ["a"])).toMatch(/=a,apiservice\/v1beta1.metrics.k8s.io$/);
+  expect(allowAdvice(regressions, ["a"])).toMatch(/=a,apiservice\/v1beta1.metrics.k8s.io$/);
 });
 
 const fault = (hostname: string, part: string, rest: Partial<Condition> = {}): Condition => ({

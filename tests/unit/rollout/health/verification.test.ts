@@ -33,14 +33,14 @@ test.each([
     { role },
     { hasRebooted: change === "reboot", isHarmless: change === "label" },
   );
-  const faults = findFaults([old], { before: readingWith(old), earlier, accepted: [] });
+  const faults = findFaults([old], { before: readingWith(old), earlier, allow: [] });
   expect(faults.length > 0).toBe(fails);
 });
 
 test("an old fault excuses only its own part", () => {
   const others = [fault("Stable", "ext-ups"), fault("Stable", "ext-other"), kubeletLoop];
   const before = readingWith(extension, kubelet);
-  expect(findFaults(others, { before, earlier: "all", accepted: [] })).toEqual(others.slice(1));
+  expect(findFaults(others, { before, earlier: "all", allow: [] })).toEqual(others.slice(1));
 });
 
 const leader = condition({ kind: "control plane", name: "kube-scheduler" }, "LeaderElected", {

@@ -31,7 +31,7 @@ test.each([
     nodeTimeoutSeconds: 60,
     drainTimeoutSeconds: 60,
     minReadySeconds: 30,
-    allowQuorumLoss: false,
+    allow: [],
     id: "0a1b2c3d",
     backupDir: "backups",
   };

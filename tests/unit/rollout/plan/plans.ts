@@ -23,7 +23,7 @@ export const planWith = (fields: Partial<Plan>): Plan => ({
   unread: [],
   adopted: [],
   unmanaged: [],
-  storageProblems: [],
+  absent: [],
   needsComparison: false,
   uncheckedStorage: [],
   workerBatchSize: 1,

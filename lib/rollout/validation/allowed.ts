@@ -1,8 +1,9 @@
-/** Decides which skips cover a node, and describes them for the plan. */
+/** Compares the allowed names with the nodes, and describes them for the plan. */
 
+import { didYouMean } from "../../util/config-error.ts";
 import type { Declared, NodeRef } from "../model/declared.ts";
-import type { Finding } from "../model/plan.ts";
-import { covers, partsOf, type Skip, type SkipScope, skipFor, stateIdOf } from "../model/skips.ts";
+import { aboutCluster, type Finding } from "../model/plan.ts";
+import { covers, type Skip, type SkipScope, skipFor, skipsIn, stateIdOf } from "../model/skips.ts";
 import { type ConfiguredNode, isObservedBroken, type Observed } from "../observe/observe.ts";
 
 /** The scope of a change to a running node. An API that merely does not answer is no repair. */
@@ -21,21 +22,36 @@ export const kubernetesSkipScopeOf = ({ hostname }: NodeRef, activeConfig: strin
   stateId: stateIdOf(activeConfig),
 });
 
-/** One warning for each skip, which says what it does now. */
-export function describeSkips(
-  skips: readonly Skip[],
-  { nodes }: Declared,
-  observed: Observed,
-): Finding[] {
-  return skips.map((skip) => {
-    const node = nodes.find(({ hostname }) => hostname === partsOf(skip).hostname);
-    const effect = node ? describeEffect(skip, node, observed) : "names no declared node";
-    return { hostnames: [], message: `${skip} in PHOEBE_SKIP_GATES ${effect}` };
+/** Refuses the names that are about a node which is not declared. */
+export function findUnknownNodes(allow: readonly string[], { nodes }: Declared): string[] {
+  const hostnames = nodes.map(({ hostname }) => hostname);
+  return allow.flatMap((name) => {
+    const [kind = "", hostname = ""] = name.split("/");
+    // A skip may be for `phoebe remove-node`, whose node is no longer declared.
+    if (!["drift", "node"].includes(kind) || hostnames.includes(hostname)) return [];
+    return `${name} names no declared node${didYouMean(hostname, hostnames, ". Remove it")}`;
   });
 }
 
+/** Warns of what `PHOEBE_ALLOW` names, so that an exported variable is not forgotten. */
+export function describeAllowed(
+  allowedForRun: readonly string[],
+  { nodes }: Declared,
+  observed: Observed,
+): Finding[] {
+  const skips = skipsIn(allowedForRun).map((skip) => {
+    const node = nodes.find(({ hostname }) => hostname === skip.hostname);
+    const effect = node ? describeEffect(skip, node, observed) : "names no declared node";
+    return `${skip.name} in PHOEBE_ALLOW ${effect}`;
+  });
+  // The nodes that are downgraded have a warning of their own.
+  const others = allowedForRun.filter((name) => !/^(skip|downgrade)\//.test(name));
+  const rest = others.length > 0 ? [`PHOEBE_ALLOW allows ${others.join(", ")}`] : [];
+  return [...skips, ...rest].map(aboutCluster);
+}
+
 function describeEffect(skip: Skip, node: NodeRef, observed: Observed): string {
-  const { gate, hostname, stateId } = partsOf(skip);
+  const { gate, hostname, stateId } = skip;
   const skipsGate = `skips the ${gate} gate for`;
   const active = `${skipsGate} ${hostname} until it ${stateId ? "has changed" : "is healthy"}`;
   const observedNode = observed.nodes.get(hostname);

@@ -1,0 +1,51 @@
+/** Stops a run before its first healthy node changes, with all that the user has to decide. */
+
+import { RetryableError } from "../../util/errors.ts";
+import { adviseAllowing, listStops } from "../format/stops.ts";
+import type { ReadContext } from "../model/context.ts";
+import type { PreflightScope } from "../model/plan.ts";
+import { trendTracker } from "../model/stall.ts";
+import { orUnknown, RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
+import { readForecast } from "../observe/stops.ts";
+import { cordonAdvice } from "./storage.ts";
+
+/**
+ * Waits until each stop has cleared, makes progress, or has stalled. What makes progress is left to
+ * its gate, and so is everything if Kubernetes does not answer.
+ *
+ * @throws {RolloutError} Lists the stops that have stalled, and their names.
+ */
+export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
+  const trendsOf = trendTracker();
+  const deadline = context.clock.now() + 2 * context.overrides.storageTimeoutSeconds;
+  const findStalled = async () => {
+    const read = anyApiServer(context).then((api) => readForecast(context, api, scope));
+    const { stops = [] } = (await orUnknown(read)) ?? {};
+    const now = context.clock.now();
+    const trends = trendsOf(stops, now);
+    const undecided = stops.filter(
+      ({ id, waitSeconds }) => trends.get(id) === "new" && Number.isFinite(waitSeconds),
+    );
+    if (undecided.length > 0 && now < deadline)
+      throw new RetryableError(undecided.map(({ message }) => message).join("; "));
+    return stops.filter(({ id }) => trends.get(id) === "stalled");
+  };
+  const stalled = await waitFor(context, "what would stop this run to clear", findStalled, {
+    timeoutSeconds: Infinity,
+    helpTopic: "preflight",
+  });
+  if (stalled.length === 0) return;
+
+  const nodes = stalled.some(({ isStorage }) => isStorage)
+    ? await orUnknown(anyApiServer(context).then(listNodes))
+    : [];
+  throw new RolloutError(
+    [
+      "No healthy node was changed, because this would stop the rollout:",
+      ...listStops(stalled),
+      `${cordonAdvice(nodes ?? [])}See ${runbook.preflight}.`,
+      ...adviseAllowing(stalled, context.overrides.allow),
+    ].join("\n"),
+  );
+}

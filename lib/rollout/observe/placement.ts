@@ -1,0 +1,95 @@
+/**
+ * Says where a pod can run, as far as labels and taints decide that.
+ *
+ * @see https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/
+ * @see https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/
+ */
+
+import type {
+  KubernetesNode,
+  NodeSelector,
+  Pod,
+  Requirement,
+} from "../../clients/kubernetes/types.ts";
+
+/** A core/v1 PersistentVolume. */
+export interface PersistentVolume {
+  readonly spec: {
+    readonly claimRef?: { readonly namespace: string; readonly name: string };
+    readonly nodeAffinity?: { readonly required?: NodeSelector };
+  };
+}
+
+/** A meta/v1 LabelSelector. */
+export interface LabelSelector {
+  readonly matchLabels?: Record<string, string>;
+  readonly matchExpressions?: readonly Requirement[];
+}
+
+/** Whether a selector matches these labels. */
+export function matchesLabels(
+  { matchLabels = {}, matchExpressions = [] }: LabelSelector,
+  labels: Readonly<Record<string, string>> = {},
+): boolean {
+  const isMet = ({ key, operator, values = [] }: Requirement) => {
+    const value = labels[key];
+    if (operator === "Gt") return Number(value) > Number(values[0]);
+    if (operator === "Lt") return Number(value) < Number(values[0]);
+    const matches = value !== undefined && (values.length === 0 || values.includes(value));
+    return operator === "In" || operator === "Exists" ? matches : !matches;
+  };
+  return (
+    Object.entries(matchLabels).every(([key, value]) => labels[key] === value) &&
+    matchExpressions.every(isMet)
+  );
+}
+
+/**
+ * The taints that keep pods off a Node for good. Those that begin with `node.` only report a state,
+ * like `node.kubernetes.io/unreachable` and `node.cilium.io/agent-not-ready`. So a Node that is
+ * NotReady or cordoned counts too: otherwise the last working one would reboot past its budgets.
+ */
+const lastingTaintsOf = ({ spec }: KubernetesNode) =>
+  (spec.taints ?? []).filter(
+    ({ key, effect }) => effect !== "PreferNoSchedule" && !key.startsWith("node."),
+  );
+
+/** Whether another Node has no taint that a drained one lacks, and so takes any of its pods. */
+export const canAcceptPods = (other: KubernetesNode, drained: KubernetesNode) =>
+  other !== drained &&
+  lastingTaintsOf(other).every(({ key }) =>
+    lastingTaintsOf(drained).some((own) => own.key === key),
+  );
+
+/** Whether a pod's tolerations, selector, affinity and volumes let it run on a Node. */
+export function canRunOn(
+  { metadata, spec }: Pod,
+  node: KubernetesNode,
+  volumes: readonly PersistentVolume[],
+): boolean {
+  const { name, labels } = node.metadata;
+  const isSelected = (selector: NodeSelector | undefined) =>
+    selector?.nodeSelectorTerms.some(
+      ({ matchExpressions, matchFields }) =>
+        matchesLabels({ matchExpressions }, labels) &&
+        matchesLabels({ matchExpressions: matchFields }, { "metadata.name": name }),
+    ) ?? true;
+  const claims = (spec.volumes ?? []).map((each) => each.persistentVolumeClaim?.claimName);
+  const own = volumes.filter(
+    ({ spec: { claimRef } }) =>
+      claimRef?.namespace === metadata.namespace && claims.includes(claimRef.name),
+  );
+  const isTolerated = (taint: { key: string; value?: string; effect: string }) =>
+    spec.tolerations?.some(
+      ({ key, operator, value = "", effect }) =>
+        (!key || key === taint.key) &&
+        (!effect || effect === taint.effect) &&
+        (operator === "Exists" || value === (taint.value ?? "")),
+    );
+  return (
+    lastingTaintsOf(node).every(isTolerated) &&
+    matchesLabels({ matchLabels: spec.nodeSelector }, labels) &&
+    isSelected(spec.affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution) &&
+    own.every((volume) => isSelected(volume.spec.nodeAffinity?.required))
+  );
+}

@@ -1,0 +1,184 @@
+/**
+ * Finds all that would stop a plan's changes now, on all nodes. A preview warns of it, and the
+ * `preflight` step fails with it. This is for the user's sake: the gates decide what is safe.
+ */
+
+import pMap from "p-map";
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { isAllowed } from "../../config/allow.ts";
+import { timeoutSecondsOf } from "../../config/health-checks.ts";
+import { abbreviate } from "../../util/strings.ts";
+import { nameOfFault } from "../health/faults.ts";
+import { unmet } from "../model/conditions.ts";
+import { allowedIn, type ReadContext } from "../model/context.ts";
+import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
+import type { Gate } from "../model/gate-table.ts";
+import { hasOurCordon } from "../model/node-state.ts";
+import type { PreflightScope, Stop } from "../model/plan.ts";
+import { skipsIn } from "../model/skips.ts";
+import { unreachableAdvice } from "../model/wait.ts";
+import { type Budget, findEvictionObstacles, idOf, listBudgets, planDrain } from "./evictions.ts";
+import { readHealthChecks } from "./health-checks.ts";
+import { findNode, isNodeReady, listNodes } from "./kubernetes.ts";
+import { findMachine } from "./observe.ts";
+import { asAwaited, awaitedIn, findDrainBlockers, readStorage } from "./storage/checks.ts";
+
+/** What a plan's changes are up against. */
+export interface Forecast {
+  readonly stops: readonly Stop[];
+  /** Sentences about what may go wrong, or is unusual, and stops nothing in advance. */
+  readonly warnings: readonly string[];
+}
+
+/**
+ * Reads the stops, without those that the user allows.
+ *
+ * @throws {RetryableError} If a request to Kubernetes fails.
+ */
+export async function readForecast(
+  context: ReadContext,
+  api: KubernetesClient,
+  scope: PreflightScope,
+): Promise<Forecast> {
+  const nodes = await listNodes(api);
+  // A NotReady node reboots without these gates. Whether a skip still holds is left to its gate.
+  const skips = skipsIn(context.overrides.allow);
+  const guardedBy = (gate: Gate) =>
+    scope.reboots.filter((node) => {
+      const kubeNode = findNode(nodes, node);
+      const isSkipped = skips.some((skip) => skip.gate === gate && skip.hostname === node.hostname);
+      return kubeNode && isNodeReady(kubeNode) && !isSkipped;
+    });
+  const applies = (gate: Gate) =>
+    guardedBy(gate).length > 0 && !skips.some((skip) => skip.gate === gate);
+
+  const budgets = guardedBy("drain").length > 0 ? await listBudgets(api) : [];
+  const readDrain = (node: NodeRef) =>
+    forecastDrain(context, api, { node, nodes, budgets, checksStorage: applies("storage") });
+  const [drains, ...others] = await Promise.all([
+    pMap(guardedBy("drain"), readDrain, { concurrency: 8 }),
+    skips.some(({ gate }) => gate === "peers") ? [] : findAbsentNodes(context, scope, nodes),
+    scope.losesQuorum && applies("etcd") ? [quorumStop] : [],
+    // phoebe's own cordon keeps storage degraded, and the gate removes it first.
+    applies("storage") && nodes.length > 1 && !nodes.some(hasOurCordon)
+      ? findStorageStops(context, api)
+      : [],
+    applies("checks") ? findFailingChecks(context, api) : [],
+  ]);
+  const allowed = allowedIn(context);
+  return {
+    stops: [...others.flat(), ...drains.flatMap(({ stops }) => stops)].filter(
+      ({ name }) => !name || !isAllowed(allowed, name),
+    ),
+    warnings: drains.flatMap(({ warnings }) => warnings),
+  };
+}
+
+const lastingStop = (message: string, name?: string): Stop => ({
+  id: message,
+  message,
+  name,
+  waitSeconds: 0,
+});
+
+const quorumStop = lastingStop(
+  "etcd has two members, and loses its quorum while one reboots. The Kubernetes API is then down. " +
+    "A third control plane node would prevent that",
+  "quorum/two-nodes",
+);
+
+/** The time that a node has already been away counts towards its timeout. */
+async function findAbsentNodes(
+  context: ReadContext,
+  { absent, reboots }: PreflightScope,
+  nodes: readonly KubernetesNode[],
+): Promise<Stop[]> {
+  const stopFor = async (node: NodeRef) => {
+    const machine = await findMachine(context, node);
+    if (machine.state !== "unreachable") return [];
+    const ready = findNode(nodes, node)?.status.conditions?.find(({ type }) => type === "Ready");
+    const since = ready?.status === "True" ? undefined : ready?.lastTransitionTime;
+    const { nodeTimeoutSeconds } = context.cluster;
+    const isOverdue = context.clock.now() - Date.parse(since ?? "") / 1000 >= nodeTimeoutSeconds;
+    const advice =
+      isControlPlane(node) && reboots.some(isControlPlane)
+        ? `Bring it back, because no other control plane node may reboot without it. If it is gone for good, remove its entry and run phoebe remove-node ${node.hostname} --lost`
+        : unreachableAdvice;
+    const message = `${nameOf(node)} is unreachable (${machine.reason}). ${advice}`;
+    return { id: node.hostname, message, waitSeconds: isOverdue ? 0 : nodeTimeoutSeconds };
+  };
+  return (await Promise.all(absent.map(stopFor))).flat();
+}
+
+async function findStorageStops(context: ReadContext, api: KubernetesClient): Promise<Stop[]> {
+  return awaitedIn(await readStorage(context, api)).map((problem) => ({
+    ...asAwaited(problem, context.overrides.storageTimeoutSeconds),
+    message: problem.message,
+    name: nameOfFault(problem),
+    isStorage: true,
+    mayBeRecovering: problem.mayBeRecovering,
+  }));
+}
+
+async function findFailingChecks({ cluster }: ReadContext, api: KubernetesClient): Promise<Stop[]> {
+  const { healthChecks = [] } = cluster;
+  return unmet(await readHealthChecks(api, healthChecks)).map(({ subject, message }) => ({
+    id: subject.name,
+    message: `${message}. If that is intended, change the check`,
+    waitSeconds: timeoutSecondsOf(healthChecks),
+  }));
+}
+
+async function forecastDrain(
+  context: ReadContext,
+  api: KubernetesClient,
+  drain: {
+    readonly node: NodeRef;
+    readonly nodes: readonly KubernetesNode[];
+    readonly budgets: readonly Budget[];
+    readonly checksStorage: boolean;
+  },
+): Promise<Forecast> {
+  const { node, nodes } = drain;
+  const { hostname } = node;
+  // That a cluster's only node takes all pods down needs no warning.
+  if (nodes.length === 1) return { stops: [], warnings: [] };
+  const kubeNode = findNode(nodes, node) as KubernetesNode;
+  const { hasRoom, evicted, staying } = await planDrain(api, kubeNode, nodes, "reboot");
+  const blockers =
+    hasRoom && drain.checksStorage ? await findDrainBlockers(api, hostname, evicted) : [];
+  const obstacles = findEvictionObstacles(evicted, drain.budgets).filter(
+    ({ name }) => !isAllowed(allowedIn(context), name),
+  );
+
+  const { nodeTimeoutSeconds, drainTimeoutSeconds } = context.cluster;
+  const podsSeconds = Math.max(nodeTimeoutSeconds, drainTimeoutSeconds);
+  const uncertain = obstacles.filter(({ clears }) => clears === "during the drain");
+  return {
+    stops: [
+      ...blockers.map((blocker) => lastingStop(`${hostname} cannot be drained. ${blocker}`)),
+      ...obstacles
+        .filter((obstacle) => !uncertain.includes(obstacle))
+        .map(({ name, message, clears }) => ({
+          id: `${hostname} ${name}`,
+          message: `${hostname} cannot be drained: ${message}`,
+          name,
+          waitSeconds: clears === "never" ? 0 : podsSeconds,
+        })),
+    ],
+    warnings: [
+      ...uncertain.map(
+        ({ name, message }) =>
+          `${hostname}: ${message}. Its operator has to move the pod during the drain. If it ` +
+          `does not do that, the name ${name} lets phoebe delete the pod`,
+      ),
+      ...(staying.length > 0
+        ? [
+            `${hostname}: these pods can run nowhere else, and go down with the node, whatever ` +
+              `their disruption budgets say: ${abbreviate(staying.map(idOf))}`,
+          ]
+        : []),
+    ],
+  };
+}
