@@ -1,6 +1,7 @@
 /** One API server of the fake cluster, as one simulated phoebe process sees it. */
 
 import type { KubernetesClient, RequestOptions } from "../../../lib/clients/kubernetes/client.ts";
+import { hasOurCordon } from "../../../lib/rollout/model/node-state.ts";
 import { ApiError, ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
@@ -175,15 +176,16 @@ export class FakeKubernetes implements KubernetesClient {
 
   /** Reads the custom resources of storage and other software. */
   #readCustom(path: string): Json {
-    const { storage, scheduler } = this.#cluster;
+    const { storage, scheduler, nodes } = this.#cluster;
     const addon = this.#cluster.addons.read(this.#process, path);
     if (addon) return addon;
     const [, , group = "", , plural = ""] = path.split(/[/?]/);
-    // phoebe's storage health check is recognized by its label selector, `!phoebe.dev/ignore`.
-    const selector = new URL(path, "https://api").searchParams.get("labelSelector") ?? "";
-    if (selector === "!phoebe.dev/ignore") this.#process.storageCheckedAt = scheduler.now;
-    if (storage.apiGroups.includes(group))
-      return { items: selector === "phoebe.dev/ignore" ? [] : storage.list(plural) };
+    if (storage.apiGroups.includes(group)) {
+      // What is read during a drain, such as the data on a node, says nothing about health.
+      const isDraining = [...nodes.values()].some(hasOurCordon);
+      if (!isDraining) this.#process.storageCheckedAt = scheduler.now;
+      return { items: storage.list(plural) };
+    }
     throw new Error(`The fake API server does not implement ${path}`);
   }
 

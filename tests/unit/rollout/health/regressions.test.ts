@@ -251,7 +251,9 @@ describe("beside a node that is paused or joining", () => {
         affinity: {
           nodeAffinity: {
             requiredDuringSchedulingIgnoredDuringExecution: {
-              nodeSelectorTerms: [{ matchFields: [{ operator: "In", values: [name] }] }],
+              nodeSelectorTerms: [
+                { matchFields: [{ key: "metadata.name", operator: "In", values: [name] }] },
+              ],
             },
           },
         },

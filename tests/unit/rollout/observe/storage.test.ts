@@ -1,10 +1,12 @@
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { Pod } from "../../../../lib/clients/kubernetes/types.ts";
+import { nameOfFault } from "../../../../lib/rollout/health/faults.ts";
 import type { ReadContext } from "../../../../lib/rollout/model/context.ts";
 import {
-  describeStorageProblems,
+  awaitedIn,
   findDrainBlockers,
+  readStorage,
   storageSystems,
 } from "../../../../lib/rollout/observe/storage/checks.ts";
 
@@ -14,14 +16,26 @@ type Objects = Record<string, object[]>;
 const now = "2026-01-01T12:00:00Z";
 const context = { clock: { now: () => Date.parse(now) / 1000 } } as ReadContext;
 
+const pluralsByGroup: Record<string, string> = {
+  "longhorn.io": "volumes",
+  "ceph.rook.io": "cephclusters",
+  "postgresql.cnpg.io": "clusters",
+};
+
+const awaited = async (api: KubernetesClient) => awaitedIn(await readStorage(context, api));
+const problemsIn = async (api: KubernetesClient) =>
+  (await awaited(api)).map(({ message }) => message);
+
 /** A fake API with these objects and one Ready node, w2. It records requests in `paths`. */
 function apiWith(objects: Objects, paths: string[] = []): KubernetesClient {
-  const installed = storageSystems.filter(({ plural }) => plural in objects);
+  const installed = storageSystems.filter(
+    ({ group }) => (pluralsByGroup[group] as string) in objects,
+  );
   const get = async (path: string) => {
     paths.push(decodeURIComponent(path));
     if (path === "/apis") return { groups: installed.map(({ group }) => ({ name: group })) };
     if (path === "/api/v1/nodes") return { items: [named("w2", { status: pod().status })] };
-    return { items: objects[/(\w+)\?/.exec(path)?.[1] ?? ""] ?? [] };
+    return { items: objects[/(\w+)(\?|$)/.exec(path)?.[1] ?? ""] ?? [] };
   };
   return { get } as KubernetesClient;
 }
@@ -49,7 +63,7 @@ const pod = (nodeName?: string, status = "True"): Pod => ({
 
 test("a cluster without storage is only asked for its API groups", async () => {
   const paths: string[] = [];
-  expect(await describeStorageProblems(context, apiWith({}, paths), ["w1"])).toEqual([]);
+  expect(await problemsIn(apiWith({}, paths))).toEqual([]);
   expect(paths).toEqual(["/apis"]);
 });
 
@@ -92,7 +106,7 @@ describe("a reboot", () => {
     ],
     ["CloudNativePG: ns/pg: 2 of 3 instances ready", postgres(3, 2)],
   ])("waits for %s", async (problem, objects) => {
-    expect(await describeStorageProblems(context, apiWith(objects), [])).toEqual([problem]);
+    expect(await problemsIn(apiWith(objects))).toEqual([problem]);
   });
 
   test.each<[string, Objects]>([
@@ -102,7 +116,7 @@ describe("a reboot", () => {
     ["a database whose instances are all ready", postgres(3, 3)],
     ["a hibernated database", postgres(3, 0, {}, { "cnpg.io/hibernation": "on" })],
   ])("does not wait for %s", async (_, objects) => {
-    expect(await describeStorageProblems(context, apiWith(objects), [])).toEqual([]);
+    expect(await problemsIn(apiWith(objects))).toEqual([]);
   });
 });
 
@@ -115,8 +129,26 @@ test("a database with one instance blocks a drain, unless its PDB is disabled", 
   expect(await blockers(postgres(2, 2))).toEqual([]);
 });
 
-test("the health check leaves out volumes labelled phoebe.dev/ignore", async () => {
-  const paths: string[] = [];
-  await describeStorageProblems(context, apiWith({ volumes: [] }, paths), []);
-  expect(paths.at(-1)).toContain("!phoebe.dev/ignore");
+test.each<[string, Objects]>([
+  [
+    "ceph/ns/ceph/PG_DEGRADED=36",
+    ceph({
+      details: {
+        PG_DEGRADED: {
+          message:
+            "Degraded data redundancy: 12/345 objects degraded (3.478%), 4 pgs degraded, 32 pgs undersized",
+        },
+      },
+    }),
+  ],
+  [
+    "longhorn/a=2",
+    {
+      volumes: [{ ...volume("a", "degraded"), spec: { numberOfReplicas: 3 } }],
+      engines: [{ spec: { volumeName: "a" }, status: { replicaModeMap: { r1: "RW", r2: "ERR" } } }],
+    },
+  ],
+  ["cloudnativepg/ns/pg=2", postgres(3, 1)],
+])("%s states its size", async (name, objects) => {
+  expect((await awaited(apiWith(objects))).map(nameOfFault)).toEqual([name]);
 });

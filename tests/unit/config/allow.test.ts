@@ -1,0 +1,61 @@
+import { expect, test } from "vitest";
+import {
+  allowSetting,
+  findNameProblem,
+  isAllowed,
+  nameKinds,
+  readAllowVariable,
+} from "../../../lib/config/allow.ts";
+
+test.each(nameKinds)("the example of $form is a name", ({ example }) => {
+  expect(findNameProblem(example, "run")).toBeUndefined();
+});
+
+test.each([
+  ["drfit/w2", "did you mean drift/w2?"],
+  ["deploymnet/media/plex=1", "did you mean deployment/media/plex=1?"],
+  ["skip/drian/w1", "did you mean drain?"],
+  ["skip/data/w1", "It takes lease"],
+  ["skip/storage/w1@always", "only for a lab"],
+  ["rotate/trustdinfo.tokn", "did you mean trustdinfo.token?"],
+  ["rotate/certs.os.key", "cannot name"],
+  ["downgrade/1.14.8", "such as downgrade/v1.14.8"],
+  ["deployment/plex", "should be deployment/<namespace>/<name>=<pods>"],
+  ["deployment/media/plex=0", "should be"],
+  ["longhorn/RebuildsFinished=3", "should be"],
+  ["all", "is not a name"],
+])("PHOEBE_ALLOW=%s is an error", (name, message) => {
+  expect(() => readAllowVariable({ PHOEBE_ALLOW: `drift/w1,${name}` })).toThrow(message);
+});
+
+test.each([
+  "skip/drain/w1",
+  "drift/w1",
+  "rotate/trustdinfo.token",
+  "ceph/rook-ceph/rook-ceph/PG_AVAILABILITY=1",
+  "ceph/rook-ceph/rook-ceph/MON_DOWN",
+  "longhorn/VolumesAvailable=1",
+  "node/w1/kubelet",
+  "node/w1/NodeReady",
+  "node/w1/disk/wwid",
+  "control-plane/etcd/c1",
+])("%s may not be in the stack file", (name) => {
+  expect(findNameProblem(name, "run")).toBeUndefined();
+  expect(findNameProblem(name, "stack file")).toContain(`set PHOEBE_ALLOW=${name}`);
+});
+
+test.each([
+  ["statefulset/a/vault=2", "statefulset/a/vault=1", true],
+  ["statefulset/a/vault=1", "statefulset/a/vault=2", false],
+  ["statefulset/a/vault", "statefulset/a/vault=2", false],
+  ["node/w1/gpu", "node/w1/disk/a", false],
+  ["drift/w1", "drift/w10", false],
+])("whether %s allows %s: %s", (allowed, name, expected) => {
+  expect(isAllowed([allowed], name)).toBe(expected);
+});
+
+test("advice keeps the names that are set, and replaces a smaller size", () => {
+  expect(allowSetting(["deployment/a/b=2"], ["drift/w1", "deployment/a/b=1"])).toBe(
+    "PHOEBE_ALLOW=drift/w1,deployment/a/b=2",
+  );
+});
