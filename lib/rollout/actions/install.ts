@@ -238,12 +238,17 @@ async function findRunningMember(
   );
   if (!hasTalosOnDisk && !listening.includes(true)) return undefined;
 
-  return waitFor(context, "the other control plane nodes", async () => {
-    const { member, unanswered } = await askForEtcdData(context, others);
-    // A machine in maintenance mode runs no etcd.
-    if (!member) retryUnlessMet(unanswered.filter(({ reason }) => reason !== "Maintenance"));
-    return member;
-  });
+  return waitFor(
+    context,
+    "the other control plane nodes",
+    async () => {
+      const { member, unanswered } = await askForEtcdData(context, others);
+      // A machine in maintenance mode runs no etcd.
+      if (!member) retryUnlessMet(unanswered.filter(({ reason }) => reason !== "Maintenance"));
+      return member;
+    },
+    { hint: "Switch them on. One that a config has cut off has to be reset at its console." },
+  );
 }
 
 /** Refuses an existing installation that is unsafe to boot. Wiping it is left to the user. */

@@ -13,7 +13,7 @@ import { StalePlanError } from "../gates/gates.ts";
 import type { NodeChange } from "../model/change.ts";
 import { configsOf, disruptedBy } from "../model/change.ts";
 import type { Condition } from "../model/conditions.ts";
-import { asKnownFault, isBroken, retryUnlessMet, unmet } from "../model/conditions.ts";
+import { asKnownFault, isEssential, retryUnlessMet, unmet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { nameOf } from "../model/declared.ts";
@@ -135,7 +135,8 @@ async function takeReading(context: Context, target: ChangeTarget): Promise<Node
     faults = unmet((await readNodeHealth(context, node, kubernetes, {})).conditions);
     faults.push(...(await readRestartingServices(context, node)));
     // Health checks flap under load, and one bad sample would rule a rollback out.
-    const mayFlap = (fault: Condition) => !isObservedBroken(observedNode) && isBroken([fault]);
+    const mayFlap = (fault: Condition) =>
+      !isObservedBroken(observedNode) && fault.status === "False" && isEssential(fault);
     retryUnlessMet(faults.filter((fault) => isUnread(fault) || mayFlap(fault)));
   });
   return {

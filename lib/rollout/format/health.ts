@@ -43,9 +43,12 @@ export function allowAdvice(faults: readonly Condition[], current: readonly stri
   const risk = named.some(({ subject }) => subject.kind === "storage")
     ? ", which can lose data"
     : "";
-  const lasting = names.every(mayLast)
-    ? "\nIf it happens in every rollout, put the same into phoebe:allow in the stack file."
-    : "";
+  const notes = [
+    named.some(({ subject }) => subject.kind === "workload" && subject.name !== "APIService") &&
+      "The number is how many pods may be missing.",
+    names.every(mayLast) && "To allow it in every rollout, use phoebe:allow instead.",
+  ].filter(Boolean);
+  const lasting = notes.length > 0 ? `\n${notes.join(" ")}` : "";
   return `To go on because this is intended or unrelated${risk}, set ${allowSetting(names, current)}${lasting}`;
 }
 

@@ -22,10 +22,10 @@ export function adviseAllowing(
   const names = stops.flatMap(({ name }) => (name && isName(name) ? name : []));
   const [lasting, risky] = [names.filter(mayLast), names.filter((name) => !mayLast(name))];
   const effects = [
-    names.some((name) => /^(budget|pod)\//.test(name)) && "to delete such pods",
-    stops.some(({ isStorage }) => isStorage) && "to reboot with fewer copies of that data",
+    names.some((name) => /^(budget|pod)\//.test(name)) && "delete those pods",
+    stops.some(({ isStorage }) => isStorage) && "reboot with fewer copies of that data",
   ].filter(Boolean);
-  const lead = `If that is intended${effects.length > 0 ? `, and ${effects.join(" and ")} is fine` : ""}`;
+  const lead = `To ${effects.join(" and ") || "go on"} anyway`;
   return [
     ...(lasting.length > 0 ? [lastingAdvice(lead, lasting)] : []),
     ...(risky.length > 0

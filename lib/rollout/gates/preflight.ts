@@ -11,8 +11,8 @@ import { readForecast } from "../observe/stops.ts";
 import { cordonAdvice } from "./storage.ts";
 
 /**
- * Waits until each stop has cleared, makes progress, or has stalled. What makes progress is left to
- * its gate, and so is everything if Kubernetes does not answer.
+ * Waits until each stop has cleared, makes progress, or has stalled. What may be recovering is left
+ * to its gate, and so is everything if Kubernetes does not answer.
  *
  * @throws {RolloutError} Lists the stops that have stalled, and their names.
  */
@@ -25,11 +25,13 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
     const now = context.clock.now();
     const trends = trendsOf(stops, now);
     const undecided = stops.filter(
-      ({ id, waitSeconds }) => trends.get(id) === "new" && Number.isFinite(waitSeconds),
+      ({ id, mayBeRecovering }) => trends.get(id) === "new" && !mayBeRecovering,
     );
     if (undecided.length > 0 && now < deadline)
       throw new RetryableError(undecided.map(({ message }) => message).join("; "));
-    return stops.filter(({ id }) => trends.get(id) === "stalled");
+    return stops.filter(
+      ({ id, mayBeRecovering }) => trends.get(id) === "stalled" && !mayBeRecovering,
+    );
   };
   const stalled = await waitFor(context, "what would stop this run to clear", findStalled, {
     timeoutSeconds: Infinity,

@@ -84,15 +84,12 @@ const problemsIn = (context: ReadContext, report: StorageReport) =>
 
 /** A pool that is always undersized recovers from a reboot without growing beyond its name. */
 const findRecovering = (earlier: StorageReport | undefined, later: StorageReport): Problems =>
-  awaitedIn(later)
-    .filter((now) =>
-      earlier?.conditions.some(
-        (before) =>
-          conditionId(before) === conditionId(now) &&
-          (now.remaining ?? 0) < (before.remaining ?? 0),
-      ),
-    )
-    .map((problem) => ({ ...problem, waitPolicy: "until-timeout" }));
+  awaitedIn(later).filter((now) =>
+    earlier?.conditions.some(
+      (before) =>
+        conditionId(before) === conditionId(now) && (now.remaining ?? 0) < (before.remaining ?? 0),
+    ),
+  );
 
 const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
   findUnrefreshed(earlier.refreshedAt, later.refreshedAt).map((stale) => ({
@@ -132,7 +129,8 @@ function trackProgress(context: ReadContext, node: NodeRef) {
 
 /** What to do about storage that was still recovering at the timeout. */
 export const rebuildAdvice =
-  "Storage is still recovering. Run this again, or raise PHOEBE_STORAGE_TIMEOUT.";
+  "Storage is still recovering. Run this again, or raise PHOEBE_STORAGE_TIMEOUT.\n" +
+  `See ${runbook.storage}.`;
 
 /** Only a problem that has stalled is offered a name, and only one without a name the gate's skip. */
 async function degradedError(

@@ -60,10 +60,7 @@ export function judgeChange(
   const [hostname = "", ...others] = hostnames;
   if (others.length === 0) {
     if (health.unverified.includes(hostname)) return { type: "repair", of: "unverified" };
-    // One lost request must not open a halt. Talos itself reports an API server that is down.
-    const own = health.faults.filter(
-      ({ subject, type }) => subject.name === hostname && type !== "ApiServerReady",
-    );
+    const own = health.faults.filter(({ subject }) => subject.name === hostname);
     // Only nodes with a Node are read. One that is in etcd without it has a broken kubelet.
     if (isBroken(own) || !health.members.includes(hostname))
       return { type: "repair", of: "broken" };

@@ -204,9 +204,12 @@ export function isEssential({ subject, type }: KnownFault): boolean {
   return ["boot", "cri", "kubelet", "etcd", "kube-apiserver"].includes(subject.part);
 }
 
-/** Whether these conditions show that a node cannot do its job. Unknown is no evidence of that. */
+/**
+ * Whether these conditions show that a node cannot do its job. Unknown is no evidence of that, and
+ * neither is one lost request to its API server: Talos itself reports an API server that is down.
+ */
 export const isBroken = (conditions: readonly KnownFault[]) =>
-  failing(conditions).some(isEssential);
+  failing(conditions).some((fault) => isEssential(fault) && fault.type !== "ApiServerReady");
 
 /** The node that a condition is about, if it is about one. */
 export function hostnameIn({ kind, name, part }: Subject): string | undefined {

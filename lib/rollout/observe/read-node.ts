@@ -13,7 +13,7 @@ import type { Condition } from "../model/conditions.ts";
 import {
   condition,
   failing,
-  isBroken,
+  isEssential,
   isFailing,
   nodeSubject,
   requestFailed,
@@ -131,7 +131,10 @@ export async function readNodeHealth(
   );
 
   // Telling a crash loop from a slow start takes several requests.
-  if (machine && (isBroken(conditions) || isFailing(conditions, "StaticPodReady"))) {
+  if (
+    machine &&
+    (failing(conditions).some(isEssential) || isFailing(conditions, "StaticPodReady"))
+  ) {
     const components = (await ask(talos.componentFailures(address, node.role))) ?? [];
     conditions.push(...components.map((component) => componentCondition(node, component)));
   }

@@ -19,8 +19,12 @@ export async function addUncheckedStorage<Run extends { plan: Plan; observed: Ob
 ): Promise<Run> {
   const { plan, observed } = run;
   const { api } = observed;
-  if (!plan.actions.some(reboots) || (api.state === "ready" && api.nodes.length < 2)) return run;
-  if (api.state !== "ready") return { ...run, plan: { ...plan, workerBatchSize: 1 } };
+  const hasReboots = plan.actions.some(reboots);
+  if (api.state !== "ready")
+    return hasReboots ? { ...run, plan: { ...plan, workerBatchSize: 1 } } : run;
+  // A new machine may join with an older Talos from its disk, and is then upgraded.
+  const installs = plan.actions.filter(({ type }) => type === "install").length;
+  if (hasReboots ? api.nodes.length < 2 : Math.min(installs, plan.workerBatchSize) < 2) return run;
 
   const uncheckedStorage = await describeDrivers(context, context.kubernetes(api.address));
   const workerBatchSize = uncheckedStorage.length > 0 ? 1 : plan.workerBatchSize;

@@ -100,6 +100,6 @@ function sizeOf(summary: string): Pick<StorageProblem, "count" | "remaining" | "
     count: groups || undefined,
     remaining: objects ? Number(objects) : undefined,
     // Only an undersized placement group lacks a place for its copy.
-    mayBeRecovering: !summary.includes("undersized"),
+    mayBeRecovering: summary.includes("degraded") && !summary.includes("undersized"),
   };
 }

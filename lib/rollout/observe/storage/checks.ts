@@ -86,9 +86,8 @@ export const awaitedIn = ({ conditions }: StorageReport) =>
  * storage timeout is under an hour.
  */
 export function asAwaited(problem: StorageCondition, timeoutSeconds: number): Awaited {
-  const { count, remaining, waitPolicy, delaySeconds = 0 } = problem;
-  const seconds = Math.min(timeoutSeconds, Math.min(300, timeoutSeconds / 12) + delaySeconds);
-  const waitSeconds = waitPolicy === "until-timeout" ? Infinity : seconds;
+  const { count, remaining, delaySeconds = 0 } = problem;
+  const waitSeconds = Math.min(timeoutSeconds, Math.min(300, timeoutSeconds / 12) + delaySeconds);
   return { id: conditionId(problem), count, remaining, waitSeconds };
 }
 

@@ -129,7 +129,10 @@ function describeDegraded(
       reason: "Rebuilding",
       count: healing.length,
       message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`,
-      waitPolicy: "until-timeout",
+      remaining: bytes,
+      waitPolicy: "until-stalled",
+      // Longhorn reports whole percents, and one of a large volume takes a while.
+      delaySeconds: 1500,
       mayBeRecovering: true,
     },
     ...stuck,
@@ -154,7 +157,9 @@ function bytesLeft(volume: Volume, engines: readonly Engine[]): number {
   const rebuild = Object.values(engine?.status?.rebuildStatus ?? {}).find(
     ({ isRebuilding }) => isRebuilding,
   );
-  return (Number(volume.status?.actualSize ?? 0) * (100 - (rebuild?.progress ?? 0))) / 100;
+  return (
+    (Math.max(1, Number(volume.status?.actualSize ?? 0)) * (100 - (rebuild?.progress ?? 0))) / 100
+  );
 }
 
 /**

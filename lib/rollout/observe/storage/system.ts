@@ -23,12 +23,9 @@ export interface StorageProblem extends Fault {
   readonly remaining?: number;
   /** Whether this reading alone suggests that it will clear by itself. */
   readonly mayBeRecovering?: boolean;
-  /**
-   * How long to wait for the problem to clear. `until-stalled` gives up before the timeout if it
-   * makes no progress (model/stall.ts). `no-wait` is for permanent problems, which are only reported.
-   */
-  readonly waitPolicy: "until-timeout" | "until-stalled" | "no-wait";
-  /** How long the system waits on purpose before it starts to recover. That is not a stall. */
+  /** `no-wait` is for permanent problems, which are only reported. See model/stall.ts. */
+  readonly waitPolicy: "until-stalled" | "no-wait";
+  /** How long a healthy recovery may show no progress, for example before it starts. */
   readonly delaySeconds?: number;
 }
 
