@@ -22,6 +22,7 @@ import { hideQuotedValues } from "../rollout/model/show-changes.ts";
 import { attempt, orUnknown, runbook } from "../rollout/model/wait.ts";
 import { explainNode } from "../rollout/observe/causes.ts";
 import { checkControlPlane } from "../rollout/observe/control-plane.ts";
+import { readEndpoint } from "../rollout/observe/endpoint.ts";
 import {
   checkMembers,
   isMemberOf,
@@ -99,6 +100,7 @@ export async function readStatus(
     ...(await checkApiServers(context, members)),
     ...findUndeclared(declared, observed, membership),
   ];
+  const endpoint = await checkEndpoint(context, members, observed);
 
   const unpaused = nodes.filter(
     ({ hostname }) => !plan.paused.some((paused) => paused.hostname === hostname),
@@ -115,6 +117,8 @@ export async function readStatus(
     plan.refusals,
     plan.blocked,
     unmet(clusterConditions),
+    // `pulumi up` can repair no other endpoint, and this computer may have no route to it.
+    endpoint.filter(({ reason }) => reason === "VirtualIpDown"),
     ...unpaused.map(({ conditions }) => unmet(conditions)),
   ];
   const isDifferent =
@@ -127,7 +131,7 @@ export async function readStatus(
       problems: [...new Set([...messagesOf(conditions), ...causes, ...notes])],
     })),
     // Each API server reports the problems that they share.
-    problems: [...new Set(messagesOf(clusterConditions))],
+    problems: [...new Set(messagesOf([...clusterConditions, ...endpoint]))],
     plan,
   };
 }
@@ -266,6 +270,17 @@ async function checkApiServers(
     return [condition(nodeSubject(node, "kube-apiserver"), "Reachable", requestFailed(message))];
   });
   return (await Promise.all(answers)).flat();
+}
+
+/** Checks the endpoint that the cluster has now. In an outage, it would only repeat that. */
+async function checkEndpoint(
+  context: ReadContext,
+  members: readonly NodeSpec[],
+  observed: Observed,
+): Promise<Condition[]> {
+  const member = members[0] && observed.nodes.get(members[0].hostname);
+  if (observed.api.state !== "ready" || member?.state !== "configured") return [];
+  return readEndpoint(context, member.active, { kind: "control plane", name: "endpoint" });
 }
 
 /** Talos reports such a pod as ready whenever it runs. */

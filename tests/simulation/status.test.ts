@@ -224,3 +224,24 @@ test("a system disk that is not the declared one is named, without affecting the
     ],
   });
 });
+
+test("a virtual IP that is down is a difference", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("virtualIpOnMissingLink", "c1");
+  sim.drift("c1", "virtualIpOnMissingLink");
+  sim.wait(10);
+  expect(await statusOf(sim)).toMatchObject({
+    verdict: "different",
+    plan: { actions: [], refusals: [], blocked: [] },
+    problems: [expect.stringMatching(/endpoint https:\/\/192.0.2.100:6443 does not answer/)],
+  });
+});
+
+test("another endpoint that does not answer is reported, and does not affect the verdict", async () => {
+  const endpoint = "https://api.example:6443";
+  const sim = await smallCluster({ patches: [{ cluster: { controlPlane: { endpoint } } }] });
+  expect(await statusOf(sim)).toMatchObject({
+    verdict: "as declared",
+    problems: [`the cluster's endpoint ${endpoint} does not answer`],
+  });
+});

@@ -21,6 +21,7 @@ export interface KubernetesNode {
       readonly lastTransitionTime?: string;
     }[];
     readonly allocatable?: Record<string, string>;
+    readonly images?: readonly { readonly names?: readonly string[] }[];
     readonly volumesAttached?: readonly object[];
     readonly nodeInfo: {
       readonly bootID: string;
@@ -81,6 +82,7 @@ export interface Pod {
   };
   readonly status: {
     readonly phase?: string;
+    readonly message?: string;
     readonly conditions?: {
       readonly type: string;
       readonly status: string;
@@ -94,6 +96,7 @@ export interface Pod {
 
 /** A core/v1 ContainerStatus. */
 export interface ContainerStatus {
+  readonly name?: string;
   readonly containerID?: string;
   readonly restartCount?: number;
   readonly state?: {

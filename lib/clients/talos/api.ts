@@ -199,6 +199,8 @@ export interface TalosQueries {
   services(address: string): Promise<Service[]>;
   /** When each running service last started, by its name. */
   serviceStarts(address: string): Promise<Record<string, string>>;
+  /** Makes the node query its time servers. Returns the error if none answers. It may quote one. */
+  timeServerError(address: string): Promise<string | undefined>;
   /** The running Talos platform, such as `metal` or `nocloud`. */
   platform(address: string): Promise<string>;
   usesSecureBoot(address: string): Promise<boolean>;

@@ -223,6 +223,24 @@ export class Talosctl implements TalosClient {
     );
   }
 
+  async timeServerError(address: string) {
+    const query = (server?: string) =>
+      this.call(address, argv`time ${server && argv`--check ${server}`}`).then(
+        () => undefined,
+        (error: Error) => {
+          const [reason] = /error (querying|validating) [NP]TP .*/.exec(error.message) ?? [];
+          if (!reason) throw error;
+          return reason;
+        },
+      );
+    // Without `--check`, Talos asks the config's first server or its default, and none from DHCP.
+    const error = await query();
+    if (!error) return undefined;
+    const [status] = await this.get<{ timeServers?: string[] }>(address, "timeservers");
+    const errors = await Promise.all((status?.spec.timeServers ?? []).map(query));
+    return errors.includes(undefined) ? undefined : error;
+  }
+
   async platform(address: string) {
     const [metadata] = await this.get<{ platform?: string }>(address, "platformmetadata");
     if (metadata?.spec.platform) return metadata.spec.platform;

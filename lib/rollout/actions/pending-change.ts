@@ -4,6 +4,7 @@
  */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { leavesServicesAlone } from "../../machine-config/impact.ts";
 import { isWithin } from "../../machine-config/lookup.ts";
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
@@ -43,6 +44,7 @@ import {
   readNodeHealth,
   readRestartingServices,
 } from "../observe/read-node.ts";
+import { findPassingProbes } from "./probes.ts";
 
 /** The node to change, and its state at the time when the change was planned. */
 export interface ChangeTarget {
@@ -80,6 +82,11 @@ export interface Attempt {
 export const canRecord = ({ observedNode, api }: ChangeTarget) =>
   mayHaveJoined(observedNode) && api === "ready";
 
+/** Whether a change can neither repair nor break a service. */
+export const isHarmless = ({ target, change }: Attempt) =>
+  change.type === "config" &&
+  leavesServicesAlone(changesBetween(target.observedNode.active, change.config));
+
 /** How long a doubtful reading is retried. Talos checks etcd every 20 s. */
 const readingSeconds = 25;
 
@@ -96,7 +103,13 @@ export async function readBeforeChange(context: Context, attempt: Attempt): Prom
     : undefined;
   attempt.inherited = pendingChangeOf(kubeNode);
 
-  let reading = pendingReadingOf(kubeNode) ?? (await takeReading(context, target));
+  const earlier = pendingReadingOf(kubeNode);
+  const needsProbes = !isHarmless(attempt) && !earlier?.probes && !earlier?.isNew;
+  let [reading, probes] = await Promise.all([
+    earlier ?? takeReading(context, target),
+    needsProbes ? findPassingProbes(context, node, observedNode.active) : earlier?.probes,
+  ]);
+  if (probes) reading = { ...reading, probes };
   if (disruptedBy(change) !== "live" && !reading.etcdLinks)
     reading = { ...reading, etcdLinks: await readLinksBefore(context, target) };
   if (disruptedBy(change) === "reboot" && !reading.hardware && kubeNode && isNodeReady(kubeNode)) {

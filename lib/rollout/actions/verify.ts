@@ -30,6 +30,7 @@ import { identify } from "../observe/observe.ts";
 import { findInKubernetes, readNodeHealth, readOsSettingConditions } from "../observe/read-node.ts";
 import { describeWrongMachine, reinstallAdvice } from "../validation/identity.ts";
 import { assertNotTakenOver } from "./pending-change.ts";
+import { probesAfter, runProbes } from "./probes.ts";
 
 /** What a node has to satisfy after a change. */
 export interface Verification {
@@ -119,6 +120,7 @@ const finalReadings = 3;
 /**
  * Waits until a node passes, and until it passes again `minReadySeconds` later, without a
  * restart in between. It need not pass all that time, because real health checks flap under load.
+ * The probes run meanwhile, each until it has passed once.
  *
  * @throws {VerificationError} Quotes the failing component.
  */
@@ -156,12 +158,29 @@ export async function verifyNode(
     const advice = allowAdvice(last.faults, context.overrides.allow);
     return new VerificationError(mayAccept ? `${message}\n${advice}` : message, last.faults);
   };
+  const probed: Condition[] = [];
+  const probe = async () => {
+    const { before } = last;
+    const types = probesAfter(before).filter((type) => !probed.some((each) => each.type === type));
+    const conditions = await runProbes(context, node, config, types);
+    const accepted = context.overrides.acceptRegressions;
+    const faults = findFaults(conditions, { before, earlier: "inessential", accepted });
+    probed.push(...conditions.filter((each) => !faults.includes(each)));
+    last = { ...last, faults };
+    if (faults.length > 0) throw new RetryableError(quote(faults));
+  };
+  let readAgainAt: number | undefined;
   const check = async () => {
     await read();
-    if (minReadySeconds === 0 || firstStarts) return;
-    firstStarts = last.starts;
-    context.log(`${node.hostname} is healthy; checking again in ${minReadySeconds} s`);
-    await sleep(context, minReadySeconds);
+    if (minReadySeconds > 0 && !firstStarts) {
+      firstStarts = last.starts;
+      readAgainAt = context.clock.now() + minReadySeconds;
+      context.log(`${node.hostname} is healthy; checking again in ${minReadySeconds} s`);
+    }
+    await probe();
+    if (readAgainAt === undefined) return;
+    await sleep(context, Math.max(0, readAgainAt - context.clock.now()));
+    readAgainAt = undefined;
     await read();
   };
 
@@ -173,7 +192,8 @@ export async function verifyNode(
     throw error instanceof TimeoutError ? failure(error.message) : error;
   });
   const kind = verification.before?.isNew ? "a problem" : "an earlier problem";
-  warnOf(context, `${node.hostname} has ${kind}`, last.excused, [config, ...otherConfigs]);
+  const excused = [...last.excused, ...unmet(probed)];
+  warnOf(context, `${node.hostname} has ${kind}`, excused, [config, ...otherConfigs]);
 }
 
 /** What one reading means for a verification. */
@@ -183,6 +203,8 @@ interface Judgement {
   readonly excused: readonly Condition[];
   /** Present if there are no faults. */
   readonly starts?: Readonly<Record<string, string>>;
+  /** The reading that the node was compared with. */
+  readonly before?: NodeReading;
 }
 
 /** @param firstStarts - From the first reading that passed. Nothing may have restarted since. */
@@ -228,7 +250,7 @@ async function readAndJudge(
     ...restartConditions(node, firstStarts ?? {}, starts),
   ];
   const faults = faultsIn(all, bootId !== before?.bootId, active);
-  return { faults, excused: failing(all).filter((each) => !faults.includes(each)), starts };
+  return { faults, excused: failing(all).filter((each) => !faults.includes(each)), starts, before };
 }
 
 /** Logs faults that the current change has not caused, and that do not fail it. */

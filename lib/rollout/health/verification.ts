@@ -9,7 +9,7 @@ import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { NodeReading } from "../model/reading.ts";
 import { stateIdOf } from "../model/skips.ts";
-import { mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
+import { severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
 
 /**
  * Which of the reading's faults may remain.
@@ -60,8 +60,18 @@ export function findFaults(
   const isEdited = ({ subject }: KnownFault) =>
     before.edited?.includes(subject.part ?? "") && active && stateIdOf(active) !== before.configId;
   const excused = severitiesOf(before.faults.filter((each) => mayRemain(each) && !isEdited(each)));
-  // On a new node, these may wait for something that Flux installs, such as a CRD or an approver
-  // of the kubelet's certificate.
-  const compared = conditions.filter((each) => !(before.isNew && mayAwaitConfig(each)));
+  const compared = conditions.filter((each) => !(before.isNew && isOrdinaryWhenNew(each)));
   return withoutAllowed(worseThan(excused, compared), allow);
 }
+
+/**
+ * A new node has no reading that tells its own faults from those of its surroundings. These are
+ * found in clusters that work, so they only warn.
+ */
+const isOrdinaryWhenNew = ({ type, reason }: Condition) =>
+  // It may wait for a CRD or an approver that Flux installs, or for a discovery service.
+  type === "ControllerHealthy" ||
+  // One schematic serves all nodes, and only some of them may configure an extension.
+  reason === "AwaitsConfig" ||
+  (type === "PodStarts" && reason === "Refused") ||
+  (type === "EndpointAnswers" && reason !== "VirtualIpDown");

@@ -29,6 +29,13 @@
  * | ConfigActive       | the expected config is the active one                                |
  * | Stable             | it has not restarted                                                 |
  *
+ * Before and after a change that is not harmless, it is also probed (actions/probes.ts):
+ *
+ * | PodStarts          | a new pod starts                                                     |
+ * | ImagePulls         | that pod's image can be pulled again                                 |
+ * | TimeServerAnswers  | it reaches a time server, as its next boot has to                    |
+ * | EndpointAnswers    | the cluster's endpoint accepts connections. `status` reads it too    |
+ *
  * | The control plane  | True if (observe/control-plane.ts and observe/etcd.ts)               |
  * |--------------------|----------------------------------------------------------------------|
  * | LeaderElected      | the scheduler, or controller manager, has a leader                   |
@@ -85,6 +92,10 @@ export type ConditionType =
   | "ComponentsStart"
   | "ApiServerReady"
   | "Stable"
+  | "PodStarts"
+  | "ImagePulls"
+  | "TimeServerAnswers"
+  | "EndpointAnswers"
   | "Schedulable"
   | "Declared"
   | "LeaderElected"

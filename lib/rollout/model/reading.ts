@@ -4,7 +4,7 @@
  * Node's pending change, or in memory if there is no Kubernetes API.
  */
 
-import { areStrings, isKnownFault, type KnownFault } from "./conditions.ts";
+import { areStrings, type ConditionType, isKnownFault, type KnownFault } from "./conditions.ts";
 
 /** One reading of a node. It holds no secrets. */
 export interface NodeReading {
@@ -19,6 +19,8 @@ export interface NodeReading {
   readonly hardware?: Hardware;
   /** Absent if the change cannot affect the network. */
   readonly etcdLinks?: readonly EtcdLink[];
+  /** The probes that passed (actions/probes.ts). Absent if the change is harmless. */
+  readonly probes?: readonly ConditionType[];
 }
 
 /** The parts of a machine that a reboot can lose. */
@@ -51,10 +53,11 @@ export const newNodeReading: NodeReading = {
 
 /** Whether a stored value has the shape of a reading. It may throw a `TypeError` instead. */
 export function isNodeReading(reading: NodeReading) {
-  const { bootId, configId, faults, hardware, edited = [], etcdLinks = [] } = reading;
+  const { bootId, configId, faults, hardware, edited = [], etcdLinks = [], probes = [] } = reading;
   return (
     areStrings([bootId, configId]) &&
     areStrings(edited) &&
+    areStrings(probes) &&
     faults.every(isKnownFault) &&
     etcdLinks.every(({ from, to, state }) => areStrings([from, to, state])) &&
     (hardware === undefined ||

@@ -61,7 +61,11 @@ const podNameIn = (problem: string, { hostname }: NodeRef) =>
  * `ServiceRunning` and `ServiceHealthy` for each service. Only the kubelet and etcd must exist.
  * Another service may finish, or have no health check.
  */
-export function serviceConditions(node: NodeRef, services: readonly Service[]): Condition[] {
+export function serviceConditions(
+  node: NodeRef,
+  services: readonly Service[],
+  machine?: MachineStatus,
+): Condition[] {
   const required = isControlPlane(node) ? ["kubelet", "etcd"] : ["kubelet"];
   const all: Service[] = [
     ...required.map(
@@ -76,13 +80,32 @@ export function serviceConditions(node: NodeRef, services: readonly Service[]): 
       .filter(({ name, state }) => !required.includes(name) && !hasEnded(state))
       .map((each) => ({ ...each, healthy: each.state === "Running" && !each.failing })),
   ];
-  return all.flatMap(({ name, state, healthy }) => {
-    const fault = { reason: state, message: `its ${name} is unhealthy (${state})` };
+  return all.flatMap((service) => {
+    const { name, state, healthy } = service;
+    const fault = serviceFault(service, machine?.stage === "booting");
     return [
       condition(nodeSubject(node, name), "ServiceRunning", state !== "Running" && fault),
       condition(nodeSubject(node, name), "ServiceHealthy", !healthy && fault),
     ];
   });
+}
+
+/**
+ * Talos ends its boot once every service has started, and reboots if that takes 70 minutes.
+ *
+ * @see `StartAllServices` and `BootTimeout` in Talos's v1alpha1_sequencer_tasks.go
+ */
+function serviceFault({ name, state, lastEvent = "" }: Service, isBooting: boolean): Fault {
+  const message = `its ${name} is unhealthy (${state})`;
+  if (!isExtension(name) || !lastEvent.startsWith("Waiting for "))
+    return { reason: state, message };
+  return {
+    reason: lastEvent === "Waiting for extension service config" ? "AwaitsConfig" : state,
+    message: isBooting
+      ? `its ${name} keeps it from finishing its boot, so Talos reboots it after 70 minutes`
+      : message,
+    error: lastEvent,
+  };
 }
 
 const hasEnded = (state: string) => state === "Finished" || state === "Skipped";

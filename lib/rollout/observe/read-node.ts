@@ -123,7 +123,7 @@ export async function readNodeHealth(
   const controllers = controllerConditions(node, failures, clock.now());
   conditions.push(
     ...(machine ? machineConditions(node, machine, services) : []),
-    ...(services ? serviceConditions(node, services) : []),
+    ...(services ? serviceConditions(node, services, machine) : []),
     ...controllers.filter(keepsFailing),
     ...(staticPods ? [podsListedCondition(node, staticPods)] : []),
     ...(apiServer ? [apiServer] : []),

@@ -3,6 +3,7 @@
 import { Addons } from "./addons.ts";
 import type { Machine, MachineFault } from "./machine.ts";
 import { type Json, merge } from "./machine-config.ts";
+import { ProbePods } from "./probe-pods.ts";
 import type { Process } from "./process.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { Storage, type StorageKind } from "./storage.ts";
@@ -50,6 +51,7 @@ export class Cluster {
   readonly scheduler: Scheduler;
   readonly storage: Storage;
   readonly addons = new Addons(this);
+  readonly probePods = new ProbePods(this);
   readonly machines: Machine[] = [];
   readonly faults = new Set<ClusterFault>();
   /** The `latentFaults` that have had an effect. */

@@ -59,7 +59,7 @@ function isListening({ machines, faults }: Cluster, url: string): boolean {
   const listens = ({ address, active, apiServer, faults }: Machine) =>
     apiServer.value &&
     !faults.has("unreachable") &&
-    (hostname === address || (hostname === virtualIp && active?.hasVirtualIp));
+    (hostname === address || (hostname === virtualIp && active?.startsVirtualIp));
   return !faults.has("apiUnreachable") && machines.some(listens);
 }
 

@@ -8,6 +8,7 @@ import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
 import type { Oracle } from "./oracle.ts";
 import type { Pod } from "./pod.ts";
+import { probePath } from "./probe-pods.ts";
 import { noAnswer, type Process } from "./process.ts";
 import { timestamp } from "./storage.ts";
 import { staticPodsOf } from "./talos-status.ts";
@@ -159,6 +160,7 @@ export class FakeKubernetes implements KubernetesClient {
         return { spec: { clusterIP: serviceAddress } };
     }
 
+    if (probePath.test(path)) return this.#cluster.probePods.read(path);
     if (path.startsWith(nodePrefix)) return this.#node(path.slice(nodePrefix.length));
     if (path.startsWith(podPrefix)) return this.#podAt(path).toObject(scheduler.now);
     if (path.startsWith("/api/v1/pods?")) return { items: this.#pods(path) };
@@ -240,6 +242,10 @@ export class FakeKubernetes implements KubernetesClient {
     if (path.startsWith(podPrefix)) return this.#removePod(method, path, body);
     if (path.startsWith(leases)) return this.#writeLease(body);
     if (path.startsWith(configMaps)) return this.#writeBaseline(method, body);
+    if (probePath.test(path)) {
+      this.#oracle.onRecordWrite(this.#process, JSON.stringify(body));
+      return cluster.probePods.write(method, path, body);
+    }
     if (!path.startsWith(nodePrefix)) throw new Error(`The fake API server cannot write ${path}`);
 
     const name = path.slice(nodePrefix.length);

@@ -14,6 +14,8 @@ export const referencedSecret = `${secretMarker}-from-vault`;
 export const declaredSecrets = [`${secretMarker}-token`, `${secretMarker}-key`, referencedSecret];
 /** The address of the cluster's Kubernetes endpoint. */
 export const virtualIp = "192.0.2.100";
+/** An address at which nothing answers. */
+export const deadServer = "198.51.100.99";
 
 /** Merge patches for the main document, or further documents if they have a `kind`. */
 export const patches = {
@@ -55,6 +57,25 @@ export const patches = {
   breakPodsLive: { machine: { sysctls: { "fs.inotify.max_user_watches": "1" } } },
   breakPodsAtBoot: { machine: { env: { NO_PROXY: "wrong" } } },
   breakReplication: firewallRule("no-replication", 9500),
+  // With these, nothing that runs fails. The next pod, pull, boot or client does.
+  missingRuntime: {
+    apiVersion: "v1alpha1",
+    kind: "CRICustomizationConfig",
+    name: "runtime",
+    content: 'BinaryName = "/usr/bin/crun"',
+  },
+  deadNameserver: { machine: { network: { nameservers: [deadServer] } } },
+  deadTimeServer: { machine: { time: { servers: [deadServer] } } },
+  virtualIpOnMissingLink: {
+    machine: {
+      network: {
+        interfaces: [
+          { interface: "eth0", dhcp: true },
+          { interface: "enp3s0", vip: { ip: virtualIp } },
+        ],
+      },
+    },
+  },
   // Talos accepts these, and they have no effect.
   unknownSysctl: { machine: { sysctls: { "vm.unknown": "1" } } },
   unknownModule: { machine: { kernel: { modules: [{ name: "unknown" }] } } },
@@ -276,6 +297,11 @@ export class MachineConfig {
     this.isRejected = text.includes('"invalid"');
     this.isIneffective = /unknown"|"unmatched"/.test(text);
     this.hasVirtualIp = this.specs.network.includes(virtualIp);
+  }
+
+  /** Talos starts no virtual IP on a link that the machine lacks. */
+  get startsVirtualIp(): boolean {
+    return this.hasVirtualIp && !this.specs.network.includes("enp3s0");
   }
 
   /** Whether it drops the packets to an address. */

@@ -5,7 +5,7 @@ import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
-import { type Harm, harmfulSchematic } from "./machine-config.ts";
+import { deadServer, type Harm, harmfulSchematic } from "./machine-config.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 
 /** A machine's boot stage. The Talos API answers in every stage but `down`. */
@@ -132,6 +132,8 @@ export class Machine {
   readonly damage: Lagging<Harm["breaks"] | undefined>;
   /** Whether it has an extension whose service waits for a config that it never gets. */
   hasIdleExtension = false;
+  /** What that service waits for. */
+  idleExtensionAwaits = "extension service config";
   /** An extension's service that runs for `runSeconds` of every `periodSeconds` after a boot. */
   crashingExtension: { runSeconds: number; periodSeconds: number } | undefined;
   readonly controllers: Controllers;
@@ -222,12 +224,19 @@ export class Machine {
     return this.#images.has(`${namespace} ${reference}`);
   }
 
+  /** Why a request to a registry fails, if it does. */
+  get registryError(): string | undefined {
+    if (this.#cluster.strikes("pullFails", this)) return "registry unreachable";
+    if (!this.active?.machine.network?.nameservers?.includes(deadServer)) return undefined;
+    return "lookup registry.k8s.io on 127.0.0.53:53: server misbehaving";
+  }
+
   /** Like Talos, it does not contact the registry for an image that it has. */
   pull(image: ContainerImage): void {
     if (!this.runsServices) throw new ClientError("unavailable", "cannot dial containerd.sock");
     if (this.hasImage(image)) return;
-    if (this.#cluster.strikes("pullFails", this))
-      throw new ClientError("unavailable", "registry unreachable");
+    const { registryError } = this;
+    if (registryError) throw new ClientError("unavailable", registryError);
     if (this.#cluster.unpublishedImages.has(image.reference))
       throw new ClientError("unavailable", `error pulling image: ${image.reference}: not found`);
     this.#images.add(`${image.namespace} ${image.reference}`);

@@ -3,6 +3,7 @@
  * line of the update's plan, and every disruptive one also to a line of the confirmed preview.
  */
 
+import { probePath } from "./probe-pods.ts";
 import type { Run } from "./process.ts";
 
 /** What a line must say to cover a change of its node. Each includes the more disruptive ones. */
@@ -34,7 +35,8 @@ const exemptCall =
 /** Returns the violations of a mutating call, such as `reboot c1`. An unknown call is one. */
 export function findUnshownCall(run: Run, call: string): string[] {
   const [method = "", hostname = "", mode] = call.split(" ");
-  if (exemptCall.test(call)) return [];
+  // A probe's pod disrupts nothing, and is gone afterwards.
+  if (exemptCall.test(call) || probePath.test(call)) return [];
   const change = mode === "maintenance" ? "erase" : nodeCalls[method];
   if (change) return findUnshownChange(run, hostname, change);
   if (method === "bootstrap")

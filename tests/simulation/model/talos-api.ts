@@ -15,6 +15,7 @@ import { diskContentsOf, diskUsage, listFiles } from "./files.ts";
 import { type Machine, parseInstaller } from "./machine.ts";
 import {
   controlPlaneImages,
+  deadServer,
   type MachineConfig,
   parseConfig,
   patchConfig,
@@ -117,6 +118,14 @@ class FakeTalosQueries implements TalosQueries {
 
   services(address: string) {
     return this.query("services", address, (machine) => status.servicesOf(machine, this.cluster));
+  }
+
+  timeServerError(address: string) {
+    return this.query("timeServerError", address, ({ active }) =>
+      active?.machine.time?.servers?.includes(deadServer)
+        ? `error querying NTP server "${deadServer}": i/o timeout`
+        : undefined,
+    );
   }
 
   serviceStarts(address: string) {

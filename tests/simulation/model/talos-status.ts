@@ -63,8 +63,9 @@ export function servicesOf(machine: Machine, { hasQuorum, scheduler }: Cluster):
       failing: etcd.value && (!hasQuorum || machine.failsEtcdCheck),
     },
   ];
-  const extensions = machine.hasIdleExtension
-    ? [{ name: "ext-nut-client", state: "Waiting", healthy: false }]
+  const lastEvent = `Waiting for ${machine.idleExtensionAwaits}`;
+  const extensions: Service[] = machine.hasIdleExtension
+    ? [{ name: "ext-nut-client", state: "Waiting", healthy: false, lastEvent }]
     : [];
   if (machine.crashingExtension) {
     const runs = extensionStartOf(machine, scheduler.now) !== undefined;

@@ -1,0 +1,105 @@
+/**
+ * Verifies a node by using it. Some edits break nothing that runs, but only what comes next: the
+ * next pod, the next pull, the next boot, or the next client of the cluster's endpoint.
+ *
+ * A probe creates a pod, so only a change runs them, and no plan. One that did not pass before the
+ * change, as in an air gap or under an admission policy, is not run after it.
+ */
+
+import { RetryableError } from "../../util/errors.ts";
+import { quoteFault } from "../format/health.ts";
+import type { Condition, ConditionType } from "../model/conditions.ts";
+import { condition, nodeSubject, requestFailed } from "../model/conditions.ts";
+import type { Context } from "../model/context.ts";
+import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import type { NodeReading } from "../model/reading.ts";
+import { attempt } from "../model/wait.ts";
+import { canNodesBeReady } from "../observe/cni.ts";
+import { readEndpoint } from "../observe/endpoint.ts";
+import { anyApiServer, getNode, isNodeReady, listNodes } from "../observe/kubernetes.ts";
+import { outcomeOfError, runProbePod } from "./probe-pod.ts";
+
+/** How long the pod may take. It gets longer afterwards, so that a slow node does not fail. */
+const podSeconds = { before: 15, after: 45 };
+
+/** Runs all probes before a change, and returns those that pass. It logs the others. */
+export async function findPassingProbes(
+  context: Context,
+  node: NodeRef,
+  config: string,
+): Promise<ConditionType[]> {
+  const run = (types: readonly ConditionType[]) =>
+    runProbes(context, node, config, types, podSeconds.before);
+  const first = await run(["PodStarts", "ImagePulls", "TimeServerAnswers", "EndpointAnswers"]);
+  // One lost request must not exempt the change from a probe.
+  const lost = first.filter(
+    ({ type, status, reason }) =>
+      reason === "RequestFailed" || (type === "EndpointAnswers" && status === "False"),
+  );
+  const conditions = [
+    ...first.filter((each) => !lost.includes(each)),
+    ...(await run(lost.map(({ type }) => type))),
+  ];
+
+  const faults = conditions.filter(({ status }) => status !== "True");
+  for (const text of new Set(faults.map((fault) => quoteFault(fault, [config]))))
+    context.log(`not checked after the change of ${node.hostname}, because already now ${text}`);
+  return conditions.filter((each) => !faults.includes(each)).map(({ type }) => type);
+}
+
+/**
+ * The probes that a node has to pass after its change. A new node has already pulled its images and
+ * set its clock, so it gets the other two.
+ */
+export const probesAfter = (before: NodeReading | undefined): readonly ConditionType[] =>
+  before?.isNew ? ["PodStarts", "EndpointAnswers"] : (before?.probes ?? []);
+
+/** Reads the conditions of these types, at the same time. One that does not apply is left out. */
+export async function runProbes(
+  context: Context,
+  node: NodeRef,
+  config: string,
+  types: readonly ConditionType[],
+  podTimeoutSeconds = podSeconds.after,
+): Promise<Condition[]> {
+  const conditions = await Promise.all([
+    types.includes("PodStarts") || types.includes("ImagePulls")
+      ? probePod(context, node, podTimeoutSeconds)
+      : [],
+    types.includes("TimeServerAnswers") ? probeTimeServer(context, node) : [],
+    types.includes("EndpointAnswers") && isControlPlane(node)
+      ? readEndpoint(context, config, nodeSubject(node, "endpoint"))
+      : [],
+  ]);
+  return conditions.flat().filter(({ type }) => types.includes(type));
+}
+
+async function probePod(context: Context, node: NodeRef, timeoutSeconds: number) {
+  const run = async () => {
+    const api = await anyApiServer(context);
+    const kubeNode = await getNode(api, node);
+    if (kubeNode && isNodeReady(kubeNode))
+      return runProbePod(context, api, kubeNode, timeoutSeconds);
+    // Without a CNI, no pod gets a network.
+    if (!(await canNodesBeReady(api, await listNodes(api)))) return undefined;
+    throw new RetryableError("its Node is not Ready");
+  };
+  const answer = await attempt(run());
+  if (!answer) return [];
+  const { start, pull } = answer instanceof RetryableError ? outcomeOfError(answer) : answer;
+  return [
+    condition(nodeSubject(node, "pod-start"), "PodStarts", start),
+    condition(nodeSubject(node, "image-pull"), "ImagePulls", pull),
+  ];
+}
+
+/** At boot, Talos starts neither etcd nor the kubelet until it has the time. */
+async function probeTimeServer({ talos }: Context, node: NodeRef): Promise<Condition> {
+  const error = await attempt(talos.timeServerError(node.address));
+  const message = "it reaches no time server, which it would wait for at its next boot";
+  const fault =
+    error instanceof RetryableError
+      ? requestFailed(`its time server could not be tested: ${error.message}`)
+      : error !== undefined && { reason: "NoTime", message, error };
+  return condition(nodeSubject(node, "time-server"), "TimeServerAnswers", fault);
+}

@@ -1,0 +1,69 @@
+/** The pods and Jobs that phoebe creates itself, and what a kubelet reports about such a pod. */
+
+import { ApiError } from "../../../lib/util/errors.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Json } from "./machine-config.ts";
+
+/** Matches the paths of these objects, and of their events. */
+export const probePath = /\/namespaces\/kube-system\/(pods|jobs|events)\b/;
+
+/** The API server's store of those objects, with Kubernetes's garbage collection. */
+export class ProbePods {
+  /** Whether an admission policy refuses the pods. */
+  areRefused = false;
+  readonly #cluster: Cluster;
+  readonly #objects = new Map<string, Json>();
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  /** The names of the objects that exist. */
+  get names(): string[] {
+    return [...this.#objects.keys()];
+  }
+
+  write(method: string, path: string, body: Json): Json {
+    if (method === "DELETE") return this.#delete(path.split("/").at(-1) as string);
+    if (this.areRefused && path.endsWith("/pods"))
+      throw new ApiError(400, 'admission webhook "validate.kyverno.svc" denied the request');
+
+    const name = body.metadata.generateName + this.#cluster.nextId();
+    const object = { ...body, metadata: { ...body.metadata, name, uid: name } };
+    this.#objects.set(name, object);
+    const { completions, ttlSecondsAfterFinished } = body.spec;
+    if (completions === 0 && ttlSecondsAfterFinished !== undefined)
+      this.#cluster.scheduler.after(ttlSecondsAfterFinished, () => this.#delete(name));
+    return object;
+  }
+
+  #delete(name: string): Json {
+    this.#objects.delete(name);
+    for (const [other, { metadata }] of this.#objects)
+      if (metadata.ownerReferences?.[0].uid === name) this.#objects.delete(other);
+    return {};
+  }
+
+  /** Reads a pod, or lists its events. */
+  read(path: string): Json {
+    const pod = this.#objects.get(path.split(/\/|%3D/).at(-1) as string);
+    if (!pod) throw new ApiError(404, "not found");
+    const { state, events = [] } = this.#start(pod.spec);
+    if (path.includes("/events")) return { items: events };
+    return { ...pod, status: { containerStatuses: [{ name: "probe", state }] } };
+  }
+
+  /** As on Talos 1.14, a sandbox's failure shows only in an event. */
+  #start({ nodeName, containers: [{ imagePullPolicy }] }: Json) {
+    const machine = this.#cluster.machines.find(({ hostname }) => hostname === nodeName);
+    if (!machine?.kubelet.value) return {};
+    if (machine.active?.text.includes("/usr/bin/crun")) {
+      const message = "OCI runtime create failed: /usr/bin/crun: no such file or directory";
+      const events = [{ reason: "FailedCreatePodSandBox", message }];
+      return { state: { waiting: { reason: "ContainerCreating" } }, events };
+    }
+    const message = imagePullPolicy === "Always" && machine.registryError;
+    if (message) return { state: { waiting: { reason: "ErrImagePull", message } } };
+    return { state: { terminated: { exitCode: 0 } } };
+  }
+}

@@ -1,0 +1,142 @@
+/** After a change, a node has to be able to do what it could before, and not only to keep running. */
+
+import { describe, expect, test } from "vitest";
+import { ClientError } from "../../lib/util/errors.ts";
+import { converge, recordCalls, smallCluster, throwing } from "./helpers.ts";
+import { Simulation } from "./simulation.ts";
+
+const createPod = "POST /api/v1/namespaces/kube-system/pods";
+const probeCalls = /POST .*\/(pods|jobs)$|timeServerError/;
+const otherEndpoint = { cluster: { controlPlane: { endpoint: "https://api.example:6443" } } };
+const cannotStart = /cannot start a new pod: OCI runtime create failed/;
+
+test.each([
+  ["missingRuntime", cannotStart],
+  ["deadNameserver", /cannot pull an image: lookup .* server misbehaving/],
+  ["deadTimeServer", /reaches no time server.*error querying NTP server/],
+  ["virtualIpOnMissingLink", /endpoint https:\/\/192.0.2.100:6443 does not answer/],
+] as const)("the edit %s is rolled back on the first node", async (patch, cause) => {
+  const sim = await smallCluster();
+  const before = sim.cluster.machines.map(({ active }) => active);
+  sim.stack.patch(patch, ...(patch === "virtualIpOnMissingLink" ? ["c1"] : []));
+  const { error } = await sim.up();
+  expect(error).toMatch(/c1 .* was rolled back/);
+  expect(error).toMatch(cause);
+  expect(sim.cluster.machines.map(({ active }) => active)).toEqual(before);
+  expect(sim.cluster.probePods.names).toEqual([]);
+  sim.stack.revert(patch);
+  await converge(sim);
+});
+
+test("the last control plane node that can hold the virtual IP keeps it", async () => {
+  const sim = await Simulation.running();
+  sim.stack.patch("virtualIpOnMissingLink", "c1", "c2", "c3");
+  expect((await sim.up()).error).toMatch(/c3 .* was rolled back.*endpoint/);
+});
+
+test("an upgrade after which no image can be pulled halts, until pulls work again", async () => {
+  const sim = await smallCluster();
+  sim.stack.talosVersion = "v1.14.2";
+  sim.after("upgrade c1", () => sim.inject("pullFails", "c1"));
+  expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/);
+  expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/);
+  expect(sim.machine("w1").image.talosVersion).toBe("v1.14.1");
+  sim.machine("c1").faults.clear();
+  await converge(sim);
+});
+
+test("a run that is killed during a probe leaves nothing, and the next one still probes", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("missingRuntime", "w1");
+  sim.after(
+    (call) => call === createPod && !!sim.machine("w1").persisted?.text.includes("crun"),
+    () => sim.kill(),
+  );
+  await sim.up();
+  expect(sim.cluster.probePods.names).toHaveLength(2);
+  sim.wait(60);
+  expect(sim.cluster.probePods.names).toEqual([]);
+  expect((await sim.up()).error).toMatch(cannotStart);
+});
+
+test("one lost request does not exempt a change from a probe", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("missingRuntime", "w1");
+  sim.before(createPod, throwing(new ClientError("unavailable", "connection reset")));
+  expect((await sim.up()).error).toMatch(cannotStart);
+});
+
+test("a harmless edit is not probed", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("label");
+  const calls = recordCalls(sim, probeCalls);
+  await converge(sim);
+  expect(calls).toEqual([]);
+});
+
+describe("a probe that did not pass before decides nothing", () => {
+  test("in an air gap, where a pod still has to start", async () => {
+    const sim = await smallCluster({ patches: ["deadNameserver"] });
+    sim.stack.patch("needsReboot");
+    expect((await converge(sim)).log.join("\n")).toMatch(/not checked .* w1.*cannot pull an image/);
+    sim.stack.patch("missingRuntime");
+    expect((await sim.up()).error).toMatch(cannotStart);
+  });
+
+  test("under an admission policy", async () => {
+    const sim = await smallCluster();
+    sim.cluster.probePods.areRefused = true;
+    sim.stack.patch("needsReboot");
+    expect((await converge(sim)).log.join("\n")).toMatch(/not checked .* w1.*refused.*kyverno/);
+    expect(sim.cluster.probePods.names).toEqual([]);
+  });
+
+  test("with an endpoint that this computer does not reach", async () => {
+    const sim = await smallCluster({ patches: [otherEndpoint] });
+    sim.stack.patch("needsReboot");
+    await converge(sim);
+  });
+});
+
+describe("a new node", () => {
+  const newCluster = () => new Simulation({ controlPlane: 1, workers: 1 });
+
+  test("fails if it cannot start a pod", async () => {
+    const sim = await smallCluster();
+    sim.addNode("w2");
+    sim.stack.patch("missingRuntime", "w2");
+    expect((await sim.up()).error).toMatch(cannotStart);
+    sim.stack.revert("missingRuntime");
+    await converge(sim);
+  });
+
+  test("fails if its virtual IP does not come up", async () => {
+    const sim = newCluster();
+    sim.stack.patch("virtualIpOnMissingLink", "c1");
+    expect((await sim.up()).error).toMatch(/c1 .*endpoint .* does not answer .*virtual IP/);
+    sim.stack.revert("virtualIpOnMissingLink");
+    await converge(sim);
+  });
+
+  test("fails if an extension waits for a device, in each run", async () => {
+    const sim = newCluster();
+    const idleExtensionAwaits = 'file "/dev/virtio-ports/org.qemu.guest_agent.0" to exist';
+    Object.assign(sim.machine("w1"), { hasIdleExtension: true, idleExtensionAwaits });
+    const cause = /w1 .*ext-nut-client .* reboots it after 70 minutes: Waiting for file/;
+    expect((await sim.up()).error).toMatch(cause);
+    expect((await sim.up()).error).toMatch(cause);
+  });
+
+  test("only warns of an endpoint that something else has to provide", async () => {
+    const sim = newCluster();
+    sim.stack.patch(otherEndpoint);
+    expect((await converge(sim)).log.join("\n")).toMatch(/warning: .*api.example:6443 does not/);
+  });
+
+  test("only warns if an admission policy refuses the pod", async () => {
+    const sim = await smallCluster();
+    sim.cluster.probePods.areRefused = true;
+    sim.addNode("w2");
+    expect((await converge(sim)).log.join("\n")).toMatch(/warning: w2 .*test pod was refused/);
+  });
+});
