@@ -3,7 +3,10 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
-import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
+import { connectToLab } from "../../lab/connect.ts";
+import { runProbePod } from "../../lib/rollout/actions/probe-pod.ts";
+import { configDocument } from "./fixtures.ts";
+import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
 import { rotateCas } from "./scenarios/rotation.ts";
 
 async function expectRefused(lab: Lab, reason: RegExp): Promise<void> {
@@ -19,13 +22,65 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
     endpoint: "https://10.120.0.8:6443",
     nodes: nodes("edit", "10.120.0", { controlPlane: 1, workers: 1 }),
   };
-  const lab = await Lab.start("edits", settings, { files: virtualIpPatch("10.120.0.8") });
+  const virtualIp = virtualIpPatch("10.120.0.8");
+  // A machine without a named model has every link.
+  const hardware = { "edit-c1": "plain" };
+  const lab = await Lab.start("edits", settings, { files: virtualIp, hardware });
   await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
   const kubectl = (...args: string[]) => lab.kubectl("--namespace=default", ...args);
   const token = await kubectl("create", "token", "default", "--duration=24h");
   const bootIds = async () => (await lab.machines()).map(({ bootID }) => bootID);
   const originalBootIds = await bootIds();
+
+  const probeObjects = async () =>
+    (await lab.kubectl("get", "pods,jobs", "--namespace=kube-system", "--output=name"))
+      .split("\n")
+      .filter((name) => name.includes("phoebe-probe"));
+
+  await step(
+    "rolls back an edit that breaks the endpoint, new pods and the next boot",
+    async () => {
+      const content = `[plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
+      BinaryName = "/usr/bin/crun"`;
+      const patches = {
+        "patches/controller/cri.yaml": configDocument("CRICustomizationConfig", {
+          name: "runtime",
+          content,
+        }),
+        "patches/controller/dns.yaml": "machine: { network: { nameservers: [203.0.113.1] } }",
+        "patches/controller/vip.yaml": configDocument("Layer2VIPConfig", {
+          name: "10.120.0.8",
+          link: "enp3s0",
+        }),
+      };
+      for (const [file, text] of Object.entries(patches)) lab.write(file, text);
+      const output = await lab.expectUpFails(10);
+      const [failure] = /edit-c1 .* was rolled back.*/.exec(output) ?? [output];
+      expect(failure).toMatch(
+        /was rolled back.*cannot start a new pod: .*OCI runtime create failed/,
+      );
+      expect(failure).toMatch(/reaches no time server.*lookup time.example/);
+      expect(failure).toContain("endpoint https://127.120.0.8:6443 does not answer");
+      expect(await probeObjects()).toEqual([]);
+
+      for (const file of Object.keys(patches)) lab.remove(file);
+      for (const [file, text] of Object.entries(virtualIp)) lab.write(file, text);
+    },
+  );
+
+  await step("a probe that deletes nothing, as after a kill, has a pod and a Job", async () => {
+    const { context, api } = await connectToLab({
+      folder: lab.folder,
+      stack: "lab",
+      project: root,
+    });
+    const request = api.request.bind(api);
+    api.request = (path, options) =>
+      request(path, options?.method === "DELETE" ? undefined : options);
+    await runProbePod(context, api, await api.get("/api/v1/nodes/edit-w1"), 5);
+    expect(await probeObjects()).toHaveLength(2);
+  });
 
   await step("refuses a new pod subnet, and names the patch", async () => {
     lab.write("patches/global/edit.yaml", "cluster: { network: { podSubnets: [10.42.0.0/16] } }\n");
@@ -78,4 +133,8 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
   });
 
   await rotateCas(lab);
+
+  await step("Kubernetes has deleted what that probe left", () =>
+    expect.poll(probeObjects, { timeout: 90_000 }).toEqual([]),
+  );
 });

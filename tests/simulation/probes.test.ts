@@ -1,4 +1,4 @@
-/** After a change, a node has to be able to do what it could before, and not only to keep running. */
+/** After a change, a node has to be able to do what it could before, not only to keep running. */
 
 import { describe, expect, test } from "vitest";
 import { ClientError } from "../../lib/util/errors.ts";
@@ -45,7 +45,7 @@ test("an upgrade after which no image can be pulled halts, until pulls work agai
   await converge(sim);
 });
 
-test("a run that is killed during a probe leaves nothing, and the next one still probes", async () => {
+test("a kill during a probe leaves nothing, and the next run still probes", async () => {
   const sim = await smallCluster();
   sim.stack.patch("missingRuntime", "w1");
   sim.after(

@@ -237,7 +237,7 @@ test("a virtual IP that is down is a difference", async () => {
   });
 });
 
-test("another endpoint that does not answer is reported, and does not affect the verdict", async () => {
+test("another endpoint that is down is reported, and does not affect the verdict", async () => {
   const endpoint = "https://api.example:6443";
   const sim = await smallCluster({ patches: [{ cluster: { controlPlane: { endpoint } } }] });
   expect(await statusOf(sim)).toMatchObject({

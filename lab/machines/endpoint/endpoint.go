@@ -31,6 +31,8 @@ type Backend struct {
 	Config config.Config
 	// APIServing is true while the node's API server is healthy.
 	APIServing bool
+	// HasLink reports whether the node has a network link. If it is nil, the node has every link.
+	HasLink func(name string) bool
 	// NewClient returns an administrator's client for the node's cluster.
 	NewClient func() (*controlplane.Client, error)
 }
@@ -81,7 +83,7 @@ func apiServerRoutes(serving []Backend, loadBalancers routeTable) routeTable {
 
 	for _, node := range serving {
 		server := node.apiServerAddress()
-		for _, ip := range virtualIPs(node.Config) {
+		for _, ip := range node.virtualIPs() {
 			address := netip.AddrPortFrom(ip, server.Port())
 			routes[address] = append(routes[address], server)
 		}
@@ -109,22 +111,27 @@ func updateProxies(proxies map[netip.AddrPort]*proxy, routes routeTable) {
 	}
 }
 
-// virtualIPs returns the loopback equivalents of the virtual IPs in a machine config.
-func virtualIPs(cfg config.Config) []netip.Addr {
+// virtualIPs returns the loopback equivalents of the virtual IPs in the node's config. Talos starts
+// none on a link that does not exist.
+func (b Backend) virtualIPs() []netip.Addr {
 	var ips []netip.Addr
 
-	for _, document := range cfg.NetworkVirtualIPConfigs() {
-		ips = append(ips, controlplane.ToLoopback(document.VIP()))
+	hasLink := func(name string) bool { return b.HasLink == nil || b.HasLink(name) }
+
+	for _, document := range b.Config.NetworkVirtualIPConfigs() {
+		if hasLink(document.Link()) {
+			ips = append(ips, controlplane.ToLoopback(document.VIP()))
+		}
 	}
 
-	for _, device := range cfg.Machine().Network().Devices() {
+	for _, device := range b.Config.Machine().Network().Devices() {
 		configs := []config.VIPConfig{device.VIPConfig()}
 		for _, vlan := range device.Vlans() {
 			configs = append(configs, vlan.VIPConfig())
 		}
 
 		for _, vip := range configs {
-			if vip != nil {
+			if vip != nil && hasLink(device.Interface()) {
 				ip, _ := netip.ParseAddr(vip.IP()) // already validated by Talos
 				ips = append(ips, controlplane.ToLoopback(ip))
 			}

@@ -56,6 +56,10 @@ type Options struct {
 	Lifetime time.Duration
 	// PullImage has to succeed before the kubelet starts. Optional.
 	PullImage func(context.Context) error
+	// CreateSandbox has to succeed before a pod starts, and ReachRegistry before a container with the
+	// pull policy Always does. Set both or neither.
+	CreateSandbox func() error
+	ReachRegistry func(image string) error
 }
 
 // Kubelet is one node's kubelet.

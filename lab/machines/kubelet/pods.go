@@ -12,6 +12,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -56,7 +57,7 @@ func (k *Kubelet) syncPods(ctx context.Context, node *corev1.Node) error {
 		case mirrorHash(pod) != "" || pod.Status.Phase == corev1.PodSucceeded ||
 			pod.Status.Phase == corev1.PodFailed:
 			// Mirror pods are synced separately, and finished pods stay finished.
-		case !pod.Spec.HostNetwork && (!k.networkReady || node.Spec.PodCIDR == ""):
+		case !pod.Spec.HostNetwork && (!k.networkReady || k.podCIDR(node) == ""):
 			// Pending until the pod network is ready.
 		default:
 			if err := k.startPod(ctx, node, pod); err != nil {
@@ -70,8 +71,12 @@ func (k *Kubelet) syncPods(ctx context.Context, node *corev1.Node) error {
 	return errors.Join(failures...)
 }
 
-// startPod marks a pod as running, or as succeeded if it belongs to a Job.
+// startPod marks a pod as running, or as succeeded if it belongs to a Job or never restarts.
 func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.Pod) error {
+	if isHeld, err := k.holdPod(ctx, pod); isHeld {
+		return err
+	}
+
 	ip := pod.Status.PodIP
 
 	if pod.Status.Phase != corev1.PodRunning {
@@ -80,7 +85,7 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 		}
 
 		if ip == "" && !pod.Spec.HostNetwork {
-			ip = k.nextPodIP(node.Spec.PodCIDR)
+			ip = k.nextPodIP(k.podCIDR(node))
 		}
 	}
 
@@ -89,7 +94,7 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 	}
 
 	owner := metav1.GetControllerOf(pod)
-	if owner != nil && owner.Kind == "Job" {
+	if owner != nil && owner.Kind == "Job" || pod.Spec.RestartPolicy == corev1.RestartPolicyNever {
 		return k.updatePodStatus(ctx, pod, k.podStatus(pod, corev1.PodSucceeded, ip, false))
 	}
 
@@ -98,6 +103,16 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 	ready := !isNonCNIDaemonSet || k.DaemonSetsFail == nil || !k.DaemonSetsFail()
 
 	return k.updatePodStatus(ctx, pod, k.podStatus(pod, corev1.PodRunning, ip, ready))
+}
+
+// podCIDR returns the node's range of pod addresses, or "" while it waits for one. If the
+// controller manager assigns none, the CNI is assumed to have its own.
+func (k *Kubelet) podCIDR(node *corev1.Node) string {
+	if node.Spec.PodCIDR != "" || time.Since(node.CreationTimestamp.Time) < 30*time.Second {
+		return node.Spec.PodCIDR
+	}
+
+	return fmt.Sprintf("100.64.%d.0/24", k.Address.As16()[15])
 }
 
 // nextPodIP allocates round-robin from the node's pod CIDR, so addresses are not reused at once.
@@ -231,7 +246,7 @@ func (k *Kubelet) containerStatuses(
 
 			if before.ContainerID == next.ContainerID {
 				next.State = before.State
-			} else { // the node has rebooted
+			} else if before.ContainerID != "" { // the node has rebooted
 				next.RestartCount++
 				restarted = true
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/api/common"
 	"github.com/siderolabs/talos/pkg/machinery/api/machine"
 	"github.com/siderolabs/talos/pkg/machinery/api/storage"
+	timeapi "github.com/siderolabs/talos/pkg/machinery/api/time"
 	"github.com/siderolabs/talos/pkg/machinery/constants"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -57,6 +58,7 @@ func (t *runningTalos) serveLocally() error {
 	machine.RegisterMachineServiceServer(t.localServer, s)
 	cluster.RegisterClusterServiceServer(t.localServer, s)
 	storage.RegisterStorageServiceServer(t.localServer, s)
+	timeapi.RegisterTimeServiceServer(t.localServer, timeService{runningTalos: t})
 	cosi.RegisterStateServer(t.localServer, cosiserver.NewState(t.state))
 
 	if t.talosAtLeast("v1.13") { // on older nodes, talosctl falls back to MachineService

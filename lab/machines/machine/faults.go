@@ -38,6 +38,7 @@ const (
 	faultLoseDisk         Fault = "lose-disk"
 	faultLoseDevice       Fault = "lose-device"
 	faultDaemonSetsFail   Fault = "driver-fails"
+	faultNoGuestChannel   Fault = "no-guest-channel"
 	faultKubeletDies      Fault = "kubelet-dies"
 )
 
@@ -74,6 +75,7 @@ var Faults = []FaultInfo{
 	{faultLoseDisk, "after the next boot, a data disk is missing"},
 	{faultLoseDevice, "after the next boot, the Node has no " + kubelet.Device},
 	{faultDaemonSetsFail, "after the next boot, DaemonSet pods other than the CNI's are not ready"},
+	{faultNoGuestChannel, "after the next boot, the QEMU guest agent waits for its device"},
 	{
 		faultKubeletDies + "@<time>",
 		"its next kubelet crash-loops after a while (once): kubelet-dies@20s",

@@ -52,15 +52,13 @@ func (t *runningTalos) download(ctx context.Context, image string) error {
 		return ctx.Err()
 	}
 
-	var err error
-
+	err := t.reachRegistry(image)
 	tagged, _, _ := strings.Cut(image, "@")
 	name, _, _ := strings.Cut(path.Base(tagged), ":")
 	executables := []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"}
 
 	switch {
-	case t.hasFault(faultRefusePull):
-		err = errors.New("the registry refused the request")
+	case err != nil:
 	case name == "kubelet" && t.hasFault(faultNoKubeletImage):
 		err = errors.New("not found")
 	case slices.Contains(executables, name): // these run as real processes, so fetch them

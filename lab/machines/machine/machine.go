@@ -300,6 +300,7 @@ func (m *Machine) Backend() endpoint.Backend {
 	backend := endpoint.Backend{Address: m.Address}
 	if t := m.currentTalos(); t != nil && t.config() != nil && !m.hasFault(faultNetworkDown) {
 		backend.Config, backend.APIServing = t.config(), t.servesKubernetes()
+		backend.HasLink = t.hasLink
 		backend.NewClient = func() (*controlplane.Client, error) {
 			return t.kubernetesClient(controlplane.Admin)
 		}

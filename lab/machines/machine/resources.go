@@ -41,7 +41,7 @@ var resourceTypes = []meta.ResourceWithRD{
 	&k8s.KubeletSpec{}, &k8s.Manifest{}, &k8s.Nodename{}, &k8s.NodeStatus{}, &k8s.StaticPod{},
 	&k8s.StaticPodStatus{},
 	&network.AddressStatus{}, &network.HostnameStatus{}, &network.LinkStatus{},
-	&network.RouteStatus{}, &network.ResolverStatus{},
+	&network.RouteStatus{}, &network.ResolverStatus{}, &network.TimeServerStatus{},
 	&runtime.ExtensionStatus{}, &runtime.KernelParamStatus{}, &runtime.MachineStatus{},
 	&runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{},
 	&runtime.Version{},
@@ -240,6 +240,7 @@ func (t *runningTalos) activateConfig(cfg config.Provider) (restartKubelet bool,
 
 	all := []resource.Resource{
 		configres.NewMachineConfigWithID(cfg, configres.ActiveID), hostname, nodename,
+		timeServerStatus(cfg),
 	}
 
 	if cfg.UnattendedInstallConfig() != nil {

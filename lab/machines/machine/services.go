@@ -99,6 +99,8 @@ func (t *runningTalos) startKubelet() {
 		NewClient:      t.kubernetesClient,
 		IsDeviceLost:   func() bool { return t.bootedWithFault(faultLoseDevice) },
 		DaemonSetsFail: func() bool { return t.bootedWithFault(faultDaemonSetsFail) },
+		CreateSandbox:  t.createSandbox,
+		ReachRegistry:  t.reachRegistry,
 		Lifetime:       time.Duration(t.nextKubeletLifetime.Swap(0)),
 	}
 	image := options.Config.K8sKubeletConfig().Image()

@@ -118,6 +118,7 @@ func (t *runningTalos) services() []controlplane.Status {
 
 	if kubelet != nil {
 		all = append(all, t.criStatus(), kubelet.Status())
+		all = append(all, t.waitingExtensions()...)
 	}
 
 	if t.bootHalted.Load() {
@@ -213,6 +214,10 @@ func (t *runningTalos) unmetConditions() []runtime.UnmetCondition {
 	var services, pods []string
 
 	for _, s := range t.services() {
+		if strings.HasPrefix(s.Name, "ext-") && s.State == controlplane.Waiting {
+			continue // Talos's check sees only an extension that has started
+		}
+
 		if s.State != controlplane.Running {
 			services = append(services, s.Name+" not running")
 		} else if !s.Healthy && !s.Unknown {

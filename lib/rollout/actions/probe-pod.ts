@@ -140,7 +140,7 @@ async function watchPod(
 }
 
 /**
- * Reads the outcome from the pod's status and events. The kubelet starts the sandbox, then pulls the
+ * Reads the outcome from the pod's status and events. The kubelet starts the sandbox, pulls the
  * image, and then starts the container. So even a pull that fails shows that a pod can start.
  *
  * @returns Undefined if the pod is still starting, and is not overdue.

@@ -1,4 +1,4 @@
-/** Connects to the cluster's endpoint, which every kubeconfig names, and which phoebe never uses. */
+/** Connects to the cluster's endpoint, which every kubeconfig names, and phoebe does not use. */
 
 import { virtualIpsIn } from "../../machine-config/network.ts";
 import { endpointIn } from "../../machine-config/parse.ts";

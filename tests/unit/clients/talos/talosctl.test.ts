@@ -261,3 +261,26 @@ describe("a machine's identifiers", () => {
     expect(lastCommand()).toContain("--insecure");
   });
 });
+
+describe("a node's time servers", () => {
+  const reason = 'error querying NTP server "a": i/o timeout';
+  const silent = new ProgramError(
+    `error from node ${c1}: rpc error: code = Unknown desc = ${reason}`,
+  );
+  const servers = { "get timeservers": resources({ timeservers: { timeServers: ["a", "b"] } }) };
+
+  test("answer if any of them does", async () => {
+    mockTalosctl({ ...servers, "time --check b": "", time: silent });
+    expect(await talos.timeServerError(c1)).toBeUndefined();
+  });
+
+  test("have an error if none does", async () => {
+    mockTalosctl({ ...servers, time: silent });
+    expect(await talos.timeServerError(c1)).toBe(reason);
+  });
+
+  test("are not blamed if the node does not answer", async () => {
+    failWith("connection refused");
+    await expect(talos.timeServerError(c1)).rejects.toThrow("connection refused");
+  });
+});

@@ -1,0 +1,46 @@
+/** What the status and the events of a probe's pod say about its node. */
+import { expect, test } from "vitest";
+import type { ContainerStatus, Pod } from "../../../lib/clients/kubernetes/types.ts";
+import { judgeProbePod, outcomeOfError } from "../../../lib/rollout/actions/probe-pod.ts";
+import { ApiError } from "../../../lib/util/errors.ts";
+
+const container = (state: ContainerStatus["state"]) => ({
+  containerStatuses: [{ name: "probe", state }],
+});
+const waiting = (reason: string) => container({ waiting: { reason } });
+const creating = waiting("ContainerCreating");
+const [works, noPull, noStart] = ["True True", "True False", "False Unknown"];
+
+test.each<[string, Pod["status"], string[], boolean, string | undefined]>([
+  ["runs", container({ running: {} }), [], false, works],
+  ["has exited", container({ terminated: { exitCode: 0 } }), [], false, works],
+  ["cannot be executed", container({ terminated: { exitCode: 128 } }), [], false, noStart],
+  ["is rejected by the kubelet", { phase: "Failed" }, [], false, noStart],
+  ["gets no container", waiting("CreateContainerError"), [], false, noStart],
+  ["gets no image", waiting("ErrImagePull"), [], false, noPull],
+  ["finds no registry", waiting("RegistryUnavailable"), [], false, noPull],
+  ["gets no sandbox", creating, ["FailedCreatePodSandBox"], false, noStart],
+  ["got a sandbox at last", creating, ["FailedCreatePodSandBox", "Pulling"], false, undefined],
+  ["is starting", creating, [], false, undefined],
+  ["pulls through a firewall that drops packets", creating, ["Pulling"], true, noPull],
+  ["is stuck after its pull", creating, ["Pulling", "Pulled"], true, noStart],
+  ["is ignored by the kubelet", { phase: "Pending" }, [], true, noStart],
+])("a pod that %s", (_, status, reasons, isOverdue, expected) => {
+  const events = reasons.map((reason) => ({ reason }));
+  const outcome = judgeProbePod(status, events, isOverdue);
+  const statuses =
+    outcome &&
+    [outcome.start, outcome.pull].map((fault) => (fault ? (fault.status ?? "False") : "True"));
+  expect(statuses?.join(" ")).toBe(expected);
+});
+
+test.each([
+  [403, "violates PodSecurity", "Refused"],
+  [500, 'failed calling webhook "validate.kyverno.svc"', "Refused"],
+  [500, "etcdserver: request timed out", "RequestFailed"],
+])("the answer %i, %s, is no evidence against the node", (status, message, reason) => {
+  expect(outcomeOfError(new ApiError(status, message)).start).toMatchObject({
+    status: "Unknown",
+    reason,
+  });
+});
