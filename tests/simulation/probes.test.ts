@@ -59,6 +59,13 @@ test("a kill during a probe leaves nothing, and the next run still probes", asyn
   expect((await sim.up()).error).toMatch(cannotStart);
 });
 
+test("an edit that cuts a node off its registry on purpose can be allowed", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("deadNameserver", "w1");
+  expect((await sim.up()).error).toContain("PHOEBE_ALLOW=node/w1/image-pull");
+  await converge(sim, { allow: ["node/w1/image-pull"] });
+});
+
 test("one lost request does not exempt a change from a probe", async () => {
   const sim = await smallCluster();
   sim.stack.patch("missingRuntime", "w1");

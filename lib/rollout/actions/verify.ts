@@ -163,8 +163,8 @@ export async function verifyNode(
     const { before } = last;
     const types = probesAfter(before).filter((type) => !probed.some((each) => each.type === type));
     const conditions = await runProbes(context, node, config, types);
-    const accepted = context.overrides.acceptRegressions;
-    const faults = findFaults(conditions, { before, earlier: "inessential", accepted });
+    const allow = allowedIn(context);
+    const faults = findFaults(conditions, { before, earlier: "inessential", allow });
     probed.push(...conditions.filter((each) => !faults.includes(each)));
     last = { ...last, faults };
     if (faults.length > 0) throw new RetryableError(quote(faults));
