@@ -67,7 +67,7 @@ const pages: Record<string, string[]> = {
     "A stop that you may overrule prints its name. To allow it for one run:",
     "```sh\nPHOEBE_ALLOW=drift/w2,deployment/media/plex=1 pulumi up\n```",
     "A name that describes a lasting fact can be in the stack file instead:",
-    "```yaml\nconfig:\n  phoebe:allow:\n    - budget/home/plex\n```",
+    "```yaml\nphoebe:allow:\n  - budget/home/plex\n```",
     "A name allows one fact, up to the size after its `=`, which is 1 by default.",
     nameTable(),
   ],

@@ -66,7 +66,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     expect(log).toMatch(/^\d{4}-\S+Z data-c1: failed: .*storage is degraded/m);
   });
 
-  await step("a stuck volume fails the run, and the suggested label excludes it", async () => {
+  await step("a stuck volume fails the run, and the printed name allows it", async () => {
     await storage.install("Longhorn");
     const conditions = [{ type: "Scheduled", status: "False", message: "insufficient storage" }];
     await lab.apply(
@@ -74,12 +74,12 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     );
     const problem = "Longhorn: photos is degraded and not rebuilding: insufficient storage";
     const preview = await lab.preview();
-    expect(preview).toContain(`Reboots wait for healthy storage. ${problem}`);
+    expect(preview).toContain(`- ${problem}`);
     const text = await expectUpBlocked();
     expect(text).toContain(problem);
-    const [, command = ""] =
-      /If that is intended: kubectl (label .*?)\. See/.exec(text.replace(/\s+/g, " ")) ?? [];
-    await lab.kubectl(...command.split(" "));
+    for (const output of [preview, text])
+      expect(output).toMatch(/phoebe:allow.*\s+- longhorn\/photos=1/);
+    await lab.configure({ allow: ["longhorn/photos=1"] });
   });
 
   // Upgrade one worker at a time, so that data-w2 and data-w3 are left for the last run.
@@ -96,14 +96,14 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
 
     // Delete the killed run's Lease. upgrade.test.ts covers taking it over.
     await lab.kubectl("delete", "lease", "phoebe", "--namespace=kube-system");
-    await lab.kubectl("delete", "poddisruptionbudget", "slow", "--namespace=default");
   });
 
   const summary = await step(
     "the next run resumes, and parallel workers wait for each rebuild",
     async () => {
       await lab.configure({ maxUnavailableWorkers: 2 });
-      const { text } = await lab.up(env);
+      const { text } = await lab.up({ ...env, PHOEBE_ALLOW: "budget/default/slow" });
+      expect(text).toMatch(/deleting default\/slow-\S+, as budget\/default\/slow allows/);
       expect(text).toContain(
         "waiting for healthy storage: Longhorn: 1 volume is rebuilding, 2 GiB left",
       );
@@ -175,14 +175,25 @@ async function watchAndInterrupt(lab: Lab, storage: SimulatedStorage): Promise<v
   });
 }
 
-/** Runs a pod on a node, with a PodDisruptionBudget named `slow` that forbids its eviction. */
+/**
+ * Runs a pod on a node, with a PodDisruptionBudget named `slow` that forbids its eviction. The budget
+ * has an owner, like an operator's, so that a run does not stop before the drain.
+ */
 async function blockDrain(lab: Lab, hostname: string): Promise<void> {
   const nodeSelector = { "kubernetes.io/hostname": hostname };
   const deployment = workload("Deployment", "slow", { nodeSelector });
-  await lab.apply(deployment, {
+  await lab.apply(deployment);
+  const uid = await lab.kubectl(
+    "get",
+    "deployment/slow",
+    "--namespace=default",
+    "--output=jsonpath={.metadata.uid}",
+  );
+  const owner = { apiVersion: "apps/v1", kind: "Deployment", name: "slow", uid };
+  await lab.apply({
     apiVersion: "policy/v1",
     kind: "PodDisruptionBudget",
-    metadata: deployment.metadata,
+    metadata: { ...deployment.metadata, ownerReferences: [owner] },
     spec: { minAvailable: 1, selector: deployment.spec.selector },
   });
   await lab.kubectl("rollout", "status", "deployment/slow", "--namespace=default", "--timeout=60s");

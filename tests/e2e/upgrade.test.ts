@@ -1,8 +1,10 @@
 /** Talos, Kubernetes and the schematic change in one `pulumi up`, which is killed repeatedly. */
+
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { overlappingDowntimes } from "./assertions.ts";
+import { workload } from "./fixtures.ts";
 import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 import { killUpAt } from "./processes.ts";
 import { TrafficClient } from "./traffic-client.ts";
@@ -37,6 +39,9 @@ function inlineNamespaces(...names: string[]): string {
   return JSON.stringify({ cluster: { inlineManifests } });
 }
 
+const nodeOfPod = (lab: Lab) =>
+  lab.kubectl("get", "pods", "--namespace=default", "--output=jsonpath={.items[*].spec.nodeName}");
+
 test("an upgrade resumes after each kill, and loses no acknowledged write", async () => {
   const settings = {
     endpoint: "https://10.121.0.8:6443",
@@ -45,7 +50,7 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
   };
   const lab = await Lab.start("upgrade", settings, { files: virtualIpPatch("10.121.0.8") });
   lab.write(manifestsPatch, inlineNamespaces("kept", "removed"));
-  await step("brings up the older versions", () => lab.up());
+  await step("brings up the older versions", () => lab.upWithoutCheck());
   await lab.writeCredentials();
 
   const phase = () => lab.kubectl("get", "namespace/removed", "--output=jsonpath={.status.phase}");
@@ -53,7 +58,19 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
     await expect.poll(phase, { timeout: 60_000 }).toBe("Active");
     lab.write(manifestsPatch, inlineNamespaces("kept"));
     expect(await lab.preview()).toMatch(/inlineManifests.*next Kubernetes upgrade/);
-    await lab.up();
+    await lab.upWithoutCheck();
+  });
+
+  await step("the only worker runs a pod that tolerates the control plane", async () => {
+    const isWorker = { key: "kubernetes.io/hostname", operator: "In", values: ["up-w1"] };
+    const preferred = [{ weight: 100, preference: { matchExpressions: [isWorker] } }];
+    await lab.apply(
+      workload("Deployment", "movable", {
+        tolerations: [{ key: "node-role.kubernetes.io/control-plane", operator: "Exists" }],
+        affinity: { nodeAffinity: { preferredDuringSchedulingIgnoredDuringExecution: preferred } },
+      }),
+    );
+    await expect.poll(() => nodeOfPod(lab), { timeout: 60_000 }).toBe("up-w1");
   });
 
   const client = new TrafficClient(lab.read("kubeconfig.lab"));
@@ -75,6 +92,8 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
   }
   await step("the last run finishes it", () => lab.up());
   expect(await phase(), "the objects of a removed inline manifest are kept").toBe("Active");
+
+  expect(await nodeOfPod(lab), "the only worker's pod was evicted").toMatch(/^up-c\d$/);
 
   const machines = await lab.machines();
   expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(

@@ -220,7 +220,8 @@ describe("a halt", () => {
       "The rollout is halted. This was healthy when it began:
       - DaemonSet apps/agent lacks 1 of 5 pods (agent-1 on w1: CrashLoopBackOff (Error, exit code 1))
       Revert the change. See docs/guides/troubleshoot.md#a-regression-halts-the-rollout.
-      To go on because this is intended or unrelated, set PHOEBE_ALLOW=daemonset/apps/agent
+      To go on because this is intended or unrelated, set PHOEBE_ALLOW=daemonset/apps/agent=1
+      The number is how many pods may be missing. To allow it in every rollout, use phoebe:allow instead.
       Changed so far: the config on w1."
     `);
     expect(harmedIn(sim)).toEqual(["w1"]);
@@ -290,11 +291,17 @@ describe("a halt", () => {
     expect((await converge(sim)).changes[0]).toContain("w1");
   });
 
-  test("ends with the printed setting, which every preview then mentions", async () => {
+  test("goes on for one more pod with the printed setting", async () => {
     const { sim, run } = await haltedAtW1();
-    sim.user.exported = { allow: acceptedBy(run) };
+    expect((await sim.up({ allow: acceptedBy(run) })).error).toContain("apps/agent=2");
+    expect(harmedIn(sim)).toEqual(["w1", "w2"]);
+  });
+
+  test("ends with a name for all pods, which every preview then mentions", async () => {
+    const { sim } = await haltedAtW1();
+    sim.user.exported = { allow: ["daemonset/apps/agent=5"] };
     await converge(sim);
-    expect(await previewText(sim)).toContain("lets a rollout break daemonset/apps/agent");
+    expect(await previewText(sim)).toContain("PHOEBE_ALLOW allows daemonset/apps/agent=5");
   });
 
   test("ends when the damaged node is paused", async () => {

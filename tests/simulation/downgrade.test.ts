@@ -46,7 +46,7 @@ describe("a reverted patch upgrade", () => {
       const sim = await reverted(newer);
       expectStopped(
         await sim.up({ allow: downgradesFrom(versions) }),
-        "PHOEBE_ALLOW=downgrade/v1.14.2,downgrade/v1.35.2 ",
+        "downgrade/v1.14.2,downgrade/v1.35.2 pulumi up",
       );
       await converge(sim, both);
     },
@@ -71,7 +71,7 @@ describe("a reverted patch upgrade", () => {
     const sim = await reverted({ talosVersion: "v1.14.2" });
     sim.after("upgrade c1", () => sim.upgradeByHand("w1", "v1.14.3"));
     const run = await sim.up(both);
-    expect(run.error).toContain("PHOEBE_ALLOW=downgrade/v1.14.3 ");
+    expect(run.error).toContain(",downgrade/v1.14.3 ");
     expect(upgradedBy(run)).toEqual(["c1"]);
   });
 
@@ -79,7 +79,7 @@ describe("a reverted patch upgrade", () => {
     const sim = await reverted({ kubernetesVersion: "v1.35.2" }, { workers: 0 });
     sim.before("upgradeProxy", () => sim.kill());
     await sim.up(both);
-    expect((await sim.up()).plan?.warnings[0]?.message).toContain("DOWNGRADE_FROM=v1.35.2 ");
+    expect((await sim.up()).plan?.warnings[0]?.message).toContain("=downgrade/v1.35.2 ");
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.2");
     await converge(sim, both);
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");

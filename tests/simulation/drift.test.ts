@@ -77,7 +77,7 @@ describe("drift", () => {
   ])("a manual change to %s is undone only with consent by node name", async (_, patch) => {
     const sim = await smallCluster();
     sim.drift("w1", patch);
-    expectStopped(await sim.up({ allow: ["drift/c1"] }), "PHOEBE_ALLOW=drift/w1");
+    expectStopped(await sim.up({ allow: ["drift/c1"] }), "PHOEBE_ALLOW=drift/c1,drift/w1");
     await converge(sim, { allow: ["drift/w1"] });
   });
 

@@ -115,7 +115,7 @@ describe("the end of a run", () => {
   test("lists a regression that the user has accepted", async () => {
     const { sim, workloads } = await beforeUpgrade();
     workloads.add("DaemonSet", "csi").failsOn = isUpgraded;
-    await converge(sim, { allow: ["daemonset/apps/csi"] });
+    await converge(sim, { allow: ["daemonset/apps/csi=4"] });
     expect(closingOutput(sim)).toContain("apps/csi");
   });
 

@@ -114,6 +114,7 @@ const cells = Object.entries(triggers).flatMap(([row, trigger]) => {
 test.each(cells)("$row needs the $gate gate", async ({ gate, rules, trigger }) => {
   const run = async () => {
     const sim = await Simulation.running({ controlPlane: 5, workers: 2, storage: "longhorn" });
+    sim.user.looksForStops = false;
     if (gate === "checks") sim.stack.healthChecks = [backupCheck];
     // This hazard takes a run of its own, so it cannot be injected in the middle of another.
     if (gate === "baseline") await hazards.baseline?.(sim);

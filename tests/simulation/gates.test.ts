@@ -204,7 +204,10 @@ describe("storage", () => {
     sim.inject("storageError");
     sim.wait(120);
     expect(await previewText(sim)).toContain("Ceph: Possible data damage");
-    expectStopped(await sim.up(), /Possible data damage.*ALLOW=skip\/storage\/w1@/s);
+    expectStopped(
+      await sim.up(),
+      /Possible data damage.*lose data, set PHOEBE_ALLOW=ceph\S+PG_DAMAGED/s,
+    );
   });
 
   test("a Ceph status from before the previous node returned does not count", async () => {
@@ -225,8 +228,8 @@ describe("storage", () => {
     async (failing) => {
       const sim = await pendingReboot("longhorn");
       const times: number[] = [];
-      // The health check lists the volumes that lack the label phoebe.dev/ignore.
-      rewriteApi(/volumes\?.*!phoebe/, (answer) => {
+      sim.user.looksForStops = false;
+      rewriteApi(/v1beta2\/volumes/, (answer) => {
         // The comparisons with the baseline follow the gate's readings.
         if (sim.cluster.baseline || sim.history().includes("> drain")) return answer;
         if (times.push(sim.cluster.scheduler.now) === failing) throw new ApiError(429, "slow down");
@@ -251,7 +254,7 @@ describe("storage", () => {
   ])("a degraded Ceph is %s", async (_, objectsPerSecond, error) => {
     const sim = await pendingReboot("ceph");
     const start = sim.cluster.scheduler.now;
-    rewriteApi(/cephclusters.*!/, (answer) => {
+    rewriteApi(/cephclusters/, (answer) => {
       const elapsed = Math.floor(sim.cluster.scheduler.now - start);
       const message = `${1000 - objectsPerSecond * elapsed} objects degraded`;
       if (elapsed < 900) answer.items[0].status.ceph.details = { PG_DEGRADED: { message } };
@@ -264,7 +267,7 @@ describe("storage", () => {
     const sim = await pendingReboot("longhorn");
     sim.inject("storageError");
     const run = await sim.up();
-    expectStopped(run, "volumes.longhorn.io/shared phoebe.dev/ignore=true");
+    expectStopped(run, "- longhorn/shared=1");
     expect(run.seconds).toBeLessThan(1200);
   });
 
@@ -314,6 +317,7 @@ describe("storage", () => {
 
 test("a drain logs the PodDisruptionBudgets that block it, except those of storage", async () => {
   const sim = await smallCluster();
+  sim.user.looksForStops = false;
   const labels = { app: "web", "cnpg.io/cluster": "pg" };
   const budget = (name: string, matchLabels?: object) => ({
     metadata: { name, namespace: "ns" },
@@ -396,6 +400,7 @@ describe("every failed wait names its cause and a troubleshooting section", () =
   ])("%s", async (cause, section, injectFault) => {
     const sim = await smallCluster({ storage: "longhorn" });
     sim.stack.talosVersion = "v1.14.2";
+    sim.user.looksForStops = false;
     injectFault(sim);
     const { error, seconds, changes } = await sim.up({ storageTimeoutSeconds: 600 });
     expect(error).toContain(cause);

@@ -123,7 +123,7 @@ describe("a change that does not go back", () => {
   test("passes once the user accepts the regression", async () => {
     const sim = await haltedAtW1();
     sim.stack.patch("label");
-    await converge(sim, { allow: [`daemonset/${agent}`] });
+    await converge(sim, { allow: [`daemonset/${agent}=4`] });
   });
 });
 

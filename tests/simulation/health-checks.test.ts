@@ -25,14 +25,14 @@ describe("a health check", () => {
     const sim = await withCheck();
     sim.injectFor(400, "backupRunning");
     sim.stack.patch("needsReboot", "w1");
-    expect(await previewText(sim)).toContain(
-      "Reboots wait for healthChecks[0] (Backup): false for media/photos.",
-    );
+    expect(await previewText(sim)).toContain("- healthChecks[0] (Backup): false for media/photos.");
     expect((await converge(sim)).seconds).toBeGreaterThan(400);
   });
 
   test("stops the run after its timeout, and the advised skip goes on", async () => {
     const sim = await withCheck({ stack: { healthChecks: [{ ...backupCheck, timeout: "1h" }] } });
+
+    sim.user.looksForStops = false;
     sim.inject("backupRunning");
     sim.stack.patch("needsReboot", "w1");
     const run = await sim.up();
@@ -81,6 +81,8 @@ describe("a health check", () => {
 
   test("does not hide that storage degraded during its wait", async () => {
     const sim = await withCheck({ workers: 2, storage: "longhorn" });
+
+    sim.user.looksForStops = false;
     sim.injectFor(300, "backupRunning");
     sim.later(200, () => sim.inject("replicaFailed", "w2"));
     sim.stack.patch("needsReboot", "w1");

@@ -164,14 +164,14 @@ test("the repair of a failed installation does not reveal a secret in its error"
   expect((await sim.up()).error).toContain("no disk matches");
 });
 
-test("a storage timeout names the cordoned nodes before it offers to ignore a volume", async () => {
+test("a storage timeout names the cordoned nodes before it offers a name", async () => {
   const sim = await smallCluster({ workers: 2, storage: "longhorn" });
   sim.stack.patch("needsReboot", "w1", "w2");
   sim.after("reboot w1", () => sim.kill());
   await sim.up();
   sim.wait(300);
   sim.stack.node("w1").paused = true;
-  expect((await sim.up()).error).toMatch(/cordoned: w1\. .*If that is intended/);
+  expect((await sim.up()).error).toMatch(/cordoned: w1\. .*phoebe:allow/s);
 });
 
 test("the old pod's error does not reveal a secret of the replaced config", async () => {

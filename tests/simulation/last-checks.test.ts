@@ -264,8 +264,7 @@ test("an outage of the control plane does not let a worker skip its checks", asy
 test("storage that was degraded between two healthy readings is read once more", async () => {
   const sim = await smallCluster({ storage: "longhorn" });
   let readings = 0;
-  // The health check lists the volumes that lack the label phoebe.dev/ignore.
-  rewriteApi(/volumes\?.*!phoebe/, ({ items }) => {
+  rewriteApi(/v1beta2\/volumes/, ({ items }) => {
     // The comparisons with the baseline follow the gate's readings.
     if (sim.cluster.baseline || sim.history().includes("> drain")) return { items };
     return {

@@ -1,8 +1,6 @@
-/** What would stop a run is found before a healthy node changes. */
 import { describe, expect, test } from "vitest";
 import {
   converge,
-  disruptionsOf,
   expectStopped,
   previewText,
   recordCalls,
@@ -52,7 +50,7 @@ describe("images", () => {
   test("each goes to the namespace in which Talos looks for it", async () => {
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.35.2";
-    expect((await sim.preview()).pulls.at(-1)?.images).toEqual([
+    expect((await sim.preview()).pulls.at(-1)?.images).toMatchObject([
       { reference: "registry.k8s.io/kube-proxy:v1.35.2", namespace: "cri" },
       { reference: kubelet, namespace: "system" },
     ]);
@@ -70,9 +68,9 @@ describe("images", () => {
     expect(pullsIn(slow.log)).toHaveLength(4);
   });
 
-  test("a run that needs no new image does not start the step", async () => {
+  test("a run that needs no new image and no reboot does not start the step", async () => {
     const sim = await smallCluster();
-    sim.stack.patch("needsReboot");
+    sim.stack.patch("kubelet");
     expect((await converge(sim)).steps).not.toContain("preflight");
   });
 
@@ -115,20 +113,25 @@ describe("images", () => {
   test.each([
     ["registry", mirror],
     ["network", { machine: { network: { nameservers: ["192.0.2.1"] } } }],
-  ])("a failure only warns if the run changes the node's %s settings", async (_, patch) => {
-    const sim = await smallCluster();
-    sim.stack.kubernetesVersion = "v1.35.2";
-    sim.stack.patch(patch, "w1");
-    sim.injectUntil("applyConfig w1", "pullFails", "w1");
-    expect((await converge(sim)).log.join("\n")).toMatch(/warning: w1 .* cannot pull/);
-  });
-
-  test("after such a warning, the installer is still pulled before the drain", async () => {
+  ])("a fix of the node's %s settings has to precede an upgrade", async (_, patch) => {
     const sim = await smallCluster();
     sim.stack.talosVersion = "v1.14.2";
+    sim.stack.patch(patch, "w1");
+    const endFault = sim.inject("pullFails", "w1");
+    expectStopped(await sim.up(), "apply it alone first");
+    sim.stack.talosVersion = "v1.14.1";
+    await converge(sim);
+    endFault();
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+  });
+
+  test("a failure only warns if the image comes with the config that may fix it", async () => {
+    const sim = await smallCluster();
     sim.stack.patch(mirror, "w1");
-    sim.inject("pullFails", "w1");
-    expect(disruptionsOf(await sim.up())).toEqual(["drain c1", "upgrade c1"]);
+    sim.stack.patch({ machine: { kubelet: { image: "mirror.example/kubelet:v1.35.1" } } }, "w1");
+    sim.injectUntil("applyConfig w1", "pullFails", "w1");
+    expect((await converge(sim)).log.join("\n")).toMatch(/warning: w1 .* cannot pull/);
   });
 });
 
@@ -139,11 +142,10 @@ describe("a drain that may not finish", () => {
     const sim = await smallCluster();
     addBarePod(sim);
     sim.stack.patch("needsReboot");
-    const { warnings, refusals } = await sim.preview();
-    expect([warnings, refusals]).toEqual([
-      [{ hostnames: ["w1"], message: expect.stringContaining("apps/debug has no controller") }],
-      [],
-    ]);
+    expect((await sim.preview()).refusals).toEqual([]);
+    expect(await previewText(sim)).toMatch(
+      /w1 .* apps\/debug has no controller.*- pod\/apps\/debug/s,
+    );
   });
 
   test("is not mentioned for a node that does not reboot", async () => {

@@ -1,4 +1,5 @@
 /** A skip covers one gate of one node, ends by itself, and is shown. Storage halts have a cause. */
+
 import { describe, expect, test } from "vitest";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { runbook } from "../../lib/rollout/model/wait.ts";
@@ -7,11 +8,11 @@ import {
   converge,
   disruptionsOf,
   expectStopped,
-  previewText,
   rewriteApi,
   skipsWithoutApi,
   smallCluster,
 } from "./helpers.ts";
+import { backupCheck } from "./model/addons.ts";
 import type { Json } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -32,10 +33,11 @@ describe("a skip", () => {
 
   test.each<[string, (sim: Simulation) => unknown]>([
     ["skip/peers/c1", (sim) => sim.inject("unreachable", "w1")],
-    ["skip/storage/c1", (sim) => sim.inject("storageError")],
     ["skip/drain/c1", (sim) => sim.inject("drainBlocked", "c1")],
   ])("%s is advised by its gate, and covers one change of a healthy node", async (skip, fault) => {
     const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+
+    sim.user.looksForStops = false;
     fault(sim);
     sim.stack.patch("needsReboot", "c1");
     const allow = advisedSkips(await sim.up());
@@ -50,7 +52,9 @@ describe("a skip", () => {
 
   test("that is advised keeps the earlier ones", async () => {
     const sim = await smallCluster({ storage: "longhorn" });
-    sim.inject("storageError");
+    sim.stack.healthChecks = [backupCheck];
+    sim.user.looksForStops = false;
+    sim.inject("backupRunning");
     sim.inject("drainBlocked", "w1");
     sim.stack.patch("needsReboot", "w1");
     const first = advisedSkips(await sim.up());
@@ -103,7 +107,7 @@ describe("a skip", () => {
     const text = formatPlan(await sim.preview({ allow })).join("\n");
     expect(text).toMatch(/peers\/w1 .* skips the peers gate for w1 until it is healthy/);
     expect(text).toMatch(
-      /drain:w2 .* w2 is healthy. skip\/drain\/w2@\w{6} would cover its next change/,
+      /drain\/w2 .* w2 is healthy. skip\/drain\/w2@\w{6} would cover its next change/,
     );
     expect(text).toMatch(/peers\/w2@000000 .* has ended/);
     expect(text).toMatch(/drain\/w3 .* has no effect/);
@@ -136,10 +140,10 @@ describe("the storage gate", () => {
     expect(log.join()).toContain("Ceph: MGR_MODULE_ERROR");
   });
 
-  test("stops at any other error, and does not advise ignoring all of Ceph", async () => {
+  test("stops at any other error, and offers its name only for one run", async () => {
     const run = await upgradeWithCeph(cephError("OSD_FULL"));
-    expectStopped(run, "PHOEBE_ALLOW=skip/storage/c1@");
-    expect(run.error).not.toContain("kubectl label");
+    expectStopped(run, "can lose data, set PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_FULL");
+    expect(run.error).not.toContain("phoebe:allow");
   });
 
   test("does not depend on this computer's clock", async () => {
@@ -162,11 +166,12 @@ describe("the storage gate", () => {
     await converge(sim);
   });
 
-  test("shows what a label excludes, even in a preview without work", async () => {
-    const sim = await smallCluster({ storage: "ceph" });
-    expect(await previewText(sim)).toBe("");
-    const items = sim.cluster.storage.list("cephclusters");
-    rewriteApi(/cephclusters\?labelSelector=phoebe/, () => ({ items }));
-    expect(await previewText(sim)).toContain("the health of storage/rook-ceph is not checked");
+  test("offers no lasting name for data that is degraded because an OSD is down", async () => {
+    const details = {
+      OSD_DOWN: { message: "1 osds down" },
+      PG_DEGRADED: { message: "9 pgs undersized" },
+    };
+    const run = await upgradeWithCeph((status) => ({ ...status, details }));
+    expectStopped(run, "can lose data, set PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_DOWN=9");
   });
 });

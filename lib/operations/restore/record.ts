@@ -3,6 +3,7 @@
 import type { Context } from "../../rollout/model/context.ts";
 import { type NodeRef, nameOf } from "../../rollout/model/declared.ts";
 import { waitFor } from "../../rollout/model/wait.ts";
+import { identify } from "../../rollout/observe/observe.ts";
 
 /** Written just before the snapshot is sent. It never permits wiping a member that has quorum. */
 export interface RestoreRecord {
@@ -38,7 +39,13 @@ export async function findUnfinishedRestore(
 ): Promise<"resumable" | "expired" | undefined> {
   const record = store.read();
   if (record?.snapshotHash !== snapshotHash) return undefined;
-  const bootId = await waitFor(context, nameOf(first), () => context.talos.bootId(first.address));
+  const bootId = await waitFor(context, nameOf(first), () =>
+    context.talos.bootId(first.address).catch(async (error) => {
+      // It has lost its disk since, and the snapshot with it.
+      if ((await identify(context, first)).state === "maintenance") return "";
+      throw error;
+    }),
+  );
   if (record.bootIds[first.hostname] !== bootId) return undefined;
   const age = Math.abs(context.clock.now() - record.updatedAt);
   return age < resumableSeconds ? "resumable" : "expired";

@@ -64,7 +64,11 @@ export async function bootstrapCluster(
     context,
     `the API server of ${nameOf(node)}`,
     () => readyApiServer(context, node.address),
-    { helpTopic: "api", explain: () => explainNode(context, node) },
+    {
+      helpTopic: "api",
+      hint: "If etcd has lost its quorum for good, run phoebe restore.",
+      explain: () => explainNode(context, node),
+    },
   );
   context.log("the API server is ready");
 }
@@ -82,7 +86,9 @@ function findNodeWithEtcdData(
     if (!member) retryUnlessMet(unanswered);
     return member;
   };
+  const paused = controlPlane.filter((node) => node.paused).map(({ hostname }) => hostname);
   const hint =
+    (paused.length > 0 ? `Unpause ${paused.join(", ")} first. ` : "") +
     "A cluster is bootstrapped only when all of them answer. A node that is back in " +
     "maintenance mode needs a higher generation. One that its first config has cut off has to be " +
     "reset at its console.";

@@ -4,8 +4,8 @@ import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
-import { adviseAllowing } from "../format/stops.ts";
-import { nameOfFault, withoutAllowed } from "../health/faults.ts";
+import { allowAdvice } from "../format/health.ts";
+import { withoutAllowed } from "../health/faults.ts";
 import { condition, conditionId, messagesOf, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
@@ -143,10 +143,9 @@ async function degradedError(
   if (stalled.length === 0) return new AdvisedError(`${what}\n${rebuildAdvice}`);
 
   const nodes = await orUnknown(anyApiServer(context).then(listNodes));
-  const stops = stalled.map((problem) => ({ name: nameOfFault(problem), isStorage: true }));
-  const advice = adviseAllowing(stops, context.overrides.allow);
-  const lines = [what, `${cordonAdvice(nodes ?? [])}See ${runbook.storage}.`, ...advice];
-  return new (advice.length > 0 ? AdvisedError : RolloutError)(lines.join("\n"));
+  const advice = allowAdvice(stalled, context.overrides.allow);
+  const message = `${what}\n${cordonAdvice(nodes ?? [])}See ${runbook.storage}.`;
+  return advice ? new AdvisedError(`${message}\n${advice}`) : new RolloutError(message);
 }
 
 /** Names the cordoned nodes, whose replicas are often the ones that are missing. */

@@ -71,7 +71,8 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
     .map(
       ([check, { message }]): StorageProblem => ({
         ...common,
-        part: `${part}/${check}`,
+        // With an OSD down, degraded data is no lasting fact about a pool, and has another name.
+        part: `${part}/${check === "PG_DEGRADED" && details.OSD_DOWN ? "OSD_DOWN" : check}`,
         reason: check,
         message,
         ...sizeOf(message),

@@ -277,7 +277,7 @@ test("an APIService that becomes unavailable is a regression, with Kubernetes's 
   expect(regressions[0]?.message).toBe(
     "APIService v1beta1.metrics.k8s.io is unavailable (no endpoints)",
   );
-  expect(allowAdvice(regressions, ["a"])).toMatch(/=a,apiservice\/v1beta1.metrics.k8s.io$/);
+  expect(allowAdvice(regressions, ["a"])).toMatch(/=a,apiservice\/v1beta1.metrics.k8s.io$/m);
 });
 
 const fault = (hostname: string, part: string, rest: Partial<Condition> = {}): Condition => ({

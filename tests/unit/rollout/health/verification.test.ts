@@ -71,7 +71,10 @@ test.each<[string, Partial<FailedConfig>, string]>([
   ["an old crash loop", { before: readingWith(kubeletLoop), faults: [kubeletLoop] }, "was-broken"],
   [
     "the crash loop of a pod that was not ready",
-    { before: readingWith(apiServer), faults: [fault("ComponentsStart", "kube-apiserver")] },
+    {
+      before: readingWith(fault("StaticPodReady", "kube-apiserver")),
+      faults: [fault("ComponentsStart", "kube-apiserver")],
+    },
     "was-broken",
   ],
   [

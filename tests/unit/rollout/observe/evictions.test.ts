@@ -30,16 +30,18 @@ const unready = pod({}, { conditions: [] });
 const open = budget({}, { disruptionsAllowed: 1 });
 
 test.each<[string, Pod, Budget[], string]>([
-  ["a budget that allows nothing", pod(), [budget()], "exhausted-budget"],
-  ["an empty selector", pod(), [budget({ selector: {} })], "exhausted-budget"],
-  ["the operator In", pod(), [selecting("In", ["web"])], "exhausted-budget"],
-  ["the operator Exists", pod(), [selecting("Exists")], "exhausted-budget"],
-  ["a broken app", unready, [budget({}, { currentHealthy: 0 })], "exhausted-budget"],
-  ["overlapping budgets", pod(), [open, open], "several-budgets"],
-  ["a pod without an owner", pod(bare), [], "no-controller"],
-  ["an owner that is no controller", pod({ ownerReferences: [{}] }), [], "no-controller"],
-])("%s is an obstacle", (_, evicted, budgets, type) => {
-  expect(findEvictionObstacles([evicted, evicted], budgets)).toMatchObject([{ type }]);
+  ["a budget that allows nothing", pod(), [budget()], "allows no eviction"],
+  ["an empty selector", pod(), [budget({ selector: {} })], "allows no eviction"],
+  ["the operator In", pod(), [selecting("In", ["web"])], "allows no eviction"],
+  ["the operator Exists", pod(), [selecting("Exists")], "allows no eviction"],
+  ["a broken app", unready, [budget({}, { currentHealthy: 0 })], "allows no eviction"],
+  ["overlapping budgets", pod(), [open, open], "select the same pod"],
+  ["a pod without an owner", pod(bare), [], "no controller"],
+  ["an owner that is no controller", pod({ ownerReferences: [{}] }), [], "no controller"],
+])("%s is an obstacle", (_, evicted, budgets, text) => {
+  expect(findEvictionObstacles([evicted, evicted], budgets)).toMatchObject([
+    { message: expect.stringContaining(text) },
+  ]);
 });
 
 test.each<[string, Pod, Budget[]]>([

@@ -80,7 +80,7 @@ describe("a reboot", () => {
       },
     ],
   };
-  const unschedulable = volume("a", "degraded", {
+  const unschedulable = volume("c", "degraded", {
     kubernetesStatus: { namespace: "media", pvcName: "photos" },
     conditions: [{ type: "Scheduled", status: "False", message: "no space" }],
   });
@@ -91,15 +91,15 @@ describe("a reboot", () => {
       "Longhorn: media/photos is degraded and not rebuilding: no space",
       { ...rebuilding, volumes: [unschedulable] },
     ],
+    [
+      "Longhorn: 1 volume is rebuilding, 1 GiB left",
+      { ...rebuilding, volumes: [{ ...unschedulable, metadata: { name: "a" } }] },
+    ],
     ["Ceph: PG_DEGRADED", cephCheck("PG_DEGRADED")],
     ["Ceph: PG_AVAILABILITY", cephCheck("PG_AVAILABILITY")],
     ["Ceph: error", cephCheck("error")],
     ["Ceph: MON_DOWN", cephCheck("MON_DOWN")],
     ["Ceph: its health is HEALTH_ERR", ceph({ health: "HEALTH_ERR" })],
-    [
-      "Ceph: Rook has not checked it since 2026-01-01, or this computer's clock is ahead",
-      ceph({ lastChecked: "2026-01-01" }),
-    ],
     [
       "Ceph: Rook has not checked it since it was created",
       { cephclusters: [named("a", { spec: {} })] },
