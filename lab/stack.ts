@@ -65,6 +65,13 @@ export function deriveStack(folder: string, lab: Lab, original: Settings): Deriv
     ...Object.fromEntries(Object.entries(node).filter(([key]) => !realNodeKeys.includes(key))),
     address: toLoopback(String(node.address)),
   }));
+  // A machine without a model stands for any hardware, so it lacks the real one's links and disks.
+  const hasModel = (address: string) =>
+    lab.machines.some((machine) => machine.address === toLoopback(address) && machine.hardware);
+  const invented = declared.nodes.filter(({ address }) => !hasModel(address));
+  settings.allow = [
+    ...new Set([...declared.allow, ...invented.map(({ hostname }) => `machine/${hostname}`)]),
+  ];
 
   return {
     cluster: parseCluster(settings),

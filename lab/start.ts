@@ -58,8 +58,10 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   const lab = await selectLab(folder, options);
   const { stack } = lab;
   const declared = options.declared ?? (await readDeclaredSettings(folder, { stack, project }));
+  const { cluster: wanted } = deriveStack(folder, lab, declared.settings);
+  assignMachines(lab, wanted, validateHardwareOption(wanted, options));
+  // The stack depends on the models of its machines, which may be new.
   const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, declared.settings);
-  assignMachines(lab, cluster, validateHardwareOption(cluster, options));
   const snapshot = options.snapshot && resolve(options.snapshot);
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);
 

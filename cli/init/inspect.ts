@@ -3,11 +3,13 @@
 import { isIP } from "node:net";
 import { parse } from "yaml";
 import { argv } from "../../lib/clients/arguments.ts";
+import type { NetworkLink } from "../../lib/clients/talos/api.ts";
 import type { Talosctl } from "../../lib/clients/talos/talosctl.ts";
 import {
   parseServerArch,
   type SystemInformation,
 } from "../../lib/clients/talos/talosctl-output.ts";
+import { isPhysical } from "../../lib/machine-config/links.ts";
 import { type Extension, extensionsFor } from "../../lib/setup/extensions.ts";
 import type { Disk, Machine, Volume } from "../../lib/setup/new-stack.ts";
 import { UserError } from "../../lib/util/errors.ts";
@@ -18,10 +20,9 @@ interface Specs {
   version: { version: string };
   systeminformation: SystemInformation & { manufacturer?: string; productName?: string };
   processors: { manufacturer?: string; productName?: string; coreCount?: number };
-  memorymodules: { sizeMiB?: number };
   disks: Omit<Disk, "volumes">;
   discoveredvolumes: Volume;
-  links: { permanentAddr?: string; hardwareAddr: string; driver?: string; product?: string };
+  links: Omit<NetworkLink, "id"> & { hardwareAddr: string; product?: string };
   addresses: { address: string; linkName: string };
   routes: { dst?: string; gateway?: string; outLinkName?: string; table: string };
   resolvers: { dnsServers?: string[] };
@@ -29,7 +30,6 @@ interface Specs {
     product?: string;
     driver?: string;
   };
-  extensions: { metadata: { name: string; extraInfo?: string } };
 }
 
 type Resources = { [Type in keyof Specs]: (Specs[Type] & { id: string })[] };
@@ -38,7 +38,6 @@ const resourceTypes: readonly (keyof Specs)[] = [
   "version",
   "systeminformation",
   "processors",
-  "memorymodules",
   "disks",
   "discoveredvolumes",
   "links",
@@ -46,7 +45,6 @@ const resourceTypes: readonly (keyof Specs)[] = [
   "routes",
   "resolvers",
   "pcidevices",
-  "extensions",
 ];
 
 /** The oldest Talos already on a machine's disk that `pulumi up` can upgrade. */
@@ -63,22 +61,25 @@ export async function inspectMachine(
   address: string,
   talosContract: string,
 ): Promise<Machine> {
-  const [resources, arch] = await Promise.all([
+  const [resources, facts, arch] = await Promise.all([
     readResources(talos, address),
+    talos.machineFacts(address),
     talos.maintenance(address, argv`version`).then(parseServerArch),
   ]);
-  const schematic = resources.extensions.find(({ metadata }) => metadata.name === "schematic");
   const { permanentMac, ...network } = findInterface(resources, address);
   const [system] = resources.systeminformation;
   return {
     address,
     arch,
     talosVersion: checkVersion(resources, address, talosContract),
-    title: describeHardware(resources) || arch,
+    title: describeHardware(resources, facts.memoryMebibytes) || arch,
     disks: physicalDisks(resources),
     ...network,
     identifiers: { mac: permanentMac, serial: system?.serialnumber, uuid: system?.uuid },
-    image: parse(schematic?.metadata.extraInfo ?? "") ?? {},
+    image: parse(facts.schematic) ?? {},
+    networks: facts.addresses,
+    secureBoot: facts.secureBoot,
+    platform: facts.platform || "metal",
     extensions: suggestExtensions(resources),
   };
 }
@@ -104,9 +105,11 @@ function checkVersion(resources: Resources, address: string, talosContract: stri
   );
 }
 
-function describeHardware({ systeminformation: [system], processors, memorymodules }: Resources) {
+function describeHardware(
+  { systeminformation: [system], processors }: Resources,
+  mebibytes: number,
+) {
   const cores = processors.reduce((sum, { coreCount = 0 }) => sum + coreCount, 0);
-  const mebibytes = memorymodules.reduce((sum, { sizeMiB = 0 }) => sum + sizeMiB, 0);
   const parts = [
     system?.manufacturer,
     system?.productName,
@@ -140,6 +143,7 @@ function findInterface({ addresses, links, routes, resolvers }: Resources, addre
     mac: link.permanentAddr || link.hardwareAddr,
     // An interface without one may get a random address at each boot.
     permanentMac: link.permanentAddr,
+    hasOnlyCurrentMac: isPhysical(link) && !link.permanentAddr,
     network: assigned.address,
     gateway: defaultRoute?.gateway,
     nameservers: resolvers[0]?.dnsServers ?? [],

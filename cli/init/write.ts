@@ -7,7 +7,12 @@ import { generateSecrets } from "../../lib/config/machines/generate.ts";
 import { hostnamePattern } from "../../lib/config/schema.ts";
 import { assertKeptOutOfGit } from "../../lib/config/secrets/plaintext-files.ts";
 import { appsForNewCluster } from "../../lib/setup/new-apps.ts";
-import { generateStackFiles, type NewStack } from "../../lib/setup/new-stack.ts";
+import {
+  chooseSubnets,
+  generateStackFiles,
+  type NewStack,
+  withDnsAddress,
+} from "../../lib/setup/new-stack.ts";
 import { writeProject } from "../../lib/setup/project.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { writeAtomically } from "../../lib/util/files.ts";
@@ -34,8 +39,11 @@ export function parseStackName(name: string): string {
 export async function writeNewStack(stack: NewStack): Promise<void> {
   const { stackFile, files } = generateStackFiles(stack);
   const apps = appsForNewCluster(projectRoot, stack.name);
+  const appFiles = apps.files.map(
+    ([path, text]) => [path, withDnsAddress(text, stack.nodes)] as const,
+  );
   // The ignore file is written first, so that git never sees the secrets.
-  const contents = new Map([[".gitignore", `/${secretsFile}\n`], ...files, ...apps.files]);
+  const contents = new Map([[".gitignore", `/${secretsFile}\n`], ...files, ...appFiles]);
   if (!stack.secrets) {
     assertKeptOutOfGit(projectRoot, `stacks/${stack.name}/${secretsFile}`, { willBeIgnored: true });
     contents.set(secretsFile, stringify(await generateSecrets(stack.versions.talosContract)));
@@ -51,4 +59,11 @@ export async function writeNewStack(stack: NewStack): Promise<void> {
   renameSync(staging, join(projectRoot, `stacks/${stack.name}`));
   writeAtomically(join(projectRoot, `Pulumi.${stack.name}.yaml`), stackFile);
   for (const note of apps.notes) console.log(note);
+  const subnets = chooseSubnets(stack.nodes);
+  if (subnets) {
+    console.log(
+      `Talos's default subnets overlap your network, so pods get ${subnets.podSubnets} and ` +
+        `Services ${subnets.serviceSubnets}. Your own CNI and DNS values must agree with them.`,
+    );
+  }
 }

@@ -154,6 +154,16 @@ export const nameKinds: readonly NameKind[] = [
     mayLast: false,
   },
   {
+    form: "machine/<node>",
+    example: "machine/w2",
+    pattern: matching(word),
+    allows:
+      "A machine is installed although it seems to lack a link, an address or the disk space " +
+      "that its config needs. If it does, it has to be reset",
+    ends: "When the node is installed",
+    mayLast: true,
+  },
+  {
     form: "rebuild/<namespace>/<release>",
     example: "rebuild/cni",
     pattern: matching(`(cni|${word}/${word})`),

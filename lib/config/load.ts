@@ -19,6 +19,7 @@ import { identityOf } from "./apps/types.ts";
 import { clusterWarnings, parseCluster } from "./cluster.ts";
 import { assertChecksCompile } from "./health-checks.ts";
 import { checkTalosApps } from "./machines/addon-checks.ts";
+import { checkLayouts } from "./machines/layout-checks.ts";
 import { installerWarnings } from "./machines/patch-checks.ts";
 import { type Patch, patchWarnings, readPatches } from "./machines/patches.ts";
 import {
@@ -90,7 +91,7 @@ export async function readStack(
   values: Record<string, unknown>,
 ): Promise<Stack> {
   const cluster = parseCluster(values);
-  const { schematics, images, patches, apps, configs, secretsWarnings } = await readReferencedFiles(
+  const { schematics, images, patches, apps, configs, fileWarnings } = await readReferencedFiles(
     root,
     stackFile,
     cluster,
@@ -114,7 +115,7 @@ export async function readStack(
     ...kernelArgumentWarnings(cluster, configs),
     ...outdatedSettingWarnings(cluster, configs),
     ...versionWarnings(cluster.kubernetesVersion),
-    ...secretsWarnings,
+    ...fileWarnings,
   ];
   const warnings = problems.map(({ path, detail }) => `${path}: ${detail}`);
   return { ...cluster, ...apps, nodes, configs, warnings: [...warnings, ...apps.warnings] };
@@ -155,11 +156,13 @@ async function readReferencedFiles(
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
   if (configs && apps)
     errors.collect(() => checkTalosApps(cluster.nodes, configs, patches, apps.releases));
+  const layoutWarnings = (configs && errors.collect(() => checkLayouts(cluster, configs))) ?? [];
   if (apps) errors.collect(() => checkRemovedApis(cluster.kubernetesVersion, apps.locations));
   errors.throwIfAny();
   if (!schematics || !patches || !apps || !configs)
     throw new Error("a file failed to load without reporting an error");
-  return { schematics, images, patches, apps, configs, secretsWarnings };
+  const fileWarnings = [...layoutWarnings, ...secretsWarnings];
+  return { schematics, images, patches, apps, configs, fileWarnings };
 }
 
 /**

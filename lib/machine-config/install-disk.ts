@@ -22,22 +22,24 @@ export function diskSelectorIn(config: string): DiskSelector | undefined {
 /**
  * Returns the matching disks. Talos installs on the first.
  *
+ * @param systemDisk - The path of Talos's disk, for the selector of a volume.
  * @returns Undefined if phoebe cannot evaluate the selector.
  */
 export async function selectDisks(
   selector: DiskSelector,
   disks: readonly Disk[],
+  systemDisk?: string,
 ): Promise<Disk[] | undefined> {
-  const matches = await matcherOf(selector);
+  const matches = await matcherOf(selector, systemDisk);
   const results = disks.map(matches);
   return results.includes(undefined) ? undefined : disks.filter((_, index) => results[index]);
 }
 
 type Matcher = (disk: Disk) => boolean | undefined;
 
-async function matcherOf(selector: DiskSelector): Promise<Matcher> {
+async function matcherOf(selector: DiskSelector, systemDisk?: string): Promise<Matcher> {
   if (typeof selector !== "string") return (disk) => matchesLegacy(selector, disk);
-  if (!selector.startsWith("/")) return celMatcher(selector);
+  if (!selector.startsWith("/")) return celMatcher(selector, systemDisk);
   return ({ dev_path, symlinks = [] }) => [dev_path, ...symlinks].includes(selector);
 }
 
@@ -49,7 +51,7 @@ const emptyDisk = {
 
 const prefixes = ["k", "M", "G", "T", "P", "E"];
 
-async function celMatcher(expression: string): Promise<Matcher> {
+async function celMatcher(expression: string, systemDisk?: string): Promise<Matcher> {
   const { Environment } = await import("@marcbachmann/cel-js");
   const environment = new Environment({ unlistedVariablesAreDyn: true }).registerFunction(
     "glob(string, string): bool",
@@ -67,7 +69,8 @@ async function celMatcher(expression: string): Promise<Matcher> {
     ]);
     const disk = Object.fromEntries(fields);
     try {
-      const variables = { ...Object.fromEntries(units), disk, system_disk: false };
+      const isSystemDisk = found.dev_path === systemDisk;
+      const variables = { ...Object.fromEntries(units), disk, system_disk: isSystemDisk };
       return environment.evaluate(expression, variables) === true;
     } catch {
       // Talos has validated the expression, so it uses something that only Talos knows.
@@ -77,7 +80,7 @@ async function celMatcher(expression: string): Promise<Matcher> {
 }
 
 /** Talos's patterns have only the wildcard `*`. */
-function glob(pattern: string, text: string): boolean {
+export function glob(pattern: string, text: string): boolean {
   const parts = pattern.split("*").map((part) => part.replace(/[^\w\s]/g, "\\$&"));
   return new RegExp(`^${parts.join(".*")}$`, "s").test(text);
 }
@@ -105,11 +108,18 @@ function matchesLegacy(selector: Readonly<Record<string, unknown>>, found: Disk)
 
 /** @param condition - For example `>= 500GB` or `2 TiB`. */
 function matchesSize(condition: string, size: number): boolean | undefined {
-  const match = /^([<>]=?|==)?\s*([\d.]+)\s*(?:([kmgtpe])(i?))?b?$/i.exec(condition.trim());
-  if (!match) return undefined;
-  const [, operator = "==", amount, prefix = "", binary] = match;
-  const power = prefixes.findIndex((each) => each.toLowerCase() === prefix.toLowerCase()) + 1;
-  const limit = Math.floor(Number(amount) * (binary ? 1024 : 1000) ** power);
+  const [, operator = "==", amount = ""] = /^([<>]=?|==)?(.*)$/s.exec(condition.trim()) ?? [];
+  const limit = bytesOf(amount);
+  if (limit === undefined) return undefined;
   if (size === limit) return operator.endsWith("=");
   return operator.startsWith(size < limit ? "<" : ">");
+}
+
+/** Parses a size such as `500GB` or `2 TiB`. Undefined for any other text, such as `50%`. */
+export function bytesOf(size: string): number | undefined {
+  const match = /^([\d.]+)\s*(?:([kmgtpe])(i?))?b?$/i.exec(size.trim());
+  if (!match) return undefined;
+  const [, amount, prefix = "", binary] = match;
+  const power = prefixes.findIndex((each) => each.toLowerCase() === prefix.toLowerCase()) + 1;
+  return Math.floor(Number(amount) * (binary ? 1024 : 1000) ** power);
 }

@@ -5,6 +5,7 @@ import { identityOf, type Release, releaseKeyOf } from "../config/apps/types.ts"
 import type { DeclaredNode, OpenedStack } from "../config/load.ts";
 import { talosVersionOf } from "../config/node-versions.ts";
 import { deploysCni } from "../machine-config/addons.ts";
+import { imageTraitsOf } from "../machine-config/image-traits.ts";
 import { documentsIn } from "../machine-config/parse.ts";
 import {
   type ClusterSettings,
@@ -84,6 +85,7 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
     ...(node.eraseData && { eraseData: node.eraseData }),
     installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
     ...(hasImageNetwork(stack, node) && { hasImageNetwork: true }),
+    imageTraits: imageTraitsOf(node.platform ?? stack.platform, node.schematic.text),
     machineConfig,
   };
 }

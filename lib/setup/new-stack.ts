@@ -5,8 +5,10 @@ import { parseCluster } from "../config/cluster.ts";
 import { type Pin, suggestPin } from "../config/pin.ts";
 import type { Node } from "../config/schema.ts";
 import { toPulumiConfig } from "../config/settings.ts";
+import { defaultSubnets } from "../machine-config/cluster-subnets.ts";
+import { documentsWith } from "../machine-config/forms.ts";
 import type { Role } from "../machine-config/parse.ts";
-import { hostPort } from "../util/address.ts";
+import { hostPort, subnetsOverlap } from "../util/address.ts";
 import { projectRoot } from "../util/paths.ts";
 import type { Extension } from "./extensions.ts";
 import { schemaComment } from "./project.ts";
@@ -44,6 +46,12 @@ export interface Machine {
   readonly talosVersion: string;
   /** The address with its prefix length, such as 192.168.1.57/24. */
   readonly network: string;
+  /** All of its addresses, in the same form. */
+  readonly networks: readonly string[];
+  /** Whether its firmware enforces SecureBoot. */
+  readonly secureBoot: boolean;
+  /** That of the image that it booted, such as `metal`. */
+  readonly platform: string;
   /** The default gateway on that network, if there is one. */
   readonly gateway?: string;
   readonly nameservers: readonly string[];
@@ -53,6 +61,8 @@ export interface Machine {
   readonly disks: readonly Disk[];
   /** The MAC address of the interface that has `address`. */
   readonly mac: string;
+  /** Whether that is a physical interface without a permanent MAC address. */
+  readonly hasOnlyCurrentMac?: boolean;
   /** What it could be pinned by, as it reports it. `mac` is only set if it is permanent. */
   readonly identifiers: Pin;
   /** The schematic of the image that it booted. */
@@ -186,6 +196,8 @@ function settingsOf({ name, nodes, vip, versions, secrets }: NewStack, sharesSch
       pin: suggestPin(machine.identifiers, others),
       arch: machine.arch === "amd64" ? undefined : machine.arch,
       installDisk: selectorOf(disk, machine.disks),
+      secureBoot: machine.secureBoot || undefined,
+      platform: machine.platform === "metal" ? undefined : machine.platform,
       schematic: sharesSchematic ? undefined : `${folder}/schematics/${hostname}.yaml`,
     };
   });
@@ -253,6 +265,39 @@ const nvidiaDocuments = [
   { kind: "SysctlConfig", params: { "net.core.bpf_jit_harden": "1" } },
 ];
 
+/** Private ranges to fall back on, the least used first. */
+const subnetCandidates = {
+  podSubnets: [defaultSubnets.podSubnets, "10.42.0.0/16", "172.28.0.0/16", "192.168.128.0/18"],
+  serviceSubnets: [
+    defaultSubnets.serviceSubnets,
+    "10.43.0.0/16",
+    "172.29.0.0/16",
+    "192.168.192.0/18",
+  ],
+};
+
+/** Returns subnets that avoid the machines' networks. Undefined if Talos's defaults do. */
+export function chooseSubnets(
+  nodes: NewStack["nodes"],
+): Record<keyof typeof subnetCandidates, [string]> | undefined {
+  const taken = nodes.flatMap(({ machine }) => [...machine.networks, ...machine.nameservers]);
+  const choose = (name: keyof typeof subnetCandidates) =>
+    subnetCandidates[name].find((cidr) => !taken.some((other) => subnetsOverlap(cidr, other))) ??
+    defaultSubnets[name];
+  const [pods, services] = [choose("podSubnets"), choose("serviceSubnets")];
+  const isDefault =
+    pods === defaultSubnets.podSubnets && services === defaultSubnets.serviceSubnets;
+  return isDefault ? undefined : { podSubnets: [pods], serviceSubnets: [services] };
+}
+
+/** Moves a starter app's address of the cluster's DNS Service into the chosen Service subnet. */
+export function withDnsAddress(text: string, nodes: NewStack["nodes"]): string {
+  // The kubelet expects the tenth address.
+  const dnsIn = (cidr: string) => cidr.replace(/0\/\d+$/, "10");
+  const [chosen = defaultSubnets.serviceSubnets] = chooseSubnets(nodes)?.serviceSubnets ?? [];
+  return text.replaceAll(dnsIn(defaultSubnets.serviceSubnets), dnsIn(chosen));
+}
+
 function* patchesFor({ nodes, vip }: NewStack): Generator<FileEntry> {
   for (const node of nodes) {
     const folder = `nodes/${node.hostname}`;
@@ -260,6 +305,11 @@ function* patchesFor({ nodes, vip }: NewStack): Generator<FileEntry> {
     yield patchFile(`${folder}/network`, comment, networkDocuments(node));
     if (node.machine.extensions.some(({ name }) => name.includes("nvidia")))
       yield patchFile(`${folder}/gpu`, "Required by the NVIDIA driver.", nvidiaDocuments);
+  }
+  const subnets = chooseSubnets(nodes);
+  if (subnets) {
+    const comment = "Talos's default subnets overlap a network of these machines.";
+    yield patchFile("global/subnets", comment, documentsWith("document", subnets));
   }
   if (vip) {
     const document = { kind: "Layer2VIPConfig", name: vip, link: linkName };
@@ -269,7 +319,8 @@ function* patchesFor({ nodes, vip }: NewStack): Generator<FileEntry> {
 
 function networkDocuments({ machine, staticAddress }: NewNode): object[] {
   const { mac, network, gateway, nameservers } = machine;
-  const selector = { match: `mac(link.permanent_addr) == "${mac}"` };
+  const field = machine.hasOnlyCurrentMac ? "hardware_addr" : "permanent_addr";
+  const selector = { match: `mac(link.${field}) == "${mac}"` };
   const alias = { kind: "LinkAliasConfig", name: linkName, selector };
   if (!staticAddress) return [alias];
 

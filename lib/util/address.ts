@@ -39,6 +39,10 @@ export function subnetContains(subnet: string, address: string): boolean {
   return list.check(address, family);
 }
 
+/** Whether two CIDRs have an address in common. */
+export const subnetsOverlap = (a: string, b: string) =>
+  subnetContains(a, b.replace(/\/.*/, "")) || subnetContains(b, a.replace(/\/.*/, ""));
+
 /** Whether a normalized address or a DNS name stands for this computer. */
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || subnetContains("127.0.0.0/8", host);

@@ -7,12 +7,16 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
   for (const [name, value] of Object.entries(await publishNextTalosctl())) vi.stubEnv(name, value);
   onTestFinished(() => void vi.unstubAllEnvs());
   const [node] = nodes("new", "10.128.0", { controlPlane: 1 });
-  const lab = await Lab.start("install", {
-    endpoint: "https://10.128.0.11:6443",
-    nodes: [node],
-    talosVersion: nextTalos,
-    talosContract: "v1.14",
-  });
+  const lab = await Lab.start(
+    "install",
+    {
+      endpoint: "https://10.128.0.11:6443",
+      nodes: [node],
+      talosVersion: nextTalos,
+      talosContract: "v1.14",
+    },
+    { hardware: { "new-c1": "plain" } },
+  );
 
   await step("an interruption is detected, and the suggested command wipes the disk", async () => {
     await lab.fault("new-c1", "interrupt-install");
@@ -25,9 +29,19 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
     await lab.power("new-c1", "on");
   });
 
-  await step("a wrong install disk is refused", async () => {
+  await step("a wrong install disk and a missing link are refused", async () => {
     await lab.configure({ nodes: [{ ...node, generation: 2, installDisk: "/dev/sdz" }] });
-    expect(await lab.expectUpFails(15)).toMatch(/new-c1: its config selects no disk/);
+    const vip = {
+      apiVersion: "v1alpha1",
+      kind: "Layer2VIPConfig",
+      name: "10.128.0.8",
+      link: "eno1",
+    };
+    lab.write("patches/controller/link.yaml", JSON.stringify(vip));
+    const output = await lab.expectUpFails(15);
+    expect(output).toMatch(/new-c1: its config selects no disk/);
+    expect(output).toMatch(/new-c1: its config names the link eno1.*PHOEBE_ALLOW=machine\/new-c1/s);
+    lab.remove("patches/controller/link.yaml");
     expect((await lab.machine("new-c1")).stage).toBe("maintenance");
   });
 

@@ -154,7 +154,7 @@ describe("phoebe reboot refuses a machine", () => {
   test.each<[string, (sim: Simulation) => unknown]>([
     ["is the node w9", () => rewriteTalos("hostname", () => "w9")],
     [
-      "belongs to another cluster",
+      "belongs to another cluster, or the CA was rotated",
       (sim) => Object.assign(sim.machine("w1"), { isInOtherCluster: true }),
     ],
   ])("that %s", async (reason, arrange) => {

@@ -111,6 +111,7 @@ export class Stack {
       talosVersion,
       schematicId,
       installerImage,
+      imageTraits: ["platform metal"],
       machineConfig,
       kexec: false,
       installDisk: "/dev/sda",

@@ -93,6 +93,10 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 		ip = controlplane.PodAddress(k.Address).String()
 	}
 
+	if index := slices.IndexFunc(pod.Spec.Containers, needsSysModule); index >= 0 {
+		return k.updatePodStatus(ctx, pod, k.refusedStatus(pod, ip, index))
+	}
+
 	owner := metav1.GetControllerOf(pod)
 	if owner != nil && owner.Kind == "Job" || pod.Spec.RestartPolicy == corev1.RestartPolicyNever {
 		return k.updatePodStatus(ctx, pod, k.podStatus(pod, corev1.PodSucceeded, ip, false))

@@ -45,7 +45,7 @@ var resourceTypes = []meta.ResourceWithRD{
 	&runtime.ExtensionStatus{}, &runtime.KernelParamStatus{}, &runtime.MachineStatus{},
 	&runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{},
 	&runtime.Version{},
-	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{},
+	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{}, &runtime.Diagnostic{},
 }
 
 func newState() (state.State, error) {

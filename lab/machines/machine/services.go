@@ -42,6 +42,12 @@ func (t *runningTalos) startServices(cfg config.Provider) error {
 	t.mutex.Unlock()
 	t.setStage(runtime.MachineStageBooting)
 
+	if diagnostic := addressOverlap(cfg, t.Address); diagnostic != nil {
+		_, err := t.publish(diagnostic)
+
+		return err
+	}
+
 	if t.isControlPlane() {
 		if err := t.startControlPlane(cfg); err != nil {
 			return err

@@ -85,10 +85,24 @@ func (t *runningTalos) provision(
 	if selector, ok := wanted.DiskSelector().Get(); ok {
 		if spec.ParentLocation, err = t.selectDisk(selector); err != nil {
 			spec.Phase, spec.ErrorMessage = block.VolumePhaseFailed, err.Error()
+		} else if id != strings.ToUpper(id) && lacksRoom(t.config(), selector) {
+			spec.Phase, spec.ErrorMessage = block.VolumePhaseFailed, "no disks matched for volume "+
+				"(1 matched selector): 1 have not enough space, 0 have wrong format, 0 have other issues"
 		}
 	}
 
 	return status
+}
+
+// lacksRoom reports whether a volume needs the system disk, and EPHEMERAL fills that. Only Talos's
+// own volumes, whose names are in capitals, are created before it.
+func lacksRoom(cfg config.Config, selector cel.Expression) bool {
+	ephemeral, _ := cfg.Volumes().ByName(constants.EphemeralPartitionLabel)
+	wanted := ephemeral.Provisioning()
+	other, hasSelector := wanted.DiskSelector().Get()
+
+	return selector.String() == "system_disk" && (!hasSelector || other.String() == "system_disk") &&
+		!wanted.MaxSize().IsPresent() && !wanted.RelativeMaxSize().IsPresent()
 }
 
 // selectDisk returns the path of the first disk that matches a CEL selector.

@@ -136,12 +136,16 @@ func (l *lab) ineffectiveSettings() {
 	}
 
 	l.talosctl(
-		applyArgs("", volume("good", "system_disk"), volume("bad", "disk.model == 'no_such_disk'"),
+		applyArgs("", volume("good", "'!system_disk'"), volume("bad", "disk.model == 'no_such_disk'"),
+			volume("full", "system_disk"),
 			`machine: {sysctls: {vm.swappiness: "1", vm.swapiness: "1"}}`,
 			`machine: {kernel: {modules: [{name: nvme-tcp}, {name: no_such}]}}`)...,
 	)
 	require.Equal(l.t, "ready", l.resourceSpec(controlPlaneIP, "volumestatus", "u-good")["phase"])
 	require.Equal(l.t, "failed", l.resourceSpec(controlPlaneIP, "volumestatus", "u-bad")["phase"])
+	require.Contains(
+		l.t, l.resourceSpec(controlPlaneIP, "volumestatus", "u-full")["errorMessage"], "enough space",
+	)
 	require.Equal(
 		l.t, "1", l.resourceSpec(controlPlaneIP, "sysctls", "proc.sys.vm.swappiness")["current"],
 	)

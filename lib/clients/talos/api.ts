@@ -144,6 +144,39 @@ export interface HardwareIds {
   readonly uuid?: string;
 }
 
+/** A network link, from `talosctl get links`. Talos omits empty fields. */
+export interface NetworkLink {
+  /** The kernel's name, such as `enp1s0`. */
+  readonly id: string;
+  readonly altNames?: readonly string[];
+  /** For example `ether` or `loopback`. */
+  readonly type: string;
+  /** For example `bond` or `vlan`. Empty for a physical link. */
+  readonly kind?: string;
+  readonly hardwareAddr?: string;
+  readonly permanentAddr?: string;
+  readonly driver?: string;
+  readonly busPath?: string;
+  readonly pciID?: string;
+  /** Whether it has a carrier. */
+  readonly linkState?: boolean;
+}
+
+/** What a machine in maintenance mode reports, besides its disks and identifiers. */
+export interface MachineFacts {
+  readonly links: readonly NetworkLink[];
+  /** Its global addresses, with their prefix lengths. */
+  readonly addresses: readonly string[];
+  /** Whether its firmware enforces SecureBoot. */
+  readonly secureBoot: boolean;
+  /** Of the image that it has booted, such as `metal`. Empty if it does not say. */
+  readonly platform: string;
+  /** The YAML of that image's schematic. Empty if it does not say. */
+  readonly schematic: string;
+  /** Zero on a board without SMBIOS. */
+  readonly memoryMebibytes: number;
+}
+
 /** A static pod that Talos has rendered from the machine config. */
 export interface StaticPod {
   readonly name: string;
@@ -251,6 +284,10 @@ export interface TalosQueries {
    * has a config, this rejects with an `untrusted` error.
    */
   maintenanceStage(address: string): Promise<string>;
+  /** Reads the links, firmware and image of a machine in maintenance mode. */
+  machineFacts(address: string): Promise<MachineFacts>;
+  /** Lists a machine's network links. */
+  links(address: string, state: "configured" | "maintenance"): Promise<NetworkLink[]>;
   /** Lists all block devices of a machine, in the order of their names. */
   blockDevices(address: string, state: "configured" | "maintenance"): Promise<Disk[]>;
   /** Lists all disks and partitions of a machine, including those that Talos does not use. */

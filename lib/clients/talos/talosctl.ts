@@ -15,7 +15,9 @@ import type {
   Disk,
   Image,
   KubernetesUpgrade,
+  MachineFacts,
   MachineStatus,
+  NetworkLink,
   Probe,
   ResetOptions,
   SnapshotFile,
@@ -401,6 +403,34 @@ export class Talosctl implements TalosClient {
         throw new ClientError("untrusted", `${address} requires a client certificate`);
       throw error;
     }
+  }
+
+  async machineFacts(address: string): Promise<MachineFacts> {
+    const specs = async <T>(type: string) =>
+      (await this.getInMaintenance<T>(address, type)).map(({ spec }) => spec);
+    const [links, addresses, [security], [metadata], extensions, memory] = await Promise.all([
+      this.links(address, "maintenance"),
+      specs<{ address: string; scope?: string }>("addresses"),
+      specs<{ secureBoot?: boolean }>("securitystate"),
+      specs<{ platform?: string }>("platformmetadata"),
+      specs<{ metadata: { name: string; extraInfo?: string } }>("extensions"),
+      specs<{ sizeMiB?: number }>("memorymodules"),
+    ]);
+    const schematic = extensions.find(({ metadata }) => metadata.name === "schematic");
+    return {
+      links,
+      addresses: addresses.filter(({ scope }) => scope === "global").map((each) => each.address),
+      secureBoot: security?.secureBoot ?? false,
+      platform: metadata?.platform ?? "",
+      schematic: schematic?.metadata.extraInfo ?? "",
+      memoryMebibytes: memory.reduce((sum, { sizeMiB = 0 }) => sum + sizeMiB, 0),
+    };
+  }
+
+  async links(address: string, state: "configured" | "maintenance") {
+    const links = await this.#getIn<Omit<NetworkLink, "id">>(state, address, "links");
+    required(links[0], "network links");
+    return links.map(({ metadata, spec }) => ({ ...spec, id: metadata.id }));
   }
 
   async blockDevices(address: string, state: "configured" | "maintenance") {

@@ -86,6 +86,12 @@ export const networkRows = {
     ],
   },
   legacyLinks: { legacy: "machine.network.interfaces" },
+  // These configure a link that has to exist. Each is named after it.
+  configuredLinks: { document: ["LinkConfig.name", "DHCP*.name", "EthernetConfig.name"] },
+  linkMembers: { document: ["BondConfig.links", "BridgeConfig.links", "VLANConfig.parent"] },
+  linkAliasSelectors: { document: "LinkAliasConfig.selector.match" },
+  vethPeers: { document: "VethConfig.peer.name" },
+  virtualIpLinks: { document: "*VIPConfig.link" },
   firewallDefault: { document: "NetworkDefaultActionConfig.ingress" },
   firewallRules: { document: "NetworkRuleConfig" },
   virtualIps: {

@@ -16,7 +16,13 @@ import { UserError } from "../../util/errors.ts";
 import { checkCni } from "./cni.ts";
 import { type Finding, warning } from "./finding.ts";
 import { checkDns, checkGitOps } from "./handover.ts";
-import { checkGatewayApi, checkKinds, checkNamespaces, checkSecrets } from "./prerequisites.ts";
+import {
+  checkCapabilities,
+  checkGatewayApi,
+  checkKinds,
+  checkNamespaces,
+  checkSecrets,
+} from "./prerequisites.ts";
 import { type Chart, controlPlaneConfig, renderSources, type Source } from "./sources.ts";
 
 /** The result of the rebuild check. */
@@ -53,6 +59,7 @@ export async function checkRebuild(root: string, stack: Stack): Promise<Rebuild>
     ...cni,
     ...checkKinds(stack, sources),
     ...checkGatewayApi(sources),
+    ...checkCapabilities(stack, sources),
     ...checkNamespaces(stack, sources),
     ...checkSecrets(stack, sources),
     ...checkDns(config, sources),

@@ -1,5 +1,5 @@
-/** Finds kinds, namespaces and Secrets that the bootstrap uses, and that it does not create. */
-import { fieldAt, stringAt } from "../../config/apps/documents.ts";
+/** Finds kinds, namespaces, Secrets and capabilities that the bootstrap needs, and does not get. */
+import { fieldAt, listAt, stringAt } from "../../config/apps/documents.ts";
 import { type KubernetesObject, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
 import { docLink } from "../../util/paths.ts";
@@ -104,6 +104,32 @@ export function checkGatewayApi(sources: readonly Source[]): Finding[] {
       "Add them to a manifests/ folder, or restart the CNI's operator once they exist";
     return [warning(source.name, detail)];
   });
+}
+
+/**
+ * Finds containers that ask for a capability which Talos gives to none, and so never start. Cilium's
+ * chart asks for SYS_MODULE by default.
+ *
+ * @see https://docs.siderolabs.com/talos/v1.14/learn-more/process-capabilities
+ */
+export function checkCapabilities(stack: Stack, sources: readonly Source[]): Finding[] {
+  return sources.flatMap((source) =>
+    objectsOf(source).flatMap((object): Finding[] => {
+      const capability = ["initContainers", "containers"]
+        .flatMap((key) => listAt(podSpecOf(object), key))
+        .filter((container) => fieldAt(container, "securityContext.privileged") !== true)
+        .flatMap((container) => listAt(container, "securityContext.capabilities.add"))
+        .find((name) => /^(CAP_)?SYS_(MODULE|BOOT)$/.test(String(name)));
+      if (!capability) return [];
+      const path = locate(stack, source, object);
+      const detail =
+        `${object.kind} ${object.metadata.name} asks for the capability ${capability}, so Talos ` +
+        "does not start its pods. Remove it from securityContext";
+      return source.type === "release" && source.release.cni
+        ? [{ severity: "error", subject: releaseKeyOf(source.release), path, detail }]
+        : [warning(path, detail)];
+    }),
+  );
 }
 
 const initialNamespaces = ["default", "kube-system", "kube-public", "kube-node-lease"];

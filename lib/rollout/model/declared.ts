@@ -36,6 +36,8 @@ export interface NodeSpec extends NodeImage {
   readonly installDisk: string;
   /** Present if its platform or its schematic can configure the network, besides its config. */
   readonly hasImageNetwork?: true;
+  /** From `imageTraitsOf`, to compare its image with the one that a new machine has booted. */
+  readonly imageTraits?: readonly string[];
   /** YAML, with secrets. */
   readonly machineConfig: string;
 }

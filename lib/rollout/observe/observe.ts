@@ -19,6 +19,12 @@ import { readBaseline } from "./baseline.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
+import {
+  type MissingLinks,
+  type ObservedFacts,
+  readMachineFacts,
+  readMissingLinks,
+} from "./machine-facts.ts";
 import { readPinnedHardware } from "./pin.ts";
 import type { NodeInKubernetes } from "./read-node.ts";
 import { readNodeFaults } from "./read-node.ts";
@@ -46,6 +52,8 @@ interface NodeDetails {
   readonly platform?: string;
   /** Whether the declared Kubernetes API endpoint accepts connections. Set only if it changes. */
   readonly newEndpointAnswers?: boolean;
+  /** Set only if the declared config names a link that the node lacks, and the active one does not. */
+  readonly missingLinks?: MissingLinks;
 }
 
 /** A machine that has a config, and accepts this cluster's credentials. */
@@ -66,6 +74,8 @@ interface MaintenanceNode {
   readonly isAmbiguous?: boolean;
   /** Only read for a node whose config is known. */
   readonly disks?: InstallDisks;
+  /** Likewise. */
+  readonly facts?: ObservedFacts;
   /** Only read for a node with a pin. */
   readonly hardware?: HardwareIds;
 }
@@ -313,7 +323,7 @@ async function addHardware(
     : { ...found, hardware };
 }
 
-/** Likewise, a machine whose disks cannot be read is not installed. */
+/** Likewise, a machine whose disks or links cannot be read is not installed. */
 async function addDisks(
   context: ReadContext,
   { address, machineConfig, installDisk }: NodeToObserve,
@@ -323,9 +333,14 @@ async function addDisks(
   const disks = await attempt(
     readInstallDisks(context, found.address ?? address, machineConfig, installDisk),
   );
-  return disks instanceof RetryableError
-    ? unreachable(`its disks cannot be read: ${disks.message}`)
-    : { ...found, disks };
+  if (disks instanceof RetryableError)
+    return unreachable(`its disks cannot be read: ${disks.message}`);
+  const facts = await attempt(
+    readMachineFacts(context, found.address ?? address, machineConfig, disks),
+  );
+  return facts instanceof RetryableError
+    ? unreachable(`its hardware cannot be read: ${facts.message}`)
+    : { ...found, disks, facts };
 }
 
 /** A node's Node object; undefined if there is none, or if the API did not answer. */
@@ -421,6 +436,7 @@ async function readDetails(
     installation,
     ...variant,
     newEndpointAnswers,
+    missingLinks: await readMissingLinks(context, address, observedNode.active, node.machineConfig),
   };
 }
 

@@ -28,7 +28,7 @@ export function findUnknownNodes(allow: readonly string[], { nodes }: Declared):
   return allow.flatMap((name) => {
     const [kind = "", hostname = ""] = name.split("/");
     // A skip may be for `phoebe remove-node`, whose node is no longer declared.
-    if (!["drift", "node"].includes(kind) || hostnames.includes(hostname)) return [];
+    if (!["drift", "machine", "node"].includes(kind) || hostnames.includes(hostname)) return [];
     return `${name} names no declared node${didYouMean(hostname, hostnames, ". Remove it")}`;
   });
 }

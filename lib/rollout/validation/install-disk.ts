@@ -65,7 +65,7 @@ function checkExisting(
 }
 
 /** A RAID array or a disk's driver may appear only once the machine has its config. */
-function mayAddDisks({ machineConfig }: NodeSpec): boolean {
+export function mayAddDisks({ machineConfig }: NodeSpec): boolean {
   const documents = documentsIn(machineConfig);
   return [...readAll(documents, "virtualDisks"), ...readAll(documents, "kernelModules")].length > 0;
 }

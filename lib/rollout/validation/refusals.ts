@@ -60,6 +60,7 @@ import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
 import { findUnnamedPartitions } from "./install-data.ts";
 import { checkInstallDisk } from "./install-disk.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
+import { checkMachineFit } from "./machine-fit.ts";
 import { findLostVolumeKeys, findVolumeFormatChanges } from "./removals.ts";
 import {
   findKubernetesRefusals,
@@ -126,6 +127,8 @@ export function judgeNode(node: NodeSpec, inputs: PlanInputs): Objection | undef
           checkFirstAddress(node, address).refusal,
           // Talos would not end up on its declared disk.
           checkInstallDisk(node, address, machine.disks).refusal,
+          // It lacks a link, an address, the disk space or the firmware that its config assumes.
+          ...checkMachineFit(node, machine, inputs).refusals,
         ) ??
         // It was installed before, and its install disk has data that its entry does not name.
         block(...findUnnamedPartitions(node, machine.disks, installedGenerationOf(node, inputs)))

@@ -213,19 +213,26 @@ function findSubnetWarnings(
   declared: string,
   addresses: readonly string[],
 ): string[] {
-  const names = ["nodeIpSubnets", "etcdAdvertisedSubnets", "etcdListenSubnets"] as const;
-  return names.flatMap((name) => {
-    const subnetsIn = (config: string) =>
-      listOf(readSetting(documentsIn(config), name)).map(String);
-    const subnets = subnetsIn(declared);
-    if (
-      subnets.join() === subnetsIn(active).join() ||
-      addresses.some((address) => selects(subnets, address))
-    )
-      return [];
-    const path = pathsOf(name).find((each) => valueAtPath(documentsIn(declared), each));
-    return [`${path} matches none of the node's known addresses, such as ${addresses[0]}`];
-  });
+  return findUnmatchedFilters(declared, addresses)
+    .filter(({ name }) => filterIn(declared, name).join() !== filterIn(active, name).join())
+    .map(
+      ({ path }) => `${path} matches none of the node's known addresses, such as ${addresses[0]}`,
+    );
+}
+
+const subnetFilters = ["nodeIpSubnets", "etcdAdvertisedSubnets", "etcdListenSubnets"] as const;
+
+const filterIn = (config: string, name: (typeof subnetFilters)[number]) =>
+  listOf(readSetting(documentsIn(config), name)).map(String);
+
+/** Lists the subnet filters of the kubelet and of etcd that match none of these addresses. */
+export function findUnmatchedFilters(config: string, addresses: readonly string[]) {
+  return subnetFilters
+    .filter((name) => !addresses.some((address) => selects(filterIn(config, name), address)))
+    .map((name) => {
+      const path = pathsOf(name).find((each) => valueAtPath(documentsIn(config), each));
+      return { name, path };
+    });
 }
 
 /** Whether a subnet filter matches an address. Entries that begin with "!" are exclusions. */

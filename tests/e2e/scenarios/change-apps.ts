@@ -15,7 +15,7 @@ export async function changeApps(lab: Lab): Promise<void> {
       JSON.stringify({ apiVersion: "v1", kind: "ConfigMap", metadata, data }),
     );
   const release = "repository: https://charts.example.com\nchart: sample\nversion: 1.0.0\n";
-  lab.write(`${folder}/release.yaml`, `${release}lifecycle: managed\ntimeout: 3\n`);
+  lab.write(`${folder}/release.yaml`, `${release}lifecycle: managed\ntimeout: 15\n`);
   lab.write(`${folder}/values.yaml`, "data: { a: '1' }\n");
   declare({ dropped: "1", changed: "1" });
   await lab.configure({}); // Makes the lab provide the chart.
@@ -39,7 +39,9 @@ export async function changeApps(lab: Lab): Promise<void> {
 
   await step("reverting a failed upgrade repairs the release, also after a refresh", async () => {
     lab.write(`${folder}/values.yaml`, "data: { bad: '1' }\nneverReady: true\n");
-    await lab.expectUpFails();
+    expect
+      .soft(await lab.expectUpFails())
+      .toMatch(/sample is not ready: pod .*unable to apply caps/);
     lab.remove(`${folder}/values.yaml`);
     await lab.run("pulumi", "refresh", "--yes", "--skip-preview");
     await lab.up();

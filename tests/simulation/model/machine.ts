@@ -1,6 +1,7 @@
 /** One fake machine: its disk, its boot sequence and its services. */
 
-import type { Image as ContainerImage } from "../../../lib/clients/talos/api.ts";
+import type { Image as ContainerImage, NetworkLink } from "../../../lib/clients/talos/api.ts";
+import { subnetContains } from "../../../lib/util/address.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
@@ -58,6 +59,9 @@ export class Machine {
   dhcpAddress?: string;
   /** Its serial number. A test changes it to put other hardware at the address. */
   serial?: string;
+  links: NetworkLink[] = [
+    { id: "eth0", type: "ether", hardwareAddr: "02:00:00:00:00:01", linkState: true },
+  ];
   readonly faults = new Set<MachineFault>();
   /** The time of the last injected fault or manual change. */
   faultedAt = 0;
@@ -185,8 +189,14 @@ export class Machine {
     );
   }
 
+  /** Talos ignores an address in the Service subnet, and then starts neither etcd nor the kubelet. */
+  get lacksNodeIp(): boolean {
+    const subnets: string[] = this.active?.documents[0].cluster.network?.serviceSubnets ?? [];
+    return subnets.some((subnet) => subnetContains(subnet, this.address));
+  }
+
   get etcdCrashes(): boolean {
-    return this.faults.has("etcdDown") || !!this.bootConfig?.breaks.etcd;
+    return this.faults.has("etcdDown") || this.lacksNodeIp || !!this.bootConfig?.breaks.etcd;
   }
 
   /** Whether phoebe can connect to the Talos API. */
@@ -278,7 +288,8 @@ export class Machine {
     const config = this.reconciledConfig.value;
     // Talos stops the old kubelet before it pulls the new one's image.
     const lacksImage = this.#cluster.unpublishedImages.has(config?.machine.kubelet?.image);
-    const isKubeletDown = this.faults.has("kubeletDown") || this.damage.value === "kubelet";
+    const isKubeletDown =
+      this.faults.has("kubeletDown") || this.lacksNodeIp || this.damage.value === "kubelet";
     const kubeletWorks = !!config && !lacksImage && !config.breaks.kubelet && !isKubeletDown;
     this.#reconcileService("kubelet", this.kubelet, config, kubeletWorks);
 

@@ -293,13 +293,23 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
+  machineFacts(address: string) {
+    return this.process.call(this.callName("machineFacts", address), () =>
+      status.factsOf(this.connectInsecurely(address)),
+    );
+  }
+
+  links(address: string) {
+    return this.query("links", address, ({ links }) => links);
+  }
+
   blockDevices(address: string, state: "configured" | "maintenance") {
     return this.process.call(this.callName("blockDevices", address), () => {
       const { systemDisk } =
         state === "configured" ? this.connect(address) : this.connectInsecurely(address);
       return [...new Set([systemDisk, "sda", "sdb"])]
         .sort()
-        .map((name) => ({ dev_path: `/dev/${name}`, transport: "sata" }));
+        .map((name) => ({ dev_path: `/dev/${name}`, transport: "sata", size: 64 * 2 ** 30 }));
     });
   }
 

@@ -1,6 +1,7 @@
 /** What Talos reports about a fake machine. */
 import type {
   MachineConfigs,
+  MachineFacts,
   MachineStatus,
   Partition,
   Service,
@@ -137,6 +138,10 @@ export function failuresOf({
 export function errorsOf(machine: Machine): ComponentError[] {
   const { faults, isControlPlane, runsServices } = machine;
   const injected = [
+    machine.lacksNodeIp && {
+      component: "diagnostic address-overlap",
+      error: "host and Kubernetes pod/service CIDR addresses overlap",
+    },
     faults.has("kubeletDown") && { component: "kubelet", error: "cgroup mount is read-only" },
     isControlPlane && faults.has("etcdDown") && { component: "etcd", error: "wal: crc mismatch" },
   ].filter((found) => found !== false);
@@ -148,9 +153,13 @@ export function osSettingsOf(config: MachineConfig | undefined): OsSettingsStatu
   const { "vm.unknown": unknown, ...sysctls } = config?.machine.sysctls ?? {};
   const modules: string[] = config?.machine.kernel?.modules?.map(({ name }: Json) => name) ?? [];
   const failed = { phase: "failed", error: "no disks matched selector for volume" };
-  const volumes = (config?.ofKind("UserVolumeConfig") ?? []).map(({ name }) => [
+  const full = { phase: "failed", error: "no disks matched for volume: 1 have not enough space" };
+  const ephemeral = config?.ofKind("VolumeConfig").find(({ name }) => name === "EPHEMERAL");
+  const lacksRoom = (provisioning: Json) =>
+    provisioning?.diskSelector?.match === "system_disk" && !ephemeral?.provisioning;
+  const volumes = (config?.ofKind("UserVolumeConfig") ?? []).map(({ name, provisioning }) => [
     `u-${name}`,
-    name === "unmatched" ? failed : { phase: "ready" },
+    name === "unmatched" ? failed : lacksRoom(provisioning) ? full : { phase: "ready" },
   ]);
   const file = "/proc/sys/vm/unknown";
   return {
@@ -178,4 +187,10 @@ export function partitionsOf({ hasEtcdPartition }: Machine): Partition[] {
       : []),
     { label: "u-media", device: "/dev/sdb1", mountPath: "/var/mnt/media" },
   ];
+}
+
+/** What a machine reports in maintenance mode. */
+export function factsOf({ links, dhcpAddress, address }: Machine): MachineFacts {
+  const image = { secureBoot: false, platform: "metal", schematic: "" };
+  return { links, addresses: [`${dhcpAddress ?? address}/24`], memoryMebibytes: 8192, ...image };
 }

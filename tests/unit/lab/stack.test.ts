@@ -45,6 +45,11 @@ describe("the lab's stack file", () => {
     expect({ ...cluster, ...cluster.nodes[0] }.platform).toBe("metal");
   });
 
+  test("does not compare a config with hardware that the lab has invented", () => {
+    const { cluster } = derive({ allow: ["quorum/two-nodes"] });
+    expect(cluster.allow).toEqual(["quorum/two-nodes", "machine/c1", "machine/w1"]);
+  });
+
   test("pins no real machine", () => {
     const { text } = derive({ nodes: [{ ...c1, pin: { serial: "GEAN31500A1B" } }] });
     expect(text).not.toContain("GEAN31500A1B");

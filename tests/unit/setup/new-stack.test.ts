@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { askQuestions } from "../../../cli/init/questions.ts";
 import { readStack } from "../../../lib/config/load.ts";
 import { readStackFile } from "../../../lib/config/settings.ts";
+import { clusterSubnetsIn } from "../../../lib/machine-config/cluster-subnets.ts";
 import {
   type Disk,
   generateStackFiles,
@@ -13,7 +14,9 @@ import {
   rankInstallDisks,
   selectorOf,
   suggestControlPlane,
+  withDnsAddress,
 } from "../../../lib/setup/new-stack.ts";
+import { starterApps } from "../../../lib/setup/project.ts";
 import { writeFiles } from "../../../lib/util/files.ts";
 import { project } from "../../project.ts";
 
@@ -88,6 +91,9 @@ const machine = (number: number, other: Partial<Machine> = {}): Machine => ({
   talosVersion: "v1.14.1",
   address: `10.0.0.${number}`,
   network: `10.0.0.${number}/24`,
+  networks: [`10.0.0.${number}/24`],
+  secureBoot: false,
+  platform: "metal",
   gateway: "10.0.0.254",
   nameservers: ["10.0.0.53"],
   arch: "amd64",
@@ -186,6 +192,38 @@ test("each node is pinned by the identifiers that tell its machine from the othe
     undefined,
     { mac: "02:00:00:00:00:04" },
   ]);
+});
+
+describe("what a machine reports", () => {
+  const stackFor = async (found: Machine) => {
+    const answers = await askQuestions([found], { stack: "unused" });
+    return { ...(await generateAndRead(answers)), answers };
+  };
+
+  test.each([
+    ["10.100.0.11/24", ["10.244.0.0/16", "10.43.0.0/16"], "10.43.0.10"],
+    ["10.244.3.11/24", ["10.42.0.0/16", "10.96.0.0/12"], "10.96.0.10"],
+    ["10.0.0.11/8", ["172.28.0.0/16", "172.29.0.0/16"], "172.29.0.10"],
+  ])("its network %s selects the subnets %j", async (network, subnets, dns) => {
+    const address = network.replace(/\/.*/, "");
+    const { configs, answers } = await stackFor(
+      machine(1, { address, network, networks: [network] }),
+    );
+    const [config = ""] = configs.values();
+    expect(clusterSubnetsIn(config).map(({ cidr }) => cidr)).toEqual(subnets);
+    const [[, values = ""] = []] = starterApps(".", "apps/kube-system/coredns/values.yaml");
+    expect(withDnsAddress(values, answers.nodes)).toContain(`clusterIP: ${dns}\n`);
+  });
+
+  test("SecureBoot and its platform select the image", async () => {
+    const { nodes } = await stackFor(machine(1, { secureBoot: true, platform: "nocloud" }));
+    expect(nodes[0]?.installerImage).toContain("/nocloud-installer-secureboot/");
+  });
+
+  test("a link without a permanent MAC address is selected by its current one", async () => {
+    const [config] = (await stackFor(machine(1, { hasOnlyCurrentMac: true }))).configs.values();
+    expect(config).toContain("mac(link.hardware_addr)");
+  });
 });
 
 describe("static addresses", () => {

@@ -62,7 +62,9 @@ describe("reading secrets", () => {
 
   test("a string with a space is a file name, and is never run", async () => {
     const root = project({ "my secrets.yaml": stringify(plainBundle) });
-    await expect(openSecrets(root, "touch ran", [])).rejects.toThrow("there is no such file");
+    await expect(openSecrets(root, "touch ran", [])).rejects.toThrow(
+      /there is no such file.*#take-the-secrets-from-a-node/,
+    );
     expect(existsSync(join(root, "ran"))).toBe(false);
     expect((await openSecrets(root, "my secrets.yaml", [])).bundle).toEqual(plainBundle);
   });

@@ -314,6 +314,17 @@ describe("kinds", () => {
   });
 });
 
+test.each([
+  ["an error in the CNI", { cni: true }, false, ["error"]],
+  ["a warning in another release", {}, false, ["warning"]],
+  ["ignored in a privileged container", { cni: true }, true, []],
+])("SYS_MODULE is %s", async (_, release, privileged, expected) => {
+  const securityContext = { privileged, capabilities: { add: ["NET_ADMIN", "SYS_MODULE"] } };
+  const agent = workload("DaemonSet", "agent", { initContainers: [{ securityContext }] });
+  const apps = { a: { release, templates: manifest(agent) } };
+  expect(await findingsAbout(/SYS_MODULE/, apps)).toEqual(containing(...expected));
+});
+
 describe("Secrets", () => {
   const env = (secretKeyRef: object) =>
     workload("Deployment", "app", { containers: [{ env: [{ valueFrom: { secretKeyRef } }] }] });

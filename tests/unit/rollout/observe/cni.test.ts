@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
-import { isCniHealthy } from "../../../../lib/rollout/observe/cni.ts";
+import { explainCni, isCniHealthy } from "../../../../lib/rollout/observe/cni.ts";
 
 const daemonSet = (path: string, numberReady: number) => ({
   spec: { template: { spec: { volumes: [{ hostPath: { path } }] } } },
@@ -21,4 +21,23 @@ test.each([
     (status) => ({ status: { conditions: [{ type: "Ready", status }] } }) as KubernetesNode,
   );
   expect(await isCniHealthy(api, nodes)).toBe(expected);
+});
+
+test("one failing pod of the CNI is quoted", async () => {
+  const metadata = { name: "cilium", namespace: "net" };
+  const waiting = { reason: "ErrImagePull", message: "no such tag" };
+  const podOn = (nodeName: string) => ({
+    metadata: {
+      ...metadata,
+      ownerReferences: [{ ...metadata, kind: "DaemonSet", controller: true }],
+    },
+    spec: { nodeName },
+    status: { containerStatuses: [{ state: { waiting } }] },
+  });
+  const get = async (path: string) => ({
+    items: path.endsWith("/net/pods") ? [podOn("c1"), podOn("w1")] : [{ ...cni(0), metadata }],
+  });
+  expect(await explainCni({ get } as unknown as KubernetesClient)).toEqual([
+    "pod net/cilium on c1: ErrImagePull (no such tag)",
+  ]);
 });

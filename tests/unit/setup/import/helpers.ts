@@ -103,8 +103,8 @@ export async function expectFaithfulImport(fixture: Fixture) {
 }
 
 const addedNodes = [
-  { hostname: "new-c", role: "controlplane", address: "10.99.0.1", installDisk: "/dev/vdz" },
-  { hostname: "new-w", role: "worker", address: "10.99.0.2", installDisk: "/dev/vdz" },
+  { hostname: "new-c", role: "controlplane", address: "192.0.2.1", installDisk: "/dev/vdz" },
+  { hostname: "new-w", role: "worker", address: "192.0.2.2", installDisk: "/dev/vdz" },
 ];
 
 /** Upgrades Talos and Kubernetes, and adds a node of each role. Loading validates each config. */

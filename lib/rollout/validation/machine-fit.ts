@@ -1,0 +1,259 @@
+/**
+ * Compares what a machine reports in maintenance mode with what its config and its image assume,
+ * before its disk is erased. What keeps the node from working is refused, if it is certain.
+ */
+
+import { allowSetting } from "../../config/allow.ts";
+import {
+  clusterSubnetsIn,
+  describeOverlap,
+  findClusterSubnet,
+} from "../../machine-config/cluster-subnets.ts";
+import { imageTraitsOf } from "../../machine-config/image-traits.ts";
+import { bytesOf } from "../../machine-config/install-disk.ts";
+import { findBondsOfOwnVlan, isPhysical, type LinkUse } from "../../machine-config/links.ts";
+import { isKnownKind } from "../../machine-config/lookup.ts";
+import {
+  addressOfCidr,
+  endsDefaultDhcp,
+  staticAddressesIn,
+  usesKubeSpan,
+  virtualIpsIn,
+} from "../../machine-config/network.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { kindInKey, readAll } from "../../machine-config/read.ts";
+import {
+  describeNoRoom,
+  fillsDisk,
+  needsSystemDisk,
+  volumeLayoutIn,
+  type WantedVolume,
+} from "../../machine-config/volume-layout.ts";
+import { volumeKeysIn } from "../../machine-config/volumes.ts";
+import { subnetsOverlap } from "../../util/address.ts";
+import { valueAt } from "../../util/yaml.ts";
+import { isControlPlane, type NodeSpec } from "../model/declared.ts";
+import type { InstallDisks } from "../observe/install-disk.ts";
+import { type MissingLinks, type ObservedFacts, systemDiskOf } from "../observe/machine-facts.ts";
+import { type Findings, mergeFindings } from "./config-edit.ts";
+import type { PlanInputs } from "./inputs.ts";
+import { mayAddDisks } from "./install-disk.ts";
+import { findUnmatchedFilters } from "./removals.ts";
+
+const gibibyte = 2 ** 30;
+
+/** @param machine - Without `facts`, as in a preview that reaches no node, nothing is found. */
+export function checkMachineFit(
+  node: NodeSpec,
+  { facts, disks }: { readonly facts?: ObservedFacts; readonly disks?: InstallDisks },
+  { allow, allowedForRun }: Pick<PlanInputs, "allow" | "allowedForRun">,
+): Required<Findings> {
+  if (!facts) return mergeFindings([]);
+  const network = mergeFindings([checkLinks(node, facts), checkAddresses(node, facts)]);
+  const { refusals, warnings } = mergeFindings([
+    mayGainLinks(node, facts) ? asWarnings(network) : network,
+    disks ? checkVolumes(node, facts, disks) : {},
+    checkBoot(node, facts, disks),
+    checkMemory(node, facts),
+  ]);
+
+  const name = `machine/${node.hostname}`;
+  if (allow.includes(name)) return asWarnings({ refusals, warnings });
+  const consent = `If you know that it will work, set ${allowSetting([name], allowedForRun)}`;
+  return { refusals: refusals.map((message) => `${message}. ${consent}`), warnings };
+}
+
+const asWarnings = ({ refusals, warnings }: Required<Findings>) => ({
+  refusals: [],
+  warnings: [...refusals, ...warnings],
+});
+
+const finding = (isCertain: boolean, message: string): Findings =>
+  isCertain ? { refusals: [message] } : { warnings: [message] };
+
+/** Whether the installed system may have links, or names for them, that the booted one lacks. */
+function mayGainLinks({ machineConfig, imageTraits }: NodeSpec, facts: ObservedFacts): boolean {
+  const documents = documentsIn(machineConfig);
+  const booted = imageTraitsOf(facts.platform, facts.schematic);
+  return (
+    (imageTraits !== undefined && imageTraits.join() !== booted.join()) ||
+    readAll(documents, "kernelModules").length > 0 ||
+    readAll(documents, "extensionServices").length > 0 ||
+    [...documents.keys()].some((id) => id !== "" && !isKnownKind(kindInKey(id)))
+  );
+}
+
+/** Warns of an edit's missing links. Unlike a first config, an edit is verified and rolled back. */
+export function describeMissingLinks(found: MissingLinks | undefined): string[] {
+  return [...new Set(found?.uses.map((use) => describeMissingLink(use, found.links)))];
+}
+
+function describeMissingLink({ name, missing }: LinkUse, links: ObservedFacts["links"]): string {
+  const present = links
+    .filter(isPhysical)
+    .map(({ id, hardwareAddr }) => (hardwareAddr ? `${id} (${hardwareAddr})` : id));
+  const owner = missing.includes(name) ? "" : `, for ${name}`;
+  return (
+    `its config names the link ${missing.join(" and ")}${owner}, which matches no single link of ` +
+    `the machine. It has ${present.join(", ") || "no physical link"}. Correct the patch`
+  );
+}
+
+/** A patch for several models often names spare links, so only those that matter are refused. */
+function checkLinks({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Findings {
+  const { linkUses, links } = facts;
+  const isDead = ({ carriers }: LinkUse) => carriers?.length === 0;
+  const needed = [address, ...virtualIpsIn(machineConfig)];
+  const hasNeeded = ({ addresses }: LinkUse) =>
+    addresses.some(
+      (each) =>
+        needed.includes(each) &&
+        !linkUses.some((other) => !isDead(other) && other.addresses.includes(each)),
+    );
+  const hasAddress =
+    !endsDefaultDhcp(machineConfig) ||
+    linkUses.some((use) => !isDead(use) && (use.usesDhcp || use.addresses.includes(address)));
+  const isFatal = (use: LinkUse) =>
+    isDead(use) && (hasNeeded(use) || (use.usesDhcp && !hasAddress));
+
+  const incomplete = linkUses.filter(({ missing }) => missing.length > 0);
+  const byMessage = Map.groupBy(incomplete, (use) => describeMissingLink(use, links));
+  const unplugged = linkUses.filter(
+    (use) =>
+      use.addresses.some((each) => needed.includes(each)) &&
+      !isDead(use) &&
+      use.carriers?.every(({ linkState }) => !linkState),
+  );
+  const warnings = unplugged.map(
+    ({ name }) => `the link ${name} has no carrier. Check its cable, or name another link`,
+  );
+  return mergeFindings([
+    ...[...byMessage].map(([message, uses]) => finding(uses.some(isFatal), message)),
+    { warnings: [...new Set(warnings)] },
+    ...findBondsOfOwnVlan(machineConfig).map((name) =>
+      finding(
+        false,
+        `the selectors of ${name} also match its own VLAN. Add physical: true to them`,
+      ),
+    ),
+  ]);
+}
+
+/** Checks that etcd and the kubelet will find an address to use. */
+function checkAddresses({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Findings {
+  const reported = facts.addresses.map(addressOfCidr);
+  const all = [...new Set([address, ...staticAddressesIn(machineConfig), ...reported])];
+  const usable = all.filter((each) => !findClusterSubnet(machineConfig, each));
+  // DHCP has already run on each physical link, but not on a VLAN or a bond.
+  const isComplete = !usesKubeSpan(machineConfig) && !facts.linkUses.some(mayGetNewLease(facts));
+
+  const subnet = findClusterSubnet(machineConfig, address);
+  if (subnet) return finding(isComplete && usable.length === 0, describeOverlap(address, subnet));
+  const unmatched = findUnmatchedFilters(machineConfig, usable).map(({ path }) =>
+    finding(
+      isComplete,
+      `${path} matches none of its addresses (${usable.join(", ")}), so the node does not start`,
+    ),
+  );
+  const warnings = clusterSubnetsIn(machineConfig).flatMap(({ kind, cidr }) =>
+    facts.addresses
+      .filter((network) => subnetsOverlap(network, cidr))
+      .map((network) => `its network ${network} overlaps the ${kind} subnet ${cidr}`),
+  );
+  return mergeFindings([...unmatched, { warnings }]);
+}
+
+const mayGetNewLease =
+  ({ links }: ObservedFacts) =>
+  ({ name, usesDhcp }: LinkUse) =>
+    usesDhcp && !links.some(({ id, linkState }) => id === name && linkState);
+
+/** The least that the boot partitions, META, STATE and EPHEMERAL take, in Talos 1.12 and later. */
+const systemBytes = 2 * gibibyte;
+const minEphemeralBytes = 2 * gibibyte;
+/** @see https://docs.siderolabs.com/talos/v1.14/getting-started/system-requirements */
+const minDiskBytes = 10e9;
+
+function checkVolumes(node: NodeSpec, facts: ObservedFacts, disks: InstallDisks): Findings {
+  const systemDisk = systemDiskOf(disks);
+  const { ephemeral, others } = volumeLayoutIn(node.machineConfig);
+  // Talos finds a volume by its label. An installation erases only the system disk's.
+  const exists = ({ id }: WantedVolume) =>
+    disks.volumes.some(
+      ({ label, parent }) => label === id && (disks.talosOn || parent !== systemDisk),
+    );
+  const disksOf = ({ id }: WantedVolume) => facts.volumeDisks.get(id);
+  const wanted = others.filter((volume) => !exists(volume));
+  const unmatched = [ephemeral, ...wanted]
+    .filter((volume) => !exists(volume) && disksOf(volume)?.length === 0)
+    // A data disk can be added later, but a node does not start without EPHEMERAL.
+    .map((volume) =>
+      finding(
+        volume === ephemeral && !mayAddDisks(node),
+        `the volume ${volume.id} selects none of its disks, so it cannot be created`,
+      ),
+    );
+  const [path, ...alternatives] = disksOf(ephemeral) ?? [];
+  if (!path || alternatives.length > 0 || exists(ephemeral)) return mergeFindings(unmatched);
+
+  const neighbors = wanted.filter((volume) => disksOf(volume)?.join() === path);
+  if (neighbors.length > 0 && fillsDisk(ephemeral)) {
+    const isCertain = (volume: WantedVolume) => needsSystemDisk(volume) || !mayAddDisks(node);
+    const homeless = neighbors.map((volume) => finding(isCertain(volume), describeNoRoom(volume)));
+    return mergeFindings([...unmatched, ...homeless]);
+  }
+
+  // EPHEMERAL takes its maximum before the others get any.
+  const maximum = neighbors.length > 0 ? bytesOf(ephemeral.maxSize ?? "") : undefined;
+  const neededBytes = neighbors.reduce(
+    (sum, { minBytes }) => sum + minBytes,
+    (path === systemDisk ? systemBytes : 0) +
+      (maximum ?? (ephemeral.minBytes || minEphemeralBytes)),
+  );
+  const size = disks.all.find(({ dev_path }) => dev_path === path)?.size;
+  return mergeFindings([...unmatched, size ? checkSize(path, size, neededBytes) : {}]);
+}
+
+function checkSize(path: string, size: number, neededBytes: number): Findings {
+  const format = (bytes: number) => `${(bytes / gibibyte).toFixed(1)} GiB`;
+  const has = `${path} has ${format(size)}`;
+  if (size < neededBytes) {
+    const advice = "Use a larger disk, or lower the volumes' sizes";
+    return finding(true, `${has}, and its volumes need ${format(neededBytes)}. ${advice}`);
+  }
+  return size < minDiskBytes ? finding(false, `${has}, which is below Talos's minimum`) : {};
+}
+
+/** Checks that the firmware will start the installed image, and that it can unlock its volumes. */
+function checkBoot(node: NodeSpec, facts: ObservedFacts, disks?: InstallDisks): Findings {
+  const isSigned = node.installerImage.includes("-installer-secureboot/");
+  const refusals =
+    facts.secureBoot && !isSigned && !disks?.talosOn
+      ? ["its firmware enforces SecureBoot, and would not start this image. Set secureBoot: true"]
+      : [];
+
+  const overlay = imageTraitsOf(facts.platform, facts.schematic).find(isOverlay);
+  const lacksOverlay = overlay && node.imageTraits && !node.imageTraits.some(isOverlay);
+  const usesTpm = [...volumeKeysIn(documentsIn(node.machineConfig)).values()]
+    .flat()
+    .some((key) => valueAt(key, "tpm"));
+  const warnings = [
+    lacksOverlay &&
+      `it has booted with the ${overlay}, which its schematic lacks. Add it, or the board may ` +
+        "not start again",
+    usesTpm &&
+      !(isSigned && facts.secureBoot) &&
+      "a volume is encrypted with a TPM key, which needs a TPM 2.0 and the SecureBoot image. It " +
+        "has not booted with SecureBoot, or secureBoot is not set",
+  ];
+  return { refusals, warnings: warnings.filter((warning) => typeof warning === "string") };
+}
+
+const isOverlay = (trait: string) => trait.startsWith("overlay ");
+
+/** @see pkg/minimal in Talos */
+function checkMemory(node: NodeSpec, { memoryMebibytes }: ObservedFacts): Findings {
+  const minimum = isControlPlane(node) ? 1848 : 1024;
+  if (!memoryMebibytes || memoryMebibytes >= minimum) return {};
+  return finding(false, `it has ${memoryMebibytes} MiB of memory, and Talos needs ${minimum}`);
+}

@@ -1,0 +1,262 @@
+/** What a machine reports in maintenance mode is compared with its config, before it is erased. */
+import { describe, expect, test } from "vitest";
+import type { MachineFacts } from "../../lib/clients/talos/api.ts";
+import { formatFinding } from "../../lib/rollout/format/plan.ts";
+import { converge, expectStopped, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
+import type { Patch } from "./model/machine-config.ts";
+import { noAnswer } from "./model/process.ts";
+import { Simulation } from "./simulation.ts";
+
+/** The plan's refusals and warnings, one per line. */
+async function findingsOf(sim: Simulation): Promise<string> {
+  const { refusals, warnings } = await sim.preview();
+  return [
+    ...refusals.map((finding) => `refused ${formatFinding(finding)}`),
+    ...warnings.map((finding) => `warned ${formatFinding(finding)}`),
+  ].join("\n");
+}
+
+/** One machine at 192.0.2.11, with the link eth0 and the disks sda and sdb of 64 GiB. */
+const newCluster = (...patches: Patch[]) => new Simulation({ controlPlane: 1, patches });
+const reports = (facts: Partial<MachineFacts>) =>
+  rewriteTalos("machineFacts", (found) => ({ ...found, ...facts }));
+
+const nothing = /^$/;
+const document = (kind: string, name: string, fields: object = {}) => ({
+  apiVersion: "v1alpha1",
+  kind,
+  name,
+  ...fields,
+});
+const own = { addresses: [{ address: "192.0.2.11/24" }] };
+const vip = (link: string) => document("Layer2VIPConfig", "192.0.2.9", { link });
+const subnets = { cluster: { network: { serviceSubnets: ["192.0.0.0/16"] } } };
+const volume = (match: string, minSize = "20GiB") =>
+  document("UserVolumeConfig", "data", { provisioning: { diskSelector: { match }, minSize } });
+const ephemeral = (provisioning: object) => document("VolumeConfig", "EPHEMERAL", { provisioning });
+
+test.each<[string, Patch, RegExp, RegExp | undefined]>([
+  ["an address in the Service subnet", subnets, /inside the Service subnet/, /address-overlap/],
+  ["a volume on the full system disk", volume("system_disk"), /EPHEMERAL fills/, /enough space/],
+  ["a virtual IP on a missing link", vip("enp3s0"), /link enp3s0.*It has eth0/, undefined],
+])("%s is refused, and fails if it is allowed", async (_, patch, refusal, failure) => {
+  const sim = newCluster(patch);
+  const run = await sim.up();
+  expectStopped(run, refusal);
+  expect(run.error).toContain("PHOEBE_ALLOW=machine/c1");
+  expect(sim.machine("c1").installed).toBeUndefined();
+
+  sim.stack.allow = ["machine/c1"];
+  expect(await findingsOf(sim)).toMatch(new RegExp(`^warned.*${refusal.source}`));
+  if (failure) expect((await sim.up()).error).toMatch(failure);
+});
+
+test("a machine whose hardware cannot be read gets no work", async () => {
+  const sim = new Simulation({ controlPlane: 1, workers: 1 });
+  sim.before("machineFacts", throwing(noAnswer));
+  expect(await findingsOf(sim)).toContain("its hardware cannot be read");
+});
+
+describe("links", () => {
+  const alias = (match: string, name = "lan") =>
+    document("LinkAliasConfig", name, { selector: { match } });
+  const bond = (...links: string[]) => document("BondConfig", "bond0", { links, ...own });
+  const legacy = (...interfaces: object[]) => ({ machine: { network: { interfaces } } });
+  const dhcp = (name: string) => document("DHCPv4Config", name);
+  const vlan = (parent: string) => document("VLANConfig", "v7", { parent, ...own });
+  const addresses = ["192.0.2.11/24"];
+
+  test.each<[string, Patch[], RegExp]>([
+    ["an address on a missing one", [document("LinkConfig", "eth7", own)], /^refused.*eth7/],
+    ["the only DHCP on a missing one", [legacy(), dhcp("eth7")], /^refused.*eth7/],
+    ["a spare one that is missing", [dhcp("eth0"), dhcp("eth7")], /^warned.*eth7/],
+    ["another name of the link", [vip("enx020000000001")], nothing],
+    ["a link without a carrier", [document("LinkConfig", "eth1", own)], /^warned.*no carrier/],
+    ["a bond", [bond("eth0", "eth1"), vip("bond0")], nothing],
+    ["a bond that lacks a member", [bond("eth0", "eth7")], /^warned.*eth7, for bond0/],
+    ["a bond that lacks all", [bond("eth6", "eth7")], /^refused.*eth6 and eth7/],
+    ["a VLAN on a bond", [bond("eth0"), vlan("bond0"), vip("v7")], nothing],
+    ["a VLAN on a missing one", [vlan("eth7")], /^refused.*eth7, for v7/],
+    [
+      "a link that the config creates",
+      [dhcp("eth0"), document("WireguardConfig", "wg0"), vip("wg0")],
+      nothing,
+    ],
+    [
+      "a link that a module may add",
+      [document("KernelModuleConfig", "thunderbolt"), vip("tb0")],
+      /^warned.*tb0/,
+    ],
+    ["an alias", [alias('mac(link.permanent_addr) == "02:00:00:00:00:01"'), vip("lan")], nothing],
+    [
+      "an alias by a pattern",
+      [alias('glob("*:01", mac(link.hardware_addr))'), vip("lan")],
+      nothing,
+    ],
+    ["an alias of no link", [alias('link.driver == "e1000e"'), vip("lan")], /^refused.*lan/],
+    ["an alias of two", [alias('link.driver == "igc"'), vip("lan")], /^refused.*lan/],
+    ["numbered aliases", [alias('link.driver == "igc"', "net%d"), bond("net0", "net1")], nothing],
+    ["an alias that only Talos can evaluate", [alias("link.mtu == 1500u"), vip("lan")], nothing],
+    ["a legacy name", [legacy({ interface: "eth7", addresses })], /^refused.*eth7/],
+    [
+      "a legacy selector",
+      [legacy({ deviceSelector: { busPath: "0000:01:*", physical: true }, addresses })],
+      nothing,
+    ],
+    [
+      "a legacy selector of none",
+      [legacy({ deviceSelector: { driver: "tg3" }, addresses })],
+      /^refused.*tg3/,
+    ],
+    [
+      "a legacy bond",
+      [legacy({ interface: "bond0", bond: { deviceSelectors: [{ driver: "igc" }] }, addresses })],
+      nothing,
+    ],
+    [
+      "either of two legacy names",
+      [legacy({ interface: "eth0", addresses }, { interface: "eth7", addresses })],
+      /^warned.*eth7/,
+    ],
+  ])("%s", async (_, patches, expected) => {
+    const sim = newCluster(...patches);
+    sim.machine("c1").links = [1, 2].map((number) => ({
+      id: `eth${number - 1}`,
+      altNames: [`enx02000000000${number}`],
+      type: "ether",
+      hardwareAddr: `02:00:00:00:00:0${number}`,
+      permanentAddr: `02:00:00:00:00:0${number}`,
+      driver: "igc",
+      busPath: `0000:0${number}:00.0`,
+      linkState: number === 1,
+    }));
+    expect(await findingsOf(sim)).toMatch(expected);
+  });
+
+  test.each([
+    ["systemExtensions: { officialExtensions: [siderolabs/intel-ucode] }", /^refused/],
+    ["systemExtensions: { officialExtensions: [siderolabs/thunderbolt] }", /^warned/],
+    ["extraKernelArgs: [net.ifnames=0]", /^warned/],
+  ])("a missing one, if only the booted image has %s", async (customization, expected) => {
+    reports({ schematic: `customization: { ${customization} }` });
+    expect(await findingsOf(newCluster(vip("eth7")))).toMatch(expected);
+  });
+
+  test.each([
+    [{}, /^warned.*bond0 also match its own VLAN/],
+    [{ physical: true }, nothing],
+  ])("a legacy bond with a VLAN selects a MAC address and %j", async (more, expected) => {
+    const bond = { deviceSelectors: [{ hardwareAddr: "02:00:00:00:00:01", ...more }] };
+    const entry = { interface: "bond0", bond, addresses, vlans: [{ vlanId: 7 }] };
+    expect(await findingsOf(newCluster(legacy(entry)))).toMatch(expected);
+  });
+
+  test("an edit that names a missing one gets a warning", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch(vip("enp3s0"), "c1");
+    expect(await findingsOf(sim)).toMatch(/^warned.*link enp3s0.*It has eth0/);
+  });
+});
+
+describe("addresses", () => {
+  const validSubnets = (...subnets: string[]) => ({
+    machine: { kubelet: { nodeIP: { validSubnets: subnets } } },
+  });
+  const other = validSubnets("198.51.100.0/24");
+  const vlan = document("VLANConfig", "v7", { parent: "eth0" });
+
+  test.each<[string, Patch[], RegExp]>([
+    ["the kubelet's subnet", [validSubnets("192.0.2.0/24")], nothing],
+    ["another subnet for the kubelet", [other], /^refused.*validSubnets matches none/],
+    [
+      "another subnet for etcd",
+      [{ cluster: { etcd: { advertisedSubnets: ["198.51.100.0/24"] } } }],
+      /^refused.*advertisedSubnets matches none/,
+    ],
+    [
+      "one that a VLAN's DHCP may provide",
+      [other, vlan, document("DHCPv4Config", "v7")],
+      /^warned.*validSubnets/,
+    ],
+    [
+      "one that an extension may provide",
+      [other, document("ExtensionServiceConfig", "tailscale")],
+      /^warned.*validSubnets/,
+    ],
+    [
+      "a pod subnet inside its network",
+      [{ cluster: { network: { podSubnets: ["192.0.2.128/25"] } } }],
+      /^warned.*overlaps the pod subnet/,
+    ],
+  ])("%s", async (_, patches, expected) => {
+    expect(await findingsOf(newCluster(...patches))).toMatch(expected);
+  });
+
+  test("the kubelet may use a second link", async () => {
+    reports({ addresses: ["192.0.2.11/24", "198.51.100.11/24"] });
+    expect(await findingsOf(newCluster(other))).toBe("");
+  });
+});
+
+describe("volumes", () => {
+  const second = { diskSelector: { match: "!system_disk" } };
+  test.each<[string, Patch[], RegExp]>([
+    ["on the system disk by its path", [volume('disk.dev_path == "/dev/sda"')], /^refused.*fills/],
+    ["on either disk", [volume('disk.transport == "sata"')], nothing],
+    ["on the second disk", [volume("!system_disk")], nothing],
+    ["on no disk", [volume('disk.transport == "nvme"')], /^warned.*u-data selects none/],
+    ["beside a relative limit", [volume("system_disk"), ephemeral({ maxSize: "50%" })], nothing],
+    [
+      "beside too high a limit",
+      [volume("system_disk"), ephemeral({ maxSize: "50GiB" })],
+      /^refused.*64.0 GiB.*72.0 GiB/,
+    ],
+    [
+      "on the system disk, with EPHEMERAL elsewhere",
+      [volume("system_disk"), ephemeral(second)],
+      nothing,
+    ],
+    ["on EPHEMERAL's own disk", [volume("!system_disk"), ephemeral(second)], /^refused.*fills/],
+    ["a directory", [document("UserVolumeConfig", "data", { volumeType: "directory" })], nothing],
+    [
+      "EPHEMERAL on no disk",
+      [ephemeral({ diskSelector: { match: "disk.rotational" } })],
+      /^refused.*EPHEMERAL selects none/,
+    ],
+  ])("%s", async (_, patches, expected) => {
+    expect(await findingsOf(newCluster(...patches))).toMatch(expected);
+  });
+
+  test("the advice makes room", async () => {
+    await converge(newCluster(volume("system_disk"), ephemeral({ maxSize: "30GiB" })));
+  });
+
+  test.each([
+    [3e9, /^refused.*need 4.0 GiB/],
+    [8e9, /^warned.*below Talos's minimum/],
+  ])("a system disk of %d bytes", async (size, expected) => {
+    rewriteTalos("blockDevices", (disks) => disks.map((disk) => ({ ...disk, size })));
+    expect(await findingsOf(newCluster())).toMatch(expected);
+  });
+});
+
+test.each<[string, Partial<MachineFacts>, Patch[], RegExp]>([
+  ["SecureBoot without its image", { secureBoot: true }, [], /^refused.*secureBoot: true/],
+  [
+    "a board's overlay",
+    { schematic: "overlay: { name: rpi_generic }" },
+    [],
+    /^warned.*rpi_generic/,
+  ],
+  ["too little memory", { memoryMebibytes: 1024 }, [], /^warned.*1024 MiB/],
+  ["no SMBIOS", { memoryMebibytes: 0 }, [], nothing],
+  [
+    "a TPM key without SecureBoot",
+    {},
+    [document("VolumeConfig", "STATE", { encryption: { keys: [{ slot: 0, tpm: {} }] } })],
+    /^warned.*TPM/,
+  ],
+])("%s", async (_, facts, patches, expected) => {
+  reports(facts);
+  expect(await findingsOf(newCluster(...patches))).toMatch(expected);
+});
