@@ -194,7 +194,7 @@ export const allowReference = docLink("reference/allow.md");
 /** Whether a name describes a lasting fact, and so may be in the stack file. */
 export function mayLast(name: string): boolean {
   const rule = kindOf(name)?.mayLast ?? false;
-  return typeof rule === "boolean" ? rule : rule.test(name);
+  return typeof rule === "boolean" ? rule : rule.test(split(name)[0]);
 }
 
 /** Says what is wrong with a name. Undefined if it is valid. */

@@ -36,6 +36,7 @@ test.each([
   "ceph/rook-ceph/rook-ceph/MON_DOWN",
   "longhorn/VolumesAvailable=1",
   "node/w1/kubelet",
+  "node/w1/kubelet=1",
   "node/w1/NodeReady",
   "node/w1/disk/wwid",
   "control-plane/etcd/c1",
