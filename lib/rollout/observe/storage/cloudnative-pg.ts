@@ -46,11 +46,13 @@ export const cloudNativePg: StorageSystem = {
 const isHibernated = ({ metadata }: Cluster) =>
   metadata.annotations?.["cnpg.io/hibernation"] === "on";
 
+/** A connection pooler's pods have the cluster's label too. */
 const podsOf = (cluster: Cluster, pods: readonly Pod[]) =>
   pods.filter(
     ({ metadata }) =>
       metadata.namespace === cluster.metadata.namespace &&
-      metadata.labels?.["cnpg.io/cluster"] === cluster.metadata.name,
+      metadata.labels?.["cnpg.io/cluster"] === cluster.metadata.name &&
+      !metadata.labels["cnpg.io/poolerName"],
   );
 
 function findProblems(object: Cluster): StorageProblem[] {

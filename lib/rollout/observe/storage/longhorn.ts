@@ -6,6 +6,8 @@ interface Volume extends StorageObject {
   readonly spec?: { readonly numberOfReplicas?: number };
   readonly status?: {
     readonly robustness?: string;
+    /** The node that it is attached to, if any. */
+    readonly currentNodeID?: string;
     readonly actualSize?: number;
     readonly conditions?: readonly { type: string; status: string; message?: string }[];
     readonly kubernetesStatus?: { readonly namespace?: string; readonly pvcName?: string };
@@ -59,17 +61,31 @@ export const longhorn: StorageSystem = {
 
   async findDrainBlockers(list, hostname) {
     const settings = await list<{ value: string }>("settings");
-    const policy = settings.find(({ metadata }) => metadata.name === "node-drain-policy");
+    const setting = settings.find(({ metadata }) => metadata.name === "node-drain-policy");
+    const policy = setting?.value ?? "block-if-contains-last-replica";
     // The other policies permit the drain, or move the data first.
-    if (policy && policy.value !== "block-if-contains-last-replica") return [];
+    if (!["block-if-contains-last-replica", "allow-if-replica-is-stopped"].includes(policy))
+      return [];
 
     const volumes = (await findVolumesOnlyOn(list, hostname)).filter(
-      ({ status }) => status?.robustness !== "faulted",
+      (volume) => volume.status?.robustness !== "faulted" && !mayGainReplica(volume),
     );
-    if (volumes.length === 0) return [];
+    // The drain does not stop a replica that a pod on another node uses.
+    const inUse = volumes.filter(
+      ({ status }) => status?.currentNodeID && hostnameOf(status.currentNodeID) !== hostname,
+    );
+    const allowStopped = "set Longhorn's node-drain-policy to allow-if-replica-is-stopped";
+    const allowsStopped = policy === "allow-if-replica-is-stopped";
+    const others = allowsStopped ? [] : volumes.filter((volume) => !inUse.includes(volume));
+    const describe = (some: readonly Volume[], remedy: string) =>
+      some.length > 0
+        ? [
+            `it holds the last replica of ${abbreviate(some.map(volumeName))}. Add a replica, or ${remedy}`,
+          ]
+        : [];
     return [
-      `it holds the last replica of ${abbreviate(volumes.map(volumeName))}. Add a replica, or ` +
-        "set Longhorn's node-drain-policy to allow-if-replica-is-stopped",
+      ...describe(others, allowStopped),
+      ...describe(inUse, `stop the pod that uses it${allowsStopped ? "" : ` and ${allowStopped}`}`),
     ];
   },
 };
@@ -141,6 +157,10 @@ function describeDegraded(
 
 const schedulingFailureOf = (volume: Volume) =>
   volume.status?.conditions?.find(({ type, status }) => type === "Scheduled" && status === "False");
+
+/** Its rebuild is running or may yet start, which the health check waits for. */
+const mayGainReplica = (volume: Volume) =>
+  volume.status?.robustness === "degraded" && !schedulingFailureOf(volume);
 
 const engineOf = ({ metadata }: Volume, engines: readonly Engine[]) =>
   engines.find(({ spec }) => spec.volumeName === metadata.name);

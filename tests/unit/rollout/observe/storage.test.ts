@@ -129,6 +129,43 @@ test("a database with one instance blocks a drain, unless its PDB is disabled", 
   expect(await blockers(postgres(2, 2))).toEqual([]);
 });
 
+test("the pooler of a database with one instance blocks no drain", async () => {
+  const labels = { "cnpg.io/cluster": "pg", "cnpg.io/poolerName": "pg-rw" };
+  const pooler = { ...pod("w1"), metadata: { name: "pg-rw-1", namespace: "ns", labels } };
+  expect(await findDrainBlockers(apiWith(postgres(1, 1)), "w1", [pooler])).toEqual([]);
+});
+
+describe("the node with a Longhorn volume's last replica", () => {
+  const [block, allowStopped] = ["block-if-contains-last-replica", "allow-if-replica-is-stopped"];
+  const blockers = (policy: string, robustness: string, status: object) => {
+    const objects = {
+      settings: [named("node-drain-policy", { value: policy })],
+      volumes: [volume("a", robustness, status)],
+      replicas: [{ spec: { volumeName: "a", nodeID: "w1", healthyAt: now } }],
+    };
+    return findDrainBlockers(apiWith(objects), "w1", []);
+  };
+  const unschedulable = { conditions: [{ type: "Scheduled", status: "False" }] };
+
+  test.each([
+    [block, "unknown", {}, "or set Longhorn's"],
+    [block, "degraded", unschedulable, "or set Longhorn's"],
+    [block, "healthy", { currentNodeID: "w2" }, "or stop the pod that uses it and set Longhorn's"],
+    [allowStopped, "healthy", { currentNodeID: "w2" }, "or stop the pod that uses it"],
+  ])("cannot be drained under %s if it is %s with %j", async (policy, health, status, advice) => {
+    expect(await blockers(policy, health, status)).toEqual([expect.stringContaining(advice)]);
+  });
+
+  test.each([
+    [block, "degraded", { currentNodeID: "w2" }],
+    [allowStopped, "unknown", { currentNodeID: "" }],
+    [allowStopped, "healthy", { currentNodeID: "w1" }],
+    ["always-allow", "healthy", { currentNodeID: "w2" }],
+  ])("is not blocked for good under %s if it is %s with %j", async (policy, health, status) => {
+    expect(await blockers(policy, health, status)).toEqual([]);
+  });
+});
+
 test.each<[string, Objects]>([
   [
     "ceph/ns/ceph/PG_DEGRADED=36",
