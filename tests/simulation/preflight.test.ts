@@ -4,6 +4,7 @@ import {
   expectStopped,
   previewText,
   recordCalls,
+  rewriteApi,
   smallCluster,
   throwing,
 } from "./helpers.ts";
@@ -146,6 +147,35 @@ describe("a drain that may not finish", () => {
     expect(await previewText(sim)).toMatch(
       /w1 .* apps\/debug has no controller.*- pod\/apps\/debug/s,
     );
+  });
+
+  test("stops the run before its first node, even if a request is lost", async () => {
+    const sim = await smallCluster();
+    addBarePod(sim);
+    sim.stack.patch("needsReboot");
+    await sim.preview();
+    sim.before("GET /apis/policy/v1/poddisruptionbudgets", throwing(noAnswer));
+    expectStopped(await sim.confirm(), "- pod/apps/debug");
+  });
+
+  test("keeps a pod without a controller, on a cordoned node where others stay", async () => {
+    const sim = await smallCluster();
+    addBarePod(sim);
+    sim.cluster.workloads.add("Deployment", "zigbee", { on: ["w1"], pinnedBy: "nodeSelector" });
+    sim.cordonByHand("w1");
+    expectStopped(await sim.reboot("w1"), "- pod/apps/debug");
+  });
+
+  test("deletes no pod of two budgets if only one is allowed", async () => {
+    const sim = await smallCluster({ stack: { allow: ["budget/apps/plex"] } });
+    const { workloads } = sim.cluster;
+    const plex = workloads.add("Deployment", "plex", { on: ["w1"], budget: { minAvailable: 1 } });
+    const pods = [...workloads.podsOf(plex)];
+    rewriteApi(/poddisruptionbudgets/, ({ items: [own] }) => ({
+      items: [own, { ...own, metadata: { name: "all", namespace: "apps" } }],
+    }));
+    expect((await sim.reboot("w1")).error).toContain("- budget/apps/all");
+    expect(pods.map(({ isTerminating }) => isTerminating)).toEqual([false]);
   });
 
   test("is not mentioned for a node that does not reboot", async () => {

@@ -181,17 +181,20 @@ async function evictPods(
   // A budget may also close during the drain, if an evicted pod's replacement does not start.
   for (let attempts = 1; ; attempts++) {
     for (const obstacle of obstacles) announce(context, node, obstacle, isAllowedToGo(obstacle));
-    const failure = await whyPodsRemain(async () => {
-      await removePods(
-        context,
-        api,
-        name,
-        obstacles.filter(isAllowedToGo).flatMap(({ pods }) => pods),
-        "delete",
-      );
-      if (staying.length > 0) await removePods(context, api, name, plan.evicted, "evict");
-      else await api.drain(name, context.cluster.drainTimeoutSeconds);
-    });
+    // Overlapping budgets each protect the same pod.
+    const refused = obstacles.filter((each) => !isAllowedToGo(each));
+    const doomed = obstacles
+      .flatMap(({ pods }) => pods)
+      .filter((pod) => !refused.some(({ pods }) => pods.includes(pod)));
+    // kubectl refuses to evict a pod that nothing replaces. The eviction API does not.
+    const unmanaged = refused.find((each) => staying.length > 0 && each.name.startsWith("pod/"));
+    const failure =
+      unmanaged?.message ??
+      (await whyPodsRemain(async () => {
+        await removePods(context, api, name, doomed, "delete");
+        if (staying.length > 0) await removePods(context, api, name, plan.evicted, "evict");
+        else await api.drain(name, context.cluster.drainTimeoutSeconds);
+      }));
     if (!failure) return;
 
     obstacles = await readObstacles();

@@ -5,10 +5,13 @@ import { adviseAllowing, listStops } from "../format/stops.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { PreflightScope } from "../model/plan.ts";
 import { trendTracker } from "../model/stall.ts";
-import { orUnknown, RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { readForecast } from "../observe/stops.ts";
 import { cordonAdvice } from "./storage.ts";
+
+/** One lost request must not let a run begin that is bound to stop midway. */
+const maxFailedReads = 3;
 
 /**
  * Waits until each stop has cleared, makes progress, or has stalled. What may be recovering is left
@@ -19,9 +22,16 @@ import { cordonAdvice } from "./storage.ts";
 export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
   const trendsOf = trendTracker();
   const deadline = context.clock.now() + 2 * context.overrides.storageTimeoutSeconds;
+  let failedReads = 0;
   const findStalled = async () => {
     const read = anyApiServer(context).then((api) => readForecast(context, api, scope));
-    const { stops = [] } = (await orUnknown(read)) ?? {};
+    const forecast = await attempt(read);
+    if (forecast instanceof RetryableError) {
+      if (++failedReads < maxFailedReads) throw forecast;
+      return [];
+    }
+    failedReads = 0;
+    const { stops } = forecast;
     const now = context.clock.now();
     const trends = trendsOf(stops, now);
     const undecided = stops.filter(

@@ -79,7 +79,7 @@ const isDrained = (pod: Pod) =>
 export interface EvictionObstacle {
   /** The name that allows deleting the pods instead (config/allow.ts). */
   readonly name: string;
-  /** A clause. */
+  /** A clause, which advice may follow. */
   readonly message: string;
   /** When it may clear by itself. */
   readonly clears: "never" | "once its pods are ready" | "during the drain";
@@ -129,7 +129,12 @@ function closed(budget: Budget, pod: Pod): EvictionObstacle {
   if (isOfOperator(budget)) return { ...common, clears: "during the drain" };
   if (currentHealthy >= expectedPods) return { ...common, clears: "never" };
   const ready = `${currentHealthy} of its ${expectedPods} pods are ready`;
-  return { ...common, message: `${message}, because ${ready}`, clears: "once its pods are ready" };
+  const risk = currentHealthy > 0 ? ": deleting a ready one can stop the app" : "";
+  return {
+    ...common,
+    message: `${message}, because ${ready}. Wait for its pods or repair them first${risk}`,
+    clears: "once its pods are ready",
+  };
 }
 
 /** Storage operators relax their own budgets once the node is cordoned. */

@@ -35,6 +35,12 @@ test.each<[string, Pod, Budget[], string]>([
   ["the operator In", pod(), [selecting("In", ["web"])], "allows no eviction"],
   ["the operator Exists", pod(), [selecting("Exists")], "allows no eviction"],
   ["a broken app", unready, [budget({}, { currentHealthy: 0 })], "allows no eviction"],
+  [
+    "a budget that lacks a pod",
+    pod(),
+    [budget({}, { currentHealthy: 2, desiredHealthy: 2, expectedPods: 3 })],
+    "repair them first: deleting a ready one can stop the app",
+  ],
   ["overlapping budgets", pod(), [open, open], "select the same pod"],
   ["a pod without an owner", pod(bare), [], "no controller"],
   ["an owner that is no controller", pod({ ownerReferences: [{}] }), [], "no controller"],
