@@ -189,7 +189,7 @@ const prefixOf = (name: string) => name.split("/")[0] as string;
 const kindOf = (name: string) => nameKinds.find(({ form }) => prefixOf(form) === prefixOf(name));
 
 /** The page that lists the names. */
-export const allowReference = docLink("reference/allow.md");
+const allowReference = docLink("reference/allow.md");
 
 /** Whether a name describes a lasting fact, and so may be in the stack file. */
 export function mayLast(name: string): boolean {
