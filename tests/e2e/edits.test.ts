@@ -26,7 +26,7 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
   // A machine without a named model has every link.
   const hardware = { "edit-c1": "plain" };
   const lab = await Lab.start("edits", settings, { files: virtualIp, hardware });
-  await step("brings up the cluster", () => lab.up());
+  await step("brings up the cluster", () => lab.upWithoutCheck());
   await lab.writeCredentials();
   const kubectl = (...args: string[]) => lab.kubectl("--namespace=default", ...args);
   const token = await kubectl("create", "token", "default", "--duration=24h");

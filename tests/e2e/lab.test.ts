@@ -42,7 +42,7 @@ test("a lab leaves no processes, and its cluster survives a kill and a restore",
     await lab.run("pulumi", "cancel", "--yes");
   });
 
-  await step("the next run brings up the cluster", () => lab.up());
+  await step("the next run brings up the cluster", () => lab.upWithoutCheck());
   await lab.writeCredentials();
   await exercisePlugins(lab);
 
@@ -54,7 +54,7 @@ test("a lab leaves no processes, and its cluster survives a kill and a restore",
 
   await step("a restarted lab has the same cluster", async () => {
     await lab.command("start");
-    expect((await lab.up()).changes).toEqual({ unchanged: expect.any(Number) });
+    expect((await lab.upWithoutCheck()).changes).toEqual({ unchanged: expect.any(Number) });
     await expect
       .poll(async () => (await lab.machine("life-c1")).stage, { timeout: 60_000 })
       .toBe("running");

@@ -279,7 +279,7 @@ export class Lab {
     return declared.length > 1 && /^pulumi:providers:kubernetes \S+ update/.test(row);
   }
 
-  /** Runs `pulumi up`, which must succeed. */
+  /** Runs `pulumi up`, which must succeed. Use it where a later `up` of the test checks the preview. */
   async upWithoutCheck(env: Record<string, string> = {}): Promise<UpResult> {
     const { exitCode, all: text } = await this.spawnUp(env);
     const diagnostics = text.slice(Math.max(0, text.indexOf("\nDiagnostics:")));

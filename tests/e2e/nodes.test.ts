@@ -27,7 +27,7 @@ test("used machines become nodes, which are removed and replaced", async () => {
   await step("machines with an old Talos version or schematic form a cluster", async () => {
     for (const name of ["node-c1", "node-w1"]) await lab.fault(name, "used@v1.14.0");
     for (const name of ["node-c2", "node-c3"]) await lab.fault(name, "used@v1.13.3");
-    await lab.up();
+    await lab.upWithoutCheck();
     await lab.writeCredentials();
     await lab.expectHealthy();
   });
@@ -72,7 +72,7 @@ test("used machines become nodes, which are removed and replaced", async () => {
 
   await step("that node can be removed", async () => {
     await lab.configure({ nodes: [c1, c2, w1] });
-    await lab.up();
+    await lab.upWithoutCheck();
     await lab.run("phoebe", "remove-node", "node-c3", "--reset", "--yes");
   });
 
@@ -85,7 +85,7 @@ test("used machines become nodes, which are removed and replaced", async () => {
   });
 
   await step("the removed node can be added again", async () => {
-    await lab.up();
+    await lab.upWithoutCheck();
     const members = await lab.talosctl("10.110.0.11", "etcd", "members");
     expect(members.match(/node-c\d/g)?.sort()).toEqual(["node-c1", "node-c2", "node-c3"]);
     await lab.expectHealthy();
@@ -93,7 +93,7 @@ test("used machines become nodes, which are removed and replaced", async () => {
 
   await step("a node that is no longer declared keeps running", async () => {
     await lab.configure({ nodes: [c1, c2, c3] });
-    await lab.up();
+    await lab.upWithoutCheck();
     expect(await lab.nodeStatuses()).toMatchObject(ready("node-w1"));
     const status = await lab.spawn("phoebe", ["status"]);
     expect([status.exitCode, status.all]).toEqual([

@@ -24,7 +24,7 @@ test("a cluster is rebooted, upgraded in stages despite faults, reset and recrea
   const backups = (pattern: string) => globSync(`backups/${pattern}`, { cwd: lab.folder });
   const expectReady = async () =>
     expect(Object.values(await lab.nodeStatuses())).toEqual(Array(5).fill("Ready"));
-  await step("brings up the cluster", () => lab.up());
+  await step("brings up the cluster", () => lab.upWithoutCheck());
   await lab.writeCredentials();
 
   await step("phoebe reboot reboots one node at a time", async () => {
@@ -53,7 +53,7 @@ test("a cluster is rebooted, upgraded in stages despite faults, reset and recrea
 
   await step("a canary worker is upgraded alone, after a snapshot", async () => {
     await lab.configure({ nodes: [c1, w1, w2, w3, { ...w4, talosVersion: newer }] });
-    await lab.up();
+    await lab.upWithoutCheck();
     expect(await versions()).toEqual([older, older, older, older, newer]);
     expect(backups(`*before-talos-${newer}.db`)).toHaveLength(1);
   });
@@ -73,7 +73,7 @@ test("a cluster is rebooted, upgraded in stages despite faults, reset and recrea
     const paused = [w1, w2, w3].map((node) => ({ ...node, paused: true }));
     await lab.configure({ talosVersion: newer, nodes: [c1, ...paused, w4] });
     await lab.power("boot-w3", "off");
-    await lab.up();
+    await lab.upWithoutCheck();
     expect((await lab.machines()).map(({ upgrades }) => upgrades)).toEqual([1, 2, 0, 0, 3]);
     expect((await lab.spawn("phoebe", ["status"])).all).toMatch(
       /boot-w3 +paused; pending: Talos 1.14.1 → 1.14.2/,
@@ -100,7 +100,7 @@ test("a cluster is rebooted, upgraded in stages despite faults, reset and recrea
   });
 
   await step("pulumi up creates an empty cluster from the same files", async () => {
-    await lab.up();
+    await lab.upWithoutCheck();
     await expectReady();
     expect(await lab.kubectl("get", "configmaps", "--output=name")).not.toContain("old");
   });

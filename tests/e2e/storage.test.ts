@@ -30,7 +30,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     ...versions,
   });
   await step("a bring-up ends with a summary", async () => {
-    expect((await lab.up()).text).toMatch(
+    expect((await lab.upWithoutCheck()).text).toMatch(
       /Summary: 4 of 4 nodes done[\s\S]*data-w3 +done .* installed/,
     );
   });

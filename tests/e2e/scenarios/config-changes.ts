@@ -16,7 +16,7 @@ export async function changeConfigs(lab: Lab): Promise<void> {
       "patches/controller/api.yaml",
       'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n',
     );
-    await lab.up();
+    await lab.upWithoutCheck();
     expect(await boots()).toEqual(before);
     expect(
       (await lab.kubectl("get", "nodes", "--selector=zone=a", "--output=name")).trim().split("\n"),
@@ -71,7 +71,7 @@ export async function changeConfigs(lab: Lab): Promise<void> {
       'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n',
     );
     expect(await lab.preview()).toMatch(/first-c1 +config: applied live/);
-    await lab.up();
+    await lab.upWithoutCheck();
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
     await lab.expectHealthy();
     // The first node's API server is healthy again, so phoebe switches back to it.

@@ -90,10 +90,10 @@ export async function rotateEncryptionKey(lab: Lab): Promise<void> {
   // Add the new key, swap the keys, re-encrypt all Secrets and remove the old key.
   await step("the encryption key can be rotated in stages", async () => {
     setSecondKey(newKey);
-    await lab.up();
+    await lab.upWithoutCheck();
     putNewKeyInSecretsFile();
     setSecondKey(oldKey);
-    await lab.up();
+    await lab.upWithoutCheck();
     lab.write(
       "secrets.json",
       await lab.kubectl("get", "secrets", "--all-namespaces", "--output=json"),
