@@ -8,7 +8,7 @@ import { currentProcess, systemClock } from "../../lib/clients/system.ts";
 import type { Stack } from "../../lib/config/load.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
-import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
+import { formatActivity, formatCount, formatOutcome } from "../../lib/rollout/progress/format.ts";
 import {
   createJournal,
   openSharedJournal,
@@ -87,10 +87,12 @@ function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     if (shown.get(row) !== text) showStatus(text, row);
     shown.set(row, text);
   };
-  const showNode = (row: pulumi.Resource | undefined, { activity, outcome }: Progress) => {
+  const showNode = (row: pulumi.Resource | undefined, progress: Progress) => {
+    const { activity, outcome } = progress;
+    // A control plane node is pending between its steps.
+    const idle = outcome === "pending" ? outcome : formatOutcome(progress);
     // A message makes a hidden row visible, so nodes appear when their work starts.
-    if (row && (activity || shown.has(row)))
-      show(row, activity ? formatActivity(activity) : outcome);
+    if (row && (activity || shown.has(row))) show(row, activity ? formatActivity(activity) : idle);
   };
 
   return (run) => {

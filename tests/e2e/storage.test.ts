@@ -61,7 +61,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
   });
 
   await step("a failure is in the summary and in the log", async () => {
-    expect(failure).toMatch(/data-c1 +failed .*\s+data-w1 +not started/);
+    expect(failure).toMatch(/data-c1 +not touched .*\s+data-w1 +not started/);
     const log = readFileSync(join(root, /Log: (\S+)/.exec(failure)?.[1] ?? ""), "utf8");
     expect(log).toMatch(/^\d{4}-\S+Z data-c1: failed: .*storage is degraded/m);
   });

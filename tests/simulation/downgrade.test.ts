@@ -165,3 +165,14 @@ test("a node that joins halfway through a reverted minor upgrade gets the older 
   await sim.up();
   expect(sim.machine("w1").active?.kubeletVersion).toBe(initial.kubernetesVersion);
 });
+
+test("a halt prints the name that its revert needs", async () => {
+  const sim = await smallCluster();
+  sim.cluster.workloads.add("DaemonSet", "driver").failsOn = (machine) =>
+    machine.image.talosVersion === "v1.14.2";
+  sim.wait(60);
+  sim.stack.talosVersion = "v1.14.2";
+  const [, name = ""] = /add (\S+) to phoebe:allow/.exec((await sim.up()).error) ?? [];
+  Object.assign(sim.stack, { talosVersion: "v1.14.1", allow: [name] });
+  await converge(sim);
+});

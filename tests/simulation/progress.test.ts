@@ -99,6 +99,16 @@ test("a failed drain leaves no cordon in the summary", async () => {
   expect(summary).not.toContain("cordoned");
 });
 
+test("a halt blames the damaged node, and not the one at which it stopped", async () => {
+  const sim = await beforeUpgrade();
+  sim.cluster.workloads.add("DaemonSet", "driver").failsOn = (machine) =>
+    machine.image.talosVersion === "v1.14.2";
+  sim.wait(60);
+  expect((await recordUp(sim)).summary).toMatch(
+    /0 of 3 nodes done.*\n +c1 +unhealthy .*v1.14.2.*\n +w1 +not touched .*\n +w2 +not started/,
+  );
+});
+
 test("paused and unchanged nodes are listed, but not counted", async () => {
   const sim = await smallCluster({ workers: 2 });
   sim.stack.patch("sysctl", "w1", "w2");

@@ -114,7 +114,11 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
 }
 
 /** A condition that is worse than in the baseline. */
-export type Regression = Condition & Pick<Workload, "startingSince">;
+export type Regression = Condition &
+  Pick<Workload, "startingSince"> & {
+    /** For a workload: the nodes on which its pods are unavailable. */
+    readonly hostnames?: readonly string[];
+  };
 
 /**
  * Compares a reading with the baseline.
@@ -140,7 +144,11 @@ export function findRegressions(
   const faults = worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared));
   const workloads = workloadsOf(health, members)
     .filter((workload) => hasRegressed(baseline.workloads[idOf(workload)], workload))
-    .map((each) => ({ ...workloadCondition(each), startingSince: each.startingSince }));
+    .map((each) => ({
+      ...workloadCondition(each),
+      startingSince: each.startingSince,
+      hostnames: each.pods.flatMap((pod) => (pod.isAvailable ? [] : (pod.hostname ?? []))),
+    }));
   return withoutAllowed([...faults, ...workloads], options.allow);
 }
 

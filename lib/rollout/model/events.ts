@@ -56,6 +56,8 @@ export type ProgressEvent = { readonly hostname?: string } & (
    * remaining cordon even if the process is killed.
    */
   | { readonly type: "cordon"; readonly cordoned: boolean }
+  /** The rollout has halted at a regression on a node that it had changed. */
+  | { readonly type: "damaged" }
   | { readonly type: "skipped" }
   /**
    * `step` is the kind of step that ended, such as `talos` or `config`. The node may have work left

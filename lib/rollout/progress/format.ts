@@ -20,7 +20,7 @@ function formatDuration(seconds: number): string {
 }
 
 /** Formats overall progress, such as `3 of 7 nodes done`. */
-export function formatCount(nodes: readonly Pick<Progress, "outcome">[]): string {
+export function formatCount(nodes: readonly Pick<Progress, "outcome" | "isDamaged">[]): string {
   const { done, total } = countNodes(nodes);
   return `${done} of ${total} ${total === 1 ? "node" : "nodes"} done`;
 }
@@ -45,6 +45,8 @@ const labelByWaitTopic: Readonly<Record<string, string>> = {
   drain: "pods",
   unreachable: "node",
   unhealthy: "health",
+  regression: "recovery",
+  checks: "health checks",
 };
 
 /**
@@ -103,7 +105,7 @@ export function formatSummary(run: RunProgress, now: number, command = run.comma
     return [`  ${name}`, formatOutcome(progress), duration, formatDetails(progress)];
   };
   const rows = nodes.map((node) => rowOf(node.hostname, node));
-  if (formatDetails(cluster)) rows.push(rowOf("cluster", cluster));
+  if (formatDetails(cluster) && !isUntouched(cluster)) rows.push(rowOf("cluster", cluster));
 
   const state = stateOf(run);
   const cordoned = nodes.filter((node) => node.cordoned).map(({ hostname }) => hostname);
@@ -113,12 +115,20 @@ export function formatSummary(run: RunProgress, now: number, command = run.comma
     ...(cordoned.length > 0 ? [`Still cordoned: ${cordoned.join(", ")}.`] : []),
     // A run that has ended while still "running" was interrupted.
     ...(state === "running" ? [`To resume, run ${command} again.`] : []),
-    ...(state === "failed" ? [`To resume, fix the error and run ${command} again.`] : []),
+    ...(state === "failed" ? [`To resume, do what the error says, and run ${command} again.`] : []),
   ];
 }
 
-function formatOutcome({ outcome, activity, seconds }: Progress): string {
+/** A step that fails at a gate is only where the run stopped. The cause is elsewhere. */
+const isUntouched = ({ failedIn, changes, cordoned }: Progress) =>
+  failedIn === "checking" && changes.length === 0 && !cordoned;
+
+/** Formats how a node's work has ended, in a word or two. */
+export function formatOutcome(progress: Progress): string {
+  const { outcome, activity, seconds, isDamaged } = progress;
+  if (isDamaged) return "unhealthy";
   if (activity) return "interrupted";
+  if (isUntouched(progress)) return "not touched";
   if (outcome !== "pending") return outcome;
   return seconds > 0 ? "unfinished" : "not started";
 }

@@ -22,6 +22,8 @@ export interface Progress {
   readonly installingSince?: number;
   readonly changes: readonly CompletedChange[];
   readonly failedIn?: ProgressPhase;
+  /** Whether the run has halted at a regression on this node, whatever became of its own steps. */
+  readonly isDamaged?: boolean;
   /** Whether phoebe has cordoned the node, in this run or an earlier one. */
   readonly cordoned?: boolean;
   /** The step of `pulumi up` that completes the planned work. */
@@ -99,6 +101,8 @@ function applyToProgress<T extends Progress>(progress: T, event: TimedEvent): T 
       };
     case "cordon":
       return { ...progress, cordoned: event.cordoned };
+    case "damaged":
+      return { ...progress, isDamaged: true };
     case "skipped":
       // In `pulumi up`, only the step with the planned work decides the outcome.
       return lastStep ? progress : { ...progress, outcome: "skipped" };
@@ -117,10 +121,10 @@ export function secondsSpent(progress: Progress, now: number): number {
 }
 
 /** Counts the nodes that the run has work for. */
-export function countNodes(nodes: readonly Pick<Progress, "outcome">[]) {
+export function countNodes(nodes: readonly Pick<Progress, "outcome" | "isDamaged">[]) {
   const planned = nodes.filter(({ outcome }) => ["pending", "done", "failed"].includes(outcome));
   return {
-    done: planned.filter(({ outcome }) => outcome === "done").length,
+    done: planned.filter(({ outcome, isDamaged }) => outcome === "done" && !isDamaged).length,
     total: planned.length,
   };
 }
