@@ -39,6 +39,7 @@ test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
   ]) {
     expect(counts[what], what).toBeGreaterThan(20);
   }
+  expect(counts["outcome: everyday, harmless rollout, after one decision"]).toBeGreaterThan(5);
   expect(counts["wipe: reset"]).toBeGreaterThan(0);
   for (const command of ["remove", "restore", "reinstall"]) {
     expect(counts[`wipe: ${command}`], command).toBeGreaterThan(0);

@@ -1,6 +1,6 @@
-/** The oracle's halt rule, tried on a client that passes no gate. */
+/** The oracle's rules for halts and names, tried on a client that passes no gate. */
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import type { Overrides } from "../../lib/rollout/model/context.ts";
 import { smallCluster } from "./helpers.ts";
 import type { Simulation } from "./simulation.ts";
@@ -83,4 +83,65 @@ test("a fault that the rollout has not caused is a regression too", async () => 
   sim.inject("kubeletDown", "c1");
   sim.wait(60);
   await expect(applyUnchecked(sim, "w2")).rejects.toThrow(/^baseline: w2 .* kubelet of c1/);
+});
+
+test("a name for one pod does not excuse a second", async () => {
+  const sim = await withRegression();
+  sim.stack.patch("breakPodsLive", "w3");
+  const allow = ["daemonset/apps/agent=1"];
+  await applyUnchecked(sim, "w3", { allow });
+  sim.wait(60);
+  await expect(applyUnchecked(sim, "w2", { allow })).rejects.toThrow(violation);
+});
+
+describe("deleting a pod", () => {
+  async function deleteUnchecked(kind: string, allow: string[]) {
+    const sim = await smallCluster({ stack: { allow } });
+    const { workloads } = sim.cluster;
+    const budget = kind === "Pod" ? undefined : { minAvailable: 1 };
+    const [pod] = workloads.podsOf(workloads.add(kind, "plex", { on: ["w1"], budget }));
+    sim.cordonByHand("w1");
+    const path = `/api/v1/namespaces/apps/pods/${pod?.name}`;
+    const { address } = sim.machine("c1");
+    return sim.command(({ kubernetes }) => kubernetes(address).request(path, { method: "DELETE" }));
+  }
+
+  test.each([
+    ["Pod", "pod/apps/plex", "pod/apps/other"],
+    ["Deployment", "budget/apps/plex", "deployment/apps/plex=1"],
+  ])("of a %s needs the name %s, and not %s", async (kind, name, other) => {
+    expect((await deleteUnchecked(kind, [name])).changes).toEqual(["delete plex"]);
+    await expect(deleteUnchecked(kind, [other])).rejects.toThrow(/^consent: the pod plex/);
+  });
+});
+
+describe("a drain while a Ceph pool is undersized", () => {
+  async function drainUnchecked(size: number, prepare?: (sim: Simulation) => void) {
+    const allow = [`ceph/storage/rook-ceph/PG_DEGRADED=${size}`];
+    const sim = await smallCluster({ workers: 2, storage: "ceph", stack: { allow } });
+    sim.cluster.storage.undersized.pgs = 32;
+    prepare?.(sim);
+    sim.wait(600);
+    const { address } = sim.machine("c1");
+    return sim.command(({ kubernetes }) => kubernetes(address).drain("w2", 60));
+  }
+
+  test("is excused by the pool's name", async () => {
+    expect((await drainUnchecked(32)).changes).toEqual(["drain w2"]);
+  });
+
+  test.each<[string, number, ((sim: Simulation) => void)?]>([
+    ["a smaller name", 31],
+    ["the pool's name if an OSD is lost", 32, (sim) => sim.inject("replicaFailed", "w1")],
+    [
+      "any name during a recovery",
+      999,
+      (sim) => {
+        sim.cluster.storage.rebuildSeconds = 3000;
+        sim.powerCycle("w1");
+      },
+    ],
+  ])("is not excused by %s", async (_, size, prepare) => {
+    await expect(drainUnchecked(size, prepare)).rejects.toThrow(/^storage: w2/);
+  });
 });

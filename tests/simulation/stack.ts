@@ -31,6 +31,9 @@ export interface StackNode {
 /** A schematic ID that differs from the initial one. */
 export const otherSchematic = "other";
 
+/** The defaults of the stack file. Most tests use shorter timeouts, which need fewer polls. */
+export const defaultTimeouts = { nodeTimeoutSeconds: 600, drainTimeoutSeconds: 300 };
+
 /** The declared cluster. Tests edit it by assigning to its fields. */
 export class Stack {
   talosVersion = "v1.14.1";

@@ -1,4 +1,7 @@
-/** A simulated user who does what phoebe's errors say. A stop must print a step that works. */
+/**
+ * A simulated user who does what phoebe's errors say. The user takes the first step that a stop
+ * prints, and that step must work.
+ */
 
 import type { Simulation } from "../simulation.ts";
 import type { RunResult } from "../user.ts";
@@ -6,20 +9,43 @@ import type { RunResult } from "../user.ts";
 /** A command that the user runs again after each step. */
 export type Command = () => Promise<RunResult>;
 
+/** Where an instruction is in the output. */
+interface Printed {
+  /** The first group of the instruction's pattern. */
+  readonly value: string;
+  /** What precedes the instruction on its line. */
+  readonly before: string;
+  readonly output: string;
+}
+
 /** An instruction that a stop may print. When phoebe gets a new one, add it to `advice`. */
 interface Advice {
   readonly name: string;
+  /** It matches from where the instruction begins, which decides what the user reads first. */
   readonly pattern: RegExp;
-  /** @param value - The pattern's first group. */
-  readonly follow: (sim: Simulation, value: string, output: string) => unknown;
+  readonly follow: (sim: Simulation, printed: Printed) => unknown;
 }
+
+const oneRunPattern = /PHOEBE_ALLOW=(\S*\w)/;
+const lastingPattern = /phoebe:allow.*((?:\n +- \S+)+)/;
+
+/** The value of `PHOEBE_ALLOW` that an error prints. */
+export const oneRunNamesIn = (error: string) => oneRunPattern.exec(error)?.[1]?.split(",") ?? [];
+
+/** The names that an error offers for the stack file: in a list, or as "the same". */
+export const lastingNamesIn = (error: string) =>
+  lastingPattern.exec(error)?.[1]?.split(/\s+- /).slice(1) ??
+  (error.includes("the same into phoebe:allow") ? oneRunNamesIn(error) : []);
 
 const namedIn = (sim: Simulation, text: string) =>
   sim.stack.nodes.filter(({ hostname }) => text.includes(hostname));
 
-/** In the order in which the user tries them: the safest first. */
 const advice: readonly Advice[] = [
-  { name: "run again", pattern: /\brun\b[^.]* again/i, follow: (sim) => sim.wait(300) },
+  {
+    name: "run again",
+    pattern: /\brun (this|it|pulumi up) again/i,
+    follow: (sim) => sim.wait(300),
+  },
   {
     name: "pulumi up",
     pattern: /\brun pulumi up(?! again)/i,
@@ -30,56 +56,59 @@ const advice: readonly Advice[] = [
   },
   {
     name: "uncordon",
-    pattern: /([^.\n]*uncordon[^.\n]*)/i,
-    follow: (sim, text) => namedIn(sim, text).map(({ hostname }) => sim.uncordonByHand(hostname)),
+    pattern: /Unpause or uncordon them/,
+    follow(sim, { before }) {
+      for (const node of namedIn(sim, before.split("cordoned:").at(-1) ?? "")) {
+        if (node.paused) node.paused = false;
+        else sim.uncordonByHand(node.hostname);
+      }
+      sim.wait(300);
+    },
   },
-  ...["drift", "downgrade", "(?!skip)\\w+", "skip"].map(
-    (kind): Advice => ({
-      name: `PHOEBE_ALLOW=${kind}`,
-      // The new names come last.
-      pattern: new RegExp(`PHOEBE_ALLOW=((?:\\S+,)?${kind}/[^\\s,]*\\w)(?!\\S*,\\w)`),
-      follow({ user }, value) {
-        user.exported = { ...user.exported, allow: value.split(",") };
-      },
-    }),
-  ),
+  {
+    name: "PHOEBE_ALLOW",
+    pattern: oneRunPattern,
+    follow({ user }, { output }) {
+      user.exported = { ...user.exported, allow: oneRunNamesIn(output) };
+    },
+  },
   {
     name: "phoebe:allow",
-    pattern: /phoebe:allow.*((?:\n +- \S+)+)/,
-    follow({ stack }, lines) {
-      stack.allow = [...stack.allow, ...lines.split(/\s+- /).slice(1)];
+    pattern: lastingPattern,
+    follow({ stack }, { output }) {
+      stack.allow = [...stack.allow, ...lastingNamesIn(output)];
     },
   },
   {
     name: "--erase-data",
     pattern: /--erase-data/,
-    follow({ user }, _, output) {
+    follow({ user }, { output }) {
       const names = [...output.matchAll(/--erase-data (\S+)/g)].map(([, name]) => name as string);
       user.eraseData = [...user.eraseData, ...names];
     },
   },
   {
     name: "one minor version",
-    pattern: /^- (.* one minor version at a time.*)/m,
-    follow(sim, text) {
-      const version = `${/first (v1\.\d+)/.exec(text)?.[1]}.0`;
-      if (text.includes("Kubernetes")) sim.stack.kubernetesVersion = version;
-      else for (const node of namedIn(sim, text)) node.talosVersion = version;
+    pattern: /one minor version at a time.*first (v1\.\d+)/,
+    follow(sim, { value, before }) {
+      const version = `${value}.0`;
+      if (before.includes("Kubernetes")) sim.stack.kubernetesVersion = version;
+      else for (const node of namedIn(sim, before)) node.talosVersion = version;
     },
   },
   {
     name: "keep the running version",
     pattern: /set phoebe:(\w+Version to v[\d.]+\d)/,
-    follow({ stack }, text) {
-      const [key, version] = text.split(" to ") as [string, string];
+    follow({ stack }, { value }) {
+      const [key, version] = value.split(" to ") as [string, string];
       Object.assign(stack, { [key]: version });
     },
   },
   {
     name: "reset at the console",
-    pattern: /^(.*)reset at its console/m,
-    follow(sim, text) {
-      for (const node of namedIn(sim, text).filter(
+    pattern: /reset at its console/,
+    follow(sim, { before }) {
+      for (const node of namedIn(sim, before).filter(
         (each) => sim.machine(each.hostname).active?.breaks.access,
       )) {
         sim.wipe(node.hostname);
@@ -90,26 +119,41 @@ const advice: readonly Advice[] = [
   },
   {
     name: "unpause",
-    pattern: /^(.*)Remove paused: true/m,
-    follow(sim, text) {
-      for (const node of namedIn(sim, text)) node.paused = false;
+    pattern: /Remove paused: true/,
+    follow(sim, { before }) {
+      for (const node of namedIn(sim, before)) node.paused = false;
     },
   },
   {
     name: "pause",
-    pattern: /^(.*)(?<!Remove )paused: true/m,
-    follow(sim, text) {
+    pattern: /(?<!Remove )paused: true/,
+    follow(sim, { before }) {
       // The node that the run was waiting for is named last.
-      for (const node of namedIn(sim, text.split(/waiting for/).at(-1) ?? "")) node.paused = true;
+      for (const node of namedIn(sim, before.split(/waiting for/).at(-1) ?? "")) node.paused = true;
     },
   },
   {
     name: "remove-node --lost",
-    pattern: /(\w+) \S+ is unreachable.*remove-node \S+ --lost/,
-    follow: (sim, hostname) => sim.removeNode(hostname, "lost"),
+    pattern: /remove-node (\S+) --lost/,
+    follow: (sim, { value, before }) =>
+      sim.removeNode(/(\w+) \S+ is unreachable/.exec(before)?.[1] ?? value, "lost"),
   },
   { name: "phoebe restore", pattern: /phoebe restore/, follow: (sim) => sim.restore() },
 ];
+
+function findFirstStep(output: string, known: readonly Advice[]) {
+  const found = known.flatMap((step) => {
+    const match = step.pattern.exec(output);
+    return match ? { step, index: match.index, value: match[1] ?? "" } : [];
+  });
+  const [first] = found.sort((a, b) => a.index - b.index);
+  if (!first) return undefined;
+  const before = output.slice(output.lastIndexOf("\n", first.index) + 1, first.index);
+  return { ...first.step, printed: { value: first.value, before, output } };
+}
+
+/** The name of the first step that an error prints, such as `run again` or `pause`. */
+export const firstStepIn = (error: string) => findFirstStep(error, advice)?.name;
 
 /** How a command ended, and the steps that the user took on the way. */
 export interface Ending {
@@ -121,9 +165,9 @@ export interface Ending {
 const maxSteps = 6;
 
 /**
- * Runs a command, and follows the advice of each stop until it succeeds.
+ * Runs a command, and takes the first step of each stop until it succeeds.
  *
- * @throws {ViolationError} If a stop prints no step that changes the outcome.
+ * @throws {ViolationError} If a stop prints no step, or its first step leads to an earlier stop.
  */
 export async function runWithAdvice(
   sim: Simulation,
@@ -134,33 +178,22 @@ export async function runWithAdvice(
   const stops: RunResult[] = [];
   let result = await command();
   while (result.outcome !== "succeeded" && steps.length < maxSteps) {
+    const { error, planText } = result;
+    // The plan says what to do about a node that it leaves out.
+    const output = [error, ...(planText?.match(/^Blocked: .*/gm) ?? [])].join("\n");
+    const step = findFirstStep(output, known);
+    if (!step) throw sim.violation(`stop: no step: ${error}`);
+
+    sim.cluster.trace(`* the user follows the advice: ${step.name}`);
+    await step.follow(sim, step.printed);
+    steps.push(step.name);
     stops.push(result);
-    const { name, next } = await getPast(sim, command, stops, known);
-    steps.push(name);
+    const next = await command();
+    if (stops.some((stop) => repeats(next, stop)))
+      throw sim.violation(`stop: "${step.name}" does not work: ${error}`);
     result = next;
   }
   return { result, steps };
-}
-
-async function getPast(
-  sim: Simulation,
-  command: Command,
-  stops: readonly RunResult[],
-  known: readonly Advice[],
-) {
-  const { error, planText } = stops.at(-1) as RunResult;
-  // The plan says what to do about a node that it leaves out.
-  const output = [error, ...(planText?.match(/^Blocked: .*/gm) ?? [])].join("\n");
-  const printed = known.filter(({ pattern }) => pattern.test(output));
-  for (const { name, pattern, follow } of printed) {
-    sim.cluster.trace(`* the user follows the advice: ${name}`);
-    await follow(sim, pattern.exec(output)?.[1] ?? "", output);
-    const next = await command();
-    if (!stops.some((stop) => repeats(next, stop))) return { name, next };
-  }
-  throw sim.violation(
-    `stop: ${printed.length > 0 ? "no printed step works" : "no step"}: ${error}`,
-  );
 }
 
 /** An error without its durations and IDs, which differ from one run to the next. */

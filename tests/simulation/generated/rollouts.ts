@@ -9,9 +9,10 @@ import { brokenReleases, harmfulSchematic, type PatchName } from "../model/machi
 import type { StorageKind } from "../model/storage.ts";
 import { type WorkloadEvent, workloadEvents } from "../model/workloads.ts";
 import { Simulation } from "../simulation.ts";
-import { downgradesFrom, otherSchematic } from "../stack.ts";
+import { defaultTimeouts, downgradesFrom, otherSchematic } from "../stack.ts";
 import type { RunResult } from "../user.ts";
-import { runWithAdvice } from "./advice.ts";
+import { lastingNamesIn, runWithAdvice } from "./advice.ts";
+import { addQuirk, needsNodes, type Quirk, quirks } from "./quirks.ts";
 import { runningVersions } from "./recover.ts";
 import { badPatches, goodPatches, harmfulPatches } from "./scenario.ts";
 
@@ -28,7 +29,7 @@ export interface Rollout {
   readonly seed: number;
   /** Faults that are older than the rollout. */
   readonly earlier: readonly ("crashLoop" | "idleExtension" | "brokenApp")[];
-  /** A worker that is paused, and that loses power after `seconds` if there is no storage. */
+  /** A worker that is paused, and that loses power after `seconds` unless replicas need it. */
   readonly paused: { readonly seconds: number } | undefined;
   readonly events: readonly { readonly event: WorkloadEvent; readonly seconds: number }[];
   readonly edits: readonly HarmlessEdit[];
@@ -38,6 +39,8 @@ export interface Rollout {
   /** When the first run is killed: after some time, or after some writes. */
   readonly kill: { readonly seconds: number } | { readonly writes: number } | undefined;
   readonly wayOut: "revert" | "accept";
+  /** What an ordinary cluster has. Only a harmless rollout on a running cluster gets these. */
+  readonly quirks: readonly Quirk[];
 }
 
 const pick = fc.constantFrom;
@@ -74,6 +77,7 @@ export const rollouts: fc.Arbitrary<Rollout> = fc.record(
     ),
     kill: fc.oneof(pick(undefined), fc.record({ seconds }), fc.record({ writes: fc.nat(40) })),
     wayOut: pick("revert", "revert", "accept"),
+    quirks: fc.uniqueArray(pick(...quirks), { maxLength: 3 }),
   },
   { noNullPrototype: true },
 );
@@ -91,6 +95,8 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
 
   const first = await upWithKill(sim, rollout.kill);
   const run = first.outcome === "killed" ? await sim.up() : first;
+  if (quirksOf(rollout).length > 0 && lastingNamesIn(run.error).length > 0)
+    return decideOnce(sim, run, [...first.changes, ...run.changes]);
   if (!revert) return finish(sim, run, run === first ? "harmless rollout" : "rerun after a kill");
 
   // The oracle reports it if a plain rerun carries the damage further.
@@ -108,6 +114,15 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
     result,
     steps.length > 0 ? "revert, past a gate that the edit broke" : "revert",
   );
+}
+
+const quirksOf = ({ quirks, harm, isBringUp }: Rollout) => (harm || isBringUp ? [] : quirks);
+
+/** A lasting fault may stop a rollout once, before any change, with all the names that it needs. */
+async function decideOnce(sim: Simulation, stop: RunResult, changes: readonly string[]) {
+  sim.assert(changes.length === 0, `everyday: a harmless rollout stops midway: ${stop.error}`);
+  sim.stack.allow = lastingNamesIn(stop.error);
+  return finish(sim, await sim.up(), "harmless rollout, after one decision");
 }
 
 /** Going back passes a halt, but no other gate: a reboot needs storage, and a downgrade etcd. */
@@ -150,9 +165,16 @@ export async function prepare(rollout: Rollout): Promise<Simulation> {
   if (earlier.includes("brokenApp")) workloads.happen("brokenApp");
   for (const machine of machines) machine.hasIdleExtension = earlier.includes("idleExtension");
 
+  if (quirksOf(rollout).length > 0) {
+    Object.assign(sim.stack, defaultTimeouts);
+    for (const quirk of quirksOf(rollout)) addQuirk(sim, quirk, rollout.seed);
+    sim.wait(120);
+  }
+
   if (paused && rollout.workers > 0) {
     sim.stack.node("w1").paused = true;
-    if (storage === "none") sim.later(paused.seconds, () => sim.inject("powerOff", "w1"));
+    const isNeeded = storage !== "none" || quirksOf(rollout).some((quirk) => needsNodes(quirk));
+    if (!isNeeded) sim.later(paused.seconds, () => sim.inject("powerOff", "w1"));
   }
   for (const { event, seconds } of rollout.events)
     sim.later(seconds, () => workloads.happen(event));

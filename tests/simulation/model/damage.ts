@@ -9,7 +9,6 @@ import { installerOf, type Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig } from "./machine-config.ts";
 import { type Part, Parts } from "./parts.ts";
 import type { Process, Run } from "./process.ts";
-import { namesIn } from "./process.ts";
 import { Skips } from "./skips.ts";
 
 /** A regression this recent is no violation: it may have followed phoebe's last comparison. */
@@ -245,12 +244,12 @@ export class Damage {
       .filter(([part, version]) => part.app?.version === version)
       .map(([part]) => part)
       .filter(({ machine }) => !machine || isManaged(machine))
-      .filter(({ acceptedAs }) => !namesIn(run).some((name) => acceptedAs.test(name)))
       .filter(
         (part) =>
           part.brokenSince + this.#lagOf(part) < shownBy ||
           unseen.some((machine) => harms(machine, part)),
-      );
+      )
+      .filter((part, _, regressed) => !part.isAllowed(run, regressed));
   }
 
   #lagOf({ harm }: Part): number {

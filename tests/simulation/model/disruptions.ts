@@ -1,6 +1,7 @@
 /** Verifies in the simulation that phoebe's gates block unsafe disruptions. */
 
 import type { Gate } from "../../../lib/rollout/model/gate-table.ts";
+import { findUnallowedDatabase, findUnallowedStorage } from "./allowed.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
@@ -328,7 +329,7 @@ export class Disruptions {
    */
   #checkStorage(process: Process, machine: Machine, moment: "drain" | "reboot"): void {
     const { storage, scheduler, faults } = this.#cluster;
-    if (!this.#hasStorage || this.#isRecent(machine.readySince)) return;
+    if (this.#cluster.nodes.size <= 1 || this.#isRecent(machine.readySince)) return;
 
     const knownUntil = (process.storageCheckedAt ?? scheduler.now) - storage.statusLagSeconds - 1;
     const isNoticeable = (other: Machine) =>
@@ -339,16 +340,15 @@ export class Disruptions {
         other.bootedAt > knownUntil &&
         !this.hasRecentFault(other) &&
         process.run.declared.nodes.some((node) => node.address === other.address && !node.paused));
-    const degraded = storage.degraded.find((other) => other !== machine && isNoticeable(other));
-    if (degraded || (faults.has("storageError") && storage.faultedAt < knownUntil)) {
-      const cause = degraded ? `the replica on ${degraded.hostname}` : "storage";
-      this.#fail(
-        process,
-        machine,
-        "storage",
-        `${machine.hostname} goes down while ${cause} is unhealthy`,
-      );
-    }
+    const lost = storage.degraded.filter((other) => other !== machine && isNoticeable(other));
+    const hasError = faults.has("storageError") && storage.faultedAt < knownUntil;
+    // No name allows a rebuild. Within the size of a name, it takes two readings to see one.
+    const rebuilding = lost.find((other) => storage.isRebuildingSince(other, knownUntil - 120));
+    const cause =
+      (rebuilding && `the replica on ${rebuilding.hostname} is rebuilding`) ??
+      findUnallowedStorage(this.#cluster, process.run, { lost: lost.length, hasError }) ??
+      findUnallowedDatabase(this.#cluster, process.run, machine);
+    if (cause) this.#fail(process, machine, "storage", `${machine.hostname} goes down: ${cause}`);
   }
 
   /**

@@ -34,7 +34,6 @@ const rankOf = (version: string) => minorOf(version) * 1000 + Number(version.spl
 const isRequestedDowngrade = (run: Run, from: string, to: string) =>
   isOlder(to, from) && minorOf(to) === minorOf(from) && namesIn(run).includes(`downgrade/${from}`);
 
-const allowedIn = (_: Run): string[] => [];
 const specOf = ({ declared }: Run, machine: Machine) =>
   declared.nodes.find(({ address }) => address === machine.address);
 
@@ -236,7 +235,7 @@ export class Oracle {
     const consent = isBare
       ? `pod/apps/${name}`
       : `budget/apps/${this.#cluster.workloads.budgetOf(pod)}`;
-    if ((isBare || how === "delete") && !allowedIn(process.run).includes(consent))
+    if ((isBare || how === "delete") && !namesIn(process.run).includes(consent))
       this.report(`consent: the pod ${name} is deleted without its name`);
   }
 

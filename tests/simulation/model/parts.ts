@@ -1,19 +1,21 @@
 /** The parts of the fake cluster that a rollout must not damage, and since when each is healthy. */
+import { allowedSizeOf, findUnallowedStorage } from "./allowed.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Harm } from "./machine-config.ts";
 import type { App } from "./pod.ts";
+import { namesIn, type Run } from "./process.ts";
 
 /** `unsettled` is neither healthy nor known to stay broken, as during a reboot or a rebuild. */
 type State = "healthy" | "unsettled" | "broken";
 
-/** A machine, one of its services, a DaemonSet's pod on it, or the replicated storage. */
+/** A machine, one of its services, a pod of a workload, or the replicated storage. */
 export class Part {
   readonly name: string;
-  /** Undefined for storage, whose status does not say which replica has failed. */
+  /** Undefined for a pod that can move, and for storage, which does not say where it has failed. */
   readonly machine: Machine | undefined;
-  /** Matches the names of regressions by which the user accepts its failure. */
-  readonly acceptedAs: RegExp;
+  /** Whether the user's names allow its failure, given all the parts that have regressed. */
+  readonly isAllowed: (run: Run, regressed: readonly Part[]) => boolean;
   /** The kind of `Harm` that breaks it. */
   readonly harm: Harm["breaks"] | undefined;
   /** The workload, if it is a pod. */
@@ -23,12 +25,12 @@ export class Part {
   readonly #read: () => State;
 
   constructor(
-    part: Pick<Part, "name" | "acceptedAs"> & Partial<Pick<Part, "machine" | "harm" | "app">>,
+    part: Pick<Part, "name" | "isAllowed"> & Partial<Pick<Part, "machine" | "harm" | "app">>,
     read: () => State,
   ) {
     this.name = part.name;
     this.machine = part.machine;
-    this.acceptedAs = part.acceptedAs;
+    this.isAllowed = part.isAllowed;
     this.harm = part.harm;
     this.app = part.app;
     this.#read = read;
@@ -51,6 +53,7 @@ export class Parts {
   apiSince = Infinity;
   readonly #cluster: Cluster;
   readonly #watchedApps = new Map<Machine, number>();
+  readonly #watchedReplicas = new Set<App>();
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -67,6 +70,10 @@ export class Parts {
       if (watched === undefined) this.all.push(...servicesOf(this.#cluster, machine));
       this.all.push(...daemonSets.slice(watched).map((app) => podOf(app, machine)));
       this.#watchedApps.set(machine, daemonSets.length);
+    }
+    for (const app of workloads.added) {
+      if (!this.#watchedReplicas.has(app)) this.all.push(...replicasOf(this.#cluster, app));
+      this.#watchedReplicas.add(app);
     }
     for (const part of this.all) part.update(scheduler.now);
 
@@ -86,13 +93,15 @@ function servicesOf({ nodes }: Cluster, machine: Machine): Part[] {
       {
         name: `the ${name} of ${hostname}`,
         machine,
-        acceptedAs: new RegExp(`^node/${hostname}/${name}$`),
+        isAllowed: (run) => allowedSizeOf(run, `node/${hostname}/${name}`) > 0,
         harm: name === "kubelet" ? name : undefined,
       },
       () => stateOf(machine.runsServices && isBroken(), works() && isUp()),
     );
+  const hasNamedCondition = (run: Run) =>
+    namesIn(run).some((name) => new RegExp(`^node/${hostname}/[A-Z]`).test(name));
   return [
-    new Part({ name: hostname, machine, acceptedAs: new RegExp(`^node/${hostname}/[A-Z]`) }, () =>
+    new Part({ name: hostname, machine, isAllowed: hasNamedCondition }, () =>
       stateOf(!machine.isReachable || !machine.active, isUp()),
     ),
     service(
@@ -116,19 +125,43 @@ function servicesOf({ nodes }: Cluster, machine: Machine): Part[] {
 const isKubeletMisconfigured = ({ damage, reconciledConfig }: Machine) =>
   damage.value === "kubelet" || reconciledConfig.value?.breaks.kubelet;
 
+/** A workload's name allows as many failed pods as it states. */
+const isAllowedFor = (app: App) => (run: Run, regressed: readonly Part[]) =>
+  allowedSizeOf(run, `${app.kind.toLowerCase()}/apps/${app.name}`) >=
+  regressed.filter((part) => part.app === app).length;
+
 function podOf(app: App, machine: Machine): Part {
   const name = `the pod of ${app.name} on ${machine.hostname}`;
-  const acceptedAs = new RegExp(`^daemonset/apps/${app.name}(=\\d+)?$`);
   const harm = app.name === "agent" ? "pods" : undefined;
-  return new Part({ name, machine, acceptedAs, harm, app }, () =>
+  return new Part({ name, machine, isAllowed: isAllowedFor(app), harm, app }, () =>
     stateOf(app.failsOn(machine), machine.reportedReady.value && !app.crashedAt.has(machine)),
   );
 }
 
-function storageOf({ storage, faults }: Cluster): Part {
+/** The pods of other controllers are not compared, which is a known limit. */
+function replicasOf({ workloads }: Cluster, app: App): Part[] {
+  if (!["Deployment", "StatefulSet"].includes(app.kind) || app.working !== Infinity) return [];
+  return Array.from({ length: app.replicas }, (_, index) => {
+    const name = `the pod ${index} of ${app.name}`;
+    return new Part({ name, isAllowed: isAllowedFor(app), app }, () => {
+      const pod = workloads.podsOf(app).findLast((each) => each.index === index);
+      const isSound = pod?.machine && pod.isReady && !app.crashedAt.has(pod.machine);
+      return stateOf(pod?.isBroken, isSound);
+    });
+  });
+}
+
+function storageOf(cluster: Cluster): Part {
+  const { storage, faults } = cluster;
   const hasFailed = (machine: Machine) =>
     machine.damage.value === "storage" || machine.faults.has("replicaFailed");
-  return new Part({ name: "storage", acceptedAs: /^(longhorn|ceph)\b/, harm: "storage" }, () => {
+  const isAllowed = (run: Run) => {
+    const hasError = faults.has("storageError");
+    // Damage that is still to show also makes this part a regression.
+    const lost = Math.max(storage.degraded.filter(hasFailed).length, Number(!hasError));
+    return !findUnallowedStorage(cluster, run, { lost, hasError });
+  };
+  return new Part({ name: "storage", isAllowed, harm: "storage" }, () => {
     const { degraded } = storage;
     return stateOf(faults.has("storageError") || degraded.some(hasFailed), degraded.length === 0);
   });

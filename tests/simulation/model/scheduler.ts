@@ -81,6 +81,8 @@ export class Scheduler {
 /** A value that follows its target after a delay, as a controller's status does. */
 export class Lagging<T> {
   value: T;
+  /** When the target was last set. */
+  followsSince = 0;
   #target: T;
   #timer: Timer | undefined;
   readonly #scheduler: Scheduler;
@@ -102,6 +104,7 @@ export class Lagging<T> {
   follow(target: T, seconds: number): void {
     if (target === this.#target && seconds > 0) return;
     this.#target = target;
+    this.followsSince = this.#scheduler.now;
     if (this.#timer) this.#timer.action = undefined;
     if (seconds === 0 || target === this.value) {
       this.value = target;

@@ -13,6 +13,9 @@ export type StorageKind = "none" | "longhorn" | "ceph";
 /** Formats seconds since the Unix epoch as RFC 3339. */
 export const timestamp = (seconds: number) => new Date(seconds * 1000).toISOString();
 
+/** How many placement groups are both degraded and undersized while one OSD is down. */
+export const pgsPerOsd = 33;
+
 /** Simulates replica health, and the custom resources that report it. */
 export class Storage {
   readonly kind: StorageKind;
@@ -88,6 +91,11 @@ export class Storage {
   /** The machines whose replicas are missing or behind. */
   get degraded(): Machine[] {
     return this.#holders.filter(({ replicaSynced }) => !replicaSynced.value);
+  }
+
+  /** Whether a machine's replica has been catching up since before this time. */
+  isRebuildingSince({ replicaSynced }: Machine, time: number): boolean {
+    return replicaSynced.changesAt !== Infinity && replicaSynced.followsSince < time;
   }
 
   /** The machines with a replica. A new node gets its replica without degrading the volume. */
@@ -247,9 +255,9 @@ export class Storage {
     for (const time of syncedAt) {
       const left = this.#shareLeft(time, checkedAt);
       objects += Math.ceil(left * 20_000);
-      degradedPgs += Math.ceil(left * 33);
+      degradedPgs += Math.ceil(left * pgsPerOsd);
       // An OSD that is back is in its placement groups again, although it is behind.
-      if (time === Infinity) pgs += 33;
+      if (time === Infinity) pgs += pgsPerOsd;
     }
     const share = ((100 * objects) / 180_000).toFixed(3);
     const countOf = (count: number, state: string) =>

@@ -1,0 +1,189 @@
+/** Upgrades and edits on ordinary machines, networks and CI runners. */
+
+import { describe, expect, test } from "vitest";
+import { declareUpgrade, expectOneRun, ordinaryCluster } from "./everyday.ts";
+import { firstStepIn, lastingNamesIn, runWithAdvice } from "./generated/advice.ts";
+import { converge, expectStopped, rewriteNode, rewriteTalos } from "./helpers.ts";
+import type { Simulation } from "./simulation.ts";
+
+describe("a worker that is switched off", () => {
+  test.each<[string, (sim: Simulation) => void]>([
+    ["an upgrade", declareUpgrade],
+    ["an edit of the kubelet", ({ stack }) => stack.patch("kubelet")],
+  ])("stops %s early, and pausing it is the first advice", async (_, edit) => {
+    const { sim } = await ordinaryCluster({ workers: 2 });
+    sim.inject("powerOff", "w1");
+    sim.wait(900);
+    edit(sim);
+    const run = await sim.up();
+    expectStopped(run, "w1");
+    expect(run.seconds).toBeLessThan(120);
+    expect(firstStepIn(run.error)).toBe("pause");
+
+    sim.stack.node("w1").paused = true;
+    await converge(sim);
+    await expectOneRun(sim);
+  });
+
+  test("fails an edit of labels early too", async () => {
+    const { sim } = await ordinaryCluster({ workers: 2 });
+    sim.inject("powerOff", "w1");
+    sim.wait(900);
+    sim.stack.patch("label");
+    const { error, seconds } = await sim.up();
+    expect(firstStepIn(error)).toBe("pause");
+    expect(seconds).toBeLessThan(120);
+  });
+
+  test("is waited for if it has only just gone down", async () => {
+    const { sim } = await ordinaryCluster({ workers: 2 });
+    declareUpgrade(sim);
+    sim.before("drain c1", () => sim.injectFor(300, "powerOff", "w1"));
+    await converge(sim);
+  });
+});
+
+describe("a registry", () => {
+  test("that fails for a minute is asked again", async () => {
+    const { sim } = await ordinaryCluster();
+    declareUpgrade(sim);
+    sim.injectFor(60, "pullFails", "c3");
+    await converge(sim);
+  });
+
+  test("that a broken nameserver hides needs the fix applied alone, before the upgrade", async () => {
+    const { sim } = await ordinaryCluster();
+    const { stack } = sim;
+    const running = stack.talosVersion;
+    const repair = sim.inject("pullFails", "c2");
+    stack.patch({ machine: { network: { nameservers: ["192.0.2.53"] } } });
+    declareUpgrade(sim);
+    expectStopped(await sim.up(), /c2.*\b(alone|first)\b/s);
+
+    stack.talosVersion = running;
+    sim.after("applyConfig c2", repair);
+    await converge(sim);
+    await expectOneRun(sim);
+  });
+});
+
+describe("an upgrade needs one run with", () => {
+  test("an extension that waits for a config", async () => {
+    const { sim } = await ordinaryCluster();
+    for (const machine of sim.cluster.machines) machine.hasIdleExtension = true;
+    await expectOneRun(sim);
+  });
+
+  test("an extension that has always been restarting", async () => {
+    const { sim } = await ordinaryCluster();
+    for (const machine of sim.cluster.machines)
+      machine.crashingExtension = { runSeconds: 10, periodSeconds: 15 };
+    await expectOneRun(sim);
+  });
+
+  test("a USB disk that changes its name", async () => {
+    const { sim } = await ordinaryCluster();
+    rewriteTalos("disks", (disks, address) => {
+      const { boots = 0 } = sim.cluster.machineAt(address) ?? {};
+      return { ...disks, usb: boots % 2 ? "/dev/sdc" : "/dev/sdd" };
+    });
+    await expectOneRun(sim);
+  });
+
+  test("a prompt that is answered after two hours and a power cut", async () => {
+    const { sim } = await ordinaryCluster({ storage: "ceph" });
+    declareUpgrade(sim);
+    await sim.preview();
+    sim.powerCycle("c2");
+    sim.wait(7200);
+    expect((await sim.confirm()).outcome).toBe("succeeded");
+  });
+});
+
+describe("a GPU that is advertised again", () => {
+  async function withSlowGpu(seconds: number) {
+    const { sim } = await ordinaryCluster();
+    rewriteNode("c2", (node) => {
+      if (sim.cluster.scheduler.now - sim.machine("c2").bootedAt > seconds) return node;
+      const allocatable = { ...node.status.allocatable, gpu: "0" };
+      return { ...node, status: { ...node.status, allocatable } };
+    });
+    return sim;
+  }
+
+  test("after 4 minutes needs one run", async () => {
+    await expectOneRun(await withSlowGpu(240));
+  });
+
+  test("after 12 minutes needs one line, which does not cover a lost disk", async () => {
+    const sim = await withSlowGpu(720);
+    declareUpgrade(sim);
+    sim.stack.allow = lastingNamesIn((await sim.up()).error);
+    expect(sim.stack.allow).toEqual(["node/c2/gpu"]);
+    await converge(sim);
+    await expectOneRun(sim);
+
+    sim.inject("losesDiskOnReboot", "c2");
+    declareUpgrade(sim);
+    expect((await sim.up()).error).toMatch(/c2.*disk/s);
+  });
+});
+
+test("a control plane of two nodes needs one line", async () => {
+  const { sim } = await ordinaryCluster({ controlPlane: 2 });
+  declareUpgrade(sim);
+  const run = await sim.up();
+  expectStopped(run, "quorum/two-nodes");
+  sim.stack.allow = lastingNamesIn(run.error);
+  await converge(sim);
+  await expectOneRun(sim);
+});
+
+describe("a run that is killed", () => {
+  test("every ten minutes by CI gets to the end", async () => {
+    const { sim } = await ordinaryCluster({ storage: "ceph" });
+    declareUpgrade(sim);
+    const outcomes: string[] = [];
+    while (outcomes.length < 5 && outcomes.at(-1) !== "succeeded") {
+      const limit = sim.cluster.scheduler.after(600, () => sim.kill());
+      outcomes.push((await sim.up()).outcome);
+      limit.action = undefined;
+    }
+    expect(outcomes.join()).toMatch(/^(killed,)+succeeded$/);
+  });
+
+  test("because it drains its own CI runner is finished by the next", async () => {
+    const { sim, workloads } = await ordinaryCluster();
+    workloads.add("EphemeralRunner", "runner", { on: ["c2"] });
+    declareUpgrade(sim);
+    sim.after("drain c2", () => sim.later(5, () => sim.kill()));
+    expect((await sim.up()).outcome).toBe("killed");
+    await converge(sim);
+  });
+});
+
+test("an app that loses an outside device for half an hour only delays an edit", async () => {
+  const { sim, workloads } = await ordinaryCluster({ workers: 3 });
+  const printer = workloads.add("Deployment", "printer", { on: ["w3"] });
+  sim.stack.patch("kubelet");
+  sim.later(30, () => Object.assign(printer, { failsOn: () => true }));
+  sim.cluster.scheduler.after(1830, () => Object.assign(printer, { failsOn: () => false }));
+  const { result, steps } = await runWithAdvice(sim, () => sim.up());
+  expect([result.outcome, steps.length]).toEqual(["succeeded", 1]);
+});
+
+describe("minReadySeconds", () => {
+  const secondsFor = async (patch: "label" | "secretAnnotation" | "kubelet") => {
+    const { sim } = await ordinaryCluster({ workers: 1, stack: { minReadySeconds: 120 } });
+    sim.stack.patch(patch);
+    return (await converge(sim)).seconds;
+  };
+
+  test.each(["label", "secretAnnotation"] as const)("does not delay the edit %s", async (patch) => {
+    expect(await secondsFor(patch)).toBeLessThan(120);
+  });
+
+  test("delays an edit that restarts the kubelet, on each node", async () => {
+    expect(await secondsFor("kubelet")).toBeGreaterThan(4 * 120);
+  });
+});

@@ -1,0 +1,178 @@
+/** Upgrades over storage that is slightly broken, and stays so. Rebuilds are always awaited. */
+
+import { describe, expect, test } from "vitest";
+import {
+  declareUpgrade,
+  expectOneDecision,
+  expectOneRun,
+  expectStopAtOnce,
+  ordinaryCluster,
+  trackMaximum,
+  trackOutage,
+} from "./everyday.ts";
+import { firstStepIn, lastingNamesIn, runWithAdvice } from "./generated/advice.ts";
+import { converge, expectStopped, rewriteApi } from "./helpers.ts";
+import type { Simulation } from "./simulation.ts";
+
+/** Returns a function for the most replicas that were missing or behind at once. */
+const trackDegraded = (sim: Simulation) =>
+  trackMaximum(sim, () => sim.cluster.storage.degraded.length);
+
+describe("Ceph", () => {
+  const undersized = { objects: 12, degradedPgs: 4, pgs: 32 };
+  const pool = "ceph/storage/rook-ceph/PG_DEGRADED=36";
+
+  test("with harmless warnings needs one run", async () => {
+    const { sim } = await ordinaryCluster({ storage: "ceph" });
+    const checks = ["MON_CLOCK_SKEW", "RECENT_CRASH", "OSDMAP_FLAGS", "SLOW_OPS", "MON_DISK_LOW"];
+    rewriteApi(/cephclusters/, (answer) => {
+      const { ceph } = answer.items[0].status;
+      ceph.health = "HEALTH_WARN";
+      for (const check of [...checks, "OBJECT_MISPLACED"])
+        ceph.details[check] = { severity: "HEALTH_WARN", message: check };
+      return answer;
+    });
+    await expectOneRun(sim);
+  });
+
+  test("with a pool that is always undersized needs one line, for an upgrade and an edit", async () => {
+    const { sim, storage } = await ordinaryCluster({ workers: 3, storage: "ceph" });
+    storage.undersized = undersized;
+    sim.stack.patch("needsReboot");
+    await expectOneDecision(sim, pool);
+  });
+
+  test("is still awaited while it recovers, although the pool is allowed", async () => {
+    const { sim, storage } = await ordinaryCluster({ storage: "ceph", stack: { allow: [pool] } });
+    Object.assign(storage, { undersized, rebuildSeconds: 1800 });
+    const degraded = trackDegraded(sim);
+    await expectOneRun(sim);
+    expect(degraded()).toBe(1);
+  });
+
+  test("stops for a lost OSD, although the pool is allowed", async () => {
+    const { sim, storage } = await ordinaryCluster({ storage: "ceph", stack: { allow: [pool] } });
+    storage.undersized = undersized;
+    sim.inject("replicaFailed", "c3");
+    await expectStopAtOnce(sim, "PG_DEGRADED");
+  });
+
+  // With any size in the stack file, a later loss of that size would go unnoticed.
+  test("offers no name with the size that a recovery has added", async () => {
+    const { sim, storage } = await ordinaryCluster({ storage: "ceph" });
+    Object.assign(storage, { undersized, rebuildSeconds: 1200 });
+    declareUpgrade(sim);
+    sim.powerCycle("c3");
+    sim.wait(240);
+    expect(lastingNamesIn((await sim.up()).error)).toEqual([pool]);
+  });
+
+  test("does not take a count that grows with new writes for progress", async () => {
+    const { sim, storage } = await ordinaryCluster({ storage: "ceph" });
+    storage.undersized = { ...undersized };
+    sim.onEveryCall(() => storage.undersized.objects++);
+    declareUpgrade(sim);
+    const run = await sim.up();
+    expectStopped(run, pool);
+    expect(run.seconds).toBeLessThan(600);
+  });
+});
+
+describe.each(["longhorn", "ceph"] as const)("a rebuild of over an hour, with %s", (kind) => {
+  async function withSlowRebuilds() {
+    const { sim, storage } = await ordinaryCluster({ storage: kind });
+    storage.rebuildSeconds = 9000;
+    declareUpgrade(sim);
+    return sim;
+  }
+
+  test("advises another run, and offers no way past it", async () => {
+    const { error } = await (await withSlowRebuilds()).up();
+    expect(firstStepIn(error)).toBe("run again");
+    expect(error).not.toMatch(/PHOEBE_ALLOW|phoebe:allow/);
+  });
+
+  test("ends without two replicas ever missing, for a user who follows the advice", async () => {
+    const sim = await withSlowRebuilds();
+    const degraded = trackDegraded(sim);
+    const { result, steps } = await runWithAdvice(sim, () => sim.up());
+    expect([result.outcome, new Set(steps)]).toEqual(["succeeded", new Set(["run again"])]);
+    expect(degraded()).toBe(1);
+  });
+});
+
+describe("Longhorn", () => {
+  const withLonghorn = () => ordinaryCluster({ storage: "longhorn" });
+
+  test("with a detached volume needs one run", async () => {
+    const { sim, storage } = await withLonghorn();
+    storage.addDetached("old", [sim.machine("c1"), sim.machine("c2")]);
+    await expectOneRun(sim);
+  });
+
+  test("names all last replicas at once, with the setting that lets them stop", async () => {
+    const { sim, storage } = await withLonghorn();
+    storage.drainPolicy = "block-if-contains-last-replica";
+    for (const node of ["c2", "c3"]) storage.addDetached(`cache-${node}`, [sim.machine(node)]);
+    const remedy = "allow-if-replica-is-stopped";
+    await expectStopAtOnce(sim, "cache-c2", "cache-c3", remedy);
+    storage.drainPolicy = remedy;
+    await converge(sim);
+  });
+
+  test("needs one line for each volume that always lacks a replica, and still waits", async () => {
+    const { sim, storage } = await withLonghorn();
+    storage.unschedulable.set("library", 1).set("photos", 2);
+    storage.rebuildSeconds = 900;
+    const degraded = trackDegraded(sim);
+    await expectOneDecision(sim, "longhorn/apps/library=1", "longhorn/apps/photos=2");
+    expect(degraded()).toBe(1);
+  });
+
+  test("stops when an allowed volume lacks one more", async () => {
+    const { sim, storage } = await withLonghorn();
+    storage.unschedulable.set("library", 2);
+    sim.stack.allow = ["longhorn/apps/library=1"];
+    await expectStopAtOnce(sim, "longhorn/apps/library=2");
+  });
+});
+
+describe("CloudNativePG", () => {
+  test("with three instances needs one run, and never lacks two", async () => {
+    const { sim, storage } = await ordinaryCluster();
+    const outage = trackOutage(sim, storage.addDatabase("pg", ["c1", "c2", "c3"]));
+    await expectOneRun(sim);
+    expect(outage()).toBe(1);
+  });
+
+  test("with a hibernated cluster needs one run", async () => {
+    const { sim, storage } = await ordinaryCluster();
+    storage.addDatabase("pg", ["c1", "c2"]);
+    const metadata = {
+      name: "old",
+      namespace: "apps",
+      annotations: { "cnpg.io/hibernation": "on" },
+    };
+    rewriteApi(/cnpg.*clusters/, ({ items }) => ({
+      items: [...items, { metadata, spec: { instances: 2 }, status: {} }],
+    }));
+    await expectOneRun(sim);
+  });
+
+  test("names all clusters of one instance at once, with the setting that lets them stop", async () => {
+    const { sim, storage } = await ordinaryCluster();
+    const databases = ["c2", "c3"].map((node) => storage.addDatabase(`pg-${node}`, [node]));
+    await expectStopAtOnce(sim, "apps/pg-c2", "apps/pg-c3", "enablePDB: false");
+    for (const database of databases) database.budget = undefined;
+    await converge(sim);
+  });
+
+  test("needs one line for an instance that never starts, and waits for the others", async () => {
+    const { sim, storage } = await ordinaryCluster();
+    const database = storage.addDatabase("pg", ["c1", "c2", "c3"]);
+    database.failsOn = ({ hostname }) => hostname === "c3";
+    const outage = trackOutage(sim, database);
+    await expectOneDecision(sim, "cloudnativepg/apps/pg=1");
+    expect(outage()).toBe(2);
+  });
+});
