@@ -327,7 +327,8 @@ export const clusterSchema = z.strictObject({
     .default(300)
     .describe(
       "How many seconds draining a node may take. If a PodDisruptionBudget blocks evictions " +
-        "for longer, the rollout stops without rebooting the node.",
+        "for longer, the rollout stops without rebooting the node. It waits on while one of " +
+        "the budget's pods is starting.",
     ),
   nodeTimeout: count()
     .default(600)

@@ -30,7 +30,8 @@ describe("a worker that is switched off", () => {
     sim.inject("powerOff", "w1");
     sim.wait(900);
     sim.stack.patch("label");
-    const { error, seconds } = await sim.up();
+    await sim.preview();
+    const { error, seconds } = await sim.confirm();
     expect(firstStepIn(error)).toBe("pause");
     expect(seconds).toBeLessThan(120);
   });

@@ -180,6 +180,25 @@ describe("disruption budgets", () => {
     expect(outage()).toBe(1);
   });
 
+  test("that let slow pods go one by one are waited for, beyond the drain timeout", async () => {
+    const { sim, workloads } = await ordinaryCluster();
+    const on = ["c1", "c1", "c1"];
+    const options = { replicas: 3, on, startSeconds: 240, budget: { maxUnavailable: 1 } };
+    const outage = trackOutage(sim, workloads.add("Deployment", "api", options));
+    await expectOneRun(sim);
+    expect(outage()).toBe(1);
+  });
+
+  test("that close because an evicted pod does not start elsewhere stop the drain", async () => {
+    const { sim, workloads } = await ordinaryCluster();
+    const failsOn = ({ hostname }: Machine) => hostname !== "c1";
+    workloads.add("Deployment", "api", { replicas: 2, on: ["c1", "c1"], failsOn, budget: single });
+    declareUpgrade(sim);
+    const run = await sim.up();
+    expect([lastingNamesIn(run.error), upgradedIn(run)]).toEqual([["budget/apps/api"], []]);
+    expect(run.seconds).toBeLessThan(700);
+  });
+
   test("that are closed only while a pod starts need nothing", async () => {
     const { sim, workloads } = await ordinaryCluster();
     const options = { replicas: 2, on: ["c1", "c2"], startSeconds: 240, budget: single };
@@ -233,7 +252,7 @@ describe("a pod without a controller", () => {
     sim.after("upgrade c1", () => workloads.add("Pod", "debug", { on: ["c3"] }));
     declareUpgrade(sim);
     const run = await sim.up();
-    expect(oneRunNamesIn(run.error)).toEqual(["pod/apps/debug"]);
+    expect(lastingNamesIn(run.error)).toEqual(["pod/apps/debug"]);
     expect([upgradedIn(run), sim.isCordoned("c3")]).toEqual([["c1", "c2"], false]);
   });
 });
@@ -321,19 +340,44 @@ describe("what operators run", () => {
       labels: { "kubevirt.io": "virt-launcher", ...selector },
       startSeconds: 90,
       migrationSeconds: 60,
-      budget: { name: "kubevirt-disruption-budget-x7k2p", selector, ...single },
+      budget: {
+        name: "kubevirt-disruption-budget-x7k2p",
+        selector,
+        owner: "VirtualMachineInstance",
+        ...single,
+      },
     });
     const outage = trackOutage(sim, vm);
     await expectOneRun(sim);
     expect(outage()).toBe(0);
   });
 
+  // Rook opens the budgets of Ceph's daemons. This one is the user's.
+  test("a budget of Rook's CSI driver that is never open is named at once", async () => {
+    const { sim, workloads } = await ordinaryCluster({ storage: "ceph" });
+    const selector = { app: "rook-ceph.rbd.csi.ceph.com-ctrlplugin" };
+    const budget = { selector, minAvailable: 2 };
+    workloads.add("Deployment", "ctrlplugin", { replicas: 2, labels: selector, budget });
+    await expectOneDecision(sim, "budget/apps/ctrlplugin");
+  });
+
+  // ECK closes its budget while the cluster is yellow. Only a drain shows that it stays closed.
+  test("a budget that its operator never opens is a warning, and then needs one line", async () => {
+    const { sim, workloads } = await ordinaryCluster();
+    const budget = { name: "logs-es-default", owner: "Elasticsearch", minAvailable: 2 };
+    workloads.add("StatefulSet", "logs", { replicas: 2, on: ["c2", "c3"], budget });
+    declareUpgrade(sim);
+    expect(await previewText(sim)).toContain("budget/apps/logs-es-default");
+    sim.stack.allow = lastingNamesIn((await sim.up()).error);
+    await converge(sim);
+    await expectOneRun(sim);
+  });
+
   // Woodpecker runs each step of a pipeline as a pod without a controller.
   test("a CI step that ends within minutes is waited for", async () => {
     const { sim, workloads } = await ordinaryCluster();
     declareUpgrade(sim);
-    const step = workloads.add("Pod", "wp-01jd3", { on: ["c2"] });
-    for (const pod of workloads.podsOf(step)) pod.start(sim.cluster.scheduler.now);
+    const step = workloads.add("Pod", "wp-01jd3", { on: ["c2"], restartPolicy: "Never" });
     sim.later(120, () => Object.assign(step, { replicas: 0 }));
     await converge(sim);
   });

@@ -63,6 +63,7 @@ export interface Pod {
   };
   readonly spec: {
     readonly nodeName?: string;
+    readonly restartPolicy?: string;
     readonly nodeSelector?: Record<string, string>;
     readonly affinity?: {
       readonly nodeAffinity?: {

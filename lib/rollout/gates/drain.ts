@@ -23,7 +23,7 @@ import {
   nodeStateOf,
   uncordon,
 } from "../model/node-state.ts";
-import { hostnameOf } from "../model/pods.ts";
+import { hostnameOf, startingSince } from "../model/pods.ts";
 import {
   AdvisedError,
   attempt,
@@ -39,6 +39,7 @@ import {
   type EvictionObstacle,
   findEvictionObstacles,
   idOf,
+  listBudgetPeers,
   listBudgets,
   planDrain,
 } from "../observe/evictions.ts";
@@ -53,6 +54,8 @@ import {
 import { findDrainBlockers } from "../observe/storage/checks.ts";
 
 const detachTimeoutSeconds = 60;
+/** A pod whose readiness comes and goes always looks as if it were starting. */
+const maxDrainAttempts = 12;
 
 /** A completed drain. */
 export interface Drain {
@@ -199,6 +202,7 @@ async function evictPods(
 
     obstacles = await readObstacles();
     if (attempts === 1 && obstacles.some(isAllowedToGo)) continue;
+    if (attempts < maxDrainAttempts && (await awaitsStartingPod(context, api, obstacles))) continue;
     const advice = adviseAllowing(
       obstacles.filter((each) => !isAllowedToGo(each)),
       context.overrides.allow,
@@ -206,6 +210,20 @@ async function evictPods(
     const message = [cannotDrain(node, failure), ...advice].join("\n");
     throw advice.length > 0 ? new AdvisedError(message) : new RolloutError(message);
   }
+}
+
+/** Whether a budget is closed for a pod that is still starting, for as long as a halt says so. */
+async function awaitsStartingPod(
+  { clock, cluster }: Context,
+  api: KubernetesClient,
+  obstacles: readonly EvictionObstacle[],
+): Promise<boolean> {
+  const blocked = obstacles.flatMap(({ pods }) => pods);
+  const peers = await listBudgetPeers(api, blocked);
+  const now = clock.now();
+  return peers.some(
+    (pod) => now - (startingSince(pod, now) ?? -Infinity) < 2 * cluster.nodeTimeoutSeconds,
+  );
 }
 
 /** Undefined if none does. */

@@ -8,7 +8,7 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { hasManualCordon } from "../model/node-state.ts";
 import { controllerOf, isPodReady } from "../model/pods.ts";
-import { listItems, listPodsOn } from "./kubernetes.ts";
+import { listActivePods, listItems, listPodsOn } from "./kubernetes.ts";
 import type { LabelSelector, PersistentVolume } from "./placement.ts";
 import { canAcceptPods, canRunOn, matchesLabels } from "./placement.ts";
 import { storageSystems } from "./storage/checks.ts";
@@ -82,7 +82,11 @@ export interface EvictionObstacle {
   /** A clause, which advice may follow. */
   readonly message: string;
   /** When it may clear by itself. */
-  readonly clears: "never" | "once its pods are ready" | "during the drain";
+  readonly clears:
+    | "never"
+    | "once its pods are ready"
+    | "once it has finished"
+    | "during the drain";
   readonly pods: readonly Pod[];
 }
 
@@ -98,6 +102,13 @@ export function findEvictionObstacles(
   }));
 }
 
+/** Lists the pods, on any node, of the budgets that select one of these pods. */
+export async function listBudgetPeers(api: KubernetesClient, pods: readonly Pod[]): Promise<Pod[]> {
+  const budgets = (await listBudgets(api)).filter((each) => pods.some((pod) => covers(each, pod)));
+  if (budgets.length === 0) return [];
+  return (await listActivePods(api)).filter((pod) => budgets.some((each) => covers(each, pod)));
+}
+
 /** `<namespace>/<name>` */
 export const idOf = ({ metadata }: Pod | Budget) => `${metadata.namespace}/${metadata.name}`;
 
@@ -105,7 +116,9 @@ function obstaclesOf(pod: Pod, budgets: readonly Budget[]): EvictionObstacle[] {
   const lasting = { clears: "never", pods: [pod] } as const;
   if (!controllerOf(pod)) {
     const message = `the pod ${idOf(pod)} has no controller that would replace it`;
-    return [{ ...lasting, name: `pod/${idOf(pod)}`, message }];
+    // Woodpecker and GitLab run each CI job as such a pod, whose name is gone minutes later.
+    const clears = pod.spec.restartPolicy === "Never" ? "once it has finished" : "never";
+    return [{ ...lasting, clears, name: `pod/${idOf(pod)}`, message }];
   }
   if (pod.status.phase === "Pending" || pod.metadata.deletionTimestamp) return [];
 

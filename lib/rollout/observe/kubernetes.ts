@@ -56,6 +56,12 @@ export const listNodes = (api: KubernetesClient) => listItems<KubernetesNode>(ap
 export const listPodsOn = (api: KubernetesClient, nodeName: string) =>
   listItems<Pod>(api, `/api/v1/pods?fieldSelector=spec.nodeName%3D${nodeName}`);
 
+/** Lists the pods of all namespaces, except those that have finished. */
+export function listActivePods(api: KubernetesClient): Promise<Pod[]> {
+  const active = encodeURIComponent("status.phase!=Succeeded,status.phase!=Failed");
+  return listItems(api, `/api/v1/pods?fieldSelector=${active}`);
+}
+
 /** Lists the API server, controller manager and scheduler pods. */
 export function listControlPlanePods(api: KubernetesClient): Promise<Pod[]> {
   const selector = "k8s-app in (kube-apiserver,kube-controller-manager,kube-scheduler)";

@@ -1,10 +1,9 @@
 /** Reads the workloads and their pods. health/workloads.ts computes their states. */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { Pod } from "../../clients/kubernetes/types.ts";
 import type { ApiService, Controller, WorkloadObjects } from "../health/workloads.ts";
 import { controllerKinds } from "../health/workloads.ts";
-import { listItems } from "./kubernetes.ts";
+import { listActivePods, listItems } from "./kubernetes.ts";
 
 /**
  * Lists the workloads and their pods, in five requests.
@@ -12,7 +11,6 @@ import { listItems } from "./kubernetes.ts";
  * @throws {ClientError} If a request fails.
  */
 export async function listWorkloads(api: KubernetesClient): Promise<WorkloadObjects> {
-  const active = encodeURIComponent("status.phase!=Succeeded,status.phase!=Failed");
   const [apiServices, ...controllers] = await Promise.all([
     listItems<ApiService>(api, "/apis/apiregistration.k8s.io/v1/apiservices"),
     ...controllerKinds.map(async (kind) => {
@@ -21,6 +19,6 @@ export async function listWorkloads(api: KubernetesClient): Promise<WorkloadObje
     }),
   ]);
   // Last, so that the pods of an old revision never make a new one look healthy.
-  const pods = await listItems<Pod>(api, `/api/v1/pods?fieldSelector=${active}`);
+  const pods = await listActivePods(api);
   return { pods, apiServices, controllers: controllers.flat() };
 }

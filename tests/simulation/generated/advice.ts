@@ -23,6 +23,8 @@ interface Advice {
   readonly name: string;
   /** It matches from where the instruction begins, which decides what the user reads first. */
   readonly pattern: RegExp;
+  /** Whether the user meets its condition, if it depends on what the user wants. */
+  readonly isFor?: (sim: Simulation, printed: Printed) => boolean;
   readonly follow: (sim: Simulation, printed: Printed) => unknown;
 }
 
@@ -32,10 +34,10 @@ const lastingPattern = /phoebe:allow.*((?:\n +- \S+)+)/;
 /** The value of `PHOEBE_ALLOW` that an error prints. */
 export const oneRunNamesIn = (error: string) => oneRunPattern.exec(error)?.[1]?.split(",") ?? [];
 
-/** The names that an error offers for the stack file: in a list, or as "the same". */
+/** The names that an error offers for the stack file: in a list, or those for one run. */
 export const lastingNamesIn = (error: string) =>
   lastingPattern.exec(error)?.[1]?.split(/\s+- /).slice(1) ??
-  (error.includes("the same into phoebe:allow") ? oneRunNamesIn(error) : []);
+  (error.includes("phoebe:allow") ? oneRunNamesIn(error) : []);
 
 const namedIn = (sim: Simulation, text: string) =>
   sim.stack.nodes.filter(({ hostname }) => text.includes(hostname));
@@ -99,6 +101,10 @@ const advice: readonly Advice[] = [
   {
     name: "keep the running version",
     pattern: /set phoebe:(\w+Version to v[\d.]+\d)/,
+    // "To keep that" is not for a user who has reverted the version on purpose, and can go back.
+    isFor: ({ cluster }, { value, output }) =>
+      !output.includes("To downgrade") ||
+      cluster.history.some(({ text }) => text.endsWith(`${value.split(" ").at(-1)} by hand`)),
     follow({ stack }, { value }) {
       const [key, version] = value.split(" to ") as [string, string];
       Object.assign(stack, { [key]: version });
@@ -141,19 +147,18 @@ const advice: readonly Advice[] = [
   { name: "phoebe restore", pattern: /phoebe restore/, follow: (sim) => sim.restore() },
 ];
 
-function findFirstStep(output: string, known: readonly Advice[]) {
+/** The instructions in an output, in the order in which they are printed. */
+function stepsIn(output: string, known: readonly Advice[]) {
   const found = known.flatMap((step) => {
-    const match = step.pattern.exec(output);
-    return match ? { step, index: match.index, value: match[1] ?? "" } : [];
+    const { index = -1, 1: value = "" } = step.pattern.exec(output) ?? {};
+    const before = output.slice(output.lastIndexOf("\n", index) + 1, index);
+    return index < 0 ? [] : { ...step, index, printed: { value, before, output } };
   });
-  const [first] = found.sort((a, b) => a.index - b.index);
-  if (!first) return undefined;
-  const before = output.slice(output.lastIndexOf("\n", first.index) + 1, first.index);
-  return { ...first.step, printed: { value: first.value, before, output } };
+  return found.sort((a, b) => a.index - b.index);
 }
 
 /** The name of the first step that an error prints, such as `run again` or `pause`. */
-export const firstStepIn = (error: string) => findFirstStep(error, advice)?.name;
+export const firstStepIn = (error: string) => stepsIn(error, advice)[0]?.name;
 
 /** How a command ended, and the steps that the user took on the way. */
 export interface Ending {
@@ -181,7 +186,7 @@ export async function runWithAdvice(
     const { error, planText } = result;
     // The plan says what to do about a node that it leaves out.
     const output = [error, ...(planText?.match(/^Blocked: .*/gm) ?? [])].join("\n");
-    const step = findFirstStep(output, known);
+    const step = stepsIn(output, known).find(({ isFor, printed }) => isFor?.(sim, printed) ?? true);
     if (!step) throw sim.violation(`stop: no step: ${error}`);
 
     sim.cluster.trace(`* the user follows the advice: ${step.name}`);

@@ -77,7 +77,7 @@ export const rollouts: fc.Arbitrary<Rollout> = fc.record(
     ),
     kill: fc.oneof(pick(undefined), fc.record({ seconds }), fc.record({ writes: fc.nat(40) })),
     wayOut: pick("revert", "revert", "accept"),
-    quirks: fc.uniqueArray(pick(...quirks), { maxLength: 3 }),
+    quirks: fc.uniqueArray(pick(...quirks), { maxLength: 5 }),
   },
   { noNullPrototype: true },
 );

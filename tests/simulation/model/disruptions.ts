@@ -1,7 +1,7 @@
 /** Verifies in the simulation that phoebe's gates block unsafe disruptions. */
 
 import type { Gate } from "../../../lib/rollout/model/gate-table.ts";
-import { findUnallowedDatabase, findUnallowedStorage } from "./allowed.ts";
+import { allowedSizeOf, findUnallowedDatabase, findUnallowedStorage } from "./allowed.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
@@ -237,8 +237,15 @@ export class Disruptions {
       this.#report(`verify: ${process.name} succeeds with hidden damage on ${hostname}`);
   }
 
-  #isBroken(machine: Machine, { hadDataDisk, kind }: Change): boolean {
-    return machine.isBrokenByConfig || (kind === "reboot" && hadDataDisk && !machine.hasDataDisk);
+  #isBroken(machine: Machine, { process, hadDataDisk, kind }: Change): boolean {
+    const isAllowed =
+      machine.kubelet.value &&
+      machine.etcd.value &&
+      allowedSizeOf(process.run, `node/${machine.hostname}/kube-apiserver`) > 0;
+    return (
+      (machine.isBrokenByConfig && !isAllowed) ||
+      (kind === "reboot" && hadDataDisk && !machine.hasDataDisk)
+    );
   }
 
   /** Reports a violation, unless the user has skipped that gate for that machine. */

@@ -6,10 +6,12 @@ import { timestamp } from "./storage.ts";
 type Labels = Readonly<Record<string, string>>;
 
 /** A PodDisruptionBudget. By default it has the name of its workload, and selects all its pods. */
-type Budget = { readonly name?: string; readonly selector?: Labels } & (
-  | { readonly minAvailable: number }
-  | { readonly maxUnavailable: number }
-);
+type Budget = {
+  readonly name?: string;
+  readonly selector?: Labels;
+  /** The kind of the object that owns it, if an operator has created it. */
+  readonly owner?: string;
+} & ({ readonly minAvailable: number } | { readonly maxUnavailable: number });
 
 /** A workload in the namespace `apps`. Tests change it by assigning to its fields. */
 export interface App {
@@ -44,6 +46,8 @@ export interface App {
   /** The keys of the taints that its pods tolerate. */
   tolerates?: readonly string[];
   labels?: Labels;
+  /** `Never` for a pod that runs to completion. */
+  restartPolicy?: "Never";
   budget?: Budget;
   /** One replica has these labels. An operator hands them on when that one's node is cordoned. */
   leader?: { index: number; readonly labels: Labels };
@@ -157,6 +161,7 @@ export class Pod {
           pinnedBy === "nodeSelector" ? { "kubernetes.io/hostname": app.on?.[index] } : undefined,
         tolerations: tolerates?.map((key) => ({ key, operator: "Exists" })),
         volumes: pinnedBy === "volume" ? [claim] : undefined,
+        restartPolicy: app.restartPolicy ?? "Always",
         containers: [],
       },
       status: machine ? this.#statusOn(machine, now) : this.#pendingStatus(),

@@ -142,9 +142,14 @@ export class Workloads {
     this.reconcile();
     return this.added.flatMap((app) => {
       if (!app.budget) return [];
-      const { name = app.name, selector = { app: app.name }, ...limit } = app.budget;
+      const { name = app.name, selector = { app: app.name }, owner, ...limit } = app.budget;
       const spec = { selector: { matchLabels: selector }, ...limit };
-      return { metadata: { name, namespace: "apps" }, spec, status: this.#budgetStatusOf(app) };
+      const ownerReferences = owner && [{ kind: owner, name: app.name, controller: true }];
+      return {
+        metadata: { name, namespace: "apps", ownerReferences },
+        spec,
+        status: this.#budgetStatusOf(app),
+      };
     });
   }
 

@@ -39,7 +39,8 @@ export const ceph: StorageSystem = {
   name: "Ceph",
   group: "ceph.rook.io",
   version: "v1",
-  pdbSelectorSubstring: "rook",
+  // The daemons, such as `rook-ceph-osd`, and not the CSI driver.
+  pdbSelectorSubstring: "rook-ceph-",
 
   async readHealth(list, now) {
     const clusters = await listLocalClusters(list);
