@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { declareUpgrade, expectOneRun, ordinaryCluster } from "./everyday.ts";
 import { firstStepIn, lastingNamesIn, runWithAdvice } from "./generated/advice.ts";
 import { converge, expectStopped, rewriteNode, rewriteTalos } from "./helpers.ts";
+import { backupCheck } from "./model/addons.ts";
 import type { Simulation } from "./simulation.ts";
 
 describe("a worker that is switched off", () => {
@@ -128,6 +129,15 @@ describe("a GPU that is advertised again", () => {
     declareUpgrade(sim);
     expect((await sim.up()).error).toMatch(/c2.*disk/s);
   });
+});
+
+test("a health check that a forgotten drain fails gets the advice to uncordon the node", async () => {
+  const { sim } = await ordinaryCluster({ workers: 1, stack: { healthChecks: [backupCheck] } });
+  sim.cordonByHand("w1");
+  sim.machine("w1").isDrained = true;
+  declareUpgrade(sim);
+  const { result, steps } = await runWithAdvice(sim, () => sim.up());
+  expect([result.outcome, steps]).toEqual(["succeeded", ["uncordon"]]);
 });
 
 test("a control plane of two nodes needs one line", async () => {

@@ -49,7 +49,7 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
   });
   if (stalled.length === 0) return;
 
-  const nodes = stalled.some(({ isStorage }) => isStorage)
+  const nodes = stalled.some(({ isStorage, isHealthCheck }) => isStorage || isHealthCheck)
     ? await orUnknown(anyApiServer(context).then(listNodes))
     : [];
   throw new RolloutError(

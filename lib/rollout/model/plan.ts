@@ -104,6 +104,7 @@ export interface Stop extends Awaited {
   /** The name that allows it (config/allow.ts), if it has one. */
   readonly name?: string;
   readonly isStorage?: boolean;
+  readonly isHealthCheck?: boolean;
   readonly mayBeRecovering?: boolean;
 }
 

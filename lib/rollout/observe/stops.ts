@@ -126,6 +126,7 @@ async function findFailingChecks({ cluster }: ReadContext, api: KubernetesClient
   return unmet(await readHealthChecks(api, healthChecks)).map(({ subject, message }) => ({
     id: subject.name,
     message: `${message}. If that is intended, change the check`,
+    isHealthCheck: true,
     waitSeconds: timeoutSecondsOf(healthChecks),
   }));
 }

@@ -23,7 +23,7 @@ interface Advice {
   readonly name: string;
   /** It matches from where the instruction begins, which decides what the user reads first. */
   readonly pattern: RegExp;
-  /** Whether the user meets its condition, if it depends on what the user wants. */
+  /** Whether its condition holds, if the text states one. */
   readonly isFor?: (sim: Simulation, printed: Printed) => boolean;
   readonly follow: (sim: Simulation, printed: Printed) => unknown;
 }
@@ -41,6 +41,9 @@ export const lastingNamesIn = (error: string) =>
 
 const namedIn = (sim: Simulation, text: string) =>
   sim.stack.nodes.filter(({ hostname }) => text.includes(hostname));
+
+const cutOffIn = (sim: Simulation, text: string) =>
+  namedIn(sim, text).filter(({ hostname }) => sim.machine(hostname).active?.breaks.access);
 
 const advice: readonly Advice[] = [
   {
@@ -113,10 +116,9 @@ const advice: readonly Advice[] = [
   {
     name: "reset at the console",
     pattern: /reset at its console/,
+    isFor: (sim, { before }) => cutOffIn(sim, before).length > 0,
     follow(sim, { before }) {
-      for (const node of namedIn(sim, before).filter(
-        (each) => sim.machine(each.hostname).active?.breaks.access,
-      )) {
+      for (const node of cutOffIn(sim, before)) {
         sim.wipe(node.hostname);
         Object.assign(node, { paused: false, generation: node.generation + 1 });
       }
@@ -150,9 +152,11 @@ const advice: readonly Advice[] = [
 /** The instructions in an output, in the order in which they are printed. */
 function stepsIn(output: string, known: readonly Advice[]) {
   const found = known.flatMap((step) => {
-    const { index = -1, 1: value = "" } = step.pattern.exec(output) ?? {};
+    const match = step.pattern.exec(output);
+    if (!match) return [];
+    const { index } = match;
     const before = output.slice(output.lastIndexOf("\n", index) + 1, index);
-    return index < 0 ? [] : { ...step, index, printed: { value, before, output } };
+    return { ...step, index, printed: { value: match[1] ?? "", before, output } };
   });
   return found.sort((a, b) => a.index - b.index);
 }
