@@ -66,7 +66,9 @@ export async function bootstrapCluster(
     () => readyApiServer(context, node.address),
     {
       helpTopic: "api",
-      hint: "If etcd has lost its quorum for good, run phoebe restore.",
+      hint:
+        "If the plan lists a blocked node, follow its advice first. If etcd has lost its quorum " +
+        "for good, run phoebe restore.",
       explain: () => explainNode(context, node),
     },
   );

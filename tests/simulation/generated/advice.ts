@@ -189,7 +189,9 @@ export async function runWithAdvice(
   while (result.outcome !== "succeeded" && steps.length < maxSteps) {
     const { error, planText } = result;
     // The plan says what to do about a node that it leaves out.
-    const output = [error, ...(planText?.match(/^Blocked: .*/gm) ?? [])].join("\n");
+    const blocked = planText?.match(/^Blocked: .*/gm) ?? [];
+    const refersToPlan = error.includes("blocked node, follow its advice first");
+    const output = (refersToPlan ? [...blocked, error] : [error, ...blocked]).join("\n");
     const step = stepsIn(output, known).find(({ isFor, printed }) => isFor?.(sim, printed) ?? true);
     if (!step) throw sim.violation(`stop: no step: ${error}`);
 
