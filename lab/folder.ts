@@ -42,7 +42,8 @@ export const labStackFile = (folder: string, stack: string) => join(folder, `Pul
 
 /** The command line of a lab subcommand, for messages. */
 export function labCommand(folder: string, subcommand: string): string {
-  return `npx phoebe lab ${subcommand}${folder === defaultFolder ? "" : ` --dir ${folder}`}`;
+  const option = folder === defaultFolder ? "" : ` --dir ${folder}`;
+  return `npx --offline phoebe lab ${subcommand}${option}`;
 }
 
 /**

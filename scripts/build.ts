@@ -60,6 +60,6 @@ async function build(): Promise<void> {
   writeFileSync(join(dist, simulatorManifest), JSON.stringify(describeSimulator(), undefined, 2));
 }
 
-// `npm ci` and `npx phoebe` in a checkout also run `prepare`, but need no build.
+// `npm ci` and `npx --offline phoebe` in a checkout also run `prepare`, but need no build.
 const { npm_command: command = "", npm_config_local_prefix: project } = process.env;
 if (project !== packageRoot || !["ci", "install", "exec"].includes(command)) await build();

@@ -34,7 +34,7 @@ jobs:
           cache: npm
       - run: npm ci
       - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
-      - run: npx --no -- phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
+      - run: npx --offline phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
       - name: Read the declared Talos version
         run: |
           sed -n 's/^ *phoebe:talosVersion: */TALOS=/p' Pulumi.lab.yaml >> "$GITHUB_ENV"

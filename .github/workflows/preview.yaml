@@ -31,11 +31,11 @@ jobs:
         uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
         with: { node-version: 24, package-manager-cache: false }
       - run: npm ci --ignore-scripts
-      - run: npx --no -- phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
-      - run: npx --no -- phoebe ci check /tmp/results --base "$BASE" --rehearse "$STACK"
+      - run: npx --offline phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
+      - run: npx --offline phoebe ci check /tmp/results --base "$BASE" --rehearse "$STACK"
         env:
           GITHUB_TOKEN: ${{ github.token }} # Pulumi downloads the Talos plugin from GitHub's API.
-      - run: npx --no -- phoebe ci comment /tmp/results >> "$GITHUB_STEP_SUMMARY"
+      - run: npx --offline phoebe ci comment /tmp/results >> "$GITHUB_STEP_SUMMARY"
         if: ${{ !cancelled() }}
       - &upload
         uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
@@ -54,8 +54,8 @@ jobs:
       - *node
       - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
       - run: npm ci --ignore-scripts
-      - run: npx --no -- phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
-      - run: npx --no -- phoebe ci preview /tmp/results --stack "$STACK"
+      - run: npx --offline phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
+      - run: npx --offline phoebe ci preview /tmp/results --stack "$STACK"
         env:
           STACK: ${{ vars.PREVIEW_STACK }}
           PHOEBE_ALLOWED_SECRETS_COMMAND: ${{ vars.PREVIEW_SECRETS_COMMAND }}
@@ -79,7 +79,7 @@ jobs:
       - run: npm ci --ignore-scripts
       - uses: actions/download-artifact@018cc2cf5baa6db3ef3c5f8a56943fffe632ef53 # v6.0.0
         with: { path: /tmp/results, merge-multiple: true }
-      - run: npx --no -- phoebe ci comment /tmp/results --pull-request ${{ github.event.number }}
+      - run: npx --offline phoebe ci comment /tmp/results --pull-request ${{ github.event.number }}
         env:
           GITHUB_TOKEN: ${{ github.token }}
 

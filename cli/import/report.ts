@@ -45,7 +45,7 @@ export function formatReport(
     `${nodes}, ${pluralize(differenceCount, "difference")}: ${meaning}`,
     formatVerdict(rebuild),
     ...(steps.length > 0 ? ["Left to do:", ...steps.map(formatStep)] : []),
-    formatNextSteps([`npx phoebe validate --stack ${name}`, ...pulumiCommands]),
+    formatNextSteps([`npx --offline phoebe validate --stack ${name}`, ...pulumiCommands]),
   ].join("\n");
 }
 
@@ -58,7 +58,7 @@ function rebuildSteps(name: string, { findings }: Rebuild): Note[] {
   const steps: Note[] = findings.filter((finding) => !unchecked.includes(finding));
   if (!unchecked[0]) return steps;
   const detail =
-    `could not be checked, so this list may be incomplete. Run npx phoebe check-rebuild ` +
-    `--stack ${name}\n${formatNote(unchecked[0])}`;
+    `could not be checked, so this list may be incomplete. Run ` +
+    `npx --offline phoebe check-rebuild --stack ${name}\n${formatNote(unchecked[0])}`;
   return [...steps, { path: pluralize(unchecked.length, "chart"), detail }];
 }

@@ -74,6 +74,6 @@ export function formatNewStack({ name, nodes, secrets }: NewStack): string {
 export function formatInitSteps(stack: string): string {
   const labCommand = labUpCommand(stack);
   if (labCommand) return formatNextSteps([labCommand]);
-  const kubeconfig = `npx phoebe kubeconfig --stack ${stack} --merge`;
+  const kubeconfig = `npx --offline phoebe kubeconfig --stack ${stack} --merge`;
   return formatNextSteps([...createStackCommands(stack), "pulumi up", kubeconfig]);
 }

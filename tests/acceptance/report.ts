@@ -29,7 +29,7 @@ export function printSummary(steps: readonly Step[], progress: Progress, failure
 . ${progress.folder}/env.sh
 
 # Then, to wipe the machines and return them to maintenance mode:
-npx phoebe reset --stack acceptance`);
+npx --offline phoebe reset --stack acceptance`);
 }
 
 function formatOutcome({ name, skipReason }: Step, { passed }: Progress, failure?: Failure) {

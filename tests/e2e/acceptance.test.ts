@@ -63,7 +63,11 @@ test("the acceptance test passes after an interruption", async () => {
 
   await step("the printed commands reset the machines", async () => {
     const commands = resumed.all.slice(resumed.all.indexOf("# To use the cluster"));
-    await lab.run("sh", "-ec", commands.replace("npx phoebe reset", "phoebe reset --yes"));
+    await lab.run(
+      "sh",
+      "-ec",
+      commands.replace("npx --offline phoebe reset", "phoebe reset --yes"),
+    );
     expect(await lab.machine("acc-c1")).toMatchObject({ configured: false, stage: "maintenance" });
   });
 });

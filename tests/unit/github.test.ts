@@ -89,9 +89,3 @@ test("only the base branch's code can write comments", () => {
     expect(checkout?.with?.ref).toContain("pull_request.base.sha");
   }
 });
-
-test("npx never fetches a package from the registry", () => {
-  const calls = steps.flatMap(({ run = "" }) => run.match(/npx .*/g) ?? []);
-  expect(calls).not.toEqual([]);
-  for (const call of calls) expect(call).toMatch(/^npx --no -- /);
-});

@@ -19,7 +19,7 @@ function phoebeCallsIn(line: string): string[] {
     .replace(/(^|\s)#.*/, "")
     .replace(/<[^<>]+>/g, "placeholder")
     .replace(/npm run (--silent )?lab( --(?= ))?/g, "phoebe lab")
-    .replace(/npx (--no -- )?/g, "");
+    .replace(/npx (--offline )?/g, "");
   return captures(normalized, /(?:^|[(;&|])\s*(?:\w+=\S+ )*phoebe ([^);&|>]+)/g);
 }
 
@@ -62,7 +62,7 @@ test("every phoebe command in the text parses, although it may be incomplete", (
 });
 
 test.each([
-  "npx phoebe bakup",
+  "npx --offline phoebe bakup",
   "A=b phoebe status --yaml",
   "phoebe restore",
   'eval "$(npm run --silent lab -- environment)"',

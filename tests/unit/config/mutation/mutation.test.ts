@@ -2,7 +2,7 @@
  * Edits a valid repository at random. Reading it must give a result or a UserError, which is
  * printed without a stack trace. To try other edits:
  *
- *     MUTATION_SEED=7 MUTATION_COUNT=5000 npx vitest run tests/unit/config/mutation
+ *     MUTATION_SEED=7 MUTATION_COUNT=5000 npx --offline vitest run tests/unit/config/mutation
  */
 import { join } from "node:path";
 import * as fc from "fast-check";
