@@ -57,6 +57,7 @@ const suites: Record<string, Record<string, Stage>> = {
   plugins: { plugins: { command: vitest("plugins"), tools: "lab" } },
   coverage: { coverage: { command: vitest("unit*", "--coverage"), tools: "fast" } },
   bench: { bench: { command: vitest("bench"), tools: "lab" } },
+  quotes: { quotes: { command: vitest("unit", "docs/quotes", "--update"), tools: "fast" } },
 };
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;

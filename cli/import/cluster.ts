@@ -212,7 +212,7 @@ async function findTuppr(kubernetes: KubernetesReader): Promise<Problem[]> {
 
   const detail =
     "tuppr upgrades this cluster too. Decide which of the two does it from now on: " +
-    docLink("guides/use-with-tuppr.md");
+    docLink("guides/migrate.md#from-tuppr");
   const lists = ["TalosUpgrade", "KubernetesUpgrade"].map(async (kind) => {
     const path = `/apis/${group.preferredVersion.groupVersion}/${kind.toLowerCase()}s`;
     const { items = [] } = (await kubernetes.find<ObjectList>(path)) ?? {};

@@ -52,9 +52,8 @@ const pages: Record<string, string[]> = {
   ],
   exports: [
     "# Package exports",
-    "A Pulumi program imports these from `phoebe`. For examples, see\n" +
-      "[Create virtual machines with Pulumi](../guides/create-machines-with-pulumi.md) and\n" +
-      "[Add your own resources](../guides/extend-the-program.md).",
+    "A Pulumi program imports these from `phoebe`, as in\n" +
+      "[these examples](../guides/extend-the-program.md).",
     ...documentExports(),
   ],
   "environment-variables": [

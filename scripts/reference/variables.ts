@@ -38,7 +38,8 @@ export const variables: Record<string, Record<string, string>> = {
     PULUMI_OPTION_CONFIG_FILE: "The stack file of `PULUMI_OPTION_STACK`. Set by `phoebe lab env`",
   },
   "Network and tools": {
-    HTTPS_PROXY: "The [proxy](../guides/connect-through-a-proxy.md) for nodes and `https://` URLs",
+    HTTPS_PROXY:
+      "The [proxy](../guides/networking.md#connect-through-a-proxy) for nodes and `https://` URLs",
     HTTP_PROXY: "The proxy for `http://` URLs",
     NO_PROXY: "Addresses, subnets and domains to connect to directly",
     PATH: "Where phoebe looks for talosctl, Pulumi, kubectl, Helm and SOPS",

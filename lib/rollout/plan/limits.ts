@@ -75,4 +75,4 @@ export function refuseExcess(plan: Plan, confirmed: readonly Limits[]): Plan {
 /** What to do when an update does not keep to its preview. */
 export const previewAgain =
   "To confirm the new plan, run pulumi up again. If PHOEBE_PLAN is set, unset it first.\nSee " +
-  docLink("guides/watch-a-rollout.md#the-preview-binds");
+  docLink("reference/checks.md#after-you-confirm");

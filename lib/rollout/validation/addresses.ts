@@ -18,7 +18,7 @@ import type { ConfiguredNode } from "../observe/observe.ts";
 import type { ConfigEdit, Findings } from "./config-edit.ts";
 
 /** The page that explains how to change a node's address. */
-export const moveGuide = docLink("guides/static-addresses.md#move-a-running-node");
+export const moveGuide = docLink("guides/networking.md#move-a-running-node");
 
 /**
  * Explains how to change an address manually. phoebe cannot do it, because try mode, rollback and
@@ -60,7 +60,7 @@ export function checkFirstAddress(
   if (current !== address) {
     const refusal =
       `it is at ${current}, and no patch assigns it ${address}. Add one, or set ` +
-      `address: ${current}. See ${docLink("guides/static-addresses.md")}`;
+      `address: ${current}. See ${docLink("guides/networking.md#use-static-addresses")}`;
     return { refusal };
   }
   // Only a warning, because the declared address may be translated by NAT.
@@ -91,7 +91,7 @@ export function checkAddressSource({ node, active, config }: ConfigEdit): Findin
   if (staticAddressesIn(config).includes(address)) return {};
   const fix =
     "Add a DHCPv4Config for the node's link, or a static address. " +
-    `See ${docLink("guides/static-addresses.md")}`;
+    `See ${docLink("guides/networking.md#use-static-addresses")}`;
   // A node that answers with such a config has another source, such as its platform.
   const becomes = (test: (text: string) => boolean) => test(config) && !(active && test(active));
 

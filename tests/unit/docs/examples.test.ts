@@ -46,7 +46,8 @@ const validators: [pattern: RegExp, validate: (text: string) => unknown][] = [
   ],
 ];
 
-const examples = codeBlocks.filter(({ language }) => language === "yaml");
+// Quotes are checked against their sources.
+const examples = codeBlocks.filter(({ language, isQuote }) => language === "yaml" && !isQuote);
 
 test.each(examples.map(({ location, text }) => [location, text]))(
   "%s is valid",

@@ -26,8 +26,9 @@ export const proseOf = (page: string) => read(page).replace(fence, "");
 export const codeBlocks = pages.flatMap((page) =>
   [...read(page).matchAll(fence)].map((match) => {
     const [, indent, language = "", body = ""] = match;
-    const line = match.input.slice(0, match.index).split("\n").length;
+    const before = match.input.slice(0, match.index).split("\n");
+    const isQuote = before.at(-2)?.startsWith("<!-- quote:") === true;
     const text = body.replace(new RegExp(`^${indent}`, "gm"), "");
-    return { location: `${page}:${line}`, language, text };
+    return { location: `${page}:${before.length}`, language, text, isQuote };
   }),
 );

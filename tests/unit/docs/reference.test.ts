@@ -22,7 +22,8 @@ function variablesReadBy(source: string): string[] {
 }
 
 test("docs/reference is up to date (npm run generate:reference)", () => {
-  const committed = new Map(globSync("docs/reference/*").map((file) => [file, read(file)]));
+  const generated = globSync("docs/reference/*").filter((file) => read(file).startsWith("<!--"));
+  const committed = new Map(generated.map((file) => [file, read(file)]));
   expect(committed).toEqual(referencePages());
 });
 
@@ -36,6 +37,6 @@ test("scripts/reference/annotations.ts lists exactly the keys that the code uses
   expect(namesIn(annotations)).toEqual(new Set(used));
 });
 
-test.each(skippableGates)("the troubleshooting guide explains the %s safety check", (gate) => {
-  expect(read("docs/guides/troubleshoot.md")).toContain(`\n| \`${gate}\` |`);
+test.each(skippableGates)("the reference explains the %s safety check", (gate) => {
+  expect(read("docs/reference/checks.md")).toContain(`\n| \`${gate}\` |`);
 });

@@ -2,7 +2,6 @@ import {
   appendFileSync,
   cpSync,
   globSync,
-  readdirSync,
   readFileSync,
   rmSync,
   statSync,
@@ -16,14 +15,13 @@ import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import { fillConfig } from "../../../../lib/config/machines/render.ts";
 import { parseSchematic } from "../../../../lib/config/machines/schematic.ts";
 import { secretsSourceOf } from "../../../../lib/config/schema.ts";
-import type { Bundle } from "../../../../lib/config/secrets/bundle.ts";
 import { readStackFile } from "../../../../lib/config/settings.ts";
 import { readConfigs } from "../../../../lib/setup/import/read.ts";
 import { inspectTarget } from "../../../../lib/setup/import/target.ts";
 import { writeStack } from "../../../../lib/setup/import/write.ts";
-import { replaceScalars } from "../../../../lib/util/yaml.ts";
 import { git } from "../../../project.ts";
 import { expectFaithfulImport, type Fixture, importFixture, newProject } from "./helpers.ts";
+import { talhelperConfigs } from "./talhelper.ts";
 
 const repository = join(import.meta.dirname, "../../../..");
 
@@ -32,34 +30,9 @@ interface Cluster extends Fixture {
   handWrittenLines: number;
 }
 
-/** The secrets that talhelper/render.sh redacts from the fixtures, and their replacements. */
-const secretsByPath: [RegExp, (bundle: Bundle, key: "crt" | "key") => string | undefined][] = [
-  [/^machine\.token$/, ({ trustdinfo }) => trustdinfo.token],
-  [/^machine\.ca\./, ({ certs }, key) => certs.os[key]],
-  [/^cluster\.id$/, ({ cluster }) => cluster.id],
-  [/^cluster\.secret$/, ({ cluster }) => cluster.secret],
-  [/^cluster\.token$/, ({ secrets }) => secrets.bootstraptoken],
-  [/^cluster\.\w+EncryptionSecret$/, ({ secrets }) => secrets.secretboxencryptionsecret],
-  [/^cluster\.ca\./, ({ certs }, key) => certs.k8s[key]],
-  [/^cluster\.aggregatorCA\./, ({ certs }, key) => certs.k8saggregator[key]],
-  [/^cluster\.serviceAccount\./, ({ certs }) => certs.k8sserviceaccount.key],
-  [/^cluster\.etcd\.ca\./, ({ certs }, key) => certs.etcd[key]],
-];
-
 /** Returns talhelper's output for one of the clusters in talhelper/, with new secrets. */
 async function talhelperFixture(name: string, handWrittenLines = 0): Promise<Cluster> {
   const folder = join(import.meta.dirname, "talhelper", name);
-  const bundle = await generateSecrets("v1.6");
-  const withSecrets = (text: string) =>
-    replaceScalars(text, ({ value, path }) =>
-      value === "thrown-away"
-        ? secretsByPath.find(([pattern]) => pattern.test(path))?.[1](
-            bundle,
-            path.endsWith("crt") ? "crt" : "key",
-          )
-        : undefined,
-    );
-  const files = readdirSync(join(folder, "clusterconfig"));
   const talconfig = parse(readFileSync(join(folder, "talconfig.yaml"), "utf8")) as {
     nodes: { hostname: string; ipAddress: string; schematic?: object }[];
   } & Record<"controlPlane" | "worker", { schematic?: object } | undefined>;
@@ -70,10 +43,7 @@ async function talhelperFixture(name: string, handWrittenLines = 0): Promise<Clu
     readFileSync(file, "utf8"),
   );
   return {
-    configs: files.map((file) => ({
-      source: file.slice(file.indexOf("-") + 1),
-      text: withSecrets(readFileSync(join(folder, "clusterconfig", file), "utf8")),
-    })),
+    configs: await talhelperConfigs(name),
     addresses: new Map(
       talconfig.nodes.map((node) => [
         (node.hostname.split(".")[0] as string).toLowerCase(),
