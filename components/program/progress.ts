@@ -5,9 +5,11 @@
 
 import * as pulumi from "@pulumi/pulumi";
 import { currentProcess, systemClock } from "../../lib/clients/system.ts";
+import { allowSetting, readAllowVariable } from "../../lib/config/allow.ts";
 import type { Stack } from "../../lib/config/load.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
+import { formatEnding } from "../../lib/rollout/progress/ending.ts";
 import { formatActivity, formatCount, formatOutcome } from "../../lib/rollout/progress/format.ts";
 import {
   createJournal,
@@ -16,8 +18,9 @@ import {
   shareJournal,
 } from "../../lib/rollout/progress/journal.ts";
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
-import { summarize } from "../../lib/rollout/progress/run.ts";
+import { endLog } from "../../lib/rollout/progress/run.ts";
 import {
+  type Activity,
   hasWork,
   initialProgress,
   type Progress,
@@ -44,7 +47,10 @@ export interface ProgressRows {
 export function followRun(planned: PlannedStack, rows: ProgressRows): void {
   const { declared } = planned;
   const { cluster } = declared;
-  const start = { ...describeRun(), ...plannedProgress(declared, planned) };
+  // A run that resumes this one needs the same names.
+  const allowed = readAllowVariable(process.env);
+  const command = `${allowed.length > 0 ? `${allowSetting(allowed)} ` : ""}pulumi up`;
+  const start = { ...describeRun(), command, ...plannedProgress(declared, planned) };
   const created = createJournal(projectRoot, cluster.name, start, planned.stack.cacheDir);
   for (const line of formatPlan(planned.plan)) created.log(line);
   shareJournal(projectRoot, cluster, created);
@@ -58,7 +64,7 @@ export function followRun(planned: PlannedStack, rows: ProgressRows): void {
   const display = createDisplay(rows);
   setInterval(() => display(journal.read()), refreshIntervalMs).unref();
   onExit(() => {
-    const summary = summarize(journal, systemClock.now());
+    const summary = endLog(journal, formatEnding(journal.read(), systemClock.now()));
     removeSharedJournal(projectRoot, cluster);
     if (hasWork(journal.read())) printNow(summary);
   });
@@ -87,18 +93,24 @@ function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     if (shown.get(row) !== text) showStatus(text, row);
     shown.set(row, text);
   };
+  const statusOf = (activity: Activity) => formatActivity(activity, systemClock.now());
   const showNode = (row: pulumi.Resource | undefined, progress: Progress) => {
     const { activity, outcome } = progress;
     // A control plane node is pending between its steps.
     const idle = outcome === "pending" ? outcome : formatOutcome(progress);
     // A message makes a hidden row visible, so nodes appear when their work starts.
-    if (row && (activity || shown.has(row))) show(row, activity ? formatActivity(activity) : idle);
+    if (row && (activity || shown.has(row))) show(row, activity ? statusOf(activity) : idle);
   };
 
+  let waitsShown = 0;
   return (run) => {
+    // Without a terminal, Pulumi prints each of these. In one, the short status replaces it at once.
+    for (const { hostname = "", line } of run.waitLog?.slice(waitsShown) ?? [])
+      show(nodeRows.get(hostname) ?? rows.cluster, line);
+    waitsShown = run.waitLog?.length ?? 0;
     if (!hasWork(run)) return;
     const { activity } = run.cluster;
-    show(rows.cluster, activity ? formatActivity(activity) : formatCount(run.nodes));
+    show(rows.cluster, activity ? statusOf(activity) : formatCount(run.nodes));
     for (const node of run.nodes) showNode(nodeRows.get(node.hostname), node);
   };
 }

@@ -2,6 +2,7 @@
 
 import { describeHealth } from "./format/health.ts";
 import { describeStops } from "./format/stops.ts";
+import { hasRecentSnapshot } from "./gates/snapshot.ts";
 import type { ReadContext } from "./model/context.ts";
 import { allowedIn } from "./model/context.ts";
 import { type Declared, isControlPlane, type NodeRef, nameOf } from "./model/declared.ts";
@@ -96,7 +97,10 @@ async function observeAndPlan(
   const planFor = (observed: Observed) => ({
     observed,
     hasSnapshot,
-    plan: hideOldValues(plan(declared, observed, options)),
+    plan: {
+      ...hideOldValues(plan(declared, observed, options)),
+      hasRecentSnapshot: hasRecentSnapshot(context),
+    },
   });
   const observeAll = async () => addKubeProxy(context, await observe(context, declared.nodes));
   let run = planFor(await observeAll());

@@ -1,6 +1,8 @@
 import { applyStep } from "../rollout/apply.ts";
 import { connect } from "../rollout/connect.ts";
-import type { StepRecord } from "../rollout/model/step.ts";
+import type { Context } from "../rollout/model/context.ts";
+import type { StepInput, StepRecord } from "../rollout/model/step.ts";
+import type { Journal } from "../rollout/progress/journal.ts";
 import { withJournal } from "../rollout/progress/run.ts";
 import { registerSecrets } from "../util/redact.ts";
 import type { RolloutRequest, StepHost } from "./protocol.ts";
@@ -16,9 +18,19 @@ export function runRolloutStep(
     { talos: credentials, signal, log },
   );
   return applyStep(
-    journal ? withJournal(context, journal) : context,
+    journal ? withoutWaitOutput(withJournal(context, journal), journal, input) : context,
     input,
     token && JSON.parse(token),
     lastResult && JSON.parse(lastResult),
   );
+}
+
+/** Pulumi repeats all of a failed step's output in its error, so the program displays the waits. */
+function withoutWaitOutput(context: Context, journal: Journal, input: StepInput): Context {
+  const hostname = "node" in input ? input.node.hostname : undefined;
+  const logWait = (line: string) => {
+    journal.log(line);
+    context.report({ type: "logged", hostname, line });
+  };
+  return { ...context, logWait };
 }

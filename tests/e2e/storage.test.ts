@@ -156,7 +156,7 @@ async function watchAndInterrupt(lab: Lab, storage: SimulatedStorage): Promise<v
     "Pulumi shows what a node waits for, and status --watch who holds the lease",
     async () => {
       await Promise.all([
-        waitForOutput(run, /TalosNode data-c1 .*awaiting storage/),
+        waitForOutput(run, /TalosNode data-c1 .*awaits storage/),
         waitForOutput(watcher, /The lease is held by \S+, working on data-c1/),
       ]);
       storage.isRebuildPaused = false;

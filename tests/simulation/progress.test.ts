@@ -1,44 +1,56 @@
 /** The reported progress agrees with what happens to the cluster. */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { applyStep } from "../../lib/rollout/apply.ts";
+import { formatWork } from "../../lib/rollout/format/plan.ts";
 import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
 import { stepsOf } from "../../lib/rollout/plan/steps.ts";
 import { planRun } from "../../lib/rollout/plan-run.ts";
-import { formatCount, formatSummary } from "../../lib/rollout/progress/format.ts";
+import { formatEnding } from "../../lib/rollout/progress/ending.ts";
+import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
 import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";
 import { smallCluster } from "./helpers.ts";
-import type { Setup, Simulation } from "./simulation.ts";
+import { type Setup, Simulation } from "./simulation.ts";
 
 const nodeIn = (progress: RunProgress | undefined, hostname: string) =>
   progress?.nodes.find((node) => node.hostname === hostname);
 
 /** Simulates `pulumi up`, and returns the progress after each event. */
-async function recordUp(sim: Simulation) {
+async function recordUp(sim: Simulation, allow: string[] = []) {
   const declared = sim.stack.declare();
   const history: RunProgress[] = [];
+  /** Each status that a waiting node has shown. */
+  const waits = new Set<string>();
   const latest = () => history.at(-1) as RunProgress;
 
-  await sim.command(async (context) => {
-    const planned = await planRun(context, declared, "up");
-    const startedAt = context.clock.now();
-    const id = `run-${startedAt}`;
-    history.push({
-      id,
-      command: "pulumi up",
-      operator: "ada",
-      startedAt,
-      ...plannedProgress(declared, planned),
-    });
-    const report = (event: ProgressEvent) =>
-      history.push(applyEvent(latest(), { ...event, at: context.clock.now() }));
-    for (const { input, approval } of stepsOf(declared, planned.plan, id))
-      if (approval) await applyStep({ ...context, report }, input, approval, undefined);
-  });
+  await sim.command(
+    async (context) => {
+      const planned = await planRun(context, declared, "up");
+      const startedAt = context.clock.now();
+      const id = `run-${startedAt}`;
+      history.push({
+        id,
+        command: "pulumi up",
+        operator: "ada",
+        startedAt,
+        ...plannedProgress(declared, planned),
+      });
+      const report = (event: ProgressEvent) => {
+        const at = context.clock.now();
+        history.push(applyEvent(latest(), { ...event, at }));
+        for (const { hostname, activity } of latest().nodes)
+          if (activity?.waitingFor) waits.add(`${hostname}  ${formatActivity(activity, at)}`);
+      };
+      for (const { input, approval } of stepsOf(declared, planned.plan, id))
+        if (approval) await applyStep({ ...context, report }, input, approval, undefined);
+    },
+    { allow },
+  );
   return {
     history,
     state: stateOf(latest()),
-    summary: formatSummary(latest(), sim.cluster.scheduler.now).join("\n"),
+    waits,
+    summary: formatEnding(latest(), sim.cluster.scheduler.now).join("\n"),
   };
 }
 
@@ -80,7 +92,7 @@ test.each(["the cordon", "drain w1", "upgrade w1"])(
     const { summary } = await recordUp(sim);
     expect(sim.isCordoned("w1")).toBe(true);
     expect(summary).toMatch(
-      /w1 +interrupted.*\n +w2 +not started\nStill cordoned: w1\..*\nTo resume/,
+      /w1 +interrupted.*\n +w2 +not started\n(.*\n)+Still cordoned: w1\..*\nTo resume/,
     );
 
     const resumed = await recordUp(sim);
@@ -139,4 +151,67 @@ test("a Kubernetes upgrade is summarized for the cluster", async () => {
   const { summary, state } = await recordUp(sim);
   expect(summary).toMatch(/cluster +done .*Kubernetes changed to v1.36.0/);
   expect(state).toBe("finished");
+});
+
+describe("the screens that the documentation quotes", () => {
+  const expectScreen = (name: string, text: string) => {
+    // Pulumi indents the ending by four columns.
+    expect(text.split("\n").filter(({ length }) => length > 96)).toEqual([]);
+    return expect(`${text}\n`).toMatchFileSnapshot(`screens/${name}.txt`);
+  };
+
+  test("a bring-up", async () => {
+    const { summary } = await recordUp(new Simulation({ controlPlane: 1, workers: 2 }));
+    await expectScreen("bring-up", summary);
+  });
+
+  test("an upgrade", async () => {
+    await expectScreen("upgrade", (await recordUp(await beforeUpgrade())).summary);
+  });
+
+  test("a wait, the halt, and its revert", async () => {
+    const sim = await beforeUpgrade();
+    sim.cluster.workloads.add("DaemonSet", "gpu").failsOn = (machine) =>
+      machine.image.talosVersion === "v1.14.2";
+    sim.wait(60);
+    const { summary, waits } = await recordUp(sim);
+    await expectScreen("wait", [...waits].join("\n"));
+    await expect(`${summary}\n`).toMatchFileSnapshot("screens/halt.txt");
+
+    // Do only what the ending says.
+    sim.stack.talosVersion = /talosVersion was (v[\d.]+)/.exec(summary)?.[1] ?? "";
+    const allow = /PHOEBE_ALLOW=(\S+) pulumi up$/.exec(summary)?.[1]?.split(",");
+    const reverted = await recordUp(sim, allow);
+    expect([reverted.state, sim.differences()]).toEqual(["finished", []]);
+    await expectScreen("revert", reverted.summary);
+  });
+
+  test("Ctrl-C, and the resume", async () => {
+    const sim = await beforeUpgrade();
+    sim.after("upgrade w1", () => sim.kill());
+    await expectScreen("ctrl-c", (await recordUp(sim)).summary);
+    await expectScreen("resume", (await recordUp(sim)).summary);
+  });
+});
+
+test("the ending of a failed run has its error", async () => {
+  const sim = await beforeUpgrade();
+  sim.inject("drainBlocked", "w1");
+  expect((await recordUp(sim)).summary).toMatch(
+    /\nStopped on w1: .*drain.*\nChanged so far: Talos on c1.*\nTo resume .* pulumi up again\.$/s,
+  );
+});
+
+test("a plan lists a snapshot only if the run takes one", async () => {
+  const sim = await beforeUpgrade();
+  for (const [version, isTaken] of [
+    ["v1.14.2", true],
+    ["v1.14.3", false],
+  ] as const) {
+    sim.stack.talosVersion = version;
+    const before = sim.cluster.snapshots.length;
+    expect(formatWork(await sim.preview()).includes("etcd snapshot")).toBe(isTaken);
+    await sim.up();
+    expect(sim.cluster.snapshots.length > before).toBe(isTaken);
+  }
 });

@@ -131,8 +131,11 @@ export class Simulation {
   }
 
   /** Runs any other entry point, such as `status`, as one process. */
-  command(work: (context: Context) => Promise<void>): Promise<RunResult> {
-    return this.#finish(this.user.command(this.stack.declare(), work));
+  command(
+    work: (context: Context) => Promise<void>,
+    overrides: Partial<Overrides> = {},
+  ): Promise<RunResult> {
+    return this.#finish(this.user.command(this.stack.declare(), work, overrides));
   }
 
   /** Runs `phoebe reboot` for the named nodes, or for all. */

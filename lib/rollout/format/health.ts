@@ -9,6 +9,7 @@ import { baselineFor, findRegressions, findWorkloadFaults } from "../health/regr
 import type { Baseline } from "../model/baseline.ts";
 import { changeKinds } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
+import type { Halt } from "../model/events.ts";
 import type { Stop } from "../model/plan.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
 import { runbook } from "../model/wait.ts";
@@ -60,13 +61,16 @@ const changeNames = {
 } as const;
 
 /** Says which nodes already have the rollout's changes. Empty if none has. */
-export function describeChanged({ changes }: Baseline): string {
+export function describeChanged(
+  { changes }: Pick<Halt, "changes">,
+  lead = "Changed so far",
+): string {
   const parts = changeKinds.flatMap((kind) => {
     const hostnames = changes.filter((each) => each.kind === kind).map(({ hostname }) => hostname);
     const list = [...new Set(hostnames)].join(", ");
     return list ? `${changeNames[kind]} on ${list}` : [];
   });
-  return parts.length > 0 ? `Changed so far: ${parts.join("; ")}.` : "";
+  return parts.length > 0 ? `${lead}: ${parts.join("; ")}.` : "";
 }
 
 /** A preview's warnings about what is unhealthy now, and what that means for the rollout. */

@@ -87,11 +87,10 @@ function formatSteps(plan: Plan): string[] {
   const width = Math.max(0, ...names.map(({ length }) => length));
   const row = (subject: string, text: string) => `${subject.padEnd(width)}   ${text}`;
   const shown = withOwnLine(actions);
+  const upgrades = kubernetesUpgrade || actions.some(({ type }) => type === "upgrade");
 
   return [
-    ...(kubernetesUpgrade || actions.some(({ type }) => type === "upgrade")
-      ? ["etcd snapshot"]
-      : []),
+    ...(upgrades && !plan.hasRecentSnapshot ? ["etcd snapshot"] : []),
     ...formatActions(
       shown.filter(({ phase }) => phase !== "config"),
       plan,

@@ -238,7 +238,9 @@ function announce(context: Context, node: NodeRef, obstacle: EvictionObstacle, i
   const { name, message: reason, pods } = obstacle;
   if (isAllowed) return context.log(`deleting ${pods.map(idOf).join(", ")}, as ${name} allows`);
   context.log(`the drain of ${node.hostname} may not finish: ${reason}`);
-  context.report({ type: "waiting", wait: { condition: "evictions", reason, topic: "drain" } });
+  const endsAt = context.clock.now() + context.cluster.drainTimeoutSeconds;
+  const wait = { condition: "evictions", reason, topic: "drain", endsAt };
+  context.report({ type: "waiting", wait });
 }
 
 /**

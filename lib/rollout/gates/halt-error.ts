@@ -1,5 +1,6 @@
 /** The error of a halted rollout: what has failed, on which nodes, and the ways out. */
 
+import { allowSetting } from "../../config/allow.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { truncate } from "../../util/redact.ts";
 import { isPatchDowngrade } from "../../util/versions.ts";
@@ -21,7 +22,7 @@ const startingAdvice =
   "take that long.";
 
 /**
- * Builds the error, and reports the changed nodes that have a regression as damaged.
+ * Builds the error, and reports the halt, and the changed nodes that it has damaged.
  *
  * @param recovering - The regressions of storage that have not stalled. They are offered no name.
  */
@@ -64,7 +65,18 @@ export async function haltError(
   );
   // An unverified node is cordoned on purpose.
   const cordons = unverified.length > 0 ? "" : cordonAdvice(kubeNodes);
-  const downgrades = await findDowngradeNames(context, peers, changes);
+  const { previous, downgrades } = await findRevert(context, peers, changes);
+  // Pods that are still starting need time, and a reboot cannot be reverted.
+  if (!areStarting && changes.some(({ kind }) => kind !== "reboot")) {
+    const names = [...context.overrides.allow, ...downgrades];
+    const halt = {
+      faults: [...facts].map((fact) => truncate(fact, 400)),
+      changes: changes.map(({ hostname, kind }) => ({ hostname, kind })),
+      previous,
+      allow: names.length > 0 ? allowSetting(names) : undefined,
+    };
+    context.report({ type: "halted", halt });
+  }
   const revert = [
     areStarting ? "If they are stuck, revert the change" : "Revert the change",
     downgrades.length > 0 && `and add ${downgrades.join(" and ")} to phoebe:allow`,
@@ -81,13 +93,16 @@ export async function haltError(
 const errorOf = (lines: readonly (string | false)[]) =>
   new AdvisedError(lines.filter(Boolean).join("\n"));
 
-/** The names that a revert needs, because it takes back a patch version of Talos or Kubernetes. */
-async function findDowngradeNames(
+/**
+ * Finds the versions of Talos and Kubernetes that the rollout has replaced, and the names that a
+ * revert needs because it takes back a patch version.
+ */
+async function findRevert(
   context: Context,
   peers: readonly NodeRef[],
   changes: readonly RecordedChange[],
-): Promise<string[]> {
-  const namesFor = async (kind: "talos" | "kubernetes") => {
+) {
+  const upgradesOf = async (kind: "talos" | "kubernetes") => {
     const change = changes.findLast((each) => each.kind === kind);
     const node = peers.find(({ hostname }) => hostname === change?.hostname);
     const [system] = (node && (await orUnknown(context.talos.systemStates([node.address])))) ?? [];
@@ -96,10 +111,14 @@ async function findDowngradeNames(
       kind === "talos" ? [system.talosVersion] : controlPlaneVersionsIn([system.active]);
     // A replaced image is `<schematic>:<version>`.
     const replaced = change.replaced.map((id) => id.slice(id.lastIndexOf(":") + 1));
-    return running
-      .filter((version) => replaced.some((previous) => isPatchDowngrade(version, previous)))
-      .map((version) => `downgrade/${version}`);
+    return running.flatMap((to) =>
+      replaced.filter((from) => isPatchDowngrade(to, from)).map((from) => ({ kind, from, to })),
+    );
   };
-  const names = await Promise.all([namesFor("talos"), namesFor("kubernetes")]);
-  return names.flat().filter((name) => !allowedIn(context).includes(name));
+  const upgrades = (await Promise.all([upgradesOf("talos"), upgradesOf("kubernetes")])).flat();
+  const names = new Set(upgrades.map(({ to }) => `downgrade/${to}`));
+  return {
+    previous: Object.fromEntries(upgrades.map(({ kind, from }) => [`${kind}Version`, from])),
+    downgrades: [...names].filter((name) => !allowedIn(context).includes(name)),
+  };
 }

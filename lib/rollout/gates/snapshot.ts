@@ -32,7 +32,11 @@ export async function takeSnapshot(
  * `before-` label.
  */
 export async function ensureRecentSnapshot(context: ReadContext, change: string): Promise<void> {
-  const newest = context.snapshots.newest();
-  if (newest?.label.startsWith("before-") && newest.ageSeconds < maxAgeSeconds) return;
-  await takeSnapshot(context, `before-${change}`);
+  if (!hasRecentSnapshot(context)) await takeSnapshot(context, `before-${change}`);
+}
+
+/** Whether a change that starts now would take no snapshot of its own. */
+export function hasRecentSnapshot({ snapshots }: ReadContext): boolean {
+  const newest = snapshots.newest();
+  return newest?.label.startsWith("before-") === true && newest.ageSeconds < maxAgeSeconds;
 }

@@ -100,7 +100,7 @@ const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
 
 /** Returns a function that logs the current problems, and throws when it is time to give up. */
 function trackProgress(context: ReadContext, node: NodeRef) {
-  const { clock, log, report, overrides } = context;
+  const { clock, log, logWait = log, report, overrides } = context;
   const limit = overrides.storageTimeoutSeconds;
   const start = clock.now();
   const trendsOf = trendTracker();
@@ -116,13 +116,14 @@ function trackProgress(context: ReadContext, node: NodeRef) {
 
     const summary = abbreviate(messagesOf(problems), "; ");
     const reason = truncate(summary, 400) || "healthy, checking once more";
-    report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
+    const wait = { condition: "healthy storage", reason, topic: "storage", endsAt: start + limit };
+    report({ type: "waiting", wait });
     if (problems.length === 0) return;
 
     if (stalled.length > 0 || now - start >= limit)
       throw await degradedError(context, node, summary, stalled);
     if (summary === logged.summary && now - logged.at < 60) return;
-    log(`waiting for healthy storage: ${summary}`);
+    logWait(`waiting for healthy storage: ${summary}`);
     logged = { summary, at: now };
   };
 }

@@ -1,6 +1,7 @@
 /** What a rollout reports while it runs. Events are plain data. */
 
 import { UserError } from "../../util/errors.ts";
+import type { RecordedChange } from "./baseline.ts";
 import type { StepInput } from "./step.ts";
 
 /** What is being done. `checking` covers reading the cluster's state and the gates. */
@@ -27,6 +28,20 @@ export interface Wait {
   readonly reason: string;
   /** The troubleshooting topic, such as `storage` or `etcd`. */
   readonly topic: string;
+  /** When the run gives up unless something changes, in seconds since the Unix epoch. */
+  readonly endsAt?: number;
+}
+
+/** A regression that has halted the rollout, and the revert that ends it. */
+export interface Halt {
+  /** What was healthy when the rollout began, and is not now. */
+  readonly faults: readonly string[];
+  /** The rollout's changes, including those of earlier runs. */
+  readonly changes: readonly Pick<RecordedChange, "hostname" | "kind">[];
+  /** The versions that the rollout has replaced, by their key in the stack file. */
+  readonly previous: Readonly<Record<string, string>>;
+  /** The setting of `PHOEBE_ALLOW` that the revert needs. */
+  readonly allow?: string;
 }
 
 /** A change that has been made, for the summary. */
@@ -58,6 +73,9 @@ export type ProgressEvent = { readonly hostname?: string } & (
   | { readonly type: "cordon"; readonly cordoned: boolean }
   /** The rollout has halted at a regression on a node that it had changed. */
   | { readonly type: "damaged" }
+  | { readonly type: "halted"; readonly halt: Halt }
+  /** A step's log line about a wait, for the program to display. */
+  | { readonly type: "logged"; readonly line: string }
   | { readonly type: "skipped" }
   /**
    * `step` is the kind of step that ended, such as `talos` or `config`. The node may have work left

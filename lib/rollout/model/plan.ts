@@ -143,6 +143,8 @@ export interface Plan {
     /** The control plane already runs `to`, and `from` is the version of kube-proxy. */
     readonly onlyKubeProxy?: boolean;
   };
+  /** The newest etcd snapshot is recent enough for an upgrade, which then takes none. */
+  readonly hasRecentSnapshot?: boolean;
   /** How many workers change together. Each batch waits for the whole previous one. */
   readonly workerBatchSize: number;
   /** Pulled after the repairs, and before all other actions. */

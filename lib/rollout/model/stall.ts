@@ -19,10 +19,12 @@ export type Trend = "new" | "recovering" | "stalled";
  * Returns a function that takes each reading's problems, and returns their trends by ID. A problem
  * has stalled if no less work is left than `waitSeconds` ago. Successive readings are not compared,
  * because the work that is left also varies with what the cluster's users write and delete.
+ * Its `stallsAt` returns when the first problem will have stalled, unless it makes progress.
  */
 export function trendTracker() {
   let marks = new Map<string, { at: number; peak: number; remaining: number; trend: Trend }>();
-  return (problems: readonly Awaited[], now: number): ReadonlyMap<string, Trend> => {
+  let stallsAt = Infinity;
+  const trendsOf = (problems: readonly Awaited[], now: number): ReadonlyMap<string, Trend> => {
     const next = ({ id, waitSeconds, count = 0, remaining = count }: Awaited) => {
       const last = marks.get(id);
       const mark =
@@ -35,6 +37,9 @@ export function trendTracker() {
         : { ...mark, trend: "stalled" as const };
     };
     marks = new Map(problems.map((problem) => [problem.id, next(problem)]));
+    const limitOf = ({ id, waitSeconds }: Awaited) => (marks.get(id)?.at ?? now) + waitSeconds;
+    stallsAt = Math.min(...problems.map(limitOf));
     return new Map([...marks].map(([id, { trend }]) => [id, trend]));
   };
+  return Object.assign(trendsOf, { stallsAt: () => stallsAt });
 }

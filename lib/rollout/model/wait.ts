@@ -41,6 +41,8 @@ export const unreachableAdvice =
 export interface WaitOptions {
   /** The default is the stack's `nodeTimeout`. */
   readonly timeoutSeconds?: number;
+  /** For a check that gives up by itself: when it will, in seconds since the Unix epoch. */
+  readonly endsAt?: () => number;
   /** The troubleshooting section to link to. The default is `unreachable`. */
   readonly helpTopic?: keyof typeof runbook;
   /** A sentence of advice for the timeout's message. */
@@ -53,7 +55,7 @@ export interface WaitOptions {
 }
 
 /** The clock, logger, abort signal and default timeout that a wait needs. */
-export type WaitContext = Pick<ReadContext, "log" | "report" | "signal"> & {
+export type WaitContext = Pick<ReadContext, "log" | "logWait" | "report" | "signal"> & {
   readonly clock: Clock;
   readonly cluster: { readonly nodeTimeoutSeconds: number };
 };
@@ -78,6 +80,7 @@ export async function waitFor<T>(
     hint,
     explain,
   } = options;
+  const { log, logWait = log } = context;
   const start = context.clock.now();
   const loggedAt = new Map<string, number>();
   let explanation = { at: 0, lines: [] as readonly string[] };
@@ -104,17 +107,26 @@ export async function waitFor<T>(
       );
     }
     const reason = truncate(cause, 400);
-    context.report({ type: "waiting", wait: { condition: what, reason, topic: helpTopic } });
-    // Long waits log less often: Pulumi keeps a command's output, and passes it to its next run.
+    const endsAt = endOfWait(options, start + timeoutSeconds);
+    context.report({
+      type: "waiting",
+      wait: { condition: what, reason, topic: helpTopic, endsAt },
+    });
+    // Long waits log less often.
     if (
       elapsed - (loggedAt.get(cause) ?? -Infinity) >=
       Math.max(logIntervalSeconds, elapsed / 20)
     ) {
-      context.log(`waiting for ${what}: ${reason}`);
+      logWait(`waiting for ${what}: ${reason}`);
       loggedAt.set(cause, elapsed);
     }
     await sleep(context, Math.min(Math.max(0.5, elapsed / 20), 15));
   }
+}
+
+function endOfWait({ endsAt }: WaitOptions, timeoutAt: number): number | undefined {
+  const end = endsAt?.() ?? timeoutAt;
+  return Number.isFinite(end) ? end : undefined;
 }
 
 /** Like `waitFor`, but returns false on a timeout instead of throwing. */

@@ -46,17 +46,26 @@ const labelByWaitTopic: Readonly<Record<string, string>> = {
   unreachable: "node",
   unhealthy: "health",
   regression: "recovery",
-  checks: "health checks",
+  checks: "checks",
+  preflight: "cluster",
+  pull: "images",
 };
 
 /**
  * Formats the status of a row in Pulumi's display. Omits a wait's reason, because Pulumi truncates
- * the status to about 27 characters in a 100-column terminal.
+ * the status to about 20 characters in a 100-column terminal.
  */
-export function formatActivity({ phase, waitingFor }: Activity): string {
-  const condition = waitingFor && labelByWaitTopic[waitingFor.topic];
-  if (!condition) return phase;
-  return phase === "checking" ? `awaiting ${condition}` : `${phase}, awaiting ${condition}`;
+export function formatActivity({ phase, waitingFor }: Activity, now: number): string {
+  if (!waitingFor) return phase;
+  const { topic, endsAt } = waitingFor;
+  const label = labelByWaitTopic[topic];
+  // In other phases, the phase itself says better why the node does not answer.
+  const isOwnWait = topic === "unreachable" && phase !== "checking";
+  const what = label && !isOwnWait ? `awaits ${label}` : phase;
+  if (endsAt === undefined) return what;
+  // Whole minutes, because without a terminal Pulumi prints a line for each new status.
+  const minutes = Math.max(1, Math.ceil((endsAt - now) / 60));
+  return `${what} ≤${minutes < 100 ? `${minutes}m` : `${Math.ceil(minutes / 60)}h`}`;
 }
 
 const changeNames = {
@@ -96,8 +105,26 @@ export function formatEvent(event: ProgressEvent): string | undefined {
   }
 }
 
-/** What happened to each node in a run that has ended, and the command that resumes it. */
-export function formatSummary(run: RunProgress, now: number, command = run.command): string[] {
+/** The summary of a command that prints its error afterwards, and the command that resumes it. */
+export function formatSummary(run: RunProgress, now: number, command: string): string[] {
+  const state = stateOf(run);
+  return [
+    ...formatTable(run, now),
+    ...formatCordons(run),
+    // A run that has ended while still "running" was interrupted.
+    ...(state === "running" ? [`To resume, run ${command} again.`] : []),
+    ...(state === "failed" ? [`To resume, do what the error says, and run ${command} again.`] : []),
+  ];
+}
+
+/** Names the nodes that a run leaves cordoned. Empty if there are none. */
+export function formatCordons({ nodes }: RunProgress): string[] {
+  const cordoned = nodes.filter((node) => node.cordoned).map(({ hostname }) => hostname);
+  return cordoned.length > 0 ? [`Still cordoned: ${cordoned.join(", ")}.`] : [];
+}
+
+/** What happened to each node in a run that has ended. */
+export function formatTable(run: RunProgress, now: number): string[] {
   const { nodes, cluster } = run;
   const rowOf = (name: string, progress: Progress) => {
     const seconds = progress.outcome === "unchanged" ? 0 : secondsSpent(progress, now);
@@ -107,15 +134,9 @@ export function formatSummary(run: RunProgress, now: number, command = run.comma
   const rows = nodes.map((node) => rowOf(node.hostname, node));
   if (formatDetails(cluster) && !isUntouched(cluster)) rows.push(rowOf("cluster", cluster));
 
-  const state = stateOf(run);
-  const cordoned = nodes.filter((node) => node.cordoned).map(({ hostname }) => hostname);
   return [
     `Summary: ${formatCount(nodes)} in ${formatDuration(now - run.startedAt)}`,
     ...alignColumns(rows),
-    ...(cordoned.length > 0 ? [`Still cordoned: ${cordoned.join(", ")}.`] : []),
-    // A run that has ended while still "running" was interrupted.
-    ...(state === "running" ? [`To resume, run ${command} again.`] : []),
-    ...(state === "failed" ? [`To resume, do what the error says, and run ${command} again.`] : []),
   ];
 }
 

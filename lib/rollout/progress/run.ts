@@ -51,7 +51,8 @@ export async function withProgress<C extends Context, T>(
     const { isTentative, nodes } = journal.read();
     const remaining = nodes.flatMap((node) => (node.outcome === "done" ? [] : node.hostname));
     const resumeCommand = `${resume?.(remaining) ?? command}${stack ? ` --stack ${stack}` : ""}`;
-    if (!isTentative) context.log(summarize(journal, context.clock.now(), resumeCommand));
+    const summary = formatSummary(journal.read(), context.clock.now(), resumeCommand);
+    if (!isTentative) context.log(endLog(journal, summary));
   }
 }
 
@@ -75,8 +76,8 @@ export function withJournal<C extends Context>(context: C, journal: Journal): C 
 }
 
 /** Ends the log with the run's summary. Returns the summary with the log's path. */
-export function summarize(journal: Journal, now: number, resumeCommand?: string): string {
-  const summary = formatSummary(journal.read(), now, resumeCommand).join("\n");
+export function endLog(journal: Journal, lines: readonly string[]): string {
+  const summary = lines.join("\n");
   journal.log(summary);
   return `${summary}\nLog: ${journal.logFile ?? "could not be written"}`;
 }

@@ -1,6 +1,6 @@
 /** The progress of a run, computed from its events. Times are seconds since the Unix epoch. */
 
-import type { CompletedChange, ProgressEvent, ProgressPhase, Wait } from "../model/events.ts";
+import type { CompletedChange, Halt, ProgressEvent, ProgressPhase, Wait } from "../model/events.ts";
 import type { StepInput } from "../model/step.ts";
 
 /** What is happening to a node, or to the whole cluster. */
@@ -22,6 +22,9 @@ export interface Progress {
   readonly installingSince?: number;
   readonly changes: readonly CompletedChange[];
   readonly failedIn?: ProgressPhase;
+  readonly error?: string;
+  /** The halt that stopped this work. Its cause may be on another node. */
+  readonly halt?: Halt;
   /** Whether the run has halted at a regression on this node, whatever became of its own steps. */
   readonly isDamaged?: boolean;
   /** Whether phoebe has cordoned the node, in this run or an earlier one. */
@@ -45,6 +48,8 @@ export interface RunProgress {
   readonly startedAt: number;
   /** True while a command has only made checks, and may still be refused or declined. */
   readonly isTentative?: boolean;
+  /** The lines about waits that steps have logged, oldest first. */
+  readonly waitLog?: readonly { readonly hostname?: string; readonly line: string }[];
   readonly nodes: readonly NodeProgress[];
   readonly cluster: Progress;
 }
@@ -59,6 +64,7 @@ export function initialProgress(outcome: Progress["outcome"]): Progress {
 
 /** Returns the progress after an event. Events about nodes outside the run are ignored. */
 export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
+  if (event.type === "logged") return { ...run, waitLog: [...(run.waitLog ?? []), event] };
   // The end of the cluster-wide `ready` step also completes the new nodes that it waited for.
   const isAffected = (node: NodeProgress) =>
     event.hostname === undefined
@@ -80,7 +86,10 @@ function startsWork(event: TimedEvent): boolean {
   return event.type !== "failed";
 }
 
-function applyToProgress<T extends Progress>(progress: T, event: TimedEvent): T {
+function applyToProgress<T extends Progress>(
+  progress: T,
+  event: Exclude<TimedEvent, { type: "logged" }>,
+): T {
   const { activity, outcome, lastStep } = progress;
   const seconds = secondsSpent(progress, event.at);
   const idle = { ...progress, seconds, activity: undefined };
@@ -103,13 +112,15 @@ function applyToProgress<T extends Progress>(progress: T, event: TimedEvent): T 
       return { ...progress, cordoned: event.cordoned };
     case "damaged":
       return { ...progress, isDamaged: true };
+    case "halted":
+      return { ...progress, halt: event.halt };
     case "skipped":
       // In `pulumi up`, only the step with the planned work decides the outcome.
       return lastStep ? progress : { ...progress, outcome: "skipped" };
     case "finished":
       return outcome === "pending" && event.step === lastStep ? { ...idle, outcome: "done" } : idle;
     case "failed":
-      return { ...idle, outcome: "failed", failedIn: activity?.phase };
+      return { ...idle, outcome: "failed", failedIn: activity?.phase, error: event.error };
   }
 }
 

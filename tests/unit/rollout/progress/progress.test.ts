@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Context } from "../../../../lib/rollout/model/context.ts";
 import { trackNode } from "../../../../lib/rollout/model/events.ts";
+import { runbook } from "../../../../lib/rollout/model/wait.ts";
 import { formatActivity } from "../../../../lib/rollout/progress/format.ts";
 import { withProgress } from "../../../../lib/rollout/progress/run.ts";
 import { limitOutput } from "../../../../lib/steps/output-limit.ts";
@@ -105,11 +106,16 @@ test("a Command's output fits into the environment of its next run", () => {
   expect(printed.at(-1)).toContain("the run's log");
 });
 
-test.each(["storage", "etcd", "lease", "api", "peers", "drain", "unreachable", "unhealthy"])(
+test.each(Object.keys(runbook))(
   "the status of a wait for %s fits into Pulumi's display on a 100-column terminal",
   (topic) => {
-    const waitingFor = { topic, condition: "it", reason: "Longhorn: 1 volume is rebuilding" };
+    const waitingFor = {
+      topic,
+      condition: "it",
+      reason: "Longhorn: 1 volume is rebuilding",
+      endsAt: 3600,
+    };
     for (const phase of ["checking", "draining", "verifying"] as const)
-      expect(formatActivity({ phase, since: 0, waitingFor })).toMatch(/^[\w ,]{8,27}$/);
+      expect(formatActivity({ phase, since: 0, waitingFor }, 0)).toMatch(/^[\w ]{8,15} ≤60m$/);
   },
 );

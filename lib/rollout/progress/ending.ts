@@ -1,0 +1,65 @@
+/**
+ * The block that ends `pulumi up`. Pulumi prints a failed step's error before or after it, in no
+ * fixed order, so the block says everything by itself: what happened, on which node, which nodes
+ * have the change, and what to run next.
+ */
+
+import { describeChanged } from "../format/health.ts";
+import type { Halt } from "../model/events.ts";
+import { formatCordons, formatTable } from "./format.ts";
+import { type Progress, type RunProgress, stateOf } from "./state.ts";
+
+/** The step's own error lists more. */
+const maxFaults = 5;
+
+/** Formats the ending of a `pulumi up` that has finished, failed or been interrupted. */
+export function formatEnding(run: RunProgress, now: number): string[] {
+  return [...formatTable(run, now), ...formatNextSteps(run)];
+}
+
+function formatNextSteps(run: RunProgress): string[] {
+  const all: readonly (Progress & { hostname?: string })[] = [...run.nodes, run.cluster];
+  const failed = all.filter(({ error }) => error !== undefined);
+  const halt = failed.find((each) => each.halt)?.halt;
+  const errors = failed
+    .filter((each) => !each.halt)
+    .flatMap(({ hostname, error }) => `Stopped${on(hostname)}: ${error}`.split("\n"));
+  const cordons = formatCordons(run);
+
+  if (halt) return [...errors, ...formatHalt(run, halt), ...cordons, ...formatRevert(halt)];
+  if (errors.length > 0)
+    return [...errors, ...cordons, `To resume after that, run ${run.command} again.`];
+  if (stateOf(run) === "finished") return cordons;
+
+  const active = all.flatMap(({ hostname, activity }) =>
+    activity ? `${activity.phase}${on(hostname)}` : [],
+  );
+  const changed = run.nodes.flatMap((node) => (node.changes.length > 0 ? node.hostname : []));
+  return [
+    ...(active.length > 0 ? [`Interrupted while ${active.join(", ")}. Nothing was undone.`] : []),
+    ...(changed.length > 0 ? [`Changed in this run: ${changed.join(", ")}.`] : []),
+    ...cordons,
+    `To resume, run ${run.command} again.`,
+  ];
+}
+
+const on = (hostname: string | undefined) => (hostname ? ` on ${hostname}` : "");
+
+function formatHalt({ nodes }: RunProgress, halt: Halt): string[] {
+  const damaged = nodes.flatMap((node) => (node.isDamaged ? node.hostname : []));
+  const hidden = halt.faults.length - maxFaults;
+  return [
+    `Halted: ${damaged.join(", ") || "the cluster"} became unhealthy during this rollout.`,
+    ...halt.faults.slice(0, maxFaults).map((fault) => `- ${fault}`),
+    ...(hidden > 0 ? [`- and ${hidden} more`] : []),
+    describeChanged(halt),
+  ];
+}
+
+function formatRevert({ previous, allow }: Halt): string[] {
+  const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
+  return [
+    `To go back, undo your edit${versions.length > 0 ? ` (${versions.join(", ")})` : ""}, and run:`,
+    `  ${allow ? `${allow} ` : ""}pulumi up`,
+  ];
+}
