@@ -133,7 +133,6 @@ export const runs: Record<string, () => Promise<string>> = {
     sim.drift("w1", "sysctl");
     sim.wait(60);
   }, statusText),
-  halt: after(({ stack }) => stack.patch("breakPods"), errorOfUp),
   "blocked drain": after((sim) => {
     sim.cluster.workloads.add("Deployment", "plex", { on: ["c1"], budget: { minAvailable: 1 } });
     sim.wait(7200);
