@@ -37,6 +37,14 @@ export class PhoebeCommand extends Command {
     return fallback;
   }
 
+  /** Adds advice to the error for commands that users expect, but that do not exist. */
+  redirect(advice: Readonly<Record<string, string>>): this {
+    return this.on("command:*", ([word = ""]: string[]) => {
+      if (!Object.hasOwn(advice, word)) this.unknownCommand();
+      this.error(`There is no ${this.name()} ${word}. ${advice[word]}`);
+    });
+  }
+
   /** Adds a command line to the help. */
   example(commandLine: string): this {
     this.examples.push(commandLine);

@@ -10,6 +10,16 @@ import { defineCredentials } from "./credentials/definition.ts";
 import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
 import { defineLab } from "./lab/definition.ts";
 
+const toApply = "To apply the stack file, run pulumi up. It shows the plan and asks first.";
+const toPreview = "To see what would change, run pulumi preview. To apply it, run pulumi up.";
+const pulumiCommands = {
+  up: toApply,
+  apply: toApply,
+  plan: toPreview,
+  preview: toPreview,
+  upgrade: "Change talosVersion or kubernetesVersion in the stack file, then run pulumi up.",
+};
+
 /** Builds the command tree without parsing anything. */
 export function createProgram(): PhoebeCommand {
   const program = new PhoebeCommand("phoebe")
@@ -21,6 +31,7 @@ export function createProgram(): PhoebeCommand {
     .helpOption("-h, --help", "show help")
     .configureHelp({ showGlobalOptions: true, subcommandTerm: (command) => command.name() })
     .helpCommand(false)
+    .redirect(pulumiCommands)
     .example("phoebe init 192.168.1.0/24")
     .example("phoebe status --stack home")
     .example("phoebe backup --help")

@@ -17,7 +17,7 @@ import { filterText } from "../../lib/util/redact.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { locateStack, selectedStack } from "../stack.ts";
-import { formatComment, postComment, type ResultFile, sections } from "./comment.ts";
+import { formatComment, postComment, type ResultFile, type Status, sections } from "./comment.ts";
 
 /**
  * Returns the newest Talos version of any stack or node in a project.
@@ -65,14 +65,17 @@ export async function check(
   if (stack)
     checks.push(["rehearsal.txt", ["rehearse", "--stack", stack, "--no-data", "--from", base]]);
 
-  for (const [file] of checks) rmSync(join(resultsFolder, file), { force: true });
+  for (const [file] of checks) startResult(resultsFolder, file);
   for (const [file, args] of checks) {
     const exitCode = await runAndRecord(resultsFolder, file, process.execPath, [
       packageScript("cli/main.ts"),
       ...args,
     ]);
     // What cannot be checked, such as a private chart or a newer Talos, is named in the result.
-    if (exitCode !== exitCodes.success && exitCode !== exitCodes.unknown) return exitCodes.error;
+    const failure = exitCode === exitCodes.unknown ? "unchecked" : "failed";
+    const status = exitCode === exitCodes.success ? "passed" : failure;
+    saveStatus(resultsFolder, file, status);
+    if (status === "failed") return exitCodes.error;
   }
   return exitCodes.success;
 }
@@ -83,6 +86,7 @@ export async function check(
  */
 export async function preview(resultsFolder: string, { stack }: StackOptions): Promise<number> {
   assertNoOutsideLinks(findGitRoot(projectRoot));
+  startResult(resultsFolder, "preview.txt");
   const env = {
     PHOEBE_SAVE_PLAN: resolve(resultsFolder, "plan.json"),
     PHOEBE_ALLOWED_SECRETS_COMMAND: process.env.PHOEBE_ALLOWED_SECRETS_COMMAND || "[]",
@@ -92,7 +96,19 @@ export async function preview(resultsFolder: string, { stack }: StackOptions): P
   if (stack) args.push(`--stack=${stack}`);
   await registerSecureSettings(stack);
   const exitCode = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env);
+  saveStatus(resultsFolder, "preview.txt", exitCode === 0 ? "passed" : "failed");
   return exitCode === 0 ? exitCodes.success : exitCodes.error;
+}
+
+/** Replaces an earlier result, so that a job that dies does not look as if it had passed. */
+function startResult(resultsFolder: string, file: ResultFile): void {
+  mkdirSync(resultsFolder, { recursive: true });
+  rmSync(join(resultsFolder, file), { force: true });
+  saveStatus(resultsFolder, file, "did not finish");
+}
+
+function saveStatus(resultsFolder: string, file: ResultFile, status: Status): void {
+  writeFileSync(join(resultsFolder, `${file}.status`), status);
 }
 
 /** Gives the filter a stack's encrypted settings, because Pulumi's diff may show them. */
@@ -126,7 +142,6 @@ async function runAndRecord(
   args: readonly string[],
   env?: Record<string, string>,
 ): Promise<number | undefined> {
-  mkdirSync(resultsFolder, { recursive: true });
   // The output arrives in chunks, which may end within a secret.
   function* redactLine(line: unknown) {
     yield filterText(String(line));
@@ -155,8 +170,9 @@ export async function comment(
   const { GITHUB_REPOSITORY: repository, GITHUB_RUN_ID: run, GITHUB_TOKEN: token } = process.env;
   const { GITHUB_SERVER_URL: server, GITHUB_API_URL: api = "https://api.github.com" } = process.env;
   const contents = sections
-    .filter(({ file }) => existsSync(join(resultsFolder, file)))
-    .map(({ file }) => [file, readFileSync(join(resultsFolder, file), "utf8")]);
+    .flatMap(({ file }) => [file, `${file}.status`])
+    .filter((file) => existsSync(join(resultsFolder, file)))
+    .map((file) => [file, readFileSync(join(resultsFolder, file), "utf8")]);
   const runUrl = run && `${server}/${repository}/actions/runs/${run}`;
   const text = formatComment(Object.fromEntries(contents), runUrl);
   if (!options.pullRequest) return console.log(text);

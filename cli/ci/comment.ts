@@ -4,55 +4,114 @@ import { httpFetch } from "../../lib/clients/net/http.ts";
 import { formatPlan, formatRefusals } from "../../lib/rollout/format/plan.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { groupDiff, summarizeDiff } from "./config-diff.ts";
 
 /** The combined length of the results. GitHub allows 65,536 characters, headings included. */
 const maxLength = 60_000;
 const pageSize = 100;
 
 const notice =
-  "> This pull request's own code produced the text below. " +
-  "Approve the `preview` job only after reading **Files changed**.\n";
+  "This pull request's own code produced these results. Approve it, or a job, only after " +
+  "reading **Files changed**.";
 
 /** The files of a results folder, in the order of the comment. */
 export const sections = [
   { file: "plan.json", title: "Plan", language: "" },
-  { file: "rehearsal.txt", title: "Rehearsal", language: "" },
+  { file: "rendered.diff", title: "Machine configs", language: "diff" },
   { file: "validation.txt", title: "Validation", language: "" },
   { file: "rebuild.txt", title: "Rebuild", language: "" },
-  { file: "rendered.diff", title: "Machine configs", language: "diff" },
+  { file: "rehearsal.txt", title: "Rehearsal", language: "" },
   { file: "preview.txt", title: "Preview", language: "diff" },
 ] as const;
 
 /** The name of a file in a results folder. */
 export type ResultFile = (typeof sections)[number]["file"];
 
-/** Returns Markdown. The results are untrusted, so they appear only inside code blocks. */
-export function formatComment(
-  results: Partial<Record<ResultFile, string>>,
-  runUrl?: string,
-): string {
-  const present = sections.filter(({ file }) => results[file] !== undefined);
-  const parts = present.map(({ file, title, language }) => {
-    const content = results[file] as string;
-    const text = file === "plan.json" ? describePlan(content) : content.trimEnd();
-    const block = codeBlock(text, language, maxLength / present.length);
-    return `<details open><summary>${title}</summary>\n\n${block}\n</details>\n`;
-  });
-  const body = parts.length > 0 ? parts : ["The checks produced no results.\n"];
-  return [notice, ...body, ...(runUrl ? [`[Full log](${runUrl})`] : [])].join("\n");
+const icons = { failed: "❌", "did not finish": "❌", unchecked: "⚠️", passed: "✅" };
+
+/** How a check ended. It is saved beside the check's output, in `<file>.status`. */
+export type Status = keyof typeof icons;
+
+/** The contents of a results folder, by file name. */
+export type Results = Partial<Record<ResultFile | `${ResultFile}.status`, string>>;
+
+/** Every pull request gets these checks, so the lack of one is not a pass. */
+const required: readonly ResultFile[] = ["rendered.diff", "validation.txt", "rebuild.txt"];
+
+type Section = (typeof sections)[number] & { readonly status: Status; readonly text?: string };
+
+/**
+ * Returns Markdown: the verdict, then each result. The results are untrusted, so they appear only
+ * inside code blocks, except for counts and version numbers.
+ */
+export function formatComment(results: Results, runUrl?: string): string {
+  const all = sections.flatMap((section) => readSection(section, results) ?? []);
+  const shown = all.filter(({ text }) => text !== undefined);
+  const parts = shown.map((section) => formatSection(section, maxLength / shown.length));
+  const verdict =
+    shown.length > 0 ? formatVerdict(all, results) : "❌ The checks produced no results";
+  const footer = `<sub>${notice}${runUrl ? ` [Full log](${runUrl})` : ""}</sub>`;
+  return [`### ${verdict}\n`, ...parts, footer].join("\n");
+}
+
+function readSection(section: (typeof sections)[number], results: Results): Section | undefined {
+  const { file } = section;
+  const [output, saved] = [results[file]?.trimEnd(), results[`${file}.status`]];
+  if (output === undefined && saved === undefined && !required.includes(file)) return undefined;
+  if (file === "plan.json") return { ...section, ...describePlan(output ?? "") };
+
+  const status = saved && Object.hasOwn(icons, saved) ? (saved as Status) : "did not finish";
+  const condense = { "rendered.diff": groupDiff, "preview.txt": String }[file as string] ?? wrap;
+  return { ...section, status, text: output && condense(output) };
+}
+
+/** Breaks long lines at spaces, because a code block would scroll instead. */
+const wrap = (text: string) =>
+  text.replace(/^.{101,}$/gm, (line) => line.replace(/(?=.{93})(.{40,92}) /g, "$1\n    "));
+
+function formatVerdict(all: readonly Section[], results: Results): string {
+  const diff = results["rendered.diff"] ?? "";
+  const changes = /^No machine config differs/m.test(diff)
+    ? ["No machine config changes"]
+    : summarizeDiff(diff);
+  const worst = (Object.keys(icons) as Status[]).find((status) =>
+    all.some((section) => section.status === status),
+  ) as Status;
+  const titles = all.filter(({ status }) => status === worst).map(({ title }) => title);
+  const names = new Intl.ListFormat("en").format(titles);
+  const phrases = {
+    failed: [`${names} failed`, ...changes],
+    "did not finish": [`${names} did not finish`, ...changes],
+    unchecked: [...changes, `${names} could not be checked`],
+    passed: [...changes, "all checks pass"],
+  };
+  return `${icons[worst]} ${phrases[worst].join("; ")}`;
+}
+
+/** What changes and what failed is open. The rest is folded. */
+function formatSection({ file, title, language, status, text = "" }: Section, limit: number) {
+  const isChange = file === "plan.json" || file === "rendered.diff";
+  const open = isChange || status === "failed" ? " open" : "";
+  const warnings = /^ *warning:/im.test(text) ? ", with warnings" : "";
+  const summary =
+    isChange && status === "passed"
+      ? `<b>${title}</b>`
+      : `${icons[status]} <b>${title}</b>: ${status}${warnings}`;
+  const block = codeBlock(text, language, limit);
+  return `<details${open}><summary>${summary}</summary>\n\n${block}\n</details>\n`;
 }
 
 /**
  * Formats `plan.json` as text, and tolerates an unreadable plan. A pull request may update phoebe
  * to a plan format that the base branch cannot read.
  */
-function describePlan(json: string): string {
+function describePlan(json: string): { status: Status; text: string } {
   try {
     const plan = JSON.parse(json) as Plan;
-    if (plan.refusals.length > 0) return formatRefusals(plan.refusals);
-    return formatPlan(plan).join("\n") || "No node changes.";
+    if (plan.refusals.length > 0) return { status: "failed", text: formatRefusals(plan.refusals) };
+    return { status: "passed", text: formatPlan(plan).join("\n") || "No node changes." };
   } catch {
-    return "The plan cannot be read. See the preview below.";
+    return { status: "unchecked", text: "The plan cannot be read. See the preview below." };
   }
 }
 

@@ -78,5 +78,6 @@ async function checkNewCluster({ stack, apps }: PlannedStack): Promise<void> {
   const { checkRebuild, formatRebuild } = await import("../../lib/releases/rebuild/check.ts");
   const rebuild = await checkRebuild(projectRoot, stack);
   if (rebuild.verdict === "fails") throw new UserError(formatRebuild(rebuild));
-  log(rebuild.findings.length > 0 ? "warn" : "info", formatRebuild(rebuild, "warning"));
+  const hasWarnings = rebuild.findings.some(({ severity }) => severity !== "note");
+  log(hasWarnings ? "warn" : "info", formatRebuild(rebuild, "warning"));
 }

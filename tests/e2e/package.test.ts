@@ -275,7 +275,7 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     writeFileSync(join(shell.cwd, "index.ts"), 'throw new Error("creates real machines");\n');
     await shell.phoebe("ci", "check", results, "--base", "HEAD", "--rehearse", "home");
     expect(await shell.phoebe("ci", "comment", results)).toMatch(
-      />Plan<.*1\.14\.3.*>Rehearsal<.*1\.14\.3.*>Machine configs<.*1\.14\.3.*>Preview</s,
+      />Plan<.*1\.14\.3.*>Machine configs<.*1\.14\.3.*>Rehearsal<.*1\.14\.3.*>Preview</s,
     );
   });
 });

@@ -138,8 +138,9 @@ function downgradeIfAllowed(stack: Stack, finding: Finding): Finding {
 }
 
 function conclude(all: readonly Finding[]): Rebuild {
-  const { error = [], unchecked = [], warning = [] } = Object.groupBy(all, (each) => each.severity);
-  const findings = [...error, ...warning, ...unchecked];
+  const groups = Object.groupBy(all, (each) => each.severity);
+  const { error = [], unchecked = [], warning = [], note = [] } = groups;
+  const findings = [...error, ...warning, ...unchecked, ...note];
   if (error.length > 0)
     return { verdict: "fails", summary: "A new cluster would not come up.", findings };
   if (unchecked.length > 0)
@@ -148,7 +149,7 @@ function conclude(all: readonly Finding[]): Rebuild {
   return { verdict: "passes", summary: `A new cluster could come up${condition}.`, findings };
 }
 
-const labels = { error: "Error", warning: "Warning", unchecked: "Unchecked" };
+const labels = { error: "Error", warning: "Warning", unchecked: "Unchecked", note: "Note" };
 
 /** Formats a verdict and its summary as one line. */
 export const formatVerdict = ({ verdict, summary }: Rebuild) =>

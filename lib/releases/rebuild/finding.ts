@@ -3,12 +3,13 @@ import type { Source } from "./sources.ts";
 
 /**
  * One result of the rebuild check. Only what is certain is an error, because operators also create
- * things at run time. The name `rebuild/<subject>` allows an error.
+ * things at run time. The name `rebuild/<subject>` allows an error. A note is a next step
+ * that a healthy stack may have ahead of it.
  */
 export type Finding = Pick<Problem, "path" | "detail"> &
   (
     | { readonly severity: "error"; readonly subject: string }
-    | { readonly severity: "warning" | "unchecked" }
+    | { readonly severity: "warning" | "unchecked" | "note" }
   );
 
 /** Creates a warning. */

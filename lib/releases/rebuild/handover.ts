@@ -31,7 +31,7 @@ const hasUnreadChart = (sources: readonly Source[], name: RegExp) =>
       source.type === "release" && source.state !== "known" && name.test(source.release.chart),
   );
 
-/** Warns if there is no GitOps controller, or nothing for it to sync. */
+/** Warns if there is no GitOps controller, and notes if it has nothing to sync. */
 export function checkGitOps(all: readonly Source[]): Finding[] {
   const sources = installedOf(all);
   const objects = sources.flatMap(objectsOf);
@@ -52,7 +52,8 @@ export function checkGitOps(all: readonly Source[]): Finding[] {
   const detail =
     `the controller has nothing to sync${unlessUnread(sources)}. Add a Kustomization, ` +
     `FluxInstance or Application that points at your repository: ${guide}`;
-  return [warning("GitOps", detail)];
+  // Every stack from `phoebe init` begins like this.
+  return [{ severity: "note", path: "GitOps", detail }];
 }
 
 /** Warns if no DNS server runs, without which a controller cannot reach its repository. */

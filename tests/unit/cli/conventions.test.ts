@@ -154,3 +154,13 @@ test("a Ctrl-C that npx delivers twice still lets a command clean up", async () 
   const result = await execa("node", ["--eval", script], { reject: false });
   expect(result).toMatchObject({ stdout: "cleaned up", exitCode: 130 });
 });
+
+test.each([
+  ["phoebe up", "run pulumi up"],
+  ["phoebe apply --stack home", "run pulumi up"],
+  ["phoebe plan", "run pulumi preview"],
+  ["phoebe upgrade --to v1.14.8", "in the stack file, then run pulumi up"],
+  ["phoebe bakup", "Did you mean backup?"],
+])("%s names the right command", async (line, advice) => {
+  expect(await parse(line)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining(advice) });
+});

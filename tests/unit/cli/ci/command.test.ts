@@ -34,6 +34,9 @@ test("ci check saves an invalid stack's errors, and fails", async () => {
   expect((await phoebe(root, ["ci", "check", "out", "--base", "HEAD"])).exitCode).toBe(1);
   expect(readFileSync(join(root, "out/validation.txt"), "utf8")).toContain("endpoint");
   expect(existsSync(join(root, "out/rendered.diff"))).toBe(false);
+  expect((await phoebe(root, ["ci", "comment", "out"])).stdout).toMatch(
+    /^### ❌ Validation failed\n\n<details open>.*endpoint/s,
+  );
 });
 
 test("ci preview refuses symlinks that leave the repository, even broken ones", async () => {
@@ -95,10 +98,10 @@ describe("the pull request comment", () => {
   const commentOn = (json: string) =>
     formatComment({ "preview.txt": "1 to update", "rehearsal.txt": "Passed", "plan.json": json });
 
-  test("sends approvers to the diff, then shows the plan and the rehearsal", () => {
+  test("shows the plan and the rehearsal, and sends approvers to the diff", () => {
     const plan = planWith({ actions: [{ ...upgrade, hostname: "c1", phase: "talos" }] });
     expect(commentOn(JSON.stringify(plan))).toMatch(
-      /Files changed.*c1 +Talos 1.14.1 → 1.14.2: reboots.*Passed.*1 to update/s,
+      /c1 +Talos 1.14.1 → 1.14.2: reboots.*Passed.*1 to update.*Files changed/s,
     );
   });
 

@@ -60,6 +60,11 @@ test("a warning of the rebuild check is labelled only by Pulumi", async () => {
   expect([...warned].at(-1)).toMatch(/^Rebuild check: passes.*\n {2}apps\/a: odd$/);
 });
 
+test("a note of the rebuild check is not a warning", async () => {
+  await planWithVerdict(true, "passes", [{ severity: "note", path: "GitOps", detail: "next" }]);
+  expect([...warned].join()).not.toContain("GitOps");
+});
+
 test("the plan of a running cluster renders no chart", async () => {
   await planWithVerdict(false, "fails");
   expect(checkRebuild).not.toHaveBeenCalled();

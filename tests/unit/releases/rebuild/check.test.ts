@@ -57,7 +57,7 @@ test("the starter apps pass with the lab's charts, and lack only a repository", 
   for (const release of readApps(root, "apps").releases) packStandIn(join(root, "mirror"), release);
   expect(await check(root, { verifyChartDigests: false })).toMatchObject({
     verdict: "passes",
-    findings: containing("warning GitOps: the controller has nothing to sync"),
+    findings: containing("note GitOps: the controller has nothing to sync"),
   });
 });
 
@@ -419,7 +419,7 @@ describe("the handover", () => {
       ["warning DNS: nothing installs"],
     ],
   ])("%s", async (_, apps, files, expected) => {
-    expect(await findingsAbout(/^warning (GitOps|DNS)/, apps, files)).toEqual(
+    expect(await findingsAbout(/^(warning|note) (GitOps|DNS)/, apps, files)).toEqual(
       containing(...expected),
     );
   });
