@@ -19,8 +19,11 @@ export const captures = (text: string, pattern: RegExp) =>
 
 const fence = /^( *)```(\w*)\n(.*?)^\1```$/gms;
 
-/** Returns a page without its code blocks. */
-export const proseOf = (page: string) => read(page).replace(fence, "");
+/** A quote's comment, the source that it names, and the code block or block quote after it. */
+export const quote = /^(<!-- quote: (.+) -->\n)(```\w+\n[\s\S]*?^```\n|(?:>.*\n)+)/gm;
+
+/** Returns a page without its code blocks and quotes. */
+export const proseOf = (page: string) => read(page).replace(quote, "").replace(fence, "");
 
 /** The code blocks of all pages, unindented. `location` is `<page>:<line>`. */
 export const codeBlocks = pages.flatMap((page) =>
