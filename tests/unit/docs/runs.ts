@@ -1,6 +1,7 @@
 /** The runs whose output the documentation quotes. Those of a cluster use the simulation. */
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { stripVTControlCharacters } from "node:util";
 import { expect } from "vitest";
 import { formatInitSteps, formatNewStack } from "../../../cli/init/format.ts";
 import { askQuestions } from "../../../cli/init/questions.ts";
@@ -49,7 +50,7 @@ async function statusText(sim: Simulation): Promise<string> {
       lease: undefined,
     });
   });
-  return lines.join("\n");
+  return stripVTControlCharacters(lines.join("\n"));
 }
 
 function newMachine(number: number): Machine {
