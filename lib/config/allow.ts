@@ -197,22 +197,33 @@ export function mayLast(name: string): boolean {
   return typeof rule === "boolean" ? rule : rule.test(split(name)[0]);
 }
 
+/** What kubectl calls some kinds. By its spelling alone, `pdb` would be taken for `pod`. */
+const kubectlNames: Readonly<Record<string, string>> = {
+  pdb: "budget",
+  poddisruptionbudget: "budget",
+  deploy: "deployment",
+  sts: "statefulset",
+  ds: "daemonset",
+};
+
 /** Says what is wrong with a name. Undefined if it is valid. */
 export function findNameProblem(name: string, where: "stack file" | "run"): string | undefined {
   const [prefix = "", ...rest] = name.split("/");
   const kind = kindOf(name);
   if (!kind) {
     const all = nameKinds.map(({ form }) => [prefixOf(form), ...rest].join("/"));
-    return `is not a name${didYouMean(name, all, `. See ${allowReference}`)}`;
+    const spelledOut = [kubectlNames[prefix] ?? prefix, ...rest].join("/");
+    return `is not a name${didYouMean(spelledOut, all, `. See ${allowReference}`)}`;
   }
   const { choices, form, example } = kind;
   const [first = ""] = rest;
   if (choices && !choices.includes(first))
     return `cannot name "${first}"${didYouMean(first, choices, `. It takes ${choices.join(", ")}`)}`;
   if (!kind.pattern.test(rest.join("/"))) return `should be ${form}, such as ${example}`;
-  if (where === "stack file" && !mayLast(name))
-    return `is only for one run. Remove this ${prefix} name, and set PHOEBE_ALLOW=${name}`;
-  return undefined;
+  if (where === "run" || mayLast(name)) return undefined;
+  const check = prefix === "ceph" ? split(rest.at(-1) ?? "")[0] : "";
+  const remedy = `. Remove this ${prefix} name, and set PHOEBE_ALLOW=${name}`;
+  return `is only for one run${didYouMean(check, ["PG_DEGRADED"], remedy)}`;
 }
 
 /** Whether a text is a valid name. Some faults have none, like storage that cannot be read. */

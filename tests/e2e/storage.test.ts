@@ -148,16 +148,18 @@ async function watchAndInterrupt(lab: Lab, storage: SimulatedStorage): Promise<v
   const watcher = lab.spawn("phoebe", ["status", "--watch"]);
   onTestFinished(() => void watcher.kill());
   await waitForOutput(watcher, /data-c1 +v1.14.0 → v1.14.1/);
-  storage.isRebuildPaused = true;
   // The longer timeout gives the watcher time to see the lease.
   const run = lab.spawnUp({ PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 90) / 1000) });
 
   await step(
     "Pulumi shows what a node waits for, and status --watch who holds the lease",
     async () => {
+      // Storage that was stuck from the start would stop the run before it takes the lease.
+      await waitForOutput(run, /installing Talos v1.14.1 on data-c1/);
+      storage.isRebuildPaused = true;
       await Promise.all([
-        waitForOutput(run, /TalosNode data-c1 .*awaits storage/),
-        waitForOutput(watcher, /The lease is held by \S+, working on data-c1/),
+        waitForOutput(run, /TalosNode data-w1 .*awaits storage/),
+        waitForOutput(watcher, /The lease is held by \S+, working on data-w1/),
       ]);
       storage.isRebuildPaused = false;
     },

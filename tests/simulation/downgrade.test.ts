@@ -163,6 +163,8 @@ test("a node that joins halfway through a reverted minor upgrade gets the older 
   Object.assign(sim.stack, initial);
   sim.addNode("w1");
   await sim.up();
+  // The run fails for the blocked control plane, and does not wait for the installation.
+  sim.wait(300);
   expect(sim.machine("w1").active?.kubeletVersion).toBe(initial.kubernetesVersion);
 });
 

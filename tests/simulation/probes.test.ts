@@ -120,7 +120,8 @@ describe("a new node", () => {
   test("fails if its virtual IP does not come up", async () => {
     const sim = newCluster();
     sim.stack.patch("virtualIpOnMissingLink", "c1");
-    expect((await sim.up()).error).toMatch(/c1 .*endpoint .* does not answer .*virtual IP/);
+    const { error } = await sim.up({ allow: ["machine/c1"] });
+    expect(error).toMatch(/c1 .*endpoint .* does not answer .*virtual IP/);
     sim.stack.revert("virtualIpOnMissingLink");
     await converge(sim);
   });

@@ -16,7 +16,7 @@ export const listStops = (stops: readonly Pick<Stop, "message">[]) =>
  * @param current - The names in `PHOEBE_ALLOW`.
  */
 export function adviseAllowing(
-  stops: readonly Pick<Stop, "name" | "isStorage">[],
+  stops: readonly (Pick<Stop, "name" | "isStorage"> & { waitSeconds?: number })[],
   current: readonly string[],
 ): string[] {
   const names = stops.flatMap(({ name }) => (name && isName(name) ? name : []));
@@ -26,8 +26,11 @@ export function adviseAllowing(
     stops.some(({ isStorage }) => isStorage) && "reboot with fewer copies of that data",
   ].filter(Boolean);
   const lead = `To ${effects.join(" and ") || "go on"} anyway`;
+  // A name in the stack file outlives a fault that passes, and would then hide the next one.
+  const mayPass = stops.some(({ name = "", waitSeconds }) => waitSeconds && mayLast(name));
+  const condition = mayPass ? ", and only if it is always like this" : "";
   return [
-    ...(lasting.length > 0 ? [lastingAdvice(lead, lasting)] : []),
+    ...(lasting.length > 0 ? [lastingAdvice(lead + condition, lasting)] : []),
     ...(risky.length > 0
       ? [`To go on anyway, which can lose data, set ${allowSetting(risky, current)}`]
       : []),

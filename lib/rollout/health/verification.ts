@@ -72,6 +72,6 @@ const isOrdinaryWhenNew = ({ type, reason }: Condition) =>
   // It may wait for a CRD or an approver that Flux installs, or for a discovery service.
   type === "ControllerHealthy" ||
   // One schematic serves all nodes, and only some of them may configure an extension.
-  reason === "AwaitsConfig" ||
+  reason === "Unconfigured" ||
   (type === "PodStarts" && reason === "Refused") ||
   (type === "EndpointAnswers" && reason !== "VirtualIpDown");

@@ -100,7 +100,7 @@ function serviceFault({ name, state, lastEvent = "" }: Service, isBooting: boole
   if (!isExtension(name) || !lastEvent.startsWith("Waiting for "))
     return { reason: state, message };
   return {
-    reason: lastEvent === "Waiting for extension service config" ? "AwaitsConfig" : state,
+    reason: lastEvent === "Waiting for extension service config" ? "Unconfigured" : state,
     message: isBooting
       ? `its ${name} keeps it from finishing its boot, so Talos reboots it after 70 minutes`
       : message,

@@ -14,6 +14,7 @@ test.each(nameKinds)("the example of $form is a name", ({ example }) => {
 test.each([
   ["drfit/w2", "did you mean drift/w2?"],
   ["deploymnet/media/plex=1", "did you mean deployment/media/plex=1?"],
+  ["pdb/home/plex", "did you mean budget/home/plex?"],
   ["skip/drian/w1", "did you mean drain?"],
   ["skip/data/w1", "It takes lease"],
   ["skip/storage/w1@always", "only for a lab"],
@@ -43,6 +44,12 @@ test.each([
 ])("%s may not be in the stack file", (name) => {
   expect(findNameProblem(name, "run")).toBeUndefined();
   expect(findNameProblem(name, "stack file")).toContain(`set PHOEBE_ALLOW=${name}`);
+});
+
+test("a mistyped Ceph check is not taken for one that is only for one run", () => {
+  expect(findNameProblem("ceph/rook-ceph/rook-ceph/PG_DEGRADE=32", "stack file")).toContain(
+    "did you mean PG_DEGRADED?",
+  );
 });
 
 test.each([

@@ -339,12 +339,15 @@ describe("a machine in maintenance mode", () => {
 
   test("init finds its network and its one disk", async () => {
     const types = "version disks discoveredvolumes links addresses routes resolvers extensions";
-    // The recorded machine has neither SMBIOS nor PCI.
-    const absent = ["systeminformation", "processors", "memorymodules", "pcidevices"];
+    // The recorded machine has neither SMBIOS nor PCI. The last two were not recorded.
+    const absent =
+      "systeminformation processors memorymodules pcidevices securitystate platformmetadata";
     replay(
       recorded("maintenance-version"),
       ...types.split(" ").map((type) => recorded(`maintenance-get-${type}`)),
-      ...absent.map((type) => ({ command: inMaintenance(`get ${type} -o json`), stdout: "" })),
+      ...absent
+        .split(" ")
+        .map((type) => ({ command: inMaintenance(`get ${type} -o json`), stdout: "" })),
     );
     expect(await inspectMachine(talos, c3, "v1.14")).toMatchObject({
       arch: "amd64",
