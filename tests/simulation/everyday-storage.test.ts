@@ -11,7 +11,7 @@ import {
   trackOutage,
 } from "./everyday.ts";
 import { firstStepIn, lastingNamesIn, runWithAdvice } from "./generated/advice.ts";
-import { converge, expectStopped, rewriteApi } from "./helpers.ts";
+import { converge, expectStopped, previewText, rewriteApi } from "./helpers.ts";
 import type { Simulation } from "./simulation.ts";
 
 /** Returns a function for the most replicas that were missing or behind at once. */
@@ -165,6 +165,14 @@ describe("CloudNativePG", () => {
     await expectStopAtOnce(sim, "apps/pg-c2", "apps/pg-c3", "enablePDB: false");
     for (const database of databases) database.budget = undefined;
     await converge(sim);
+  });
+
+  test("offers a line for an instance that may be starting only on a condition", async () => {
+    const { sim, storage } = await ordinaryCluster();
+    const database = storage.addDatabase("pg", ["c1", "c2", "c3"]);
+    database.failsOn = ({ hostname }) => hostname === "c3";
+    declareUpgrade(sim);
+    expect(await previewText(sim)).toContain("only if it is always like this");
   });
 
   test("needs one line for an instance that never starts, and waits for the others", async () => {
