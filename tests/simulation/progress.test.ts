@@ -176,7 +176,7 @@ describe("the screens that the documentation quotes", () => {
     sim.wait(60);
     const { summary, waits } = await recordUp(sim);
     await expectScreen("wait", [...waits].join("\n"));
-    await expect(`${summary}\n`).toMatchFileSnapshot("screens/halt.txt");
+    await expectScreen("halt", summary);
 
     // Do only what the ending says.
     sim.stack.talosVersion = /talosVersion was (v[\d.]+)/.exec(summary)?.[1] ?? "";
@@ -192,6 +192,16 @@ describe("the screens that the documentation quotes", () => {
     await expectScreen("ctrl-c", (await recordUp(sim)).summary);
     await expectScreen("resume", (await recordUp(sim)).summary);
   });
+});
+
+test("a halt at pods that may still be starting offers to wait, and to go back", async () => {
+  const sim = await beforeUpgrade();
+  const slow = sim.cluster.workloads.add("DaemonSet", "slow");
+  sim.wait(60);
+  slow.startSeconds = 3600;
+  expect((await recordUp(sim)).summary).toMatch(
+    /Halted: c1 .*more time to start, run pulumi up again.\nTo go back.*pulumi up$/s,
+  );
 });
 
 test("the ending of a failed run has its error", async () => {
@@ -214,4 +224,13 @@ test("a plan lists a snapshot only if the run takes one", async () => {
     await sim.up();
     expect(sim.cluster.snapshots.length > before).toBe(isTaken);
   }
+});
+
+test("a preflight that fails does not count an earlier run's changes as its own", async () => {
+  const sim = await beforeUpgrade();
+  sim.after("upgrade w1", () => sim.kill());
+  await sim.up();
+  sim.stack.kubernetesVersion = "v1.35.2";
+  sim.cluster.unpublishedImages.add("ghcr.io/siderolabs/kubelet:v1.35.2");
+  expect((await sim.up()).error).toMatch(/\nChanged by an earlier run or a repair: Talos on c1/);
 });

@@ -66,12 +66,13 @@ export async function haltError(
   // An unverified node is cordoned on purpose.
   const cordons = unverified.length > 0 ? "" : cordonAdvice(kubeNodes);
   const { previous, downgrades } = await findRevert(context, peers, changes);
-  // Pods that are still starting need time, and a reboot cannot be reverted.
-  if (!areStarting && changes.some(({ kind }) => kind !== "reboot")) {
+  // A reboot cannot be reverted.
+  if (changes.some(({ kind }) => kind !== "reboot")) {
     const names = [...context.overrides.allow, ...downgrades];
     const halt = {
       faults: [...facts].map((fact) => truncate(fact, 400)),
       changes: changes.map(({ hostname, kind }) => ({ hostname, kind })),
+      areStarting,
       previous,
       allow: names.length > 0 ? allowSetting(names) : undefined,
     };

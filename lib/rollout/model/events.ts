@@ -36,6 +36,8 @@ export interface Wait {
 export interface Halt {
   /** What was healthy when the rollout began, and is not now. */
   readonly faults: readonly string[];
+  /** Whether all of that may be pods that only need more time. */
+  readonly areStarting: boolean;
   /** The rollout's changes, including those of earlier runs. */
   readonly changes: readonly Pick<RecordedChange, "hostname" | "kind">[];
   /** The versions that the rollout has replaced, by their key in the stack file. */

@@ -6,15 +6,18 @@
 
 import { describeChanged } from "../format/health.ts";
 import type { Halt } from "../model/events.ts";
-import { formatCordons, formatTable } from "./format.ts";
+import { formatCordons, formatTable, isUntouched } from "./format.ts";
 import { type Progress, type RunProgress, stateOf } from "./state.ts";
 
 /** The step's own error lists more. */
 const maxFaults = 5;
 
+/** Pulumi indents the block by four columns. */
+const maxColumns = 96;
+
 /** Formats the ending of a `pulumi up` that has finished, failed or been interrupted. */
 export function formatEnding(run: RunProgress, now: number): string[] {
-  return [...formatTable(run, now), ...formatNextSteps(run)];
+  return [...formatTable(run, now), ...formatNextSteps(run).flatMap(wrap)];
 }
 
 function formatNextSteps(run: RunProgress): string[] {
@@ -23,10 +26,10 @@ function formatNextSteps(run: RunProgress): string[] {
   const halt = failed.find((each) => each.halt)?.halt;
   const errors = failed
     .filter((each) => !each.halt)
-    .flatMap(({ hostname, error }) => `Stopped${on(hostname)}: ${error}`.split("\n"));
+    .flatMap((each) => `Stopped${placeOf(each)}: ${each.error}`.split("\n"));
   const cordons = formatCordons(run);
 
-  if (halt) return [...errors, ...formatHalt(run, halt), ...cordons, ...formatRevert(halt)];
+  if (halt) return [...errors, ...formatHalt(run, halt), ...cordons, ...formatWaysOut(run, halt)];
   if (errors.length > 0)
     return [...errors, ...cordons, `To resume after that, run ${run.command} again.`];
   if (stateOf(run) === "finished") return cordons;
@@ -45,6 +48,18 @@ function formatNextSteps(run: RunProgress): string[] {
 
 const on = (hostname: string | undefined) => (hostname ? ` on ${hostname}` : "");
 
+const placeOf = (progress: Progress & { hostname?: string }) =>
+  progress.hostname && isUntouched(progress)
+    ? ` before ${progress.hostname}`
+    : on(progress.hostname);
+
+/** Breaks a line between words. A command stays on one line, so that it can be copied. */
+function wrap(line: string): string[] {
+  const end = line.lastIndexOf(" ", maxColumns);
+  if (line.length <= maxColumns || end <= 2 || line.includes("pulumi up")) return [line];
+  return [line.slice(0, end), ...wrap(`  ${line.slice(end + 1)}`)];
+}
+
 function formatHalt({ nodes }: RunProgress, halt: Halt): string[] {
   const damaged = nodes.flatMap((node) => (node.isDamaged ? node.hostname : []));
   const hidden = halt.faults.length - maxFaults;
@@ -56,9 +71,10 @@ function formatHalt({ nodes }: RunProgress, halt: Halt): string[] {
   ];
 }
 
-function formatRevert({ previous, allow }: Halt): string[] {
+function formatWaysOut({ command }: RunProgress, { areStarting, previous, allow }: Halt): string[] {
   const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
   return [
+    ...(areStarting ? [`If those pods only need more time to start, run ${command} again.`] : []),
     `To go back, undo your edit${versions.length > 0 ? ` (${versions.join(", ")})` : ""}, and run:`,
     `  ${allow ? `${allow} ` : ""}pulumi up`,
   ];

@@ -141,7 +141,7 @@ export function formatTable(run: RunProgress, now: number): string[] {
 }
 
 /** A step that fails at a gate is only where the run stopped. The cause is elsewhere. */
-const isUntouched = ({ failedIn, changes, cordoned }: Progress) =>
+export const isUntouched = ({ failedIn, changes, cordoned }: Progress) =>
   failedIn === "checking" && changes.length === 0 && !cordoned;
 
 /** Formats how a node's work has ended, in a word or two. */

@@ -9,7 +9,11 @@ import { text } from "node:stream/consumers";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { kubeconfigFor } from "../../../lib/clients/credentials.ts";
 import { type StepInput, splitSettings } from "../../../lib/rollout/model/step.ts";
-import { createJournal, shareJournal } from "../../../lib/rollout/progress/journal.ts";
+import {
+  createJournal,
+  openSharedJournal,
+  shareJournal,
+} from "../../../lib/rollout/progress/journal.ts";
 import { initialProgress } from "../../../lib/rollout/progress/state.ts";
 import type { StepRequest } from "../../../lib/steps/protocol.ts";
 import { packageRoot, packageScript } from "../../../lib/util/paths.ts";
@@ -74,6 +78,16 @@ describe("a step of the rollout", () => {
     }).finish();
     expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*troubleshoot.md#\S+\n$/);
     expect(code).toBe(1);
+  });
+
+  test("leaves its waits to the run's journal, so that its output is only its error", async () => {
+    const cwd = project();
+    const run = { command: "up", operator: "", startedAt: 0, nodes: [] };
+    const journal = createJournal(cwd, "home", { ...run, cluster: initialProgress("unchanged") });
+    shareJournal(cwd, cluster, journal);
+    const env = { RUN_SETTINGS: JSON.stringify({ ...settings, nodeTimeoutSeconds: 1 }) };
+    expect((await start(waiting, { cwd, env }).finish()).stderr).toMatch(/^Timed out .*\n$/);
+    expect(openSharedJournal(cwd, cluster)?.read().waitLog?.[0]?.line).toMatch(/^waiting for /);
   });
 
   test("hides the secrets that it was given", async () => {
