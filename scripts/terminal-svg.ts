@@ -10,7 +10,7 @@ export interface RecordedLine {
 const columns = 100;
 const visibleRows = 28;
 const pixels = { row: 19, column: 8.2, margin: 16 };
-const pauseSeconds = { minimum: 0.03, maximum: 0.6, beforeCommand: 1.5, atEnd: 10 };
+const pauseSeconds = { minimum: 0.03, maximum: 0.6, beforeCommand: 1, atEnd: 20 };
 
 const isCommand = (text: string) => text.startsWith("$ ");
 const escapeXml = (text: string) => text.replaceAll("&", "&amp;").replaceAll("<", "&lt;");
