@@ -20,8 +20,11 @@ const labTests = {
   hookTimeout: 120_000,
 };
 
-/** These run only with the official Kubernetes plugin, whose build is too slow for every run. */
-const appTests = "tests/e2e/{apps,flux}.test.ts";
+/**
+ * These install apps, and run only with the official Kubernetes plugin. With its build, they are too
+ * slow for every run.
+ */
+const appTests = "tests/e2e/{apps,flux,stacks,acceptance,rehearse}.test.ts";
 
 /** The end-to-end files that take longest, in descending order. */
 const longestFiles = [
