@@ -15,7 +15,7 @@ import {
 } from "../lib/config/resolve-settings.ts";
 import { readStackConfig, stackFiles } from "../lib/config/settings.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { projectRoot } from "../lib/util/paths.ts";
+import { adviceWithoutStack, projectRoot } from "../lib/util/paths.ts";
 
 const stackNamed = (name: string): StackRef => ({
   name,
@@ -26,9 +26,7 @@ const stackNamed = (name: string): StackRef => ({
 export function namedOrAllStacks(name: string | undefined): StackRef[] {
   const names = name === undefined ? [...stackFiles(projectRoot).keys()] : [name];
   if (names.length > 0) return names.map(stackNamed);
-  throw new UserError(
-    `There is no stack in ${projectRoot}. Create one with phoebe init or phoebe import.`,
-  );
+  throw new UserError(`There is no stack in ${projectRoot}. ${adviceWithoutStack(projectRoot)}`);
 }
 
 /**

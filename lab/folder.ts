@@ -8,7 +8,7 @@ import { readStackFile, stackFiles } from "../lib/config/settings.ts";
 import { didYouMean } from "../lib/util/config-error.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { writeAtomically } from "../lib/util/files.ts";
-import { packageScript, projectRoot } from "../lib/util/paths.ts";
+import { adviceWithoutStack, packageScript, projectRoot } from "../lib/util/paths.ts";
 import { lock } from "./lock.ts";
 import type { Lab } from "./stack.ts";
 import { toolCache } from "./tools.ts";
@@ -96,7 +96,7 @@ function defaultStack(): string {
   if (stacks.includes("lab")) return "lab";
   if (stacks.length > 1) throw new UserError(`Choose a stack with --stack: ${stacks.join(", ")}.`);
   if (stacks[0]) return stacks[0];
-  throw new UserError("There is no stack to run. Create one with phoebe init or phoebe import.");
+  throw new UserError(`There is no stack to run. ${adviceWithoutStack(projectRoot)}`);
 }
 
 /** Picks a port below the ephemeral range, so that it is still free when the lab restarts. */

@@ -131,8 +131,15 @@ export function etcd(): Tool {
 
 /** The Kubernetes control plane and kubectl. Any version can be downloaded. */
 export function kubernetes(version: string): Tool {
-  const [major = "", minor = ""] = version.slice(1).split(".");
   const programs = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"];
+  return kubernetesTool("kubernetes", version, programs);
+}
+
+/** kubectl alone, which is much faster to build. */
+export const kubectl = (version: string) => kubernetesTool("kubectl", version, ["kubectl"]);
+
+function kubernetesTool(tool: string, version: string, programs: readonly string[]): Tool {
+  const [major = "", minor = ""] = version.slice(1).split(".");
   const source = {
     module: `tools/kubernetes-${major}.${minor}`,
     packages: Object.fromEntries(programs.map((name) => [name, `k8s.io/kubernetes/cmd/${name}`])),
@@ -144,7 +151,7 @@ export function kubernetes(version: string): Tool {
     },
   };
   return {
-    name: "kubernetes",
+    name: tool,
     version,
     downloads: programs.map((name) => {
       const url = `https://dl.k8s.io/${version}/bin/linux/${arch}/${name}`;

@@ -9,7 +9,7 @@ import { ensureTools } from "../lab/install-tools.ts";
 import {
   folderOf,
   helmCli,
-  kubernetes,
+  kubectl,
   kubernetesVersions,
   talosctl,
   toolCache,
@@ -28,7 +28,7 @@ interface Stage {
   readonly background?: boolean;
 }
 
-const fastTools = [talosctl(), helmCli(), kubernetes(kubernetesVersions().at(-1) as string)];
+const fastTools = [talosctl(), helmCli(), kubectl(kubernetesVersions().at(-1) as string)];
 const toolFolders = {
   fast: fastTools.map(folderOf).join(":"),
   lab: join(root, ".lab/commands"),

@@ -5,7 +5,7 @@ import { runProgram } from "../clients/process.ts";
 import { findTool, installHints, notInstalled, type ToolName } from "../clients/tools.ts";
 import { UncheckedError, UserError } from "../util/errors.ts";
 import { exists, readExternalFile } from "../util/reader.ts";
-import { minorOf, truncateToMinor } from "../util/versions.ts";
+import { minorOf, supportedTalos, truncateToMinor } from "../util/versions.ts";
 import type { Cluster } from "./schema.ts";
 
 /** The tools that have a minimum version, and the arguments that print their version. */
@@ -32,9 +32,17 @@ export function toolsToLoadStack(root: string, { secrets }: Cluster): ToolName[]
 export async function checkTools(names: readonly ToolName[], talosVersion?: string): Promise<void> {
   const problems = await findProblems(names, talosVersion);
   if (problems.length === 0) return;
-  const message = ["Install or update these tools:", ...problems].join("\n  ");
+  const advice = ["Install or update these tools:", ...problems].join("\n  ");
+  const message = `${doubtVersion(talosVersion)}${advice}`;
   const isOnlyTalosNewer = (await findProblems(names)).length === 0;
   throw isOnlyTalosNewer ? new UncheckedError(message) : new UserError(message);
+}
+
+/** Keeps the user from searching for a talosctl that does not exist. */
+function doubtVersion(talosVersion: string | undefined): string {
+  const { newest } = supportedTalos;
+  if (!talosVersion || !isOlderMinor(newest, talosVersion)) return "";
+  return `talosVersion ${talosVersion} may be a typo: phoebe knows Talos up to ${newest}.\n`;
 }
 
 async function findProblems(names: readonly ToolName[], talosVersion?: string): Promise<string[]> {

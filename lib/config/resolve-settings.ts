@@ -37,8 +37,22 @@ export interface ResolvedSettings {
 }
 
 /** Runs Pulumi in a project folder, and returns its standard output. */
-export function runPulumi(root: string, args: Arguments): Promise<string> {
-  return runProgram("pulumi", argv`${args} --non-interactive --cwd ${root}`);
+export async function runPulumi(root: string, args: Arguments): Promise<string> {
+  try {
+    return await runProgram("pulumi", argv`${args} --non-interactive --cwd ${root}`);
+  } catch (error) {
+    if (error instanceof UserError) error.message = withPassphraseAdvice(error.message);
+    throw error;
+  }
+}
+
+/** Adds where the passphrase came from to Pulumi's "incorrect passphrase". */
+export function withPassphraseAdvice(message: string): string {
+  if (!message.includes("incorrect passphrase")) return message;
+  // Pulumi prefers this variable to the file.
+  const { PULUMI_CONFIG_PASSPHRASE: value, PULUMI_CONFIG_PASSPHRASE_FILE: file } = process.env;
+  const source = file && !value ? `the content of ${file}` : "PULUMI_CONFIG_PASSPHRASE";
+  return `${message}\nSet ${source} to the passphrase that was chosen at pulumi stack init.`;
 }
 
 /** Whether a stack has settings that only Pulumi can read. */

@@ -6,6 +6,7 @@
 import { dirname, join, resolve } from "node:path";
 import { ConfigError, didYouMean, type Problem } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
+import { adviceWithoutStack } from "../util/paths.ts";
 import { exists, listFolder, readExternalFile, readOptionalText } from "../util/reader.ts";
 import { isMapping, parseYaml, stringsIn } from "../util/yaml.ts";
 import { decodeSetting, isSettingKey } from "./schema.ts";
@@ -118,8 +119,7 @@ function readMapping(root: string, file: string): Record<string, unknown> {
 
 function describeMissing(root: string, file: string): string {
   const stacks = [...stackFiles(root).keys()];
-  if (stacks.length === 0)
-    return `${file} does not exist in ${root}. Create it with phoebe init or phoebe import.`;
+  if (stacks.length === 0) return `${file} does not exist in ${root}. ${adviceWithoutStack(root)}`;
   const name = file.replace(/^Pulumi\.|\.yaml$/g, "");
   const hint = didYouMean(name, stacks, `. The stacks are ${stacks.join(", ")}.`);
   return `${file} does not exist${hint}`;

@@ -1,5 +1,5 @@
 /** Locates the user's project, phoebe's own files and the cache. */
-import { existsSync } from "node:fs";
+import { existsSync, globSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join, relative, resolve } from "node:path";
 
@@ -32,6 +32,17 @@ export function findProjectRoot(start: string): string {
 
 /** The folder of the user's `Pulumi.yaml`. Paths in a stack file are relative to it. */
 export const projectRoot = findProjectRoot(process.cwd());
+
+/** Says what to do in a folder without stacks. Outside a project, the folder is probably wrong. */
+export function adviceWithoutStack(root: string): string {
+  const create = "with phoebe init or phoebe import.";
+  if (existsSync(join(root, "Pulumi.yaml"))) return `Create a stack ${create}`;
+  const nearby = globSync(["*/Pulumi.yaml", "*/*/Pulumi.yaml"], { cwd: root })
+    .filter((file) => !file.startsWith("node_modules/"))
+    .map((file) => `${dirname(file)}/`);
+  const where = nearby.length > 0 ? `: ${nearby.sort().join(" or ")}` : "";
+  return `Run this in the folder that has Pulumi.yaml${where}\nOr create a stack here ${create}`;
+}
 
 /** Returns phoebe's folder in the user's cache directory, which all projects share. */
 export function userCacheDir(): string {

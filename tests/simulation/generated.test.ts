@@ -1,21 +1,24 @@
 /**
  * Runs 1000 random sequences of edits, faults and commands on simulated clusters. Each must keep
  * the safety guarantees in docs/architecture.md. Everyday work must complete, and anything else may
- * only stop with a step that works.
+ * only stop with a step that works. Without `CI=true`, only the first 200 run.
  */
 
 import { expect, test } from "vitest";
 import { play, start } from "./generated/play.ts";
-import { survey } from "./generated/property.ts";
 import type { Round } from "./generated/scenario.ts";
+import { surveyInThreads } from "./generated/threads.ts";
+
+const { CI, npm_lifecycle_event: script } = process.env;
+const isLongRun = Boolean(CI) || script === "test:coverage";
 
 // This test needs no timeout, because the simulation detects an endless run in virtual time.
 test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
-  const { counts, failures } = await survey();
+  const { counts, failures } = await surveyInThreads(isLongRun ? 1000 : 200);
   expect(failures, "To replay one: node tests/simulation/generated/property.ts <number>").toEqual(
     {},
   );
-  if (process.env.SIMULATION_COUNT) return;
+  if (process.env.SIMULATION_COUNT || !isLongRun) return;
 
   // Check that the scenarios exercised the important operations. Otherwise, a generator that
   // produces only trivial scenarios would pass.

@@ -9,6 +9,7 @@ import { UserError } from "../../util/errors.ts";
 import { parseYaml } from "../../util/yaml.ts";
 import type { Cluster } from "../schema.ts";
 import { type Bundle, bundleSchema } from "../secrets/bundle.ts";
+import { explainDecodeError } from "./decode-errors.ts";
 import { legacyKeysGuide } from "./patch-checks.ts";
 
 /** Everything but secrets and patches that determines a generated config. */
@@ -43,7 +44,7 @@ export async function generateConfig(
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     const reason = error.message.replace(/^.*error patching [a-z ]+ configs?: /, "");
-    throw new UserError(withAdvice(withoutUnknownValues(reason)));
+    throw new UserError(withAdvice(explainDecodeError(withoutUnknownValues(reason))));
   }
 }
 

@@ -24,9 +24,12 @@ export interface Survey {
   readonly failures: Record<string, number[]>;
 }
 
-/** Plays SIMULATION_COUNT scenarios of the series SIMULATION_SEED, and goes on after failures. */
-export async function survey(): Promise<Survey> {
-  const { SIMULATION_SEED = "1", SIMULATION_COUNT = "1000" } = process.env;
+/**
+ * Plays SIMULATION_COUNT scenarios of the series SIMULATION_SEED, and goes on after failures.
+ * `count` is the default number. `first` and `step` select a share of them.
+ */
+export async function survey({ count = 1000, first = 0, step = 1 } = {}): Promise<Survey> {
+  const { SIMULATION_SEED = "1", SIMULATION_COUNT = count } = process.env;
   const { counts, failures }: Survey = { counts: {}, failures: {} };
   const tally: Tally = (what, count = 1) => {
     counts[what] = (counts[what] ?? 0) + count;
@@ -35,7 +38,7 @@ export async function survey(): Promise<Survey> {
   // Every retry creates an error, and its stack trace costs more than the retry. Replays keep it.
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
-  for (let index = 0; index < Number(SIMULATION_COUNT); index++) {
+  for (let index = first; index < Number(SIMULATION_COUNT); index += step) {
     const number = Number(SIMULATION_SEED) * 1_000_000 + index;
     await playAny(await generate(number), tally).catch(({ message }: Error) => {
       const [kind = ""] = message

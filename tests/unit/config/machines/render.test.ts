@@ -199,6 +199,19 @@ test("kernel arguments that an upgrade would lose cause a warning", async () => 
 describe("a mistake in a patch is reported with its file and a fix", () => {
   test.each<[string, string, string, RegExp]>([
     ["a misspelt key", "v1.13", "machine: { kubelet: { extraConfg: {} } }", /extraConfg/],
+    [
+      "a singular",
+      "v1.13",
+      "machine: { sysctl: { a: b } }",
+      /^\S+ the document at line 1 has an unknown key: machine.sysctl; did you mean sysctls\?$/,
+    ],
+    ["no section", "v1.13", "sysctls: { a: b }", /must begin with machine: or cluster:/],
+    [
+      "a misspelt kind",
+      "v1.14",
+      "apiVersion: v1alpha1\nkind: HostNameConfig",
+      /mean HostnameConfig\?$/,
+    ],
     ["a secrets file", "v1.13", "cluster: {}\ncerts:\n  os:\n    key: a", /: certs: os: key:$/],
     [
       "a JSON patch",
@@ -279,4 +292,5 @@ test("a talosctl that is older than the declared Talos is refused", async () => 
     patches("machine: { sysctls: { a: b } }"),
   );
   await expect(newer).rejects.toThrow(/talosctl v\d\S+ is too old. Install v1\.99 or newer/);
+  await expect(newer).rejects.toThrow("talosVersion v1.99.0 may be a typo");
 });
