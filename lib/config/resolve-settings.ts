@@ -46,13 +46,13 @@ export async function runPulumi(root: string, args: Arguments): Promise<string> 
   }
 }
 
-/** Adds where the passphrase came from to Pulumi's "incorrect passphrase". */
+/** Adds what to do to Pulumi's "incorrect passphrase". */
 export function withPassphraseAdvice(message: string): string {
   if (!message.includes("incorrect passphrase")) return message;
-  // Pulumi prefers this variable to the file.
-  const { PULUMI_CONFIG_PASSPHRASE: value, PULUMI_CONFIG_PASSPHRASE_FILE: file } = process.env;
-  const source = file && !value ? `the content of ${file}` : "PULUMI_CONFIG_PASSPHRASE";
-  return `${message}\nSet ${source} to the passphrase that was chosen at pulumi stack init.`;
+  return (
+    `${message}\nSet PULUMI_CONFIG_PASSPHRASE to the passphrase that was chosen at pulumi stack ` +
+    "init.\nIf you use PULUMI_CONFIG_PASSPHRASE_FILE instead, check that file."
+  );
 }
 
 /** Whether a stack has settings that only Pulumi can read. */
