@@ -88,7 +88,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
 
   await step("a run that is killed during a drain leaves a cordon", async () => {
     await blockDrain(lab, "data-w2");
-    await killUpAt(lab, /default\/slow allows no eviction.*draining data-w2/s, env);
+    await killUpAt(lab, /draining data-w2/, env);
     expect(await lab.nodeStatuses()).toMatchObject({
       "data-w1": "Ready",
       "data-w2": "Ready, cordoned",

@@ -47,8 +47,9 @@ test.each(globSync("Pulumi.*.yaml", { cwd: root }))("the example stack %s", asyn
   );
 });
 
-const patches = codeBlocks.filter(({ text }) =>
-  /^(apiVersion: v1alpha1|machine:|cluster:)$/m.test(text),
+// A quote is the output of a run, and can hold several files.
+const patches = codeBlocks.filter(
+  ({ text, isQuote }) => !isQuote && /^(apiVersion: v1alpha1|machine:|cluster:)$/m.test(text),
 );
 test.each(patches.map(({ location, text }) => [location, text]))(
   "the patch in %s",
