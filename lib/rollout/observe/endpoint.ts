@@ -23,7 +23,10 @@ export async function readEndpoint(
   if (!url || !mayProbe(context, hostOf(url))) return [];
   const message = `the cluster's endpoint ${url} does not answer`;
   const fault = virtualIpsIn(config).includes(hostOf(url))
-    ? { reason: "VirtualIpDown", message: `${message} (check the link of this virtual IP)` }
+    ? {
+        reason: "VirtualIpDown",
+        message: `${message} (check the link of this virtual IP, and the route to it from here)`,
+      }
     : { reason: "NoAnswer", message };
   return [condition(subject, "EndpointAnswers", !(await context.canConnect(url)) && fault)];
 }

@@ -63,9 +63,11 @@ const advice: readonly Advice[] = [
     name: "uncordon",
     pattern: /Unpause or uncordon them/,
     follow(sim, { before }) {
-      for (const node of namedIn(sim, before.split("cordoned:").at(-1) ?? "")) {
-        if (node.paused) node.paused = false;
-        else sim.uncordonByHand(node.hostname);
+      // A node that is halfway through its removal is no longer in the stack.
+      for (const hostname of before.split("cordoned:").at(-1)?.match(/\w+/g) ?? []) {
+        const [node] = namedIn(sim, hostname);
+        if (node?.paused) node.paused = false;
+        else sim.uncordonByHand(hostname);
       }
       sim.wait(300);
     },
@@ -187,9 +189,9 @@ export async function runWithAdvice(
   const stops: RunResult[] = [];
   let result = await command();
   while (result.outcome !== "succeeded" && steps.length < maxSteps) {
-    const { error, planText } = result;
+    const { error } = result;
     // The plan says what to do about a node that it leaves out.
-    const blocked = planText?.match(/^Blocked: .*/gm) ?? [];
+    const blocked = blockedIn(result);
     const refersToPlan = error.includes("blocked node, follow its advice first");
     const output = (refersToPlan ? [...blocked, error] : [error, ...blocked]).join("\n");
     const step = stepsIn(output, known).find(({ isFor, printed }) => isFor?.(sim, printed) ?? true);
@@ -207,10 +209,13 @@ export async function runWithAdvice(
   return { result, steps };
 }
 
-/** An error without its durations and IDs, which differ from one run to the next. */
-const gistOf = (error: string) => error.replace(/\d+ (s|min)\b|@\w+/g, "");
+const blockedIn = ({ planText }: RunResult) => planText?.match(/^Blocked: .*/gm) ?? [];
+
+/** Why a run stops, without the durations and IDs, which differ from one run to the next. */
+const gistOf = (run: RunResult) =>
+  [run.error, ...blockedIn(run)].join().replace(/\d+ (s|min)\b|@\w+/g, "");
 
 /** Whether a run ends like an earlier one, without a change that the other had not come to. */
 const repeats = (next: RunResult, earlier: RunResult) =>
-  gistOf(next.error) === gistOf(earlier.error) &&
+  gistOf(next) === gistOf(earlier) &&
   next.changes.every((change) => earlier.changes.includes(change));
