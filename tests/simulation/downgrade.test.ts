@@ -141,6 +141,24 @@ describe("a rollout that has halted is reverted", () => {
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");
   });
 
+  test.each([false, true])(
+    "with an edit that came before Kubernetes broke an API server (allowed at once: %s)",
+    async (isAllowed) => {
+      const sim = await smallCluster({ controlPlane: 3 });
+      sim.stack.patch("network");
+      sim.before("applyConfig w1 no-reboot", () => sim.kill());
+      await sim.up();
+      sim.wait(600);
+      sim.stack.kubernetesVersion = brokenReleases.apiServer;
+      expect((await sim.up()).error).toContain("kube-apiserver on c1 is not ready");
+
+      sim.stack.revert("network");
+      Object.assign(sim.stack, initial);
+      if (!isAllowed) expect((await sim.up()).changes).toEqual([]);
+      await converge(sim, { allow: downgradesFrom([brokenReleases.apiServer]) });
+    },
+  );
+
   test("while the API servers run both versions", async () => {
     const sim = await smallCluster({ controlPlane: 3 });
     sim.stack.kubernetesVersion = "v1.35.2";

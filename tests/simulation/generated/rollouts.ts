@@ -102,12 +102,8 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
   // The oracle reports it if a plain rerun carries the damage further.
   const again = run.outcome === "succeeded" ? run : await sim.up();
   // The user accepts broken pods, but no broken node.
-  if (rollout.wayOut === "accept" && /=daemonset\/\S+$/m.test(again.error)) {
-    // Each node breaks one more pod, and a cluster can have more nodes than one call takes steps.
-    let { result } = await runWithAdvice(sim, () => sim.up());
-    if (result.outcome !== "succeeded") ({ result } = await runWithAdvice(sim, () => sim.up()));
-    return finish(sim, result, "regression accepted");
-  }
+  if (rollout.wayOut === "accept" && /=daemonset\/\S+$/m.test(again.error))
+    return finish(sim, await acceptRegression(sim), "regression accepted");
 
   revert();
   const up = () => sim.up({ allow: downgradesFrom(runningVersions(sim)) });
@@ -118,6 +114,14 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
     result,
     steps.length > 0 ? "revert, past a gate that the edit broke" : "revert",
   );
+}
+
+/** Each node breaks one more pod, and a cluster can have more nodes than one call takes steps. */
+async function acceptRegression(sim: Simulation): Promise<RunResult> {
+  const { result } = await runWithAdvice(sim, () => sim.up());
+  return result.outcome === "succeeded"
+    ? result
+    : (await runWithAdvice(sim, () => sim.up())).result;
 }
 
 const quirksOf = ({ quirks, harm, isBringUp }: Rollout) => (harm || isBringUp ? [] : quirks);
