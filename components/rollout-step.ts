@@ -34,6 +34,9 @@ export type RolloutStepArgs = StepInput & { readonly rollout: Rollout };
 
 /** A step that `lib/rollout/apply.ts` runs. */
 export class RolloutStep extends Step {
+  /** What the step is to bring about. It may hold secrets. */
+  readonly input: StepInput;
+
   constructor(name: string, args: RolloutStepArgs, opts?: pulumi.CustomResourceOptions) {
     const { rollout, ...input } = args;
     const { credentials, stack, approvals } = rollout;
@@ -46,6 +49,7 @@ export class RolloutStep extends Step {
     const secrets = secretsToHide(stack, { withCaKeys: hasControlPlaneConfig(input) });
     const request = { kind: "rollout", cluster, input, credentials, secrets } as const;
     super(name, { request, settings, trigger }, opts);
+    this.input = input;
   }
 }
 

@@ -3,26 +3,35 @@ import * as pulumi from "@pulumi/pulumi";
 import type { Binding } from "../../lib/operations/binding.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { readOverrides } from "../../lib/rollout/connect.ts";
-import { formatRefusals, formatWork, noticesOf } from "../../lib/rollout/format/plan.ts";
+import {
+  formatOtherSteps,
+  formatRefusals,
+  formatWork,
+  noticesOf,
+} from "../../lib/rollout/format/plan.ts";
 import { addAppFindings, type Plan } from "../../lib/rollout/model/plan.ts";
+import type { StepInput } from "../../lib/rollout/model/step.ts";
 import { limitsOf } from "../../lib/rollout/plan/limits.ts";
 import { generationsIn, planWithRecord } from "../../lib/rollout/plan/recorded.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { redactValues } from "../../lib/util/redact.ts";
+import type { RolloutStep } from "../rollout-step.ts";
 import { bindUpdate } from "./binding.ts";
-import type { LastRun } from "./last-run.ts";
 import { log, throwForPulumi } from "./log.ts";
 
 /**
  * Prints a plan, and writes it as JSON to the file that `PHOEBE_SAVE_PLAN` names.
  *
+ * @param steps - In a preview, the steps that Pulumi shows as changes.
  * @throws {UserError} If the plan has refusals.
  */
-export function reportPlan(plan: Plan): void {
+export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
   savePlan(plan);
   if (plan.refusals.length > 0) throw new UserError(formatRefusals(plan.refusals));
   // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
-  const work = pulumi.runtime.isDryRun() ? formatWork(plan) : [];
+  const work = pulumi.runtime.isDryRun()
+    ? [...formatWork(plan), ...formatOtherSteps(plan, steps)]
+    : [];
   if (work.length > 0) log("info", work.join("\n"));
   // Pulumi labels each of them as a warning.
   for (const { text } of noticesOf(plan)) log("warn", text);
@@ -35,10 +44,7 @@ function savePlan(plan: Plan, binding?: Binding): void {
 }
 
 /** Completes a preview's plan with the last runs of the rollout's steps, prints and saves it. */
-export function reportPreview(
-  planned: PlannedStack,
-  steps: readonly { readonly lastRun: pulumi.Output<LastRun | undefined> }[],
-): void {
+export function reportPreview(planned: PlannedStack, steps: readonly RolloutStep[]): void {
   pulumi.all(steps.map(({ lastRun }) => lastRun)).apply((runs) => {
     const recorded = runs.flatMap((run) =>
       run?.request.kind === "rollout" ? { input: run.request.input, record: run.result } : [],
@@ -48,7 +54,11 @@ export function reportPreview(
         planWithRecord(planned.declared, planned, recorded, readOverrides(process.env)),
         planned.apps,
       );
-      reportPlan(plan);
+      const running = steps.filter(({ hasWork }, index) => hasWork || runs[index]?.result);
+      reportPlan(
+        plan,
+        running.map(({ input }) => input),
+      );
       savePlan(plan, bindUpdate(planned.stack, limitsOf(plan, generationsIn(recorded))));
     } catch (error) {
       throwForPulumi(error);

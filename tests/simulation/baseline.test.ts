@@ -219,9 +219,11 @@ describe("a halt", () => {
     expect(run.error).toMatchInlineSnapshot(`
       "The rollout is halted. This was healthy when it began:
       - DaemonSet apps/agent lacks 1 of 5 pods (agent-1 on w1: CrashLoopBackOff (Error, exit code 1))
-      Revert the change. See docs/guides/troubleshoot.md#a-regression-halts-the-rollout.
+      To go back, undo your edit, and run:
+        pulumi up
       To go on because this is intended or unrelated, set PHOEBE_ALLOW=daemonset/apps/agent=1
       The number is how many pods may be missing. To allow it in every rollout, use phoebe:allow instead.
+      See docs/guides/troubleshoot.md#a-regression-halts-the-rollout.
       Changed so far: the config on w1."
     `);
     expect(harmedIn(sim)).toEqual(["w1"]);

@@ -154,7 +154,9 @@ describe("a rollout that has halted is reverted", () => {
 
       sim.stack.revert("network");
       Object.assign(sim.stack, initial);
-      if (!isAllowed) expect((await sim.up()).changes).toEqual([]);
+      // Accepting the regression does not let another member restart.
+      const accepted = { allow: ["node/c1/kube-apiserver", "control-plane/kube-apiserver/c1"] };
+      if (!isAllowed) expect((await sim.up(accepted)).changes).toEqual([]);
       await converge(sim, { allow: downgradesFrom([brokenReleases.apiServer]) });
     },
   );
@@ -192,7 +194,7 @@ test("a halt prints the name that its revert needs", async () => {
     machine.image.talosVersion === "v1.14.2";
   sim.wait(60);
   sim.stack.talosVersion = "v1.14.2";
-  const [, name = ""] = /add (\S+) to phoebe:allow/.exec((await sim.up()).error) ?? [];
-  Object.assign(sim.stack, { talosVersion: "v1.14.1", allow: [name] });
-  await converge(sim);
+  const [, name = ""] = /=(\S+) pulumi up$/m.exec((await sim.up()).error) ?? [];
+  sim.stack.talosVersion = "v1.14.1";
+  await converge(sim, { allow: [name] });
 });

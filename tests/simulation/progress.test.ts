@@ -1,7 +1,7 @@
 /** The reported progress agrees with what happens to the cluster. */
 import { describe, expect, test } from "vitest";
 import { applyStep } from "../../lib/rollout/apply.ts";
-import { formatWork } from "../../lib/rollout/format/plan.ts";
+import { formatOtherSteps, formatPlan, formatWork } from "../../lib/rollout/format/plan.ts";
 import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
 import { stepsOf } from "../../lib/rollout/plan/steps.ts";
 import { planRun } from "../../lib/rollout/plan-run.ts";
@@ -9,7 +9,7 @@ import { formatEnding } from "../../lib/rollout/progress/ending.ts";
 import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
 import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";
-import { smallCluster } from "./helpers.ts";
+import { converge, smallCluster } from "./helpers.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 
 const nodeIn = (progress: RunProgress | undefined, hostname: string) =>
@@ -202,6 +202,51 @@ test("a halt at pods that may still be starting offers to wait, and to go back",
   expect((await recordUp(sim)).summary).toMatch(
     /Halted: c1 .*more time to start, run pulumi up again.\nTo go back.*pulumi up$/s,
   );
+});
+
+test("a halt at a new minor version offers no revert, and its way out works", async () => {
+  const sim = await smallCluster();
+  const gpu = sim.cluster.workloads.add("DaemonSet", "gpu");
+  gpu.failsOn = (machine) => machine.image.talosVersion === "v1.15.0";
+  sim.wait(60);
+  sim.stack.talosVersion = "v1.15.0";
+  const { summary } = await recordUp(sim);
+  expect(summary).toMatch(/not go back a minor version.*\nFix what fails.*\n +pulumi up$/);
+  expect(summary).not.toContain("To go back");
+
+  gpu.failsOn = () => false;
+  sim.wait(600);
+  await converge(sim);
+});
+
+test.each<[string, (sim: Simulation) => unknown]>([
+  ["an upgrade", ({ stack }) => Object.assign(stack, { talosVersion: "v1.14.2" })],
+  ["a new node", (sim) => sim.addNode("c2")],
+  ["a blocked downgrade", ({ stack }) => Object.assign(stack, { talosVersion: "v1.14.0" })],
+  [
+    "a declaration of what a node already has",
+    (sim) => [sim.drift("w1", "sysctl"), sim.stack.patch("sysctl", "w1"), sim.wait(60)],
+  ],
+  [
+    "a resumed upgrade",
+    (sim) => {
+      sim.stack.talosVersion = "v1.14.2";
+      sim.after("upgrade w1", () => sim.kill());
+      return sim.up().then(() => sim.wait(300));
+    },
+  ],
+])("the preview of %s has a line for each step that runs", async (_, edit) => {
+  const sim = await smallCluster();
+  await edit(sim);
+  const plan = await sim.preview();
+  const { steps } = await sim.up();
+  const inputs = stepsOf(sim.stack.declare(), plan, "run")
+    .filter(({ name }) => steps.includes(name))
+    .map(({ input }) => input);
+  const text = [...formatPlan(plan), ...formatOtherSteps(plan, inputs)].join("\n");
+  expect(inputs).not.toEqual([]);
+  for (const input of inputs)
+    expect(text).toContain("node" in input ? input.node.hostname : `${input.kind}: `);
 });
 
 test("the ending of a failed run has its error", async () => {

@@ -1,6 +1,7 @@
 /** Turns conditions, and the record of a rollout, into text. */
 
 import { allowSetting, isName, mayLast } from "../../config/allow.ts";
+import { docLink } from "../../util/paths.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { nameOfFault, severitiesOf, worseThan } from "../health/faults.ts";
@@ -9,7 +10,7 @@ import { baselineFor, findRegressions, findWorkloadFaults } from "../health/regr
 import type { Baseline } from "../model/baseline.ts";
 import { changeKinds } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
-import type { Halt } from "../model/events.ts";
+import type { Halt, Revert } from "../model/events.ts";
 import type { Stop } from "../model/plan.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
 import { runbook } from "../model/wait.ts";
@@ -51,6 +52,19 @@ export function allowAdvice(faults: readonly Condition[], current: readonly stri
   ].filter(Boolean);
   const lasting = notes.length > 0 ? `\n${notes.join(" ")}` : "";
   return `To go on because this is intended or unrelated${risk}, set ${allowSetting(names, current)}${lasting}`;
+}
+
+/** Says how to undo a halted rollout. The last line is the command. */
+export function formatRevert({ previous, allow, isPartial }: Revert): string[] {
+  const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
+  const were = versions.length > 0 ? ` (${versions.join(", ")})` : "";
+  const lead = isPartial
+    ? [
+        `phoebe does not go back a minor version: see ${docLink("guides/upgrade.md#go-back")}.`,
+        `Fix what fails, or undo any other edit${were}, and run:`,
+      ]
+    : [`To go back, undo your edit${were}, and run:`];
+  return [...lead, `  ${allow ? `${allow} ` : ""}pulumi up`];
 }
 
 const changeNames = {

@@ -10,6 +10,7 @@ import {
   reboots,
   type ShownChange,
 } from "../model/plan.ts";
+import type { StepInput } from "../model/step.ts";
 import { formatChange } from "./change.ts";
 import { formatSummary } from "./summary.ts";
 
@@ -37,6 +38,39 @@ export function formatWork(plan: Plan): string[] {
   if (steps.length > 0) return [formatSummary(plan), heading, ...steps];
   return plan.comparedWith === "record" ? [heading, "No changes."] : [];
 }
+
+const checkSteps: Partial<Record<StepInput["kind"], string>> = {
+  repair: "makes the repairs and reverts above, before anything else",
+  preflight: "pulls the images and checks the cluster, before the first node",
+  bootstrap: "checks that etcd and the Kubernetes API are up",
+  ready: "checks the cluster's health, after the last node",
+};
+
+/**
+ * Explains the rows of Pulumi's tree that `formatWork` has no line for.
+ *
+ * @param steps - The steps that Pulumi is going to run.
+ */
+export function formatOtherSteps(plan: Plan, steps: readonly StepInput[]): string[] {
+  const listed = [...hostnamesIn(plan), ...plan.blocked.flatMap(({ hostnames }) => hostnames)];
+  const unlisted = steps
+    .flatMap((step) => ("node" in step ? step.node.hostname : []))
+    .filter((hostname) => !listed.includes(hostname));
+  const checks = steps.filter(({ kind }) => kind !== "bootstrap" || !plan.bootstrapsOn);
+  return [
+    ...(unlisted.length > 0
+      ? [`${unlisted.join(", ")}: no change; Pulumi only records what is declared`]
+      : []),
+    ...checks.flatMap(({ kind }) => (checkSteps[kind] ? `${kind}: ${checkSteps[kind]}` : [])),
+  ];
+}
+
+/** The nodes that have a line in the plan. */
+const hostnamesIn = (plan: Plan) => [
+  ...[...plan.actions, ...plan.unread, ...plan.paused].map(({ hostname }) => hostname),
+  ...plan.labeledLater,
+  ...plan.adopted,
+];
 
 /** Lists a plan's warnings, each once, and then what makes the run wait or fail. */
 export function noticesOf(plan: Plan): Notice[] {
@@ -79,12 +113,7 @@ export function formatFinding({ hostnames, message }: Finding): string {
 
 function formatSteps(plan: Plan): string[] {
   const { actions, kubernetesUpgrade } = plan;
-  const names = [
-    ...[...actions, ...plan.unread, ...plan.paused].map(({ hostname }) => hostname),
-    ...plan.labeledLater,
-    ...plan.adopted,
-  ];
-  const width = Math.max(0, ...names.map(({ length }) => length));
+  const width = Math.max(0, ...hostnamesIn(plan).map(({ length }) => length));
   const row = (subject: string, text: string) => `${subject.padEnd(width)}   ${text}`;
   const shown = withOwnLine(actions);
   const upgrades = kubernetesUpgrade || actions.some(({ type }) => type === "upgrade");

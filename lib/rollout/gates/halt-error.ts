@@ -3,13 +3,14 @@
 import { allowSetting } from "../../config/allow.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { truncate } from "../../util/redact.ts";
-import { isPatchDowngrade } from "../../util/versions.ts";
-import { allowAdvice, describeFault, maxListed } from "../format/health.ts";
+import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
+import { allowAdvice, describeFault, formatRevert, maxListed } from "../format/health.ts";
 import type { Regression } from "../health/regressions.ts";
 import type { RecordedChange } from "../model/baseline.ts";
 import { hostnameIn } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
+import type { Revert } from "../model/events.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { AdvisedError, orUnknown, runbook } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
@@ -18,7 +19,7 @@ import { anyApiServer, findNode, listNodes } from "../observe/kubernetes.ts";
 import { cordonAdvice, rebuildAdvice } from "./storage.ts";
 
 const startingAdvice =
-  "Those pods are still starting. Run this again, or raise phoebe:nodeTimeout if they always " +
+  "Those pods may still be starting. Run this again, or raise phoebe:nodeTimeout if they always " +
   "take that long.";
 
 /**
@@ -65,44 +66,38 @@ export async function haltError(
   );
   // An unverified node is cordoned on purpose.
   const cordons = unverified.length > 0 ? "" : cordonAdvice(kubeNodes);
-  const { previous, downgrades } = await findRevert(context, peers, changes);
+  const revert = await findRevert(context, peers, changes);
   // A reboot cannot be reverted.
-  if (changes.some(({ kind }) => kind !== "reboot")) {
-    const names = [...context.overrides.allow, ...downgrades];
+  const hasEdit = changes.some(({ kind }) => kind !== "reboot");
+  if (hasEdit) {
     const halt = {
       faults: [...facts].map((fact) => truncate(fact, 400)),
       changes: changes.map(({ hostname, kind }) => ({ hostname, kind })),
       areStarting,
-      previous,
-      allow: names.length > 0 ? allowSetting(names) : undefined,
+      revert,
     };
     context.report({ type: "halted", halt });
   }
-  const revert = [
-    areStarting ? "If they are stuck, revert the change" : "Revert the change",
-    downgrades.length > 0 && `and add ${downgrades.join(" and ")} to phoebe:allow`,
-    affected.length > 0 && "or pause the node",
-  ];
   return errorOf([
     ...lines,
     areStarting && startingAdvice,
-    `${cordons}${revert.filter(Boolean).join(", ")}. See ${runbook.regression}.`,
+    cordons.trim(),
+    ...(hasEdit ? formatRevert(revert) : []),
+    affected.length > 0 && "A node that is beyond repair for now can be paused instead.",
     allowAdvice(stalled, context.overrides.allow),
+    `See ${runbook.regression}.`,
   ]);
 }
 
 const errorOf = (lines: readonly (string | false)[]) =>
   new AdvisedError(lines.filter(Boolean).join("\n"));
 
-/**
- * Finds the versions of Talos and Kubernetes that the rollout has replaced, and the names that a
- * revert needs because it takes back a patch version.
- */
+/** Finds the versions of Talos and Kubernetes that the rollout has replaced. */
 async function findRevert(
   context: Context,
   peers: readonly NodeRef[],
   changes: readonly RecordedChange[],
-) {
+): Promise<Revert> {
   const upgradesOf = async (kind: "talos" | "kubernetes") => {
     const change = changes.findLast((each) => each.kind === kind);
     const node = peers.find(({ hostname }) => hostname === change?.hostname);
@@ -113,13 +108,19 @@ async function findRevert(
     // A replaced image is `<schematic>:<version>`.
     const replaced = change.replaced.map((id) => id.slice(id.lastIndexOf(":") + 1));
     return running.flatMap((to) =>
-      replaced.filter((from) => isPatchDowngrade(to, from)).map((from) => ({ kind, from, to })),
+      replaced.filter((from) => isOlder(from, to)).map((from) => ({ kind, from, to })),
     );
   };
   const upgrades = (await Promise.all([upgradesOf("talos"), upgradesOf("kubernetes")])).flat();
-  const names = new Set(upgrades.map(({ to }) => `downgrade/${to}`));
+  const patches = upgrades.filter(({ from, to }) => isPatchDowngrade(to, from));
+  const needed = [...new Set(patches.map(({ to }) => `downgrade/${to}`))];
+  const names = [
+    ...context.overrides.allow,
+    ...needed.filter((name) => !allowedIn(context).includes(name)),
+  ];
   return {
-    previous: Object.fromEntries(upgrades.map(({ kind, from }) => [`${kind}Version`, from])),
-    downgrades: [...names].filter((name) => !allowedIn(context).includes(name)),
+    previous: Object.fromEntries(patches.map(({ kind, from }) => [`${kind}Version`, from])),
+    allow: names.length > 0 ? allowSetting(names) : undefined,
+    isPartial: patches.length < upgrades.length,
   };
 }

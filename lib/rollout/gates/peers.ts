@@ -9,6 +9,7 @@ import {
   type Condition,
   condition,
   failing,
+  isFailing,
   messagesOf,
   nodeSubject,
   requestFailed,
@@ -21,7 +22,11 @@ import { isChangingInRun, isUnverified, pendingReadingOf } from "../model/node-s
 import { attempt } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
 import { anyApiServer, findNode, hasRegistered, listNodes } from "../observe/kubernetes.ts";
-import { readyCondition, serviceConditions } from "../observe/node-conditions.ts";
+import {
+  machineConditions,
+  readyCondition,
+  serviceConditions,
+} from "../observe/node-conditions.ts";
 import { findMachine } from "../observe/observe.ts";
 import type { NodeInKubernetes } from "../observe/read-node.ts";
 import { readNodeFaults } from "../observe/read-node.ts";
@@ -65,10 +70,12 @@ export async function assertPeersAllow(
   const others = peers.filter(
     (peer) => peer.hostname !== node?.hostname && !isParallelWorker(peer),
   );
+  // Another version of Kubernetes may be what repairs an API server.
+  const parts = node ? ["kubelet", "kube-apiserver"] : ["kubelet"];
   const byPeer = await Promise.all(
     others.map(async (peer) => {
       const kubeNode = findNode(kubeNodes, peer);
-      const conditions = unmet(await checkPeer(context, peer, { api, kubeNode }));
+      const conditions = unmet(await checkPeer(context, peer, { api, kubeNode }, parts));
       if (conditions.length > 0 || !needsReadyPeers || !hasRegistered(kubeNode)) return conditions;
       return [named(peer, readyCondition(peer, kubeNode))];
     }),
@@ -85,11 +92,16 @@ export async function assertPeersAllow(
   retryUnlessMet(blocking);
 }
 
-/** Reads the conditions that another node has to meet. Their messages name it. */
+/**
+ * Reads the conditions that another node has to meet. Their messages name it.
+ *
+ * @param parts - What has to work on a verified control plane node.
+ */
 async function checkPeer(
   context: ReadContext,
   peer: NodeRef,
   kubernetes: NodeInKubernetes,
+  parts: readonly string[],
 ): Promise<Condition[]> {
   const { kubeNode } = kubernetes;
   const probe = await context.talos.probe(peer.address);
@@ -111,13 +123,22 @@ async function checkPeer(
   }
   if (!isControlPlane(peer) || !hasRegistered(kubeNode)) return [];
 
-  // It may have been changed while the API was down, and then has no annotation even if that failed.
-  const services = await attempt(context.talos.services(peer.address));
-  const conditions =
-    services instanceof RetryableError
-      ? [condition(nodeSubject(peer), "Reachable", requestFailed(services.message))]
-      : serviceConditions(peer, services).filter(({ subject }) => subject.part === "kubelet");
-  return conditions.map((each) => named(peer, each));
+  // It has no annotation if it was changed while the API was down, or by an upgrade of Kubernetes.
+  const { talos } = context;
+  const answers = await attempt(
+    Promise.all([talos.services(peer.address), talos.machineStatuses([peer.address])]),
+  );
+  if (answers instanceof RetryableError)
+    return [named(peer, condition(nodeSubject(peer), "Reachable", requestFailed(answers.message)))];
+  const [services, machines] = answers;
+  const ofServices = serviceConditions(peer, services);
+  // An API server fails with its etcd member, which is a matter for the etcd gate.
+  const ofPods = isFailing(ofServices, "ServiceHealthy", "etcd")
+    ? []
+    : machines.flatMap((machine) => machineConditions(peer, machine));
+  return [...ofServices, ...ofPods]
+    .filter(({ subject }) => parts.includes(subject.part ?? ""))
+    .map((each) => named(peer, each));
 }
 
 const named = (peer: NodeRef, each: Condition) => ({

@@ -45,6 +45,7 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
   };
   const stalled = await waitFor(context, "what would stop this run to clear", findStalled, {
     timeoutSeconds: Infinity,
+    endsAt: () => Math.min(deadline, trendsOf.stallsAt()),
     helpTopic: "preflight",
   });
   if (stalled.length === 0) return;

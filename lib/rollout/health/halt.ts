@@ -5,7 +5,7 @@
  * 1. The repair of a node that is broken or unverified.
  * 2. A change that goes back: it gives a node at least one thing that this rollout replaced there,
  *    be it the image, the Kubernetes version or a setting's value. It stops if there is a regression
- *    that is new or worse since its run began, or a node that a newer Kubernetes upgrade has broken.
+ *    that is new or worse since its run began.
  *
  * Anything else, including a fix that is no revert, waits until the regression clears or the user
  * accepts it. The plan puts changes that go back first, and undoes the newest first (plan/node.ts).
@@ -55,7 +55,7 @@ export function judgeChange(
   baseline: Baseline,
   health: ClusterHealth,
   regressions: readonly Condition[],
-  { hostnames, kind, sets }: RolloutChange,
+  { hostnames, sets }: RolloutChange,
 ): HaltDecision {
   const [hostname = "", ...others] = hostnames;
   if (others.length === 0) {
@@ -67,16 +67,7 @@ export function judgeChange(
   }
 
   const goesBack = hostnames.every((each) => findUndoneChange(baseline, each, sets) >= 0);
-  // An upgrade of Kubernetes marks no node as unverified, so the peers gate does not see its damage.
-  const awaitsDowngrade =
-    kind !== "kubernetes" &&
-    baseline.changes
-      .slice(findUndoneChange(baseline, hostname, sets) + 1)
-      .filter((newer) => newer.kind === "kubernetes")
-      .some((newer) =>
-        isBroken(regressions.filter(({ subject }) => subject.name === newer.hostname)),
-      );
-  const inherited = goesBack && !awaitsDowngrade ? baseline.atRunStart?.regressions : undefined;
+  const inherited = goesBack ? baseline.atRunStart?.regressions : undefined;
   return { type: "wait", regressions: worseThan(inherited ?? {}, regressions) };
 }
 

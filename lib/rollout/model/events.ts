@@ -40,10 +40,17 @@ export interface Halt {
   readonly areStarting: boolean;
   /** The rollout's changes, including those of earlier runs. */
   readonly changes: readonly Pick<RecordedChange, "hostname" | "kind">[];
-  /** The versions that the rollout has replaced, by their key in the stack file. */
+  readonly revert: Revert;
+}
+
+/** What it takes to undo a halted rollout. */
+export interface Revert {
+  /** The patch versions that the rollout has replaced, by their key in the stack file. */
   readonly previous: Readonly<Record<string, string>>;
   /** The setting of `PHOEBE_ALLOW` that the revert needs. */
   readonly allow?: string;
+  /** Whether the rollout includes a new minor version, which cannot be undone. */
+  readonly isPartial: boolean;
 }
 
 /** A change that has been made, for the summary. */

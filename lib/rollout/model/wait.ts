@@ -37,6 +37,9 @@ export const unreachableAdvice =
   "To go on without it, set paused: true in its entry. If a config has cut it off, it has to be " +
   "reset at its console.";
 
+/** A run skips a blocked node, which may be the one that the Kubernetes API is waiting for. */
+export const blockedAdvice = "If pulumi preview lists a blocked node, follow its advice first";
+
 /** The timeout of a wait, and the advice in its error. */
 export interface WaitOptions {
   /** The default is the stack's `nodeTimeout`. */

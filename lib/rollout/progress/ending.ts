@@ -4,7 +4,7 @@
  * have the change, and what to run next.
  */
 
-import { describeChanged } from "../format/health.ts";
+import { describeChanged, formatRevert } from "../format/health.ts";
 import type { Halt } from "../model/events.ts";
 import { formatCordons, formatTable, isUntouched } from "./format.ts";
 import { type Progress, type RunProgress, stateOf } from "./state.ts";
@@ -71,11 +71,9 @@ function formatHalt({ nodes }: RunProgress, halt: Halt): string[] {
   ];
 }
 
-function formatWaysOut({ command }: RunProgress, { areStarting, previous, allow }: Halt): string[] {
-  const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
+function formatWaysOut({ command }: RunProgress, { areStarting, revert }: Halt): string[] {
   return [
     ...(areStarting ? [`If those pods only need more time to start, run ${command} again.`] : []),
-    `To go back, undo your edit${versions.length > 0 ? ` (${versions.join(", ")})` : ""}, and run:`,
-    `  ${allow ? `${allow} ` : ""}pulumi up`,
+    ...formatRevert(revert),
   ];
 }

@@ -28,7 +28,8 @@ interface Advice {
   readonly follow: (sim: Simulation, printed: Printed) => unknown;
 }
 
-const oneRunPattern = /PHOEBE_ALLOW=(\S*\w)/;
+/** It leaves out the command of a revert, which the scenarios make by themselves. */
+const oneRunPattern = /(?<!, and run:\n +)PHOEBE_ALLOW=(\S*\w)/;
 const lastingPattern = /phoebe:allow.*((?:\n +- \S+)+)/;
 
 /** The value of `PHOEBE_ALLOW` that an error prints. */
