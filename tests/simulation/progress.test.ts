@@ -204,6 +204,17 @@ test("a halt at pods that may still be starting offers to wait, and to go back",
   );
 });
 
+test("a second halt offers the version from before the first", async () => {
+  const sim = await beforeUpgrade();
+  sim.cluster.workloads.add("DaemonSet", "gpu").failsOn = (machine) =>
+    machine.image.talosVersion !== "v1.14.1";
+  sim.wait(60);
+  await sim.up();
+  sim.stack.talosVersion = "v1.14.3";
+  const { summary } = await recordUp(sim, ["daemonset/apps/gpu=1"]);
+  expect(summary).toMatch(/talosVersion was v1.14.1.*downgrade\/v1.14.3/s);
+});
+
 test("a halt at a new minor version offers no revert, and its way out works", async () => {
   const sim = await smallCluster();
   const gpu = sim.cluster.workloads.add("DaemonSet", "gpu");

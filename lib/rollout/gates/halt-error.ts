@@ -98,10 +98,10 @@ async function findRevert(
   peers: readonly NodeRef[],
   changes: readonly RecordedChange[],
 ): Promise<Revert> {
-  const upgradesOf = async (kind: "talos" | "kubernetes") => {
-    const change = changes.findLast((each) => each.kind === kind);
-    const node = peers.find(({ hostname }) => hostname === change?.hostname);
-    const [system] = (node && (await orUnknown(context.talos.systemStates([node.address])))) ?? [];
+  const upgradesOf = async ({ hostname, address }: NodeRef, kind: "talos" | "kubernetes") => {
+    // A later change may have replaced a version that was broken already.
+    const change = changes.find((each) => each.kind === kind && each.hostname === hostname);
+    const [system] = (change && (await orUnknown(context.talos.systemStates([address])))) ?? [];
     if (!change || !system) return [];
     const running =
       kind === "talos" ? [system.talosVersion] : controlPlaneVersionsIn([system.active]);
@@ -111,7 +111,11 @@ async function findRevert(
       replaced.filter((from) => isOlder(from, to)).map((from) => ({ kind, from, to })),
     );
   };
-  const upgrades = (await Promise.all([upgradesOf("talos"), upgradesOf("kubernetes")])).flat();
+  const byNode = peers.flatMap((node) => [
+    upgradesOf(node, "talos"),
+    upgradesOf(node, "kubernetes"),
+  ]);
+  const upgrades = (await Promise.all(byNode)).flat();
   const patches = upgrades.filter(({ from, to }) => isPatchDowngrade(to, from));
   const needed = [...new Set(patches.map(({ to }) => `downgrade/${to}`))];
   const names = [
