@@ -19,7 +19,7 @@ import {
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import { isChangingInRun, isUnverified, pendingReadingOf } from "../model/node-state.ts";
-import { attempt } from "../model/wait.ts";
+import { attempt, orUnknown } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
 import { anyApiServer, findNode, hasRegistered, listNodes } from "../observe/kubernetes.ts";
 import {
@@ -70,8 +70,8 @@ export async function assertPeersAllow(
   const others = peers.filter(
     (peer) => peer.hostname !== node?.hostname && !isParallelWorker(peer),
   );
-  // Another version of Kubernetes may be what repairs an API server.
-  const parts = node ? ["kubelet", "kube-apiserver"] : ["kubelet"];
+  // The repair of an API server may need another Kubernetes version, or storage on a cordoned node.
+  const parts = node && !wasUnverified ? ["kubelet", "kube-apiserver"] : ["kubelet"];
   const byPeer = await Promise.all(
     others.map(async (peer) => {
       const kubeNode = findNode(kubeNodes, peer);
@@ -125,12 +125,14 @@ async function checkPeer(
 
   // It has no annotation if it was changed while the API was down, or by an upgrade of Kubernetes.
   const { talos } = context;
-  const answers = await attempt(
-    Promise.all([talos.services(peer.address), talos.machineStatuses([peer.address])]),
-  );
-  if (answers instanceof RetryableError)
-    return [named(peer, condition(nodeSubject(peer), "Reachable", requestFailed(answers.message)))];
-  const [services, machines] = answers;
+  const [services, machines = []] = await Promise.all([
+    attempt(talos.services(peer.address)),
+    orUnknown(talos.machineStatuses([peer.address])),
+  ]);
+  if (services instanceof RetryableError)
+    return [
+      named(peer, condition(nodeSubject(peer), "Reachable", requestFailed(services.message))),
+    ];
   const ofServices = serviceConditions(peer, services);
   // An API server fails with its etcd member, which is a matter for the etcd gate.
   const ofPods = isFailing(ofServices, "ServiceHealthy", "etcd")
