@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import { converge, rewriteTalos, smallCluster } from "./helpers.ts";
+import { noAnswer } from "./model/process.ts";
 import { timestamp } from "./model/storage.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -114,3 +115,25 @@ test("gates that never pass together end the run, instead of holding the lease",
   });
   expect((await sim.up()).error).toContain("w1 (192.0.2.21) was not touched: 10 times");
 });
+
+test.each(["verified", "unverified"])(
+  "lost requests to its API server get no %s node past a peer that is down",
+  async (state) => {
+    const sim = await Simulation.running({ workers: 1 });
+    sim.stack.patch("needsReboot", "c1");
+    if (state === "unverified") {
+      sim.after("drain c1", () => sim.kill());
+      await sim.up();
+    }
+    sim.after("drain c1", () => sim.inject("powerOff", "w1"));
+    // Each search for an API server asks all three, and so still succeeds.
+    let requests = 0;
+    sim.onEveryCall((call) => {
+      if (call === "GET /readyz" && !sim.machine("w1").isReachable && ++requests % 3 !== 0)
+        throw noAnswer;
+    });
+    const { error, changes } = await sim.up();
+    expect(error).toMatch(/w1 .* is unreachable/);
+    expect(changes).not.toContain("reboot c1");
+  },
+);

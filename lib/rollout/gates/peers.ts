@@ -8,10 +8,11 @@ import { RetryableError } from "../../util/errors.ts";
 import {
   type Condition,
   condition,
-  failing,
+  isBroken,
   isFailing,
   messagesOf,
   nodeSubject,
+  provesFault,
   requestFailed,
   retryUnlessMet,
   unmet,
@@ -48,10 +49,10 @@ interface Scope {
 }
 
 /**
- * Checks that the other nodes allow a disruption. A node with a fault may always be repaired.
+ * Checks that the other nodes allow a disruption. A broken node may always be repaired.
  *
  * @throws {RetryableError} While another node is down, or is still unhealthy after its last change,
- *   unless `node` has a fault too.
+ *   unless `node` is broken, or is unverified and has a fault.
  */
 export async function assertPeersAllow(
   context: ReadContext,
@@ -87,7 +88,7 @@ export async function assertPeersAllow(
     // A verified node with an inessential fault still runs pods, and has them to lose.
     const before = wasUnverified ? pendingReadingOf(kubeNode) : undefined;
     const { faults } = await readNodeFaults(context, node, { api, kubeNode }, before);
-    if (failing(faults).length > 0) return;
+    if (wasUnverified ? faults.some(provesFault) : isBroken(faults)) return;
   }
   retryUnlessMet(blocking);
 }

@@ -216,11 +216,15 @@ export function isEssential({ subject, type }: KnownFault): boolean {
 }
 
 /**
- * Whether these conditions show that a node cannot do its job. Unknown is no evidence of that, and
- * neither is one lost request to its API server: Talos itself reports an API server that is down.
+ * Whether one reading of a condition proves a fault. Unknown does not, and neither does one lost
+ * request to an API server: Talos itself reports an API server that is down.
  */
+export const provesFault = ({ status, type }: KnownFault) =>
+  status === "False" && type !== "ApiServerReady";
+
+/** Whether these conditions show that a node cannot do its job. */
 export const isBroken = (conditions: readonly KnownFault[]) =>
-  failing(conditions).some((fault) => isEssential(fault) && fault.type !== "ApiServerReady");
+  conditions.filter(provesFault).some(isEssential);
 
 /** The node that a condition is about, if it is about one. */
 export function hostnameIn({ kind, name, part }: Subject): string | undefined {
