@@ -154,9 +154,13 @@ async function checkControlPlaneDeclared(
   const hasControlPlane = controlPlane.length > 0;
   const membership = hasControlPlane ? await orUnknown(readMembership(context)) : undefined;
   if (membership) assertMembersDeclared(context, membership);
-  const suspects = membership ? [] : formerMembers;
-  await assertNoUndeclaredMembers(context, hasControlPlane ? controlPlane : configured, suspects);
-  return suspects.map(warnOfFormerMember);
+  const possibleMembers = membership ? [] : formerMembers;
+  await assertNoUndeclaredMembers(
+    context,
+    hasControlPlane ? controlPlane : configured,
+    possibleMembers,
+  );
+  return possibleMembers.map(warnOfFormerMember);
 }
 
 async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpec[]) {

@@ -9,8 +9,10 @@ import { formatEnding } from "../../lib/rollout/progress/ending.ts";
 import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
 import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";
-import { converge, smallCluster } from "./helpers.ts";
+import { converge, rewriteTalos, smallCluster } from "./helpers.ts";
+import { brokenReleases } from "./model/machine-config.ts";
 import { type Setup, Simulation } from "./simulation.ts";
+import { otherSchematic } from "./stack.ts";
 
 const nodeIn = (progress: RunProgress | undefined, hostname: string) =>
   progress?.nodes.find((node) => node.hostname === hostname);
@@ -59,6 +61,16 @@ async function beforeUpgrade(setup?: Setup): Promise<Simulation> {
   const sim = await smallCluster({ workers: 2, ...setup });
   sim.stack.talosVersion = "v1.14.2";
   return sim;
+}
+
+/** Does only what an ending says about going back, and returns the ending of that run. */
+async function goBackAsPrinted(sim: Simulation, ending: string): Promise<string> {
+  for (const [, key = "", version] of ending.matchAll(/(\w+Version)\s+was\s+(v[\d.]+)/g))
+    Object.assign(sim.stack, { [key]: version });
+  const allow = /^To go back.*?PHOEBE_ALLOW=(\S+) pulumi up$/ms.exec(ending)?.[1]?.split(",");
+  const { state, summary } = await recordUp(sim, allow);
+  expect([state, sim.differences()], `${ending}\n${summary}`).toEqual(["finished", []]);
+  return summary;
 }
 
 test("an upgrade reports each phase, and a rising count of finished nodes", async () => {
@@ -178,12 +190,7 @@ describe("the screens that the documentation quotes", () => {
     await expectScreen("wait", [...waits].join("\n"));
     await expectScreen("halt", summary);
 
-    // Do only what the ending says.
-    sim.stack.talosVersion = /talosVersion was (v[\d.]+)/.exec(summary)?.[1] ?? "";
-    const allow = /PHOEBE_ALLOW=(\S+) pulumi up$/.exec(summary)?.[1]?.split(",");
-    const reverted = await recordUp(sim, allow);
-    expect([reverted.state, sim.differences()]).toEqual(["finished", []]);
-    await expectScreen("revert", reverted.summary);
+    await expectScreen("revert", await goBackAsPrinted(sim, summary));
   });
 
   test("Ctrl-C, and the resume", async () => {
@@ -192,6 +199,49 @@ describe("the screens that the documentation quotes", () => {
     await expectScreen("ctrl-c", (await recordUp(sim)).summary);
     await expectScreen("resume", (await recordUp(sim)).summary);
   });
+});
+
+describe("a version that breaks a node ends with the command that goes back", () => {
+  test.each([1, 2])("Talos, in run %i", async (runs) => {
+    const sim = await beforeUpgrade();
+    rewriteTalos("services", (services, address) => {
+      const { hostname, image } = sim.cluster.machineAt(address) ?? {};
+      const fails = hostname === "w1" && image?.talosVersion === "v1.14.2";
+      return services.map((each) =>
+        fails && each.name === "kubelet" ? { ...each, healthy: false } : each,
+      );
+    });
+    if (runs > 1) await sim.up();
+    const { summary } = await recordUp(sim);
+    await goBackAsPrinted(sim, summary);
+    expect(sim.stack.talosVersion).toBe("v1.14.1");
+  });
+
+  test.each([
+    ["apiServer", 1],
+    ["apiServer", 3],
+    ["kubelet", 1],
+    ["kubelet", 3],
+  ] as const)("Kubernetes's %s, on a control plane of %i", async (component, controlPlane) => {
+    const sim = await smallCluster({ controlPlane });
+    sim.stack.kubernetesVersion = brokenReleases[component];
+    const { summary } = await recordUp(sim);
+    expect(summary).toMatch(/c1 +(unhealthy|failed).*\n +\w+ +not started/);
+    expect(summary.split("\n").filter(({ length }) => length > 96)).toEqual([]);
+    await goBackAsPrinted(sim, summary);
+  });
+});
+
+test("a halt ends with the command that applies a fix which is no revert", async () => {
+  const sim = await smallCluster();
+  sim.cluster.workloads.add("DaemonSet", "gpu").failsOn = ({ image }) =>
+    image.talosVersion === "v1.15.0" && image.schematicId !== otherSchematic;
+  sim.wait(60);
+  sim.stack.talosVersion = "v1.15.0";
+  const { summary } = await recordUp(sim);
+
+  sim.stack.schematicId = otherSchematic;
+  await converge(sim, { allow: /PHOEBE_ALLOW=(\S+) pulumi up$/.exec(summary)?.slice(1) ?? [] });
 });
 
 test("a halt at pods that may still be starting offers to wait, and to go back", async () => {
@@ -222,7 +272,7 @@ test("a halt at a new minor version offers no revert, and its way out works", as
   sim.wait(60);
   sim.stack.talosVersion = "v1.15.0";
   const { summary } = await recordUp(sim);
-  expect(summary).toMatch(/not go back a minor version.*\nFix what fails.*\n +pulumi up$/);
+  expect(summary).toMatch(/not go back a minor version.*\nRepair it by hand.*\n +pulumi up\n/);
   expect(summary).not.toContain("To go back");
 
   gpu.failsOn = () => false;

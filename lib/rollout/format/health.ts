@@ -33,18 +33,24 @@ export function quoteFault({ message, error }: Condition, configs: readonly stri
   return `${message}: ${truncate(words, 500)}`;
 }
 
+/** Those of the listed faults that the user can allow by name. */
+export const selectNamed = (faults: readonly Condition[]) =>
+  faults.slice(0, maxListed).filter((each) => isName(nameOfFault(each)));
+
+/** Whether allowing these faults can lose data. */
+export const risksData = (faults: readonly Condition[]) =>
+  faults.some(({ subject }) => subject.kind === "storage");
+
 /**
  * Says how to go on despite these faults. Empty if none has a name.
  *
  * @param current - The names in `PHOEBE_ALLOW`.
  */
 export function allowAdvice(faults: readonly Condition[], current: readonly string[]): string {
-  const named = faults.slice(0, maxListed).filter((each) => isName(nameOfFault(each)));
+  const named = selectNamed(faults);
   const names = named.map(nameOfFault);
   if (names.length === 0) return "";
-  const risk = named.some(({ subject }) => subject.kind === "storage")
-    ? ", which can lose data"
-    : "";
+  const risk = risksData(named) ? ", which can lose data" : "";
   const notes = [
     named.some(({ subject }) => subject.kind === "workload" && subject.name !== "APIService") &&
       "The number is how many pods may be missing.",
@@ -54,16 +60,18 @@ export function allowAdvice(faults: readonly Condition[], current: readonly stri
   return `To go on because this is intended or unrelated${risk}, set ${allowSetting(names, current)}${lasting}`;
 }
 
-/** Says how to undo a halted rollout. The last line is the command. */
-export function formatRevert({ previous, allow, isPartial }: Revert): string[] {
+/** Says how to undo a rollout. The last line is the command. */
+export function formatRevert({ running, previous, allow, isPartial }: Revert): string[] {
   const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
   const were = versions.length > 0 ? ` (${versions.join(", ")})` : "";
+  // The name of a downgrade has the version that is left, which would otherwise look like a typo.
+  const from = running.length > 0 ? ` from ${running.join(" and ")}` : "";
   const lead = isPartial
     ? [
         `phoebe does not go back a minor version: see ${docLink("guides/upgrade.md#go-back")}.`,
-        `Fix what fails, or undo any other edit${were}, and run:`,
+        `Repair it by hand, or undo any other edit${were}, and run:`,
       ]
-    : [`To go back, undo your edit${were}, and run:`];
+    : [`To go back${from}, undo your edit${were}, and run:`];
   return [...lead, `  ${allow ? `${allow} ` : ""}pulumi up`];
 }
 
@@ -117,7 +125,7 @@ export function describeHealth(
         .filter(Boolean)
         .join("\n"),
     earlier.length > 0 &&
-      `These were unhealthy before this run, and are no regression: ${listOf(earlier)}.`,
+      `These were unhealthy before this run, and are not blamed on it: ${listOf(earlier)}.`,
   ];
   return messages.filter((message) => message !== false);
 }

@@ -123,7 +123,7 @@ export class Gates {
     return new Gates(context, request, noFacts, []);
   }
 
-  /** The baseline of the last comparison. Undefined if there was none. */
+  /** The baseline as these gates left it. Undefined if there was no comparison. */
   get baseline(): Baseline | undefined {
     return this.#baseline;
   }
@@ -223,7 +223,7 @@ export class Gates {
    */
   async recordInBaseline(change: RolloutChange | undefined): Promise<boolean> {
     if (!change || !this.#baseline) return false;
-    await recordInBaseline(this.#context, change, this.#baseline);
+    this.#baseline = await recordInBaseline(this.#context, change, this.#baseline);
     return true;
   }
 

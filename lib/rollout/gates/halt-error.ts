@@ -4,9 +4,17 @@ import { allowSetting } from "../../config/allow.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { truncate } from "../../util/redact.ts";
 import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
-import { allowAdvice, describeFault, formatRevert, maxListed } from "../format/health.ts";
+import {
+  allowAdvice,
+  describeFault,
+  formatRevert,
+  maxListed,
+  risksData,
+  selectNamed,
+} from "../format/health.ts";
+import { nameOfFault } from "../health/faults.ts";
 import type { Regression } from "../health/regressions.ts";
-import type { RecordedChange } from "../model/baseline.ts";
+import type { Baseline, RecordedChange } from "../model/baseline.ts";
 import { hostnameIn } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
@@ -33,10 +41,11 @@ export async function haltError(
   regressions: readonly Regression[],
   recovering: readonly Regression[],
 ): Promise<AdvisedError> {
-  const [kubeNodes = [], { changes = [] } = {}] = await Promise.all([
+  const [kubeNodes = [], baseline] = await Promise.all([
     orUnknown(anyApiServer(context).then(listNodes)),
     orUnknown(anyApiServer(context).then(readBaseline)),
   ]);
+  const changes = baseline?.changes ?? [];
   const places = regressions.flatMap(({ subject, hostnames }) => hostnames ?? hostnameIn(subject));
   for (const hostname of new Set(changes.map((change) => change.hostname)))
     if (places.includes(hostname)) context.report({ type: "damaged", hostname });
@@ -66,15 +75,18 @@ export async function haltError(
   );
   // An unverified node is cordoned on purpose.
   const cordons = unverified.length > 0 ? "" : cordonAdvice(kubeNodes);
-  const revert = await findRevert(context, peers, changes);
-  // A reboot cannot be reverted.
-  const hasEdit = changes.some(({ kind }) => kind !== "reboot");
-  if (hasEdit) {
+  const revert = await offerRevert(context, peers, baseline);
+  if (revert) {
+    const named = selectNamed(stalled);
     const halt = {
       faults: [...facts].map((fact) => truncate(fact, 400)),
       changes: changes.map(({ hostname, kind }) => ({ hostname, kind })),
       areStarting,
-      revert,
+      allow:
+        named.length > 0
+          ? allowSetting(named.map(nameOfFault), context.overrides.allow)
+          : undefined,
+      risksData: risksData(named),
     };
     context.report({ type: "halted", halt });
   }
@@ -82,7 +94,7 @@ export async function haltError(
     ...lines,
     areStarting && startingAdvice,
     cordons.trim(),
-    ...(hasEdit ? formatRevert(revert) : []),
+    ...(revert ? formatRevert(revert) : []),
     affected.length > 0 && "A node that is beyond repair for now can be paused instead.",
     allowAdvice(stalled, context.overrides.allow),
     `See ${runbook.regression}.`,
@@ -91,6 +103,25 @@ export async function haltError(
 
 const errorOf = (lines: readonly (string | false)[]) =>
   new AdvisedError(lines.filter(Boolean).join("\n"));
+
+/**
+ * Reports how to undo a rollout that has done damage, for the ending of the run.
+ *
+ * @param known - The baseline, if the caller has it. The damage may have taken the API down.
+ * @returns Undefined if no edit is known to have reached a node. A reboot cannot be reverted.
+ */
+export async function offerRevert(
+  context: Context,
+  peers: readonly NodeRef[],
+  known?: Baseline,
+): Promise<Revert | undefined> {
+  const { changes = [] } =
+    known ?? (await orUnknown(anyApiServer(context).then(readBaseline))) ?? {};
+  if (changes.every(({ kind }) => kind === "reboot")) return undefined;
+  const revert = await findRevert(context, peers, changes);
+  context.report({ type: "revertible", revert });
+  return revert;
+}
 
 /** Finds the versions of Talos and Kubernetes that the rollout has replaced. */
 async function findRevert(
@@ -117,12 +148,14 @@ async function findRevert(
   ]);
   const upgrades = (await Promise.all(byNode)).flat();
   const patches = upgrades.filter(({ from, to }) => isPatchDowngrade(to, from));
-  const needed = [...new Set(patches.map(({ to }) => `downgrade/${to}`))];
+  const running = [...new Set(patches.map(({ to }) => to))];
+  const needed = running.map((version) => `downgrade/${version}`);
   const names = [
     ...context.overrides.allow,
     ...needed.filter((name) => !allowedIn(context).includes(name)),
   ];
   return {
+    running,
     previous: Object.fromEntries(patches.map(({ kind, from }) => [`${kind}Version`, from])),
     allow: names.length > 0 ? allowSetting(names) : undefined,
     isPartial: patches.length < upgrades.length,

@@ -2,13 +2,17 @@
  * Decides what may change during a halt. While there is a regression, only two changes pass the
  * baseline gate. Every other gate still applies to them.
  *
- * 1. The repair of a node that is broken or unverified.
+ * 1. The repair of a node that is broken or unverified. One that has lost its Node is broken.
  * 2. A change that goes back: it gives a node at least one thing that this rollout replaced there,
  *    be it the image, the Kubernetes version or a setting's value. It stops if there is a regression
  *    that is new or worse since its run began.
  *
  * Anything else, including a fix that is no revert, waits until the regression clears or the user
  * accepts it. The plan puts changes that go back first, and undoes the newest first (plan/node.ts).
+ *
+ * Some work does not come to this gate: that on a machine which has not joined, settings that only
+ * the installer reads, discarding a staged config, and a worker's labels and taints if its config
+ * already has them. Nor does a change without the Kubernetes API, which holds the baseline.
  */
 
 import { createHmac } from "node:crypto";
@@ -67,8 +71,8 @@ export function judgeChange(
   }
 
   const goesBack = hostnames.every((each) => findUndoneChange(baseline, each, sets) >= 0);
-  const inherited = goesBack ? baseline.atRunStart?.regressions : undefined;
-  return { type: "wait", regressions: worseThan(inherited ?? {}, regressions) };
+  const excused = goesBack ? baseline.atRunStart?.regressions : undefined;
+  return { type: "wait", regressions: worseThan(excused ?? {}, regressions) };
 }
 
 /**

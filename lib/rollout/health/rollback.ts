@@ -6,12 +6,13 @@
  *   change is False when verification gives up: at the timeout, or at a new crash loop.
  * - A volume, key, module, sysctl or extension that the change edits counts as having been True.
  * - If the node was broken in that reading, only a new crash loop counts.
- * - An upgrade, and the repair of an outage, are never rolled back.
+ * - An upgrade, and a change made while every API server is down, are never rolled back.
  * - Neither is a config unless the reading saw the previous one at work. It has not if the node was
  *   outside the cluster, or had an unverified config or image.
  * - A node that does not return from its reboot cannot be reached for a rollback.
  *
- * A node that is not rolled back stays unverified, which halts the rollout.
+ * A node that is not rolled back stays unverified, and the run fails. Apart from all this, Talos
+ * itself reverts a config in try mode that cuts the node off (actions/send-config.ts).
  */
 
 import type { Condition, KnownFault } from "../model/conditions.ts";
@@ -21,6 +22,8 @@ import type { NodeReading } from "../model/reading.ts";
 /** What becomes of a change that has failed verification. */
 export type RollbackDecision =
   | "roll-back"
+  /** The change may be a part of the repair of an outage. */
+  | "api-was-down"
   /** The node was broken with its previous config too. */
   | "was-broken"
   /** The previous config had not passed verification either. */
@@ -37,14 +40,15 @@ export interface FailedConfig {
   readonly previousConfigId: string;
   /** The conditions that have failed verification. */
   readonly faults: readonly Condition[];
-  readonly isOutage: boolean;
+  /** Whether every API server was down before the change. */
+  readonly wasApiDown: boolean;
   readonly isOnlyControlPlaneNode: boolean;
 }
 
 /** Applies the rules at the top of this file. */
 export function decideRollback(failed: FailedConfig): RollbackDecision {
   const { hostname, before, faults } = failed;
-  if (failed.isOutage) return "was-broken";
+  if (failed.wasApiDown) return "api-was-down";
   if (before?.configId !== failed.previousConfigId) return "was-unverified";
 
   // No other API server can confirm that the only one is down.

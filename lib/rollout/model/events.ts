@@ -32,7 +32,7 @@ export interface Wait {
   readonly endsAt?: number;
 }
 
-/** A regression that has halted the rollout, and the revert that ends it. */
+/** A regression that has halted the rollout. */
 export interface Halt {
   /** What was healthy when the rollout began, and is not now. */
   readonly faults: readonly string[];
@@ -40,12 +40,17 @@ export interface Halt {
   readonly areStarting: boolean;
   /** The rollout's changes, including those of earlier runs. */
   readonly changes: readonly Pick<RecordedChange, "hostname" | "kind">[];
-  readonly revert: Revert;
+  /** The setting of `PHOEBE_ALLOW` that lets the rollout go on, if these faults have names. */
+  readonly allow?: string;
+  /** Whether going on can lose data. */
+  readonly risksData: boolean;
 }
 
-/** What it takes to undo a halted rollout. */
+/** What it takes to undo a rollout. */
 export interface Revert {
-  /** The patch versions that the rollout has replaced, by their key in the stack file. */
+  /** The patch versions that the rollout has brought. */
+  readonly running: readonly string[];
+  /** The versions that those have replaced, by their key in the stack file. */
   readonly previous: Readonly<Record<string, string>>;
   /** The setting of `PHOEBE_ALLOW` that the revert needs. */
   readonly allow?: string;
@@ -80,9 +85,11 @@ export type ProgressEvent = { readonly hostname?: string } & (
    * remaining cordon even if the process is killed.
    */
   | { readonly type: "cordon"; readonly cordoned: boolean }
-  /** The rollout has halted at a regression on a node that it had changed. */
+  /** The rollout has stopped at a regression on a node that it had changed. */
   | { readonly type: "damaged" }
   | { readonly type: "halted"; readonly halt: Halt }
+  /** The work is about to fail because a change has done damage, which this would undo. */
+  | { readonly type: "revertible"; readonly revert: Revert }
   /** A step's log line about a wait, for the program to display. */
   | { readonly type: "logged"; readonly line: string }
   | { readonly type: "skipped" }

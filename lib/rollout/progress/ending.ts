@@ -28,8 +28,12 @@ function formatNextSteps(run: RunProgress): string[] {
     .filter((each) => !each.halt)
     .flatMap((each) => `Stopped${placeOf(each)}: ${each.error}`.split("\n"));
   const cordons = formatCordons(run);
+  const revert = failed.find((each) => each.revert)?.revert;
+  const goBack = revert ? formatRevert(revert) : [];
 
-  if (halt) return [...errors, ...formatHalt(run, halt), ...cordons, ...formatWaysOut(run, halt)];
+  if (halt)
+    return [...errors, ...formatHalt(run, halt), ...cordons, ...formatWaysOut(run, halt, goBack)];
+  if (revert) return [...errors, ...cordons, ...goBack];
   if (errors.length > 0)
     return [...errors, ...cordons, `To resume after that, run ${run.command} again.`];
   if (stateOf(run) === "finished") return cordons;
@@ -55,8 +59,11 @@ const placeOf = (progress: Progress & { hostname?: string }) =>
 
 /** Breaks a line between words. A command stays on one line, so that it can be copied. */
 function wrap(line: string): string[] {
-  const end = line.lastIndexOf(" ", maxColumns);
-  if (line.length <= maxColumns || end <= 2 || line.includes("pulumi up")) return [line];
+  const unbreakable = line.replace(/(PHOEBE_ALLOW=\S+ )?pulumi up/g, ({ length }) =>
+    "_".repeat(length),
+  );
+  const end = unbreakable.lastIndexOf(" ", maxColumns);
+  if (line.length <= maxColumns || end <= 2) return [line];
   return [line.slice(0, end), ...wrap(`  ${line.slice(end + 1)}`)];
 }
 
@@ -71,9 +78,18 @@ function formatHalt({ nodes }: RunProgress, halt: Halt): string[] {
   ];
 }
 
-function formatWaysOut({ command }: RunProgress, { areStarting, revert }: Halt): string[] {
+/** The safest comes first. */
+function formatWaysOut(
+  { command }: RunProgress,
+  { areStarting, allow, risksData }: Halt,
+  goBack: readonly string[],
+): string[] {
+  const risk = risksData ? ", which can lose data" : "";
   return [
     ...(areStarting ? [`If those pods only need more time to start, run ${command} again.`] : []),
-    ...formatRevert(revert),
+    ...goBack,
+    ...(allow
+      ? [`To go on anyway, or with an edit that fixes it${risk}, run:`, `  ${allow} ${command}`]
+      : []),
   ];
 }

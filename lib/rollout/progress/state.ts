@@ -1,6 +1,13 @@
 /** The progress of a run, computed from its events. Times are seconds since the Unix epoch. */
 
-import type { CompletedChange, Halt, ProgressEvent, ProgressPhase, Wait } from "../model/events.ts";
+import type {
+  CompletedChange,
+  Halt,
+  ProgressEvent,
+  ProgressPhase,
+  Revert,
+  Wait,
+} from "../model/events.ts";
 import type { StepInput } from "../model/step.ts";
 
 /** What is happening to a node, or to the whole cluster. */
@@ -25,6 +32,8 @@ export interface Progress {
   readonly error?: string;
   /** The halt that stopped this work. Its cause may be on another node. */
   readonly halt?: Halt;
+  /** The way back from the damage that stopped this work. */
+  readonly revert?: Revert;
   /** Whether the run has halted at a regression on this node, whatever became of its own steps. */
   readonly isDamaged?: boolean;
   /** Whether phoebe has cordoned the node, in this run or an earlier one. */
@@ -114,6 +123,8 @@ function applyToProgress<T extends Progress>(
       return { ...progress, isDamaged: true };
     case "halted":
       return { ...progress, halt: event.halt };
+    case "revertible":
+      return { ...progress, revert: event.revert };
     case "skipped":
       // In `pulumi up`, only the step with the planned work decides the outcome.
       return lastStep ? progress : { ...progress, outcome: "skipped" };

@@ -66,8 +66,7 @@ export async function findDataLosses(
   command: WipeCommand,
 ): Promise<DataLoss[]> {
   const wipes = command.wipes.filter(({ erased }) => erased.length > 0);
-  const patience = context.cluster.nodeTimeoutSeconds / 10;
-  const giveUpAt = context.clock.now() + patience;
+  const giveUpAt = context.clock.now() + context.cluster.nodeTimeoutSeconds / 10;
 
   const read = async () => {
     const known = await readCluster(context, command);

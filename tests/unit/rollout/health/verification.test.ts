@@ -57,7 +57,7 @@ test.each<[string, Partial<FailedConfig>, string]>([
     "roll-back",
   ],
   ["a fault of the cluster", { faults: [leader] }, "not-this-node"],
-  ["the repair of an outage", { faults: [extension], isOutage: true }, "was-broken"],
+  ["the repair of an outage", { faults: [extension], wasApiDown: true }, "api-was-down"],
   [
     "another fault of a broken node",
     { before: readingWith(kubelet), faults: [extension] },
@@ -88,7 +88,7 @@ test.each<[string, Partial<FailedConfig>, string]>([
     before: readingWith(),
     previousConfigId: "old",
     faults: [],
-    isOutage: false,
+    wasApiDown: false,
     isOnlyControlPlaneNode: false,
   };
   expect(decideRollback({ ...failed, ...differences })).toBe(expected);
