@@ -27,12 +27,12 @@ export function cliProject(
     symlinkSync(findTool(name) ?? "", join(bin, name));
   for (const [name, script] of Object.entries(fakeTools)) writeScript(join(bin, name), [script]);
 
-  const run = (...args: string[]) =>
+  const runIn = (cwd: string, ...args: string[]) =>
     execa(process.execPath, [join(packageRoot, "cli/phoebe.mjs"), ...args], {
-      cwd: root,
+      cwd,
       env: { PATH: bin, HOME: bin },
       extendEnv: false,
       reject: false,
     });
-  return { root, run };
+  return { root, runIn, run: (...args: string[]) => runIn(root, ...args) };
 }

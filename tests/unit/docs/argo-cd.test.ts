@@ -1,13 +1,11 @@
-/** The example of the guide for Argo CD. */
+/** The example of the guide for Argo CD. Its rebuild check is in project-runs.ts. */
 import { cpSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { packStandIn } from "../../../lab/chart-mirror.ts";
 import { readApps } from "../../../lib/config/apps/read.ts";
 import { packageRoot } from "../../../lib/util/paths.ts";
 import { git, project } from "../../project.ts";
-import { check, crd, manifest, packChart, workload } from "../releases/rebuild/fixtures.ts";
 
 /** Copies the example into a git repository, and returns its folder and its project's. */
 function copyExample() {
@@ -16,18 +14,6 @@ function copyExample() {
   git(gitRoot, "init", "--quiet");
   return { gitRoot, root: join(gitRoot, "talos") };
 }
-
-test("the example passes the rebuild check without findings", async () => {
-  const { root } = copyExample();
-  // Like the real chart, the stand-in has its CRDs in templates.
-  const templates = manifest(crd("argoproj.io", "Application"), workload("Deployment", "argocd"));
-  for (const release of readApps(root, "apps").releases) {
-    if (release.cni) packStandIn(join(root, "mirror"), release);
-    else packChart(root, release.chart, release.version, { templates });
-  }
-  const settings = { talosContract: "v1.14", secrets: undefined, schematic: undefined };
-  expect(await check(root, settings)).toMatchObject({ verdict: "passes", findings: [] });
-});
 
 test("each Application installs what the bootstrap installed", () => {
   const { gitRoot, root } = copyExample();

@@ -35,3 +35,13 @@ export const codeBlocks = pages.flatMap((page) =>
     return { location: `${page}:${before.length}`, language, text, isQuote };
   }),
 );
+
+/** Returns the first example that contains `text` in a guide, which is named without `.md`. */
+export function exampleIn(guide: string, text: string): string {
+  const page = `docs/guides/${guide}.md`;
+  const block = codeBlocks.find(
+    (each) => each.location.startsWith(page) && !each.isQuote && each.text.includes(text),
+  );
+  if (!block) throw new Error(`${page} has no example with ${text}`);
+  return block.text;
+}

@@ -17,6 +17,8 @@ import { defaultTimeouts } from "../../simulation/stack.ts";
 import { cliProject } from "../cli/phoebe.ts";
 import { manifest, mirrored, packChart, workload } from "../releases/rebuild/fixtures.ts";
 import { talhelperConfigs } from "../setup/import/talhelper.ts";
+import { backup, healthCheck, newToken, restore, staticAddress } from "./cluster-runs.ts";
+import { projectRuns } from "./project-runs.ts";
 
 const setup = {
   workers: 1,
@@ -119,6 +121,12 @@ async function rebuildWithoutCni(): Promise<string> {
 
 /** The runs, by the name that follows `quote:` in a page. */
 export const runs: Record<string, () => Promise<string>> = {
+  ...projectRuns,
+  backup: () => Simulation.running(setup).then(backup),
+  restore: () => Simulation.running(setup).then(restore),
+  "health check": () => Simulation.running(setup).then(healthCheck),
+  "static address": () => Simulation.running(setup).then(staticAddress),
+  "new token": () => Simulation.running(setup).then(newToken),
   init,
   import: async () => (await importOnce()).stdout,
   "imported files": async () => (await importOnce()).files,
