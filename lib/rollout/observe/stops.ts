@@ -125,7 +125,7 @@ async function findFailingChecks({ cluster }: ReadContext, api: KubernetesClient
   const { healthChecks = [] } = cluster;
   return unmet(await readHealthChecks(api, healthChecks)).map(({ subject, message }) => ({
     id: subject.name,
-    message: `${message}. If that is intended, change the check`,
+    message: `${message}. If that will not pass by itself, fix it or change the check`,
     isHealthCheck: true,
     waitSeconds: timeoutSecondsOf(healthChecks),
   }));

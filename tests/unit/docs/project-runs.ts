@@ -51,7 +51,7 @@ function checkStarterApps(files: Record<string, string> = {}): Promise<string> {
   return outputOf(project.run("check-rebuild"));
 }
 
-/** Checks a release that refers to a HelmRelease, in the layout of `flux bootstrap`. */
+/** Checks a release that refers to a HelmRelease, which the starter's Kustomization applies. */
 function checkFluxRepository(): Promise<string> {
   const sync = "apps/flux-system/flux2/after/sync.yaml";
   const [, commentedOut = ""] = /^(#---.*)/ms.exec(read(sync)) ?? [];
@@ -59,7 +59,6 @@ function checkFluxRepository(): Promise<string> {
   return checkStarterApps({
     [`talos/${sync}`]: rootSync,
     "talos/apps/tools/greeter/release.yaml": "helmRelease: ../kubernetes/tools/greeter.yaml",
-    "kubernetes/flux-system/gotk-sync.yaml": rootSync,
     "kubernetes/tools/greeter.yaml": joined(
       source({ url: "oci://registry.example/sample" }),
       helmRelease(),

@@ -107,10 +107,13 @@ export class Sync {
     const { texts } = this.#context.repository;
     if (![...this.files].some((path) => hasFluxKustomization.test(texts.get(path) ?? "")))
       return [];
-    const ancestors = this.lineage.map((each) => qualifiedNameOf(each.#object.document));
+    // A root that no file declares is given the usual name, which one of its objects may have too.
+    const idOf = (document: SourceDocument) =>
+      `${qualifiedNameOf(document)} ${join("/", stringAt(document.content, "spec.path") ?? "", ".")}`;
+    const ancestors = this.lineage.map((each) => idOf(each.#object.document));
     this.#children ??= this.objects("Kustomization")
       .filter(({ document }) => isFluxKustomization(document))
-      .filter(({ document }) => !ancestors.includes(qualifiedNameOf(document)))
+      .filter(({ document }) => !ancestors.includes(idOf(document)))
       .map((object) => new Sync(this.#context, object));
     return this.#children;
   }
