@@ -354,7 +354,7 @@ describe("a paused node", () => {
     sim.stack.node("c5").paused = true;
     sim.stack.patch("needsReboot", "c1");
     expect(await previewText(sim)).toMatch(/etcd keeps 4 of 5.*member of c5 is down, even if/s);
-    expectStopped(await sim.up(), "Bring the member back, or remove its node");
+    expectStopped(await sim.up(), "Bring the member back. Pausing the node does not help");
 
     sim.wait(120);
     expect((await sim.removeNode("c5", "lost")).error).toBe("");

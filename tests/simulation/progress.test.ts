@@ -340,3 +340,18 @@ test("a preflight that fails does not count an earlier run's changes as its own"
   sim.cluster.unpublishedImages.add("ghcr.io/siderolabs/kubelet:v1.35.2");
   expect((await sim.up()).error).toMatch(/\nChanged by an earlier run or a repair: Talos on c1/);
 });
+
+test.each([
+  ["another step", true],
+  ["the last step", false],
+])("a run that fails in %s ends with its blocked node, once and first", async (_, isBroken) => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.drift("w2", "volume");
+  if (isBroken) sim.inject("kubeletDown", "w2");
+  sim.wait(120);
+  sim.stack.patch("needsReboot", "w1");
+  const { summary } = await recordUp(sim);
+  expect(summary.match(/drift\/w2|the other nodes/g)).toEqual(
+    isBroken ? ["drift/w2", "the other nodes"] : ["drift/w2"],
+  );
+});

@@ -369,3 +369,12 @@ describe("a confirmed restore", () => {
     expectStopped(await sim.restore(), "has quorum");
   });
 });
+
+test("a restore installs no Kubernetes that is two minor versions from the survivor's", async () => {
+  const sim = await clusterWithoutQuorum();
+  sim.stack.kubernetesVersion = "v1.37.0";
+  expectStopped(await sim.restore(), "set phoebe:kubernetesVersion to v1.35.1");
+  sim.stack.kubernetesVersion = "v1.36.0";
+  await expectSuccess(sim, sim.restore());
+  await converge(sim);
+});

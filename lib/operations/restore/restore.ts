@@ -5,6 +5,7 @@
  */
 
 import type { Partition } from "../../clients/talos/api.ts";
+import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { startEtcd } from "../../rollout/actions/bootstrap.ts";
 import {
   assertEmptyAndInstallable,
@@ -22,6 +23,7 @@ import {
 } from "../../rollout/model/declared.ts";
 import { RolloutError } from "../../rollout/model/wait.ts";
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
+import { minorOf } from "../../util/versions.ts";
 import {
   type AskConsent,
   assertLossesNamed,
@@ -191,7 +193,26 @@ async function planMembers(context: Context, restore: Restore): Promise<PlannedM
     else await assertEmptyAndInstallable(context, { ...node, address });
   }
   await assertAllDeclared(context, restore, members);
+  assertVersionsFit(members);
   return members;
+}
+
+/**
+ * A new disk gets the declared config, and the other members keep theirs. API servers may be one
+ * minor version apart, and no upgrade closes a wider gap.
+ *
+ * @see https://kubernetes.io/releases/version-skew-policy/#kube-apiserver
+ */
+function assertVersionsFit(members: readonly Member[]): void {
+  const [kept] = controlPlaneVersionsIn(members.flatMap(({ machine }) => machine?.config ?? []));
+  const [declared] = controlPlaneVersionsIn(
+    members.flatMap(({ node, machine }) => (machine ? [] : node.machineConfig)),
+  );
+  if (!kept || !declared || Math.abs(minorOf(declared) - minorOf(kept)) <= 1) return;
+  throw new RolloutError(
+    `The restore would install Kubernetes ${declared} beside ${kept}, which is more than one minor ` +
+      `version apart. Nothing was changed. For the restore, set phoebe:kubernetesVersion to ${kept}.`,
+  );
 }
 
 /** All wipes together, so that no member counts as the copy of another. */

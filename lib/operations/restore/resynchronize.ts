@@ -94,7 +94,8 @@ export async function resynchronizeNodes(
       if (!isControlPlane(node) && (await readBootId(context, node)) === bootIds[node.hostname])
         // "resync" skips the drain, because the kubelet would not notice the evictions.
         await rebootNode(tracked, node, { peers, batch: undefined, disruption: "resync" });
-      else await resumeVerification(tracked, node, "restore");
+      // A restore changes no config, so passing once is enough.
+      else await resumeVerification(tracked, node, { minReadySeconds: 0 });
       await recordIfDeclared(tracked, node);
     }).finally(onProgress);
   }

@@ -10,7 +10,7 @@ import { retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
 import type { Approval, NodeEntry } from "../model/step.ts";
-import { attempt, blockedAdvice, RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { explainNode, explainNodes } from "../observe/causes.ts";
 import { assertMembersDeclared, holdsEtcdData, readMembership } from "../observe/etcd.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
@@ -66,7 +66,7 @@ export async function bootstrapCluster(
     () => readyApiServer(context, node.address),
     {
       helpTopic: "api",
-      hint: `${blockedAdvice}. If etcd has lost its quorum for good, run phoebe restore.`,
+      hint: "If etcd has lost its quorum for good, run phoebe restore.",
       explain: () => explainNode(context, node),
     },
   );

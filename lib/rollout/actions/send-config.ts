@@ -9,7 +9,7 @@ import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
 import type { RecheckSafety } from "../gates/gates.ts";
 import type { NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
-import { type NodeSpec, nameOf } from "../model/declared.ts";
+import { type NodeRef, nameOf } from "../model/declared.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
 import { attempt, orUnknown, RolloutError, sleep, waitFor, waitUpTo } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
@@ -28,7 +28,7 @@ const tryTimeoutSeconds = 60;
  */
 async function offerConfig(
   context: Context,
-  node: NodeSpec,
+  node: NodeRef,
   config: string,
   options: ApplyOptions,
 ): Promise<NotApplied | undefined> {
@@ -57,7 +57,7 @@ export function assertApplied(notApplied: NotApplied | undefined): void {
  */
 export async function sendConfigOnce(
   context: Context,
-  node: NodeSpec,
+  node: NodeRef,
   config: string,
   options: ApplyOptions,
 ): Promise<void> {
@@ -65,19 +65,14 @@ export async function sendConfigOnce(
 }
 
 /** Sends a config until Talos acknowledges it. Outside try mode, sending it twice is harmless. */
-export function sendConfig(
-  context: Context,
-  node: NodeSpec,
-  config: string,
-  options: ApplyOptions,
-) {
+export function sendConfig(context: Context, node: NodeRef, config: string, options: ApplyOptions) {
   return waitFor(context, `${nameOf(node)} to take its config`, () =>
     sendConfigOnce(context, node, config, options),
   );
 }
 
 /** Whether the node's active config equals `config`, ignoring formatting. */
-export async function isActive(context: Context, node: NodeSpec, config: string): Promise<boolean> {
+export async function isActive(context: Context, node: NodeRef, config: string): Promise<boolean> {
   return changesBetween((await context.talos.configs(node.address)).active, config).length === 0;
 }
 
@@ -88,7 +83,7 @@ export async function isActive(context: Context, node: NodeSpec, config: string)
  */
 export function applyLive(
   context: Context,
-  node: NodeSpec,
+  node: NodeRef,
   config: string,
   recheckSafety: RecheckSafety,
 ): Promise<NotApplied | undefined> {
@@ -105,7 +100,7 @@ export function applyLive(
  * Makes the next boot use the active config. This discards a staged config, or confirms one in try
  * mode; the two cases are indistinguishable. Confirming is safe because the node is reachable.
  */
-export async function persistActiveConfig(context: Context, node: NodeSpec): Promise<void> {
+export async function persistActiveConfig(context: Context, node: NodeRef): Promise<void> {
   await waitFor(context, nameOf(node), async () => {
     const { active, persisted } = await context.talos.configs(node.address);
     if (changesBetween(active, persisted).length === 0) return;
@@ -126,7 +121,7 @@ export async function persistActiveConfig(context: Context, node: NodeSpec): Pro
  */
 export async function applyWithTry(
   context: Context,
-  node: NodeSpec,
+  node: NodeRef,
   previous: string,
   config: string,
   recheckSafety: RecheckSafety,
@@ -176,7 +171,7 @@ export async function applyWithTry(
   };
 }
 
-function waitForTryToEnd(context: Context, node: NodeSpec, config: string, trySeconds: number) {
+function waitForTryToEnd(context: Context, node: NodeRef, config: string, trySeconds: number) {
   const check = async () => {
     const { active, persisted } = await context.talos.configs(node.address);
     if (changesBetween(active, persisted).length > 0)
@@ -192,7 +187,7 @@ function waitForTryToEnd(context: Context, node: NodeSpec, config: string, trySe
 /** Stages a config and reboots. Returns the ID of the boot that is ending. */
 export async function stageAndReboot(
   context: Context,
-  node: NodeSpec,
+  node: NodeRef,
   config: string,
   recheckSafety: RecheckSafety,
 ): Promise<string> {
@@ -206,7 +201,7 @@ export async function stageAndReboot(
 /** Reboots a node whose current boot has this ID. Each attempt passes the gates again. */
 export async function sendReboot(
   context: Context,
-  node: NodeSpec,
+  node: NodeRef,
   bootId: string | undefined,
   recheckSafety: RecheckSafety,
   how?: { kexec: boolean },
@@ -224,7 +219,7 @@ export async function sendReboot(
 /** Whether a node is shutting down or has rebooted. Use it after an unacknowledged request. */
 export async function isRebooting(
   { talos }: Context,
-  { address }: NodeSpec,
+  { address }: NodeRef,
   bootId: string | undefined,
 ) {
   const [machine] = await talos.machineStatuses([address]);
@@ -232,11 +227,7 @@ export async function isRebooting(
 }
 
 /** Discards a staged config if the node is reachable, so that no reboot applies it unverified. */
-export async function tryUnstage(
-  context: Context,
-  node: NodeSpec,
-  previous: string,
-): Promise<void> {
+export async function tryUnstage(context: Context, node: NodeRef, previous: string): Promise<void> {
   if (await orUnknown(isActive(context, node, previous))) {
     await orUnknown(sendConfigOnce(context, node, previous, { mode: "no-reboot" }));
   }

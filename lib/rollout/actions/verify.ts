@@ -31,6 +31,7 @@ import { findInKubernetes, readNodeHealth, readOsSettingConditions } from "../ob
 import { describeWrongMachine, reinstallAdvice } from "../validation/identity.ts";
 import { assertNotTakenOver } from "./pending-change.ts";
 import { probesAfter, runProbes } from "./probes.ts";
+import { persistActiveConfig } from "./send-config.ts";
 
 /** What a node has to satisfy after a change. */
 export interface Verification {
@@ -333,22 +334,23 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
  * Verifies and uncordons a node whose change an earlier run did not finish verifying. It checks the
  * node against its active config, which may differ from the declared one.
  *
- * @param after - A restore changes no config, so passing once is enough.
+ * @param options.persists - Whether to make the active config permanent first. One that is still in
+ *   try mode would revert during its verification.
  */
 export function resumeVerification(
   context: Context,
   node: NodeRef,
-  after: "change" | "restore" = "change",
+  { minReadySeconds, persists }: { minReadySeconds?: number; persists?: boolean } = {},
 ): Promise<void> {
   // Takes the lease if needed, so as not to uncordon a node that another run is draining.
   return withGates(
     context,
     { disruption: "verify", node, skipScope: repairScopeOf(node), peers: [] },
     async () => {
+      if (persists) await persistActiveConfig(context, node);
       const { active: config } = await waitFor(context, nameOf(node), () =>
         context.talos.configs(node.address),
       );
-      const minReadySeconds = after === "restore" ? 0 : undefined;
       await verifyNode(context, node, {
         config,
         before: undefined,

@@ -63,17 +63,24 @@ export interface Drain {
   readonly cordonTime: string | undefined;
 }
 
+interface DrainOptions {
+  readonly before: "reboot" | "reset";
+  /** Whether to fail at once if storage would block the drain. */
+  readonly checksStorage: boolean;
+  /** Called before the cordon, because planning the drain may have waited for the API. */
+  readonly recheck: () => Promise<void>;
+}
+
 /**
  * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. `planDrain` says which.
  *
- * @param options.checksStorage - Whether to fail at once if storage would block the drain.
  * @returns Undefined if the drain was skipped, because no pod can move.
  * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
  */
 export async function drainNode(
   context: Context,
   node: NodeRef,
-  { before, checksStorage }: { before: "reboot" | "reset"; checksStorage: boolean },
+  { before, checksStorage, recheck }: DrainOptions,
 ): Promise<Drain | undefined> {
   const nodes = await withApi(context, listNodes);
   const kubeNode = findNode(nodes, node);
@@ -93,6 +100,7 @@ export async function drainNode(
     if (blockers.length > 0) throw new RolloutError(cannotDrain(node, blockers.join(". ")));
   }
 
+  await recheck();
   const isManual = hasManualCordon(kubeNode);
   const keepCordoned = async (api: KubernetesClient) =>
     isManual ? undefined : ensureCordoned(context, api, node);

@@ -83,6 +83,7 @@ const maxComparisonAgeSeconds = 10;
 /** How often the gates start again before the cluster counts as too unsteady for a disruption. */
 const maxRounds = 10;
 
+const replicaHolders = "the nodes that hold replicas";
 const noFacts: GateFacts = { hasReplicatedStorage: false, isReportedNotReady: false };
 
 /**
@@ -211,6 +212,8 @@ export class Gates {
     const drain = await drainNode(context, request.node, {
       before: request.disruption === "reset" ? "reset" : "reboot",
       checksStorage: !isSkipped(context, request, "storage"),
+      recheck: () =>
+        waitFor(context, replicaHolders, () => assertNoPeerRebooted(context, request, this.#facts)),
     }).catch(this.#advise("drain"));
     this.#facts = { ...this.#facts, drain };
     context.report({ type: "phase", phase: "checking" });
@@ -349,6 +352,13 @@ function checksFor(
 ): Check[] {
   const { node, disruption, peers, runId } = request;
   const disruptedNode = disruption === "kubernetes" ? undefined : node;
+  // An upgrade of Kubernetes and a restore need the whole control plane.
+  const pausable = ["kubernetes", "resync"].includes(disruption) ? "worker" : "node";
+  // A removal needs the API.
+  const removal =
+    disruption === "outage"
+      ? ""
+      : " If its disk is gone, remove its entry and run phoebe remove-node <hostname> --lost.";
   const checks: (Check | false)[] = [
     required.has("snapshot") && {
       gate: "snapshot",
@@ -366,7 +376,7 @@ function checksFor(
       gate: "peers",
       what: "the other nodes",
       helpTopic: "peers",
-      hint: "To go on without a node, set paused: true in its entry.",
+      hint: `To go on without a ${pausable}, set paused: true in its entry.`,
       run: () =>
         assertPeersAllow(context, {
           node: disruptedNode,
@@ -378,7 +388,7 @@ function checksFor(
     },
     facts.peerBootIds !== undefined && {
       gate: "storage",
-      what: "the nodes that hold replicas",
+      what: replicaHolders,
       helpTopic: "storage",
       run: () => assertNoPeerRebooted(context, request, facts),
     },
@@ -392,7 +402,7 @@ function checksFor(
       gate: "etcd",
       what: disruptedNode ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
       helpTopic: "etcd",
-      hint: "Bring the member back, or remove its node. Pausing the node does not help.",
+      hint: `Bring the member back. Pausing the node does not help.${removal}`,
       run: () => assertEtcdAllows(context, request),
     },
   ];
@@ -476,8 +486,9 @@ async function assertNoPeerRebooted(
   request: GateRequest,
   { peerBootIds }: GateFacts,
 ) {
+  if (!peerBootIds) return;
   for (const [peer, bootId] of await readPeerBootIds(context, request)) {
-    if (bootId === peerBootIds?.get(peer)) continue;
+    if (bootId === peerBootIds.get(peer)) continue;
     if (!bootId) throw new RetryableError(`${nameOf(peer)} is unreachable`);
     throw new StalePlanError(
       `${nameOf(peer)} may have rebooted since storage was checked. Run this again.`,

@@ -98,7 +98,7 @@ export type ProgressEvent = { readonly hostname?: string } & (
    * in a later one.
    */
   | { readonly type: "finished"; readonly step?: StepInput["kind"] }
-  | { readonly type: "failed"; readonly error: string }
+  | { readonly type: "failed"; readonly error: string; readonly step?: StepInput["kind"] }
 );
 
 interface Reporting {
@@ -124,7 +124,7 @@ export async function trackNode<C extends Reporting, T>(
     report({ type: "finished", step });
     return result;
   } catch (error) {
-    if (!context.signal.aborted) report({ type: "failed", error: safeMessageOf(error) });
+    if (!context.signal.aborted) report({ type: "failed", error: safeMessageOf(error), step });
     throw error;
   }
 }

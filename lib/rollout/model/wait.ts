@@ -32,13 +32,11 @@ export const runbook = {
   lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
 } as const;
 
-/** What to do about a node that does not answer. */
-export const unreachableAdvice =
-  "To go on without it, set paused: true in its entry. If a config has cut it off, it has to be " +
-  "reset at its console.";
+/** Talos has no other way in than its API. */
+export const cutOffAdvice = "If a config has cut it off, it has to be reset at its console.";
 
-/** A run skips a blocked node, which may be the one that the Kubernetes API is waiting for. */
-export const blockedAdvice = "If pulumi preview lists a blocked node, follow its advice first";
+/** What to do about a node that does not answer. */
+export const unreachableAdvice = `To go on without it, set paused: true in its entry. ${cutOffAdvice}`;
 
 /** The timeout of a wait, and the advice in its error. */
 export interface WaitOptions {

@@ -6,7 +6,7 @@ import { ClientError, RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hostnameOf } from "../model/pods.ts";
-import { blockedAdvice, waitFor } from "../model/wait.ts";
+import { waitFor } from "../model/wait.ts";
 
 /**
  * Returns a client for one control plane node's API server.
@@ -41,7 +41,6 @@ export function anyApiServer(context: ReadContext): Promise<KubernetesClient> {
 export function withApi<T>(context: ReadContext, use: (api: KubernetesClient) => Promise<T>) {
   return waitFor(context, "the Kubernetes API", async () => use(await anyApiServer(context)), {
     helpTopic: "api",
-    hint: `${blockedAdvice}.`,
   });
 }
 

@@ -17,7 +17,7 @@ import type { Gate } from "../model/gate-table.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import type { PreflightScope, Stop } from "../model/plan.ts";
 import { skipsIn } from "../model/skips.ts";
-import { unreachableAdvice } from "../model/wait.ts";
+import { cutOffAdvice, unreachableAdvice } from "../model/wait.ts";
 import { type Budget, findEvictionObstacles, idOf, listBudgets, planDrain } from "./evictions.ts";
 import { readHealthChecks } from "./health-checks.ts";
 import { findNode, isNodeReady, listNodes } from "./kubernetes.ts";
@@ -103,7 +103,7 @@ async function findAbsentNodes(
     const isOverdue = context.clock.now() - Date.parse(since ?? "") / 1000 >= nodeTimeoutSeconds;
     const advice =
       isControlPlane(node) && reboots.some(isControlPlane)
-        ? `Bring it back, because no other control plane node may reboot without it. If it is gone for good, remove its entry and run phoebe remove-node ${node.hostname} --lost`
+        ? `Bring it back, because no other control plane node may reboot without it. ${cutOffAdvice} If it is gone for good, remove its entry and run phoebe remove-node ${node.hostname} --lost`
         : unreachableAdvice;
     const message = `${nameOf(node)} is unreachable (${machine.reason}). ${advice}`;
     return { id: node.hostname, message, waitSeconds: isOverdue ? 0 : nodeTimeoutSeconds };

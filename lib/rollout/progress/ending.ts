@@ -5,6 +5,7 @@
  */
 
 import { describeChanged, formatRevert } from "../format/health.ts";
+import { formatFinding } from "../format/plan.ts";
 import type { Halt } from "../model/events.ts";
 import { formatCordons, formatTable, isUntouched } from "./format.ts";
 import { type Progress, type RunProgress, stateOf } from "./state.ts";
@@ -17,7 +18,24 @@ const maxColumns = 96;
 
 /** Formats the ending of a `pulumi up` that has finished, failed or been interrupted. */
 export function formatEnding(run: RunProgress, now: number): string[] {
-  return [...formatTable(run, now), ...formatNextSteps(run).flatMap(wrap)];
+  return [
+    ...formatTable(run, now),
+    ...[...formatBlocked(run), ...formatNextSteps(run)].flatMap(wrap),
+  ];
+}
+
+/**
+ * A blocked node is not repaired, and so may be why a step has failed. No run succeeds without the
+ * user's decision anyway, so that comes first. The error of the `ready` step already says it.
+ */
+function formatBlocked(run: RunProgress): string[] {
+  const { blocked = [], cluster } = run;
+  if (blocked.length === 0 || stateOf(run) !== "failed" || cluster.failedStep === "ready")
+    return [];
+  return [
+    ...blocked.map((finding) => `Blocked: ${formatFinding(finding)}`),
+    "Decide that first, because it may be the cause of the following.",
+  ];
 }
 
 function formatNextSteps(run: RunProgress): string[] {

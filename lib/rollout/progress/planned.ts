@@ -15,8 +15,9 @@ import { initialProgress, type Progress, type RunProgress } from "./state.ts";
 export function plannedProgress(
   declared: Declared,
   { plan, observed }: PlannedRun,
-): Pick<RunProgress, "nodes" | "cluster"> {
+): Pick<RunProgress, "blocked" | "nodes" | "cluster"> {
   return {
+    blocked: plan.blocked,
     nodes: declared.nodes.map((node) => ({
       hostname: node.hostname,
       cordoned: hasOurCordon(nodeObjectOf(observed, node)),

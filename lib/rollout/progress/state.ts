@@ -8,6 +8,7 @@ import type {
   Revert,
   Wait,
 } from "../model/events.ts";
+import type { Finding } from "../model/plan.ts";
 import type { StepInput } from "../model/step.ts";
 
 /** What is happening to a node, or to the whole cluster. */
@@ -29,6 +30,7 @@ export interface Progress {
   readonly installingSince?: number;
   readonly changes: readonly CompletedChange[];
   readonly failedIn?: ProgressPhase;
+  readonly failedStep?: StepInput["kind"];
   readonly error?: string;
   /** The halt that stopped this work. Its cause may be on another node. */
   readonly halt?: Halt;
@@ -59,6 +61,8 @@ export interface RunProgress {
   readonly isTentative?: boolean;
   /** The lines about waits that steps have logged, oldest first. */
   readonly waitLog?: readonly { readonly hostname?: string; readonly line: string }[];
+  /** What the plan leaves out until the user has decided. */
+  readonly blocked?: readonly Finding[];
   readonly nodes: readonly NodeProgress[];
   readonly cluster: Progress;
 }
@@ -131,7 +135,13 @@ function applyToProgress<T extends Progress>(
     case "finished":
       return outcome === "pending" && event.step === lastStep ? { ...idle, outcome: "done" } : idle;
     case "failed":
-      return { ...idle, outcome: "failed", failedIn: activity?.phase, error: event.error };
+      return {
+        ...idle,
+        outcome: "failed",
+        failedIn: activity?.phase,
+        failedStep: event.step,
+        error: event.error,
+      };
   }
 }
 

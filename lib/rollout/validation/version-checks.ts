@@ -90,8 +90,16 @@ export function findKubernetesRefusals(
   { nodes, kubernetesVersion }: Declared,
   observed: Observed,
 ): string[] {
-  const [oldest] = runningKubernetesVersions(nodes, observed);
+  const [oldest, ...newer] = runningKubernetesVersions(nodes, observed);
   if (!oldest || oldest === kubernetesVersion) return [];
+  const tooNew = newer.find((version) => minorOf(version) - minorOf(oldest) > 1);
+  const behind = nodes.find((node) => runningKubernetesVersions([node], observed).includes(oldest));
+  if (tooNew && behind && minorOf(kubernetesVersion) >= minorOf(tooNew)) {
+    return [
+      `${behind.hostname} runs Kubernetes ${oldest} beside ${tooNew}, and no upgrade closes that ` +
+        `gap. Remove its entry, run phoebe remove-node ${behind.hostname} --reset, and add it again`,
+    ];
+  }
   const pathProblem = findVersionPathProblem("Kubernetes", oldest, kubernetesVersion);
   if (pathProblem) return [pathProblem];
 

@@ -46,6 +46,15 @@ const namedIn = (sim: Simulation, text: string) =>
 const cutOffIn = (sim: Simulation, text: string) =>
   namedIn(sim, text).filter(({ hostname }) => sim.machine(hostname).active?.breaks.access);
 
+/** The node that the run was waiting for is named last. */
+const pausableIn = (sim: Simulation, text: string) =>
+  namedIn(sim, text.split(/waiting for/).at(-1) ?? "").filter(
+    ({ role }) => role === "worker" || !text.includes("without a worker"),
+  );
+
+const lostIn = ({ value, before }: Printed) =>
+  /(\w+) \S+ is unreachable/.exec(before)?.[1] ?? value;
+
 const advice: readonly Advice[] = [
   {
     name: "run again",
@@ -105,6 +114,11 @@ const advice: readonly Advice[] = [
     },
   },
   {
+    name: "an earlier patch version",
+    pattern: /If (v1\.\d+)\S+ does not start, declare an earlier patch version/,
+    follow: ({ stack }, { value }) => Object.assign(stack, { kubernetesVersion: `${value}.0` }),
+  },
+  {
     name: "keep the running version",
     pattern: /set phoebe:(\w+Version to v[\d.]+\d)/,
     // "To keep that" is not for a user who has reverted the version on purpose, and can go back.
@@ -138,16 +152,27 @@ const advice: readonly Advice[] = [
   {
     name: "pause",
     pattern: /(?<!Remove )paused: true/,
+    isFor: (sim, { before }) =>
+      !before.includes("without a worker") || pausableIn(sim, before).length > 0,
     follow(sim, { before }) {
-      // The node that the run was waiting for is named last.
-      for (const node of namedIn(sim, before.split(/waiting for/).at(-1) ?? "")) node.paused = true;
+      for (const node of pausableIn(sim, before)) node.paused = true;
     },
   },
   {
     name: "remove-node --lost",
     pattern: /remove-node (\S+) --lost/,
-    follow: (sim, { value, before }) =>
-      sim.removeNode(/(\w+) \S+ is unreachable/.exec(before)?.[1] ?? value, "lost"),
+    isFor: (sim, printed) =>
+      !printed.before.includes("If its disk is gone") ||
+      namedIn(sim, lostIn(printed)).some(({ hostname }) => !sim.machine(hostname).active),
+    follow: (sim, printed) => sim.removeNode(lostIn(printed), "lost"),
+  },
+  {
+    name: "remove-node --reset",
+    pattern: /run phoebe remove-node (\w+) (with )?--reset/,
+    follow(sim, { value }) {
+      const others = advice.filter(({ name }) => name !== "remove-node --reset");
+      return runWithAdvice(sim, () => sim.removeNode(value, "reset"), others);
+    },
   },
   { name: "phoebe restore", pattern: /phoebe restore/, follow: (sim) => sim.restore() },
 ];
@@ -191,10 +216,8 @@ export async function runWithAdvice(
   let result = await command();
   while (result.outcome !== "succeeded" && steps.length < maxSteps) {
     const { error } = result;
-    // The plan says what to do about a node that it leaves out.
-    const blocked = blockedIn(result);
-    const refersToPlan = error.includes("blocked node, follow its advice first");
-    const output = (refersToPlan ? [...blocked, error] : [error, ...blocked]).join("\n");
+    // The ending of a run begins with its blocked nodes. A refused run has no ending.
+    const output = [...(result.outcome === "refused" ? [] : blockedIn(result)), error].join("\n");
     const step = stepsIn(output, known).find(({ isFor, printed }) => isFor?.(sim, printed) ?? true);
     if (!step) throw sim.violation(`stop: no step: ${error}`);
 

@@ -181,7 +181,10 @@ export async function prepare(rollout: Rollout): Promise<Simulation> {
 
   if (paused && rollout.workers > 0) {
     sim.stack.node("w1").paused = true;
-    const isNeeded = storage !== "none" || quirksOf(rollout).some((quirk) => needsNodes(quirk));
+    // Its pod would move to another node, and block a drain that nobody could foresee.
+    const hasBudget = workloads.evictableOn(sim.machine("w1")).some(({ app }) => app.budget);
+    const isNeeded =
+      storage !== "none" || hasBudget || quirksOf(rollout).some((quirk) => needsNodes(quirk));
     if (!isNeeded) sim.later(paused.seconds, () => sim.inject("powerOff", "w1"));
   }
   for (const { event, seconds } of rollout.events)

@@ -23,7 +23,7 @@ type Things = ReadonlyMap<string, string>;
 export type Step =
   | { readonly type: "drain" | "reboot" | "reset" }
   | { readonly type: "image"; readonly installer: string }
-  | { readonly type: "config"; readonly config: MachineConfig };
+  | { readonly type: "config"; readonly config: MachineConfig; readonly isTry?: boolean };
 
 /** Everything that one process does to one node. */
 interface Change {
@@ -86,14 +86,18 @@ export class Damage {
       (each) => each.process === process && each.machine === machine,
     );
     const change = known ?? this.#begin(process, machine, this.#needsRepair(process, machine));
-    // What a drain is for only shows later, so it is judged by what the stack declares.
-    const isDrain = step.type === "drain";
-    const steps = isDrain ? declaredStepsOf(process.run, machine) : [step];
+    // What a drain is for only shows later, so it is judged by what the stack declares. So is a
+    // config in try mode, which leaves out the settings that need a reboot.
+    const later = declaredStepsOf(process.run, machine).filter(
+      ({ type }) =>
+        step.type === "drain" || (step.type === "config" && step.isTry && type === "config"),
+    );
+    const steps = [step, ...later];
     this.#judge(
       change,
       steps.some((each) => this.#goesBack(machine, each)),
     );
-    if (!isDrain) change.regressions = [];
+    if (later.length === 0 || this.#goesBack(machine, step)) change.regressions = [];
     this.noteReplacement(machine, step);
     this.onWrite(process, machine);
   }
@@ -282,7 +286,9 @@ export class Damage {
     return (
       machine.fullyHealthySince > process.startedAt ||
       machine.hasHiddenDamage ||
-      previous?.hasSucceeded === false
+      previous?.hasSucceeded === false ||
+      // Another run's change had not passed verification yet.
+      (previous?.run !== process.run && (previous?.exitedAt ?? 0) > process.startedAt)
     );
   }
 }

@@ -127,7 +127,7 @@ export class Oracle {
     // Only the installer reads `machine.install`.
     const withoutInstall = ({ documents: [main, ...others] }: MachineConfig) =>
       JSON.stringify([{ ...main, machine: { ...main.machine, install: null } }, others]);
-    const step = { type: "config", config } as const;
+    const step = { type: "config", config, isTry: mode === "try" } as const;
     if (withoutInstall(config) === withoutInstall(active))
       this.#damage.noteReplacement(machine, step);
     else this.#damage.onChange(process, machine, step);

@@ -134,7 +134,10 @@ function podOf(app: App, machine: Machine): Part {
   const name = `the pod of ${app.name} on ${machine.hostname}`;
   const harm = app.name === "agent" ? "pods" : undefined;
   return new Part({ name, machine, isAllowed: isAllowedFor(app), harm, app }, () =>
-    stateOf(app.failsOn(machine), machine.reportedReady.value && !app.crashedAt.has(machine)),
+    stateOf(
+      app.failsOn(machine),
+      machine.runsServices && machine.reportedReady.value && !app.crashedAt.has(machine),
+    ),
   );
 }
 

@@ -98,7 +98,10 @@ describe("the stack file", () => {
 
 describe("the guide's check", () => {
   const checks: HealthCheck[] = codeBlocks
-    .filter(({ location }) => location.includes("guides/health-checks.md"))
+    .filter(
+      ({ location, language }) =>
+        location.includes("guides/health-checks.md") && language === "yaml",
+    )
     .flatMap(({ text }) => parse(text)["phoebe:healthChecks"]);
   const conditions = (statuses: Record<string, string>) => ({
     conditions: Object.entries(statuses).map(([type, status]) => ({ type, status })),
