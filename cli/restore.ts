@@ -81,6 +81,7 @@ function recordStoreAt(path: string): RestoreRequest["recordStore"] {
 
 const recordSchema = z.object({
   snapshotHash: z.string(),
+  sentAt: z.number(),
   bootIds: z.record(z.string(), z.string()),
   updatedAt: z.number(),
 });

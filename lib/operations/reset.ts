@@ -1,5 +1,6 @@
 /** Tears a cluster down. Only an explicit command runs this, never Pulumi. */
 
+import { allowSetting } from "../config/allow.ts";
 import { roleIn } from "../machine-config/parse.ts";
 import { withLeaseIfAvailable } from "../rollout/gates/lease.ts";
 import type { Context } from "../rollout/model/context.ts";
@@ -182,9 +183,9 @@ async function hasDataToSave(context: Context, node: NodeSpec) {
   const etcd = etcdServiceIn(await talos.services(address));
   if (await talos.hasEtcdData(address)) return true;
   if (etcdSatisfies(etcd, "empty means nothing to save")) return false;
+  const setting = allowSetting([`skip/snapshot/${hostname}`], context.overrides.allow);
   throw new RetryableError(
-    `it is unknown whether it has etcd data (PHOEBE_ALLOW=skip/snapshot/${hostname} wipes it ` +
-      "without a copy)",
+    `it is unknown whether it has etcd data (${setting} wipes it without a copy)`,
   );
 }
 

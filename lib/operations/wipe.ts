@@ -5,7 +5,7 @@ import type { Partition } from "../clients/talos/api.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { repairScopeOf, skipAdvice, skippedGates } from "../rollout/model/skips.ts";
-import { attempt, RolloutError, retryIfAny, waitFor } from "../rollout/model/wait.ts";
+import { attempt, cutOffAdvice, RolloutError, retryIfAny, waitFor } from "../rollout/model/wait.ts";
 import {
   findDataLosses,
   measureLosses,
@@ -160,7 +160,8 @@ export function readFromAllNodes<Node extends NodeRef, T>(
     hint:
       "A silent node may still have the cluster's data. If its disk is permanently gone, " +
       "remove its entry from the stack file. If it is in maintenance mode at another address, " +
-      "set maintenanceAddress. If its config keeps it from booting, correct that and run pulumi up.",
+      `set maintenanceAddress. ${cutOffAdvice} If its config keeps it from booting, ` +
+      "correct that and run pulumi up.",
   });
 }
 

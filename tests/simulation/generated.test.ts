@@ -6,6 +6,7 @@
 
 import { expect, test } from "vitest";
 import { play, start } from "./generated/play.ts";
+import { playNumber } from "./generated/property.ts";
 import type { Round } from "./generated/scenario.ts";
 import { surveyInThreads } from "./generated/threads.ts";
 
@@ -49,6 +50,19 @@ test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
     expect(counts[`wipe: ${command} stops for data`], command).toBeGreaterThan(0);
   }
 });
+
+// Each occurs about once in 20,000. A change of the generator gives these numbers other scenarios.
+test.each([
+  [404000650, "API servers two minor versions apart"],
+  [415000754, "a broken control plane node during a restore"],
+  [416000473, "a control plane node that its first config cuts off"],
+  [417000621, "an upgrade from a Kubernetes that does not start"],
+  [422000203, "an etcd member that loses its disk in an outage"],
+  [501000391, "a member that joins with another Kubernetes during a run"],
+  [502000441, "a node that is cut off before a restore"],
+  [503000154, "a reset that needs the names of two nodes"],
+  [504000339, "a kubelet ahead of the control plane"],
+])("the printed steps work in scenario %i: %s", (number) => playNumber(number));
 
 // Random scenarios reach this case only about once in a thousand.
 test("a scenario tracks a manual change that follows a successful run", async () => {

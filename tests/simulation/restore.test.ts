@@ -378,3 +378,14 @@ test("a restore installs no Kubernetes that is two minor versions from the survi
   await expectSuccess(sim, sim.restore());
   await converge(sim);
 });
+
+test("resuming a restore does not end a halt that began since", async () => {
+  const sim = await clusterWithoutQuorum();
+  sim.after("bootstrap c1", () => sim.kill());
+  await sim.restore();
+  sim.wait(300);
+  sim.stack.patch("breakPodsAtBoot");
+  expect((await sim.up()).error).toContain("halted");
+  await expectSuccess(sim, sim.restore());
+  expectStopped(await sim.up(), "halted");
+});

@@ -10,6 +10,8 @@ export interface RestoreRecord {
   readonly snapshotHash: string;
   /** The boot IDs from before the snapshot was sent, by hostname, for the nodes that answered. */
   readonly bootIds: Readonly<Record<string, string>>;
+  /** When the snapshot was sent, in seconds since the Unix epoch. */
+  readonly sentAt: number;
   /** When the restore last made progress or failed, in seconds since the Unix epoch. */
   readonly updatedAt: number;
 }

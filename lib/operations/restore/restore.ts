@@ -110,8 +110,8 @@ export async function restoreCluster(
 
   const renew = () => renewRecord(context, recordStore);
   await finishEtcd(context, restore.controlPlane[0]).finally(renew);
-  const bootIds = recordStore.read()?.bootIds ?? {};
-  await resynchronizeNodes(context, request.nodes, bootIds, renew).catch((error) => {
+  const record = recordStore.read() ?? { bootIds: {}, sentAt: 0 };
+  await resynchronizeNodes(context, request.nodes, record, renew).catch((error) => {
     if (error instanceof RolloutError) error.message += `\n${unfinishedAdvice}`;
     throw error;
   });
@@ -354,7 +354,8 @@ async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
   await assertAllDeclared(context, restore, members);
 
   const bootIds = await readBootIds(context, restore.nodes);
-  recordStore.write({ snapshotHash: snapshot.hash, bootIds, updatedAt: context.clock.now() });
+  const sentAt = context.clock.now();
+  recordStore.write({ snapshotHash: snapshot.hash, bootIds, sentAt, updatedAt: sentAt });
   const reporting = reportingFor(context, controlPlane[0]);
   await startEtcd(reporting, controlPlane[0], snapshot);
   reporting.report({ type: "changed", change: { type: "restore" } });

@@ -19,6 +19,7 @@ import { attempt, waitFor } from "../../rollout/model/wait.ts";
 import { getNode, withApi } from "../../rollout/observe/kubernetes.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { rebootNode, selectNodes } from "../reboot.ts";
+import type { RestoreRecord } from "./record.ts";
 
 type BootIds = Readonly<Record<string, string>>;
 
@@ -73,20 +74,19 @@ export function disarmAlarms(context: Context, node: NodeRef): Promise<void> {
  * Verifies the control plane, and reboots the workers: their kubelets and controllers have cached
  * revisions that are newer than the snapshot's, and would miss every change.
  *
- * @param bootIds - The nodes' boot IDs from before the snapshot was sent.
  * @param onProgress - Called after each node, and after a failure.
  * @see https://etcd.io/docs/v3.6/op-guide/recovery/#revision-difference
  */
 export async function resynchronizeNodes(
   context: Context,
   nodes: readonly NodeSpec[],
-  bootIds: BootIds,
+  { bootIds, sentAt }: Pick<RestoreRecord, "bootIds" | "sentAt">,
   onProgress: () => void,
 ): Promise<void> {
   // All nodes that are not paused, control plane first.
   const peers = selectNodes(nodes, []);
   const running = peers.filter(({ hostname }) => bootIds[hostname]);
-  await discardBaseline(context);
+  await discardBaseline(context, sentAt);
   for (const node of running) await discardOldChange(context, node, bootIds);
 
   for (const node of running) {

@@ -30,6 +30,7 @@ export async function bootstrapCluster(
   approval: Approval | undefined,
   existedBefore: boolean,
 ): Promise<void> {
+  const hint = "If etcd has lost its quorum for good, run phoebe restore.";
   const member = await findNodeWithEtcdData(context, controlPlane);
   if (member && !existedBefore) {
     // etcd has data that Pulumi has no record of. The stack may be using another cluster's secrets,
@@ -38,6 +39,7 @@ export async function bootstrapCluster(
       context,
       await waitFor(context, "etcd's members", () => readMembership(context, member), {
         helpTopic: "etcd",
+        hint,
         explain: () => explainNode(context, member),
       }),
     );
@@ -66,7 +68,7 @@ export async function bootstrapCluster(
     () => readyApiServer(context, node.address),
     {
       helpTopic: "api",
-      hint: "If etcd has lost its quorum for good, run phoebe restore.",
+      hint,
       explain: () => explainNode(context, node),
     },
   );

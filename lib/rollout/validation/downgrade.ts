@@ -7,7 +7,7 @@
 import { allowSetting } from "../../config/allow.ts";
 import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { docLink } from "../../util/paths.ts";
-import { isOlder, isPatchDowngrade, sortVersions } from "../../util/versions.ts";
+import { isOlder, isPatchDowngrade, minorOf, sortVersions } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type ConfiguredNode, mayHaveJoined } from "../observe/observe.ts";
 import type { PlanInputs } from "./inputs.ts";
@@ -49,12 +49,25 @@ export function downgradeCommand(versions: readonly string[], allowedForRun?: re
 export function findNewerVersions(
   node: NodeSpec,
   machine: ConfiguredNode,
-  { allow, allowedForRun, revertible = [] }: Partial<PlanInputs> & Pick<PlanInputs, "allow">,
+  {
+    allow,
+    allowedForRun,
+    revertible = [],
+    outdatedKubernetes,
+  }: Partial<PlanInputs> & Pick<PlanInputs, "allow">,
 ): string[] {
   const own = listRevertible(node, machine);
   return listNewerVersions(node, machine)
     .filter(({ running, declared }) => !mayDowngrade(running, declared, allow))
     .map(({ product, running, declared }) => {
+      const fact = `it runs ${product} ${running}, which is newer than the declared ${declared}`;
+      // This node holds back the change of the control plane that declaring its version would need.
+      const isAhead =
+        product === "Kubernetes" &&
+        outdatedKubernetes &&
+        minorOf(running) > Math.max(minorOf(outdatedKubernetes), minorOf(declared));
+      if (isAhead && node.role === "worker")
+        return `${fact}. Set paused: true in its entry until the control plane has caught up`;
       const keep =
         product === "Talos"
           ? `set phoebe:talosVersion to ${running}, or talosVersion in this node's entry`
@@ -62,10 +75,7 @@ export function findNewerVersions(
       const goBack = isPatchDowngrade(running, declared)
         ? `To downgrade, run ${downgradeCommand([...own, ...revertible], allowedForRun)}`
         : `phoebe does not go back a minor version: see ${docLink("guides/upgrade.md#go-back")}`;
-      return (
-        `it runs ${product} ${running}, which is newer than the declared ${declared}. To keep ` +
-        `that, ${keep}. ${goBack}`
-      );
+      return `${fact}. To keep that, ${keep}. ${goBack}`;
     });
 }
 

@@ -70,6 +70,15 @@ async function playAny(scenario: Scenario | Rollout, tally: Tally): Promise<Simu
   return sim;
 }
 
+/**
+ * Plays the scenario with this number.
+ *
+ * @throws {ViolationError} With the history that led to it.
+ */
+export async function playNumber(number: number): Promise<void> {
+  await playAny(await generate(number), () => {});
+}
+
 async function replay(number: number, shrinks: boolean): Promise<void> {
   if (shrinks) {
     const property = fc.property(arbitrary, async (each) => void (await playAny(each, () => {})));

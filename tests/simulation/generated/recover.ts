@@ -8,7 +8,7 @@ import type { Machine } from "../model/machine.ts";
 import { brokenReleases, type PatchName } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
 import type { Simulation } from "../simulation.ts";
-import { type Command, runWithAdvice } from "./advice.ts";
+import { type Command, oneRunNamesIn, runWithAdvice } from "./advice.ts";
 import { badPatches, forbiddenPatches, harmfulPatches, type Tally } from "./scenario.ts";
 import { unfinishedWipesOf } from "./wipes.ts";
 
@@ -38,6 +38,13 @@ export async function recover(sim: Simulation, tally: Tally): Promise<string> {
   if (!(await finish(() => sim.up()))) return unfinished;
   if (hidesKubeProxy && sim.cluster.kubeProxyVersion !== sim.stack.kubernetesVersion)
     await finish(() => sim.up());
+  // A newer kube-proxy is only a warning, which has the command that downgrades it.
+  if (isOlder(sim.stack.kubernetesVersion, sim.cluster.kubeProxyVersion)) {
+    const { warnings } = await sim.preview();
+    const allow = warnings.flatMap(({ message }) => oneRunNamesIn(message));
+    isUnattended = false;
+    await sim.up({ allow });
+  }
   if (sim.stack.nodes.some(({ paused }) => paused)) return "completed without a node, now paused";
   await assertConverged(sim);
   return isUnattended ? "completed" : "completed after printed steps";

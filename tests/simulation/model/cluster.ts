@@ -204,7 +204,10 @@ export class Cluster {
     const since = (holds: boolean, time: number) =>
       holds ? Math.min(time, this.scheduler.now) : Infinity;
     const isIntact = ({ machine }: Member) =>
-      machine.etcdData && machine.faults.size === 0 && !machine.isBrokenByConfig;
+      machine.etcdData &&
+      machine.faults.size === 0 &&
+      !machine.isBrokenByConfig &&
+      (machine.apiServer.value || machine.damage.value !== "kubelet");
     this.apiUpSince = since(this.hasApiServer, this.apiUpSince);
     this.controlPlaneIntactSince = since(
       this.members.every(isIntact),

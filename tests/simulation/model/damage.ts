@@ -241,8 +241,14 @@ export class Damage {
     const { declared } = run;
     const managed = declared.nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
     const isManaged = ({ hostname }: Machine) => managed.includes(hostname);
+    // Damage that a later change by another run has brought is not an earlier one's.
+    const isSuperseded = ({ machine, process, at }: Change) =>
+      this.#changes.some(
+        (other) => other.machine === machine && other.at > at && other.process.run !== process.run,
+      );
     const unseen = (this.#rollout?.changes ?? [])
       .filter((change) => isManaged(change.machine) && isLeftTooEarly(change, finishedBy))
+      .filter((change) => !isSuperseded(change))
       .map(({ machine }) => machine);
     return [...(this.#rollout?.healthy ?? [])]
       .filter(([part, version]) => part.app?.version === version)

@@ -430,7 +430,9 @@ export class Oracle {
     const keepsEndpoint = run.declared.nodes.some(
       (node) => parseConfig(node.machineConfig).hasVirtualIp,
     );
-    if (active.hasVirtualIp && !keepsEndpoint) this.report("forbidden: the endpoint is removed");
+    // A second operator may have bootstrapped the cluster since this run was planned.
+    if (active.hasVirtualIp && !keepsEndpoint && !run.isBringUp)
+      this.report("forbidden: the endpoint is removed");
     const [from, to] = [active.controlPlaneVersion, config.controlPlaneVersion];
     if (from !== to && !isRequestedDowngrade(run, from, to)) {
       this.report(`version: a config changes the API server's version on ${hostname}`);
@@ -441,7 +443,8 @@ export class Oracle {
     ) {
       this.report(`version: the kubelet of ${hostname} is downgraded`);
     }
-    if (config.kubeletVersion !== active.kubeletVersion) this.#checkKubeletSkew(machine, config);
+    if (minorOf(config.kubeletVersion) !== minorOf(active.kubeletVersion))
+      this.#checkKubeletSkew(machine, config);
 
     // phoebe detects manual changes with a Node annotation, which it cannot read during an outage.
     if (this.#disruptions.isOutage) this.protectedDrift.delete(machine);

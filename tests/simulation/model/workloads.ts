@@ -257,8 +257,10 @@ export class Workloads {
     const { now } = this.#cluster.scheduler;
     for (const pod of pods) {
       const isLost = pod.machine?.readySince === Infinity;
-      if (isLost && now - (pod.machine as Machine).readyChangedAt > tolerationSeconds)
+      if (isLost && now - (pod.machine as Machine).readyChangedAt > tolerationSeconds) {
         pod.deletedAt = Math.min(pod.deletedAt, now);
+        if (app.kind === "Pod") app.replicas = 0;
+      }
     }
     // A pod with a stable name is replaced only when it is gone.
     const waits = app.kind === "StatefulSet" || app.pinnedBy === "volume";

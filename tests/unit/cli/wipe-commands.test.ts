@@ -91,7 +91,7 @@ describe("reset", () => {
 });
 
 describe("restore", () => {
-  const record = { snapshotHash: "abc", bootIds: { c1: "boot" }, updatedAt: 1 };
+  const record = { snapshotHash: "abc", bootIds: { c1: "boot" }, sentAt: 1, updatedAt: 1 };
 
   test("opens the named stack", async () => {
     await restore("snapshot.db", { stack: "named" });
