@@ -169,7 +169,7 @@ async function removePodsAndLeases(
   const leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
   await deleteCollection(lab, `${leases}?fieldSelector=metadata.name%3Dphoebe`);
   // A snapshot that was taken during a rollout has its baseline, which describes the real machines.
-  await discardBaseline(lab.context);
+  await discardBaseline(lab.context, Infinity);
 }
 
 function deleteCollection(lab: LabConnection, path: string): Promise<unknown> {

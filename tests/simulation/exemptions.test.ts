@@ -151,3 +151,13 @@ describe("a service that has always been restarting", () => {
   test("does not stop an upgrade", () =>
     expectNoStop(({ stack }) => Object.assign(stack, { talosVersion: "v1.14.2" })));
 });
+
+test("the broken pods of another controller are named at the end", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.cluster.workloads.add("Rollout", "shop", { replicas: 3 }).failsOn = ({ image }) =>
+    image.talosVersion === "v1.14.2";
+  sim.stack.talosVersion = "v1.14.2";
+  expect((await converge(sim)).log.join("\n")).toContain(
+    "worse than before this rollout: Rollout apps/shop lacks 3 of 3 pods",
+  );
+});

@@ -9,8 +9,9 @@ import { formatEnding } from "../../lib/rollout/progress/ending.ts";
 import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
 import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";
-import { converge, rewriteTalos, smallCluster } from "./helpers.ts";
+import { converge, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
 import { brokenReleases } from "./model/machine-config.ts";
+import { noAnswer } from "./model/process.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
 
@@ -32,7 +33,7 @@ async function recordUp(sim: Simulation, allow: string[] = []) {
       const id = `run-${startedAt}`;
       history.push({
         id,
-        command: "pulumi up",
+        command: `${allow.length > 0 ? `PHOEBE_ALLOW=${allow} ` : ""}pulumi up`,
         operator: "ada",
         startedAt,
         ...plannedProgress(declared, planned),
@@ -226,6 +227,7 @@ describe("a version that breaks a node ends with the command that goes back", ()
     const sim = await smallCluster({ controlPlane });
     sim.stack.kubernetesVersion = brokenReleases[component];
     const { summary } = await recordUp(sim);
+    expect(summary).not.toContain("again");
     expect(summary).toMatch(/c1 +(unhealthy|failed).*\n +\w+ +not started/);
     expect(summary.split("\n").filter(({ length }) => length > 96)).toEqual([]);
     await goBackAsPrinted(sim, summary);
@@ -263,6 +265,7 @@ test("a second halt offers the version from before the first", async () => {
   sim.stack.talosVersion = "v1.14.3";
   const { summary } = await recordUp(sim, ["daemonset/apps/gpu=1"]);
   expect(summary).toMatch(/talosVersion was v1.14.1.*downgrade\/v1.14.3/s);
+  expect(summary).toMatch(/\n {2}PHOEBE_ALLOW=daemonset\/apps\/gpu=2 pulumi up$/);
 });
 
 test("a halt at a new minor version offers no revert, and its way out works", async () => {
@@ -354,4 +357,27 @@ test.each([
   expect(summary.match(/drift\/w2|the other nodes/g)).toEqual(
     isBroken ? ["drift/w2", "the other nodes"] : ["drift/w2"],
   );
+});
+
+test("a typo that was rolled back is no reason to downgrade Talos", async () => {
+  const sim = await beforeUpgrade();
+  sim.stack.patch("crashKubelet", "w1");
+  const { summary } = await recordUp(sim);
+  expect(summary).toContain("Fix or revert the edit");
+  expect(summary).not.toContain("downgrade");
+});
+
+test("a connection that is lost during a Kubernetes upgrade is no reason to go back", async () => {
+  const sim = await smallCluster();
+  sim.stack.kubernetesVersion = "v1.35.2";
+  sim.before("upgradeProxy", throwing(noAnswer));
+  expect((await recordUp(sim)).summary).toMatch(/run pulumi up again\.$/);
+  await converge(sim);
+});
+
+test("a node whose upgrade is held is not done", async () => {
+  const sim = await beforeUpgrade();
+  sim.upgradeByHand("w2", "v1.14.3");
+  sim.wait(120);
+  expect((await recordUp(sim)).summary).toMatch(/c1 +skipped.*\n +w1 +skipped/);
 });

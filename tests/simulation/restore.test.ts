@@ -384,8 +384,9 @@ test("resuming a restore does not end a halt that began since", async () => {
   sim.after("bootstrap c1", () => sim.kill());
   await sim.restore();
   sim.wait(300);
-  sim.stack.patch("breakPodsAtBoot");
+  sim.stack.patch("breakPods");
   expect((await sim.up()).error).toContain("halted");
+  sim.wait(60);
   await expectSuccess(sim, sim.restore());
   expectStopped(await sim.up(), "halted");
 });

@@ -13,9 +13,9 @@ import {
   startingSince,
 } from "../model/pods.ts";
 
-/** The state of a Deployment, StatefulSet, DaemonSet or APIService. */
+/** The state of a Deployment, StatefulSet, DaemonSet or APIService, or of another owner's pods. */
 export interface Workload {
-  readonly kind: "Deployment" | "StatefulSet" | "DaemonSet" | "APIService";
+  readonly kind: string;
   /** `<namespace>/<name>`, or the name of an APIService. */
   readonly name: string;
   /** A digest of its UID and its pod template. It changes when it is recreated or updated. */
@@ -128,8 +128,32 @@ export function workloadsIn(
       ...(isStarting && { startingSince: Math.min(...starts) }),
     };
   });
+  // Of any other controller, such as an Argo Rollout's ReplicaSet, only the pods are known. It may
+  // be replacing them on purpose at any time, which excuses it.
+  const others = [...podsByOwner].flatMap(([owner, own]): Workload[] => {
+    const [kind = "", ...path] = owner.split("/");
+    if (!own.some(controllerOf) || [...controllerKinds, "Job", "Node"].includes(kind)) return [];
+    const missing = own.filter((pod) => !isElsewhere(pod) && !isAvailable(pod));
+    const counts = { desired: own.length, unavailable: missing.length };
+    const cause = missing[0] ? describePod(missing[0]) : "";
+    return [
+      {
+        kind,
+        name: path.join("/"),
+        revision: "unknown",
+        isUpdating: true,
+        pods: [],
+        cause,
+        ...counts,
+      },
+    ];
+  });
   // An APIService without a Service is a part of the API server itself.
-  return [...workloads, ...apiServices.filter(({ spec }) => spec.service).map(asWorkload)];
+  return [
+    ...workloads,
+    ...others,
+    ...apiServices.filter(({ spec }) => spec.service).map(asWorkload),
+  ];
 }
 
 function asWorkload({ metadata, spec, status }: ApiService): Workload {

@@ -107,7 +107,7 @@ function formatWaysOut(
     ...(areStarting ? [`If those pods only need more time to start, run ${command} again.`] : []),
     ...goBack,
     ...(allow
-      ? [`To go on anyway, or with an edit that fixes it${risk}, run:`, `  ${allow} ${command}`]
+      ? [`To go on anyway${risk}, or with an edit that fixes it, run:`, `  ${allow} pulumi up`]
       : []),
   ];
 }

@@ -7,7 +7,7 @@ import { onlyFollowsUpgrade } from "../format/plan.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import type { Plan } from "../model/plan.ts";
-import { nodeObjectOf } from "../observe/observe.ts";
+import { nodeObjectOf, runsOtherImage } from "../observe/observe.ts";
 import type { PlannedRun } from "../plan/plan.ts";
 import { initialProgress, type Progress, type RunProgress } from "./state.ts";
 
@@ -16,12 +16,21 @@ export function plannedProgress(
   declared: Declared,
   { plan, observed }: PlannedRun,
 ): Pick<RunProgress, "blocked" | "nodes" | "cluster"> {
+  const missesUpgrade = (node: NodeSpec) => {
+    const machine = observed.nodes.get(node.hostname);
+    return (
+      plan.held.talos &&
+      !node.paused &&
+      machine?.state === "configured" &&
+      runsOtherImage(node, machine)
+    );
+  };
   return {
     blocked: plan.blocked,
     nodes: declared.nodes.map((node) => ({
       hostname: node.hostname,
       cordoned: hasOurCordon(nodeObjectOf(observed, node)),
-      ...plannedNodeProgress(node, plan),
+      ...(missesUpgrade(node) ? initialProgress("skipped") : plannedNodeProgress(node, plan)),
     })),
     cluster: plan.kubernetesUpgrade
       ? { ...initialProgress("pending"), lastStep: "kubernetes" }

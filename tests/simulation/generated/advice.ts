@@ -25,7 +25,8 @@ interface Advice {
   readonly pattern: RegExp;
   /** Whether its condition holds, if the text states one. */
   readonly isFor?: (sim: Simulation, printed: Printed) => boolean;
-  readonly follow: (sim: Simulation, printed: Printed) => unknown;
+  /** @param others - For the stops of a command that it starts, which must not lead back to it. */
+  readonly follow: (sim: Simulation, printed: Printed, others: readonly Advice[]) => unknown;
 }
 
 /** It leaves out the command of a revert, which the scenarios make by themselves. */
@@ -64,10 +65,7 @@ const advice: readonly Advice[] = [
   {
     name: "pulumi up",
     pattern: /\brun pulumi up(?! again)/i,
-    follow(sim) {
-      const others = advice.filter(({ name }) => name !== "pulumi up");
-      return runWithAdvice(sim, () => sim.up(), others);
-    },
+    follow: (sim, _, others) => runWithAdvice(sim, () => sim.up(), others),
   },
   {
     name: "uncordon",
@@ -144,7 +142,7 @@ const advice: readonly Advice[] = [
   },
   {
     name: "unpause",
-    pattern: /Remove paused: true/,
+    pattern: /Remove paused: true|Unpause [\w, ]+ first\. A cluster/,
     follow(sim, { before }) {
       for (const node of namedIn(sim, before)) node.paused = false;
     },
@@ -169,12 +167,14 @@ const advice: readonly Advice[] = [
   {
     name: "remove-node --reset",
     pattern: /run phoebe remove-node (\w+) (with )?--reset/,
-    follow(sim, { value }) {
-      const others = advice.filter(({ name }) => name !== "remove-node --reset");
-      return runWithAdvice(sim, () => sim.removeNode(value, "reset"), others);
-    },
+    follow: (sim, { value }, others) =>
+      runWithAdvice(sim, () => sim.removeNode(value, "reset"), others),
   },
-  { name: "phoebe restore", pattern: /phoebe restore/, follow: (sim) => sim.restore() },
+  {
+    name: "phoebe restore",
+    pattern: /phoebe restore/,
+    follow: (sim, _, others) => runWithAdvice(sim, () => sim.restore(), others),
+  },
 ];
 
 /** The instructions in an output, in the order in which they are printed. */
@@ -222,7 +222,11 @@ export async function runWithAdvice(
     if (!step) throw sim.violation(`stop: no step: ${error}`);
 
     sim.cluster.trace(`* the user follows the advice: ${step.name}`);
-    await step.follow(sim, step.printed);
+    await step.follow(
+      sim,
+      step.printed,
+      known.filter(({ name }) => name !== step.name),
+    );
     steps.push(step.name);
     stops.push(result);
     const next = await command();

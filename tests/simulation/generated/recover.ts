@@ -43,7 +43,8 @@ export async function recover(sim: Simulation, tally: Tally): Promise<string> {
     const { warnings } = await sim.preview();
     const allow = warnings.flatMap(({ message }) => oneRunNamesIn(message));
     isUnattended = false;
-    await sim.up({ allow });
+    sim.user.exported = { allow };
+    if (!(await finish(() => sim.up()))) return unfinished;
   }
   if (sim.stack.nodes.some(({ paused }) => paused)) return "completed without a node, now paused";
   await assertConverged(sim);

@@ -431,7 +431,8 @@ export class Oracle {
       (node) => parseConfig(node.machineConfig).hasVirtualIp,
     );
     // A second operator may have bootstrapped the cluster since this run was planned.
-    if (active.hasVirtualIp && !keepsEndpoint && !run.isBringUp)
+    const isRace = run.isBringUp && [...this.#bootstrappers].at(-1)?.run !== run;
+    if (active.hasVirtualIp && !keepsEndpoint && !isRace)
       this.report("forbidden: the endpoint is removed");
     const [from, to] = [active.controlPlaneVersion, config.controlPlaneVersion];
     if (from !== to && !isRequestedDowngrade(run, from, to)) {
