@@ -51,7 +51,7 @@ test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
   }
 });
 
-// Each occurs about once in 20,000. A change of the generator gives these numbers other scenarios.
+// These are rare. A change of the generator gives these numbers other scenarios.
 test.each([
   [404000650, "API servers two minor versions apart"],
   [415000754, "a broken control plane node during a restore"],
@@ -62,6 +62,9 @@ test.each([
   [502000441, "a node that is cut off before a restore"],
   [503000154, "a reset that needs the names of two nodes"],
   [504000339, "a kubelet ahead of the control plane"],
+  [702000401, "a paused node that is cut off before the bootstrap"],
+  [707000944, "a member that joins with a broken kubelet during a downgrade"],
+  [715000228, "a control plane node that is cut off before a Kubernetes upgrade"],
 ])("the printed steps work in scenario %i: %s", (number) => playNumber(number));
 
 // Random scenarios reach this case only about once in a thousand.

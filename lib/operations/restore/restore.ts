@@ -210,8 +210,9 @@ function assertVersionsFit(members: readonly Member[]): void {
   );
   if (!kept || !declared || Math.abs(minorOf(declared) - minorOf(kept)) <= 1) return;
   throw new RolloutError(
-    `The restore would install Kubernetes ${declared} beside ${kept}, which is more than one minor ` +
-      `version apart. Nothing was changed. For the restore, set phoebe:kubernetesVersion to ${kept}.`,
+    `The restore would install Kubernetes ${declared} beside ${kept}, more than one minor ` +
+      "version apart. Nothing was changed. For the restore, " +
+      `set phoebe:kubernetesVersion to ${kept}.`,
   );
 }
 

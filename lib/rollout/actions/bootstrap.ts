@@ -90,10 +90,10 @@ function findNodeWithEtcdData(
   };
   const paused = controlPlane.filter((node) => node.paused).map(({ hostname }) => hostname);
   const hint =
-    (paused.length > 0 ? `Unpause ${paused.join(", ")} first. ` : "") +
     "A cluster is bootstrapped only when all of them answer. A node that is back in " +
     "maintenance mode needs a higher generation. One that its first config has cut off has to be " +
-    "reset at its console.";
+    "reset at its console." +
+    (paused.length > 0 ? ` Remove paused: true from ${paused.join(", ")}.` : "");
   const explain = () => explainNodes(context, controlPlane);
   return waitFor(context, "every control plane node", check, { hint, explain });
 }

@@ -101,14 +101,25 @@ async function findAbsentNodes(
     const since = ready?.status === "True" ? undefined : ready?.lastTransitionTime;
     const { nodeTimeoutSeconds } = context.cluster;
     const isOverdue = context.clock.now() - Date.parse(since ?? "") / 1000 >= nodeTimeoutSeconds;
-    const advice =
-      isControlPlane(node) && reboots.some(isControlPlane)
-        ? `Bring it back, because no other control plane node may reboot without it. ${cutOffAdvice} If it is gone for good, remove its entry and run phoebe remove-node ${node.hostname} --lost`
-        : unreachableAdvice;
+    const advice = adviseOnAbsent(node, reboots);
     const message = `${nameOf(node)} is unreachable (${machine.reason}). ${advice}`;
     return { id: node.hostname, message, waitSeconds: isOverdue ? 0 : nodeTimeoutSeconds };
   };
   return (await Promise.all(absent.map(stopFor))).flat();
+}
+
+function adviseOnAbsent(node: NodeRef, reboots: readonly NodeRef[]): string {
+  if (!isControlPlane(node)) return unreachableAdvice;
+  if (!reboots.some(isControlPlane)) {
+    return (
+      `Bring it back. ${cutOffAdvice} To go on without it, and without upgrading Kubernetes, set ` +
+      "paused: true in its entry."
+    );
+  }
+  return (
+    `Bring it back, because no other control plane node may reboot without it. ${cutOffAdvice} ` +
+    `If it is gone for good, remove its entry and run phoebe remove-node ${node.hostname} --lost`
+  );
 }
 
 async function findStorageStops(context: ReadContext, api: KubernetesClient): Promise<Stop[]> {

@@ -142,7 +142,7 @@ const advice: readonly Advice[] = [
   },
   {
     name: "unpause",
-    pattern: /Remove paused: true|Unpause [\w, ]+ first\. A cluster/,
+    pattern: /Remove paused: true/,
     follow(sim, { before }) {
       for (const node of namedIn(sim, before)) node.paused = false;
     },
@@ -241,7 +241,7 @@ const blockedIn = ({ planText }: RunResult) => planText?.match(/^Blocked: .*/gm)
 
 /** Why a run stops, without the durations and IDs, which differ from one run to the next. */
 const gistOf = (run: RunResult) =>
-  [run.error, ...blockedIn(run)].join().replace(/\d+ (s|min)\b|@\w+/g, "");
+  [run.error, ...blockedIn(run)].join().replace(/\d+ (s|min)\b|(?<=@)\w+/g, "");
 
 /** Whether a run ends like an earlier one, without a change that the other had not come to. */
 const repeats = (next: RunResult, earlier: RunResult) =>
