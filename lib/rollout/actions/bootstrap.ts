@@ -30,7 +30,7 @@ export async function bootstrapCluster(
   approval: Approval | undefined,
   existedBefore: boolean,
 ): Promise<void> {
-  const hint = "If etcd has lost its quorum for good, run phoebe restore.";
+  const hint = "If etcd has permanently lost quorum, run phoebe restore.";
   const member = await findNodeWithEtcdData(context, controlPlane);
   if (member && !existedBefore) {
     // etcd has data that Pulumi has no record of. The stack may be using another cluster's secrets,

@@ -6,7 +6,7 @@ import { ClientError, RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hostnameOf } from "../model/pods.ts";
-import { waitFor } from "../model/wait.ts";
+import { type WaitOptions, waitFor } from "../model/wait.ts";
 
 /**
  * Returns a client for one control plane node's API server.
@@ -38,9 +38,14 @@ export function anyApiServer(context: ReadContext): Promise<KubernetesClient> {
 }
 
 /** Retries `use` until it succeeds, failing over between the API servers. */
-export function withApi<T>(context: ReadContext, use: (api: KubernetesClient) => Promise<T>) {
+export function withApi<T>(
+  context: ReadContext,
+  use: (api: KubernetesClient) => Promise<T>,
+  advice?: Pick<WaitOptions, "hint" | "explain">,
+) {
   return waitFor(context, "the Kubernetes API", async () => use(await anyApiServer(context)), {
     helpTopic: "api",
+    ...advice,
   });
 }
 

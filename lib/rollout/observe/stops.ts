@@ -118,7 +118,7 @@ function adviseOnAbsent(node: NodeRef, reboots: readonly NodeRef[]): string {
   }
   return (
     `Bring it back, because no other control plane node may reboot without it. ${cutOffAdvice} ` +
-    `If it is gone for good, remove its entry and run phoebe remove-node ${node.hostname} --lost`
+    `If it is permanently gone, remove its entry and run phoebe remove-node ${node.hostname} --lost`
   );
 }
 
