@@ -9,7 +9,7 @@ import type {
 } from "../../lib/clients/talos/api.ts";
 import { readOverrides } from "../../lib/rollout/connect.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
-import { gatesThatNeedApi } from "../../lib/rollout/gates/gates.ts";
+import { gatesThatNeedApi } from "../../lib/rollout/gates/select.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
 import type { Machine } from "./model/machine.ts";

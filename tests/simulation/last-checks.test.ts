@@ -13,6 +13,7 @@ import {
   smallCluster,
   throwing,
 } from "./helpers.ts";
+import { backupCheck } from "./model/addons.ts";
 import { controlPlaneImages } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
@@ -27,6 +28,41 @@ test("a node that fails during the wait for etcd prevents the reboot", async () 
   const run = await sim.reboot("c1");
   expect(run.error).toMatch(/w1.* is unreachable/);
   expect(disruptionsOf(run)).toEqual(["drain c1"]);
+});
+
+describe("while a drain is planned", () => {
+  /** Runs `action` when the step lists the pods that it has to evict from w1. */
+  async function planningDrain(action: (sim: Simulation) => void) {
+    const stack = { healthChecks: [backupCheck] };
+    const sim = await smallCluster({ workers: 2, storage: "longhorn", stack });
+    // The rollout begins at c1.
+    sim.stack.patch("label", "c1");
+    sim.stack.patch("needsReboot", "w1");
+    sim.before(
+      (call) => sim.cluster.baseline !== undefined && call.includes("nodeName%3Dw1"),
+      () => action(sim),
+    );
+    return sim;
+  }
+
+  test("a peer's reboot sends the step back to the storage gate", async () => {
+    const sim = await planningDrain((each) => each.powerCycle("c1"));
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "reboot w1"]);
+  });
+
+  test.each<[string, RegExp, (sim: Simulation) => unknown]>([
+    ["a replica that fails", /Longhorn/, (sim) => sim.inject("replicaFailed", "w2")],
+    ["a backup that starts", /Backup/, (sim) => sim.inject("backupRunning")],
+    ["a pod that breaks", /apps\/agent/, (sim) => sim.drift("w2", "breakPodsLive")],
+  ])("%s during a wait for the API prevents it", async (_, reason, fail) => {
+    const sim = await planningDrain((each) => {
+      each.injectFor(60, "apiUnreachable");
+      fail(each);
+    });
+    const run = await sim.up();
+    expect(run.error).toMatch(reason);
+    expect(disruptionsOf(run)).toEqual([]);
+  });
 });
 
 describe("a drained node is not rebooted", () => {

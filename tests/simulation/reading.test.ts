@@ -137,17 +137,3 @@ test.each(["verified", "unverified"])(
     expect(changes).not.toContain("reboot c1");
   },
 );
-
-test("a peer's reboot while the drain waits for the API sends it back to the storage gate", async () => {
-  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
-  sim.stack.patch("needsReboot", "w1");
-  let holdsLease = false;
-  sim.after("POST /apis/coordination", () => {
-    holdsLease = true;
-  });
-  sim.before(
-    (call) => holdsLease && call.includes("nodeName%3Dw1"),
-    () => sim.powerCycle("c1"),
-  );
-  expect((await converge(sim)).changes.filter((each) => each === "drain w1")).toHaveLength(1);
-});

@@ -4,14 +4,14 @@ import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { changedOsSettings, encryptionKeysIdOf } from "../../machine-config/os-settings.ts";
 import { changedPathsOf, changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
-import type { RecheckSafety } from "../gates/gates.ts";
-import { StalePlanError, withGates } from "../gates/gates.ts";
+import { withGates } from "../gates/gates.ts";
 import { assertLeaseNotTaken } from "../gates/lease.ts";
+import type { RecheckSafety } from "../gates/recheck.ts";
 import type { ConfigChange, NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { skippedGates } from "../model/skips.ts";
-import { RolloutError, sleep, waitFor } from "../model/wait.ts";
+import { RolloutError, StalePlanError, sleep, waitFor } from "../model/wait.ts";
 import { skipScopeOf } from "../validation/allowed.ts";
 import type { ChangeTarget } from "./pending-change.ts";
 import {

@@ -9,7 +9,7 @@
 
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import { isOlder } from "../../util/versions.ts";
-import { type RecheckSafety, StalePlanError } from "../gates/gates.ts";
+import type { RecheckSafety } from "../gates/recheck.ts";
 import type { Context } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import { nameOf } from "../model/declared.ts";
@@ -19,7 +19,7 @@ import {
   pendingInstallationOf,
   recordInstallation,
 } from "../model/node-state.ts";
-import { attempt, RolloutError, sleep, waitFor } from "../model/wait.ts";
+import { attempt, RolloutError, StalePlanError, sleep, waitFor } from "../model/wait.ts";
 import { getNode, withApi } from "../observe/kubernetes.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { type ChangeTarget, tryTransition } from "./pending-change.ts";

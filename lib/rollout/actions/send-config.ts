@@ -6,7 +6,7 @@
 import type { ApplyOptions } from "../../clients/talos/api.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
-import type { RecheckSafety } from "../gates/gates.ts";
+import type { RecheckSafety } from "../gates/recheck.ts";
 import type { NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";

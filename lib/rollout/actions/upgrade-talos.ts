@@ -1,13 +1,12 @@
 /** The requests of a Talos upgrade. change.ts has the sequence that they are a part of. */
 
-import type { RecheckSafety } from "../gates/gates.ts";
-import { StalePlanError } from "../gates/gates.ts";
+import type { RecheckSafety } from "../gates/recheck.ts";
 import type { NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
-import { RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { RolloutError, runbook, StalePlanError, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { type Installation, installAndReboot } from "./install-upgrade.ts";

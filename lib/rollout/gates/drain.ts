@@ -67,12 +67,40 @@ interface DrainOptions {
   readonly before: "reboot" | "reset";
   /** Whether to fail at once if storage would block the drain. */
   readonly checksStorage: boolean;
-  /** Called before the cordon, because planning the drain may have waited for the API. */
-  readonly recheck: () => Promise<void>;
+}
+
+/** What a drain will do. */
+export type PreparedDrain =
+  | { readonly type: "needless"; readonly reason: string }
+  /** Storage would never let it finish. */
+  | { readonly type: "blocked"; readonly blockers: readonly string[] }
+  | { readonly type: "evict"; readonly kubeNode: KubernetesNode; readonly plan: DrainPlan };
+
+/**
+ * Reads what a drain needs, and changes nothing. `planDrain` says which pods it evicts.
+ *
+ * @throws {RetryableError} If a request fails.
+ */
+export async function prepareDrain(
+  context: Context,
+  node: NodeRef,
+  { before, checksStorage }: DrainOptions,
+): Promise<PreparedDrain> {
+  const api = await anyApiServer(context);
+  const nodes = await listNodes(api);
+  const kubeNode = findNode(nodes, node);
+  if (!kubeNode) return { type: "needless", reason: "it has no Node" };
+  const plan = await planDrain(api, kubeNode, nodes, before);
+  if (!plan.hasRoom && plan.evicted.length === 0)
+    return { type: "needless", reason: "no other node can take its pods" };
+
+  const blockers =
+    checksStorage && plan.hasRoom ? await findDrainBlockers(api, node.hostname, plan.evicted) : [];
+  return blockers.length > 0 ? { type: "blocked", blockers } : { type: "evict", kubeNode, plan };
 }
 
 /**
- * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. `planDrain` says which.
+ * Cordons a node and evicts its pods, respecting PodDisruptionBudgets.
  *
  * @returns Undefined if the drain was skipped, because no pod can move.
  * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
@@ -80,27 +108,17 @@ interface DrainOptions {
 export async function drainNode(
   context: Context,
   node: NodeRef,
-  { before, checksStorage, recheck }: DrainOptions,
+  prepared: PreparedDrain,
 ): Promise<Drain | undefined> {
-  const nodes = await withApi(context, listNodes);
-  const kubeNode = findNode(nodes, node);
-  const plan =
-    kubeNode && (await withApi(context, (api) => planDrain(api, kubeNode, nodes, before)));
-  if (!kubeNode || !plan || (!plan.hasRoom && plan.evicted.length === 0)) {
-    const reason = kubeNode ? "no other node can take its pods" : "it has no Node";
-    context.log(`not draining ${node.hostname}: ${reason}`);
+  if (prepared.type === "needless") {
+    context.log(`not draining ${node.hostname}: ${prepared.reason}`);
     return undefined;
   }
-
   context.report({ type: "phase", phase: "draining" });
-  if (checksStorage && plan.hasRoom) {
-    const blockers = await withApi(context, (api) =>
-      findDrainBlockers(api, node.hostname, plan.evicted),
-    );
-    if (blockers.length > 0) throw new RolloutError(cannotDrain(node, blockers.join(". ")));
-  }
+  if (prepared.type === "blocked")
+    throw new RolloutError(cannotDrain(node, prepared.blockers.join(". ")));
 
-  await recheck();
+  const { kubeNode, plan } = prepared;
   const isManual = hasManualCordon(kubeNode);
   const keepCordoned = async (api: KubernetesClient) =>
     isManual ? undefined : ensureCordoned(context, api, node);

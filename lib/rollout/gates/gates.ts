@@ -1,90 +1,32 @@
 /** Runs the gates that must pass before a node is disrupted. */
 
-import pMap from "p-map";
-import { RetryableError } from "../../util/errors.ts";
 import type { RolloutChange } from "../health/halt.ts";
 import type { Baseline } from "../model/baseline.ts";
-import { retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
-import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
-import { type Disruption, type Gate, gates, gateTable, type Rule } from "../model/gate-table.ts";
-import { isSkippable, type SkipScope, skipAdvice, skippedGates } from "../model/skips.ts";
-import { AdvisedError, orUnknown, RolloutError, type WaitOptions, waitFor } from "../model/wait.ts";
-import {
-  assertMembersDeclared,
-  assertQuorumWithout,
-  checkMembers,
-  readMembership,
-} from "../observe/etcd.ts";
-import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
-import {
-  anyApiServer,
-  findNode,
-  getNode,
-  isNodeReady,
-  listNodes,
-  withApi,
-} from "../observe/kubernetes.ts";
-import { areAllApiServersDown } from "../observe/observe.ts";
-import { findStorageSystems } from "../observe/storage/checks.ts";
+import { nameOf } from "../model/declared.ts";
+import type { Gate } from "../model/gate-table.ts";
+import { RolloutError } from "../model/wait.ts";
 import { compareBeforeRemoval, passBaselineGate, recordInBaseline } from "./baseline.ts";
-import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
+import { drainNode, type PreparedDrain, prepareDrain, removeStaleCordons } from "./drain.ts";
 import { doHealthChecksPass, waitForHealthChecks } from "./health-checks.ts";
-import { acquireLease, keepLease, renewLease } from "./lease.ts";
-import { assertPeersAllow } from "./peers.ts";
-import { ensureRecentSnapshot } from "./snapshot.ts";
+import { acquireLease, keepLease } from "./lease.ts";
+import type { Check, PassedFacts, RecheckSafety } from "./recheck.ts";
+import { checksFor, passTogether, readPeerBootIds } from "./recheck.ts";
+import type { GateFacts, GateRequest } from "./select.ts";
+import {
+  adviseSkipping,
+  gatesThatNeedApi,
+  isSkipped,
+  noFacts,
+  readFacts,
+  selectGates,
+} from "./select.ts";
 import { isStorageHealthy, waitForHealthyStorage } from "./storage.ts";
-
-/** Describes the disruption that is about to happen. */
-export interface GateRequest {
-  /** The kind of change, such as `reboot`. `gateTable` has a rule for each kind and gate. */
-  readonly disruption: Disruption;
-  readonly node: NodeRef;
-  /** Decides which `skip/` names apply. */
-  readonly skipScope: SkipScope;
-  /** The declared nodes that are not paused. */
-  readonly peers: readonly NodeRef[];
-  /** The ID of the current `pulumi up`, if any. */
-  readonly runId?: string;
-  /** The version being upgraded to, such as `talos-v1.14.2`. It labels the etcd snapshot. */
-  readonly newVersion?: string;
-  /** Whether the node reboots, which stops its etcd member temporarily. */
-  readonly reboots?: boolean;
-  /** Whether the node was unverified before this change, which marks it as such too. */
-  readonly wasUnverified?: boolean;
-  /** Throws a `StalePlanError` if the node has changed since it was planned. */
-  readonly assertUnchanged?: () => Promise<void>;
-  /** For a wipe: throws if it would destroy data that the user has not named. */
-  readonly assertNoDataLost?: () => Promise<void>;
-}
-
-/**
- * The cluster has changed since the action was planned, so the caller has to plan again. It is
- * thrown rather than returned, so that no action can overlook it and send its request.
- */
-export class StalePlanError extends RolloutError {}
-
-/** Checks the gates once more. Call it immediately before each disruptive request. */
-export type RecheckSafety = () => Promise<void>;
-
-type PeerBootIds = ReadonlyMap<NodeRef, string | undefined>;
-
-/** The cluster state on which the selection and the results of the gates are based. */
-interface GateFacts {
-  readonly hasReplicatedStorage: boolean;
-  readonly isReportedNotReady: boolean;
-  readonly drain?: Drain;
-  /** The boot IDs of the other nodes before storage was found healthy. */
-  readonly peerBootIds?: PeerBootIds;
-}
 
 /** A comparison is repeated if the checks that follow it wait longer than this. */
 const maxComparisonAgeSeconds = 10;
 /** How often the gates start again before the cluster counts as too unsteady for a disruption. */
 const maxRounds = 10;
-
-const replicaHolders = "the nodes that hold replicas";
-const noFacts: GateFacts = { hasReplicatedStorage: false, isReportedNotReady: false };
 
 /**
  * The gates of one disruption. Each method does nothing unless the gate table requires its gate, so
@@ -97,7 +39,8 @@ export class Gates {
   readonly #context: Context;
   readonly #request: GateRequest;
   readonly #required: ReadonlySet<Gate>;
-  #facts: GateFacts;
+  #facts: PassedFacts;
+  #preparedDrain: PreparedDrain | undefined;
   #releaseLease: (() => Promise<void>) | undefined;
   #baseline: Baseline | undefined;
   #waitedSeconds = 0;
@@ -178,12 +121,17 @@ export class Gates {
     this.#baseline = await compareBeforeRemoval(this.#context, peers);
   }
 
-  /** Takes an etcd snapshot if one is due, and waits until the other nodes and etcd are healthy. */
+  /**
+   * Takes an etcd snapshot if one is due, and waits until the other nodes and etcd are healthy. It
+   * also reads what the drain needs, so that no wait comes between `areOutOfDate` and the cordon.
+   */
   async checkSnapshotPeersAndEtcd(): Promise<void> {
-    const { clock } = this.#context;
-    const start = clock.now();
-    const hasWaited = this.#request.disruption !== "live" && (await this.#passChecks()).hasWaited;
-    this.#waitedSeconds = hasWaited ? clock.now() - start : 0;
+    const [context, request] = [this.#context, this.#request];
+    if (request.disruption === "live") return;
+    const start = context.clock.now();
+    const checks = [...this.#checks, ...(this.#required.has("drain") ? [this.#drainCheck] : [])];
+    const { hasWaited } = await passTogether(context, request, checks);
+    this.#waitedSeconds = hasWaited ? context.clock.now() - start : 0;
   }
 
   /**
@@ -208,13 +156,9 @@ export class Gates {
   /** Cordons the node and evicts its pods. Nothing is compared after that: it costs replicas. */
   async drain(): Promise<void> {
     if (!this.#required.has("drain")) return;
-    const [context, request] = [this.#context, this.#request];
-    const drain = await drainNode(context, request.node, {
-      before: request.disruption === "reset" ? "reset" : "reboot",
-      checksStorage: !isSkipped(context, request, "storage"),
-      recheck: () =>
-        waitFor(context, replicaHolders, () => assertNoPeerRebooted(context, request, this.#facts)),
-    }).catch(this.#advise("drain"));
+    if (!this.#preparedDrain) throw new Error("A drain must follow checkSnapshotPeersAndEtcd");
+    const [context, { node }] = [this.#context, this.#request];
+    const drain = await drainNode(context, node, this.#preparedDrain).catch(this.#advise("drain"));
     this.#facts = { ...this.#facts, drain };
     context.report({ type: "phase", phase: "checking" });
   }
@@ -232,12 +176,22 @@ export class Gates {
 
   /** Call it immediately before each disruptive request. */
   readonly recheck: RecheckSafety = async () => {
-    await this.#passChecks();
+    await passTogether(this.#context, this.#request, this.#checks);
   };
 
-  #passChecks() {
-    const checks = checksFor(this.#context, this.#request, this.#required, this.#facts);
-    return passTogether(this.#context, checks, (gate) => this.#advise(gate));
+  get #checks(): Check[] {
+    return checksFor(this.#context, this.#request, this.#required, this.#facts);
+  }
+
+  get #drainCheck(): Check {
+    const [context, request] = [this.#context, this.#request];
+    const run = async () => {
+      this.#preparedDrain = await prepareDrain(context, request.node, {
+        before: request.disruption === "reset" ? "reset" : "reboot",
+        checksStorage: !isSkipped(context, request, "storage"),
+      });
+    };
+    return { gate: "drain", what: "the Kubernetes API", helpTopic: "api", run };
   }
 
   get #waitsForStorage(): boolean {
@@ -248,8 +202,8 @@ export class Gates {
     return this.#waitsForStorage || this.#required.has("checks");
   }
 
-  #advise(gate: Gate | undefined) {
-    return adviseSkipping(this.#context, this.#request, gate ? [gate] : []);
+  #advise(gate: Gate) {
+    return adviseSkipping(this.#context, this.#request, [gate]);
   }
 }
 
@@ -262,246 +216,4 @@ export async function withGates<T>(
   const gates = await Gates.select(context, request);
   await gates.takeLease();
   return act(gates.recheck).finally(() => gates.releaseLease());
-}
-
-/** The gates of a disruption that cannot pass without the Kubernetes API. */
-export function gatesThatNeedApi({ disruption }: Pick<GateRequest, "disruption">): Gate[] {
-  const needsOnlyTalos: readonly Gate[] = ["etcd", "snapshot"];
-  return gates.filter(
-    (gate) =>
-      isSkippable(gate) && gateTable[disruption][gate] !== "-" && !needsOnlyTalos.includes(gate),
-  );
-}
-
-/** Returns a handler that rethrows these gates' failure with the setting that skips them. */
-export function adviseSkipping(
-  { overrides }: Context,
-  { skipScope }: Pick<GateRequest, "skipScope">,
-  failed: readonly Gate[],
-) {
-  const skippable = failed.filter(isSkippable);
-  return (error: unknown): never => {
-    const hasOwnAdvice = error instanceof StalePlanError || error instanceof AdvisedError;
-    const isFailure = error instanceof RolloutError && !hasOwnAdvice;
-    if (isFailure && skippable.length > 0)
-      error.message += `\n${skipAdvice(overrides.allow, skipScope, skippable)}`;
-    throw error;
-  };
-}
-
-async function readFacts(context: Context, request: GateRequest): Promise<GateFacts> {
-  const { disruption, node } = request;
-  const rules = gates
-    .filter((gate) => !isSkipped(context, request, gate))
-    .map((gate) => gateTable[disruption][gate]);
-  // Only two rules need the API: "shared" depends on replicated storage, and "ready" on the Node.
-  if (!rules.includes("shared") && !rules.includes("ready")) return noFacts;
-
-  return withApi(context, async (api) => {
-    const [systems, nodes] = await Promise.all([findStorageSystems(api), listNodes(api)]);
-    const kubeNode = findNode(nodes, node);
-    return {
-      hasReplicatedStorage: systems.length > 0 && nodes.some((other) => other !== kubeNode),
-      isReportedNotReady:
-        rules.includes("ready") && kubeNode !== undefined && !isNodeReady(kubeNode),
-    };
-  });
-}
-
-const isSkipped = ({ overrides }: Context, { skipScope }: GateRequest, gate: Gate) =>
-  skippedGates(overrides.allow, skipScope).includes(gate);
-
-function selectGates(context: Context, request: GateRequest, facts: GateFacts): Gate[] {
-  const { disruption, node, newVersion } = request;
-  const hasChecks = Boolean(context.cluster.healthChecks?.length);
-  // A new cluster has no peers, and none of the objects that the checks are about.
-  const isIdle = (gate: Gate) => gate === "checks" && (!hasChecks || request.peers.length === 0);
-  const ruleApplies: Record<Rule, boolean> = {
-    "-": false,
-    always: true,
-    cp: isControlPlane(node),
-    shared: isControlPlane(node) || facts.hasReplicatedStorage || hasChecks,
-    ready: !facts.isReportedNotReady,
-    version: newVersion !== undefined,
-  };
-  const applicable = gates.filter(
-    (gate) => ruleApplies[gateTable[disruption][gate]] && !isIdle(gate),
-  );
-  for (const gate of applicable.filter((gate) => isSkipped(context, request, gate))) {
-    context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_ALLOW says`);
-  }
-  return applicable.filter((gate) => !isSkipped(context, request, gate));
-}
-
-interface Check extends WaitOptions {
-  /** The gate to skip if this check keeps failing. */
-  readonly gate?: Gate;
-  readonly what: string;
-  readonly run: () => Promise<void>;
-}
-
-/**
- * Lists the checks that `recheckSafety` runs. etcd comes last, so that its result is the most
- * recent.
- */
-function checksFor(
-  context: Context,
-  request: GateRequest,
-  required: ReadonlySet<Gate>,
-  facts: GateFacts,
-): Check[] {
-  const { node, disruption, peers, runId } = request;
-  const disruptedNode = disruption === "kubernetes" ? undefined : node;
-  // An upgrade of Kubernetes and a restore need the whole control plane.
-  const pausable = ["kubernetes", "resync"].includes(disruption) ? "worker" : "node";
-  // A removal needs the API.
-  const removal =
-    disruption === "outage"
-      ? ""
-      : " If its disk is gone, remove its entry and run phoebe remove-node <hostname> --lost.";
-  const checks: (Check | false)[] = [
-    required.has("snapshot") && {
-      gate: "snapshot",
-      what: "an etcd snapshot",
-      helpTopic: "etcd",
-      run: () => ensureRecentSnapshot(context, request.newVersion ?? `removing-${node.hostname}`),
-    },
-    { what: nameOf(node), run: () => assertFactsUnchanged(context, request, facts) },
-    required.has("data") && {
-      what: "the data on the node",
-      helpTopic: "storage",
-      run: async () => request.assertNoDataLost?.(),
-    },
-    required.has("peers") && {
-      gate: "peers",
-      what: "the other nodes",
-      helpTopic: "peers",
-      hint: `To go on without a ${pausable}, set paused: true in its entry.`,
-      run: () =>
-        assertPeersAllow(context, {
-          node: disruptedNode,
-          peers,
-          runId,
-          reboots: request.reboots || disruption === "reset",
-          wasUnverified: request.wasUnverified,
-        }),
-    },
-    facts.peerBootIds !== undefined && {
-      gate: "storage",
-      what: replicaHolders,
-      helpTopic: "storage",
-      run: () => assertNoPeerRebooted(context, request, facts),
-    },
-    required.has("lease") && {
-      gate: "lease",
-      what: "the lease to be renewed",
-      helpTopic: "api",
-      run: () => renewLease(context),
-    },
-    required.has("etcd") && {
-      gate: "etcd",
-      what: disruptedNode ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
-      helpTopic: "etcd",
-      hint: `Bring the member back. Pausing the node does not help.${removal}`,
-      run: () => assertEtcdAllows(context, request),
-    },
-  ];
-  return checks.filter((check) => check !== false);
-}
-
-/**
- * Waits until all checks pass in a row without a retry. Whenever a check has to wait, the results
- * of the earlier checks are out of date, so the sequence starts again.
- */
-async function passTogether(
-  context: Context,
-  checks: readonly Check[],
-  advise: (gate: Gate | undefined) => (error: unknown) => never,
-): Promise<{ readonly hasWaited: boolean }> {
-  let rounds = 0;
-  const round = async () => {
-    rounds++;
-    for (const check of checks) {
-      let attempts = 0;
-      const run = () => {
-        attempts++;
-        return check.run();
-      };
-      await waitFor(context, check.what, run, check).catch(advise(check.gate));
-      if (attempts > 1) throw new RetryableError(`checking again after the wait for ${check.what}`);
-    }
-  };
-  await waitFor(context, "all safety checks to pass together", round, {
-    helpTopic: "peers",
-    timeoutSeconds: 2 * context.cluster.nodeTimeoutSeconds,
-  });
-  return { hasWaited: rounds > 1 };
-}
-
-/** Checks that the facts by which the gates were selected or passed are still true. */
-async function assertFactsUnchanged(
-  context: Context,
-  { node, disruption, assertUnchanged }: GateRequest,
-  facts: GateFacts,
-) {
-  await assertUnchanged?.();
-  if (disruption === "outage") await assertOutage(context, node);
-  if (!facts.isReportedNotReady && !facts.drain) return;
-  const kubeNode = await getNode(await anyApiServer(context), node);
-  if (kubeNode && facts.drain && !isStillDrained(kubeNode, facts.drain))
-    throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain. Run this again.`);
-  if (kubeNode && facts.isReportedNotReady && isNodeReady(kubeNode))
-    throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
-}
-
-/** Checks that every API server is still down, which is what allows skipping most gates. */
-async function assertOutage(context: Context, { address }: NodeRef): Promise<void> {
-  // The API server of an undeclared node may be serving. Only a running etcd can list such nodes,
-  // but without one, this node is already down and cannot be disrupted further.
-  const etcd = etcdServiceIn(await context.talos.services(address));
-  if (etcdSatisfies(etcd, "is running")) {
-    const members = await context.talos.etcdMembers(address);
-    assertMembersDeclared(context, { members, talosEndpoint: address });
-  }
-  if (!(await areAllApiServersDown(context)))
-    throw new StalePlanError("An API server is running again. Run this again.");
-}
-
-async function readPeerBootIds(
-  { talos }: Context,
-  { node, peers }: GateRequest,
-): Promise<PeerBootIds> {
-  const others = peers.filter(({ hostname }) => hostname !== node.hostname);
-  const read = async (peer: NodeRef) =>
-    [peer, await orUnknown(talos.bootId(peer.address))] as const;
-  return new Map(await pMap(others, read, { concurrency: 8 }));
-}
-
-/**
- * Fails if another node has rebooted since the storage check, because it then has replicas to
- * rebuild. The storage check itself cannot be repeated: the drain has degraded storage.
- */
-async function assertNoPeerRebooted(
-  context: Context,
-  request: GateRequest,
-  { peerBootIds }: GateFacts,
-) {
-  if (!peerBootIds) return;
-  for (const [peer, bootId] of await readPeerBootIds(context, request)) {
-    if (bootId === peerBootIds.get(peer)) continue;
-    if (!bootId) throw new RetryableError(`${nameOf(peer)} is unreachable`);
-    throw new StalePlanError(
-      `${nameOf(peer)} may have rebooted since storage was checked. Run this again.`,
-    );
-  }
-}
-
-async function assertEtcdAllows(
-  context: Context,
-  { disruption, node, reboots = false }: GateRequest,
-): Promise<void> {
-  if (disruption !== "kubernetes") return assertQuorumWithout(context, node, reboots);
-  const membership = await readMembership(context, node);
-  assertMembersDeclared(context, membership);
-  retryUnlessMet(await checkMembers(context, membership));
 }

@@ -11,6 +11,12 @@ export class RolloutError extends UserError {}
 /** A gate's failure with a better way out than skipping the gate, which is then not offered. */
 export class AdvisedError extends RolloutError {}
 
+/**
+ * The cluster has changed since the action was planned, so the caller has to plan again. It is
+ * thrown rather than returned, so that no action can overlook it and send its request.
+ */
+export class StalePlanError extends RolloutError {}
+
 /** A wait reached its limit. Its `cause` is the check's last error. */
 export class TimeoutError extends RolloutError {}
 

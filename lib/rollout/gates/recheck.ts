@@ -1,0 +1,214 @@
+/**
+ * The checks that pass before a drain, and again right before each disruptive request: the snapshot,
+ * the node itself, its data, its peers, the lease and etcd.
+ */
+
+import pMap from "p-map";
+import { RetryableError } from "../../util/errors.ts";
+import { retryUnlessMet } from "../model/conditions.ts";
+import type { Context } from "../model/context.ts";
+import { type NodeRef, nameOf } from "../model/declared.ts";
+import type { Gate } from "../model/gate-table.ts";
+import { orUnknown, StalePlanError, type WaitOptions, waitFor } from "../model/wait.ts";
+import {
+  assertMembersDeclared,
+  assertQuorumWithout,
+  checkMembers,
+  readMembership,
+} from "../observe/etcd.ts";
+import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
+import { anyApiServer, getNode, isNodeReady } from "../observe/kubernetes.ts";
+import { areAllApiServersDown } from "../observe/observe.ts";
+import { type Drain, isStillDrained } from "./drain.ts";
+import { renewLease } from "./lease.ts";
+import { assertPeersAllow } from "./peers.ts";
+import { adviseSkipping, type GateFacts, type GateRequest } from "./select.ts";
+import { ensureRecentSnapshot } from "./snapshot.ts";
+
+/** Checks the gates once more. Call it immediately before each disruptive request. */
+export type RecheckSafety = () => Promise<void>;
+
+type PeerBootIds = ReadonlyMap<NodeRef, string | undefined>;
+
+/** The cluster state on which the selection and the results of the gates are based. */
+export interface PassedFacts extends GateFacts {
+  readonly drain?: Drain;
+  /** The boot IDs of the other nodes before storage was found healthy. */
+  readonly peerBootIds?: PeerBootIds;
+}
+
+/** One thing that has to hold. `run` throws a `RetryableError` while it does not. */
+export interface Check extends WaitOptions {
+  /** The gate to skip if this check keeps failing. */
+  readonly gate?: Gate;
+  readonly what: string;
+  readonly run: () => Promise<void>;
+}
+
+/**
+ * Lists the checks that `recheckSafety` runs. etcd comes last, so that its result is the most
+ * recent.
+ */
+export function checksFor(
+  context: Context,
+  request: GateRequest,
+  required: ReadonlySet<Gate>,
+  facts: PassedFacts,
+): Check[] {
+  const { node, disruption, peers, runId } = request;
+  const { peerBootIds } = facts;
+  const disruptedNode = disruption === "kubernetes" ? undefined : node;
+  // An upgrade of Kubernetes and a restore need the whole control plane.
+  const pausable = ["kubernetes", "resync"].includes(disruption) ? "worker" : "node";
+  // A removal needs the API.
+  const removal =
+    disruption === "outage"
+      ? ""
+      : " If its disk is gone, remove its entry and run phoebe remove-node <hostname> --lost.";
+  const checks: (Check | false)[] = [
+    required.has("snapshot") && {
+      gate: "snapshot",
+      what: "an etcd snapshot",
+      helpTopic: "etcd",
+      run: () => ensureRecentSnapshot(context, request.newVersion ?? `removing-${node.hostname}`),
+    },
+    { what: nameOf(node), run: () => assertFactsUnchanged(context, request, facts) },
+    required.has("data") && {
+      what: "the data on the node",
+      helpTopic: "storage",
+      run: async () => request.assertNoDataLost?.(),
+    },
+    required.has("peers") && {
+      gate: "peers",
+      what: "the other nodes",
+      helpTopic: "peers",
+      hint: `To go on without a ${pausable}, set paused: true in its entry.`,
+      run: () =>
+        assertPeersAllow(context, {
+          node: disruptedNode,
+          peers,
+          runId,
+          reboots: request.reboots || disruption === "reset",
+          wasUnverified: request.wasUnverified,
+        }),
+    },
+    peerBootIds !== undefined && {
+      gate: "storage",
+      what: "the nodes that hold replicas",
+      helpTopic: "storage",
+      run: () => assertNoPeerRebooted(context, request, peerBootIds),
+    },
+    required.has("lease") && {
+      gate: "lease",
+      what: "the lease to be renewed",
+      helpTopic: "api",
+      run: () => renewLease(context),
+    },
+    required.has("etcd") && {
+      gate: "etcd",
+      what: disruptedNode ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
+      helpTopic: "etcd",
+      hint: `Bring the member back. Pausing the node does not help.${removal}`,
+      run: () => assertEtcdAllows(context, request),
+    },
+  ];
+  return checks.filter((check) => check !== false);
+}
+
+/**
+ * Waits until all checks pass in a row without a retry. Whenever a check has to wait, the results
+ * of the earlier checks are out of date, so the sequence starts again.
+ */
+export async function passTogether(
+  context: Context,
+  request: GateRequest,
+  checks: readonly Check[],
+): Promise<{ readonly hasWaited: boolean }> {
+  let rounds = 0;
+  const round = async () => {
+    rounds++;
+    for (const check of checks) {
+      let attempts = 0;
+      const run = () => {
+        attempts++;
+        return check.run();
+      };
+      const advise = adviseSkipping(context, request, check.gate ? [check.gate] : []);
+      await waitFor(context, check.what, run, check).catch(advise);
+      if (attempts > 1) throw new RetryableError(`checking again after the wait for ${check.what}`);
+    }
+  };
+  await waitFor(context, "all safety checks to pass together", round, {
+    helpTopic: "peers",
+    timeoutSeconds: 2 * context.cluster.nodeTimeoutSeconds,
+  });
+  return { hasWaited: rounds > 1 };
+}
+
+/** Checks that the facts by which the gates were selected or passed are still true. */
+async function assertFactsUnchanged(
+  context: Context,
+  { node, disruption, assertUnchanged }: GateRequest,
+  facts: PassedFacts,
+) {
+  await assertUnchanged?.();
+  if (disruption === "outage") await assertOutage(context, node);
+  if (!facts.isReportedNotReady && !facts.drain) return;
+  const kubeNode = await getNode(await anyApiServer(context), node);
+  if (kubeNode && facts.drain && !isStillDrained(kubeNode, facts.drain))
+    throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain. Run this again.`);
+  if (kubeNode && facts.isReportedNotReady && isNodeReady(kubeNode))
+    throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
+}
+
+/** Checks that every API server is still down, which is what allows skipping most gates. */
+async function assertOutage(context: Context, { address }: NodeRef): Promise<void> {
+  // The API server of an undeclared node may be serving. Only a running etcd can list such nodes,
+  // but without one, this node is already down and cannot be disrupted further.
+  const etcd = etcdServiceIn(await context.talos.services(address));
+  if (etcdSatisfies(etcd, "is running")) {
+    const members = await context.talos.etcdMembers(address);
+    assertMembersDeclared(context, { members, talosEndpoint: address });
+  }
+  if (!(await areAllApiServersDown(context)))
+    throw new StalePlanError("An API server is running again. Run this again.");
+}
+
+/** Undefined stands for a node that does not answer. */
+export async function readPeerBootIds(
+  { talos }: Context,
+  { node, peers }: GateRequest,
+): Promise<PeerBootIds> {
+  const others = peers.filter(({ hostname }) => hostname !== node.hostname);
+  const read = async (peer: NodeRef) =>
+    [peer, await orUnknown(talos.bootId(peer.address))] as const;
+  return new Map(await pMap(others, read, { concurrency: 8 }));
+}
+
+/**
+ * Fails if another node has rebooted since the storage check, because it then has replicas to
+ * rebuild. The storage check itself cannot be repeated: the drain has degraded storage.
+ */
+async function assertNoPeerRebooted(
+  context: Context,
+  request: GateRequest,
+  peerBootIds: PeerBootIds,
+) {
+  for (const [peer, bootId] of await readPeerBootIds(context, request)) {
+    if (bootId === peerBootIds.get(peer)) continue;
+    if (!bootId) throw new RetryableError(`${nameOf(peer)} is unreachable`);
+    throw new StalePlanError(
+      `${nameOf(peer)} may have rebooted since storage was checked. Run this again.`,
+    );
+  }
+}
+
+async function assertEtcdAllows(
+  context: Context,
+  { disruption, node, reboots = false }: GateRequest,
+): Promise<void> {
+  if (disruption !== "kubernetes") return assertQuorumWithout(context, node, reboots);
+  const membership = await readMembership(context, node);
+  assertMembersDeclared(context, membership);
+  retryUnlessMet(await checkMembers(context, membership));
+}

@@ -1,0 +1,113 @@
+/** Selects the gates of a disruption from the gate table, and from what the user skips. */
+
+import type { Context } from "../model/context.ts";
+import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import { type Disruption, type Gate, gates, gateTable, type Rule } from "../model/gate-table.ts";
+import { isSkippable, type SkipScope, skipAdvice, skippedGates } from "../model/skips.ts";
+import { AdvisedError, RolloutError, StalePlanError } from "../model/wait.ts";
+import { findNode, isNodeReady, listNodes, withApi } from "../observe/kubernetes.ts";
+import { findStorageSystems } from "../observe/storage/checks.ts";
+
+/** Describes the disruption that is about to happen. */
+export interface GateRequest {
+  /** The kind of change, such as `reboot`. `gateTable` has a rule for each kind and gate. */
+  readonly disruption: Disruption;
+  readonly node: NodeRef;
+  /** Decides which `skip/` names apply. */
+  readonly skipScope: SkipScope;
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  /** The ID of the current `pulumi up`, if any. */
+  readonly runId?: string;
+  /** The version being upgraded to, such as `talos-v1.14.2`. It labels the etcd snapshot. */
+  readonly newVersion?: string;
+  /** Whether the node reboots, which stops its etcd member temporarily. */
+  readonly reboots?: boolean;
+  /** Whether the node was unverified before this change, which marks it as such too. */
+  readonly wasUnverified?: boolean;
+  /** Throws a `StalePlanError` if the node has changed since it was planned. */
+  readonly assertUnchanged?: () => Promise<void>;
+  /** For a wipe: throws if it would destroy data that the user has not named. */
+  readonly assertNoDataLost?: () => Promise<void>;
+}
+
+/** The cluster state on which the selection of the gates is based. */
+export interface GateFacts {
+  readonly hasReplicatedStorage: boolean;
+  readonly isReportedNotReady: boolean;
+}
+
+/** The facts of a selection that depends on none. */
+export const noFacts: GateFacts = { hasReplicatedStorage: false, isReportedNotReady: false };
+
+/** The gates of a disruption that cannot pass without the Kubernetes API. */
+export function gatesThatNeedApi({ disruption }: Pick<GateRequest, "disruption">): Gate[] {
+  const needsOnlyTalos: readonly Gate[] = ["etcd", "snapshot"];
+  return gates.filter(
+    (gate) =>
+      isSkippable(gate) && gateTable[disruption][gate] !== "-" && !needsOnlyTalos.includes(gate),
+  );
+}
+
+/** Returns a handler that rethrows these gates' failure with the setting that skips them. */
+export function adviseSkipping(
+  { overrides }: Context,
+  { skipScope }: Pick<GateRequest, "skipScope">,
+  failed: readonly Gate[],
+) {
+  const skippable = failed.filter(isSkippable);
+  return (error: unknown): never => {
+    const hasOwnAdvice = error instanceof StalePlanError || error instanceof AdvisedError;
+    const isFailure = error instanceof RolloutError && !hasOwnAdvice;
+    if (isFailure && skippable.length > 0)
+      error.message += `\n${skipAdvice(overrides.allow, skipScope, skippable)}`;
+    throw error;
+  };
+}
+
+/** Reads what the rules of this disruption depend on. That may wait for the Kubernetes API. */
+export async function readFacts(context: Context, request: GateRequest): Promise<GateFacts> {
+  const { disruption, node } = request;
+  const rules = gates
+    .filter((gate) => !isSkipped(context, request, gate))
+    .map((gate) => gateTable[disruption][gate]);
+  // Only two rules need the API: "shared" depends on replicated storage, and "ready" on the Node.
+  if (!rules.includes("shared") && !rules.includes("ready")) return noFacts;
+
+  return withApi(context, async (api) => {
+    const [systems, nodes] = await Promise.all([findStorageSystems(api), listNodes(api)]);
+    const kubeNode = findNode(nodes, node);
+    return {
+      hasReplicatedStorage: systems.length > 0 && nodes.some((other) => other !== kubeNode),
+      isReportedNotReady:
+        rules.includes("ready") && kubeNode !== undefined && !isNodeReady(kubeNode),
+    };
+  });
+}
+
+/** Whether `PHOEBE_ALLOW` skips a gate for this disruption. */
+export const isSkipped = ({ overrides }: Context, { skipScope }: GateRequest, gate: Gate) =>
+  skippedGates(overrides.allow, skipScope).includes(gate);
+
+/** Lists the gates that have to pass, and logs those that the user skips. */
+export function selectGates(context: Context, request: GateRequest, facts: GateFacts): Gate[] {
+  const { disruption, node, newVersion } = request;
+  const hasChecks = Boolean(context.cluster.healthChecks?.length);
+  // A new cluster has no peers, and none of the objects that the checks are about.
+  const isIdle = (gate: Gate) => gate === "checks" && (!hasChecks || request.peers.length === 0);
+  const ruleApplies: Record<Rule, boolean> = {
+    "-": false,
+    always: true,
+    cp: isControlPlane(node),
+    shared: isControlPlane(node) || facts.hasReplicatedStorage || hasChecks,
+    ready: !facts.isReportedNotReady,
+    version: newVersion !== undefined,
+  };
+  const applicable = gates.filter(
+    (gate) => ruleApplies[gateTable[disruption][gate]] && !isIdle(gate),
+  );
+  for (const gate of applicable.filter((gate) => isSkipped(context, request, gate))) {
+    context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_ALLOW says`);
+  }
+  return applicable.filter((gate) => !isSkipped(context, request, gate));
+}
