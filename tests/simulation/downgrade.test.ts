@@ -161,6 +161,16 @@ describe("a rollout that has halted is reverted", () => {
     },
   );
 
+  test("is not advised after a failed upgrade to a new minor version", async () => {
+    const sim = await smallCluster({ controlPlane: 3 });
+    sim.stack.kubernetesVersion = "v1.36.0";
+    sim.after("upgradeComponents c1", () => sim.drift("c1", "crashApiServer"));
+    const { error } = await sim.up();
+    expect(error).toContain("is incomplete");
+    expect(error).not.toContain("revert");
+    await converge(sim);
+  });
+
   test("while the API servers run both versions", async () => {
     const sim = await smallCluster({ controlPlane: 3 });
     sim.stack.kubernetesVersion = "v1.35.2";

@@ -1,8 +1,9 @@
 /** An exemption from the comparison is as small as its reason, and the run says what it excused. */
 
 import { describe, expect, test } from "vitest";
-import { converge, disruptionsOf, smallCluster } from "./helpers.ts";
+import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
+import type { App } from "./model/pod.ts";
 import type { Simulation } from "./simulation.ts";
 import type { RunResult } from "./user.ts";
 
@@ -80,6 +81,28 @@ describe("a workload that is updated during the rollout", () => {
     expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
   });
 
+  async function haltedAndUpdated() {
+    const { sim, workloads } = await beforeUpgrade();
+    const csi = workloads.add("DaemonSet", "csi");
+    csi.failsOn = isUpgraded;
+    expect((await sim.up()).error).toContain("apps/csi");
+    // Like kubectl rollout restart.
+    csi.version++;
+    return { sim, csi };
+  }
+
+  test.each([0, 7200])("does not lift its halt of %i s ago by that", async (seconds) => {
+    const { sim } = await haltedAndUpdated();
+    sim.wait(seconds);
+    expectStopped(await sim.up(), "apps/csi");
+  });
+
+  test("lifts its halt if the update repairs it", async () => {
+    const { sim, csi } = await haltedAndUpdated();
+    csi.failsOn = () => false;
+    await converge(sim);
+  });
+
   test("is listed at the end if its new revision never starts", async () => {
     const { sim, workloads } = await beforeUpgrade();
     sim.after("upgrade c1", () => workloads.happen("brokenUpdate"));
@@ -88,7 +111,83 @@ describe("a workload that is updated during the rollout", () => {
   });
 });
 
+describe("a pod that is down when the rollout begins", () => {
+  const breaksOnWorkers = (machine: Machine) => !machine.isControlPlane && isUpgraded(machine);
+
+  test("is compared once it has started", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const csi = workloads.add("DaemonSet", "csi", { on: ["w1", "w2", "w3"], startSeconds: 40 });
+    for (const pod of workloads.podsOf(csi)) pod.start(sim.cluster.scheduler.now);
+    csi.failsOn = breaksOnWorkers;
+    const run = await sim.up();
+    expect(run.error).toContain("apps/csi");
+    expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
+  });
+
+  test("is compared once it has started, although another pod keeps crashing", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const csi = workloads.add("DaemonSet", "csi", { on: ["w1", "w2", "w3"], startSeconds: 40 });
+    for (const pod of workloads.podsOf(csi)) pod.start(sim.cluster.scheduler.now);
+    csi.failsOn = (machine) => machine.hostname === "w3" || breaksOnWorkers(machine);
+    const run = await sim.up();
+    expect(run.error).toContain("apps/csi");
+    expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
+  });
+
+  test("stays excused if it was crashing, although it runs for a while", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const leaky = workloads.add("Deployment", "leaky", { on: ["w3"], pinnedBy: "nodeSelector" });
+    leaky.failsOn = () => !isUpgraded(sim.machine("c1")) || isUpgraded(sim.machine("w2"));
+    await converge(sim);
+  });
+});
+
+describe("a wait for storage that takes the rest of an hour", () => {
+  /** Stops during the rebuild of w1's replica. Meanwhile, `harm` strikes an app on w3. */
+  async function afterLongWait(harm: (app: App) => void) {
+    const sim = await smallCluster({ workers: 3, storage: "longhorn" });
+    const { workloads, storage } = sim.cluster;
+    const plex = workloads.add("Deployment", "plex", { on: ["w3"], pinnedBy: "nodeSelector" });
+    sim.stack.talosVersion = "v1.14.2";
+    sim.after("upgrade w1", () => {
+      storage.rebuildSeconds = 5000;
+      sim.later(200, () => harm(plex));
+    });
+    expect((await sim.up()).error).toContain("Storage is still recovering");
+    storage.rebuildSeconds = 90;
+    return sim;
+  }
+
+  test("does not excuse what has broken meanwhile", async () => {
+    const sim = await afterLongWait((app) => Object.assign(app, { failsOn: () => true }));
+    expectStopped(await sim.up(), "apps/plex");
+  });
+
+  test("does not hide what was scaled to zero meanwhile", async () => {
+    const sim = await afterLongWait((app) => Object.assign(app, { replicas: 0 }));
+    await converge(sim);
+    expect(closingOutput(sim)).toContain("apps/plex was scaled to zero");
+  });
+
+  test("does not revive a baseline that had expired before it", async () => {
+    const sim = await afterLongWait(() => {});
+    sim.wait(7200);
+    for (const app of sim.cluster.workloads.added) app.failsOn = () => true;
+    await converge(sim);
+  });
+});
+
 describe("an autoscaler", () => {
+  test("that takes a workload up from zero gets it compared", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const plex = workloads.add("Deployment", "plex", { replicas: 0, pinnedBy: "nodeSelector" });
+    Object.assign(plex, { on: ["w1"], failsOn: isUpgraded });
+    sim.after("upgrade c1", () => plex.replicas++);
+    const run = await sim.up();
+    expect(run.error).toContain("apps/plex");
+    expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
+  });
+
   test("that takes workloads to zero gets them listed at the end", async () => {
     const { sim, workloads } = await beforeUpgrade();
     const apps = ["plex", "sonarr"].map((name) => workloads.add("Deployment", name));

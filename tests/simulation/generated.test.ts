@@ -65,6 +65,7 @@ test.each([
   [702000401, "a paused node that is cut off before the bootstrap"],
   [707000944, "a member that joins with a broken kubelet during a downgrade"],
   [715000228, "a control plane node that is cut off before a Kubernetes upgrade"],
+  [804000916, "a new minor version of Kubernetes past a kubelet that does not start"],
 ])("the printed steps work in scenario %i: %s", (number) => playNumber(number));
 
 // Random scenarios reach this case only about once in a thousand.

@@ -151,3 +151,49 @@ test("a regression that appears during the wait for storage stops the next drain
   expect(run.error).toContain("apps/csi");
   expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
 });
+
+describe("damage that closes a disruption budget", () => {
+  /** The pod that c1's drain does not move starts again on the new Talos, and crashes. */
+  async function stoppedByBudget() {
+    const sim = await smallCluster({ workers: 3, stack: { maxUnavailableWorkers: 1 } });
+    const api = sim.cluster.workloads.add("Deployment", "api", {
+      replicas: 4,
+      on: ["w1", "w1", "w1", "w1"],
+      budget: { maxUnavailable: 1 },
+    });
+    api.failsOn = ({ image }) => image.talosVersion === "v1.14.2";
+    sim.stack.talosVersion = "v1.14.2";
+    return { sim, run: await sim.up() };
+  }
+
+  test("is named before the drain that it blocks", async () => {
+    const { run } = await stoppedByBudget();
+    expect(run.error).toMatch(
+      /^c1 became unhealthy.*\n.*apps\/api.*CrashLoopBackOff.*\nw1 .* drained/,
+    );
+  });
+
+  test("is named before the preflight's stop in the next run", async () => {
+    const { sim } = await stoppedByBudget();
+    expectStopped(await sim.up(), /^c1 became unhealthy.*\n.*apps\/api/);
+  });
+
+  test("does not get the budget overruled for good without a warning", async () => {
+    expect((await stoppedByBudget()).run.error).toContain("only if it is always like this");
+  });
+});
+
+test("a halt that outlasts the revert does not advise it again", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  const unsealedAt = sim.cluster.scheduler.now;
+  sim.cluster.workloads.add("StatefulSet", "vault", { on: ["w1"], pinnedBy: "volume", unsealedAt });
+  sim.stack.talosVersion = "v1.14.2";
+  sim.stack.patch("sysctl");
+  expect((await sim.up()).error).toContain("To go back");
+
+  sim.stack.talosVersion = "v1.14.1";
+  sim.stack.revert("sysctl");
+  const { error } = await sim.up({ allow: ["downgrade/v1.14.2"] });
+  expect(error).toContain("Every change of this rollout has been undone");
+  expect(error).not.toMatch(/To go back|Changed so far/);
+});

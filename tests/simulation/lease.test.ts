@@ -30,3 +30,19 @@ test("a run that has failed does not delay the next", async () => {
   sim.stack.patch("label");
   expect((await converge(sim)).seconds).toBeLessThan(promptSeconds);
 });
+
+test("a live edit that is cancelled keeps the cordon of the lease's holder", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("label", "c1");
+  const cordon = {
+    metadata: { annotations: { "phoebe.dev/cordoned": "noon" } },
+    spec: { unschedulable: true },
+  };
+  sim.after("PATCH /api/v1/nodes/c1", () => {
+    sim.cluster.patchNode("c1", cordon);
+    sim.drift("c1", "sysctl");
+  });
+  sim.before("applyConfig c1", () => sim.kill());
+  await sim.up();
+  expect(sim.isCordoned("c1")).toBe(true);
+});

@@ -195,11 +195,12 @@ export async function recordOnNode(context: Context, attempt: Attempt): Promise<
 /** Leaves the node `failed` if it may have changed, and otherwise as it was before. */
 export async function recordFailure(context: Context, attempt: Attempt): Promise<void> {
   const { target, hasBegun } = attempt;
+  const drains = disruptedBy(attempt.change) === "reboot";
   const write = (transition: Transition) => tryTransition(context, target.node, transition);
   if (hasBegun && canRecord(target)) await write(failChange(context.thisProcess.id));
   else if (hasBegun) await write(failUnrecordedChange(ownChangeOf(context, attempt)));
   else if (mayHaveJoined(target.observedNode))
-    await write(cancelChange(context.thisProcess, attempt));
+    await write(cancelChange(context.thisProcess, { ...attempt, drains }));
 }
 
 const ownChangeOf = ({ thisProcess }: Context, { target, change, before }: Attempt): OwnChange => ({

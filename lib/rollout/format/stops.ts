@@ -16,7 +16,7 @@ export const listStops = (stops: readonly Pick<Stop, "message">[]) =>
  * @param current - The names in `PHOEBE_ALLOW`.
  */
 export function adviseAllowing(
-  stops: readonly (Pick<Stop, "name" | "isStorage"> & { waitSeconds?: number })[],
+  stops: readonly Pick<Stop, "name" | "isStorage" | "waitSeconds">[],
   current: readonly string[],
 ): string[] {
   const names = stops.flatMap(({ name }) => (name && isName(name) ? name : []));

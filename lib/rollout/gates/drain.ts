@@ -198,6 +198,7 @@ async function evictPods(
   cordoned: Cordoned,
 ): Promise<void> {
   const { node, name, plan } = cordoned;
+  const { drainTimeoutSeconds: timeoutSeconds } = context.cluster;
   const staying = plan.staying.map(idOf);
   const isAllowedToGo = (obstacle: EvictionObstacle) =>
     isAllowed(allowedIn(context), obstacle.name);
@@ -222,7 +223,7 @@ async function evictPods(
       (await whyPodsRemain(async () => {
         await removePods(context, api, name, doomed, "delete");
         if (staying.length > 0) await removePods(context, api, name, plan.evicted, "evict");
-        else await api.drain(name, context.cluster.drainTimeoutSeconds);
+        else await api.drain(name, timeoutSeconds);
       }));
     if (!failure) return;
 
@@ -230,7 +231,12 @@ async function evictPods(
     if (attempts === 1 && obstacles.some(isAllowedToGo)) continue;
     if (attempts < maxDrainAttempts && (await awaitsStartingPod(context, api, obstacles))) continue;
     const advice = adviseAllowing(
-      obstacles.filter((each) => !isAllowedToGo(each)),
+      obstacles
+        .filter((each) => !isAllowedToGo(each))
+        .map(({ name, clears }) => ({
+          name,
+          waitSeconds: clears === "never" ? 0 : timeoutSeconds,
+        })),
       context.overrides.allow,
     );
     const message = [cannotDrain(node, failure), ...advice].join("\n");

@@ -6,7 +6,12 @@ import type { Context } from "../model/context.ts";
 import { nameOf } from "../model/declared.ts";
 import type { Gate } from "../model/gate-table.ts";
 import { RolloutError } from "../model/wait.ts";
-import { compareBeforeRemoval, passBaselineGate, recordInBaseline } from "./baseline.ts";
+import {
+  compareBeforeRemoval,
+  passBaselineGate,
+  recordInBaseline,
+  recordWait,
+} from "./baseline.ts";
 import { drainNode, type PreparedDrain, prepareDrain, removeStaleCordons } from "./drain.ts";
 import { doHealthChecksPass, waitForHealthChecks } from "./health-checks.ts";
 import { acquireLease, keepLease } from "./lease.ts";
@@ -83,9 +88,23 @@ export class Gates {
     await this.#releaseLease?.();
   }
 
-  /** Waits until replicated storage is healthy, and then until the user's health checks pass. */
-  async waitForStorageAndChecks(): Promise<void> {
+  /**
+   * Waits until replicated storage is healthy, and then until the user's health checks pass.
+   *
+   * @param change - As for `compareWithBaseline`.
+   */
+  async waitForStorageAndChecks(change?: RolloutChange): Promise<void> {
     if (!this.#waitsForStorageOrChecks) return;
+    const context = this.#context;
+    const start = context.clock.now();
+    try {
+      await this.#waitForStorageAndChecks();
+    } finally {
+      if (change && !context.signal.aborted) await recordWait(context, start);
+    }
+  }
+
+  async #waitForStorageAndChecks(): Promise<void> {
     const [context, request] = [this.#context, this.#request];
     // Storage cannot recover while a node is down or cordoned, and would hide that cause.
     await this.recheck();

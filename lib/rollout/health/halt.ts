@@ -12,7 +12,9 @@
  *
  * Some work does not come to this gate: that on a machine which has not joined, settings that only
  * the installer reads, discarding a staged config, and a worker's labels and taints if its config
- * already has them. Nor does a change without the Kubernetes API, which holds the baseline.
+ * already has them. Nor does a change without the Kubernetes API, which holds the baseline. The
+ * changes of one batch share a comparison that has found nothing, unless they wait for storage or a
+ * health check.
  */
 
 import { createHmac } from "node:crypto";
@@ -88,6 +90,22 @@ export const findUndoneChange = (
   changes.findLastIndex(
     (change) => change.hostname === hostname && change.replaced.some((id) => sets.includes(id)),
   );
+
+/** Whether a rollout has edited nodes, and each of them has got back all that it had before. */
+export function isReverted({ changes }: Baseline): boolean {
+  const edits = changes.filter(({ kind }) => kind !== "reboot");
+  const histories = Map.groupBy(edits, ({ hostname, kind }) => `${hostname} ${kind}`);
+  return edits.length > 0 && [...histories.values()].every(endsAsItBegan);
+}
+
+function endsAsItBegan(changes: readonly RecordedChange[]): boolean {
+  const [missing, added] = [new Set<string>(), new Set<string>()];
+  for (const { replaced, set } of changes) {
+    for (const value of replaced) if (!added.delete(value)) missing.add(value);
+    for (const value of set) if (!missing.delete(value)) added.add(value);
+  }
+  return missing.size === 0;
+}
 
 /**
  * What a config change replaces and sets, as one digest for each setting. The baseline is a ConfigMap, so

@@ -32,7 +32,7 @@ export interface ClusterHealth {
   readonly refreshedAt: Readonly<Record<string, string>>;
 }
 
-/** After this time without a change, whatever else has broken is no longer blamed on a rollout. */
+/** After this time without any work on it, whatever else has broken is no longer blamed on a rollout. */
 const maxIdleSeconds = 3600;
 
 /** Whether a rollout has changed a node, even if it then rolled the node back. */
@@ -42,9 +42,16 @@ export const hasBegun = ({ changes, hasDisrupted }: Baseline) => hasDisrupted ||
 const ofRollout = (stored: Baseline | undefined, { unverified }: ClusterHealth) =>
   stored && (hasBegun(stored) || unverified.length > 0) ? stored : emptyBaseline;
 
-/** Whether the baseline has to be taken. A date in the future would otherwise keep it for ever. */
+/** Whether the baseline has to be taken. */
 export const isBaselineDue = (stored: Baseline | undefined, health: ClusterHealth) =>
-  Math.abs(health.readAt - ofRollout(stored, health).updatedAt) >= maxIdleSeconds;
+  isIdleAt(ofRollout(stored, health), health.readAt);
+
+/**
+ * Whether a rollout has been left alone for too long at this time, in seconds since the Unix epoch.
+ * A date in the future counts too, because it would keep the baseline for ever.
+ */
+export const isIdleAt = ({ updatedAt }: Baseline, time: number) =>
+  Math.abs(time - updatedAt) >= maxIdleSeconds;
 
 /**
  * Returns the baseline that applies to a reading: the stored one, or else one that is taken from
@@ -87,7 +94,7 @@ export function baselineFor(
 
 /**
  * Ends the exemptions whose reason has gone: that of an essential fault that has cleared, of a
- * request that is answered again, and of a new or updated workload that is now healthy.
+ * request that is answered again, and of a workload that has improved.
  */
 export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHealth): Baseline {
   // A service that runs between two crashes has not recovered, nor has a node that does not answer.
@@ -100,17 +107,30 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
   // Otherwise a later failure of that request would hide whatever it was to read.
   const isAnswered = (fault: KnownFault) =>
     fault.type === "Reachable" && !health.faults.some((each) => keyOf(each) === keyOf(fault));
-  const nowHealthy = workloadsOf(health, comparedMembers(baseline, health))
-    .filter(({ isUpdating, unavailable }) => !isUpdating && unavailable === 0)
-    .filter((workload) => baseline.workloads[idOf(workload)]?.revision !== workload.revision)
+  const improved = workloadsOf(health, comparedMembers(baseline, health))
+    .filter((workload) => hasImproved(baseline.workloads[idOf(workload)], workload))
     .map((workload) => [idOf(workload), asKnownWorkload(workload)]);
   return {
     ...baseline,
     faults: baseline.faults.filter((fault) =>
       isEssential(fault) ? mayRemain(fault) : !isAnswered(fault),
     ),
-    workloads: { ...baseline.workloads, ...Object.fromEntries(nowHealthy) },
+    workloads: { ...baseline.workloads, ...Object.fromEntries(improved) },
   };
+}
+
+/** Whether a new or updated workload is healthy, or another one has pods that it lacked before. */
+function hasImproved(before: KnownWorkload | undefined, workload: Workload): boolean {
+  const now = asKnownWorkload(workload);
+  if (workload.isUpdating || now.desired === 0) return false;
+  if (before?.revision !== now.revision || before.desired === 0) return now.unavailable === 0;
+  // A pod that was crashing may only be between two crashes, or have been replaced a moment ago.
+  return (
+    now.unavailable < before.unavailable &&
+    now.desired >= before.desired &&
+    now.restarting >= before.restarting &&
+    !hasRegressed(before, workload)
+  );
 }
 
 /** A condition that is worse than in the baseline. */
@@ -142,14 +162,51 @@ export function findRegressions(
     return members.includes(hostname) && !(awaitsConfig(hostname) && mayAwaitConfig(fault));
   };
   const faults = worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared));
-  const workloads = workloadsOf(health, members)
-    .filter((workload) => hasRegressed(baseline.workloads[idOf(workload)], workload))
-    .map((each) => ({
-      ...workloadCondition(each),
-      startingSince: each.startingSince,
-      hostnames: each.pods.flatMap((pod) => (pod.isAvailable ? [] : (pod.hostname ?? []))),
-    }));
+  const workloads = findRegressedWorkloads(baseline, health).map((each) => ({
+    ...workloadCondition(each),
+    startingSince: each.startingSince,
+    hostnames: each.pods.flatMap((pod) => (pod.isAvailable ? [] : (pod.hostname ?? []))),
+  }));
   return withoutAllowed([...faults, ...workloads], options.allow);
+}
+
+function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
+  return workloadsOf(health, comparedMembers(baseline, health)).filter((workload) => {
+    const before = baseline.workloads[idOf(workload)];
+    // An update, such as `kubectl rollout restart`, excuses no damage that was seen before it.
+    const hadRegressed = before && keyOf(workloadCondition(workload)) in baseline.regressions;
+    return hasRegressed(
+      hadRegressed ? { ...before, revision: workload.revision } : before,
+      workload,
+    );
+  });
+}
+
+/** A workload's regression, and the changed nodes on which its pods have failed. */
+export type Damage = Condition & { readonly hostnames: readonly string[] };
+
+/**
+ * Finds the regressions that one reading can blame on the rollout: those of workloads whose pods
+ * have failed on a changed node. A node that is unverified or broken has faults of its own to show.
+ *
+ * @param options.startSeconds - How long a pod may take to start.
+ */
+export function findDamage(
+  baseline: Baseline,
+  health: ClusterHealth,
+  options: { readonly allow: readonly string[]; readonly startSeconds: number },
+): Damage[] {
+  const failing = health.faults.filter(isEssential).map(({ subject }) => hostnameIn(subject));
+  const changed = baseline.changes
+    .map(({ hostname }) => hostname)
+    .filter((hostname) => ![...health.unverified, ...failing].includes(hostname));
+  const damage = findRegressedWorkloads(baseline, health).map((workload) => ({
+    ...workloadCondition(workload),
+    hostnames: workload.pods
+      .filter(({ downSince = Infinity }) => health.readAt - downSince >= options.startSeconds)
+      .flatMap(({ hostname = "" }) => (changed.includes(hostname) ? hostname : [])),
+  }));
+  return withoutAllowed(damage, options.allow).filter(({ hostnames }) => hostnames.length > 0);
 }
 
 /** Lists all that is worse than in the baseline, including what an exemption or the user excuses. */
@@ -190,6 +247,7 @@ function asKnownWorkload(workload: Workload): KnownWorkload {
     desired,
     unavailable,
     excused: [...unsound.map(({ id }) => id), ...Array<string>(missing).fill("")],
+    restarting: pods.filter((pod) => pod.hasCrashedRecently).length,
   };
 }
 

@@ -5,6 +5,7 @@
  * - A config is rolled back if a condition of its node that was True in the reading from before the
  *   change is False when verification gives up: at the timeout, or at a new crash loop.
  * - A volume, key, module, sysctl or extension that the change edits counts as having been True.
+ * - The only control plane node's API server counts as False if it does not answer.
  * - If the node was broken in that reading, only a new crash loop counts.
  * - An upgrade, and a change made while every API server is down, are never rolled back.
  * - Neither is a config unless the reading saw the previous one at work. It has not if the node was

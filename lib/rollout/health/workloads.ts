@@ -40,6 +40,11 @@ interface WorkloadPod {
   readonly hostname: string | undefined;
   readonly isAvailable: boolean;
   readonly hasCrashedRecently: boolean;
+  /**
+   * Since when it has been starting, or 0 if it has failed. Undefined if it is available, has not
+   * been scheduled, or is terminating.
+   */
+  readonly downSince: number | undefined;
 }
 
 /** A Deployment, StatefulSet or DaemonSet. */
@@ -97,6 +102,10 @@ export function workloadsIn(
   };
   const isAvailable = (pod: Pod) =>
     isPodReady(pod) && !pod.metadata.deletionTimestamp && !isCrashLooping(pod, now);
+  const downSince = (pod: Pod) =>
+    isElsewhere(pod) || isAvailable(pod) || !pod.spec.nodeName || pod.metadata.deletionTimestamp
+      ? undefined
+      : (startingSince(pod, now) ?? 0);
 
   const workloads = controllers.map(({ kind, object }): Workload => {
     const { metadata, spec } = object;
@@ -106,7 +115,10 @@ export function workloadsIn(
       (pod) => !(kind === "Deployment" && pod.metadata.deletionTimestamp && isElsewhere(pod)),
     );
     const here = own.filter((pod) => !isElsewhere(pod));
-    const missing = here.filter((pod) => !isAvailable(pod));
+    // The first one is quoted, and a pod that has failed says more than one that is being moved.
+    const missing = here
+      .filter((pod) => !isAvailable(pod))
+      .sort((a, b) => (downSince(a) ?? now) - (downSince(b) ?? now));
     const stranded = own.filter((pod) => isElsewhere(pod) && !isAvailable(pod));
     const desired = kind === "DaemonSet" ? daemonCountOf(object) : (spec.replicas ?? 0);
     const starts = missing.map((pod) => startingSince(pod, now));
@@ -122,6 +134,7 @@ export function workloadsIn(
         hostname: placeOf(pod),
         isAvailable: isElsewhere(pod) || isAvailable(pod),
         hasCrashedRecently: !isElsewhere(pod) && hasCrashedRecently(pod, now),
+        downSince: downSince(pod),
       })),
       isUpdating: isBeingUpdated(object, stranded.length),
       cause: missing[0] ? describePod(missing[0]) : "",

@@ -17,7 +17,10 @@ export interface Baseline {
   /** By a digest of the workload's kind and name. */
   readonly workloads: Readonly<Record<string, KnownWorkload>>;
 
-  /** When it was taken, or a node was last changed, in seconds since the Unix epoch. */
+  /**
+   * When it was taken, a node was last changed, or a run last waited for storage or a health check,
+   * in seconds since the Unix epoch.
+   */
   readonly updatedAt: number;
   /** What the rollout has done so far, oldest first. */
   readonly changes: readonly RecordedChange[];
@@ -35,7 +38,7 @@ export interface Baseline {
 /** How bad each of a set of faults is, by a digest of what identifies it. */
 export type Severities = Readonly<Record<string, number>>;
 
-/** What a workload was like before the rollout, or when its new revision was first healthy. */
+/** What a workload was like before the rollout, or when it has been better since. */
 export interface KnownWorkload {
   /** Empty if it was being updated. */
   readonly revision: string;
@@ -43,6 +46,8 @@ export interface KnownWorkload {
   readonly unavailable: number;
   /** The IDs of its pods that were unavailable or had crashed recently. Empty for a missing pod. */
   readonly excused: readonly string[];
+  /** How many of those had crashed recently. */
+  readonly restarting: number;
 }
 
 /** What a rollout can do to a node. */
@@ -56,6 +61,8 @@ export interface RecordedChange {
   readonly operatorId: string;
   /** The image, the Kubernetes versions, or the digests of the settings' values that it replaced. */
   readonly replaced: readonly string[];
+  /** What it set instead, in the same form. */
+  readonly set: readonly string[];
   /** Whether it is an upgrade that a config change follows. */
   readonly awaitsConfig?: boolean;
 }
@@ -95,12 +102,14 @@ function isWellFormed(baseline: Baseline): boolean {
     areNumbers([updatedAt, ...[regressions, atRunStart.regressions].flatMap(Object.values)]) &&
     faults.every(isKnownFault) &&
     Object.values(workloads).every(
-      ({ revision, desired, unavailable, excused }) =>
-        areStrings([revision]) && areStrings(excused) && areNumbers([desired, unavailable]),
+      ({ revision, desired, unavailable, excused, restarting }) =>
+        areStrings([revision]) &&
+        areStrings(excused) &&
+        areNumbers([desired, unavailable, restarting]),
     ) &&
     changes.every(
-      ({ hostname, kind, operatorId, replaced }) =>
-        changeKinds.includes(kind) && areStrings([hostname, operatorId]) && areStrings(replaced),
+      ({ hostname, kind, operatorId, replaced, set }) =>
+        changeKinds.includes(kind) && [[hostname, operatorId], replaced, set].every(areStrings),
     )
   );
 }

@@ -277,10 +277,16 @@ export function failUnrecordedChange(change: OwnChange): Transition {
  *
  * @param attempt.wasRecorded - Whether `beginChange` is known to have been written.
  * @param attempt.inherited - The pending change that `beginChange` replaced.
+ * @param attempt.drains - Whether such a change drains its node. Any other may lack the lease, and
+ *   would remove the cordon of the run that holds it.
  */
 export function cancelChange(
   operator: { readonly id: string; hasExited(operatorId: string): boolean },
-  attempt: { readonly wasRecorded: boolean; readonly inherited?: PendingChange },
+  attempt: {
+    readonly wasRecorded: boolean;
+    readonly inherited?: PendingChange;
+    readonly drains: boolean;
+  },
 ): Transition {
   return (node) => {
     const isOurs = changeIn(node)?.operatorId === operator.id;
@@ -288,12 +294,13 @@ export function cancelChange(
     if (attempt.wasRecorded && !isOurs) return {};
 
     const earlier = isOurs ? attempt.inherited : changeIn(node);
-    if (!earlier) return { unverified: null, cordoned: null };
+    const cordoned = attempt.drains ? null : undefined;
+    if (!earlier) return { unverified: null, cordoned };
     // The run that began the earlier change may still be relying on the cordon.
     const isAbandoned = !earlier.runId || operator.hasExited(earlier.operatorId);
     return {
       unverified: JSON.stringify(earlier),
-      cordoned: isOurs && isAbandoned && !node.hasRebooted ? null : undefined,
+      cordoned: isOurs && isAbandoned && !node.hasRebooted ? cordoned : undefined,
     };
   };
 }

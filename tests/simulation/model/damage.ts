@@ -289,12 +289,13 @@ export class Damage {
   /** Whether a node has been broken since a process began, or its last change did not succeed. */
   #needsRepair(process: Process, machine: Machine): boolean {
     const previous = this.#writers.get(machine)?.findLast((writer) => writer !== process);
+    const comparedAt = Math.max(process.startedAt, this.#cluster.scheduler.now - graceSeconds);
     return (
       machine.fullyHealthySince > process.startedAt ||
       machine.hasHiddenDamage ||
       previous?.hasSucceeded === false ||
-      // Another run's change had not passed verification yet.
-      (previous?.run !== process.run && (previous?.exitedAt ?? 0) > process.startedAt)
+      // Another run's change had not passed verification at the last comparison.
+      (previous?.run !== process.run && (previous?.exitedAt ?? 0) > comparedAt)
     );
   }
 }

@@ -287,7 +287,13 @@ const fault = (hostname: string, part: string, rest: Partial<Condition> = {}): C
   }),
   ...rest,
 });
-const upgradeOfW1 = { hostname: "w1", kind: "talos", operatorId: "", replaced: [] } as const;
+const upgradeOfW1 = {
+  hostname: "w1",
+  kind: "talos",
+  operatorId: "",
+  replaced: [],
+  set: [],
+} as const;
 const ups = fault("w1", "ext-ups");
 
 test.each<[string, boolean, Condition[], Condition]>([

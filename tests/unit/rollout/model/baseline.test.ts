@@ -4,12 +4,18 @@ import { type Baseline, emptyBaseline } from "../../../../lib/rollout/model/base
 import { readBaseline } from "../../../../lib/rollout/observe/baseline.ts";
 
 const subject = { kind: "node", name: "w1" } as const;
-const change = { hostname: "w1", kind: "config", operatorId: "a", replaced: ["b"] } as const;
+const change = {
+  hostname: "w1",
+  kind: "config",
+  operatorId: "a",
+  replaced: ["b"],
+  set: ["c"],
+} as const;
 const valid: Baseline = {
   ...emptyBaseline,
   members: ["w1"],
   faults: [{ subject, type: "NodeReady", status: "False" }],
-  workloads: { a: { revision: "b", desired: 2, unavailable: 1, excused: ["c"] } },
+  workloads: { a: { revision: "b", desired: 2, unavailable: 1, excused: ["c"], restarting: 0 } },
   updatedAt: 1,
   changes: [change],
 };
@@ -38,6 +44,7 @@ test.each([
     { updatedAt: "tomorrow" },
     { changes: {} },
     { changes: [{ ...change, replaced: 1 }] },
+    { changes: [{ ...change, set: undefined }] },
     { regressions: null },
     { atRunStart: { runId: "a" } },
     { passedBatch: null },

@@ -154,8 +154,8 @@ describe("transitions", () => {
   const begun = { kind: "config", operatorId: "us", runId: "run" };
   const bothHashes = { "config-hashes": `${oldHash},${newHash}` };
   const ended = { unverified: null, cordoned: null };
-  const cancel = (attempt: Parameters<typeof cancelChange>[1], exited = "") =>
-    cancelChange({ id: "us", hasExited: (id) => id === exited }, attempt);
+  const cancel = (attempt: Omit<Parameters<typeof cancelChange>[1], "drains">, exited = "") =>
+    cancelChange({ id: "us", hasExited: (id) => id === exited }, { ...attempt, drains: true });
   const running = { config: newConfig, image: undefined, generation: 1 };
 
   // biome-ignore format: a table
