@@ -81,6 +81,17 @@ describe("a workload that is updated during the rollout", () => {
     expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
   });
 
+  test("is compared again once it lacks no more pods than before", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const csi = workloads.add("DaemonSet", "csi");
+    sim.after("upgrade c1", () => csi.version++);
+    csi.failsOn = (machine) =>
+      machine.hostname === "w3" || (!machine.isControlPlane && isUpgraded(machine));
+    const run = await sim.up();
+    expect(run.error).toContain("apps/csi");
+    expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
+  });
+
   async function haltedAndUpdated() {
     const { sim, workloads } = await beforeUpgrade();
     const csi = workloads.add("DaemonSet", "csi");

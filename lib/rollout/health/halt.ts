@@ -68,8 +68,7 @@ export function judgeChange(
     if (health.unverified.includes(hostname)) return { type: "repair", of: "unverified" };
     const own = health.faults.filter(({ subject }) => subject.name === hostname);
     // Only nodes with a Node are read. One that is in etcd without it has a broken kubelet.
-    if (isBroken(own) || !health.members.includes(hostname))
-      return { type: "repair", of: "broken" };
+    if (isBroken(own) || !health.joined.includes(hostname)) return { type: "repair", of: "broken" };
   }
 
   const goesBack = hostnames.every((each) => findUndoneChange(baseline, each, sets) >= 0);

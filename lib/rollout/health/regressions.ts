@@ -22,7 +22,7 @@ export interface ClusterHealth {
   /** Seconds since the Unix epoch. */
   readonly readAt: number;
   /** The hostnames of the nodes that were read. */
-  readonly members: readonly string[];
+  readonly joined: readonly string[];
   /** Those of them whose last change has not passed verification. */
   readonly unverified: readonly string[];
   /** The conditions of the nodes, the control plane and storage that are not True. */
@@ -73,7 +73,7 @@ export function baselineFor(
   const staysAsItWas = (fault: KnownFault) =>
     isChanged(hostnameIn(fault.subject)) || keyOf(fault) in old.regressions;
 
-  const workloads = workloadsOf(health, health.members).map((workload) => {
+  const workloads = workloadsOf(health, health.joined).map((workload) => {
     const before = old.workloads[idOf(workload)];
     const stays =
       workload.pods.some((pod) => !pod.isAvailable && isChanged(pod.hostname)) ||
@@ -83,7 +83,7 @@ export function baselineFor(
   return {
     ...old,
     updatedAt: health.readAt,
-    members: health.members,
+    joined: health.joined,
     faults: [
       ...old.faults.filter(staysAsItWas),
       ...[...health.faults, ...restarting].filter((each) => !staysAsItWas(each)).map(asKnownFault),
@@ -107,7 +107,7 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
   // Otherwise a later failure of that request would hide whatever it was to read.
   const isAnswered = (fault: KnownFault) =>
     fault.type === "Reachable" && !health.faults.some((each) => keyOf(each) === keyOf(fault));
-  const improved = workloadsOf(health, comparedMembers(baseline, health))
+  const improved = workloadsOf(health, comparedNodes(baseline, health))
     .filter((workload) => hasImproved(baseline.workloads[idOf(workload)], workload))
     .map((workload) => [idOf(workload), asKnownWorkload(workload)]);
   return {
@@ -119,11 +119,15 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
   };
 }
 
-/** Whether a new or updated workload is healthy, or another one has pods that it lacked before. */
+/**
+ * Whether a new or updated workload is as healthy as before, or another one has pods that it lacked
+ * before.
+ */
 function hasImproved(before: KnownWorkload | undefined, workload: Workload): boolean {
   const now = asKnownWorkload(workload);
   if (workload.isUpdating || now.desired === 0) return false;
-  if (before?.revision !== now.revision || before.desired === 0) return now.unavailable === 0;
+  if (before?.revision !== now.revision || before.desired === 0)
+    return now.unavailable <= (before?.unavailable ?? 0);
   // A pod that was crashing may only be between two crashes, or have been replaced a moment ago.
   return (
     now.unavailable < before.unavailable &&
@@ -151,7 +155,7 @@ export function findRegressions(
   health: ClusterHealth,
   options: { readonly allow?: readonly string[]; readonly isLast?: boolean } = {},
 ): Regression[] {
-  const members = comparedMembers(baseline, health);
+  const joined = comparedNodes(baseline, health);
   const awaitsConfig = (hostname: string) =>
     !options.isLast &&
     baseline.changes.findLast((each) => each.hostname === hostname && each.kind !== "kubernetes")
@@ -159,7 +163,7 @@ export function findRegressions(
   const isCompared = (fault: Condition) => {
     const hostname = hostnameIn(fault.subject);
     if (hostname === undefined) return true;
-    return members.includes(hostname) && !(awaitsConfig(hostname) && mayAwaitConfig(fault));
+    return joined.includes(hostname) && !(awaitsConfig(hostname) && mayAwaitConfig(fault));
   };
   const faults = worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared));
   const workloads = findRegressedWorkloads(baseline, health).map((each) => ({
@@ -171,7 +175,7 @@ export function findRegressions(
 }
 
 function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
-  return workloadsOf(health, comparedMembers(baseline, health)).filter((workload) => {
+  return workloadsOf(health, comparedNodes(baseline, health)).filter((workload) => {
     const before = baseline.workloads[idOf(workload)];
     // An update, such as `kubectl rollout restart`, excuses no damage that was seen before it.
     const hadRegressed = before && keyOf(workloadCondition(workload)) in baseline.regressions;
@@ -211,7 +215,7 @@ export function findDamage(
 
 /** Lists all that is worse than in the baseline, including what an exemption or the user excuses. */
 export function findWorsened(baseline: Baseline, health: ClusterHealth): Condition[] {
-  const workloads = workloadsOf(health, comparedMembers(baseline, health)).flatMap((workload) => {
+  const workloads = workloadsOf(health, comparedNodes(baseline, health)).flatMap((workload) => {
     const before = baseline.workloads[idOf(workload)];
     if (!before) return [];
     // An autoscaler does that if the change has broken what the workload needs.
@@ -225,16 +229,16 @@ export function findWorsened(baseline: Baseline, health: ClusterHealth): Conditi
 
 /** The workloads that lack replicas, whether or not they did before. */
 export const findWorkloadFaults = (health: ClusterHealth) =>
-  workloadsOf(health, health.members)
+  workloadsOf(health, health.joined)
     .filter(({ unavailable }) => unavailable > 0)
     .map((workload) => workloadCondition(workload));
 
 /** A node that has joined since is not expected to be healthy before the `ready` step. */
-const comparedMembers = (baseline: Baseline, { members }: ClusterHealth) =>
-  members.filter((hostname) => baseline.members.includes(hostname));
+const comparedNodes = (baseline: Baseline, { joined }: ClusterHealth) =>
+  joined.filter((hostname) => baseline.joined.includes(hostname));
 
-const workloadsOf = ({ workloads, readAt }: ClusterHealth, members: readonly string[]) =>
-  workloadsIn(workloads, new Set(members), readAt);
+const workloadsOf = ({ workloads, readAt }: ClusterHealth, joined: readonly string[]) =>
+  workloadsIn(workloads, new Set(joined), readAt);
 
 const idOf = ({ kind, name }: Workload) => digestOf([kind, name]);
 

@@ -12,7 +12,7 @@ import { areStrings, isKnownFault, type KnownFault } from "./conditions.ts";
 /** The record of one rollout, which may take several runs. */
 export interface Baseline {
   /** The hostnames of the nodes that are compared: those that had joined, or were changed. */
-  readonly members: readonly string[];
+  readonly joined: readonly string[];
   readonly faults: readonly KnownFault[];
   /** By a digest of the workload's kind and name. */
   readonly workloads: Readonly<Record<string, KnownWorkload>>;
@@ -69,7 +69,7 @@ export interface RecordedChange {
 
 /** A baseline that excuses nothing, and is due to be taken again. */
 export const emptyBaseline: Baseline = {
-  members: [],
+  joined: [],
   faults: [],
   workloads: {},
   updatedAt: 0,
@@ -93,11 +93,11 @@ export function parseBaseline(text: string | undefined): Baseline {
 
 /** It may throw a `TypeError` instead of returning false. */
 function isWellFormed(baseline: Baseline): boolean {
-  const { members, faults, workloads, updatedAt, changes, regressions } = baseline;
+  const { joined, faults, workloads, updatedAt, changes, regressions } = baseline;
   const { passedBatch = "", atRunStart = { runId: "", regressions } } = baseline;
   const areNumbers = (list: readonly unknown[]) => list.every(Number.isFinite);
   return (
-    areStrings(members) &&
+    areStrings(joined) &&
     areStrings([passedBatch, atRunStart.runId]) &&
     areNumbers([updatedAt, ...[regressions, atRunStart.regressions].flatMap(Object.values)]) &&
     faults.every(isKnownFault) &&

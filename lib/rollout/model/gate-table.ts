@@ -1,7 +1,7 @@
 /**
- * Defines which gates must pass before each kind of disruption. `gates/gates.ts` runs them. The
- * gates need a working cluster, so `phoebe restore` and `phoebe reset` use separate checks, in
- * `lib/operations/`, before they wipe a node.
+ * Defines which gates must pass before each kind of disruption. `gates/select.ts` reads this
+ * table, and `gates/gates.ts` runs the gates. They need a working cluster, so `phoebe restore` and
+ * `phoebe reset` use separate checks, in `lib/operations/`, before they wipe a node.
  */
 
 /**

@@ -36,8 +36,8 @@ export async function readClusterHealth(
   nodes: readonly NodeRef[],
 ): Promise<ClusterHealth> {
   const kubeNodes = await listNodes(api);
-  const members = nodes.filter((node) => hasRegistered(findNode(kubeNodes, node)));
-  const controlPlane = members.filter(isControlPlane);
+  const joined = nodes.filter((node) => hasRegistered(findNode(kubeNodes, node)));
+  const controlPlane = joined.filter(isControlPlane);
 
   // All at once, so that the Talos client can ask several nodes in one call.
   const readNode = async (node: NodeRef) =>
@@ -45,7 +45,7 @@ export async function readClusterHealth(
   const [workloads, storage, ...conditions] = await Promise.all([
     listWorkloads(api),
     attempt(readStorage(context, api)),
-    ...members.map(readNode),
+    ...joined.map(readNode),
     orUnreachable({ kind: "control plane", name: "etcd" }, checkEtcd(context, controlPlane)),
     ...controlPlane.map((node) =>
       orUnreachable(
@@ -75,8 +75,8 @@ export async function readClusterHealth(
   const hostnamesOf = (some: readonly NodeRef[]) => some.map(({ hostname }) => hostname);
   return {
     readAt: context.clock.now(),
-    members: hostnamesOf(members),
-    unverified: hostnamesOf(members.filter((node) => isUnverified(findNode(kubeNodes, node)))),
+    joined: hostnamesOf(joined),
+    unverified: hostnamesOf(joined.filter((node) => isUnverified(findNode(kubeNodes, node)))),
     // Every API server reports the same leaders.
     faults: [...new Map(faults.map((fault) => [conditionId(fault), fault])).values()],
     workloads,

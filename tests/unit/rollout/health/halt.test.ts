@@ -9,7 +9,7 @@ test("a change of several nodes is no repair, even if the first is broken", () =
   const workloads = { controllers: [], apiServices: [], pods: [] };
   const health = {
     readAt: 0,
-    members: ["c1", "c2"],
+    joined: ["c1", "c2"],
     unverified: [],
     faults,
     workloads,

@@ -94,7 +94,7 @@ function podOf(
 
 const healthOf = (parts: Partial<ClusterHealth>): ClusterHealth => ({
   readAt: now,
-  members: ["w1", "w2"],
+  joined: ["w1", "w2"],
   unverified: [],
   faults: [],
   workloads: objectsOf([]),
@@ -332,7 +332,7 @@ test("storage that could not be read is excused only until it answers", () => {
 });
 
 test("the faults of a node that has joined since are left to the ready step", () => {
-  expect(compare({ members: ["w2"] }, { faults: [ups] })).toEqual([]);
+  expect(compare({ joined: ["w2"] }, { faults: [ups] })).toEqual([]);
 });
 
 test("an unverified node's faults do not enter a new baseline", () => {
@@ -349,7 +349,7 @@ test("between an upgrade and its config, an extension may wait, but the kubelet 
 });
 
 test("a baseline that is dated in the future is taken again", () => {
-  const stored = { ...baselineFor(undefined, healthOf({ members: [] })), changes: [upgradeOfW1] };
+  const stored = { ...baselineFor(undefined, healthOf({ joined: [] })), changes: [upgradeOfW1] };
   const baseline = baselineFor({ ...stored, updatedAt: now + 86_400 }, healthOf({}));
   expect(findRegressions(baseline, healthOf({ faults: [ups] }))).toEqual([ups]);
 });

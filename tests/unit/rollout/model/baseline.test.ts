@@ -13,7 +13,7 @@ const change = {
 } as const;
 const valid: Baseline = {
   ...emptyBaseline,
-  members: ["w1"],
+  joined: ["w1"],
   faults: [{ subject, type: "NodeReady", status: "False" }],
   workloads: { a: { revision: "b", desired: 2, unavailable: 1, excused: ["c"], restarting: 0 } },
   updatedAt: 1,
@@ -37,7 +37,7 @@ test.each([
   "null",
   "[]",
   ...[
-    { members: null },
+    { joined: null },
     { faults: [{}] },
     { faults: [{ subject, type: "NodeReady", status: "False", count: "many" }] },
     { workloads: { a: null } },
