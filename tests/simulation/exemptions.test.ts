@@ -97,7 +97,6 @@ describe("a workload that is updated during the rollout", () => {
     const csi = workloads.add("DaemonSet", "csi");
     csi.failsOn = isUpgraded;
     expect((await sim.up()).error).toContain("apps/csi");
-    // Like kubectl rollout restart.
     csi.version++;
     return { sim, csi };
   }
@@ -112,6 +111,17 @@ describe("a workload that is updated during the rollout", () => {
     const { sim, csi } = await haltedAndUpdated();
     csi.failsOn = () => false;
     await converge(sim);
+  });
+
+  test("does not fail the revert of its halt with a new revision that fits on no node", async () => {
+    const sim = await smallCluster();
+    const app = sim.cluster.workloads.add("Deployment", "api", { failsOn: isUpgraded });
+    sim.stack.talosVersion = "v1.14.2";
+    expect((await sim.up()).error).toContain("apps/api");
+    Object.assign(app, { version: 2, working: 0 });
+    sim.stack.talosVersion = "v1.14.1";
+    await converge(sim, { allow: ["downgrade/v1.14.2"] });
+    expect(closingOutput(sim)).toContain("apps/api");
   });
 
   test("is listed at the end if its new revision never starts", async () => {

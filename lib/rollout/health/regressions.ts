@@ -75,9 +75,7 @@ export function baselineFor(
 
   const workloads = workloadsOf(health, health.joined).map((workload) => {
     const before = old.workloads[idOf(workload)];
-    const stays =
-      workload.pods.some((pod) => !pod.isAvailable && isChanged(pod.hostname)) ||
-      staysAsItWas(workloadCondition(workload));
+    const stays = isDownOn(changed, workload) || staysAsItWas(workloadCondition(workload));
     return [idOf(workload), before && stays ? before : asKnownWorkload(workload)];
   });
   return {
@@ -175,12 +173,14 @@ export function findRegressions(
 }
 
 function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
+  const changed = baseline.changes.map(({ hostname }) => hostname);
   return workloadsOf(health, comparedNodes(baseline, health)).filter((workload) => {
     const before = baseline.workloads[idOf(workload)];
-    // An update, such as `kubectl rollout restart`, excuses no damage that was seen before it.
-    const hadRegressed = before && keyOf(workloadCondition(workload)) in baseline.regressions;
+    // An update excuses no workload that had failed before it, and still fails on a changed node.
+    const keepsFailing =
+      keyOf(workloadCondition(workload)) in baseline.regressions && isDownOn(changed, workload);
     return hasRegressed(
-      hadRegressed ? { ...before, revision: workload.revision } : before,
+      before && keepsFailing ? { ...before, revision: workload.revision } : before,
       workload,
     );
   });
@@ -239,6 +239,9 @@ const comparedNodes = (baseline: Baseline, { joined }: ClusterHealth) =>
 
 const workloadsOf = ({ workloads, readAt }: ClusterHealth, joined: readonly string[]) =>
   workloadsIn(workloads, new Set(joined), readAt);
+
+const isDownOn = (hostnames: readonly string[], { pods }: Workload) =>
+  pods.some(({ isAvailable, hostname = "" }) => !isAvailable && hostnames.includes(hostname));
 
 const idOf = ({ kind, name }: Workload) => digestOf([kind, name]);
 

@@ -52,7 +52,10 @@ export interface Controller {
   readonly metadata: { name: string; namespace: string; uid: string; generation?: number };
   readonly spec: {
     readonly replicas?: number;
-    readonly template: object;
+    readonly template: {
+      readonly metadata?: { readonly annotations?: object };
+      readonly spec?: object;
+    };
     readonly updateStrategy?: { readonly type?: string };
   };
   readonly status?: {
@@ -126,7 +129,7 @@ export function workloadsIn(
     return {
       kind,
       name,
-      revision: digestOf([metadata.uid, spec.template]),
+      revision: revisionOf(object),
       desired,
       unavailable: Math.max(0, desired - (own.length - missing.length)),
       pods: own.map((pod) => ({
@@ -167,6 +170,19 @@ export function workloadsIn(
     ...others,
     ...apiServices.filter(({ spec }) => spec.service).map(asWorkload),
   ];
+}
+
+/** `kubectl rollout restart` only sets this annotation. The same pods return, so it is no update. */
+const restartAnnotation = "kubectl.kubernetes.io/restartedAt";
+
+function revisionOf({ metadata: { uid }, spec: { template } }: Controller): string {
+  const { annotations, ...metadata } = template.metadata ?? {};
+  return digestOf([
+    uid,
+    metadata,
+    { ...annotations, [restartAnnotation]: undefined },
+    template.spec,
+  ]);
 }
 
 function asWorkload({ metadata, spec, status }: ApiService): Workload {

@@ -9,7 +9,7 @@ import {
   findRegressions,
   withoutOutdatedExemptions,
 } from "../../../../lib/rollout/health/regressions.ts";
-import type { WorkloadObjects } from "../../../../lib/rollout/health/workloads.ts";
+import type { Controller, WorkloadObjects } from "../../../../lib/rollout/health/workloads.ts";
 import type { Baseline } from "../../../../lib/rollout/model/baseline.ts";
 import {
   type Condition,
@@ -38,7 +38,7 @@ interface App {
   readonly kind?: Kind;
   readonly name?: string;
   readonly desired?: number;
-  readonly image?: string;
+  readonly template?: Controller["spec"]["template"];
   readonly generation?: number;
   readonly status?: object;
   readonly strategy?: string;
@@ -54,14 +54,16 @@ function objectsOf(apps: readonly App[]): WorkloadObjects {
   }));
   return {
     apiServices: [],
-    controllers: complete.map(({ kind, name, desired, image, generation, status, strategy }) => ({
-      kind,
-      object: {
-        metadata: { name, namespace: "apps", uid: name, generation },
-        spec: { replicas: desired, template: { image }, updateStrategy: { type: strategy } },
-        status: { desiredNumberScheduled: desired, ...status },
-      },
-    })),
+    controllers: complete.map(
+      ({ kind, name, desired, template, generation, status, strategy }) => ({
+        kind,
+        object: {
+          metadata: { name, namespace: "apps", uid: name, generation },
+          spec: { replicas: desired, template: template ?? {}, updateStrategy: { type: strategy } },
+          status: { desiredNumberScheduled: desired, ...status },
+        },
+      }),
+    ),
     pods: complete.flatMap(({ kind, name, pods }) =>
       pods.map((pod, index) => podOf(kind, name, pod.id ?? index, pod)),
     ),
@@ -106,6 +108,7 @@ const compare = (before: Partial<ClusterHealth>, after: Partial<ClusterHealth>) 
   findRegressions(baselineFor(undefined, healthOf(before)), healthOf(after));
 
 const [up, down, unscheduled] = [{}, { ready: false }, { ready: false, pending: {} }];
+const annotated = (key: string) => ({ metadata: { annotations: { [key]: "1" } } });
 const exited = (reason: string, ran: number, secondsAgo: number): PodState => ({
   container: {
     restartCount: 4,
@@ -148,7 +151,14 @@ test.each<[string, boolean, App, App]>([
     { kind: "StatefulSet", pods: [down] },
   ],
   ["lacks more than before", true, { pods: [up, down] }, { pods: [down, down] }],
-  ["was updated", false, { pods: [up] }, { image: "new", pods: [down] }],
+  ["was updated", false, { pods: [up] }, { template: { spec: { image: "new" } }, pods: [down] }],
+  ["has a new config", false, { pods: [up] }, { template: annotated("checksum"), pods: [down] }],
+  [
+    "was only restarted",
+    true,
+    { pods: [up] },
+    { template: annotated("kubectl.kubernetes.io/restartedAt"), pods: [unscheduled] },
+  ],
   ["was created", false, { name: "other", pods: [up] }, { pods: [down] }],
   [
     "was being updated",
