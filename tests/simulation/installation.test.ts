@@ -68,6 +68,17 @@ test.each(["install w1", "installed w1"])("a run that is killed after %s resumes
   expect(w1.installations).toBe(1);
 });
 
+test("a node that reboots while its installation is being recorded gets it once", async () => {
+  const sim = await smallCluster();
+  sim.stack.talosVersion = "v1.14.2";
+  sim.before(
+    (call) => call === "PATCH /api/v1/nodes/c1" && sim.history().includes("phoebe.dev/unverified"),
+    () => sim.powerCycle("c1"),
+  );
+  await converge(sim);
+  expect(sim.machine("c1").installations).toBe(1);
+});
+
 test("a revert replaces an installation that awaits its reboot", async () => {
   const { sim, w1 } = await pendingUpgrade();
   sim.after("installed w1", () => sim.kill());

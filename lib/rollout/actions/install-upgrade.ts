@@ -7,6 +7,7 @@
  * one that may have finished is never repeated: the reboot shows whether it had.
  */
 
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import { isOlder } from "../../util/versions.ts";
 import type { RecheckSafety } from "../gates/recheck.ts";
@@ -20,9 +21,9 @@ import {
   recordInstallation,
 } from "../model/node-state.ts";
 import { attempt, RolloutError, StalePlanError, sleep, waitFor } from "../model/wait.ts";
-import { getNode, withApi } from "../observe/kubernetes.ts";
+import { anyApiServer, getNode } from "../observe/kubernetes.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
-import { type ChangeTarget, tryTransition } from "./pending-change.ts";
+import { type ChangeTarget, canRecord, tryTransition } from "./pending-change.ts";
 import { isRebooting, persistActiveConfig, sendReboot } from "./send-config.ts";
 
 /** What is known about an installation. Unless it was `refused`, the node is rebooting. */
@@ -49,10 +50,9 @@ export async function installAndReboot(
   const { node, observedNode } = target;
   const bootId = observedNode.details?.bootId;
   await persistActiveConfig(context, node);
-  await recheckSafety();
+  const earlier = await recheckAndRecord(context, target, recheckSafety);
   context.report({ type: "phase", phase: "upgrading" });
 
-  const earlier = await replaceRecord(context, target, imageIdOf(node));
   // A revert is always installed: a reboot alone could start the image that it replaces.
   const isInherited = earlier === imageIdOf(node) && runsOtherImage(node, observedNode);
   const installation = isInherited
@@ -80,18 +80,26 @@ export async function installAndReboot(
   return installation;
 }
 
-/** Records the installation, if there is a Node to hold it. Returns the earlier one's image ID. */
-async function replaceRecord(context: Context, target: ChangeTarget, imageId: string) {
-  const { node, observedNode, api } = target;
-  if (api !== "ready" || !mayHaveJoined(observedNode)) return undefined;
+/**
+ * Checks the gates, and records the installation if there is a Node to hold it. A retry does both
+ * again, because the record is void if the node has rebooted meanwhile.
+ *
+ * @returns The image ID of the record that it has replaced.
+ */
+function recheckAndRecord(context: Context, target: ChangeTarget, recheckSafety: RecheckSafety) {
+  const { node, observedNode } = target;
   const bootId = observedNode.details?.bootId;
-  const kubeNode = await withApi(context, (client) => getNode(client, node));
-  if (!kubeNode) return undefined;
-  const earlier = pendingInstallationOf(kubeNode, bootId);
-  await withApi(context, (client) =>
-    applyTransition(client, kubeNode, recordInstallation(bootId, imageId)),
-  );
-  return earlier;
+  let kubeNode: KubernetesNode | undefined;
+  const record = async () => {
+    await recheckSafety();
+    if (!canRecord(target)) return undefined;
+    const api = await anyApiServer(context);
+    // A second read could show this very record, if only the answer to its write was lost.
+    kubeNode ??= await getNode(api, node);
+    if (kubeNode) await applyTransition(api, kubeNode, recordInstallation(bootId, imageIdOf(node)));
+    return pendingInstallationOf(kubeNode, bootId);
+  };
+  return waitFor(context, "the Kubernetes API", record, { helpTopic: "api" });
 }
 
 /** Sends the installation once. It is never retried. */
