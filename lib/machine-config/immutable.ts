@@ -36,6 +36,8 @@ const rotationHint = (key: string) =>
   `${secretsHint}. To change it on purpose, set PHOEBE_ALLOW=rotate/${key}: ` +
   `see ${docLink("guides/rotate-credentials.md#rotate-a-token-or-the-cluster-secret")}`;
 
+const keepAdvice = `To keep the node as it is, declare the running value. See ${docLink("guides/edit-the-machine-config.md#settings-that-cannot-change")}`;
+
 const nodeMaskFlag = (flag: string) =>
   `${flag} cannot change, because the nodes' pod CIDRs are already allocated`;
 
@@ -115,7 +117,7 @@ export function findImmutableChanges(
     const [from, to] = [readSetting(before, name), readSetting(after, name)];
     const file = fileWith?.(formatValue([to].flat()[0]));
     const source = file ? ` in ${file}` : "";
-    return `${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}`;
+    return `${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}. ${keepAdvice}`;
   });
   const keyRefusals = checkEncryptionKeys(before, after, allow.includes(`rotate/${aescbcKey}`));
   return [...refusals, ...keyRefusals, ...checkIssuer(before, after)];

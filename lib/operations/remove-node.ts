@@ -13,7 +13,14 @@ import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.
 import { uncordon } from "../rollout/model/node-state.ts";
 import { hostnameOf } from "../rollout/model/pods.ts";
 import { repairScopeOf } from "../rollout/model/skips.ts";
-import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../rollout/model/wait.ts";
+import {
+  attempt,
+  lostQuorumAdvice,
+  orUnknown,
+  RolloutError,
+  runbook,
+  waitFor,
+} from "../rollout/model/wait.ts";
 import { findDataLosses } from "../rollout/observe/data/inventory.ts";
 import { checkMembers, memberName, readMembership } from "../rollout/observe/etcd.ts";
 import {
@@ -165,6 +172,7 @@ async function findKubeNode(context: Context, hostname: string) {
 async function findMember(context: Context, hostname: string) {
   const membership = await waitFor(context, "etcd's members", () => readMembership(context), {
     helpTopic: "etcd",
+    hint: lostQuorumAdvice,
   });
   return {
     ...membership,

@@ -66,6 +66,8 @@ test.each([
   [707000944, "a member that joins with a broken kubelet during a downgrade"],
   [715000228, "a control plane node that is cut off before a Kubernetes upgrade"],
   [804000916, "a new minor version of Kubernetes past a kubelet that does not start"],
+  [3002000136, "a blocked node that joins with its earlier pod subnet"],
+  [3020000993, "a Talos upgrade after etcd has lost its quorum"],
 ])("the printed steps work in scenario %i: %s", (number) => playNumber(number));
 
 // Random scenarios reach this case only about once in a thousand.

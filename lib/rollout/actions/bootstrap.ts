@@ -10,7 +10,7 @@ import { retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
 import type { Approval, NodeEntry } from "../model/step.ts";
-import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { attempt, lostQuorumAdvice, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { explainNode, explainNodes } from "../observe/causes.ts";
 import { assertMembersDeclared, holdsEtcdData, readMembership } from "../observe/etcd.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
@@ -30,7 +30,7 @@ export async function bootstrapCluster(
   approval: Approval | undefined,
   existedBefore: boolean,
 ): Promise<void> {
-  const hint = "If etcd has permanently lost quorum, run phoebe restore.";
+  const hint = lostQuorumAdvice;
   const member = await findNodeWithEtcdData(context, controlPlane);
   if (member && !existedBefore) {
     // etcd has data that Pulumi has no record of. The stack may be using another cluster's secrets,

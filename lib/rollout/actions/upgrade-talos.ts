@@ -6,7 +6,7 @@ import type { Context } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
-import { RolloutError, runbook, StalePlanError, waitFor } from "../model/wait.ts";
+import { lostQuorumAdvice, RolloutError, runbook, StalePlanError, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { type Installation, installAndReboot } from "./install-upgrade.ts";
@@ -23,7 +23,7 @@ export async function prepareUpgrade(context: Context, target: ChangeTarget): Pr
       context,
       "etcd's members",
       () => readMembership(context, node),
-      { helpTopic: "etcd" },
+      { helpTopic: "etcd", hint: lostQuorumAdvice },
     );
     assertMembersDeclared(context, membership);
   }

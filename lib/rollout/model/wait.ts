@@ -44,6 +44,9 @@ export const cutOffAdvice = "If a config has cut it off, it has to be reset at i
 /** What to do about a node that does not answer. */
 export const unreachableAdvice = `To go on without it, set paused: true in its entry. ${cutOffAdvice}`;
 
+/** What to do if no member of etcd answers. */
+export const lostQuorumAdvice = "If etcd has permanently lost quorum, run phoebe restore.";
+
 /** The timeout of a wait, and the advice in its error. */
 export interface WaitOptions {
   /** The default is the stack's `nodeTimeout`. */

@@ -129,6 +129,16 @@ const advice: readonly Advice[] = [
     },
   },
   {
+    name: "keep the running pod subnet",
+    pattern: /declare the running value/,
+    isFor: (_, { before }) => before.includes("pod subnets"),
+    follow(sim, { before }) {
+      const hostnames = namedIn(sim, before).map(({ hostname }) => hostname);
+      if (before.includes("It is 172.20.")) sim.stack.patch("podSubnet", ...hostnames);
+      else sim.stack.revert("podSubnet", ...hostnames);
+    },
+  },
+  {
     name: "reset at the console",
     pattern: /reset at its console/,
     isFor: (sim, { before }) => cutOffIn(sim, before).length > 0,
