@@ -241,10 +241,13 @@ export class Damage {
     const { declared } = run;
     const managed = declared.nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
     const isManaged = ({ hostname }: Machine) => managed.includes(hostname);
-    // Damage that a later change by another run has brought is not an earlier one's.
+    // Damage that a later change has brought is not an earlier one's, unless both are this run's.
     const isSuperseded = ({ machine, process, at }: Change) =>
       this.#changes.some(
-        (other) => other.machine === machine && other.at > at && other.process.run !== process.run,
+        (other) =>
+          other.machine === machine &&
+          other.at > at &&
+          (other.process.run !== run || process.run !== run),
       );
     const unseen = (this.#rollout?.changes ?? [])
       .filter((change) => isManaged(change.machine) && isLeftTooEarly(change, finishedBy))
