@@ -7,7 +7,7 @@ import {
   formatOtherSteps,
   formatRefusals,
   formatWork,
-  noticesOf,
+  warningsAndStopsOf,
 } from "../../lib/rollout/format/plan.ts";
 import { addAppFindings, type Plan } from "../../lib/rollout/model/plan.ts";
 import type { StepInput } from "../../lib/rollout/model/step.ts";
@@ -34,7 +34,7 @@ export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
     : [];
   if (work.length > 0) log("info", work.join("\n"));
   // Pulumi labels each of them as a warning.
-  for (const { text } of noticesOf(plan)) log("warn", text);
+  for (const { text } of warningsAndStopsOf(plan)) log("warn", text);
 }
 
 function savePlan(plan: Plan, binding?: Binding): void {

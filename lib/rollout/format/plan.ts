@@ -15,7 +15,7 @@ import { formatChange } from "./change.ts";
 import { formatSummary } from "./summary.ts";
 
 /** Something in a plan that needs the user's attention. */
-export interface Notice {
+export interface WarningOrStop {
   /** A `warning` is labelled as one where it is printed. The text of a `stop` says what it is. */
   readonly type: "warning" | "stop";
   readonly text: string;
@@ -23,8 +23,8 @@ export interface Notice {
 
 /** Formats a plan as lines, omitting its refusals. */
 export function formatPlan(plan: Plan): string[] {
-  const label = ({ type, text }: Notice) => (type === "warning" ? `Warning: ${text}` : text);
-  return [...formatWork(plan), ...noticesOf(plan).map(label)];
+  const label = ({ type, text }: WarningOrStop) => (type === "warning" ? `Warning: ${text}` : text);
+  return [...formatWork(plan), ...warningsAndStopsOf(plan).map(label)];
 }
 
 /** Formats what a run does: a summary, and then its steps. Empty if the cluster needs nothing. */
@@ -73,7 +73,7 @@ const hostnamesIn = (plan: Plan) => [
 ];
 
 /** Lists a plan's warnings, each once, and then what makes the run wait or fail. */
-export function noticesOf(plan: Plan): Notice[] {
+export function warningsAndStopsOf(plan: Plan): WarningOrStop[] {
   const warnings = new Set([
     ...plan.warnings.map(formatFinding),
     ...plan.uncheckedStorage,

@@ -71,7 +71,7 @@ export interface NodeHealth {
 }
 
 /** Asks for the conditions that only a node which is being changed needs. */
-export interface Depth {
+export interface InDepthOptions {
   /** The reading that the node's hardware and etcd's links are compared with. */
   readonly before?: NodeReading;
   /**
@@ -98,7 +98,7 @@ export async function readNodeHealth(
   context: ReadContext,
   node: NodeRef,
   kubernetes: NodeInKubernetes,
-  depth?: Depth,
+  inDepth?: InDepthOptions,
 ): Promise<NodeHealth> {
   const { talos, clock } = context;
   const { address } = node;
@@ -139,8 +139,10 @@ export async function readNodeHealth(
     conditions.push(...components.map((component) => componentCondition(node, component)));
   }
 
-  if (!depth || !machine || depth.unless?.(conditions)) return { conditions };
-  const more = await ask(readInDepth(context, node, kubernetes, { conditions, staticPods }, depth));
+  if (!inDepth || !machine || inDepth.unless?.(conditions)) return { conditions };
+  const more = await ask(
+    readInDepth(context, node, kubernetes, { conditions, staticPods }, inDepth),
+  );
   if (!more) return { conditions };
   conditions.push(...controllers.filter((each) => !keepsFailing(each)), ...more.conditions);
   return { conditions, inDepth: more.inDepth };
@@ -183,7 +185,7 @@ async function readInDepth(
   node: NodeRef,
   { api, kubeNode }: NodeInKubernetes,
   known: { conditions: readonly Condition[]; staticPods: readonly StaticPod[] | undefined },
-  { before, isResumed }: Depth,
+  { before, isResumed }: InDepthOptions,
 ): Promise<Required<Pick<NodeHealth, "conditions" | "inDepth">>> {
   const { talos, clock } = context;
   const { address } = node;

@@ -92,20 +92,20 @@ export function findClusterRefusals(declared: Declared, observed: Observed): str
 }
 
 /** Why a node gets no work. */
-export interface Objection {
+export interface RefusedOrBlocked {
   readonly type: "refused" | "blocked";
   readonly messages: readonly string[];
 }
 
-const objection = (type: Objection["type"], messages: readonly (string | undefined)[]) => {
+const ifAny = (type: RefusedOrBlocked["type"], messages: readonly (string | undefined)[]) => {
   const found = messages.filter((message) => message !== undefined);
   return found.length > 0 ? { type, messages: found } : undefined;
 };
-const refuse = (...messages: (string | undefined)[]) => objection("refused", messages);
-const block = (...messages: string[]) => objection("blocked", messages);
+const refuse = (...messages: (string | undefined)[]) => ifAny("refused", messages);
+const block = (...messages: string[]) => ifAny("blocked", messages);
 
-/** Returns the first objection to planning work for a node. Undefined if there is none. */
-export function judgeNode(node: NodeSpec, inputs: PlanInputs): Objection | undefined {
+/** Returns the first reason not to plan work for a node. Undefined if there is none. */
+export function judgeNode(node: NodeSpec, inputs: PlanInputs): RefusedOrBlocked | undefined {
   const machine = inputs.observed.nodes.get(node.hostname) as ObservedNode;
   switch (machine.state) {
     case "unreachable":
@@ -143,7 +143,7 @@ function judgeConfigured(
   node: NodeSpec,
   machine: ConfiguredNode,
   inputs: PlanInputs,
-): Objection | undefined {
+): RefusedOrBlocked | undefined {
   const hostname = machine.details?.hostname ?? node.hostname;
   // It is another node of this cluster, or the edit renames it.
   if (hostname !== node.hostname) return refuse(describeWrongMachine(node.address, hostname));
