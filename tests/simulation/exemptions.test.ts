@@ -155,6 +155,25 @@ describe("a pod that is down when the rollout begins", () => {
     expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
   });
 
+  test("stays excused if it had been down for long, although it works for a while", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const app = workloads.add("Deployment", "hangs", {
+      on: ["c1"],
+      pinnedBy: "nodeSelector",
+      unsealedAt: 0,
+    });
+    sim.wait(3600);
+    sim.after("upgrade c1", () => Object.assign(app, { unsealedAt: undefined }));
+    sim.after("upgrade w2", () => Object.assign(app, { unsealedAt: 0 }));
+    await converge(sim);
+  });
+
+  test("may take the place of an evicted pod, if only one of them fits", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    workloads.add("Deployment", "ingress", { replicas: 5, spreads: true });
+    await converge(sim);
+  });
+
   test("stays excused if it was crashing, although it runs for a while", async () => {
     const { sim, workloads } = await beforeUpgrade();
     const leaky = workloads.add("Deployment", "leaky", { on: ["w3"], pinnedBy: "nodeSelector" });
@@ -164,18 +183,26 @@ describe("a pod that is down when the rollout begins", () => {
 });
 
 describe("a wait for storage that takes the rest of an hour", () => {
-  /** Stops during the rebuild of w1's replica. Meanwhile, `harm` strikes an app on w3. */
-  async function afterLongWait(harm: (app: App) => void) {
+  /** Stops during the rebuild of a node's replica. Meanwhile, `harm` strikes an app on w3. */
+  async function afterLongWait(
+    harm: (app: App) => void,
+    { after = "w1", killAfterSeconds = 0 } = {},
+  ) {
     const sim = await smallCluster({ workers: 3, storage: "longhorn" });
     const { workloads, storage } = sim.cluster;
     const plex = workloads.add("Deployment", "plex", { on: ["w3"], pinnedBy: "nodeSelector" });
     sim.stack.talosVersion = "v1.14.2";
-    sim.after("upgrade w1", () => {
-      storage.rebuildSeconds = 5000;
+    sim.after(`upgrade ${after}`, () => {
+      storage.rebuildSeconds = 10_000;
       sim.later(200, () => harm(plex));
+      if (killAfterSeconds) sim.later(killAfterSeconds, () => sim.kill());
     });
-    expect((await sim.up()).error).toContain("Storage is still recovering");
+    const { error, outcome } = await sim.up();
+    expect(error || outcome).toContain(killAfterSeconds ? "killed" : "Storage is still recovering");
     storage.rebuildSeconds = 90;
+    // This starts the rebuild again, at the new speed.
+    sim.machine(after).replicaSynced.follow(false, 0);
+    sim.cluster.reconcile();
     return sim;
   }
 
@@ -184,8 +211,16 @@ describe("a wait for storage that takes the rest of an hour", () => {
     expectStopped(await sim.up(), "apps/plex");
   });
 
-  test("does not hide what was scaled to zero meanwhile", async () => {
-    const sim = await afterLongWait((app) => Object.assign(app, { replicas: 0 }));
+  test("does not excuse it either if the run is killed near its end", async () => {
+    const sim = await afterLongWait((app) => Object.assign(app, { failsOn: () => true }), {
+      killAfterSeconds: 3300,
+    });
+    sim.wait(600);
+    expectStopped(await sim.up(), "apps/plex");
+  });
+
+  test.each(["w1", "w3"])("after %s does not hide what was scaled to zero", async (after) => {
+    const sim = await afterLongWait((app) => Object.assign(app, { replicas: 0 }), { after });
     await converge(sim);
     expect(closingOutput(sim)).toContain("apps/plex was scaled to zero");
   });

@@ -8,9 +8,9 @@ import type { Gate } from "../model/gate-table.ts";
 import { RolloutError } from "../model/wait.ts";
 import {
   compareBeforeRemoval,
+  keepBaseline,
   passBaselineGate,
   recordInBaseline,
-  recordWait,
 } from "./baseline.ts";
 import { drainNode, type PreparedDrain, prepareDrain, removeStaleCordons } from "./drain.ts";
 import { doHealthChecksPass, waitForHealthChecks } from "./health-checks.ts";
@@ -95,13 +95,8 @@ export class Gates {
    */
   async waitForStorageAndChecks(change?: RolloutChange): Promise<void> {
     if (!this.#waitsForStorageOrChecks) return;
-    const context = this.#context;
-    const start = context.clock.now();
-    try {
-      await this.#waitForStorageAndChecks();
-    } finally {
-      if (change && !context.signal.aborted) await recordWait(context, start);
-    }
+    const stopKeeping = change && keepBaseline(this.#context);
+    await this.#waitForStorageAndChecks().finally(stopKeeping);
   }
 
   async #waitForStorageAndChecks(): Promise<void> {

@@ -126,11 +126,11 @@ function hasImproved(before: KnownWorkload | undefined, workload: Workload): boo
   if (workload.isUpdating || now.desired === 0) return false;
   if (before?.revision !== now.revision || before.desired === 0)
     return now.unavailable <= (before?.unavailable ?? 0);
-  // A pod that was crashing may only be between two crashes, or have been replaced a moment ago.
+  // A pod that was failing may only be between two failures, or have been replaced a moment ago.
   return (
     now.unavailable < before.unavailable &&
     now.desired >= before.desired &&
-    now.restarting >= before.restarting &&
+    now.failing >= before.failing &&
     !hasRegressed(before, workload)
   );
 }
@@ -247,14 +247,16 @@ const idOf = ({ kind, name }: Workload) => digestOf([kind, name]);
 
 function asKnownWorkload(workload: Workload): KnownWorkload {
   const { revision, desired, unavailable, pods, isUpdating } = workload;
-  const unsound = pods.filter((pod) => !pod.isAvailable || pod.hasCrashedRecently);
-  const missing = Math.max(0, unavailable - pods.filter((pod) => !pod.isAvailable).length);
+  // A pod without a node may take the place of an evicted one, so its excuse is not tied to its name.
+  const placed = pods.filter(({ hostname }) => hostname !== undefined);
+  const unsound = placed.filter((pod) => !pod.isAvailable || pod.hasCrashedRecently);
+  const missing = Math.max(0, unavailable - placed.filter((pod) => !pod.isAvailable).length);
   return {
     revision: isUpdating ? "" : revision,
     desired,
     unavailable,
     excused: [...unsound.map(({ id }) => id), ...Array<string>(missing).fill("")],
-    restarting: pods.filter((pod) => pod.hasCrashedRecently).length,
+    failing: placed.filter((pod) => pod.hasCrashedRecently || pod.hasStalled).length,
   };
 }
 

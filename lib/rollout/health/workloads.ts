@@ -24,7 +24,7 @@ export interface Workload {
   /** How many replicas are not available, except those that are on nodes outside the rollout. */
   readonly unavailable: number;
   readonly pods: readonly WorkloadPod[];
-  /** Whether a rolling update is in progress, during which its availability varies by itself. */
+  /** Whether a rolling update is making progress, so that its availability varies by itself. */
   readonly isUpdating: boolean;
   /** What Kubernetes says about a replica that is not available. Empty if it says nothing. */
   readonly cause: string;
@@ -40,6 +40,8 @@ interface WorkloadPod {
   readonly hostname: string | undefined;
   readonly isAvailable: boolean;
   readonly hasCrashedRecently: boolean;
+  /** Whether it is unavailable, and is not just starting or terminating. */
+  readonly hasStalled: boolean;
   /**
    * Since when it has been starting, or 0 if it has failed. Undefined if it is available, has not
    * been scheduled, or is terminating.
@@ -56,7 +58,11 @@ export interface Controller {
       readonly metadata?: { readonly annotations?: object };
       readonly spec?: object;
     };
-    readonly updateStrategy?: { readonly type?: string };
+    readonly paused?: boolean;
+    readonly updateStrategy?: {
+      readonly type?: string;
+      readonly rollingUpdate?: { readonly partition?: number };
+    };
   };
   readonly status?: {
     readonly observedGeneration?: number;
@@ -86,6 +92,9 @@ export interface WorkloadObjects {
   readonly pods: readonly Pod[];
 }
 
+/** After this time, Kubernetes by default reports that a Deployment makes no progress. */
+const progressDeadlineSeconds = 600;
+
 /**
  * Computes the state of each workload. It counts pods instead of reading the controllers' statuses,
  * which do not say where a pod is, and count a crash-looping pod while it runs.
@@ -109,6 +118,9 @@ export function workloadsIn(
     isElsewhere(pod) || isAvailable(pod) || !pod.spec.nodeName || pod.metadata.deletionTimestamp
       ? undefined
       : (startingSince(pod, now) ?? 0);
+  const hasStalled = (pod: Pod) =>
+    !pod.metadata.deletionTimestamp &&
+    now - (startingSince(pod, now) ?? 0) > progressDeadlineSeconds;
 
   const workloads = controllers.map(({ kind, object }): Workload => {
     const { metadata, spec } = object;
@@ -122,6 +134,7 @@ export function workloadsIn(
     const missing = here
       .filter((pod) => !isAvailable(pod))
       .sort((a, b) => (downSince(a) ?? now) - (downSince(b) ?? now));
+    const stalled = missing.filter(hasStalled);
     const stranded = own.filter((pod) => isElsewhere(pod) && !isAvailable(pod));
     const desired = kind === "DaemonSet" ? daemonCountOf(object) : (spec.replicas ?? 0);
     const starts = missing.map((pod) => startingSince(pod, now));
@@ -137,9 +150,10 @@ export function workloadsIn(
         hostname: placeOf(pod),
         isAvailable: isElsewhere(pod) || isAvailable(pod),
         hasCrashedRecently: !isElsewhere(pod) && hasCrashedRecently(pod, now),
+        hasStalled: stalled.includes(pod),
         downSince: downSince(pod),
       })),
-      isUpdating: isBeingUpdated(object, stranded.length),
+      isUpdating: isBeingUpdated(object, { stalled, stranded }),
       cause: missing[0] ? describePod(missing[0]) : "",
       ...(isStarting && { startingSince: Math.min(...starts) }),
     };
@@ -233,15 +247,22 @@ function placeOf({ spec: { nodeName, nodeSelector, affinity } }: Pod): string | 
 const daemonCountOf = ({ status }: Controller) =>
   (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
 
-/** @param stranded - How many pods are down on nodes outside the rollout, and may never be updated. */
-function isBeingUpdated({ metadata, spec, status = {} }: Controller, stranded: number): boolean {
-  // Nothing replaces such a workload's old pods, so it can stay partly updated for ever.
-  if (spec.updateStrategy?.type === "OnDelete") return false;
+/**
+ * A workload can stay partly updated for ever, which must not excuse its other pods.
+ *
+ * @param pods.stalled - A rolling update does not get past these.
+ * @param pods.stranded - These are down on nodes outside the rollout, and may never be updated.
+ */
+function isBeingUpdated(
+  { metadata, spec: { paused, updateStrategy }, status = {} }: Controller,
+  { stalled, stranded }: Record<"stalled" | "stranded", readonly Pod[]>,
+): boolean {
+  if (paused || updateStrategy?.type === "OnDelete") return false;
+  if ((status.observedGeneration ?? 0) < (metadata.generation ?? 0)) return true;
   const current = status.replicas ?? status.currentNumberScheduled ?? 0;
   const updated = status.updatedReplicas ?? status.updatedNumberScheduled ?? 0;
-  return (
-    updated + stranded < current || (status.observedGeneration ?? 0) < (metadata.generation ?? 0)
-  );
+  const kept = stranded.length + (updateStrategy?.rollingUpdate?.partition ?? 0);
+  return stalled.length === 0 && updated + kept < current;
 }
 
 /** Quotes what keeps a pod from being available. */

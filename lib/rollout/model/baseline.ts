@@ -18,7 +18,7 @@ export interface Baseline {
   readonly workloads: Readonly<Record<string, KnownWorkload>>;
 
   /**
-   * When it was taken, a node was last changed, or a run last waited for storage or a health check,
+   * When it was taken, a node was last changed, or a run last waited for the cluster's health,
    * in seconds since the Unix epoch.
    */
   readonly updatedAt: number;
@@ -44,10 +44,13 @@ export interface KnownWorkload {
   readonly revision: string;
   readonly desired: number;
   readonly unavailable: number;
-  /** The IDs of its pods that were unavailable or had crashed recently. Empty for a missing pod. */
+  /**
+   * The IDs of its pods that were unavailable or had crashed recently. Empty for a pod that was
+   * missing or had no node.
+   */
   readonly excused: readonly string[];
-  /** How many of those had crashed recently. */
-  readonly restarting: number;
+  /** How many of those had crashed or stalled, and were not just starting. */
+  readonly failing: number;
 }
 
 /** What a rollout can do to a node. */
@@ -102,10 +105,10 @@ function isWellFormed(baseline: Baseline): boolean {
     areNumbers([updatedAt, ...[regressions, atRunStart.regressions].flatMap(Object.values)]) &&
     faults.every(isKnownFault) &&
     Object.values(workloads).every(
-      ({ revision, desired, unavailable, excused, restarting }) =>
+      ({ revision, desired, unavailable, excused, failing }) =>
         areStrings([revision]) &&
         areStrings(excused) &&
-        areNumbers([desired, unavailable, restarting]),
+        areNumbers([desired, unavailable, failing]),
     ) &&
     changes.every(
       ({ hostname, kind, operatorId, replaced, set }) =>

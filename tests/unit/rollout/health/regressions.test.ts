@@ -29,6 +29,8 @@ interface PodState {
   readonly id?: number;
   readonly on?: string;
   readonly ready?: boolean;
+  /** When its readiness last changed. */
+  readonly since?: string;
   readonly container?: ContainerStatus;
   readonly isTerminating?: boolean;
   /** Replaces `on`, for a pod that is not scheduled. */
@@ -41,7 +43,7 @@ interface App {
   readonly template?: Controller["spec"]["template"];
   readonly generation?: number;
   readonly status?: object;
-  readonly strategy?: string;
+  readonly spec?: Partial<Controller["spec"]>;
   readonly pods: readonly PodState[];
 }
 
@@ -54,16 +56,14 @@ function objectsOf(apps: readonly App[]): WorkloadObjects {
   }));
   return {
     apiServices: [],
-    controllers: complete.map(
-      ({ kind, name, desired, template, generation, status, strategy }) => ({
-        kind,
-        object: {
-          metadata: { name, namespace: "apps", uid: name, generation },
-          spec: { replicas: desired, template: template ?? {}, updateStrategy: { type: strategy } },
-          status: { desiredNumberScheduled: desired, ...status },
-        },
-      }),
-    ),
+    controllers: complete.map(({ kind, name, desired, template, generation, status, spec }) => ({
+      kind,
+      object: {
+        metadata: { name, namespace: "apps", uid: name, generation },
+        spec: { replicas: desired, template: template ?? {}, ...spec },
+        status: { desiredNumberScheduled: desired, ...status },
+      },
+    })),
     pods: complete.flatMap(({ kind, name, pods }) =>
       pods.map((pod, index) => podOf(kind, name, pod.id ?? index, pod)),
     ),
@@ -74,7 +74,7 @@ function podOf(
   kind: Kind,
   name: string,
   id: number,
-  { on = "w1", ready = true, container = {}, isTerminating, pending }: PodState,
+  { on = "w1", ready = true, since, container = {}, isTerminating, pending }: PodState,
 ): Pod {
   const owner =
     kind === "Deployment" ? { kind: "ReplicaSet", name: `${name}-7d4b` } : { kind, name };
@@ -88,7 +88,7 @@ function podOf(
     },
     spec: { ...(pending ?? { nodeName: on }), containers: [] },
     status: {
-      conditions: [{ type: "Ready", status: ready ? "True" : "False" }],
+      conditions: [{ type: "Ready", status: ready ? "True" : "False", lastTransitionTime: since }],
       containerStatuses: [container],
     },
   };
@@ -144,7 +144,7 @@ test.each<[string, boolean, App, App]>([
     true,
     {
       kind: "StatefulSet",
-      strategy: "OnDelete",
+      spec: { updateStrategy: { type: "OnDelete" } },
       status: { replicas: 2, updatedReplicas: 1 },
       pods: [up],
     },
@@ -415,4 +415,20 @@ test("workloads are read in five list requests, however many there are", async (
   await listWorkloads({ get } as KubernetesClient);
   expect(paths).toHaveLength(5);
   expect(paths.at(-1)).toContain("/pods");
+});
+
+test.each<[string, boolean, PodState, App["spec"]]>([
+  ["waits for a pod that is starting", false, { ...down, since: ago(30) }, {}],
+  ["waits for a pod that is terminating", false, { isTerminating: true }, {}],
+  ["is stuck at a pod that crashes", true, exited("Error", 15, 10), {}],
+  ["is stuck at a pod that never gets Ready", true, { ...down, since: ago(3600) }, {}],
+  ["is stuck at a pod that fits on no node", true, unscheduled, {}],
+  ["is paused", true, up, { paused: true }],
+  ["ends at a partition", true, up, { updateStrategy: { rollingUpdate: { partition: 1 } } }],
+])("a workload whose update %s is compared: %s", (_, isCompared, updated, spec) => {
+  const status = { replicas: 2, updatedReplicas: 1 };
+  const beside = (old: PodState) => ({
+    workloads: objectsOf([{ spec, status, pods: [old, updated] }]),
+  });
+  expect(compare(beside(up), beside(down))).toHaveLength(isCompared ? 1 : 0);
 });
