@@ -180,6 +180,24 @@ describe("an edit without a reboot", () => {
     },
   );
 
+  test.each(["longhorn", "ceph"] as const)(
+    "that breaks %s goes no further if its run is killed, and repeated the next day",
+    async (storage) => {
+      const sim = await Simulation.running({ workers: 1, storage });
+      sim.stack.patch("breakReplication");
+      sim.after("DELETE /api/v1/namespaces/kube-system/pods", () =>
+        sim.after("DELETE /api/v1/namespaces/kube-system/pods", () => sim.kill()),
+      );
+      expect((await sim.up()).outcome).toBe("killed");
+      expect(harmedIn(sim)).toEqual(["c1"]);
+      sim.wait(86_400);
+      expect((await sim.up()).error).toMatch(/halted.*(Longhorn|Ceph)/s);
+      expect(harmedIn(sim)).toEqual(["c1"]);
+      sim.stack.revert("breakReplication");
+      await converge(sim);
+    },
+  );
+
   test("is not excused by the rebuild of one other Longhorn volume", async () => {
     const sim = await Simulation.running({ workers: 1, storage: "longhorn" });
     const other = { metadata: { name: "other" }, spec: {}, status: { robustness: "degraded" } };

@@ -32,7 +32,7 @@ export interface ClusterHealth {
   readonly refreshedAt: Readonly<Record<string, string>>;
 }
 
-/** After this time without any work on it, whatever else has broken is no longer blamed on a rollout. */
+/** After this time without any work on it, a rollout is not blamed for faults of other nodes. */
 const maxIdleSeconds = 3600;
 
 /** Whether a rollout has changed a node, even if it then rolled the node back. */
@@ -55,8 +55,8 @@ export const isIdleAt = ({ updatedAt }: Baseline, time: number) =>
 
 /**
  * Returns the baseline that applies to a reading: the stored one, or else one that is taken from
- * the reading. No baseline ever excuses a regression that was recorded, or a new fault of a node
- * that is changed or unverified.
+ * the reading. That of an idle rollout excuses only the new faults that are on nodes which are
+ * neither changed nor unverified, and that were never recorded as regressions.
  *
  * @param restarting - The services that restart by themselves. A new baseline counts them as faults.
  */
@@ -69,13 +69,15 @@ export function baselineFor(
   if (!isBaselineDue(stored, health)) return old;
 
   const changed = [...old.changes.map(({ hostname }) => hostname), ...health.unverified];
-  const isChanged = (hostname = "") => changed.includes(hostname);
-  const staysAsItWas = (fault: KnownFault) =>
-    isChanged(hostnameIn(fault.subject)) || keyOf(fault) in old.regressions;
+  // Any change may have caused a fault without a node, such as a degraded volume or a Pending pod.
+  const mayBeDamage = (hostname: string | undefined) =>
+    hostname === undefined ? old.changes.length > 0 : changed.includes(hostname);
+  const staysAsItWas = (fault: KnownFault, hostnames = [hostnameIn(fault.subject)]) =>
+    hostnames.some(mayBeDamage) || keyOf(fault) in old.regressions;
 
   const workloads = workloadsOf(health, health.joined).map((workload) => {
     const before = old.workloads[idOf(workload)];
-    const stays = isDownOn(changed, workload) || staysAsItWas(workloadCondition(workload));
+    const stays = staysAsItWas(workloadCondition(workload), nodesOfUnavailablePods(workload));
     return [idOf(workload), before && stays ? before : asKnownWorkload(workload)];
   });
   return {
@@ -83,7 +85,7 @@ export function baselineFor(
     updatedAt: health.readAt,
     joined: health.joined,
     faults: [
-      ...old.faults.filter(staysAsItWas),
+      ...old.faults.filter((each) => staysAsItWas(each)),
       ...[...health.faults, ...restarting].filter((each) => !staysAsItWas(each)).map(asKnownFault),
     ],
     workloads: Object.fromEntries(workloads),
@@ -242,6 +244,12 @@ const workloadsOf = ({ workloads, readAt }: ClusterHealth, joined: readonly stri
 
 const isDownOn = (hostnames: readonly string[], { pods }: Workload) =>
   pods.some(({ isAvailable, hostname = "" }) => !isAvailable && hostnames.includes(hostname));
+
+/** Their hostnames. Undefined stands for pods that fit on no node, or were not created. */
+function nodesOfUnavailablePods({ pods, unavailable }: Workload): (string | undefined)[] {
+  const hostnames = pods.filter((pod) => !pod.isAvailable).map(({ hostname }) => hostname);
+  return unavailable > hostnames.length ? [...hostnames, undefined] : hostnames;
+}
 
 const idOf = ({ kind, name }: Workload) => digestOf([kind, name]);
 

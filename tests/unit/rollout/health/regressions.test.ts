@@ -375,13 +375,39 @@ describe("after an hour without a change", () => {
     );
   };
 
-  test("only the faults of the changed nodes remain regressions", () => {
+  test("the faults of the changed nodes remain regressions", () => {
     expect(later({}, 3599)).toEqual([ups, other]);
     expect(later({})).toEqual([ups]);
   });
 
   test("so do the regressions that were recorded", () => {
     expect(later({ regressions: severitiesOf([other]) })).toEqual([ups, other]);
+  });
+
+  test.each([
+    { kind: "storage", name: "Longhorn" },
+    { kind: "control plane", name: "etcd" },
+  ] as const)("so does a new fault of $name, which spans the nodes", (subject) => {
+    const faults = [{ ...ups, subject }];
+    const health = healthOf({ readAt: now + 3601, faults });
+    const since = (start: Partial<ClusterHealth>) => {
+      const stored = { ...baselineFor(undefined, healthOf(start)), changes: [upgradeOfW1] };
+      return findRegressions(baselineFor(stored, health), health);
+    };
+    expect(since({})).toEqual(faults);
+    expect(since({ faults })).toEqual([]);
+  });
+
+  test.each<[string, number, PodState, PodState]>([
+    ["has come to fit on no node", 1, up, unscheduled],
+    ["has never fitted on a node", 0, unscheduled, unscheduled],
+    ["has failed on an unchanged node", 0, up, down],
+  ])("a pod that %s makes %i regressions", (_, count, before, after) => {
+    const appWith = (pod: PodState) => objectsOf([{ pods: [up, pod] }]);
+    const first = baselineFor(undefined, healthOf({ workloads: appWith(before) }));
+    const stored = { ...first, changes: [{ ...upgradeOfW1, hostname: "w9" }] };
+    const health = healthOf({ readAt: now + 3601, workloads: appWith(after) });
+    expect(findRegressions(baselineFor(stored, health), health)).toHaveLength(count);
   });
 });
 
