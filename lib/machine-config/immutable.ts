@@ -126,10 +126,17 @@ export function findImmutableChanges(
 /**
  * Returns the paths of the cluster-wide immutable settings in which the configs of two control
  * plane nodes differ. The paths are those in `config`.
+ *
+ * @param ignored - Those of {@link rotatableSecrets} that may differ.
  */
-export function findClusterMismatches(reference: string, config: string): string[] {
+export function findClusterMismatches(
+  reference: string,
+  config: string,
+  ignored: readonly string[] = [],
+): string[] {
   const [expected, actual] = [documentsIn(reference), documentsIn(config)];
   return immutableSettings
+    .filter(({ rotatable }) => !rotatable || !ignored.includes(rotatable))
     .filter((setting) => !setting.perNode && differsIn(setting, expected, actual))
     .map(
       ({ name }) =>

@@ -379,6 +379,18 @@ test("a restore installs no Kubernetes that is two minor versions from the survi
   await converge(sim);
 });
 
+test.each([
+  ["serviceAccountKey", "cluster.serviceAccount.key"],
+  ["podSubnet", "cluster.network.podSubnets"],
+] as const)("a restore installs no %s that differs from the survivor's", async (patch, path) => {
+  const sim = await clusterWithoutQuorum();
+  sim.stack.patch(patch);
+  expectStopped(await sim.restore(), `c1 would differ from c3 in ${path}`);
+  sim.stack.revert(patch);
+  await expectSuccess(sim, sim.restore());
+  await converge(sim);
+});
+
 test("resuming a restore does not end a halt that began since", async () => {
   const sim = await clusterWithoutQuorum();
   sim.after("bootstrap c1", () => sim.kill());

@@ -5,6 +5,11 @@
  */
 
 import type { Partition } from "../../clients/talos/api.ts";
+import {
+  currentSecretsAdvice,
+  findClusterMismatches,
+  rotatableSecrets,
+} from "../../machine-config/immutable.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { startEtcd } from "../../rollout/actions/bootstrap.ts";
 import {
@@ -194,6 +199,7 @@ async function planMembers(context: Context, restore: Restore): Promise<PlannedM
   }
   await assertAllDeclared(context, restore, members);
   assertVersionsFit(members);
+  assertSettingsFit(members);
   return members;
 }
 
@@ -214,6 +220,31 @@ function assertVersionsFit(members: readonly Member[]): void {
       "version apart. Nothing was changed. For the restore, " +
       `set phoebe:kubernetesVersion to ${kept}.`,
   );
+}
+
+/**
+ * Checks that a new disk gets the other members' cluster-wide immutable settings, which `pulumi up`
+ * would refuse to align later. It can finish the rotation of a token, so those may differ.
+ */
+function assertSettingsFit(members: readonly Member[]): void {
+  for (const { node } of members.filter(({ machine }) => !machine)) {
+    const comparisons = members.flatMap(({ node: { hostname }, machine }) =>
+      machine
+        ? {
+            hostname,
+            paths: findClusterMismatches(machine.config, node.machineConfig, rotatableSecrets),
+          }
+        : [],
+    );
+    const [other] = comparisons;
+    // The members of an imported cluster may disagree with each other. Matching one is enough.
+    if (!other || comparisons.some(({ paths }) => paths.length === 0)) continue;
+    throw new RolloutError(
+      `After the restore, ${node.hostname} would differ from ${other.hostname} in ` +
+        `${other.paths.join(", ")}, which cannot change later. Nothing was changed. Declare what ` +
+        `${other.hostname} runs. For a key or a CA, ${currentSecretsAdvice}.`,
+    );
+  }
 }
 
 /** All wipes together, so that no member counts as the copy of another. */

@@ -3,7 +3,11 @@ import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { generateConfig, generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { type Bundle, bundleValues } from "../../../lib/config/secrets/bundle.ts";
-import { findImmutableChanges, rotatableSecrets } from "../../../lib/machine-config/immutable.ts";
+import {
+  findClusterMismatches,
+  findImmutableChanges,
+  rotatableSecrets,
+} from "../../../lib/machine-config/immutable.ts";
 
 const endpoint = "https://10.0.0.8:6443";
 const yaml = (...documents: object[]) =>
@@ -43,6 +47,12 @@ const documentConfig = ({
 
 test("moving settings to Talos 1.14 documents is not a change", () => {
   expect(findImmutableChanges(legacyConfig(), documentConfig())).toEqual([]);
+});
+
+test("members may differ in a token only if that is ignored", () => {
+  const config = (token: string) => yaml({ machine: { token } });
+  expect(findClusterMismatches(config("a"), config("b"))).toEqual(["machine.token"]);
+  expect(findClusterMismatches(config("a"), config("b"), rotatableSecrets)).toEqual([]);
 });
 
 test("a CA is compared by its content, not by its encoding", () => {
