@@ -316,3 +316,38 @@ test("the broken pods of another controller are named at the end", async () => {
     "worse than before this rollout: Rollout apps/shop lacks 3 of 3 pods",
   );
 });
+
+describe("a rollout that is killed, and resumed the next day", () => {
+  test("still lists an app that was scaled to zero", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    const plex = workloads.add("Deployment", "plex");
+    sim.after("upgrade c1", () => Object.assign(plex, { replicas: 0 }));
+    sim.after("upgrade w1", () => sim.kill());
+    await sim.up();
+    sim.wait(86_400);
+    await converge(sim);
+    expect(closingOutput(sim)).toContain("apps/plex was scaled to zero");
+  });
+
+  test("does not excuse a pod that its first drain has left Pending", async () => {
+    const { sim, workloads } = await beforeUpgrade();
+    workloads.add("StatefulSet", "plex", { on: ["c1"], pinnedBy: "volume", failsOn: isUpgraded });
+    sim.after("drained c1", () => sim.kill());
+    await sim.up();
+    sim.wait(86_400);
+    const run = await sim.up();
+    expect(run.error).toMatch(/halted.*apps\/plex/s);
+    expect(upgradesOf(run)).toEqual(["upgrade c1"]);
+  });
+});
+
+test.each(["longhorn", "ceph"] as const)("%s is compared once it has healed", async (storage) => {
+  const sim = await smallCluster({ controlPlane: 3, storage });
+  sim.cluster.storage.rebuildSeconds = 5;
+  const heal = sim.inject("replicaFailed", "c3");
+  sim.wait(300);
+  sim.stack.patch("kubelet");
+  sim.stack.patch("breakReplication", "c3");
+  sim.after("applyConfig c1", heal);
+  expect((await sim.up()).error).toMatch(/halted.*(Longhorn|Ceph)/s);
+});

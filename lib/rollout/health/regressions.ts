@@ -71,13 +71,16 @@ export function baselineFor(
   const changed = [...old.changes.map(({ hostname }) => hostname), ...health.unverified];
   // Any change may have caused a fault without a node, such as a degraded volume or a Pending pod.
   const mayBeDamage = (hostname: string | undefined) =>
-    hostname === undefined ? old.changes.length > 0 : changed.includes(hostname);
+    hostname === undefined ? old !== emptyBaseline : changed.includes(hostname);
   const staysAsItWas = (fault: KnownFault, hostnames = [hostnameIn(fault.subject)]) =>
     hostnames.some(mayBeDamage) || keyOf(fault) in old.regressions;
 
   const workloads = workloadsOf(health, health.joined).map((workload) => {
     const before = old.workloads[idOf(workload)];
-    const stays = staysAsItWas(workloadCondition(workload), nodesOfUnavailablePods(workload));
+    // One that was scaled to zero is still to be listed at the end.
+    const stays =
+      workload.desired === 0 ||
+      staysAsItWas(workloadCondition(workload), nodesOfUnavailablePods(workload));
     return [idOf(workload), before && stays ? before : asKnownWorkload(workload)];
   });
   return {
@@ -94,7 +97,7 @@ export function baselineFor(
 
 /**
  * Ends the exemptions whose reason has gone: that of an essential fault that has cleared, of a
- * request that is answered again, and of a workload that has improved.
+ * request that is answered again, of storage that has healed, and of a workload that has improved.
  */
 export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHealth): Baseline {
   // A service that runs between two crashes has not recovered, nor has a node that does not answer.
@@ -107,13 +110,21 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
   // Otherwise a later failure of that request would hide whatever it was to read.
   const isAnswered = (fault: KnownFault) =>
     fault.type === "Reachable" && !health.faults.some((each) => keyOf(each) === keyOf(fault));
+  // A fault of the whole system, such as a rebuild or a failed request, may hide that of a volume.
+  const hasHealed = ({ subject: { kind, name, part } }: KnownFault) =>
+    kind === "storage" &&
+    !health.faults.some(
+      ({ subject }) =>
+        subject.kind === kind &&
+        (subject.part === undefined || (subject.name === name && subject.part === part)),
+    );
   const improved = workloadsOf(health, comparedNodes(baseline, health))
     .filter((workload) => hasImproved(baseline.workloads[idOf(workload)], workload))
     .map((workload) => [idOf(workload), asKnownWorkload(workload)]);
   return {
     ...baseline,
     faults: baseline.faults.filter((fault) =>
-      isEssential(fault) ? mayRemain(fault) : !isAnswered(fault),
+      isEssential(fault) ? mayRemain(fault) : !isAnswered(fault) && !hasHealed(fault),
     ),
     workloads: { ...baseline.workloads, ...Object.fromEntries(improved) },
   };
@@ -257,8 +268,10 @@ function asKnownWorkload(workload: Workload): KnownWorkload {
   const { revision, desired, unavailable, pods, isUpdating } = workload;
   // A pod without a node may take the place of an evicted one, so its excuse is not tied to its name.
   const placed = pods.filter(({ hostname }) => hostname !== undefined);
-  const unsound = placed.filter((pod) => !pod.isAvailable || pod.hasCrashedRecently);
-  const missing = Math.max(0, unavailable - placed.filter((pod) => !pod.isAvailable).length);
+  // A surplus pod, such as that of a stuck update, costs no replica, and so excuses the loss of none.
+  const down = placed.filter((pod) => !pod.isAvailable).slice(0, unavailable);
+  const unsound = [...down, ...placed.filter((pod) => pod.isAvailable && pod.hasCrashedRecently)];
+  const missing = unavailable - down.length;
   return {
     revision: isUpdating ? "" : revision,
     desired,

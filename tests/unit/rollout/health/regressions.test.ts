@@ -120,6 +120,18 @@ const exited = (reason: string, ran: number, secondsAgo: number): PodState => ({
 });
 
 test.each<[string, boolean, App, App]>([
+  [
+    "loses its pod beside a surplus one",
+    true,
+    { desired: 1, pods: [up, down] },
+    { desired: 1, pods: [down, down] },
+  ],
+  [
+    "keeps a surplus pod that is down",
+    false,
+    { desired: 1, pods: [down, up] },
+    { desired: 1, pods: [down, up] },
+  ],
   ["loses a pod", true, { pods: [up, up] }, { pods: [up, down] }],
   ["has a pod less than it wants", true, { pods: [up] }, { desired: 1, pods: [] }],
   ["has a pod that stays terminating", true, { pods: [up] }, { pods: [{ isTerminating: true }] }],
