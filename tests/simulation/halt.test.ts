@@ -7,6 +7,7 @@ import {
   disruptionsOf,
   expectStopped,
   harmedIn,
+  rewriteTalos,
   smallCluster,
 } from "./helpers.ts";
 import { harmfulSchematic } from "./model/machine-config.ts";
@@ -134,6 +135,19 @@ test("a node that is only unverified by its drain does not reboot while a peer i
   await sim.up();
   sim.inject("powerOff", "w2");
   sim.wait(120);
+  expectStopped(await sim.up(), /w2 .*unreachable/);
+});
+
+test("an unverified node is not changed beside a dead peer for a controller that cannot connect", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.stack.patch("kubelet", "w1");
+  sim.after("applyConfig w1", () => sim.kill());
+  await sim.up();
+  sim.inject("powerOff", "w2");
+  sim.wait(120);
+  const failure = { controller: "k8s.NodeApplyController", error: "connection refused" };
+  rewriteTalos("controllerFailures", () => [{ ...failure, count: 9, runSeconds: 0, failedAt: 0 }]);
+  sim.stack.revert("kubelet");
   expectStopped(await sim.up(), /w2 .*unreachable/);
 });
 

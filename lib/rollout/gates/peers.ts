@@ -4,6 +4,7 @@
  * checked again right before each request.
  */
 
+import { blamesDependency } from "../../clients/talos/logs.ts";
 import { RetryableError } from "../../util/errors.ts";
 import {
   type Condition,
@@ -88,7 +89,13 @@ export async function assertPeersAllow(
     // A verified node with an inessential fault still runs pods, and has them to lose.
     const before = wasUnverified ? pendingReadingOf(kubeNode) : undefined;
     const { faults } = await readNodeFaults(context, node, { api, kubeNode }, before);
-    if (wasUnverified ? faults.some(provesFault) : isBroken(faults)) return;
+    // A controller that cannot reach something may only be missing the peer that is down.
+    const isPeerDown = blocking.some(({ type }) => type === "Configured");
+    const own = faults.filter(
+      ({ type, error = "" }) =>
+        !(isPeerDown && type === "ControllerHealthy" && blamesDependency(error)),
+    );
+    if (wasUnverified ? own.some(provesFault) : isBroken(faults)) return;
   }
   retryUnlessMet(blocking);
 }
