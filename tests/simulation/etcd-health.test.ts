@@ -141,6 +141,18 @@ test("no member is added while another is unhealthy", async () => {
   expectStopped(await sim.up(), "etcd cannot add a member while another is down");
 });
 
+test("a reinstall that waits for a firewalled member says how to repair that one", async () => {
+  const sim = await Simulation.running();
+  for (const hostname of ["c2", "c3"]) sim.drift(hostname, "etcdFirewall");
+  sim.wipe("c1");
+  sim.stack.node("c1").generation++;
+  sim.wait(120);
+  expectStopped(await sim.up(), /c3 .* fails Talos's health check.*edit machineconfig/);
+  sim.drift("c3", "correctEtcdFirewall");
+  sim.wait(60);
+  await converge(sim);
+});
+
 describe("etcd is not bootstrapped", () => {
   test.each(["c1", "c2"])("while the data directory of %s may not be mounted", async (hostname) => {
     const sim = new Simulation({ controlPlane: 2 });

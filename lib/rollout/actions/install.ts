@@ -220,8 +220,9 @@ async function checkEtcdCanGrow(
     return others.length < membership.members.length ? "knows-node" : "running";
   };
   const hint =
-    "etcd cannot add a member while another is down. Bring it back online, or remove it with " +
-    "phoebe remove-node <hostname> --lost.";
+    "etcd cannot add a member while another is down. Bring it back online. If its config is at " +
+    "fault, correct that in the patches and with talosctl -n <ip> edit machineconfig. If its disk " +
+    "is gone, remove its entry and run phoebe remove-node <hostname> --lost.";
   return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { helpTopic: "etcd", hint });
 }
 

@@ -47,6 +47,9 @@ const namedIn = (sim: Simulation, text: string) =>
 const cutOffIn = (sim: Simulation, text: string) =>
   namedIn(sim, text).filter(({ hostname }) => sim.machine(hostname).active?.breaks.access);
 
+const firewalledIn = (sim: Simulation, text: string) =>
+  namedIn(sim, text).filter(({ hostname }) => sim.machine(hostname).active?.blocksEtcd);
+
 /** The node that the run was waiting for is named last. */
 const pausableIn = (sim: Simulation, text: string) =>
   namedIn(sim, text.split(/waiting for/).at(-1) ?? "").filter(
@@ -147,6 +150,16 @@ const advice: readonly Advice[] = [
         sim.wipe(node.hostname);
         Object.assign(node, { paused: false, generation: node.generation + 1 });
       }
+      sim.wait(60);
+    },
+  },
+  {
+    name: "correct a member's firewall by hand",
+    pattern: /talosctl -n <ip> edit machineconfig/,
+    isFor: (sim, { before }) => firewalledIn(sim, before).length > 0,
+    follow(sim, { before }) {
+      for (const { hostname } of firewalledIn(sim, before))
+        sim.drift(hostname, "correctEtcdFirewall");
       sim.wait(60);
     },
   },

@@ -48,6 +48,7 @@ export const patches = {
   // Talos accepts this, and keeps the old pods. After the next boot there are none.
   auditTypo: { cluster: { apiServer: { auditPolicy: { omitStage: ["RequestReceived"] } } } },
   // With these, etcd's members cannot connect to the node, or the node and c3 to each other.
+  correctEtcdFirewall: firewallRule("etcd", 2380),
   etcdFirewall: { ...firewallRule("etcd", 2380), ingress: [{ subnet: "198.51.100.0/24" }] },
   blackholeRoute: { apiVersion: "v1alpha1", kind: "BlackholeRouteConfig", name: "192.0.2.13/32" },
   // The node looks healthy with these at first. See `harms`.
