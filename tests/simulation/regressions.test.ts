@@ -489,6 +489,19 @@ test("the last step does not label a worker that the plan leaves out", async () 
   expect((await sim.up()).outcome).toBe("succeeded");
 });
 
+test("nor does it if that worker is verified for the first time", async () => {
+  const sim = await smallCluster();
+  sim.addNode("w2");
+  sim.after(
+    () => sim.history().includes("w2 is healthy"),
+    () => sim.kill(),
+  );
+  await sim.up();
+  sim.stack.patch("sysctl", "c1");
+  sim.after("applyConfig c1", () => sim.drift("w2", "label"));
+  expect((await sim.up()).error).toBe("");
+});
+
 test("a worker that failed to join is repaired with the cluster's version, not its own", async () => {
   const sim = await smallCluster();
   sim.addNode("w2");

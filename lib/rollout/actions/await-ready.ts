@@ -61,10 +61,10 @@ export async function awaitReadyNodes(
     if (isUnverified(findNode(kubeNodes, node))) await resumeVerification(context, node);
   }
   const newNodes = nodes.filter((node) => !hasRecordedConfig(findNode(kubeNodes, node)));
-  await pMap(newNodes, (node) => verifyNewNode(context, node), { concurrency: 8 });
+  const isPlanned = ({ hostname }: NodeEntry) => plannedNodes.includes(hostname);
+  await pMap(newNodes, (node) => verifyNewNode(context, node, isPlanned(node)), { concurrency: 8 });
   const workers = nodes.filter(
-    (node) =>
-      !isControlPlane(node) && !newNodes.includes(node) && plannedNodes.includes(node.hostname),
+    (node) => !isControlPlane(node) && !newNodes.includes(node) && isPlanned(node),
   );
   await pMap(workers, (node) => completeNodeMetadata(context, node), { concurrency: 8 });
 
@@ -128,15 +128,20 @@ async function assertHostname({ talos }: Context, node: NodeEntry): Promise<void
 }
 
 /** Verifies a new node like a changed one, and then records its config on the Node. */
-async function verifyNewNode(context: Context, node: NodeEntry): Promise<void> {
+async function verifyNewNode(context: Context, node: NodeEntry, isPlanned: boolean): Promise<void> {
   const system = await readSystemState(context, node);
   const { active: config } = system;
   await verifyNode(context, node, {
     config,
     before: newNodeReading,
     pending: "earlier",
+    keepsMetadata: !isPlanned,
   });
-  await recordConfig(context, node, config, system);
+  const record = recordRunning({ config, image: system, generation: node.generation });
+  await withApi(context, async (api) => {
+    const kubeNode = await getNode(api, node);
+    if (kubeNode) await applyTransition(api, kubeNode, record);
+  });
 }
 
 /** Sets a worker's labels and taints, which a plan cannot compare while the API is down. */

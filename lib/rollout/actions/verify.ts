@@ -59,6 +59,8 @@ export interface Verification {
   readonly minReadySeconds?: number;
   /** Whether a crash loop ends the wait at once, because no earlier config can be its cause. */
   readonly failsFast?: boolean;
+  /** Whether to leave a worker's labels and taints alone, because the plan has no line for it. */
+  readonly keepsMetadata?: boolean;
   /** How long to wait beyond `phoebe:nodeTimeout`. */
   readonly extraSeconds?: number;
 }
@@ -221,7 +223,8 @@ async function readAndJudge(
   if (pending === "own") assertNotTakenOver(context, node, kubeNode);
   const before = (pending === "earlier" && pendingReadingOf(kubeNode)) || verification.before;
   // A worker's own controller fails for as long as its taints are not set.
-  if (api && kubeNode) await applyNodeMetadata(api, node, kubeNode, config);
+  if (api && kubeNode && !verification.keepsMetadata)
+    await applyNodeMetadata(api, node, kubeNode, config);
 
   const isAwaited = (fault: Condition) =>
     awaitedConfig &&
