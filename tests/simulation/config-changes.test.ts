@@ -308,21 +308,22 @@ describe.each([
 
 test("a worker's restricted labels and taints are set, repaired and removed", async () => {
   const sim = await smallCluster();
+  const own = { "kubernetes.io/hostname": "w1" };
   const labels = { "node-role.kubernetes.io/worker": "" };
   const taints = [{ key: "dedicated", value: "db", effect: "NoSchedule" }];
   const patch = { machine: { nodeLabels: labels, nodeTaints: { dedicated: "db:NoSchedule" } } };
   const metadata = () => [sim.nodeObject("w1").metadata.labels, sim.nodeObject("w1").spec.taints];
   sim.stack.patch(patch, "w1");
   await converge(sim);
-  expect(metadata()).toEqual([labels, taints]);
+  expect(metadata()).toEqual([{ ...own, ...labels }, taints]);
 
   sim.cluster.patchNode("w1", { spec: { taints: null } });
   await converge(sim);
-  expect(metadata()).toEqual([labels, taints]);
+  expect(metadata()).toEqual([{ ...own, ...labels }, taints]);
 
   sim.stack.revert(patch);
   await converge(sim);
-  expect(metadata()).toEqual([{}, []]);
+  expect(metadata()).toEqual([own, []]);
 });
 
 test("a label from during an API outage is set by the run that repairs the API", async () => {
@@ -336,5 +337,5 @@ test("a label from during an API outage is set by the run that repairs the API",
 
   await converge(sim);
 
-  expect(sim.nodeObject("w1").metadata.labels).toEqual({ rack: "a" });
+  expect(sim.nodeObject("w1").metadata.labels.rack).toBe("a");
 });

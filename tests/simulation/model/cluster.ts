@@ -283,7 +283,8 @@ export class Cluster {
   }
 
   #register({ hostname, address, isControlPlane }: Machine): void {
-    const labels = isControlPlane ? { "node-role.kubernetes.io/control-plane": "" } : {};
+    const role = isControlPlane && { "node-role.kubernetes.io/control-plane": "" };
+    const labels = { "kubernetes.io/hostname": hostname, ...role };
     this.patchNode(hostname, {
       metadata: { name: hostname, labels },
       spec: {},
