@@ -93,6 +93,14 @@ describe("an edit that cuts off an etcd member", () => {
     expect(await expectRolledBackFromFirst(await Simulation.running(), patch)).toContain(cause);
   });
 
+  test("is rolled back if the other member awaits its removal", async () => {
+    const sim = await Simulation.running({ controlPlane: 2 });
+    sim.stack.remove("c2");
+    sim.stack.patch("etcdFirewall");
+    expect((await sim.up()).error).toContain("c2 cannot connect to etcd on c1");
+    expect(sim.machine("c1").hasHiddenDamage).toBe(false);
+  });
+
   test("is rolled back although the API was briefly unreachable before it", async () => {
     const sim = await Simulation.running();
     sim.before(

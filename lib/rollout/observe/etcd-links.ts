@@ -8,29 +8,52 @@
  * @see https://kubernetes.io/docs/concepts/cluster-administration/proxies/
  */
 
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { ApiError, RetryableError } from "../../util/errors.ts";
 import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import { hostnameOf } from "../model/pods.ts";
 import type { EtcdLink } from "../model/reading.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
-import { anyApiServer, findNode, listNodes, readyApiServer } from "./kubernetes.ts";
+import {
+  anyApiServer,
+  findNode,
+  internalAddressesOf,
+  listNodes,
+  readyApiServer,
+} from "./kubernetes.ts";
 
+const controlPlaneLabel = "node-role.kubernetes.io/control-plane";
 const peerPort = 2380;
 const connectTimeoutMs = 5000;
 
 /** Tests both directions between a node and each other control plane node. A worker has none. */
 export async function readEtcdLinks(context: ReadContext, node: NodeRef): Promise<EtcdLink[]> {
-  const peers = context.cluster.controlPlane.filter(({ hostname }) => hostname !== node.hostname);
-  if (!isControlPlane(node) || peers.length === 0) return [];
+  if (!isControlPlane(node)) return [];
 
   const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  const peers = controlPlaneOf(context, kubeNodes).filter(
+    ({ hostname }) => hostname !== node.hostname,
+  );
   const test = async (from: NodeRef, to: NodeRef): Promise<EtcdLink> => {
     const name = findNode(kubeNodes, to)?.metadata.name;
     const state = name ? await orUnknown(connect(context, from, to, name)) : undefined;
     return { from: from.hostname, to: to.hostname, state: state ?? "untested" };
   };
   return Promise.all(peers.flatMap((peer) => [test(peer, node), test(node, peer)]));
+}
+
+/** It includes undeclared nodes, which are members of etcd until `phoebe remove-node` has run. */
+function controlPlaneOf({ cluster }: ReadContext, kubeNodes: readonly KubernetesNode[]): NodeRef[] {
+  const declared = cluster.controlPlane.map((node) => findNode(kubeNodes, node));
+  const undeclared = kubeNodes.flatMap((kubeNode): NodeRef[] => {
+    const { name, labels = {} } = kubeNode.metadata;
+    const [address] = internalAddressesOf(kubeNode);
+    if (!address || !(controlPlaneLabel in labels) || declared.includes(kubeNode)) return [];
+    return [{ hostname: hostnameOf(name), address, role: "controlplane" }];
+  });
+  return [...cluster.controlPlane, ...undeclared];
 }
 
 async function connect(
