@@ -368,6 +368,16 @@ describe("a paused node", () => {
     expectStopped(await sim.up(), /c3: .*holds the Kubernetes upgrade back/);
   });
 
+  test("is therefore not advised for a node that a Kubernetes upgrade cannot reach", async () => {
+    const sim = await Simulation.running();
+    sim.stack.kubernetesVersion = "v1.36.0";
+    sim.addNode("c4");
+    sim.inject("unreachable", "c4");
+    const { error } = await sim.up();
+    expect(error).toMatch(/the control plane: c4.*Bring it back online/);
+    expect(error).not.toContain("paused");
+  });
+
   test.each(["running", "off"])("counts for version skew while it is %s", async (state) => {
     const sim = await smallCluster();
     sim.drift("w1", kubeletImage("v1.32.0"));

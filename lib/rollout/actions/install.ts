@@ -22,7 +22,7 @@ import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
 import { forgetImage, recordReinstall } from "../model/node-state.ts";
 import type { Operation } from "../model/plan.ts";
-import { attempt, RolloutError, waitFor } from "../model/wait.ts";
+import { attempt, lostMemberAdvice, RolloutError, waitFor } from "../model/wait.ts";
 import { explainNode } from "../observe/causes.ts";
 import { findInstallLosses } from "../observe/data/install.ts";
 import { detailsOf } from "../observe/data/loss.ts";
@@ -221,8 +221,7 @@ async function checkEtcdCanGrow(
   };
   const hint =
     "etcd cannot add a member while another is down. Bring it back online. If its config is at " +
-    "fault, correct that in the patches and with talosctl -n <ip> edit machineconfig. If its disk " +
-    "is gone, remove its entry and run phoebe remove-node <hostname> --lost.";
+    `fault, correct that in the patches and with talosctl -n <ip> edit machineconfig. ${lostMemberAdvice}`;
   return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { helpTopic: "etcd", hint });
 }
 

@@ -9,7 +9,13 @@ import { retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import type { Gate } from "../model/gate-table.ts";
-import { orUnknown, StalePlanError, type WaitOptions, waitFor } from "../model/wait.ts";
+import {
+  lostMemberAdvice,
+  orUnknown,
+  StalePlanError,
+  type WaitOptions,
+  waitFor,
+} from "../model/wait.ts";
 import {
   assertMembersDeclared,
   assertQuorumWithout,
@@ -61,10 +67,7 @@ export function checksFor(
   // An upgrade of Kubernetes and a restore need the whole control plane.
   const pausable = ["kubernetes", "resync"].includes(disruption) ? "worker" : "node";
   // A removal needs the API.
-  const removal =
-    disruption === "outage"
-      ? ""
-      : " If its disk is gone, remove its entry and run phoebe remove-node <hostname> --lost.";
+  const removal = disruption === "outage" ? "" : ` ${lostMemberAdvice}`;
   const checks: (Check | false)[] = [
     required.has("snapshot") && {
       gate: "snapshot",

@@ -44,6 +44,10 @@ export const cutOffAdvice = "If a config has cut it off, it has to be reset at i
 /** What to do about a node that does not answer. */
 export const unreachableAdvice = `To go on without it, set paused: true in its entry. ${cutOffAdvice}`;
 
+/** What to do about a member of etcd that will not come back. */
+export const lostMemberAdvice =
+  "If its disk is gone, remove its entry and run phoebe remove-node <hostname> --lost.";
+
 /** What to do if no member of etcd answers. */
 export const lostQuorumAdvice = "If etcd has permanently lost quorum, run phoebe restore.";
 
