@@ -73,6 +73,7 @@ export class Simulation {
   readonly oracle: Oracle;
   readonly user: SimulatedUser;
   #hooks: Hook[] = [];
+  #firstSnapshot: string | undefined;
   /** What the test has injected, and whether each has fired. */
   readonly #injected: { description: string; hasFired: () => boolean }[] = [];
   readonly #background: Promise<unknown>[] = [];
@@ -149,7 +150,9 @@ export class Simulation {
     overrides: Partial<Overrides> = {},
   ) {
     const { snapshots, machines } = this.cluster;
-    const path = snapshot.path ?? snapshots[0]?.path ?? "elsewhere.db";
+    // A repeated restore names the same file, even if the first attempt has saved others.
+    this.#firstSnapshot ??= snapshots[0]?.path ?? "elsewhere.db";
+    const path = snapshot.path ?? this.#firstSnapshot;
     const verified: VerifiedSnapshot = {
       path,
       hash: path,

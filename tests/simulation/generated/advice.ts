@@ -164,6 +164,16 @@ const advice: readonly Advice[] = [
     },
   },
   {
+    name: "move the endpoint",
+    pattern: /Declare it again, and move the endpoint first/,
+    follow(sim, { before }, others) {
+      const { nodes, removed } = sim.stack;
+      nodes.push(...[...removed.values()].filter(({ hostname }) => before.includes(hostname)));
+      sim.stack.revert("removeVirtualIp");
+      return runWithAdvice(sim, () => sim.up(), others);
+    },
+  },
+  {
     name: "unpause",
     pattern: /Remove paused: true/,
     follow(sim, { before }) {
