@@ -153,6 +153,22 @@ test("a reinstall that waits for a firewalled member says how to repair that one
   await converge(sim);
 });
 
+test("two members that wait for each other to join again are told a way out", async () => {
+  const sim = await Simulation.running({ controlPlane: 5 });
+  sim.wipe("c1");
+  sim.wait(60);
+  sim.stack.node("c1").generation++;
+  sim.after("applyConfig c1 maintenance", () => sim.wipe("c3"));
+  await sim.up();
+  const c3 = sim.stack.node("c3");
+  c3.generation++;
+  expectStopped(await sim.up(), "waiting to join too, do that for c3");
+  expect((await sim.removeNode("c3", "lost")).error).toBe("");
+  await converge(sim);
+  sim.stack.nodes.push(c3);
+  await converge(sim);
+});
+
 describe("etcd is not bootstrapped", () => {
   test.each(["c1", "c2"])("while the data directory of %s may not be mounted", async (hostname) => {
     const sim = new Simulation({ controlPlane: 2 });

@@ -221,7 +221,8 @@ async function checkEtcdCanGrow(
   };
   const hint =
     "etcd cannot add a member while another is down. Bring it back online. If its config is at " +
-    `fault, correct that in the patches and with talosctl -n <ip> edit machineconfig. ${lostMemberAdvice}`;
+    `fault, correct that in the patches and with talosctl -n <ip> edit machineconfig. ${lostMemberAdvice} ` +
+    `If it is waiting to join too, do that for ${node.hostname}, which you can add again later.`;
   return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { helpTopic: "etcd", hint });
 }
 

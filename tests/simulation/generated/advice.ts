@@ -198,6 +198,15 @@ const advice: readonly Advice[] = [
     follow: (sim, printed) => sim.removeNode(lostIn(printed), "lost"),
   },
   {
+    name: "remove-node --lost, for the second lost disk",
+    pattern: /If it is waiting to join too, do that for (\w+)/,
+    isFor: (sim, { before }) =>
+      namedIn(sim, before)
+        .map(({ hostname }) => sim.machine(hostname))
+        .some(({ active, etcdData }) => active && !etcdData),
+    follow: (sim, { value }) => sim.removeNode(value, "lost"),
+  },
+  {
     name: "remove-node --reset",
     pattern: /run phoebe remove-node (\w+) (with )?--reset/,
     follow: (sim, { value }, others) =>
