@@ -132,6 +132,14 @@ export class Damage {
     for (const { from } of differencesOf(machine, step)) rollout.replaced.add(from);
   }
 
+  /** A node that gets back all that it had is unchanged, whatever happens to it later. */
+  onRollback(machine: Machine, config: MachineConfig, mode: string): void {
+    if (mode !== "no-reboot") return;
+    const old = this.#rollout?.originals.get(machine);
+    if (old?.config === config && old.installer === installerOf(machine.image))
+      this.#rollout?.originals.delete(machine);
+  }
+
   /** Call it when `pulumi up` or `phoebe reboot` has succeeded. */
   onSuccess(run: Run): void {
     // The first etcd snapshot follows the last comparison, and may take any time.

@@ -174,6 +174,12 @@ export class Disruptions {
   }
 
   checkKubernetesUpgrade(process: Process): void {
+    // Like any later change, it relieves another run of the members that it had left intact.
+    for (const [machine, change] of this.#changes) {
+      const isOthers = change.process.run !== process.run && !change.process.exitedAt;
+      const isIntact = !this.#isBroken(machine, change) && !machine.hasHiddenDamage;
+      if (machine.isControlPlane && isOthers && isIntact) this.#changes.delete(machine);
+    }
     this.#checkLease(process, undefined);
     this.#checkNotHalted(process, undefined);
     this.checkSnapshot(process, undefined);

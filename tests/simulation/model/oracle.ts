@@ -101,7 +101,11 @@ export class Oracle {
       this.report(`bootstrap: ${hostname} starts with another cluster's etcd data`);
     }
     // A new cluster has no Lease, so a second operator can give it other versions meanwhile.
-    if (!process.run.isBringUp) this.#checkKubeletSkew(machine, config);
+    // One that only runs on undeclared nodes cannot be read, which is a documented limit.
+    const isReadable = this.#cluster.machines.some(
+      (each) => each.etcdData && specOf(process.run, each),
+    );
+    if (!process.run.isBringUp && isReadable) this.#checkKubeletSkew(machine, config);
     this.protectedDrift.delete(machine);
   }
 
@@ -123,7 +127,7 @@ export class Oracle {
     const isUnseen = this.#disruptions.hasChangedSinceCheck(process, machine);
     if (!isRollback && !isUnseen && !this.#disruptions.isRace(process, machine))
       this.#checkConfigChange(process, machine, active, config);
-    if (isRollback) return;
+    if (isRollback) return void this.#damage.onRollback(machine, config, mode);
     // Only the installer reads `machine.install`.
     const withoutInstall = ({ documents: [main, ...others] }: MachineConfig) =>
       JSON.stringify([{ ...main, machine: { ...main.machine, install: null } }, others]);
