@@ -68,9 +68,10 @@ export function findFaults(
  * A new node has no reading that tells its own faults from those of its surroundings. These are
  * found in clusters that work, so they only warn.
  */
-const isOrdinaryWhenNew = ({ type, reason }: Condition) =>
-  // It may wait for a CRD or an approver that Flux installs, or for a discovery service.
-  type === "ControllerHealthy" ||
+const isOrdinaryWhenNew = ({ subject, type, reason }: Condition) =>
+  // It may wait for a CRD or an approver that Flux installs, or for a discovery service. The one that
+  // renders the control plane's files waits for nothing, and the pods would not start after a reboot.
+  (type === "ControllerHealthy" && subject.part !== "k8s.RenderConfigsStaticPodController") ||
   // One schematic serves all nodes, and only some of them may configure an extension.
   reason === "Unconfigured" ||
   (type === "PodStarts" && reason === "Refused") ||

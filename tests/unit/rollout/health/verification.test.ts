@@ -37,6 +37,18 @@ test.each([
   expect(faults.length > 0).toBe(fails);
 });
 
+test.each([
+  ["k8s.ManifestApplyController", 0],
+  ["k8s.RenderConfigsStaticPodController", 1],
+])("a new node whose %s fails has %i faults", (controller, count) => {
+  const options = {
+    before: { ...readingWith(), isNew: true },
+    earlier: "inessential",
+    allow: [],
+  } as const;
+  expect(findFaults([fault("ControllerHealthy", controller)], options)).toHaveLength(count);
+});
+
 test("an old fault excuses only its own part", () => {
   const others = [fault("Stable", "ext-ups"), fault("Stable", "ext-other"), kubeletLoop];
   const before = readingWith(extension, kubelet);
