@@ -61,7 +61,7 @@ export function judgeChange(
   baseline: Baseline,
   health: ClusterHealth,
   regressions: readonly Condition[],
-  { hostnames, sets }: RolloutChange,
+  { hostnames, sets, batch }: RolloutChange,
 ): HaltDecision {
   const [hostname = "", ...others] = hostnames;
   if (others.length === 0) {
@@ -72,7 +72,8 @@ export function judgeChange(
   }
 
   const goesBack = hostnames.every((each) => findUndoneChange(baseline, each, sets) >= 0);
-  const excused = goesBack ? baseline.atRunStart?.regressions : undefined;
+  const start = baseline.atRunStart?.find(({ runId }) => runId === batch.runId);
+  const excused = goesBack ? start?.regressions : undefined;
   return { type: "wait", regressions: worseThan(excused ?? {}, regressions) };
 }
 

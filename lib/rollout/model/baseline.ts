@@ -31,8 +31,8 @@ export interface Baseline {
   readonly passedBatch?: string;
   /** The regressions of the last comparison. */
   readonly regressions: Severities;
-  /** The regressions of the latest run's first comparison. */
-  readonly atRunStart?: { readonly runId: string; readonly regressions: Severities };
+  /** The regressions of a run's first comparison, for the last two runs, which may take turns. */
+  readonly atRunStart?: readonly { readonly runId: string; readonly regressions: Severities }[];
 }
 
 /** How bad each of a set of faults is, by a digest of what identifies it. */
@@ -97,12 +97,15 @@ export function parseBaseline(text: string | undefined): Baseline {
 /** It may throw a `TypeError` instead of returning false. */
 function isWellFormed(baseline: Baseline): boolean {
   const { joined, faults, workloads, updatedAt, changes, regressions } = baseline;
-  const { passedBatch = "", atRunStart = { runId: "", regressions } } = baseline;
+  const { passedBatch = "", atRunStart = [] } = baseline;
   const areNumbers = (list: readonly unknown[]) => list.every(Number.isFinite);
   return (
     areStrings(joined) &&
-    areStrings([passedBatch, atRunStart.runId]) &&
-    areNumbers([updatedAt, ...[regressions, atRunStart.regressions].flatMap(Object.values)]) &&
+    areStrings([passedBatch, ...atRunStart.map(({ runId }) => runId)]) &&
+    areNumbers([
+      updatedAt,
+      ...[regressions, ...atRunStart.map((run) => run.regressions)].flatMap(Object.values),
+    ]) &&
     faults.every(isKnownFault) &&
     Object.values(workloads).every(
       ({ revision, desired, unavailable, excused, failing }) =>

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
+import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import { judgeChange, replacedValuesOf } from "../../../../lib/rollout/health/halt.ts";
-import { emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
+import { type Baseline, emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
 import { condition, nodeSubject } from "../../../../lib/rollout/model/conditions.ts";
 
 test("a change of several nodes is no repair, even if the first is broken", () => {
@@ -29,6 +30,32 @@ test("a change of several nodes is no repair, even if the first is broken", () =
   // Neither is that of a node whose API server only this computer cannot reach.
   faults[0] = condition(nodeSubject({ hostname: "c1" }, "kube-apiserver"), "ApiServerReady", fault);
   expect(judge("c1")).toBe("wait");
+});
+
+test("going back is excused by the start of its own run, not by that of another", () => {
+  const fault = { reason: "Waiting", message: "" };
+  const faults = [condition(nodeSubject({ hostname: "w1" }, "ext-ups"), "ServiceRunning", fault)];
+  const baseline: Baseline = {
+    ...emptyBaseline,
+    changes: [{ hostname: "w1", kind: "config", operatorId: "", replaced: ["old"], set: ["new"] }],
+    atRunStart: [
+      { runId: "early", regressions: {} },
+      { runId: "late", regressions: severitiesOf(faults) },
+    ],
+  };
+  const workloads = { controllers: [], apiServices: [], pods: [] };
+  const health = { readAt: 0, joined: ["w1"], unverified: [], faults, workloads, refreshedAt: {} };
+  const judge = (runId: string) =>
+    judgeChange(baseline, health, faults, {
+      kind: "config",
+      hostnames: ["w1"],
+      batch: { id: "", runId },
+      disrupts: true,
+      replaces: ["new"],
+      sets: ["old"],
+    });
+  expect(judge("early")).toEqual({ type: "wait", regressions: faults });
+  expect(judge("late")).toEqual({ type: "wait", regressions: [] });
 });
 
 const configOf = (token: string, rest: string) => `machine: { token: ${token}, ${rest} }`;

@@ -441,7 +441,11 @@ test("the baseline of 5,000 workloads fits a ConfigMap, even if all of them regr
   const request = async (_: string, options: { body?: unknown }) => {
     size = JSON.stringify(options.body).length;
   };
-  const worst = { ...baseline, regressions, atRunStart: { runId: "", regressions } };
+  const worst = {
+    ...baseline,
+    regressions,
+    atRunStart: ["a", "b"].map((runId) => ({ runId, regressions })),
+  };
   await writeBaseline({ request } as KubernetesClient, undefined, worst);
   expect(size).toBeGreaterThan(100_000);
   expect(size).toBeLessThan(2 ** 20);

@@ -46,7 +46,7 @@ test.each([
     { changes: [{ ...change, replaced: 1 }] },
     { changes: [{ ...change, set: undefined }] },
     { regressions: null },
-    { atRunStart: { runId: "a" } },
+    { atRunStart: [{ runId: "a" }] },
     { passedBatch: null },
   ].map((fields) => JSON.stringify({ ...valid, ...fields })),
 ])("the malformed baseline %# excuses nothing, and can be replaced", async (text) => {
