@@ -161,7 +161,9 @@ export class Disruptions {
     const stopsPods = kind !== "restart";
     if (machine.isControlPlane || (stopsPods && this.#hasStorage))
       this.#checkLease(process, machine);
-    if (!this.#isRecent(machine.fullyHealthySince)) this.#checkNotHalted(process, machine);
+    // Hidden damage may be repaired like any other.
+    if (!this.#isRecent(machine.fullyHealthySince) && !machine.hasHiddenDamage)
+      this.#checkNotHalted(process, machine);
     if (stopsPods) this.#checkStorage(process, machine, "reboot");
     if (stopsPods && !process.run.isRestore) this.#checkDrained(process, machine, kind);
     if (stopsPods) this.#checkAddons(process, machine);
