@@ -138,3 +138,14 @@ describe("a storage driver", () => {
     expect(calls).toEqual([]);
   });
 });
+
+test("a removal waits for the checks although every other node is paused", async () => {
+  const sim = await Simulation.running({
+    controlPlane: 1,
+    workers: 1,
+    stack: { healthChecks: [backupCheck] },
+  });
+  sim.stack.node("c1").paused = true;
+  sim.inject("backupRunning");
+  expectStopped(await sim.removeNode("w1", "reset"), "your health checks");
+});

@@ -93,8 +93,10 @@ export const isSkipped = ({ overrides }: Context, { skipScope }: GateRequest, ga
 export function selectGates(context: Context, request: GateRequest, facts: GateFacts): Gate[] {
   const { disruption, node, newVersion } = request;
   const hasChecks = Boolean(context.cluster.healthChecks?.length);
-  // A new cluster has no peers, and none of the objects that the checks are about.
-  const isIdle = (gate: Gate) => gate === "checks" && (!hasChecks || request.peers.length === 0);
+  // A new cluster has no peers, and none of the objects that the checks are about. A node that is
+  // being removed has none either, if the others are paused.
+  const isNewCluster = request.peers.length === 0 && disruption !== "reset";
+  const isIdle = (gate: Gate) => gate === "checks" && (!hasChecks || isNewCluster);
   const ruleApplies: Record<Rule, boolean> = {
     "-": false,
     always: true,
