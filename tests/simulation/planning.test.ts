@@ -116,6 +116,14 @@ test("a new cluster's control plane nodes must agree on the pod subnets", async 
   expectStopped(await sim.up(), "c2: its cluster.network.podSubnets differs from that of c1");
 });
 
+test("a new member must agree with what a paused one runs", async () => {
+  const sim = await smallCluster();
+  sim.stack.node("c1").paused = true;
+  sim.addNode("c2");
+  sim.stack.patch("serviceAccountKey");
+  expectStopped(await sim.up(), "cluster.serviceAccount.key differs from that of c1");
+});
+
 test("a patch may keep a kubelet at the version that it runs", async () => {
   const sim = await smallCluster();
   sim.stack.patch(kubeletImage("v1.35.1"), "w1");

@@ -67,9 +67,14 @@ export function findJoinRefusals(node: NodeSpec, declared: Declared, observed: O
     mayHaveJoined(observed.nodes.get(hostname)),
   );
 
+  // A paused member does not get what is declared, and nothing refuses that for it.
+  const configOf = ({ hostname, paused, machineConfig }: NodeSpec) => {
+    const machine = observed.nodes.get(hostname);
+    return paused && machine?.state === "configured" ? machine.active : machineConfig;
+  };
   // The members of an imported cluster may disagree with each other. Matching one is enough.
   const comparisons = (members.length > 0 ? members : controlPlane.slice(0, 1)).map((other) =>
-    findClusterMismatches(other.machineConfig, node.machineConfig).map(
+    findClusterMismatches(configOf(other), node.machineConfig).map(
       (path) =>
         `its ${path} differs from that of ${other.hostname}, and must be the same on all control ` +
         "plane nodes. Set it in a patch that applies to all of them",
