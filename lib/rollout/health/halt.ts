@@ -3,6 +3,7 @@
  * baseline gate. Every other gate still applies to them.
  *
  * 1. The repair of a node that is broken or unverified. One that has lost its Node is broken.
+ *    An upgrade of Kubernetes is no repair.
  * 2. A change that goes back: it gives a node at least one thing that this rollout replaced there,
  *    be it the image, the Kubernetes version or a setting's value. It stops if there is a regression
  *    that is new or worse since its run began.
@@ -61,10 +62,10 @@ export function judgeChange(
   baseline: Baseline,
   health: ClusterHealth,
   regressions: readonly Condition[],
-  { hostnames, sets, batch }: RolloutChange,
+  { kind, hostnames, sets, batch }: RolloutChange,
 ): HaltDecision {
-  const [hostname = "", ...others] = hostnames;
-  if (others.length === 0) {
+  const [hostname = ""] = hostnames;
+  if (kind !== "kubernetes") {
     if (health.unverified.includes(hostname)) return { type: "repair", of: "unverified" };
     const own = health.faults.filter(({ subject }) => subject.name === hostname);
     // Only nodes with a Node are read. One that is in etcd without it has a broken kubelet.

@@ -136,7 +136,7 @@ export function workloadsIn(
       .sort((a, b) => (downSince(a) ?? now) - (downSince(b) ?? now));
     const stalled = missing.filter(hasStalled);
     const stranded = own.filter((pod) => isElsewhere(pod) && !isAvailable(pod));
-    const desired = kind === "DaemonSet" ? daemonCountOf(object) : (spec.replicas ?? 0);
+    const desired = kind === "DaemonSet" ? daemonCountOf(object, own) : (spec.replicas ?? 0);
     const starts = missing.map((pod) => startingSince(pod, now));
     const isStarting = starts.length > 0 && starts.every((time) => time !== undefined);
     return {
@@ -243,9 +243,15 @@ function placeOf({ spec: { nodeName, nodeSelector, affinity } }: Pod): string | 
   return name && hostnameOf(name);
 }
 
-/** Kubernetes counts a pod as misscheduled once its node has a taint, such as `not-ready`. */
-const daemonCountOf = ({ status }: Controller) =>
-  (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
+/**
+ * Kubernetes counts a pod as misscheduled once its node has a taint, such as `not-ready`. The status
+ * may not count a joining node's pod yet, which would then make up for a broken one.
+ */
+function daemonCountOf({ status }: Controller, pods: readonly Pod[]): number {
+  const reported = (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
+  const nodes = new Set(pods.filter((pod) => !pod.metadata.deletionTimestamp).map(placeOf));
+  return Math.max(reported, nodes.size);
+}
 
 /**
  * A workload can stay partly updated for ever, which must not excuse its other pods.

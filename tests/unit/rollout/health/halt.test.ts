@@ -4,7 +4,7 @@ import { judgeChange, replacedValuesOf } from "../../../../lib/rollout/health/ha
 import { type Baseline, emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
 import { condition, nodeSubject } from "../../../../lib/rollout/model/conditions.ts";
 
-test("a change of several nodes is no repair, even if the first is broken", () => {
+test("an upgrade of Kubernetes is no repair, even if its only node is broken", () => {
   const fault = { reason: "Waiting", message: "" };
   const faults = [condition(nodeSubject({ hostname: "c1" }, "kubelet"), "ServiceRunning", fault)];
   const workloads = { controllers: [], apiServices: [], pods: [] };
@@ -17,19 +17,19 @@ test("a change of several nodes is no repair, even if the first is broken", () =
     refreshedAt: {},
   };
   const change = {
-    kind: "kubernetes",
+    hostnames: ["c1"],
     batch: { id: "", runId: "" },
     disrupts: true,
     replaces: [],
     sets: [],
   } as const;
-  const judge = (...hostnames: string[]) =>
-    judgeChange(emptyBaseline, health, faults, { ...change, hostnames }).type;
-  expect([judge("c1"), judge("c1", "c2")]).toEqual(["repair", "wait"]);
+  const judge = (kind: "config" | "kubernetes") =>
+    judgeChange(emptyBaseline, health, faults, { ...change, kind }).type;
+  expect([judge("config"), judge("kubernetes")]).toEqual(["repair", "wait"]);
 
   // Neither is that of a node whose API server only this computer cannot reach.
   faults[0] = condition(nodeSubject({ hostname: "c1" }, "kube-apiserver"), "ApiServerReady", fault);
-  expect(judge("c1")).toBe("wait");
+  expect(judge("config")).toBe("wait");
 });
 
 test("going back is excused by the start of its own run, not by that of another", () => {

@@ -223,6 +223,12 @@ test.each<[string, boolean, App, App]>([
     { kind: "DaemonSet", pods: [down, { on: "w9" }] },
   ],
   [
+    "is a DaemonSet that loses a pod, and has not counted a new one yet",
+    true,
+    { kind: "DaemonSet", pods: [up] },
+    { kind: "DaemonSet", desired: 1, pods: [down, { on: "w9" }] },
+  ],
+  [
     "is a StatefulSet that loses a pod",
     true,
     { kind: "StatefulSet", pods: [up] },
