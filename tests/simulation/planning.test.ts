@@ -373,7 +373,12 @@ describe("a paused node", () => {
     const sim = await Simulation.running({ workers: 1, patches: ["sysctl"] });
     sim.stack.node("c3").paused = true;
     sim.stack.kubernetesVersion = "v1.36.0";
-    expectStopped(await sim.up(), /c3: .*holds the Kubernetes upgrade back/);
+    expectStopped(
+      await sim.up(),
+      /c3: .*holds the Kubernetes upgrade back.*remove-node c3 --reset/,
+    );
+    expect((await sim.removeNode("c3", "reset")).error).toBe("");
+    await converge(sim);
   });
 
   test("is therefore not advised for a node that a Kubernetes upgrade cannot reach", async () => {

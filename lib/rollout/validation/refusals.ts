@@ -257,8 +257,11 @@ export function findHolds(
   const paused = outdatedKubernetes
     ? declared.nodes.filter((node) => node.paused && isControlPlane(node))
     : [];
-  const message =
-    "a paused control plane node holds the Kubernetes upgrade back. Remove paused: true";
+  const removal =
+    paused.length === 1 && declared.cluster.controlPlane.length > 1
+      ? `. If it cannot be repaired and the others work, remove its entry and run phoebe remove-node ${paused[0]?.hostname} --reset, or --lost if it is gone`
+      : "";
+  const message = `a paused control plane node holds the Kubernetes upgrade back. Remove paused: true${removal}`;
   return {
     held: {
       talos:

@@ -176,6 +176,10 @@ const advice: readonly Advice[] = [
   {
     name: "unpause",
     pattern: /Remove paused: true/,
+    isFor: (sim, { before, output }) =>
+      !output.includes("If it cannot be repaired") ||
+      sim.stack.nodes.some(({ hostname, paused }) => !paused && !sim.machine(hostname).isHealthy) ||
+      !namedIn(sim, before).some(({ hostname }) => sim.machine(hostname).isBrokenByConfig),
     follow(sim, { before }) {
       for (const node of namedIn(sim, before)) node.paused = false;
     },
