@@ -244,12 +244,17 @@ async function resetMachine(
     context.report({ type: "phase", phase: "resetting" });
     context.log(`resetting ${nameOf(node)}`);
     const error = await attempt(context.talos.reset(node.address, { partitions, graceful: true }));
-    await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
+    const assertReset = async () => {
       const { state } = await identify(context, node);
       // The reset erases a static address, and the machine's next DHCP lease is unknown.
       if (state === "unreachable" && hasStaticAddress && !error)
         return assertAddressReleased(context, node);
       if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
+    };
+    await waitFor(context, `${nameOf(node)} to enter maintenance mode`, assertReset, {
+      hint:
+        "If it cannot be reset, power it off, run " +
+        `phoebe remove-node ${node.hostname} --lost, and wipe its disk before it boots again.`,
     });
     if (gates.baseline) await compareAfterRemoval(context, peers, gates.baseline);
   } catch (error) {

@@ -121,7 +121,11 @@ test("a new member must agree with what a paused one runs", async () => {
   sim.stack.node("c1").paused = true;
   sim.addNode("c2");
   sim.stack.patch("serviceAccountKey");
-  expectStopped(await sim.up(), "cluster.serviceAccount.key differs from that of c1");
+  const run = await sim.up();
+  expectStopped(run, "cluster.serviceAccount.key differs from that of c1");
+  expect(run.error).toContain("Declare the value that c1 has");
+  sim.stack.revert("serviceAccountKey");
+  expect((await sim.up()).error).toBe("");
 });
 
 test("a patch may keep a kubelet at the version that it runs", async () => {

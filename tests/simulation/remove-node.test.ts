@@ -133,3 +133,15 @@ test("a node that a killed rollout left drained can be removed", async () => {
   await sim.up();
   await expectSuccess(sim, sim.removeNode("w1", "reset"));
 });
+
+test("a member that accepts its reset and does not carry it out has a way out", async () => {
+  const sim = await Simulation.running();
+  sim.inject("etcdDown", "c3");
+  sim.wait(3600);
+  const machine = sim.machine("c3");
+  machine.reset = () => machine.reboot();
+  expect((await sim.removeNode("c3", "reset")).error).toContain("phoebe remove-node c3 --lost");
+  sim.inject("powerOff", "c3");
+  sim.wait(120);
+  await expectSuccess(sim, sim.removeNode("c3", "lost"));
+});

@@ -77,7 +77,7 @@ export function findJoinRefusals(node: NodeSpec, declared: Declared, observed: O
     findClusterMismatches(configOf(other), node.machineConfig).map(
       (path) =>
         `its ${path} differs from that of ${other.hostname}, and must be the same on all control ` +
-        "plane nodes. Set it in a patch that applies to all of them",
+        `plane nodes. Declare the value that ${other.hostname} has for all of them`,
     ),
   );
   return comparisons.some(({ length }) => length === 0) ? [] : (comparisons[0] ?? []);
