@@ -1,7 +1,14 @@
 /** An exemption from the comparison is as small as its reason, and the run says what it excused. */
 
 import { describe, expect, test } from "vitest";
-import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  expectSuccess,
+  rewriteApi,
+  smallCluster,
+} from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
 import type { App } from "./model/pod.ts";
 import type { Simulation } from "./simulation.ts";
@@ -329,6 +336,30 @@ describe("a rollout that is killed, and resumed the next day", () => {
     expect(closingOutput(sim)).toContain("apps/plex was scaled to zero");
   });
 
+  test.each([
+    ["Pending", "drained c1"],
+    ["down on the changed node", "upgrade c1"],
+  ])("compares an app that was updated overnight, although one pod is %s", async (_, call) => {
+    const { sim, workloads } = await beforeUpgrade();
+    const app =
+      call === "drained c1"
+        ? workloads.add("Deployment", "ingress", {
+            replicas: 4,
+            spreads: true,
+            failsOn: isUpgraded,
+          })
+        : workloads.add("DaemonSet", "ingress", { failsOn: isUpgraded });
+    sim.after(call, () => sim.kill());
+    await sim.up();
+    sim.wait(40_000);
+    app.version++;
+    sim.cluster.reconcile();
+    sim.wait(40_000);
+    const run = await sim.up();
+    expect(run.error).toMatch(/halted.*apps\/ingress/s);
+    expect(upgradesOf(run)).not.toContain("upgrade w2");
+  });
+
   test("does not excuse a pod that its first drain has left Pending", async () => {
     const { sim, workloads } = await beforeUpgrade();
     workloads.add("StatefulSet", "plex", { on: ["c1"], pinnedBy: "volume", failsOn: isUpgraded });
@@ -343,6 +374,10 @@ describe("a rollout that is killed, and resumed the next day", () => {
 
 test.each(["longhorn", "ceph"] as const)("%s is compared once it has healed", async (storage) => {
   const sim = await smallCluster({ controlPlane: 3, storage });
+  // Another volume's lasting fault does not delay that.
+  const faulted = { metadata: { name: "old" }, spec: {}, status: { robustness: "faulted" } };
+  if (storage === "longhorn")
+    rewriteApi(/longhorn.*volumes/, ({ items }) => ({ items: [...items, faulted] }));
   sim.cluster.storage.rebuildSeconds = 5;
   const heal = sim.inject("replicaFailed", "c3");
   sim.wait(300);
@@ -350,4 +385,54 @@ test.each(["longhorn", "ceph"] as const)("%s is compared once it has healed", as
   sim.stack.patch("breakReplication", "c3");
   sim.after("applyConfig c1", heal);
   expect((await sim.up()).error).toMatch(/halted.*(Longhorn|Ceph)/s);
+});
+
+describe("a lasting fault of storage stays excused", () => {
+  test("while its Longhorn volume is detached", async () => {
+    const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+    sim.cluster.storage.unschedulable.set("media", 1);
+    sim.wait(7200);
+    const overlay: { robustness?: string } = {};
+    rewriteApi(/longhorn.*volumes/, ({ items }) => ({
+      items: items.map((volume: { status: object }) => ({
+        ...volume,
+        status: { ...volume.status, ...overlay },
+      })),
+    }));
+    sim.after("applyConfig c1", () => Object.assign(overlay, { robustness: "unknown" }));
+    sim.after("applyConfig w1", () => delete overlay.robustness);
+    sim.stack.patch("kubelet");
+    await expectSuccess(sim, sim.up());
+  });
+
+  test.each([
+    ["Rook cannot query Ceph", ["error"]],
+    ["an OSD restarts", ["OSD_DOWN", "PG_DEGRADED"]],
+  ])("while %s", async (_, checks) => {
+    const sim = await smallCluster({ workers: 2, storage: "ceph" });
+    sim.cluster.storage.undersized = { objects: 0, degradedPgs: 0, pgs: 32 };
+    sim.wait(7200);
+    const overlay: { details?: object } = {};
+    rewriteApi(/cephclusters/, ({ items: [cluster] }) => ({
+      items: [{ ...cluster, status: { ceph: { ...cluster.status.ceph, ...overlay } } }],
+    }));
+    sim.after("applyConfig c1", () => {
+      overlay.details = Object.fromEntries(checks.map((check) => [check, { message: check }]));
+      sim.later(60, () => delete overlay.details);
+    });
+    sim.stack.patch("kubelet");
+    await expectSuccess(sim, sim.up());
+  });
+});
+
+test("an edit that was rolled back is not blamed for a Pending pod a month later", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.cluster.workloads.add("Deployment", "ingress", { replicas: 3, spreads: true });
+  sim.stack.patch("crashKubelet", "w1");
+  expect((await sim.up()).error).toContain("rolled back");
+  sim.stack.revert("crashKubelet");
+  sim.wait(30 * 86_400);
+  await expectSuccess(sim, sim.removeNode("w2", "reset"));
+  sim.stack.patch("sysctl");
+  await expectSuccess(sim, sim.up());
 });

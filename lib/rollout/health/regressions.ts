@@ -30,6 +30,8 @@ export interface ClusterHealth {
   readonly workloads: WorkloadObjects;
   /** When each storage status that is still updated periodically was last refreshed. */
   readonly refreshedAt: Readonly<Record<string, string>>;
+  /** The volumes and clusters whose faults may be missing from this reading. */
+  readonly unknownStorage: readonly string[];
 }
 
 /** After this time without any work on it, a rollout is not blamed for faults of other nodes. */
@@ -71,16 +73,20 @@ export function baselineFor(
   const changed = [...old.changes.map(({ hostname }) => hostname), ...health.unverified];
   // Any change may have caused a fault without a node, such as a degraded volume or a Pending pod.
   const mayBeDamage = (hostname: string | undefined) =>
-    hostname === undefined ? old !== emptyBaseline : changed.includes(hostname);
+    hostname === undefined ? changed.length > 0 : changed.includes(hostname);
   const staysAsItWas = (fault: KnownFault, hostnames = [hostnameIn(fault.subject)]) =>
     hostnames.some(mayBeDamage) || keyOf(fault) in old.regressions;
 
   const workloads = workloadsOf(health, health.joined).map((workload) => {
     const before = old.workloads[idOf(workload)];
+    const fault = workloadCondition(workload);
+    // The entry of an earlier revision would also excuse the loss of the pods that still work.
+    const isOutdated =
+      before?.revision !== workload.revision && workload.unavailable < workload.desired;
     // One that was scaled to zero is still to be listed at the end.
     const stays =
       workload.desired === 0 ||
-      staysAsItWas(workloadCondition(workload), nodesOfUnavailablePods(workload));
+      staysAsItWas(fault, isOutdated ? [] : nodesOfUnavailablePods(workload));
     return [idOf(workload), before && stays ? before : asKnownWorkload(workload)];
   });
   return {
@@ -107,17 +113,11 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
       ({ subject, type }) =>
         subject.name === name && (subject.part === part || type === "Reachable"),
     );
+  const isGone = (fault: KnownFault) => !health.faults.some((each) => keyOf(each) === keyOf(fault));
   // Otherwise a later failure of that request would hide whatever it was to read.
-  const isAnswered = (fault: KnownFault) =>
-    fault.type === "Reachable" && !health.faults.some((each) => keyOf(each) === keyOf(fault));
-  // A fault of the whole system, such as a rebuild or a failed request, may hide that of a volume.
-  const hasHealed = ({ subject: { kind, name, part } }: KnownFault) =>
-    kind === "storage" &&
-    !health.faults.some(
-      ({ subject }) =>
-        subject.kind === kind &&
-        (subject.part === undefined || (subject.name === name && subject.part === part)),
-    );
+  const isAnswered = (fault: KnownFault) => fault.type === "Reachable" && isGone(fault);
+  const hasHealed = (fault: KnownFault) =>
+    fault.subject.kind === "storage" && isGone(fault) && !mayBeHidden(fault, health);
   const improved = workloadsOf(health, comparedNodes(baseline, health))
     .filter((workload) => hasImproved(baseline.workloads[idOf(workload)], workload))
     .map((workload) => [idOf(workload), asKnownWorkload(workload)]);
@@ -129,6 +129,11 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
     workloads: { ...baseline.workloads, ...Object.fromEntries(improved) },
   };
 }
+
+/** Whether a fault of storage may remain, although this reading does not show it. */
+const mayBeHidden = ({ subject: { part = "" } }: KnownFault, health: ClusterHealth) =>
+  health.faults.some(({ subject, type }) => subject.kind === "storage" && type === "Reachable") ||
+  health.unknownStorage.some((unknown) => `${part}/`.startsWith(`${unknown}/`));
 
 /**
  * Whether a new or updated workload is as healthy as before, or another one has pods that it lacked

@@ -59,6 +59,7 @@ export async function readClusterHealth(
       ? {
           conditions: [unreachable({ kind: "storage", name: "storage" }, storage)],
           refreshedAt: {},
+          unknown: [],
         }
       : storage;
 
@@ -80,6 +81,7 @@ export async function readClusterHealth(
     // Every API server reports the same leaders.
     faults: [...new Map(faults.map((fault) => [conditionId(fault), fault])).values()],
     workloads,
+    unknownStorage: report.unknown,
     refreshedAt: Object.fromEntries(
       Object.entries(report.refreshedAt).filter(([name]) => !isOutdated(name)),
     ),

@@ -46,6 +46,7 @@ export const ceph: StorageSystem = {
     const clusters = await listLocalClusters(list);
     return {
       problems: clusters.flatMap((cluster) => findProblems(cluster, now)),
+      unknown: clusters.flatMap(findUnknown),
       refreshedAt: Object.fromEntries(
         clusters.map((cluster) => [
           qualifiedName(cluster),
@@ -58,6 +59,13 @@ export const ceph: StorageSystem = {
 
 async function listLocalClusters(list: ListResources): Promise<CephCluster[]> {
   return (await list<CephCluster>("cephclusters")).filter(({ spec }) => !spec.external?.enable);
+}
+
+/** Rook's error replaces all checks, and `findProblems` renames one while an OSD is down. */
+function findUnknown(cluster: CephCluster): string[] {
+  const { lastChecked, details = {} } = cluster.status?.ceph ?? {};
+  if (!lastChecked || details.error) return [qualifiedName(cluster)];
+  return details.OSD_DOWN && details.PG_DEGRADED ? [`${qualifiedName(cluster)}/PG_DEGRADED`] : [];
 }
 
 function findProblems(cluster: CephCluster, now: number): StorageProblem[] {

@@ -29,6 +29,8 @@ export interface StorageReport {
   readonly conditions: readonly StorageCondition[];
   /** When each periodically updated status, such as a Ceph cluster's, was last refreshed. */
   readonly refreshedAt: Readonly<Record<string, string>>;
+  /** The volumes and clusters whose problems may be missing from this report. */
+  readonly unknown: readonly string[];
 }
 
 /** Returns the supported storage systems whose API groups the cluster serves. */
@@ -60,6 +62,7 @@ export async function readStorage(
   );
   return {
     conditions: reports.flatMap(({ conditions }) => conditions),
+    unknown: reports.flatMap(({ unknown = [] }) => unknown),
     refreshedAt: Object.assign({}, ...reports.map(({ refreshedAt }) => refreshedAt)),
   };
 }

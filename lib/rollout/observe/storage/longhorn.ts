@@ -56,7 +56,9 @@ export const longhorn: StorageSystem = {
         message: `no healthy replica of ${abbreviate(faulted.map(volumeName))}`,
         waitPolicy: "no-wait",
       });
-    return { problems };
+    // A detached volume reports no health, and rebuilding or faulted ones are only counted.
+    const unknown = volumes.filter(({ status }) => status?.robustness !== "healthy");
+    return { problems, unknown: unknown.map(volumeName) };
   },
 
   async findDrainBlockers(list, hostname) {

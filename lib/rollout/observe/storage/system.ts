@@ -32,6 +32,8 @@ export interface StorageProblem extends Fault {
 /** The health of one storage system. */
 interface StorageHealth {
   readonly problems: readonly StorageProblem[];
+  /** The parts whose problems may be missing from this reading. `a/b` also covers `a/b/c`. */
+  readonly unknown?: readonly string[];
   /** For statuses that are polled: when each was last refreshed, by object name. */
   readonly refreshedAt?: Readonly<Record<string, string>>;
 }

@@ -15,6 +15,7 @@ test("an upgrade of Kubernetes is no repair, even if its only node is broken", (
     faults,
     workloads,
     refreshedAt: {},
+    unknownStorage: [],
   };
   const change = {
     hostnames: ["c1"],
@@ -44,7 +45,15 @@ test("going back is excused by the start of its own run, not by that of another"
     ],
   };
   const workloads = { controllers: [], apiServices: [], pods: [] };
-  const health = { readAt: 0, joined: ["w1"], unverified: [], faults, workloads, refreshedAt: {} };
+  const health = {
+    readAt: 0,
+    joined: ["w1"],
+    unverified: [],
+    faults,
+    workloads,
+    refreshedAt: {},
+    unknownStorage: [],
+  };
   const judge = (runId: string) =>
     judgeChange(baseline, health, faults, {
       kind: "config",

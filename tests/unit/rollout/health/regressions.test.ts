@@ -101,6 +101,7 @@ const healthOf = (parts: Partial<ClusterHealth>): ClusterHealth => ({
   faults: [],
   workloads: objectsOf([]),
   refreshedAt: {},
+  unknownStorage: [],
   ...parts,
 });
 
