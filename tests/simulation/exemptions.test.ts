@@ -360,6 +360,28 @@ describe("a rollout that is killed, and resumed the next day", () => {
     expect(upgradesOf(run)).not.toContain("upgrade w2");
   });
 
+  test.each([
+    ["StatefulSet", "drained w1", 1],
+    ["StatefulSet", "upgrade w1", 1],
+    ["Rollout", "upgrade w1", 0],
+  ])("still lists an excused %s that lacks a pod since %s", async (kind, call, updates) => {
+    const { sim, workloads } = await beforeUpgrade();
+    const app = workloads.add(kind, "shop", {
+      replicas: 3,
+      on: ["c1", "w1", "w2"],
+      pinnedBy: "volume",
+      failsOn: (machine) => machine.hostname === "w1" && isUpgraded(machine),
+    });
+    sim.after(call, () => sim.kill());
+    await sim.up();
+    sim.wait(40_000);
+    app.version += updates;
+    sim.cluster.reconcile();
+    sim.wait(40_000);
+    await sim.up();
+    expect(closingOutput(sim)).toContain(`worse than before this rollout: ${kind} apps/shop`);
+  });
+
   test("does not excuse a pod that its first drain has left Pending", async () => {
     const { sim, workloads } = await beforeUpgrade();
     workloads.add("StatefulSet", "plex", { on: ["c1"], pinnedBy: "volume", failsOn: isUpgraded });
@@ -435,4 +457,17 @@ test("an edit that was rolled back is not blamed for a Pending pod a month later
   await expectSuccess(sim, sim.removeNode("w2", "reset"));
   sim.stack.patch("sysctl");
   await expectSuccess(sim, sim.up());
+});
+
+test("a volume that a rolled-back edit has left faulted still halts two hours later", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  const photos = { metadata: { name: "photos" }, spec: {}, status: { robustness: "healthy" } };
+  rewriteApi(/longhorn.*volumes/, ({ items }) => ({ items: [...items, photos] }));
+  sim.stack.patch("crashKubelet", "w1");
+  sim.after("applyConfig w1", () => Object.assign(photos.status, { robustness: "faulted" }));
+  expect((await sim.up()).error).toContain("rolled back");
+  sim.stack.revert("crashKubelet");
+  sim.stack.patch("kubelet");
+  sim.wait(7200);
+  expect((await sim.up()).error).toMatch(/halted.*photos/s);
 });

@@ -71,34 +71,47 @@ export function baselineFor(
   if (!isBaselineDue(stored, health)) return old;
 
   const changed = [...old.changes.map(({ hostname }) => hostname), ...health.unverified];
-  // Any change may have caused a fault without a node, such as a degraded volume or a Pending pod.
-  const mayBeDamage = (hostname: string | undefined) =>
-    hostname === undefined ? changed.length > 0 : changed.includes(hostname);
-  const staysAsItWas = (fault: KnownFault, hostnames = [hostnameIn(fault.subject)]) =>
-    hostnames.some(mayBeDamage) || keyOf(fault) in old.regressions;
-
-  const workloads = workloadsOf(health, health.joined).map((workload) => {
-    const before = old.workloads[idOf(workload)];
-    const fault = workloadCondition(workload);
-    // The entry of an earlier revision would also excuse the loss of the pods that still work.
-    const isOutdated =
-      before?.revision !== workload.revision && workload.unavailable < workload.desired;
-    // One that was scaled to zero is still to be listed at the end.
-    const stays =
-      workload.desired === 0 ||
-      staysAsItWas(fault, isOutdated ? [] : nodesOfUnavailablePods(workload));
-    return [idOf(workload), before && stays ? before : asKnownWorkload(workload)];
-  });
+  const staysAsItWas = (fault: KnownFault) => {
+    const hostname = hostnameIn(fault.subject);
+    // Even a change that was rolled back may have caused a fault without a node, as of a volume.
+    const mayBeDamage = hostname === undefined ? old !== emptyBaseline : changed.includes(hostname);
+    return mayBeDamage || keyOf(fault) in old.regressions;
+  };
+  const workloads = workloadsOf(health, health.joined).map((workload) => [
+    idOf(workload),
+    renewedEntry(workload, old, changed),
+  ]);
   return {
     ...old,
     updatedAt: health.readAt,
     joined: health.joined,
     faults: [
-      ...old.faults.filter((each) => staysAsItWas(each)),
+      ...old.faults.filter(staysAsItWas),
       ...[...health.faults, ...restarting].filter((each) => !staysAsItWas(each)).map(asKnownFault),
     ],
     workloads: Object.fromEntries(workloads),
   };
+}
+
+/** A workload's entry in a baseline that replaces `old`, whose rollout has changed these nodes. */
+function renewedEntry(
+  workload: Workload,
+  old: Baseline,
+  changed: readonly string[],
+): KnownWorkload {
+  const before = old.workloads[idOf(workload)];
+  const now = asKnownWorkload(workload);
+  if (!before) return now;
+  // One that was scaled to zero is still to be listed at the end.
+  if (now.desired === 0 || keyOf(workloadCondition(workload)) in old.regressions) return before;
+
+  const mayBeDamaged = nodesOfUnavailablePods(workload).some((hostname) =>
+    hostname === undefined ? changed.length > 0 : changed.includes(hostname),
+  );
+  if (!mayBeDamaged) return now;
+  if (before.revision === workload.revision || now.unavailable >= now.desired) return before;
+  // The entry of an earlier revision would also excuse the loss of the pods that still work.
+  return { ...now, unavailableAtFirst: before.unavailableAtFirst ?? before.unavailable };
 }
 
 /**
@@ -239,7 +252,8 @@ export function findWorsened(baseline: Baseline, health: ClusterHealth): Conditi
     // An autoscaler does that if the change has broken what the workload needs.
     if (workload.desired === 0 && before.desired > before.unavailable)
       return workloadCondition(workload, "was scaled to zero");
-    return workload.unavailable > before.unavailable ? workloadCondition(workload) : [];
+    const { unavailableAtFirst = before.unavailable } = before;
+    return workload.unavailable > unavailableAtFirst ? workloadCondition(workload) : [];
   });
   const all = [...findRegressions(baseline, health, { isLast: true }), ...workloads];
   return [...new Map(all.map((fault) => [conditionId(fault), fault])).values()];

@@ -44,6 +44,8 @@ export interface KnownWorkload {
   readonly revision: string;
   readonly desired: number;
   readonly unavailable: number;
+  /** Set if `unavailable` dates from after an update, and may include damage that is to be listed. */
+  readonly unavailableAtFirst?: number;
   /**
    * The IDs of its pods that were unavailable or had crashed recently. Empty for a pod that was
    * missing or had no node.
@@ -108,10 +110,10 @@ function isWellFormed(baseline: Baseline): boolean {
     ]) &&
     faults.every(isKnownFault) &&
     Object.values(workloads).every(
-      ({ revision, desired, unavailable, excused, failing }) =>
+      ({ revision, desired, unavailable, unavailableAtFirst = 0, excused, failing }) =>
         areStrings([revision]) &&
         areStrings(excused) &&
-        areNumbers([desired, unavailable, failing]),
+        areNumbers([desired, unavailable, unavailableAtFirst, failing]),
     ) &&
     changes.every(
       ({ hostname, kind, operatorId, replaced, set }) =>
