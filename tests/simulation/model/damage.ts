@@ -117,13 +117,17 @@ export class Damage {
     }
   }
 
-  /** Records what a step takes from a node, so that giving it back is known to go back. */
-  noteReplacement(machine: Machine, step: Step): void {
+  /**
+   * Records what a step takes from a node, so that giving it back is known to go back.
+   *
+   * @param options.isInert - Whether nothing that runs reads it. An idle rollout then stays idle.
+   */
+  noteReplacement(machine: Machine, step: Step, { isInert = false } = {}): void {
     const rollout = this.#rollout;
     if (!rollout) return;
     if (step.type === "reboot") rollout.hasRebooted = true;
     if (step.type !== "image" && step.type !== "config") return;
-    rollout.lastChangeAt = this.#cluster.scheduler.now;
+    if (!isInert) rollout.lastChangeAt = this.#cluster.scheduler.now;
     if (!rollout.originals.has(machine))
       rollout.originals.set(machine, {
         installer: installerOf(machine.image),
