@@ -164,7 +164,11 @@ async function isEndpoint(
 
 /** Finds a Node by name only, because another node may have taken over its address. */
 async function findKubeNode(context: Context, hostname: string) {
-  return (await withApi(context, listNodes)).find(
+  // `pulumi up` may refuse the repair while etcd has a member that is not declared.
+  const hint =
+    `If a config has broken the API, repair that first: declare ${hostname} again with ` +
+    "paused: true, correct the config, and run pulumi up.";
+  return (await withApi(context, listNodes, { hint })).find(
     ({ metadata }) => hostnameOf(metadata.name) === hostname,
   );
 }

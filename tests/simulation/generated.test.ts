@@ -68,6 +68,8 @@ test.each([
   [804000916, "a new minor version of Kubernetes past a kubelet that does not start"],
   [3002000136, "a blocked node that joins with its earlier pod subnet"],
   [3020000993, "a Talos upgrade after etcd has lost its quorum"],
+  [3801000779, "a member is removed while a config keeps the API down"],
+  [3804000045, "a worker loses its disk while the rollout is idle"],
 ])("the printed steps work in scenario %i: %s", (number) => playNumber(number));
 
 // Random scenarios reach this case only about once in a thousand.

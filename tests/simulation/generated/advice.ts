@@ -174,6 +174,15 @@ const advice: readonly Advice[] = [
     },
   },
   {
+    name: "repair the API before a removal",
+    pattern: /declare (\w+) again with paused: true/,
+    follow(sim, { value }, others) {
+      const node = sim.stack.removed.get(value);
+      if (node) sim.stack.nodes.push(Object.assign(node, { paused: true }));
+      return runWithAdvice(sim, () => sim.up(), others);
+    },
+  },
+  {
     name: "unpause",
     pattern: /Remove paused: true/,
     isFor: (sim, { before, output }) =>
@@ -213,8 +222,15 @@ const advice: readonly Advice[] = [
   {
     name: "remove-node --reset",
     pattern: /run phoebe remove-node (\w+) (with )?--reset/,
-    follow: (sim, { value }, others) =>
-      runWithAdvice(sim, () => sim.removeNode(value, "reset"), others),
+    follow(sim, { value }, others) {
+      // A step on the way may remove it as lost.
+      const { history } = sim.cluster;
+      const start = history.length;
+      const isRemoved = () =>
+        history.slice(start).some(({ text }) => text.includes(`${value} --lost: succeeded`));
+      const remove = () => (isRemoved() ? sim.up() : sim.removeNode(value, "reset"));
+      return runWithAdvice(sim, remove, others);
+    },
   },
   {
     name: "phoebe restore",
