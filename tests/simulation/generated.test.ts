@@ -70,6 +70,7 @@ test.each([
   [3020000993, "a Talos upgrade after etcd has lost its quorum"],
   [3801000779, "a member is removed while a config keeps the API down"],
   [3804000045, "a worker loses its disk while the rollout is idle"],
+  [3908000614, "a downgrade past broken kubelets during a restore"],
 ])("the printed steps work in scenario %i: %s", (number) => playNumber(number));
 
 // Random scenarios reach this case only about once in a thousand.

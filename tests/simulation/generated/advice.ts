@@ -59,6 +59,13 @@ const pausableIn = (sim: Simulation, text: string) =>
 const lostIn = ({ value, before }: Printed) =>
   /(\w+) \S+ is unreachable/.exec(before)?.[1] ?? value;
 
+/** "Run pulumi up", when that is what has stopped. It comes last, whatever else is printed. */
+const repeatUp: Advice = {
+  name: "run again",
+  pattern: /$(?<=run pulumi up.*)/is,
+  follow: (sim) => sim.wait(300),
+};
+
 const advice: readonly Advice[] = [
   {
     name: "run again",
@@ -68,7 +75,7 @@ const advice: readonly Advice[] = [
   {
     name: "pulumi up",
     pattern: /\brun pulumi up(?! again)/i,
-    follow: (sim, _, others) => runWithAdvice(sim, () => sim.up(), others),
+    follow: (sim, _, others) => runWithAdvice(sim, () => sim.up(), [...others, repeatUp]),
   },
   {
     name: "uncordon",
