@@ -126,7 +126,8 @@ export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHea
       ({ subject, type }) =>
         subject.name === name && (subject.part === part || type === "Reachable"),
     );
-  const isGone = (fault: KnownFault) => !health.faults.some((each) => keyOf(each) === keyOf(fault));
+  const present = severitiesOf(health.faults);
+  const isGone = (fault: KnownFault) => !(keyOf(fault) in present);
   // Otherwise a later failure of that request would hide whatever it was to read.
   const isAnswered = (fault: KnownFault) => fault.type === "Reachable" && isGone(fault);
   const hasHealed = (fault: KnownFault) =>
