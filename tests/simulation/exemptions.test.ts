@@ -325,6 +325,15 @@ test("the broken pods of another controller are named at the end", async () => {
 });
 
 describe("a rollout that is killed, and resumed the next day", () => {
+  async function killAndUpdateOvernight(sim: Simulation, call: string, app: App, updates = 1) {
+    sim.after(call, () => sim.kill());
+    await sim.up();
+    sim.wait(40_000);
+    app.version += updates;
+    sim.cluster.reconcile();
+    sim.wait(40_000);
+  }
+
   test("still lists an app that was scaled to zero", async () => {
     const { sim, workloads } = await beforeUpgrade();
     const plex = workloads.add("Deployment", "plex");
@@ -349,12 +358,7 @@ describe("a rollout that is killed, and resumed the next day", () => {
             failsOn: isUpgraded,
           })
         : workloads.add("DaemonSet", "ingress", { failsOn: isUpgraded });
-    sim.after(call, () => sim.kill());
-    await sim.up();
-    sim.wait(40_000);
-    app.version++;
-    sim.cluster.reconcile();
-    sim.wait(40_000);
+    await killAndUpdateOvernight(sim, call, app);
     const run = await sim.up();
     expect(run.error).toMatch(/halted.*apps\/ingress/s);
     expect(upgradesOf(run)).not.toContain("upgrade w2");
@@ -372,12 +376,7 @@ describe("a rollout that is killed, and resumed the next day", () => {
       pinnedBy: "volume",
       failsOn: (machine) => machine.hostname === "w1" && isUpgraded(machine),
     });
-    sim.after(call, () => sim.kill());
-    await sim.up();
-    sim.wait(40_000);
-    app.version += updates;
-    sim.cluster.reconcile();
-    sim.wait(40_000);
+    await killAndUpdateOvernight(sim, call, app, updates);
     await sim.up();
     expect(closingOutput(sim)).toContain(`worse than before this rollout: ${kind} apps/shop`);
   });
