@@ -1,7 +1,7 @@
 /** Collects the data for `phoebe status`: the plan, and additional health checks. */
 
 import pMap from "p-map";
-import type { KubernetesNode, Pod } from "../clients/kubernetes/types.ts";
+import type { KubernetesNode } from "../clients/kubernetes/types.ts";
 import { changesBetween } from "../machine-config/parse.ts";
 import {
   type Condition,
@@ -17,7 +17,7 @@ import type { ReadContext } from "../rollout/model/context.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../rollout/model/declared.ts";
 import { hasOurCordon } from "../rollout/model/node-state.ts";
 import type { Plan } from "../rollout/model/plan.ts";
-import { isCrashLooping } from "../rollout/model/pods.ts";
+import { isContainerCrashLooping } from "../rollout/model/pods.ts";
 import { hideQuotedValues } from "../rollout/model/show-changes.ts";
 import { attempt, orUnknown, runbook } from "../rollout/model/wait.ts";
 import { explainNode } from "../rollout/observe/causes.ts";
@@ -31,12 +31,7 @@ import {
   readMembership,
 } from "../rollout/observe/etcd.ts";
 import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
-import {
-  findNode,
-  isNodeReady,
-  listControlPlanePods,
-  readyApiServer,
-} from "../rollout/observe/kubernetes.ts";
+import { findNode, isNodeReady, readyApiServer } from "../rollout/observe/kubernetes.ts";
 import {
   inKubernetes,
   nodeObjectOf,
@@ -260,8 +255,10 @@ async function checkApiServers(
   const now = context.clock.now();
   const ask = async (node: NodeSpec) => {
     const api = await readyApiServer(context, node.address);
-    const pods = (await listControlPlanePods(api)).filter((pod) => isCrashLooping(pod, now));
-    return [...(await checkControlPlane(api, node, now)), ...pods.map(crashLoopCondition)];
+    const crashLoops = (await context.talos.controlPlaneContainers(node.address))
+      .filter((container) => isContainerCrashLooping(container, now))
+      .map(({ name }) => crashLoopCondition(node, name));
+    return [...(await checkControlPlane(api, node, now)), ...crashLoops];
   };
   const answers = members.map(async (node) => {
     const answer = await attempt(ask(node));
@@ -284,10 +281,10 @@ async function checkEndpoint(
 }
 
 /** Talos reports such a pod as ready whenever it runs. */
-const crashLoopCondition = ({ metadata: { name } }: Pod) =>
-  condition({ kind: "control plane", name }, "Stable", {
+const crashLoopCondition = ({ hostname }: NodeSpec, name: string) =>
+  condition({ kind: "control plane", name, part: hostname }, "Stable", {
     reason: "CrashLoop",
-    message: `${name} is crash-looping: see its logs`,
+    message: `${name} on ${hostname} is crash-looping: see its logs`,
   });
 
 function findUndeclared(

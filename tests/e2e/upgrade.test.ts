@@ -12,6 +12,9 @@ import { TrafficClient } from "./traffic-client.ts";
 const older = { talosVersion: "v1.13.3", talosContract: "v1.13", kubernetesVersion: "v1.36.3" };
 const newer = { talosVersion: "v1.14.1", kubernetesVersion: "v1.37.3" };
 
+/** `talosctl upgrade-k8s` has finished, and the last control plane node's config step is to come. */
+const afterKubernetesUpgrade = /changing .*kubelet/;
+
 /**
  * The output at which each run is killed. A node may finish rebooting between two runs, so no
  * pattern depends on a reboot that an earlier run started.
@@ -24,7 +27,7 @@ const killPoints = [
   /up-c2 .* to come back/,
   /up-c3 .* (to be healthy|went from)/,
   /updating manifest|kube-apiserver/,
-  /changing .*kubelet/,
+  afterKubernetesUpgrade,
   /installing Talos .* on up-w1/,
 ];
 
@@ -38,6 +41,27 @@ function inlineNamespaces(...names: string[]): string {
   }));
   return JSON.stringify({ cluster: { inlineManifests } });
 }
+
+/** A pod that never starts, with the label and the container of an API server. */
+const apiServerLookalike = [
+  { apiVersion: "v1", kind: "Namespace", metadata: { name: "tenant" } },
+  { apiVersion: "v1", kind: "ServiceAccount", metadata: { name: "app", namespace: "tenant" } },
+  {
+    apiVersion: "v1",
+    kind: "Pod",
+    metadata: { name: "lookalike", namespace: "tenant", labels: { "k8s-app": "kube-apiserver" } },
+    spec: {
+      serviceAccountName: "app",
+      schedulingGates: [{ name: "never" }],
+      containers: [
+        {
+          name: "kube-apiserver",
+          image: `tenant.invalid/kube-apiserver:${newer.kubernetesVersion}`,
+        },
+      ],
+    },
+  },
+];
 
 const nodeOfPod = (lab: Lab) =>
   lab.kubectl("get", "pods", "--namespace=default", "--output=jsonpath={.items[*].spec.nodeName}");
@@ -73,6 +97,10 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
     await expect.poll(() => nodeOfPod(lab), { timeout: 60_000 }).toBe("up-w1");
   });
 
+  await step("a tenant creates a pod that looks like an API server", () =>
+    lab.apply(...apiServerLookalike),
+  );
+
   const client = new TrafficClient(lab.read("kubeconfig.lab"));
   await client.start();
   onTestFinished(async () => void (await client.stop()));
@@ -89,6 +117,11 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
   });
   for (const pattern of killPoints) {
     await step(`killed at ${pattern}`, () => killUpAt(lab, pattern));
+    if (pattern !== afterKubernetesUpgrade) continue;
+    await step("the tenant's pod has not chosen the API server's image", async () => {
+      const config = await lab.machineConfig((await lab.machine("up-c3")).address);
+      expect(config).toContain(`registry.k8s.io/kube-apiserver:${newer.kubernetesVersion}`);
+    });
   }
   await step("the last run finishes it", () => lab.up());
   expect(await phase(), "the objects of a removed inline manifest are kept").toBe("Active");

@@ -79,15 +79,14 @@ test.each([
       timestamp(sim.cluster.scheduler.now - ago),
     );
     const state = { running: { startedAt: finishedAt } };
-    const status = {
-      conditions: [{ type: "Ready", status: "True" }],
-      containerStatuses: [
-        { restartCount: 4, state, lastState: { terminated: { startedAt, finishedAt } } },
-      ],
+    const crashes = {
+      restartCount: 4,
+      state,
+      lastState: { terminated: { startedAt, finishedAt } },
     };
-    rewriteApi(/k8s-app/, () => ({
-      items: [{ metadata: { name, labels: { "k8s-app": name } }, status }],
-    }));
+    rewriteTalos("controlPlaneContainers", (containers) =>
+      containers.map((each) => (each.name === name ? { ...each, ...crashes } : each)),
+    );
     expect((await statusOf(sim)).verdict).toBe(verdict);
   },
 );

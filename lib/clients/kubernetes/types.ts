@@ -113,6 +113,7 @@ export interface ContainerExit {
   readonly reason?: string;
   readonly message?: string;
   readonly exitCode?: number;
+  readonly containerID?: string;
   readonly startedAt?: string;
   readonly finishedAt?: string;
 }

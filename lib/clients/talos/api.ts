@@ -1,6 +1,11 @@
 /** The Talos API as the rollout uses it. `talosctl.ts` implements it. */
 
-import type { ComponentError, OsSettingKind, OsSettingsStatus } from "./diagnostics.ts";
+import type {
+  ComponentError,
+  ControlPlaneContainer,
+  OsSettingKind,
+  OsSettingsStatus,
+} from "./diagnostics.ts";
 import type { ControllerFailure } from "./logs.ts";
 
 /** The ID of the schematic without any customization. */
@@ -255,6 +260,8 @@ export interface TalosQueries {
   /** The bytes in a file, or below a directory. Rejects if counting takes over ten seconds. */
   diskUsage(address: string, path: string): Promise<number>;
   staticPods(address: string): Promise<StaticPod[]>;
+  /** Reads the status of the node's API server, controller manager and scheduler. */
+  controlPlaneContainers(address: string): Promise<ControlPlaneContainer[]>;
   /** Whether the kubelet has a client certificate, which it gets by joining a cluster. */
   hasKubeletCertificate(address: string): Promise<boolean>;
   /** The control plane nodes that cluster discovery knows. */

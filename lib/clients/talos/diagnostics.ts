@@ -5,6 +5,7 @@
 
 import { isCrashLoop } from "../../util/crash-loop.ts";
 import { type Arguments, argv } from "../arguments.ts";
+import type { ContainerExit, ContainerStatus } from "../kubernetes/types.ts";
 import {
   blamesDependency,
   type ControllerFailure,
@@ -76,24 +77,15 @@ interface MachineStatus {
   readonly status: { readonly ready: boolean };
 }
 
-interface ContainerState {
-  readonly running?: object;
-  readonly waiting?: { readonly reason?: string; readonly message?: string };
-  readonly terminated?: {
-    readonly exitCode: number;
-    readonly reason?: string;
-    readonly containerID?: string;
-  };
-}
-
-interface PodStatus {
-  readonly containerStatuses?: readonly {
-    readonly name: string;
-    readonly ready?: boolean;
-    readonly restartCount?: number;
-    readonly state: ContainerState;
-    readonly lastState?: ContainerState;
-  }[];
+/** The status of a control plane component's container, from Talos's `StaticPodStatus`. */
+export interface ControlPlaneContainer extends ContainerStatus {
+  /** For example `kube-system/kube-apiserver-c1`. */
+  readonly pod: string;
+  /** For example `kube-apiserver`. */
+  readonly name: string;
+  /** The container runtime's name for the image, which has no tag if it was pulled by digest. */
+  readonly image: string;
+  readonly ready?: boolean;
 }
 
 /** Reads the status of the given kinds of settings. Rejects if the node does not answer. */
@@ -193,7 +185,7 @@ async function readServiceFailure(
 async function readPodFailures(talos: TalosReader, address: string): Promise<ComponentError[]> {
   const containers = await readControlPlaneContainers(talos, address);
   const failures = containers.map(async (container) => {
-    const { name, state, lastState, restartCount = 0 } = container;
+    const { name, state = {}, lastState, restartCount = 0 } = container;
     const { exitCode, containerID } = state.terminated ?? lastState?.terminated ?? {};
     if (state.running || !exitCode || !containerID) return [];
 
@@ -263,7 +255,7 @@ async function readDiagnostics(talos: TalosReader, address: string): Promise<Com
  * Whether a container ended with an error of its own, rather than by SIGKILL, SIGTERM or a reboot.
  * Any other log has only harmless errors, such as "The manifest file is empty" at each start.
  */
-const hasFailed = ({ exitCode, reason }: NonNullable<ContainerState["terminated"]>) =>
+const hasFailed = ({ exitCode = 0, reason }: ContainerExit) =>
   ![0, 137, 143].includes(exitCode) && reason !== "Unknown";
 
 async function readPodErrors(talos: TalosReader, address: string): Promise<ComponentError[]> {
@@ -271,7 +263,8 @@ async function readPodErrors(talos: TalosReader, address: string): Promise<Compo
   const errors = containers
     .filter(({ ready }) => !ready)
     .map(async (container) => {
-      const { waiting, running, terminated = container.lastState?.terminated } = container.state;
+      const { state: current = {}, lastState } = container;
+      const { waiting, running, terminated = lastState?.terminated } = current;
       const id = !running && terminated && hasFailed(terminated) && terminated.containerID;
       const logged = id && findLastError(await readLog(talos, address, logOf(container, id)));
       const exit =
@@ -289,7 +282,7 @@ export async function readApiServerState(
 ): Promise<ApiServerState> {
   try {
     const containers = await readControlPlaneContainers(talos, address);
-    if (containers.some(({ name, state }) => name === "kube-apiserver" && state.running))
+    if (containers.some(({ name, state }) => name === "kube-apiserver" && state?.running))
       return "running";
 
     // Pod statuses can be out of date, and disappear when the kubelet stops. So ask the container
@@ -317,7 +310,16 @@ async function readRunningServices(talos: TalosReader, address: string): Promise
   return services.filter(({ spec }) => spec.running).map(({ metadata }) => metadata.id);
 }
 
-async function readControlPlaneContainers(talos: TalosReader, address: string) {
+/**
+ * Reads the containers of a node's API server, controller manager and scheduler. Talos lists only
+ * the pods that the kubelet got from Talos, so no Kubernetes object can add to this list. The list
+ * is empty while the kubelet is down. Rejects if the node does not answer.
+ */
+export async function readControlPlaneContainers(
+  talos: TalosReader,
+  address: string,
+): Promise<ControlPlaneContainer[]> {
+  type PodStatus = { containerStatuses?: Omit<ControlPlaneContainer, "pod">[] };
   const pods = await talos.get<PodStatus>(address, "staticpodstatuses");
   return pods
     .filter(({ metadata }) =>

@@ -29,6 +29,7 @@ import {
   readApiServerState,
   readComponentErrors,
   readComponentFailures,
+  readControlPlaneContainers,
   readOsSettings,
 } from "./diagnostics.ts";
 import { findControllerFailures } from "./logs.ts";
@@ -384,6 +385,10 @@ export class Talosctl implements TalosClient {
   async controllerFailures(address: string) {
     const args = argv`logs controller-runtime --tail=5000`;
     return findControllerFailures(await this.#batcher.read(address, args, selectLog));
+  }
+
+  controlPlaneContainers(address: string) {
+    return readControlPlaneContainers(this, address);
   }
 
   apiServerState(address: string) {

@@ -38,11 +38,15 @@ export const containersOf = ({ status }: Pod) => [
 export const hasCrashedRecently = (pod: Pod, now: number) =>
   containersOf(pod).some((container) => recentCrashesOf(container, now));
 
-/** Whether a pod is in a crash loop. One without probes is Ready whenever it runs. */
+/** Whether a pod is in a crash loop. A pod without probes is Ready whenever it runs. */
 export const isCrashLooping = (pod: Pod, now: number) =>
-  containersOf(pod)
-    .flatMap((container) => recentCrashesOf(container, now) ?? [])
-    .some(isCrashLoop);
+  containersOf(pod).some((container) => isContainerCrashLooping(container, now));
+
+/** Whether a container is in a crash loop, even if it happens to be running. */
+export function isContainerCrashLooping(container: ContainerStatus, now: number): boolean {
+  const crashes = recentCrashesOf(container, now);
+  return crashes !== undefined && isCrashLoop(crashes);
+}
 
 /** A reboot also ends a container, but after a long run, and with the reason `Unknown`. */
 function recentCrashesOf(container: ContainerStatus, now: number): Crashes | undefined {

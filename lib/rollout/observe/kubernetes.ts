@@ -67,12 +67,6 @@ export function listActivePods(api: KubernetesClient): Promise<Pod[]> {
   return listItems(api, `/api/v1/pods?fieldSelector=${active}`);
 }
 
-/** Lists the API server, controller manager and scheduler pods. */
-export function listControlPlanePods(api: KubernetesClient): Promise<Pod[]> {
-  const selector = "k8s-app in (kube-apiserver,kube-controller-manager,kube-scheduler)";
-  return listItems(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
-}
-
 /** A Node's addresses of the type `InternalIP`. */
 export const internalAddressesOf = ({ status }: KubernetesNode) =>
   (status.addresses ?? [])

@@ -2,6 +2,7 @@
 
 import type { Image } from "../../clients/talos/api.ts";
 import { deploysKubeProxy } from "../../machine-config/addons.ts";
+import { repositoryOf } from "../../machine-config/kubernetes-images.ts";
 import { imageIn, staticPodComponents } from "../../machine-config/kubernetes-versions.ts";
 import { factAbout, isWithin } from "../../machine-config/lookup.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
@@ -70,8 +71,7 @@ export function planPulls(
   });
 }
 
-const retag = (image: string | undefined, tag: string) =>
-  image && `${image.replace(/(:[^/@]*)?(@.*)?$/, "")}:${tag}`;
+const retag = (image: string | undefined, tag: string) => image && `${repositoryOf(image)}:${tag}`;
 
 const inNamespace = (namespace: Image["namespace"], references: readonly unknown[]): Image[] =>
   references.flatMap((reference) =>

@@ -7,6 +7,7 @@ import { ProbePods } from "./probe-pods.ts";
 import type { Process } from "./process.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { Storage, type StorageKind } from "./storage.ts";
+import { Tenant } from "./tenant.ts";
 import { Workloads } from "./workloads.ts";
 
 /** The injectable faults that affect the whole cluster. */
@@ -80,6 +81,7 @@ export class Cluster {
   /** The ConfigMap that stores phoebe's baseline. */
   baseline: Json;
   readonly workloads = new Workloads(this);
+  readonly tenant = new Tenant();
   kubeProxyVersion = "";
   readonly snapshots: {
     path: string;

@@ -201,17 +201,16 @@ export class FakeKubernetes implements KubernetesClient {
   }
 
   #pods(path: string): Json[] {
-    const { machines, nodes, workloads, scheduler } = this.#cluster;
+    const { tenant, workloads, scheduler } = this.#cluster;
     const objectsOf = (pods: readonly Pod[]) => pods.map((pod) => pod.toObject(scheduler.now));
     const [, nodeName] = path.split("spec.nodeName%3D");
+    const ofTenant = tenant.listPods(nodeName);
     if (nodeName) {
       const machine = this.#machineNamed(nodeName);
       const others = objectsOf(workloads.evictableOn(machine));
-      return [...mirrorPodsOf(machine), daemonPodOf(machine), ...others];
+      return [...ofTenant, ...mirrorPodsOf(machine), daemonPodOf(machine), ...others];
     }
-    if (path.includes("status.phase")) return objectsOf(workloads.pods);
-    const registered = machines.filter(({ hostname }) => nodes.has(hostname));
-    return path.includes("k8s-app") ? registered.flatMap(mirrorPodsOf) : [];
+    return path.includes("status.phase") ? [...ofTenant, ...objectsOf(workloads.pods)] : ofTenant;
   }
 
   #podAt(path: string): Pod {

@@ -196,6 +196,10 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
+  controlPlaneContainers(address: string) {
+    return this.query("controlPlaneContainers", address, status.controlPlaneContainersOf);
+  }
+
   hasKubeletCertificate(address: string) {
     return this.query("hasKubeletCertificate", address, (machine) => machine.hasKubeletCertificate);
   }

@@ -10,6 +10,7 @@ import type {
 import type {
   ApiServerState,
   ComponentError,
+  ControlPlaneContainer,
   OsSettingsStatus,
 } from "../../../lib/clients/talos/diagnostics.ts";
 import type { Cluster } from "./cluster.ts";
@@ -107,6 +108,16 @@ export function staticPodsOf(config: MachineConfig | undefined): StaticPod[] {
   return ["kube-apiserver", "kube-controller-manager", "kube-scheduler"].map((name) => ({
     name,
     versions,
+  }));
+}
+
+/** The statuses of the control plane's containers, which Talos gets from a running kubelet. */
+export function controlPlaneContainersOf(machine: Machine): ControlPlaneContainer[] {
+  const config = machine.kubelet.value ? machine.staticPodConfig.value : undefined;
+  return staticPodsOf(config).map(({ name }) => ({
+    pod: `kube-system/${name}-${machine.hostname}`,
+    name,
+    image: `registry.k8s.io/${name}:${config?.controlPlaneVersion}`,
   }));
 }
 

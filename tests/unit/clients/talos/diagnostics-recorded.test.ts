@@ -96,6 +96,17 @@ test("a halted boot's cause is quoted, without the errors that follow it", async
   expect(await talos.componentFailures(w1, "worker")).toMatchObject([{ component: "boot", error }]);
 });
 
+test("the control plane's images are read from Talos's static pod statuses", async () => {
+  replay(recorded("get-staticpodstatuses"));
+  const containers = await talos.controlPlaneContainers(c3);
+  expect(containers.map(({ name, image }) => [name, image])).toEqual(
+    ["kube-apiserver", "kube-controller-manager", "kube-scheduler"].map((name) => [
+      name,
+      `registry.k8s.io/${name}:v1.37.3`,
+    ]),
+  );
+});
+
 test("the API server is running if its pod's status says so", async () => {
   replay(recorded("get-staticpodstatuses"));
   expect(await talos.apiServerState(c3)).toBe("running");

@@ -1,0 +1,24 @@
+/**
+ * The objects of a tenant, who may create ordinary objects in the namespace `tenant` and nothing
+ * else. No controller of the model acts on them: each is returned as the test wrote it.
+ */
+import type { Json } from "./machine-config.ts";
+
+/** A tenant's objects, by their resource. */
+export class Tenant {
+  readonly pods: Json[] = [];
+
+  /** Adds a pod that is not Ready. */
+  addPod(metadata: Json, spec: Json = {}, status: Json = { phase: "Pending" }): void {
+    this.pods.push({
+      metadata: { ...metadata, namespace: "tenant" },
+      spec: { containers: [], ...spec },
+      status,
+    });
+  }
+
+  /** The pods in a list across namespaces. A tenant chooses the labels, so any selector matches. */
+  listPods(nodeName: string | undefined): Json[] {
+    return this.pods.filter(({ spec }) => !nodeName || spec.nodeName === nodeName);
+  }
+}
