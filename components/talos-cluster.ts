@@ -269,7 +269,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     const images = schematics.map(({ verified }) => verified);
     // A new cluster has no quorum or workloads to protect, so its machines install in parallel.
     const after = (previous: pulumi.Input<pulumi.Resource>) =>
-      plan.isNewCluster ? images : [previous];
+      plan.work.isNewCluster ? images : [previous];
 
     const repair = new RolloutStep(
       "repair",
@@ -305,7 +305,7 @@ export class TalosCluster extends pulumi.ComponentResource {
 
     const workers: TalosNode[] = [];
     let waitsFor: pulumi.Input<pulumi.Resource>[] = after(previous.configured);
-    for (const batch of workerBatchesOf(declared, plan)) {
+    for (const batch of workerBatchesOf(declared, plan.work)) {
       const members = batch.map((node) => {
         const args = { node, kubernetesVersion, configureAfter: waitsFor, rollout };
         return new TalosNode(node.hostname, args, { parent: this });

@@ -108,7 +108,8 @@ function formatSection({ file, title, language, status, text = "" }: Section, li
 function describePlan(json: string): { status: Status; text: string } {
   try {
     const plan = JSON.parse(json) as Plan;
-    if (plan.refusals.length > 0) return { status: "failed", text: formatRefusals(plan.refusals) };
+    if (plan.prevented.refusals.length > 0)
+      return { status: "failed", text: formatRefusals(plan.prevented.refusals) };
     return { status: "passed", text: formatPlan(plan).join("\n") || "No node changes." };
   } catch {
     return { status: "unchecked", text: "The plan cannot be read. See the preview below." };

@@ -26,8 +26,8 @@ export function formatStatus(status: StackStatus): string[] {
         "Pulumi installed a release that no app declares. Unless your program declares it, " +
         `remove it with any data it holds: ${removal}`,
     ),
-    ...(plan.refusals.length > 0
-      ? plan.refusals.map((refusal) => `Refused: ${formatFinding(refusal)}`)
+    ...(plan.prevented.refusals.length > 0
+      ? plan.prevented.refusals.map((refusal) => `Refused: ${formatFinding(refusal)}`)
       : formatPlan(plan)),
     snapshot
       ? `Last etcd snapshot: ${formatAge(snapshot.ageSeconds)} (${snapshot.path})`

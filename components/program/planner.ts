@@ -63,10 +63,10 @@ async function planAndReport(stack: OpenedStack, limits: readonly Limits[]): Pro
   const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
   const context = connectToObserve(stack, { log: showStatus });
   const planned = await planStack(context, stack, mode, limits);
-  if (planned.plan.isNewCluster && planned.plan.refusals.length === 0)
+  if (planned.plan.work.isNewCluster && planned.plan.prevented.refusals.length === 0)
     await checkNewCluster(planned);
   // A preview without refusals prints its plan later, in `reportPreview`.
-  if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);
+  if (mode === "up" || planned.plan.prevented.refusals.length > 0) reportPlan(planned.plan);
   // `reportPreview` raises these limits. Should it not run, the update must still have some.
   if (mode === "preview") bindUpdate(stack, limitsOf(planned.plan, new Map()));
   return planned;

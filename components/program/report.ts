@@ -2,17 +2,17 @@ import { writeFileSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
 import type { Binding } from "../../lib/operations/binding.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
-import { readOverrides } from "../../lib/rollout/connect.ts";
 import {
   formatOtherSteps,
   formatRefusals,
   formatWork,
   warningsAndStopsOf,
 } from "../../lib/rollout/format/plan.ts";
-import { addAppFindings, type Plan } from "../../lib/rollout/model/plan.ts";
+import type { Plan } from "../../lib/rollout/model/plan.ts";
 import type { StepInput } from "../../lib/rollout/model/step.ts";
 import { limitsOf } from "../../lib/rollout/plan/limits.ts";
-import { generationsIn, planWithRecord } from "../../lib/rollout/plan/recorded.ts";
+import { plan as planFrom } from "../../lib/rollout/plan/plan.ts";
+import { generationsIn } from "../../lib/rollout/plan/recorded.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { redactValues } from "../../lib/util/redact.ts";
 import type { RolloutStep } from "../rollout-step.ts";
@@ -27,7 +27,8 @@ import { log, throwForPulumi } from "./log.ts";
  */
 export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
   savePlan(plan);
-  if (plan.refusals.length > 0) throw new UserError(formatRefusals(plan.refusals));
+  if (plan.prevented.refusals.length > 0)
+    throw new UserError(formatRefusals(plan.prevented.refusals));
   // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
   const work = pulumi.runtime.isDryRun()
     ? [...formatWork(plan), ...formatOtherSteps(plan, steps)]
@@ -43,17 +44,14 @@ function savePlan(plan: Plan, binding?: Binding): void {
   writeFileSync(file, `${JSON.stringify({ ...redactValues(plan), binding }, undefined, 2)}\n`);
 }
 
-/** Completes a preview's plan with the last runs of the rollout's steps, prints and saves it. */
+/** Plans again with the last runs of the rollout's steps, and prints and saves that plan. */
 export function reportPreview(planned: PlannedStack, steps: readonly RolloutStep[]): void {
   pulumi.all(steps.map(({ lastRun }) => lastRun)).apply((runs) => {
     const recorded = runs.flatMap((run) =>
       run?.request.kind === "rollout" ? { input: run.request.input, record: run.result } : [],
     );
     try {
-      const plan = addAppFindings(
-        planWithRecord(planned.declared, planned, recorded, readOverrides(process.env)),
-        planned.apps,
-      );
+      const plan = planFrom({ ...planned, record: recorded });
       const running = steps.filter(({ hasWork }, index) => hasWork || runs[index]?.result);
       reportPlan(
         plan,

@@ -133,7 +133,7 @@ function listChanges({ plan, before, after, resources }: Success): string[] {
     changes.push(
       `${pluralize(reconfigured, "node")} ${reconfigured === 1 ? "was" : "were"} reconfigured`,
     );
-  const upgrade = plan.kubernetesUpgrade;
+  const upgrade = plan.work.kubernetesUpgrade;
   if (upgrade) changes.push(`Kubernetes went from ${upgrade.from} to ${upgrade.to}`);
 
   const others = nameOtherResources(resources) || (changes.length > 0 ? "nothing else" : "nothing");
@@ -152,8 +152,8 @@ function describeMachineChange(
 }
 
 /** Counts the nodes whose config changes in more than the image tags of a version upgrade. */
-function countReconfigured({ actions }: Plan): number {
-  const edits = actions.filter(
+function countReconfigured({ work }: Plan): number {
+  const edits = work.actions.filter(
     (action) =>
       action.type === "configure" &&
       // "version" marks an image reference that changes only because of an upgrade.

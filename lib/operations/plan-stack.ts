@@ -5,19 +5,17 @@ import { kubernetesCredentials, talosCredentials } from "../config/secrets/certi
 import { absentApps, type ObservedApps, observeApps } from "../releases/observe.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
-import type { Declared } from "../rollout/model/declared.ts";
-import { addAppFindings } from "../rollout/model/plan.ts";
 import { orUnknown } from "../rollout/model/wait.ts";
 import { isCniHealthy } from "../rollout/observe/cni.ts";
+import { isNewCluster } from "../rollout/observe/observe.ts";
+import { observeRun } from "../rollout/observe-run.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
-import type { PlannedRun } from "../rollout/plan/plan.ts";
-import { planRun } from "../rollout/plan-run.ts";
+import { type PlannedRun, plan } from "../rollout/plan/plan.ts";
 
 /** The plan for a stack's nodes and apps, with its inputs. */
 export interface PlannedStack extends PlannedRun {
   /** The user's files, with their secrets. */
   readonly stack: OpenedStack;
-  readonly declared: Declared;
   readonly apps: ObservedApps;
   /**
    * Decides whether the releases wait for the nodes. Undefined if no node changes, or if there is
@@ -54,29 +52,22 @@ export async function planStack(
   mode: "up" | "preview",
   confirmed: readonly Limits[] = [],
 ): Promise<PlannedStack> {
-  const declared = declare(stack);
-  const { plan, observed, hasSnapshot } = await planRun(context, declared, mode, confirmed);
+  const nodes = await observeRun(context, declare(stack), mode, confirmed);
+  const { observed } = nodes;
   const { api } = observed;
-  const apps = plan.isNewCluster
+  const apps = isNewCluster(observed)
     ? absentApps(stack)
     : await observeApps(api.state === "ready" ? context.kubernetes(api.address) : undefined, stack);
-  const cniState = await readCniState(context, { plan, observed });
-  return {
-    stack,
-    declared,
-    observed,
-    hasSnapshot,
-    apps,
-    cniState,
-    plan: addAppFindings(plan, apps),
-  };
+  const sources = { ...nodes, apps };
+  const planned = { ...sources, plan: plan(sources) };
+  return { ...planned, stack, cniState: await readCniState(context, planned) };
 }
 
 async function readCniState(
   context: RealContext,
-  { plan, observed: { api } }: PlannedRun,
+  { plan: { work }, observed: { api } }: PlannedRun,
 ): Promise<PlannedStack["cniState"]> {
-  if (api.state !== "ready" || (plan.actions.length === 0 && !plan.kubernetesUpgrade))
+  if (api.state !== "ready" || (work.actions.length === 0 && !work.kubernetesUpgrade))
     return undefined;
   // Without an answer, the releases wait.
   const isHealthy = await orUnknown(isCniHealthy(context.kubernetes(api.address), api.nodes));

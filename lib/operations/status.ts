@@ -34,6 +34,7 @@ import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
 import { findNode, isNodeReady, readyApiServer } from "../rollout/observe/kubernetes.ts";
 import {
   inKubernetes,
+  mayHaveJoined,
   nodeObjectOf,
   type Observed,
   type ObservedNode,
@@ -79,8 +80,7 @@ export async function readStatus(
   { plan, observed }: PlannedRun,
 ): Promise<ClusterStatus> {
   const members = declared.nodes.filter(
-    ({ hostname }) =>
-      plan.etcdMembers.includes(hostname) && observed.nodes.get(hostname)?.state === "configured",
+    (node) => isControlPlane(node) && mayHaveJoined(observed.nodes.get(node.hostname)),
   );
   const [reachable] = members;
   const membership = reachable && (await orUnknown(readMembership(context, reachable)));
@@ -98,7 +98,7 @@ export async function readStatus(
   const endpoint = await checkEndpoint(context, members, observed);
 
   const unpaused = nodes.filter(
-    ({ hostname }) => !plan.paused.some((paused) => paused.hostname === hostname),
+    ({ hostname }) => !plan.shown.paused.some((paused) => paused.hostname === hostname),
   );
   const isUnknown = unpaused.some(
     ({ state, etcd, kubernetes, conditions }) =>
@@ -107,17 +107,17 @@ export async function readStatus(
       (state === "configured" && [etcd, kubernetes].includes("unknown")),
   );
   const differences = [
-    plan.actions,
+    plan.work.actions,
     // Declared changes that phoebe will not make, or not without a decision by the user.
-    plan.refusals,
-    plan.blocked,
+    plan.prevented.refusals,
+    plan.prevented.blocked,
     unmet(clusterConditions),
     // `pulumi up` can repair no other endpoint, and this computer may have no route to it.
     endpoint.filter(({ reason }) => reason === "VirtualIpDown"),
     ...unpaused.map(({ conditions }) => unmet(conditions)),
   ];
   const isDifferent =
-    plan.kubernetesUpgrade !== undefined || differences.some(({ length }) => length > 0);
+    plan.work.kubernetesUpgrade !== undefined || differences.some(({ length }) => length > 0);
   return {
     verdict: isUnknown && !isOutage ? "unknown" : isDifferent ? "different" : "as declared",
     nodes: nodes.map(({ conditions, causes = [], notes = [], ...node }) => ({

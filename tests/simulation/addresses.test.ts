@@ -99,7 +99,7 @@ test("reinstalling at a maintenanceAddress warns that it may erase another machi
   sim.wipe("w2");
   sim.wait(120);
   sim.stack.node("w2").generation = 2; // Permits the reinstall.
-  expect(JSON.stringify((await sim.preview()).warnings)).toContain("may be another one");
+  expect(JSON.stringify((await sim.preview()).shown.warnings)).toContain("may be another one");
   await converge(sim);
 });
 

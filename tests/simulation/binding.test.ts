@@ -37,7 +37,10 @@ test("an update never exceeds its preview, whatever changes in between", {
     const [before, between] = scenario.rounds;
     const sim = await start(scenario);
     change(sim, before);
-    const { refusals, unread } = await sim.preview();
+    const {
+      prevented: { refusals },
+      shown: { unread },
+    } = await sim.preview();
     if (refusals.length > 0) return;
 
     if (heals) sim.heal();

@@ -93,7 +93,7 @@ describe("try mode", () => {
   test("a network interface's setting in sysfs is tried first", async () => {
     const sim = await smallCluster();
     sim.stack.patch({ machine: { sysfs: { "class.net.eth0.mtu": "68" } } }, "w1");
-    expect((await sim.preview()).actions).toMatchObject([{ mode: "restart", tryFirst: true }]);
+    expect((await sim.preview()).work.actions).toMatchObject([{ mode: "restart", tryFirst: true }]);
   });
 
   test("a locked-out node reverts although the run is killed", async () => {

@@ -55,7 +55,7 @@ describe("a reverted patch upgrade", () => {
   test("is not refused in a pull request, which reaches no node", async () => {
     const sim = await reverted({ talosVersion: "v1.14.2" });
     for (const hostname of ["c1", "w1"]) sim.inject("unreachable", hostname);
-    expect((await sim.preview()).refusals).toEqual([]);
+    expect((await sim.preview()).prevented.refusals).toEqual([]);
     expect(await previewText(sim)).toContain("PHOEBE_ALLOW=downgrade/v1.14.2 ");
   });
 
@@ -79,7 +79,7 @@ describe("a reverted patch upgrade", () => {
     const sim = await reverted({ kubernetesVersion: "v1.35.2" }, { workers: 0 });
     sim.before("upgradeProxy", () => sim.kill());
     await sim.up(both);
-    expect((await sim.up()).plan?.warnings[0]?.message).toContain("=downgrade/v1.35.2 ");
+    expect((await sim.up()).plan?.shown.warnings[0]?.message).toContain("=downgrade/v1.35.2 ");
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.2");
     await converge(sim, both);
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");
@@ -180,7 +180,7 @@ describe("a rollout that has halted is reverted", () => {
 
     Object.assign(sim.stack, initial);
     const { plan } = await converge(sim, both);
-    expect(plan?.kubernetesUpgrade).toMatchObject({ from: "v1.35.2", to: "v1.35.1" });
+    expect(plan?.work.kubernetesUpgrade).toMatchObject({ from: "v1.35.2", to: "v1.35.1" });
   });
 });
 

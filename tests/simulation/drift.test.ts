@@ -159,7 +159,7 @@ describe("drift", () => {
     expect(await previewText(sim)).toMatch(/Warning: w1: .* run phoebe reboot w1/);
     await sim.up();
     await sim.reboot("w1");
-    expect((await converge(sim)).plan?.warnings).toEqual([]);
+    expect((await converge(sim)).plan?.shown.warnings).toEqual([]);
   });
 
   test("an edit that was killed half way and then reverted needs no consent", async () => {
@@ -177,7 +177,7 @@ describe("drift", () => {
     sim.after("reboot w1", () => sim.kill());
     await sim.up();
     sim.wait(120);
-    expect((await sim.preview()).actions).toMatchObject([{ type: "verify", hostname: "w1" }]);
+    expect((await sim.preview()).work.actions).toMatchObject([{ type: "verify", hostname: "w1" }]);
     expect((await converge(sim)).changes).toEqual([]);
     expect(sim.isCordoned("w1")).toBe(false);
   });
@@ -187,7 +187,7 @@ test("consent to overwrite drift does not downgrade a node", async () => {
   const sim = await smallCluster();
   sim.upgradeByHand("w1", "v1.14.2");
   sim.wait(120);
-  const { blocked, actions } = await sim.preview({ allow: ["drift/w1"] });
-  expect(blocked).toMatchObject([{ message: expect.stringContaining("PHOEBE_ALLOW") }]);
-  expect(actions).toEqual([]);
+  const { prevented, work } = await sim.preview({ allow: ["drift/w1"] });
+  expect(prevented.blocked).toMatchObject([{ message: expect.stringContaining("PHOEBE_ALLOW") }]);
+  expect(work.actions).toEqual([]);
 });

@@ -8,10 +8,10 @@ import { Simulation } from "./simulation.ts";
 
 /** The plan's refusals and warnings, one per line. */
 async function findingsOf(sim: Simulation): Promise<string> {
-  const { refusals, warnings } = await sim.preview();
+  const { prevented, shown } = await sim.preview();
   return [
-    ...refusals.map((finding) => `refused ${formatFinding(finding)}`),
-    ...warnings.map((finding) => `warned ${formatFinding(finding)}`),
+    ...prevented.refusals.map((finding) => `refused ${formatFinding(finding)}`),
+    ...shown.warnings.map((finding) => `warned ${formatFinding(finding)}`),
   ].join("\n");
 }
 

@@ -122,7 +122,10 @@ describe("a storage driver", () => {
 
   test("for a file server lets workers go together", async () => {
     const sim = await withDriver("nfs.csi.k8s.io");
-    expect(await sim.preview()).toMatchObject({ workerBatchSize: 2, uncheckedStorage: [] });
+    expect(await sim.preview()).toMatchObject({
+      work: { workerBatchSize: 2 },
+      shown: { warnings: [] },
+    });
   });
 
   test("is assumed if the volumes cannot be read", async () => {

@@ -86,7 +86,7 @@ describe("a new cluster", () => {
 
 test("an empty state adopts a matching cluster without changing it", async () => {
   const sim = Simulation.unmanaged();
-  expect((await sim.preview()).adopted).toEqual(["c1", "c2", "c3"]);
+  expect((await sim.preview()).shown.adopted).toEqual(["c1", "c2", "c3"]);
   expect((await converge(sim)).changes).toEqual([]);
 });
 
@@ -129,7 +129,7 @@ describe("a wiped cluster", () => {
 
   test("is not mistaken for a new one", async () => {
     const sim = await wipedCluster();
-    expect((await sim.preview()).actions).toEqual([]);
+    expect((await sim.preview()).work.actions).toEqual([]);
     expectStopped(await sim.up(), "it was installed before");
   });
 

@@ -46,7 +46,7 @@ describe("a new machine", () => {
   test("that differs from its pin is refused in the preview", async () => {
     const sim = newCluster();
     swapHardware(sim, "c1");
-    expect((await sim.preview()).refusals).toEqual([
+    expect((await sim.preview()).prevented.refusals).toEqual([
       { hostnames: ["c1"], message: expect.stringContaining(mismatch("c1")) },
     ]);
   });
@@ -74,9 +74,9 @@ describe("a new machine", () => {
   test("whose identifiers cannot be read is not planned to be installed", async () => {
     const sim = newCluster();
     sim.before("hardwareIds c1", throwing(noAnswer));
-    const { actions, warnings } = await sim.preview();
-    expect(actions.map(({ hostname }) => hostname)).toEqual(["w1"]);
-    expect(warnings[0]?.message).toContain("its pin cannot be checked");
+    const { work, shown } = await sim.preview();
+    expect(work.actions.map(({ hostname }) => hostname)).toEqual(["w1"]);
+    expect(shown.warnings[0]?.message).toContain("its pin cannot be checked");
   });
 
   test("that takes the address after the step has planned gets no config", async () => {

@@ -28,7 +28,7 @@ test("a new endpoint outside PHOEBE_PROBE_SUBNET is not checked", async () => {
   const sim = await smallCluster();
   sim.stack.patch({ cluster: { controlPlane: { endpoint: "https://192.0.2.9:6443" } } }, "c1");
   const refusalsWith = async (probeSubnet: string) =>
-    JSON.stringify((await sim.preview({ probeSubnet })).refusals);
+    JSON.stringify((await sim.preview({ probeSubnet })).prevented.refusals);
 
   expect(await refusalsWith("192.0.2.0/24")).toContain("is unreachable");
   expect(await refusalsWith("127.0.0.0/8")).not.toContain("is unreachable");
@@ -106,7 +106,7 @@ describe("preview and up refuse alike, before any upgrade", () => {
     const run = await sim.up();
     expectStopped(run, reason);
     expect(run.steps).toEqual([]);
-    expect(formatRefusals((await sim.preview()).refusals)).toBe(run.error);
+    expect(formatRefusals((await sim.preview()).prevented.refusals)).toBe(run.error);
   });
 });
 
@@ -174,7 +174,7 @@ test("a config change does not depend on the platform", async () => {
 test("a refused edit is reported once, with all of its nodes", async () => {
   const sim = await smallCluster();
   sim.stack.patch("podSubnet");
-  expect((await sim.preview()).refusals).toMatchObject([{ hostnames: ["c1", "w1"] }]);
+  expect((await sim.preview()).prevented.refusals).toMatchObject([{ hostnames: ["c1", "w1"] }]);
 });
 
 test("renaming a user volume gets a warning from the preview and from up", async () => {
@@ -183,8 +183,8 @@ test("renaming a user volume gets a warning from the preview and from up", async
   sim.stack.patch({ ...patches.volume, name: "media" }, "w1");
   const warning = "Warning: w1: the volume data is removed or renamed";
   expect(await previewText(sim)).toContain(warning);
-  const { warnings } = await sim.preview();
-  expect((await sim.up()).plan?.warnings).toEqual(warnings);
+  const { warnings } = (await sim.preview()).shown;
+  expect((await sim.up()).plan?.shown.warnings).toEqual(warnings);
 });
 
 describe("an existing user volume", () => {
@@ -202,19 +202,19 @@ describe("an existing user volume", () => {
     ["encryption", {}, { encryption }, "encryption"],
     ["no encryption", { encryption }, {}, "encryption"],
   ])("cannot get %s", async (_, before, after, setting) => {
-    expect(formatRefusals((await previewEdit(before, after)).refusals)).toContain(
+    expect(formatRefusals((await previewEdit(before, after)).prevented.refusals)).toContain(
       `the ${setting} of UserVolumeConfig data cannot change`,
     );
   });
 
   test("may name the filesystem that it has by default", async () => {
     const plan = await previewEdit({}, { filesystem: { type: "xfs" } });
-    expect(plan).toMatchObject({ refusals: [], warnings: [] });
+    expect(plan).toMatchObject({ prevented: { refusals: [] }, shown: { warnings: [] } });
   });
 
   test("is not moved to another disk, and the plan says so", async () => {
     const provisioning = { diskSelector: { match: "disk.transport == 'nvme'" } };
-    const { warnings } = await previewEdit({}, { provisioning });
+    const { warnings } = (await previewEdit({}, { provisioning })).shown;
     expect(warnings).toMatchObject([{ message: expect.stringContaining("neither moves nor") }]);
   });
 });
@@ -287,9 +287,12 @@ describe("the order of a run", () => {
   test("a config change is planned for the Talos version after the upgrade", async () => {
     const sim = await smallCluster({ workers: 0, stack: { talosVersion: "v1.13.3" } });
     sim.stack.patch({ kind: "RegistryAuthConfig", apiVersion: "v1alpha1", name: "example.org" });
-    expect((await sim.preview()).actions).toMatchObject([{ mode: "reboot" }]);
+    expect((await sim.preview()).work.actions).toMatchObject([{ mode: "reboot" }]);
     sim.stack.talosVersion = "v1.14.1";
-    expect((await sim.preview()).actions).toMatchObject([{ type: "upgrade" }, { mode: "restart" }]);
+    expect((await sim.preview()).work.actions).toMatchObject([
+      { type: "upgrade" },
+      { mode: "restart" },
+    ]);
     expect(disruptionsOf(await converge(sim))).toEqual(["upgrade c1"]);
   });
 
@@ -421,22 +424,23 @@ describe("a preview without access to the cluster", () => {
     const sim = await offlineCluster();
     Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
     sim.stack.patch("needsReboot");
-    const { actions, kubernetesUpgrade } = await sim.preview();
+    const { actions, kubernetesUpgrade } = (await sim.preview()).work;
     sim.heal();
     expect(await sim.preview()).toMatchObject({
-      comparedWith: "cluster",
-      actions,
-      kubernetesUpgrade,
+      shown: { comparedWith: "cluster" },
+      work: { actions, kubernetesUpgrade },
     });
   });
 
   test("refuses a downgrade, a new service account key and a new hostname", async () => {
     const sim = await offlineCluster();
     sim.stack.talosVersion = "v1.13.9";
-    expect(formatRefusals((await sim.preview()).refusals)).toContain("older than v1.14.1");
+    expect(formatRefusals((await sim.preview()).prevented.refusals)).toContain(
+      "older than v1.14.1",
+    );
     sim.stack.patch("serviceAccountKey");
     sim.stack.node("w1").hostname = "w9";
-    expect(formatRefusals((await sim.preview()).refusals)).toMatch(
+    expect(formatRefusals((await sim.preview()).prevented.refusals)).toMatch(
       /service account key.*is the node w1/s,
     );
   });

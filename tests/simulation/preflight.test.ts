@@ -51,7 +51,7 @@ describe("images", () => {
   test("each goes to the namespace in which Talos looks for it", async () => {
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.35.2";
-    expect((await sim.preview()).pulls.at(-1)?.images).toMatchObject([
+    expect((await sim.preview()).work.pulls.at(-1)?.images).toMatchObject([
       { reference: "registry.k8s.io/kube-proxy:v1.35.2", namespace: "cri" },
       { reference: kubelet, namespace: "system" },
     ]);
@@ -143,7 +143,7 @@ describe("a drain that may not finish", () => {
     const sim = await smallCluster();
     addBarePod(sim);
     sim.stack.patch("needsReboot");
-    expect((await sim.preview()).refusals).toEqual([]);
+    expect((await sim.preview()).prevented.refusals).toEqual([]);
     expect(await previewText(sim)).toMatch(
       /w1 .* apps\/debug has no controller.*- pod\/apps\/debug/s,
     );
@@ -182,7 +182,7 @@ describe("a drain that may not finish", () => {
     const sim = await smallCluster();
     addBarePod(sim);
     sim.stack.patch("needsReboot", "c1");
-    expect((await sim.preview()).warnings).toEqual([]);
+    expect((await sim.preview()).shown.warnings).toEqual([]);
   });
 
   test("is not mentioned if no other node could take the pods", async () => {
@@ -192,7 +192,7 @@ describe("a drain that may not finish", () => {
       spec: { taints: [{ key: "control-plane", effect: "NoSchedule" }] },
     });
     sim.stack.patch("needsReboot", "w1");
-    expect((await sim.preview()).warnings).toEqual([]);
+    expect((await sim.preview()).shown.warnings).toEqual([]);
   });
 });
 
@@ -222,7 +222,7 @@ describe("the endpoint", () => {
     async (controlPlane, host, edit, cause) => {
       const sim = Simulation.unmanaged({ controlPlane, patches: [at(host)] });
       edits[edit](sim);
-      expect((await sim.preview()).apiInterruption?.cause).toBe(cause);
+      expect((await sim.preview()).shown.apiInterruption?.cause).toBe(cause);
     },
   );
 

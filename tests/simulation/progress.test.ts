@@ -4,7 +4,6 @@ import { applyStep } from "../../lib/rollout/apply.ts";
 import { formatOtherSteps, formatPlan, formatWork } from "../../lib/rollout/format/plan.ts";
 import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
 import { stepsOf } from "../../lib/rollout/plan/steps.ts";
-import { planRun } from "../../lib/rollout/plan-run.ts";
 import { formatEnding } from "../../lib/rollout/progress/ending.ts";
 import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
@@ -12,6 +11,7 @@ import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progres
 import { converge, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
 import { brokenReleases } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
+import { planRun } from "./plan-run.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
 

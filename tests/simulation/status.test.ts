@@ -6,10 +6,10 @@ import { expect, test } from "vitest";
 import { type ClusterStatus, readStatus } from "../../lib/operations/status.ts";
 import { acquireLease, keepLease, readLeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import { anyApiServer } from "../../lib/rollout/observe/kubernetes.ts";
-import { planRun } from "../../lib/rollout/plan-run.ts";
 import { rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
 import { referencedSecret, secretMarker } from "./model/machine-config.ts";
 import { timestamp } from "./model/storage.ts";
+import { planRun } from "./plan-run.ts";
 import { Simulation } from "./simulation.ts";
 
 async function statusOf(sim: Simulation): Promise<ClusterStatus> {
@@ -102,7 +102,7 @@ test.each(["nodeLabels", "sysctls", "sysfs"])(
     sim.losePulumiState();
 
     for (const plan of [(await statusOf(sim)).plan, await sim.preview()]) {
-      expect(plan.actions).toHaveLength(2);
+      expect(plan.work.actions).toHaveLength(2);
       expect(JSON.stringify(plan)).not.toContain(referencedSecret);
     }
   },

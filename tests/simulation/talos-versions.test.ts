@@ -21,7 +21,7 @@ describe("a document of an unknown kind", () => {
   ])("%s gets try mode and a warning, but no reboot", async (kind) => {
     const sim = await smallCluster();
     sim.stack.patch(document(kind, { encryption: { provider: "a" } }), "w1");
-    expect((await sim.preview()).actions).toMatchObject([{ mode: "restart", tryFirst: true }]);
+    expect((await sim.preview()).work.actions).toMatchObject([{ mode: "restart", tryFirst: true }]);
     expect(await previewText(sim)).toContain(`does not know what changing a ${kind} needs`);
 
     const run = await converge(sim);
@@ -62,7 +62,7 @@ describe.each([
   test("a new image is pulled first, and gets a snapshot and a reboot", async () => {
     const sim = await cluster();
     sim.stack.patch(patchOf({ image }), "c1");
-    expect((await sim.preview()).pulls).toMatchObject([{ images: [{ reference: image }] }]);
+    expect((await sim.preview()).work.pulls).toMatchObject([{ images: [{ reference: image }] }]);
     expect(disruptionsOf(await converge(sim))).toContain("reboot c1");
     expect(sim.cluster.snapshots.at(-1)?.label).toBe("before-etcd-image");
   });
@@ -88,7 +88,7 @@ test("moving etcd's settings to documents needs no pull, snapshot or reboot", as
   sim.stack.patch({ cluster: { etcd: null } }, "c1");
   sim.stack.patch(document("EtcdMemberConfig", member), "c1");
   sim.stack.patch(document("EtcdCAConfig", { issuingCA: { cert: "etcd-ca" } }), "c1");
-  expect((await sim.preview()).pulls).toEqual([]);
+  expect((await sim.preview()).work.pulls).toEqual([]);
   expect(disruptionsOf(await converge(sim))).toEqual([]);
   expect(sim.cluster.snapshots).toHaveLength(snapshots);
 });

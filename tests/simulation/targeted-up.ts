@@ -1,6 +1,6 @@
 import { applyStep } from "../../lib/rollout/apply.ts";
 import { stepsOf } from "../../lib/rollout/plan/steps.ts";
-import { planRun } from "../../lib/rollout/plan-run.ts";
+import { planRun } from "./plan-run.ts";
 import type { Simulation } from "./simulation.ts";
 
 /** Simulates `pulumi up --target`: applies one node's steps without their dependencies. */

@@ -20,7 +20,6 @@ import { declare } from "../../lib/rollout/declare.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { Declared } from "../../lib/rollout/model/declared.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
-import { hideOldValues } from "../../lib/rollout/model/show-changes.ts";
 import type { Observed } from "../../lib/rollout/observe/observe.ts";
 import { plan } from "../../lib/rollout/plan/plan.ts";
 import { createJournal } from "../../lib/rollout/progress/journal.ts";
@@ -29,6 +28,7 @@ import { UserError } from "../../lib/util/errors.ts";
 import { resetFilter } from "../../lib/util/redact.ts";
 import { quoteScalar, replaceScalars, scalarsIn } from "../../lib/util/yaml.ts";
 import { defaultSettings, project, stackFile } from "../project.ts";
+import { sourcesOf } from "./rollout/plan/plans.ts";
 
 const markers = {
   onePassword: "zq7-1password-4kx9w2.example",
@@ -158,17 +158,26 @@ async function outputsOf(patch: string): Promise<string> {
       printed.push(formatComment({ "plan.json": readFileSync(file, "utf8") }));
     });
 
+  // With a node in Pulumi's state, a plan shows old values, and relies on the output filter.
+  const planWithState = (declared: Declared, observed: Observed) => {
+    const { nodes, kubernetesVersion } = declared;
+    const record = nodes.map((node) => ({
+      input: { kind: "config", node, kubernetesVersion } as const,
+    }));
+    return plan({ ...sourcesOf(declared, observed), record });
+  };
+
   await orFail(async () => {
     const patched = await load(root);
-    await report("adding", plan(patched, running(unpatched)));
-    await report("removing", plan(unpatched, running(patched)));
+    await report("adding", planWithState(patched, running(unpatched)));
+    await report("removing", planWithState(unpatched, running(patched)));
     // A change of the endpoint makes the plan quote the `secure:` value.
     const moved = JSON.parse(JSON.stringify(patched).replaceAll(markers.secure, "old.example"));
-    await report("moving", plan(patched, running(moved)));
+    await report("moving", planWithState(patched, running(moved)));
     // Without Pulumi's state, nothing tells a later run that the removed value was a secret.
     resetFilter();
     await load(projectWith("machine: {}"));
-    const { actions } = hideOldValues(plan(unpatched, running(patched)));
+    const { actions } = plan(sourcesOf(unpatched, running(patched))).work;
     printed.push(JSON.stringify(actions));
   });
   const written = filesIn(root).filter((file) => !sources.has(file));

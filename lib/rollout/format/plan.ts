@@ -7,6 +7,7 @@ import {
   type Finding,
   type Operation,
   type Plan,
+  type PlannedKubernetesUpgrade,
   reboots,
   type ShownChange,
 } from "../model/plan.ts";
@@ -31,12 +32,12 @@ export function formatPlan(plan: Plan): string[] {
 export function formatWork(plan: Plan): string[] {
   const steps = formatSteps(plan);
   const source =
-    plan.comparedWith === "cluster"
+    plan.shown.comparedWith === "cluster"
       ? "the cluster"
       : "the last recorded run, because no node is reachable";
   const heading = `Plan for the nodes, compared with ${source}:`;
   if (steps.length > 0) return [formatSummary(plan), heading, ...steps];
-  return plan.comparedWith === "record" ? [heading, "No changes."] : [];
+  return plan.shown.comparedWith === "record" ? [heading, "No changes."] : [];
 }
 
 const checkSteps: Partial<Record<StepInput["kind"], string>> = {
@@ -52,11 +53,14 @@ const checkSteps: Partial<Record<StepInput["kind"], string>> = {
  * @param steps - The steps that Pulumi is going to run.
  */
 export function formatOtherSteps(plan: Plan, steps: readonly StepInput[]): string[] {
-  const listed = [...hostnamesIn(plan), ...plan.blocked.flatMap(({ hostnames }) => hostnames)];
+  const listed = [
+    ...hostnamesIn(plan),
+    ...plan.prevented.blocked.flatMap(({ hostnames }) => hostnames),
+  ];
   const unlisted = steps
     .flatMap((step) => ("node" in step ? step.node.hostname : []))
     .filter((hostname) => !listed.includes(hostname));
-  const checks = steps.filter(({ kind }) => kind !== "bootstrap" || !plan.bootstrapsOn);
+  const checks = steps.filter(({ kind }) => kind !== "bootstrap" || !plan.work.bootstrapsOn);
   return [
     ...(unlisted.length > 0
       ? [`${unlisted.join(", ")}: no change; Pulumi only records what is declared`]
@@ -67,29 +71,26 @@ export function formatOtherSteps(plan: Plan, steps: readonly StepInput[]): strin
 
 /** The nodes that have a line in the plan. */
 const hostnamesIn = (plan: Plan) => [
-  ...[...plan.actions, ...plan.unread, ...plan.paused].map(({ hostname }) => hostname),
-  ...plan.labeledLater,
-  ...plan.adopted,
+  ...[...plan.work.actions, ...plan.shown.unread, ...plan.shown.paused].map(
+    ({ hostname }) => hostname,
+  ),
+  ...plan.work.labeledLater,
+  ...plan.shown.adopted,
 ];
 
 /** Lists a plan's warnings, each once, and then what makes the run wait or fail. */
 export function warningsAndStopsOf(plan: Plan): WarningOrStop[] {
-  const warnings = new Set([
-    ...plan.warnings.map(formatFinding),
-    ...plan.uncheckedStorage,
-    ...(plan.forecast?.warnings ?? []),
-  ]);
+  const warnings = new Set(plan.shown.warnings.map(formatFinding));
   const blocked = [
-    ...plan.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
-    ...(plan.held.talos || plan.held.kubernetes ? ["Version upgrades are held until then."] : []),
-    ...(plan.blocked.length > 0
+    ...plan.prevented.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
+    ...(plan.prevented.held.talos || plan.prevented.held.kubernetes
+      ? ["Version upgrades are held until then."]
+      : []),
+    ...(plan.prevented.blocked.length > 0
       ? ["pulumi up makes the other changes that it can, and then fails."]
       : []),
   ];
-  const stops = [
-    ...(plan.forecast?.stops ?? []),
-    ...(blocked.length > 0 ? [blocked.join("\n")] : []),
-  ];
+  const stops = [...plan.shown.forecast, ...(blocked.length > 0 ? [blocked.join("\n")] : [])];
   return [
     ...[...warnings].map((text) => ({ type: "warning", text }) as const),
     ...stops.map((text) => ({ type: "stop", text }) as const),
@@ -112,14 +113,14 @@ export function formatFinding({ hostnames, message }: Finding): string {
 }
 
 function formatSteps(plan: Plan): string[] {
-  const { actions, kubernetesUpgrade } = plan;
+  const { actions, kubernetesUpgrade } = plan.work;
   const width = Math.max(0, ...hostnamesIn(plan).map(({ length }) => length));
   const row = (subject: string, text: string) => `${subject.padEnd(width)}   ${text}`;
   const shown = withOwnLine(actions);
   const upgrades = kubernetesUpgrade || actions.some(({ type }) => type === "upgrade");
 
   return [
-    ...(upgrades && !plan.hasRecentSnapshot ? ["etcd snapshot"] : []),
+    ...(upgrades && !plan.shown.hasRecentSnapshot ? ["etcd snapshot"] : []),
     ...formatActions(
       shown.filter(({ phase }) => phase !== "config"),
       plan,
@@ -131,12 +132,14 @@ function formatSteps(plan: Plan): string[] {
       plan,
       row,
     ),
-    ...(plan.bootstrapsOn ? [row(plan.bootstrapsOn, "bootstraps etcd: a new, empty cluster")] : []),
-    ...plan.labeledLater.map((hostname) =>
+    ...(plan.work.bootstrapsOn
+      ? [row(plan.work.bootstrapsOn, "bootstraps etcd: a new, empty cluster")]
+      : []),
+    ...plan.work.labeledLater.map((hostname) =>
       row(hostname, "labels and taints: set once its Node can be read, if they differ"),
     ),
     ...formatUnread(plan, row),
-    ...plan.paused.map(({ hostname, missing, notes = [] }) =>
+    ...plan.shown.paused.map(({ hostname, missing, notes = [] }) =>
       row(
         hostname,
         [
@@ -146,8 +149,10 @@ function formatSteps(plan: Plan): string[] {
         ].join("; "),
       ),
     ),
-    ...plan.adopted.map((hostname) => row(hostname, "already running: adopted without a change")),
-    ...plan.unmanaged.map((name) => row(name, "no longer managed; it keeps running")),
+    ...plan.shown.adopted.map((hostname) =>
+      row(hostname, "already running: adopted without a change"),
+    ),
+    ...plan.shown.unmanaged.map((name) => row(name, "no longer managed; it keeps running")),
   ];
 }
 
@@ -158,11 +163,11 @@ function withOwnLine(actions: readonly Action[]): Action[] {
 }
 
 function formatUnread(plan: Plan, row: (subject: string, text: string) => string): string[] {
-  const actions = plan.unread.flatMap((node) => node.actions);
+  const actions = plan.shown.unread.flatMap((node) => node.actions);
   const atMost = (hostname: string, text: string) => row(hostname, `not read; at most: ${text}`);
   return [
-    ...formatActions(withOwnLine(actions), { ...plan, actions }, atMost),
-    ...plan.unread
+    ...formatActions(withOwnLine(actions), { ...plan, work: { ...plan.work, actions } }, atMost),
+    ...plan.shown.unread
       .filter((node) => node.actions.length === 0)
       .map(({ hostname, impact }) =>
         impact === "none"
@@ -185,8 +190,10 @@ export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): bool
 function isImpliedByUpgrade(change: ShownChange, hostname: string, plan: Plan): boolean {
   const { path, before, after, effect } = change;
   if (effect === "version")
-    return plan.actions.some((action) => action.type === "upgrade" && action.hostname === hostname);
-  const upgrade = plan.kubernetesUpgrade;
+    return plan.work.actions.some(
+      (action) => action.type === "upgrade" && action.hostname === hostname,
+    );
+  const upgrade = plan.work.kubernetesUpgrade;
   const isUpgradedImage = Object.values(imageSettings).some(
     (name) => name !== "kubeletImage" && pathsOf(name).includes(path),
   );
@@ -259,17 +266,15 @@ export function describeOperation(operation: Operation): string {
   }
 }
 
-type KubernetesUpgrade = NonNullable<Plan["kubernetesUpgrade"]>;
-
 /** One line, such as `Kubernetes 1.35.1 → 1.36.0: API servers one by one`. */
-export function describeKubernetesUpgrade(upgrade: KubernetesUpgrade): string {
+export function describeKubernetesUpgrade(upgrade: PlannedKubernetesUpgrade): string {
   const versions = formatVersions(upgrade);
   return upgrade.onlyKubeProxy
     ? `kube-proxy ${versions}: restarts on every node`
     : `Kubernetes ${versions}: API servers one by one`;
 }
 
-function formatKubernetesUpgrade(upgrade: KubernetesUpgrade): string[] {
+function formatKubernetesUpgrade(upgrade: PlannedKubernetesUpgrade): string[] {
   const { manifests } = upgrade;
   return [
     describeKubernetesUpgrade(upgrade),
@@ -279,9 +284,10 @@ function formatKubernetesUpgrade(upgrade: KubernetesUpgrade): string[] {
   ];
 }
 
-function quorumNote(action: Action, { etcdMembers }: Plan): string {
-  if (!reboots(action) || !etcdMembers.includes(action.hostname)) return "";
-  const { length } = etcdMembers;
+function quorumNote(action: Action, { shown }: Plan): string {
+  const { names } = shown.etcdMembers;
+  if (!reboots(action) || !names.includes(action.hostname)) return "";
+  const { length } = names;
   return length <= 2
     ? " (the Kubernetes API is down meanwhile)"
     : ` (etcd keeps ${length - 1} of ${length})`;

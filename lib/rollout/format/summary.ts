@@ -15,18 +15,18 @@ export function formatSummary(plan: Plan): string {
 }
 
 /** The nodes that were not read, and may be rebooted. */
-const mayReboot = ({ unread }: Plan) =>
-  unread.filter(({ impact }) => impact === "reboot" || impact === "upgrade");
+const mayReboot = ({ shown }: Plan) =>
+  shown.unread.filter(({ impact }) => impact === "reboot" || impact === "upgrade");
 
 function describeReboots(plan: Plan): string {
-  const certain = new Set(plan.actions.filter(reboots).map(({ hostname }) => hostname)).size;
+  const certain = new Set(plan.work.actions.filter(reboots).map(({ hostname }) => hostname)).size;
   const count = certain + mayReboot(plan).length;
   if (count === 0) return "No node reboots.";
   if (count > certain) return count === 1 ? "1 node may reboot." : `Up to ${count} nodes reboot.`;
   return count === 1 ? "1 node reboots." : `${count} nodes reboot.`;
 }
 
-function describeDisks({ actions, unread }: Plan): string {
+function describeDisks({ work: { actions }, shown: { unread } }: Plan): string {
   const [certain, possible] = [actions, unread.flatMap((node) => node.actions)].map(listDisks);
   const sentences = [certain && `Erases ${certain}.`, possible && `May erase ${possible}.`];
   return sentences.filter(Boolean).join(" ") || "No disk is erased.";
@@ -41,7 +41,9 @@ function listDisks(actions: readonly Action[]): string {
 }
 
 /** Returns nothing for a cluster that has no API yet. */
-function describeApi({ actions, etcdMembers, apiInterruption, unread }: Plan): string | undefined {
+function describeApi({ work: { actions }, shown }: Plan): string | undefined {
+  const { apiInterruption, unread } = shown;
+  const etcdMembers = shown.etcdMembers.names;
   if (etcdMembers.length === 0) return undefined;
   if (apiInterruption) return describeInterruption(apiInterruption);
   const mayRestartOnlyServer =

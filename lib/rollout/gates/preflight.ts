@@ -7,7 +7,7 @@ import type { PreflightScope } from "../model/plan.ts";
 import { trendTracker } from "../model/stall.ts";
 import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
-import { readForecast } from "../observe/stops.ts";
+import { readForecast } from "./forecast.ts";
 import { cordonAdvice } from "./storage.ts";
 
 /** One lost request must not let a run begin that is bound to stop midway. */

@@ -88,11 +88,11 @@ export interface PlannedPull extends Image {
   readonly onFailure: "stop" | "warn" | "config-first";
 }
 
-/** The changes whose stops are looked for in advance (observe/stops.ts). */
+/** The changes whose stops are looked for in advance (gates/forecast.ts). */
 export interface PreflightScope {
   readonly reboots: readonly NodeRef[];
-  /** Whether one of two etcd members reboots. */
-  readonly losesQuorum: boolean;
+  /** Present if one of only two etcd members reboots. It says how their number is known. */
+  readonly twoMembers?: EtcdMembers["source"];
   /** The nodes that did not answer, and without which the run cannot succeed. */
   readonly absent: readonly NodeRef[];
 }
@@ -106,6 +106,21 @@ export interface Stop extends Awaited {
   readonly isStorage?: boolean;
   readonly isHealthCheck?: boolean;
   readonly mayBeRecovering?: boolean;
+}
+
+/** What the gates would say about a plan's changes now. */
+export interface Forecast {
+  readonly stops: readonly Stop[];
+  /** Sentences about what may go wrong, or is unusual, and stops nothing in advance. */
+  readonly warnings: readonly string[];
+}
+
+/** The members of etcd, whether or not they work. */
+export interface EtcdMembers {
+  /** The hostname of each member's node, or the address of a member that has never started. */
+  readonly names: readonly string[];
+  /** `inference` if etcd was not asked or did not answer, so the nodes' states had to tell. */
+  readonly source: "etcd" | "inference";
 }
 
 /** Why the Kubernetes API is unavailable at the cluster's endpoint for a part of the run. */
@@ -124,32 +139,38 @@ export interface ApiInterruption {
   readonly hostnames: readonly string[];
 }
 
-/** What a run will do, and what prevents it. */
+/** What a run will do. `plan` in plan/plan.ts returns it finished, and nothing changes it later. */
 export interface Plan {
-  /** What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. */
-  readonly comparedWith: "cluster" | "record";
+  readonly work: Work;
+  readonly prevented: Prevented;
+  readonly shown: Shown;
+}
+
+/** An upgrade of the control plane's components and of kube-proxy. */
+export interface PlannedKubernetesUpgrade {
+  readonly from: string;
+  readonly to: string;
+  readonly isDowngrade?: boolean;
+  /** The names of the manifests that the upgrade applies again. */
+  readonly manifests: readonly string[];
+  /** The control plane already runs `to`, and `from` is the version of kube-proxy. */
+  readonly onlyKubeProxy?: boolean;
+}
+
+/** What runs. plan/steps.ts divides it among the steps. */
+export interface Work {
   /** Every machine is in maintenance mode. */
   readonly isNewCluster: boolean;
-  /** The hostnames of the control plane nodes that are in the cluster, reachable or not. */
-  readonly etcdMembers: readonly string[];
   /** In the order in which they are carried out. */
   readonly actions: readonly Action[];
-  /** Comes between the phases `talos` and `config`. It re-applies the named manifests. */
-  readonly kubernetesUpgrade?: {
-    readonly from: string;
-    readonly to: string;
-    readonly isDowngrade?: boolean;
-    readonly manifests: readonly string[];
-    /** The control plane already runs `to`, and `from` is the version of kube-proxy. */
-    readonly onlyKubeProxy?: boolean;
-  };
-  /** The newest etcd snapshot is recent enough for an upgrade, which then takes none. */
-  readonly hasRecentSnapshot?: boolean;
-  /** How many workers change together. Each batch waits for the whole previous one. */
+  /** Comes between the phases `talos` and `config`. */
+  readonly kubernetesUpgrade?: PlannedKubernetesUpgrade;
+  /** How many workers change together. Each batch waits for the whole previous batch. */
   readonly workerBatchSize: number;
   /** Pulled after the repairs, and before all other actions. */
   readonly pulls: readonly NodePulls[];
-  readonly apiInterruption?: ApiInterruption;
+  /** Absent if nothing that can be seen in advance would stop the actions after the repairs. */
+  readonly preflight?: PreflightScope;
   /** Whether the `bootstrap` step has to look for etcd's data, and wait for an API server. */
   readonly needsBootstrap: boolean;
   /** The hostname of the node on which a new, empty cluster starts. Without it, none does. */
@@ -157,39 +178,53 @@ export interface Plan {
   readonly needsReadinessCheck: boolean;
   /** Whether the run ends with a comparison: it changes a running node, or an earlier run did. */
   readonly needsComparison: boolean;
-  /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */
-  readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
-  /** Paused nodes, and their pending operations. */
-  readonly paused: readonly {
-    readonly hostname: string;
-    readonly missing: readonly Operation[];
-    /** What is unknown about the node, or would prevent its operations once it is unpaused. */
-    readonly notes?: readonly string[];
-  }[];
   /** The workers without an action whose labels and taints cannot be compared yet. */
   readonly labeledLater: readonly string[];
-  /** The unpaused nodes that a preview could not read, with the most that may happen to each. */
-  readonly unread: readonly {
-    readonly hostname: string;
-    readonly impact: Impact;
-    /** The changes since its recorded state. Empty if there are none, or if that is unknown. */
-    readonly actions: readonly Action[];
-  }[];
-  /** Running nodes of which Pulumi has no record, and that need no change. */
-  readonly adopted: readonly string[];
-  /** Nodes and apps that are no longer declared. They keep running. */
-  readonly unmanaged: readonly string[];
-  /** The unpaused nodes that do not answer, and that the run changes or has to wait for. */
-  readonly absent: readonly string[];
-  /** What is unhealthy now, and what would stop the run, as text. Only a preview with work has it. */
-  readonly forecast?: { readonly warnings: readonly string[]; readonly stops: readonly string[] };
-  /** The storage that no gate checks before a reboot. */
-  readonly uncheckedStorage: readonly string[];
+}
+
+/** What prevents the run, or a part of it. */
+export interface Prevented {
   /** Unsafe or invalid changes. Any of them stops the run before it changes anything. */
   readonly refusals: readonly Finding[];
   /** These need the user's decision. The run does everything else, and then fails. */
   readonly blocked: readonly Finding[];
+  /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */
+  readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
+}
+
+/** What is only shown to the user. No step reads it. */
+export interface Shown {
+  /** What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. */
+  readonly comparedWith: "cluster" | "record";
+  readonly etcdMembers: EtcdMembers;
+  /** The newest etcd snapshot is recent enough for an upgrade, which then takes none. */
+  readonly hasRecentSnapshot: boolean;
+  readonly apiInterruption?: ApiInterruption;
+  readonly paused: readonly PausedNode[];
+  readonly unread: readonly UnreadNode[];
+  /** Running nodes of which Pulumi has no record, and that need no change. */
+  readonly adopted: readonly string[];
+  /** Nodes and apps that are no longer declared. They keep running. */
+  readonly unmanaged: readonly string[];
   readonly warnings: readonly Finding[];
+  /** What is unhealthy now, and what would stop the run, as text. Only a preview with work has it. */
+  readonly forecast: readonly string[];
+}
+
+/** A paused node, and its pending operations. */
+export interface PausedNode {
+  readonly hostname: string;
+  readonly missing: readonly Operation[];
+  /** What is unknown about the node, or would prevent its operations once it is unpaused. */
+  readonly notes?: readonly string[];
+}
+
+/** An unpaused node that a preview could not read, with the most that may happen to it. */
+export interface UnreadNode {
+  readonly hostname: string;
+  readonly impact: Impact;
+  /** The changes since its recorded state. Empty if there are none, or if that is unknown. */
+  readonly actions: readonly Action[];
 }
 
 /** From the least to the most disruptive. */
@@ -232,22 +267,12 @@ export const kubernetesScopes = ["none", "kube-proxy", "control-plane"] as const
 export type KubernetesScope = (typeof kubernetesScopes)[number];
 
 /** Classifies a plan's Kubernetes upgrade. */
-export function kubernetesScopeOf({ kubernetesUpgrade }: Plan): KubernetesScope {
+export function kubernetesScopeOf({
+  kubernetesUpgrade,
+}: Pick<Work, "kubernetesUpgrade">): KubernetesScope {
   if (!kubernetesUpgrade) return "none";
   return kubernetesUpgrade.onlyKubeProxy ? "kube-proxy" : "control-plane";
 }
 
 /** Creates a finding that concerns no particular node. */
 export const aboutCluster = (message: string): Finding => ({ hostnames: [], message });
-
-/** Adds the Helm releases' refusals and warnings to the nodes' plan. */
-export function addAppFindings(
-  plan: Plan,
-  apps: Record<"refusals" | "warnings", readonly string[]>,
-): Plan {
-  return {
-    ...plan,
-    refusals: [...plan.refusals, ...apps.refusals.map(aboutCluster)],
-    warnings: [...plan.warnings, ...apps.warnings.map(aboutCluster)],
-  };
-}

@@ -12,7 +12,7 @@ import { rawDocumentsIn, type SettingChange } from "../../machine-config/parse.t
 import { anywhere } from "../../machine-config/settings.ts";
 import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
 import { isMapping, stringsIn } from "../../util/yaml.ts";
-import type { Operation, Plan, ShownChange } from "./plan.ts";
+import type { Operation, ShownChange } from "./plan.ts";
 
 /** Combines patterns into one that matches if any of them does. */
 const anyOf = (patterns: readonly RegExp[], flags = "") =>
@@ -76,26 +76,13 @@ function showPath({ path: [kind, ...keys], name, after }: SettingChange): string
 }
 
 /**
- * Hides the text values that a plan replaces or removes. Any of them may have come from a 1Password
- * or SOPS reference that is no longer declared. Only Pulumi's state records which ones did.
- *
- * @param recorded - The hostnames to leave alone, because the filter has learned their former
- *   secrets from Pulumi's state.
+ * Hides the text values that an operation replaces or removes. Any of them may have come from a
+ * 1Password or SOPS reference that is no longer declared. Only Pulumi's state records which did.
  */
-export function hideOldValues(plan: Plan, recorded: readonly string[] = []): Plan {
-  const hide = <T extends Operation>(hostname: string, operation: T): T =>
-    operation.type === "configure" && !recorded.includes(hostname)
-      ? { ...operation, changes: operation.changes.map(hideOldValue) }
-      : operation;
-  return {
-    ...plan,
-    actions: plan.actions.map((action) => hide(action.hostname, action)),
-    paused: plan.paused.map((node) => ({
-      ...node,
-      missing: node.missing.map((operation) => hide(node.hostname, operation)),
-    })),
-  };
-}
+export const hideOldValues = (operation: Operation): Operation =>
+  operation.type === "configure"
+    ? { ...operation, changes: operation.changes.map(hideOldValue) }
+    : operation;
 
 /** The paths of a document's type. Talos accepts only those that it knows. */
 const documentType = /^[A-Z]\w+\.(apiVersion|kind)$/;

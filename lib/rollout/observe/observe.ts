@@ -371,6 +371,10 @@ export const isObservedBroken = ({ details }: ConfiguredNode) =>
 export const isOffline = ({ nodes }: Observed) =>
   [...nodes.values()].every(({ state }) => state === "unreachable");
 
+/** Whether every machine is in maintenance mode. */
+export const isNewCluster = ({ nodes }: Observed) =>
+  [...nodes.values()].every(({ state }) => state === "maintenance");
+
 /** Whether a node is, or may be, part of a bootstrapped cluster. */
 export const mayHaveJoined = (node: ObservedNode | undefined): boolean =>
   node?.state === "configured" && node.details?.joined !== false;

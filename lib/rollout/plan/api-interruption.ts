@@ -7,24 +7,23 @@ import { changesBetween, endpointIn, type SettingChange } from "../../machine-co
 import { hostOf } from "../../util/address.ts";
 import { type ApiInterruption, reboots } from "../model/plan.ts";
 import type { RunningNode } from "../observe/running.ts";
-import type { PlannedNode } from "./node.ts";
+import type { Changes } from "./changes.ts";
 
 /**
  * Returns why the endpoint will be unavailable for a while. A load balancer is assumed to route
  * around an API server that is down.
  *
- * @param planned - The nodes that are not paused.
  * @param members - The running control plane nodes.
  * @param memberCount - The size of etcd, which includes unreachable members.
  */
 export function findApiInterruption(
-  planned: readonly PlannedNode[],
+  { unpaused, kubernetesUpgrade }: Changes,
   members: readonly RunningNode[],
   memberCount: number,
-  upgradesKubernetes: boolean,
 ): ApiInterruption | undefined {
+  const upgradesKubernetes = kubernetesUpgrade !== undefined && !kubernetesUpgrade.onlyKubeProxy;
   const servers = members.map(({ node, observedNode: { active } }) => {
-    const tasks = planned.find((entry) => entry.node === node)?.tasks ?? [];
+    const tasks = unpaused.find((entry) => entry.node === node)?.tasks ?? [];
     const changes = changesBetween(active, tasks.at(-1)?.config ?? active);
     const appliesLive = tasks.some(
       ({ operation }) => operation.type === "configure" && !reboots(operation),

@@ -1,33 +1,38 @@
 /** Decides whether a run starts a new, empty cluster. */
-import type { Declared } from "../model/declared.ts";
 import { runbook } from "../model/wait.ts";
 import { mayHaveJoined, type Observed, type ObservedNode } from "../observe/observe.ts";
+import type { PlanSources } from "./sources.ts";
 
 interface BootstrapPlan {
   /** The hostname of the node that starts etcd, unless the step finds data after all. */
   readonly bootstrapsOn?: string;
-  /** Set if the cluster has lost its etcd data. */
-  readonly warning?: string;
+  /** One warning if the cluster has lost its etcd data. */
+  readonly warnings: readonly string[];
 }
 
 const isKnownToHaveJoined = (machine: ObservedNode | undefined) =>
   machine?.state === "configured" && machine.details?.joined === true;
 
 /** Whether an API server or a node shows that the cluster has been bootstrapped. */
-export const showsCluster = ({ api, nodes }: Observed) =>
+const showsCluster = ({ api, nodes }: Observed) =>
   api.state === "ready" || [...nodes.values()].some(isKnownToHaveJoined);
 
 /**
  * Plans the bootstrap, unless something shows that the cluster exists or has existed. A lost
  * cluster is only a warning, so that the run still configures the nodes.
  *
- * @param existedBefore - Whether a snapshot or Pulumi's state shows that it was bootstrapped.
+ * @param answered - What the cluster has answered, even if `observed` is built from the record.
  */
 export function planBootstrap(
-  { cluster, nodes }: Declared,
-  observed: Observed,
-  existedBefore: boolean,
+  { declared, observed, snapshot, record, confirmed }: PlanSources,
+  answered: Observed,
 ): BootstrapPlan {
+  const { cluster, nodes } = declared;
+  const existedBefore =
+    snapshot !== "none" || Boolean(record?.some(({ input }) => input.kind === "bootstrap"));
+  // A preview that showed no bootstrap may know from Pulumi's state that the cluster has existed.
+  const isConfirmed = confirmed.every(({ bootstraps }) => bootstraps);
+  const bootstrapsOn = isConfirmed ? cluster.controlPlane[0]?.hostname : undefined;
   const joined = nodes.filter(({ hostname }) => isKnownToHaveJoined(observed.nodes.get(hostname)));
   const controlPlane = cluster.controlPlane.map(({ hostname }) => observed.nodes.get(hostname));
   const isEmpty = controlPlane.every((machine) =>
@@ -38,19 +43,20 @@ export function planBootstrap(
     const mayBeEmpty =
       observed.api.state !== "ready" &&
       controlPlane.some((machine) => machine?.state !== "unreachable");
-    return isEmpty || mayBeEmpty ? { bootstrapsOn: cluster.controlPlane[0]?.hostname } : {};
+    if (isEmpty || mayBeEmpty) return { bootstrapsOn, warnings: [] };
   }
-  if (!isEmpty) return {};
+  // Without a recorded bootstrap, nodes that do not answer may be new.
+  if (record && !existedBefore && !showsCluster(answered)) return { bootstrapsOn, warnings: [] };
+  if (!isEmpty) return { warnings: [] };
 
   const evidence =
     joined.length > 0
       ? describeJoinedWorkers(joined.map(({ hostname }) => hostname))
       : "this cluster existed before";
-  return {
-    warning:
-      `${evidence}, and no control plane node has its data. It is not bootstrapped again, so ` +
-      `pulumi up will fail. See ${runbook.lostCluster}`,
-  };
+  const warning =
+    `${evidence}, and no control plane node has its data. It is not bootstrapped again, so ` +
+    `pulumi up will fail. See ${runbook.lostCluster}`;
+  return { warnings: [warning] };
 }
 
 /** A worker's kubelet only gets its certificate from a running cluster. */

@@ -3,7 +3,7 @@
 import { bootstrapManifests } from "../../machine-config/bootstrap-manifests.ts";
 import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
 import { type Declared, isControlPlane } from "../model/declared.ts";
-import type { Plan } from "../model/plan.ts";
+import type { PlannedKubernetesUpgrade } from "../model/plan.ts";
 import type { Observed } from "../observe/observe.ts";
 import { runningKubernetesVersions, runningNodes } from "../observe/running.ts";
 import { downgradeCommand, mayDowngrade } from "../validation/downgrade.ts";
@@ -13,7 +13,7 @@ export function planKubernetesUpgrade(
   declared: Declared,
   observed: Observed,
   allow: readonly string[],
-): { readonly upgrade?: Plan["kubernetesUpgrade"]; readonly warnings: readonly string[] } {
+): { readonly upgrade?: PlannedKubernetesUpgrade; readonly warnings: readonly string[] } {
   const { nodes, kubernetesVersion: to } = declared;
   const members = runningNodes(declared, observed).filter(({ node }) => isControlPlane(node));
   const upgradeFrom = (from: string) => {

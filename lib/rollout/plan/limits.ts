@@ -16,6 +16,7 @@ import {
   kubernetesScopes,
   mostDisruptive,
   type Plan,
+  type Work,
 } from "../model/plan.ts";
 
 /** The most that a preview has shown. It is plain data without secrets. */
@@ -33,25 +34,28 @@ export interface Limits {
 }
 
 /** The limits that a user accepts by confirming a plan. */
-export function limitsOf(plan: Plan, generations: ReadonlyMap<string, number>): Limits {
-  const byNode = Map.groupBy(plan.actions, ({ hostname }) => hostname);
+export function limitsOf({ work, shown }: Plan, generations: ReadonlyMap<string, number>): Limits {
+  const byNode = Map.groupBy(work.actions, ({ hostname }) => hostname);
   return {
     nodes: Object.fromEntries([
       ...[...byNode].map(([hostname, all]) => [hostname, mostDisruptive(all.map(impactOf))]),
-      ...plan.unread.map(({ hostname, impact }) => [hostname, impact]),
+      ...shown.unread.map(({ hostname, impact }) => [hostname, impact]),
     ]),
-    kubernetes: kubernetesScopeOf(plan),
-    bootstraps: plan.bootstrapsOn !== undefined,
+    kubernetes: kubernetesScopeOf(work),
+    bootstraps: work.bootstrapsOn !== undefined,
     generations: Object.fromEntries(generations),
   };
 }
 
 /**
- * Refuses a plan that exceeds any of these limits. The whole run is refused, and not only the node,
- * because the later steps assume that the earlier ones were carried out.
+ * Returns the refusals of work that exceeds any of these limits. The whole run is refused, and not
+ * only the node, because the later steps assume that the earlier ones were carried out.
  */
-export function refuseExcess(plan: Plan, confirmed: readonly Limits[]): Plan {
-  const excess: Finding[] = plan.actions
+export function findExcess(
+  work: Pick<Work, "actions" | "kubernetesUpgrade">,
+  confirmed: readonly Limits[],
+): Finding[] {
+  const excess: Finding[] = work.actions
     .filter((action) =>
       confirmed.some(({ nodes }) => exceeds(impactOf(action), nodes[action.hostname] ?? "none")),
     )
@@ -61,15 +65,12 @@ export function refuseExcess(plan: Plan, confirmed: readonly Limits[]): Plan {
     }));
 
   const rank = (scope: KubernetesScope) => kubernetesScopes.indexOf(scope);
-  const needed = rank(kubernetesScopeOf(plan));
-  if (plan.kubernetesUpgrade && confirmed.some(({ kubernetes }) => needed > rank(kubernetes))) {
-    const upgrade = describeKubernetesUpgrade(plan.kubernetesUpgrade);
+  const needed = rank(kubernetesScopeOf(work));
+  if (work.kubernetesUpgrade && confirmed.some(({ kubernetes }) => needed > rank(kubernetes))) {
+    const upgrade = describeKubernetesUpgrade(work.kubernetesUpgrade);
     excess.push(aboutCluster(`The preview did not show this upgrade (${upgrade})`));
   }
-  // This is no refusal, because only the preview knows from Pulumi's state that a cluster existed.
-  const mayBootstrap = confirmed.every(({ bootstraps }) => bootstraps);
-  if (excess.length === 0) return mayBootstrap ? plan : { ...plan, bootstrapsOn: undefined };
-  return { ...plan, refusals: [...plan.refusals, ...excess, aboutCluster(previewAgain)] };
+  return excess.length > 0 ? [...excess, aboutCluster(previewAgain)] : [];
 }
 
 /** What to do when an update does not keep to its preview. */

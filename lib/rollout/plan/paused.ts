@@ -3,7 +3,7 @@
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { isOlder } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
-import type { Operation, Plan } from "../model/plan.ts";
+import type { Operation, PausedNode } from "../model/plan.ts";
 import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 import { runningTalosVersion } from "../observe/running.ts";
 import type { NodePlan } from "./node.ts";
@@ -12,7 +12,7 @@ import type { NodePlan } from "./node.ts";
 export function describePaused(
   { node, tasks, refusals, blocked }: NodePlan & { readonly node: NodeSpec },
   observed: Observed,
-): Plan["paused"][number] {
+): PausedNode {
   const { hostname, talosVersion: to } = node;
   if (observed.nodes.get(hostname)?.state !== "unreachable") {
     // `missing` lists the operations that would run if the node were not paused.

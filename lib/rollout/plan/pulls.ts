@@ -8,7 +8,7 @@ import { factAbout, isWithin } from "../../machine-config/lookup.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
-import type { NodePulls, Plan, PlannedPull } from "../model/plan.ts";
+import type { NodePulls, PlannedKubernetesUpgrade, PlannedPull } from "../model/plan.ts";
 import {
   type ConfiguredNode,
   isObservedBroken,
@@ -29,7 +29,7 @@ export function planPulls(
   planned: readonly PlannedNode[],
   observed: Observed,
   members: readonly RunningNode[],
-  upgrade: Plan["kubernetesUpgrade"],
+  upgrade: PlannedKubernetesUpgrade | undefined,
 ): NodePulls[] {
   const proxyConfig = members.find(({ observedNode }) =>
     deploysKubeProxy(documentsIn(observedNode.active)),

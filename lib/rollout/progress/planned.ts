@@ -19,20 +19,20 @@ export function plannedProgress(
   const missesUpgrade = (node: NodeSpec) => {
     const machine = observed.nodes.get(node.hostname);
     return (
-      plan.held.talos &&
+      plan.prevented.held.talos &&
       !node.paused &&
       machine?.state === "configured" &&
       runsOtherImage(node, machine)
     );
   };
   return {
-    blocked: plan.blocked,
+    blocked: plan.prevented.blocked,
     nodes: declared.nodes.map((node) => ({
       hostname: node.hostname,
       cordoned: hasOurCordon(nodeObjectOf(observed, node)),
       ...(missesUpgrade(node) ? initialProgress("skipped") : plannedNodeProgress(node, plan)),
     })),
-    cluster: plan.kubernetesUpgrade
+    cluster: plan.work.kubernetesUpgrade
       ? { ...initialProgress("pending"), lastStep: "kubernetes" }
       : initialProgress("unchanged"),
   };
@@ -41,15 +41,16 @@ export function plannedProgress(
 function plannedNodeProgress({ hostname, paused }: NodeSpec, plan: Plan): Progress {
   if (paused) return initialProgress("paused");
 
-  const actions = plan.actions.filter(
-    (action) => action.hostname === hostname && !onlyFollowsUpgrade(action, plan.actions),
+  const actions = plan.work.actions.filter(
+    (action) => action.hostname === hostname && !onlyFollowsUpgrade(action, plan.work.actions),
   );
   const last = actions.at(-1);
   if (!last) {
-    const isBlocked = plan.blocked.some(({ hostnames }) => hostnames.includes(hostname));
+    const isBlocked = plan.prevented.blocked.some(({ hostnames }) => hostnames.includes(hostname));
     return initialProgress(isBlocked ? "skipped" : "unchanged");
   }
   // Installing a node does not wait for it to join. The final `ready` step does.
-  const joinsLater = plan.needsReadinessCheck && actions.some(({ type }) => type === "install");
+  const joinsLater =
+    plan.work.needsReadinessCheck && actions.some(({ type }) => type === "install");
   return { ...initialProgress("pending"), lastStep: joinsLater ? "ready" : last.phase };
 }

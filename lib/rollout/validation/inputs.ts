@@ -1,7 +1,7 @@
 /** What the plan of one node is made from. */
 import type { Declared, NodeRef } from "../model/declared.ts";
 import { nodeStateOf } from "../model/node-state.ts";
-import type { Plan } from "../model/plan.ts";
+import type { Prevented } from "../model/plan.ts";
 import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 
 /** What a node's plan depends on besides its declaration. */
@@ -9,7 +9,7 @@ export interface PlanInputs extends Pick<Declared, "findPatch"> {
   readonly observed: Observed;
   /** The control plane's oldest Kubernetes version, unless all of it runs the declared one. */
   readonly outdatedKubernetes: string | undefined;
-  readonly held: Plan["held"];
+  readonly held: Prevented["held"];
   /** All that the user allows (config/allow.ts). */
   readonly allow: readonly string[];
   /** Those of them that `PHOEBE_ALLOW` names, which advice has to keep. */

@@ -11,7 +11,7 @@
  *
  * - Before it, `readStack` and `openStack` (config/load.ts) reject invalid files and secrets.
  * - Beside it, `observeApps` (releases/observe.ts) refuses a change of the CNI's pod network.
- * - After it, `refuseExcess` (limits.ts) refuses what the confirmed preview did not show.
+ * - Beside it, `findExcess` (plan/limits.ts) refuses what the confirmed preview did not show.
  * - Then, the `preflight` step stops if an image cannot be pulled (actions/pull-images.ts).
  * - Later, a step stops if it needs more than its approval (`mayProceed` in apply.ts), if Talos
  *   rejects the config in a dry run (actions/configure.ts), if a disk cannot be reused

@@ -40,7 +40,7 @@ export async function recover(sim: Simulation, tally: Tally): Promise<string> {
     await finish(() => sim.up());
   // A newer kube-proxy is only a warning, which has the command that downgrades it.
   if (isOlder(sim.stack.kubernetesVersion, sim.cluster.kubeProxyVersion)) {
-    const { warnings } = await sim.preview();
+    const { warnings } = (await sim.preview()).shown;
     const allow = warnings.flatMap(({ message }) => oneRunNamesIn(message));
     isUnattended = false;
     sim.user.exported = { allow };

@@ -14,6 +14,7 @@ import { declare } from "../../../lib/rollout/declare.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
 import { plan } from "../../../lib/rollout/plan/plan.ts";
 import { defaultSettings } from "../../project.ts";
+import { sourcesOf } from "../rollout/plan/plans.ts";
 import { awaitRegistrations, recordRegistrations, registrations } from "./registrations.ts";
 
 const nodes = ["c1", "c2", "c3", "w1", "w2", "w3"].map((hostname, index) => ({
@@ -117,8 +118,8 @@ export async function registerCluster(stack: OpenedStack, run: Run): Promise<voi
   const { observed = observe(stack), cniState, use } = run;
   const { apps = { releases: new Map(), warnings: [], refusals: [] } } = run;
   registrations.clear();
-  const declared = declare(stack);
-  const planned = { stack, declared, observed, apps, cniState, plan: plan(declared, observed) };
+  const sources = sourcesOf(declare(stack), observed);
+  const planned = { ...sources, stack, apps, cniState, plan: plan(sources) };
   const loaded = { ...stack, nodes: [], plan: async () => planned };
   const cluster = new TalosCluster("home", { stack: loaded });
   const { talosconfig } = cluster;

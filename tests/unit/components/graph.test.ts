@@ -18,6 +18,7 @@ import { declare } from "../../../lib/rollout/declare.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
 import { plan } from "../../../lib/rollout/plan/plan.ts";
 import { stepsOf } from "../../../lib/rollout/plan/steps.ts";
+import { sourcesOf } from "../rollout/plan/plans.ts";
 import { observe, plantedSecret, registerCluster, setUpStack } from "./cluster.ts";
 import { hooks, registrationOf, registrations, setPreview, waitsFor } from "./registrations.ts";
 
@@ -160,8 +161,8 @@ describe("the rollout's steps have the order and the inputs that the simulation 
     const observed = isNew ? newMachines() : observedCluster();
     await register(observed);
 
-    const planned = plan(declare(stack), observed);
-    expect(planned.isNewCluster).toBe(isNew);
+    const planned = plan(sourcesOf(declare(stack), observed));
+    expect(planned.work.isNewCluster).toBe(isNew);
     const simulated = new Map(
       stepsOf(declare(stack), planned, "").map(({ name, after }) => [name, after]),
     );

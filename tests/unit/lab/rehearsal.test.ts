@@ -79,7 +79,9 @@ test("a report ends with an error of one line", () => {
 });
 
 test("a report shows the same plan as the preview, and takes its summary from that plan", () => {
-  const plan = planWith({ kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] } });
+  const plan = planWith({
+    work: { kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] } },
+  });
   const outcome: Success = { type: "success", plan, before: [], after: [], resources: [] };
   const report = formatReport({ plan, outcome, seconds: 7 });
   expect(report).toContain(formatPlan(plan).join("\n"));

@@ -99,14 +99,16 @@ describe("the pull request comment", () => {
     formatComment({ "preview.txt": "1 to update", "rehearsal.txt": "Passed", "plan.json": json });
 
   test("shows the plan and the rehearsal, and sends approvers to the diff", () => {
-    const plan = planWith({ actions: [{ ...upgrade, hostname: "c1", phase: "talos" }] });
+    const plan = planWith({ work: { actions: [{ ...upgrade, hostname: "c1", phase: "talos" }] } });
     expect(commentOn(JSON.stringify(plan))).toMatch(
       /c1 +Talos 1.14.1 → 1.14.2: reboots.*Passed.*1 to update.*Files changed/s,
     );
   });
 
   test("shows why a change is refused", () => {
-    const plan = planWith({ refusals: [{ hostnames: ["c1"], message: "a node keeps its role" }] });
+    const plan = planWith({
+      prevented: { refusals: [{ hostnames: ["c1"], message: "a node keeps its role" }] },
+    });
     expect(commentOn(JSON.stringify(plan))).toMatch(/Refused.*\n- c1: a node keeps its role/);
   });
 

@@ -6,10 +6,12 @@ import { limitsFrom, readConfirmedPreviews } from "../../../../components/progra
 import type { OpenedStack } from "../../../../lib/config/load.ts";
 import type { Binding } from "../../../../lib/operations/binding.ts";
 import { takePreviewFile } from "../../../../lib/operations/preview-file.ts";
-import type { Plan } from "../../../../lib/rollout/model/plan.ts";
-import { type Limits, refuseExcess } from "../../../../lib/rollout/plan/limits.ts";
+import type { Work } from "../../../../lib/rollout/model/plan.ts";
+import { findExcess, type Limits } from "../../../../lib/rollout/plan/limits.ts";
+import { plan } from "../../../../lib/rollout/plan/plan.ts";
 import { project } from "../../../project.ts";
-import { planWith, upgrade } from "../../rollout/plan/plans.ts";
+import { Simulation } from "../../../simulation/simulation.ts";
+import { sourcesOf, upgrade } from "../../rollout/plan/plans.ts";
 
 vi.mock("../../../../lib/operations/preview-file.ts");
 vi.mock("../../../../lib/clients/pulumi-process.ts", () => ({ findPulumiProcess: () => ({}) }));
@@ -29,22 +31,21 @@ const limits: Limits = {
   generations: {},
 };
 const allowing: Binding = { stack: "home", inputs: { "node c1": "same" }, limits };
-const plan = planWith({
+const work: Pick<Work, "actions" | "kubernetesUpgrade"> = {
   actions: [{ ...upgrade, hostname: "c1", phase: "talos" }],
   kubernetesUpgrade: { from: "v1.36.0", to: "v1.36.1", manifests: [] },
-  bootstrapsOn: "c1",
-});
+};
 
-function limit(saved: Binding, own: Binding): Plan {
+function limit(saved: Binding, own: Binding): Limits[] {
   const root = project({ "plan.json": JSON.stringify({ binding: saved }) });
   vi.stubEnv("PHOEBE_PLAN", join(root, "plan.json"));
   onTestFinished(() => void vi.unstubAllEnvs());
   vi.mocked(takePreviewFile).mockReturnValue({ binding: own, warned: [] });
-  return refuseExcess(plan, limitsFrom(readConfirmedPreviews(), {} as OpenedStack));
+  return limitsFrom(readConfirmedPreviews(), {} as OpenedStack);
 }
 
-test("a plan that both allow is unchanged", () => {
-  expect(limit(allowing, allowing)).toEqual(plan);
+test("a plan that both allow is not refused", () => {
+  expect(findExcess(work, limit(allowing, allowing))).toEqual([]);
 });
 
 describe.each([
@@ -55,15 +56,22 @@ describe.each([
     limitBy({ ...allowing, limits: { ...limits, ...less } });
 
   test.each<Limits["nodes"]>([{}, { c1: "reboot" }])("refuses an upgrade beyond %j", (nodes) => {
-    expect(without({ nodes }).refusals[0]?.message).toContain("more than the preview showed");
+    expect(findExcess(work, without({ nodes }))[0]?.message).toContain(
+      "more than the preview showed",
+    );
   });
 
   test("refuses a Kubernetes upgrade", () => {
-    expect(without({ kubernetes: "none" }).refusals[0]?.message).toContain("did not show");
+    expect(findExcess(work, without({ kubernetes: "none" }))[0]?.message).toContain("did not show");
   });
 
   test("prevents a bootstrap", () => {
-    expect(without({ bootstraps: false }).bootstrapsOn).toBeUndefined();
+    const declared = new Simulation({ controlPlane: 1 }).stack.declare();
+    const nodes = new Map([["c1", { state: "maintenance" } as const]]);
+    const sources = sourcesOf(declared, { nodes, api: { state: "unknown", reason: "" } });
+    const bootstrapsOn = (bootstraps: boolean) =>
+      plan({ ...sources, confirmed: without({ bootstraps }) }).work.bootstrapsOn;
+    expect([bootstrapsOn(true), bootstrapsOn(false)]).toEqual(["c1", undefined]);
   });
 
   test.each([{ inputs: { "node c1": "other" } }, { stack: "other" }])("refuses %j", (other) => {

@@ -25,7 +25,9 @@ test.each(["preview", "up --skip-preview"])(
   async (command) => {
     const mocks = { newResource: vi.fn(), call: vi.fn() };
     await pulumi.runtime.setMocks(mocks, "phoebe", "test", command === "preview");
-    const refused = planWith({ refusals: [{ hostnames: ["c1"], message: "it keeps its role" }] });
+    const refused = planWith({
+      prevented: { refusals: [{ hostnames: ["c1"], message: "it keeps its role" }] },
+    });
     vi.mocked(planStack).mockResolvedValue({ plan: refused } as PlannedStack);
 
     const plan = await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []);
@@ -41,7 +43,7 @@ async function planWithVerdict(
   findings: Rebuild["findings"] = [],
 ) {
   await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "phoebe", "test", false);
-  const planned = { plan: planWith({ isNewCluster }), stack: { releases: [] } };
+  const planned = { plan: planWith({ work: { isNewCluster } }), stack: { releases: [] } };
   vi.mocked(planStack).mockResolvedValue(planned as unknown as PlannedStack);
   vi.mocked(checkRebuild).mockReset().mockResolvedValue({ verdict, summary: "", findings });
   return (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []))();

@@ -5,7 +5,8 @@ import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { type HealthCheck, timeoutSecondsOf } from "../../../../lib/config/health-checks.ts";
 import { readStack } from "../../../../lib/config/load.ts";
 import { readHealthChecks } from "../../../../lib/rollout/observe/health-checks.ts";
-import { findUncheckedDrivers } from "../../../../lib/rollout/observe/storage/drivers.ts";
+import { listDrivers } from "../../../../lib/rollout/observe/storage/drivers.ts";
+import { findUncheckedDrivers } from "../../../../lib/rollout/plan/batch-size.ts";
 import { proposeHealthChecks } from "../../../../lib/setup/tuppr.ts";
 import { defaultSettings, project } from "../../../project.ts";
 import { codeBlocks } from "../../docs/pages.ts";
@@ -133,7 +134,9 @@ describe("the guide's check", () => {
     ];
     const items = sources.map((source) => ({ spec: { accessModes: [], capacity: {}, ...source } }));
     const api = { get: async () => ({ items }) } as unknown as KubernetesClient;
-    expect(await findUncheckedDrivers(api, checks)).toEqual([{ driver: "iscsi", volumes: 1 }]);
+    expect(findUncheckedDrivers(await listDrivers(api), checks)).toEqual([
+      { driver: "iscsi", volumes: 1 },
+    ]);
   });
 });
 

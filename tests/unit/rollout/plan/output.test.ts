@@ -3,14 +3,16 @@
 import { describe, expect, test } from "vitest";
 import { formatChange } from "../../../../lib/rollout/format/change.ts";
 import { formatPlan } from "../../../../lib/rollout/format/plan.ts";
-import { type Action, addAppFindings } from "../../../../lib/rollout/model/plan.ts";
+import { type Action, aboutCluster } from "../../../../lib/rollout/model/plan.ts";
 import {
   hideOldValues,
   hideQuotedValues,
   showChanges,
 } from "../../../../lib/rollout/model/show-changes.ts";
+import { plan as planFrom } from "../../../../lib/rollout/plan/plan.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
-import { planWith, upgrade } from "./plans.ts";
+import { Simulation } from "../../../simulation/simulation.ts";
+import { planWith, sourcesOf, upgrade } from "./plans.ts";
 
 describe("a plan", () => {
   /**
@@ -28,8 +30,8 @@ describe("a plan", () => {
   test("names the type of a removed document, even where all old values are hidden", () => {
     const before = { apiVersion: "v1alpha1", kind: "LinkConfig", name: "a", b: { kind: "c" } };
     const changes = showChanges([{ path: ["LinkConfig"], before, after: undefined }]);
-    const plan = planWith({ actions: [{ ...configure("c1", "now"), changes } as Action] });
-    expect(formatPlan(hideOldValues(plan)).slice(-5)).toEqual([
+    const action = hideOldValues({ ...configure("c1", "now"), changes } as Action) as Action;
+    expect(formatPlan(planWith({ work: { actions: [action] } })).slice(-5)).toEqual([
       "  - apiVersion: v1alpha1",
       "  - kind: LinkConfig",
       "  - name: (redacted)",
@@ -40,14 +42,16 @@ describe("a plan", () => {
 
   test("is short, and in the order of the rollout", () => {
     const plan = planWith({
-      etcdMembers: ["c1", "c2", "c3"],
-      kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] },
-      actions: [
-        { ...upgrade, newSchematic: true, hostname: "c1", phase: "talos" },
-        configure("c1", "version"),
-        configure("w1", "now"),
-        configure("w2", "now"),
-      ],
+      shown: { etcdMembers: { names: ["c1", "c2", "c3"], source: "etcd" } },
+      work: {
+        kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] },
+        actions: [
+          { ...upgrade, newSchematic: true, hostname: "c1", phase: "talos" },
+          configure("c1", "version"),
+          configure("w1", "now"),
+          configure("w2", "now"),
+        ],
+      },
     });
     expect(formatPlan(plan).slice(2)).toEqual([
       "etcd snapshot",
@@ -89,21 +93,27 @@ describe("a plan", () => {
       [],
       [install("c1", "/dev/sda"), install("w1", "/dev/sda"), install("w2", "/dev/vda")],
     ],
-  ])("begins with a summary: %s", (summary, etcdMembers, actions) => {
+  ])("begins with a summary: %s", (summary, names, actions) => {
     const apiInterruption = summary.includes("is interrupted")
       ? ({ cause: "quorum", hostnames: ["c1"] } as const)
       : undefined;
-    expect(formatPlan(planWith({ etcdMembers, actions, apiInterruption }))[0]).toBe(summary);
+    const shown = { etcdMembers: { names, source: "etcd" }, apiInterruption } as const;
+    expect(formatPlan(planWith({ work: { actions }, shown }))[0]).toBe(summary);
   });
 
   test("says a warning once", () => {
-    const plan = addAppFindings(planWith({}), { refusals: [], warnings: ["a", "a"] });
+    const plan = planWith({ shown: { warnings: ["a", "a"].map(aboutCluster) } });
     expect(formatPlan(plan)).toEqual(["Warning: a."]);
   });
 
   test("includes the errors and warnings about Helm releases", () => {
-    const plan = addAppFindings(planWith({}), { refusals: ["no"], warnings: ["is it right?"] });
-    expect(plan.refusals).toEqual([{ hostnames: [], message: "no" }]);
+    const declared = new Simulation({ controlPlane: 0 }).stack.declare();
+    const sources = sourcesOf(declared, {
+      nodes: new Map(),
+      api: { state: "unknown", reason: "" },
+    });
+    const plan = planFrom({ ...sources, apps: { refusals: ["no"], warnings: ["is it right?"] } });
+    expect(plan.prevented.refusals).toEqual([{ hostnames: [], message: "no" }]);
     expect(formatPlan(plan)).toEqual(["Warning: is it right?"]);
   });
 });

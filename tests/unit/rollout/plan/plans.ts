@@ -1,4 +1,7 @@
+import type { Declared } from "../../../../lib/rollout/model/declared.ts";
 import type { Plan } from "../../../../lib/rollout/model/plan.ts";
+import type { Observed } from "../../../../lib/rollout/observe/observe.ts";
+import type { PlanSources } from "../../../../lib/rollout/plan/sources.ts";
 
 /** A planned upgrade to the next patch release of Talos. */
 export const upgrade = {
@@ -9,26 +12,44 @@ export const upgrade = {
 } as const;
 
 /** A plan that is empty except for these fields. */
-export const planWith = (fields: Partial<Plan>): Plan => ({
-  comparedWith: "cluster",
-  isNewCluster: false,
-  etcdMembers: [],
-  actions: [],
-  pulls: [],
-  needsBootstrap: false,
-  needsReadinessCheck: false,
-  held: { talos: false, kubernetes: false },
-  paused: [],
-  labeledLater: [],
-  unread: [],
-  adopted: [],
-  unmanaged: [],
-  absent: [],
-  needsComparison: false,
-  uncheckedStorage: [],
-  workerBatchSize: 1,
-  refusals: [],
-  blocked: [],
-  warnings: [],
-  ...fields,
+export const planWith = (fields: { [Group in keyof Plan]?: Partial<Plan[Group]> }): Plan => ({
+  work: {
+    isNewCluster: false,
+    actions: [],
+    workerBatchSize: 1,
+    pulls: [],
+    needsBootstrap: false,
+    needsReadinessCheck: false,
+    needsComparison: false,
+    labeledLater: [],
+    ...fields.work,
+  },
+  prevented: {
+    refusals: [],
+    blocked: [],
+    held: { talos: false, kubernetes: false },
+    ...fields.prevented,
+  },
+  shown: {
+    comparedWith: "cluster",
+    etcdMembers: { names: [], source: "etcd" },
+    hasRecentSnapshot: false,
+    paused: [],
+    unread: [],
+    adopted: [],
+    unmanaged: [],
+    warnings: [],
+    forecast: [],
+    ...fields.shown,
+  },
+});
+
+/** The sources of an update that has no preview, no snapshot and no second round of observation. */
+export const sourcesOf = (declared: Declared, observed: Observed): PlanSources => ({
+  mode: "up",
+  declared,
+  observed,
+  allowedForRun: [],
+  confirmed: [],
+  snapshot: "none",
 });

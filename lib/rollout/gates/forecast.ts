@@ -15,21 +15,20 @@ import { allowedIn, type ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import type { Gate } from "../model/gate-table.ts";
 import { hasOurCordon } from "../model/node-state.ts";
-import type { PreflightScope, Stop } from "../model/plan.ts";
+import type { EtcdMembers, Forecast, PreflightScope, Stop } from "../model/plan.ts";
 import { skipsIn } from "../model/skips.ts";
 import { cutOffAdvice, unreachableAdvice } from "../model/wait.ts";
-import { type Budget, findEvictionObstacles, idOf, listBudgets, planDrain } from "./evictions.ts";
-import { readHealthChecks } from "./health-checks.ts";
-import { findNode, isNodeReady, listNodes } from "./kubernetes.ts";
-import { findMachine } from "./observe.ts";
-import { asAwaited, awaitedIn, findDrainBlockers, readStorage } from "./storage/checks.ts";
-
-/** What a plan's changes are up against. */
-export interface Forecast {
-  readonly stops: readonly Stop[];
-  /** Sentences about what may go wrong, or is unusual, and stops nothing in advance. */
-  readonly warnings: readonly string[];
-}
+import {
+  type Budget,
+  findEvictionObstacles,
+  idOf,
+  listBudgets,
+  planDrain,
+} from "../observe/evictions.ts";
+import { readHealthChecks } from "../observe/health-checks.ts";
+import { findNode, isNodeReady, listNodes } from "../observe/kubernetes.ts";
+import { findMachine } from "../observe/observe.ts";
+import { asAwaited, awaitedIn, findDrainBlockers, readStorage } from "../observe/storage/checks.ts";
 
 /**
  * Reads the stops, without those that the user allows.
@@ -59,7 +58,7 @@ export async function readForecast(
   const [drains, ...others] = await Promise.all([
     pMap(guardedBy("drain"), readDrain, { concurrency: 8 }),
     skips.some(({ gate }) => gate === "peers") ? [] : findAbsentNodes(context, scope, nodes),
-    scope.losesQuorum && applies("etcd") ? [quorumStop] : [],
+    scope.twoMembers && applies("etcd") ? [quorumStop(scope.twoMembers)] : [],
     // phoebe's own cordon keeps storage degraded, and the gate removes it first.
     applies("storage") && nodes.length > 1 && !nodes.some(hasOurCordon)
       ? findStorageStops(context, api)
@@ -82,11 +81,17 @@ const lastingStop = (message: string, name?: string): Stop => ({
   waitSeconds: 0,
 });
 
-const quorumStop = lastingStop(
-  "etcd has two members, and loses its quorum while one reboots. The Kubernetes API is then down. " +
-    "A third control plane node would prevent that",
-  "quorum/two-nodes",
-);
+function quorumStop(source: EtcdMembers["source"]): Stop {
+  const size =
+    source === "etcd"
+      ? "etcd has two members"
+      : "etcd did not list its members, but seems to have two";
+  return lastingStop(
+    `${size}, and loses its quorum while one reboots. The Kubernetes API is then down. A third ` +
+      "control plane node would prevent that",
+    "quorum/two-nodes",
+  );
+}
 
 /** The time that a node has already been away counts towards its timeout. */
 async function findAbsentNodes(

@@ -1,0 +1,153 @@
+/** Reads the cluster for the plan of a run, for both Pulumi and the CLI. It changes nothing. */
+
+import { RetryableError } from "../util/errors.ts";
+import { readForecast } from "./gates/forecast.ts";
+import { hasRecentSnapshot } from "./gates/snapshot.ts";
+import type { ReadContext } from "./model/context.ts";
+import { type Declared, isControlPlane, type NodeRef, nameOf } from "./model/declared.ts";
+import { isUnverified } from "./model/node-state.ts";
+import { attempt, orUnknown, retryIfAny, waitUpTo } from "./model/wait.ts";
+import { readClusterHealth } from "./observe/cluster-health.ts";
+import { readMembership } from "./observe/etcd.ts";
+import { addKubeProxy } from "./observe/kube-proxy.ts";
+import { mayHaveJoined, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
+import { listDrivers } from "./observe/storage/drivers.ts";
+import { dependsOnDrivers } from "./plan/batch-size.ts";
+import { type Changes, planChanges } from "./plan/changes.ts";
+import { findEtcdMembers } from "./plan/etcd.ts";
+import type { Limits } from "./plan/limits.ts";
+import { preflightScopeOf } from "./plan/preflight.ts";
+import type { PlanSources, WorkFacts } from "./plan/sources.ts";
+
+/**
+ * Reads everything that the nodes' plan is made from, in two rounds. Pass the result to `plan`.
+ *
+ * @param confirmed - The limits of the previews that bind this run, oldest first.
+ */
+export async function observeRun(
+  context: ReadContext,
+  declared: Declared,
+  mode: PlanSources["mode"],
+  confirmed: readonly Limits[] = [],
+): Promise<PlanSources> {
+  const readNodes = async (): Promise<PlanSources> => ({
+    mode,
+    declared,
+    allowedForRun: context.overrides.allow,
+    confirmed,
+    snapshot: snapshotStateOf(context),
+    observed: await addKubeProxy(context, await observe(context, declared.nodes)),
+  });
+  const first = mode === "up" ? await awaitBootingNodes(context, readNodes) : await readNodes();
+  return { ...first, workFacts: await readWorkFacts(context, first, planChanges(first)) };
+}
+
+function snapshotStateOf(context: ReadContext): PlanSources["snapshot"] {
+  if (!context.snapshots.newest()) return "none";
+  return hasRecentSnapshot(context) ? "recent" : "old";
+}
+
+/**
+ * The second round of observation, which is skipped if there is no work. If a request fails, the
+ * plan has no such fact: it then assumes the worse case, or lacks a warning.
+ */
+async function readWorkFacts(
+  context: ReadContext,
+  sources: PlanSources,
+  changes: Changes,
+): Promise<WorkFacts | undefined> {
+  if (changes.actions.length === 0 && !changes.needsComparison) return undefined;
+  const { declared, observed } = sources;
+  const etcdMembers = await readEtcdMembers(context, observed);
+  if (observed.api.state !== "ready") return { etcdMembers };
+
+  const api = context.kubernetes(observed.api.address);
+  const looksAhead = sources.mode === "preview" && changes.needsComparison;
+  const peers = declared.nodes.filter(({ paused }) => !paused);
+  const members = findEtcdMembers(declared, observed, etcdMembers);
+  const scope = looksAhead ? preflightScopeOf(sources, changes, members, "forecast") : undefined;
+  const [drivers, health, forecast] = await Promise.all([
+    dependsOnDrivers(sources, changes.actions) ? attempt(listDrivers(api)) : undefined,
+    looksAhead ? orUnknown(readClusterHealth(context, api, peers)) : undefined,
+    scope && orUnknown(readForecast(context, api, scope)),
+  ]);
+  return {
+    etcdMembers,
+    drivers: drivers instanceof RetryableError ? { error: drivers.message } : drivers,
+    health,
+    forecast,
+  };
+}
+
+/** Asks only the nodes that have answered, because each other node would cost a timeout. */
+async function readEtcdMembers(context: ReadContext, { api, nodes }: Observed) {
+  const { cluster } = context;
+  const controlPlane = cluster.controlPlane.filter(({ hostname }) =>
+    mayHaveJoined(nodes.get(hostname)),
+  );
+  if (controlPlane.length === 0 || api.state === "down") return undefined;
+  const answering = { ...context, cluster: { ...cluster, controlPlane } };
+  return (await orUnknown(readMembership(answering)))?.members;
+}
+
+/**
+ * Repeats the first round of observation while nodes are likely to be booting. No work can be
+ * planned for an unreachable node, and unplanned work is refused later in the run.
+ */
+async function awaitBootingNodes(
+  context: ReadContext,
+  readNodes: () => Promise<PlanSources>,
+): Promise<PlanSources> {
+  let sources = await readNodes();
+  const start = context.clock.now();
+  const { nodeTimeoutSeconds } = context.cluster;
+  let controlPlaneDownAt = start;
+  const reasonsToWait = () => {
+    const { declared, observed } = sources;
+    const now = context.clock.now();
+    const isDown = ({ hostname }: NodeRef) => observed.nodes.get(hostname)?.state === "unreachable";
+    if (declared.nodes.some((node) => isControlPlane(node) && !node.paused && isDown(node)))
+      controlPlaneDownAt = now;
+    const isRecent = (time: number) => now - time < nodeTimeoutSeconds / 10;
+    const reasons = findReasonsToWait(sources, {
+      nodes: isRecent(start),
+      api: isRecent(controlPlaneDownAt),
+    });
+    // A refusal stops the run anyway.
+    return reasons.length > 0 && planChanges(sources).refusals.length === 0 ? reasons : [];
+  };
+  if (reasonsToWait().length === 0) return sources;
+
+  await waitUpTo(context, nodeTimeoutSeconds, "the cluster", async () => {
+    sources = await readNodes();
+    retryIfAny(reasonsToWait());
+  });
+  return sources;
+}
+
+/**
+ * Lists the reasons to observe again before planning.
+ *
+ * @param inGracePeriod - Whether to wait for any node, rather than only for those that have no known
+ *   Node object or are unverified, and whether to wait for the API, which starts after its node.
+ */
+function findReasonsToWait(
+  { declared, observed }: PlanSources,
+  inGracePeriod: Record<"nodes" | "api", boolean>,
+): string[] {
+  const { api, kubeProxy } = observed;
+  const awaited = declared.nodes.flatMap((node) => {
+    const observedNode = observed.nodes.get(node.hostname);
+    if (node.paused || observedNode?.state !== "unreachable") return [];
+    const kubeNode = nodeObjectOf(observed, node);
+    const hint = kubeNode ? " (to go on without it, set paused: true)" : "";
+    const isAwaited = inGracePeriod.nodes || !kubeNode || isUnverified(kubeNode);
+    return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
+  });
+  if (inGracePeriod.api && kubeProxy?.state === "unknown")
+    awaited.push(`kube-proxy: ${kubeProxy.reason}`);
+  // Only the API knows which nodes an earlier run left unverified.
+  const hasMembers = findEtcdMembers(declared, observed, undefined).names.length > 0;
+  const awaitsApi = inGracePeriod.api && api.state !== "ready" && hasMembers;
+  return awaitsApi ? [...awaited, `no API server is ready (${api.reason})`] : awaited;
+}

@@ -1,0 +1,76 @@
+/** Decides how many workers change together, which depends on whether their storage is checked. */
+
+import type { HealthCheck } from "../../config/health-checks.ts";
+import { pluralize } from "../../util/strings.ts";
+import { type Action, reboots } from "../model/plan.ts";
+import { runbook } from "../model/wait.ts";
+import type { DriverUse } from "../observe/storage/drivers.ts";
+import type { PlanSources } from "./sources.ts";
+
+/** The drivers that need no check from the user. Any other may replicate data between nodes. */
+const exemptDrivers = [
+  // phoebe checks these. A Ceph that Rook does not manage runs outside a Talos cluster.
+  /^driver\.longhorn\.io$/,
+  /(^|\.)(rbd|cephfs|nfs)\.csi\.ceph\.com$/,
+  // A volume is on one node, so no other node has a replica to rebuild.
+  /^(local|hostPath)$/,
+  /^((local|zfs)\.csi\.openebs\.io|topolvm\.io)$/,
+  // The data is on a file server, a hypervisor or a cloud's disks.
+  /^(nfs|(nfs|smb)\.csi\.k8s\.io|csi\.san\.synology\.com|org\.democratic-csi\..*)$/,
+  /^(csi\.proxmox\.sinextra\.dev|csi\.vsphere\.vmware\.com|cinder\.csi\.openstack\.org)$/,
+  /^(csi\.hetzner\.cloud|e[bf]s\.csi\.aws\.com|pd\.csi\.storage\.gke\.io|\w+\.csi\.azure\.com)$/,
+];
+
+/** The API groups in which drivers report their health, as in the guide's checks. */
+const groupsByDriver = new Map([
+  ["linstor.csi.linbit.com", "piraeus.io"],
+  ["io.openebs.csi-mayastor", "openebs.io"],
+]);
+
+const covers = ({ apiVersion, description = "" }: HealthCheck, driver: string) =>
+  description.includes(driver) || apiVersion.split("/")[0] === groupsByDriver.get(driver);
+
+/** Selects the drivers that are neither exempt nor covered by one of the user's checks. */
+export const findUncheckedDrivers = (
+  drivers: readonly DriverUse[],
+  checks: readonly HealthCheck[],
+) =>
+  drivers
+    .filter(({ driver }) => !exemptDrivers.some((pattern) => pattern.test(driver)))
+    .filter(({ driver }) => !checks.some((check) => covers(check, driver)));
+
+/** Whether these actions may reboot a node that shares replicated storage with another node. */
+export function dependsOnDrivers(
+  { declared, observed: { api } }: PlanSources,
+  actions: readonly Action[],
+): boolean {
+  if (api.state !== "ready") return false;
+  if (actions.some(reboots)) return api.nodes.length > 1;
+  // A new machine may join with an older Talos from its disk, and is then upgraded.
+  const installs = actions.filter(({ type }) => type === "install").length;
+  return Math.min(installs, declared.maxUnavailableWorkers) > 1;
+}
+
+/**
+ * Returns the declared batch size, or 1 if a storage driver has no check, or the drivers are
+ * unknown. The warnings say why.
+ */
+export function planBatchSize(
+  { declared, observed, workFacts }: PlanSources,
+  actions: readonly Action[],
+): { readonly size: number; readonly warnings: readonly string[] } {
+  if (observed.api.state !== "ready" && actions.some(reboots)) return { size: 1, warnings: [] };
+  const { drivers = [] } = workFacts ?? {};
+  if ("error" in drivers) {
+    const warning = `Workers go one at a time, because the volumes cannot be read: ${drivers.error}`;
+    return { size: 1, warnings: [warning] };
+  }
+
+  const { healthChecks = [] } = declared.cluster;
+  const warnings = findUncheckedDrivers(drivers, healthChecks).map(
+    ({ driver, volumes }) =>
+      `Nothing checks the storage driver ${driver} (${pluralize(volumes, "volume")}) before a ` +
+      `reboot, so workers go one at a time. To add a check, see ${runbook.checks}`,
+  );
+  return { size: warnings.length > 0 ? 1 : declared.maxUnavailableWorkers, warnings };
+}

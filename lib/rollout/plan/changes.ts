@@ -1,0 +1,106 @@
+/**
+ * Finds what has to change on the nodes and in Kubernetes. This part of planning needs only the
+ * first round of observation, so its result also says what the second round has to read.
+ */
+
+import type { Action, Finding, PlannedKubernetesUpgrade, Prevented } from "../model/plan.ts";
+import { aboutCluster } from "../model/plan.ts";
+import { hideOldValues } from "../model/show-changes.ts";
+import { baselineIn } from "../observe/observe.ts";
+import { findOutdatedKubernetes, runningNodes } from "../observe/running.ts";
+import { findUnknownNodes } from "../validation/allowed.ts";
+import { mergeFindings } from "../validation/config-edit.ts";
+import { listRevertible } from "../validation/downgrade.ts";
+import { checkAgainstStack, findClusterRefusals, findHolds } from "../validation/refusals.ts";
+import { planKubernetesUpgrade } from "./kubernetes.ts";
+import { type PlannedNode, planNode } from "./node.ts";
+import { orderActions } from "./order.ts";
+import { generationsIn } from "./recorded.ts";
+import type { PlanSources } from "./sources.ts";
+
+/** The differences between the declared and the observed nodes, and what prevents changing them. */
+export interface Changes extends Prevented {
+  readonly paused: readonly PlannedNode[];
+  readonly unpaused: readonly PlannedNode[];
+  /** The tasks of the unpaused nodes, in the order of the run. */
+  readonly actions: readonly Action[];
+  readonly kubernetesUpgrade: PlannedKubernetesUpgrade | undefined;
+  /** Whether the run ends with a comparison: it changes a running node, or an earlier run did. */
+  readonly needsComparison: boolean;
+  readonly warnings: readonly Finding[];
+}
+
+/** Compares each node, and the Kubernetes version, with its declaration. */
+export function planChanges(sources: PlanSources): Changes {
+  const { declared, observed, allowedForRun, confirmed, record } = sources;
+  const allow = [...declared.cluster.allow, ...allowedForRun];
+  const running = runningNodes(declared, observed);
+  const outdatedKubernetes = findOutdatedKubernetes(
+    declared.nodes,
+    observed,
+    declared.kubernetesVersion,
+  );
+  const { held, reasons } = findHolds(declared, running, outdatedKubernetes, allow);
+  const inputs = {
+    findPatch: declared.findPatch,
+    observed,
+    outdatedKubernetes,
+    held,
+    allow,
+    allowedForRun,
+    revertible: running.flatMap(({ node, observedNode }) => listRevertible(node, observedNode)),
+  };
+  // An update cannot read Pulumi's state, so its preview passes the generations on.
+  const generations = record
+    ? generationsIn(record)
+    : new Map(Object.entries(confirmed.at(-1)?.generations ?? {}));
+
+  const nodes = declared.nodes.map((node): PlannedNode => {
+    const recordedGeneration = generations.get(node.hostname);
+    const own = planNode(node, { ...inputs, recordedGeneration });
+    const { refusals, warnings } = mergeFindings([own, checkAgainstStack(node, declared, inputs)]);
+    // The output filter learns a node's former secrets from Pulumi's state.
+    const areFormerSecretsKnown = record !== undefined && recordedGeneration !== undefined;
+    const tasks = own.tasks.map((task) =>
+      areFormerSecretsKnown ? task : { ...task, operation: hideOldValues(task.operation) },
+    );
+    return { node, tasks, refusals, blocked: own.blocked, warnings };
+  });
+  const unpaused = nodes.filter(({ node }) => !node.paused);
+  const actions = orderActions(unpaused, observed);
+  const kubernetes = planKubernetesUpgrade(declared, observed, allow);
+  const kubernetesUpgrade = held.kubernetes ? undefined : kubernetes.upgrade;
+
+  return {
+    paused: nodes.filter(({ node }) => node.paused),
+    unpaused,
+    actions,
+    kubernetesUpgrade,
+    needsComparison:
+      kubernetesUpgrade !== undefined ||
+      actions.some(({ type }) => type === "upgrade" || type === "configure") ||
+      baselineIn(observed) !== undefined,
+    held,
+    refusals: [
+      ...findUnknownNodes(allow, declared).map(aboutCluster),
+      ...findClusterRefusals(declared, observed).map(aboutCluster),
+      ...groupFindings(unpaused, "refusals"),
+    ],
+    blocked: [...reasons, ...groupFindings(unpaused, "blocked")],
+    warnings: [...kubernetes.warnings.map(aboutCluster), ...groupFindings(unpaused, "warnings")],
+  };
+}
+
+/** Names each finding once, with all the nodes that it applies to. */
+function groupFindings(
+  planned: readonly PlannedNode[],
+  kind: "refusals" | "blocked" | "warnings",
+): Finding[] {
+  const findings = planned.flatMap((entry) =>
+    entry[kind].map((message) => ({ message, hostname: entry.node.hostname })),
+  );
+  return [...Map.groupBy(findings, ({ message }) => message)].map(([message, group]) => ({
+    hostnames: group.map(({ hostname }) => hostname),
+    message,
+  }));
+}

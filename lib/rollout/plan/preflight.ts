@@ -1,0 +1,59 @@
+/** Selects the changes whose stops are looked for in advance (gates/forecast.ts). */
+
+import { refOf } from "../model/declared.ts";
+import type { Action, EtcdMembers, PreflightScope } from "../model/plan.ts";
+import { impactOf, reboots } from "../model/plan.ts";
+import { nodeObjectOf } from "../observe/observe.ts";
+import type { Changes } from "./changes.ts";
+import { membersAfterRepairs } from "./etcd.ts";
+import type { PlanSources } from "./sources.ts";
+
+/**
+ * Returns the changes to check, or undefined if nothing that can be seen in advance would stop them.
+ *
+ * @param purpose - A preview's `forecast` covers the repairs too. The `step` runs after them.
+ */
+export function preflightScopeOf(
+  sources: PlanSources,
+  changes: Changes,
+  etcd: EtcdMembers,
+  purpose: "forecast" | "step",
+): PreflightScope | undefined {
+  const { declared, mode } = sources;
+  const actions = changes.actions.filter(
+    ({ phase }) => purpose === "forecast" || phase !== "repair",
+  );
+  const absent = mode === "up" ? findAbsent(sources, changes, actions) : [];
+  const members = membersAfterRepairs(declared, etcd, changes.actions);
+  const rebooted = actions.filter(reboots).map(({ hostname }) => hostname);
+  if (rebooted.length + absent.length === 0) return undefined;
+  const refsOf = (hostnames: readonly string[]) =>
+    declared.nodes.filter(({ hostname }) => hostnames.includes(hostname)).map(refOf);
+  const losesQuorum = members.length === 2 && members.some((name) => rebooted.includes(name));
+  return {
+    reboots: refsOf(rebooted),
+    ...(losesQuorum && { twoMembers: etcd.source }),
+    absent: refsOf(absent),
+  };
+}
+
+/**
+ * Lists the unreachable nodes without which the run cannot succeed. No node is disrupted while
+ * another node is away. A run without disruptions only needs the nodes whose declaration has
+ * changed, which its preview has read from Pulumi's state.
+ */
+function findAbsent(
+  { declared, observed, confirmed }: PlanSources,
+  { kubernetesUpgrade }: Changes,
+  actions: readonly Action[],
+): string[] {
+  const disrupts =
+    kubernetesUpgrade !== undefined ||
+    actions.some((action) => ["restart", "reboot", "upgrade"].includes(impactOf(action)));
+  const hasWork = (hostname: string) => (confirmed.at(-1)?.nodes[hostname] ?? "none") !== "none";
+  return declared.nodes
+    .filter((node) => !node.paused && nodeObjectOf(observed, node))
+    .map(({ hostname }) => hostname)
+    .filter((hostname) => observed.nodes.get(hostname)?.state === "unreachable")
+    .filter((hostname) => disrupts || hasWork(hostname));
+}

@@ -1,0 +1,47 @@
+/** Everything that a plan is made from. observe-run.ts reads all of it before the planner runs. */
+
+import type { EtcdMember } from "../../clients/talos/api.ts";
+import type { ClusterHealth } from "../health/regressions.ts";
+import type { Declared } from "../model/declared.ts";
+import type { Forecast } from "../model/plan.ts";
+import type { StepInput, StepRecord } from "../model/step.ts";
+import type { Observed } from "../observe/observe.ts";
+import type { DriverUse } from "../observe/storage/drivers.ts";
+import type { Limits } from "./limits.ts";
+
+/** The input of `plan`. It holds machine configs with their secrets: never print or store it. */
+export interface PlanSources {
+  readonly mode: "up" | "preview";
+  readonly declared: Declared;
+  /** The names in `PHOEBE_ALLOW`. */
+  readonly allowedForRun: readonly string[];
+  /** The limits of the previews that bind this run, oldest first. */
+  readonly confirmed: readonly Limits[];
+  /** The cluster's newest etcd snapshot. An upgrade takes no other if it is `recent`. */
+  readonly snapshot: "none" | "old" | "recent";
+  /** The first round of observation. */
+  readonly observed: Observed;
+  /** The second round, which is skipped if the first shows that there is no work. */
+  readonly workFacts?: WorkFacts;
+  /** What was found about the Helm releases. */
+  readonly apps?: Readonly<Record<"refusals" | "warnings", readonly string[]>>;
+  /** The steps in Pulumi's state, which only the end of a preview can read. */
+  readonly record?: readonly RecordedStep[];
+}
+
+/** The facts that are costly to read. A field is absent if it was not needed, or got no answer. */
+export interface WorkFacts {
+  readonly etcdMembers?: readonly EtcdMember[];
+  /** The drivers of the PersistentVolumes, or why the volumes could not be listed. */
+  readonly drivers?: readonly DriverUse[] | { readonly error: string };
+  /** Only read for a preview. */
+  readonly health?: ClusterHealth;
+  /** Only read for a preview. */
+  readonly forecast?: Forecast;
+}
+
+/** The input and the result of a step's last successful run. */
+export interface RecordedStep {
+  readonly input: StepInput;
+  readonly record?: StepRecord;
+}

@@ -1,0 +1,45 @@
+/** Finds the most that may happen to the nodes that a preview could not read. */
+
+import { isControlPlane } from "../model/declared.ts";
+import { nodeStateOf } from "../model/node-state.ts";
+import { impactOf, mostDisruptive, type UnreadNode } from "../model/plan.ts";
+import { nodeObjectOf } from "../observe/observe.ts";
+import { type Changes, planChanges } from "./changes.ts";
+import { generationsIn, observeRecord } from "./recorded.ts";
+import type { PlanSources } from "./sources.ts";
+
+/**
+ * Plans the nodes that did not answer as if they ran what Pulumi has recorded, because they may
+ * answer by the time of the update. Without Pulumi's state, no node counts as unread.
+ *
+ * @returns Those nodes, and the Kubernetes upgrade that the run may need with them.
+ */
+export function planUnread(
+  sources: PlanSources,
+  { kubernetesUpgrade, held }: Changes,
+): { readonly unread: UnreadNode[] } & Pick<Changes, "kubernetesUpgrade"> {
+  const { declared, observed, record } = sources;
+  const nodes = declared.nodes.filter(
+    ({ hostname, paused }) => !paused && observed.nodes.get(hostname)?.state === "unreachable",
+  );
+  const lacksApi = observed.api.state !== "ready";
+  if (!record || (nodes.length === 0 && !lacksApi)) return { unread: [], kubernetesUpgrade };
+
+  const assumed = planChanges({ ...sources, observed: observeRecord(declared, record) });
+  const recorded = generationsIn(record);
+  const unread = nodes.map((node): UnreadNode => {
+    const { hostname } = node;
+    const kubeNode = nodeObjectOf(observed, node);
+    // Only its Node shows that it was installed, and that does not say what it runs.
+    const isUnknown = kubeNode && !recorded.has(hostname);
+    if (isUnknown && node.generation <= nodeStateOf(kubeNode).generation)
+      return { hostname, impact: "upgrade", actions: [] };
+    const actions = assumed.actions.filter((action) => action.hostname === hostname);
+    return { hostname, impact: mostDisruptive(actions.map(impactOf)), actions };
+  });
+  // An unread member, or kube-proxy, may still run the old Kubernetes, although the others do not.
+  const mayBeOutdated = (lacksApi || nodes.some(isControlPlane)) && !held.kubernetes;
+  const isKnown = kubernetesUpgrade && !kubernetesUpgrade.onlyKubeProxy;
+  const assumedUpgrade = mayBeOutdated && !isKnown ? assumed.kubernetesUpgrade : undefined;
+  return { unread, kubernetesUpgrade: assumedUpgrade ?? kubernetesUpgrade };
+}
