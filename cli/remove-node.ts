@@ -3,6 +3,8 @@
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { connectStack } from "../lib/operations/plan-stack.ts";
 import { planRemoval, removeNode } from "../lib/operations/remove-node.ts";
+import { declare } from "../lib/rollout/declare.ts";
+import { refOf } from "../lib/rollout/model/declared.ts";
 import { trackNode } from "../lib/rollout/model/events.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
 import { UserError } from "../lib/util/errors.ts";
@@ -33,7 +35,8 @@ export async function removeNodeCommand(hostname: string, options: Options): Pro
     );
   }
   const stack = await openSelectedStack(options.stack, ["kubectl"]);
-  if (stack.nodes.some((node) => node.hostname === hostname)) {
+  const { nodes } = declare(stack);
+  if (nodes.some((node) => node.hostname === hostname || node.nodeName === hostname)) {
     throw new UserError(
       `${hostname} is declared. Remove its entry from the stack file and run pulumi up first. ` +
         "The node keeps running until you remove it.",
@@ -45,7 +48,7 @@ export async function removeNodeCommand(hostname: string, options: Options): Pro
     hostname,
     how,
     address: options.address,
-    peers: stack.nodes.filter(({ paused }) => !paused),
+    peers: nodes.filter(({ paused }) => !paused).map(refOf),
     eraseData: options.eraseData ?? [],
     askConsent: promptForConsent(stack.clusterName, [consequences[how]], options),
   } as const;

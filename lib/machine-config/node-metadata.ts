@@ -2,14 +2,28 @@
  * Computes the patch that gives a worker's Node its declared labels and taints.
  *
  * Talos updates a worker's Node with the kubelet's credentials, in one request. NodeRestriction
- * refuses it if it changes a taint or a restricted label, so an administrator has to make that
- * change. Talos's annotations record which keys came from the machine config.
+ * refuses that request if it changes a taint or a restricted label, so an administrator has to make
+ * the change.
+ *
+ * Talos lists the keys that came from the machine config in two annotations. The kubelet can write
+ * those, and could so have an administrator's taint removed. phoebe therefore marks each taint and
+ * restricted label that it sets with a label which NodeRestriction protects, and removes only what
+ * has a mark. Talos removes the other labels itself.
+ *
+ * @see https://kubernetes.io/docs/reference/access-authn-authz/admission-controllers/#noderestriction
  */
 
+import { hash } from "node:crypto";
 import { documentsIn } from "./parse.ts";
 import { readSetting } from "./read.ts";
 
 type Values = Readonly<Record<string, string>>;
+
+/** A node's labels and taints, as a machine config has them. A taint is "value:Effect" or "Effect". */
+export interface NodeMetadata {
+  readonly labels: Values;
+  readonly taints: Values;
+}
 
 interface Taint {
   readonly key: string;
@@ -27,48 +41,142 @@ export interface NodeObject {
   readonly spec?: { readonly taints?: readonly Taint[] };
 }
 
-const ownedLabels = "talos.dev/owned-labels";
-const ownedTaints = "talos.dev/owned-taints";
+/** A taint or a restricted label, which only an administrator can change. */
+export interface RestrictedKey {
+  readonly kind: "label" | "taint";
+  readonly key: string;
+}
+
+/** The prefix of the labels that mark what phoebe has set. */
+export const markPrefix = "phoebe.node-restriction.kubernetes.io/";
+
+const talosAnnotations = { label: "talos.dev/owned-labels", taint: "talos.dev/owned-taints" };
+
+/** Reads the labels and taints of a machine config. */
+export function metadataIn(machineConfig: string): NodeMetadata {
+  const read = (name: "nodeLabels" | "nodeTaints") => {
+    const entries = Object.entries(readSetting(documentsIn(machineConfig), name) ?? {});
+    return Object.fromEntries(entries.map(([key, value]) => [key, String(value ?? "")]));
+  };
+  return { labels: read("nodeLabels"), taints: read("nodeTaints") };
+}
 
 /**
- * The JSON merge patch that gives a worker its declared labels and taints and removes those that
- * were declared before, or undefined if the Node matches. Apply it once the config is active. Not
- * for control plane nodes, where Talos owns further labels and taints.
+ * Returns the JSON merge patch that gives a worker these labels and taints, removes those that
+ * phoebe set before, and updates the marks. Undefined if the Node needs none of that. Apply the
+ * patch once the config is active. It is not for control plane nodes, where Talos owns further
+ * labels and taints.
  */
-export function nodeMetadataPatch(machineConfig: string, node: NodeObject): object | undefined {
-  const declared = declaredMetadata(machineConfig);
-  const labels = changedLabels(declared.labels, node);
-  const taints = changedTaints(declared.taints, node);
-  if (!labels && !taints) return undefined;
+export function nodeMetadataPatch(wanted: NodeMetadata, node: NodeObject): object | undefined {
+  const labels = { ...changedLabels(wanted, node), ...changedMarks(wanted, node) };
+  const taints = changedTaints(wanted, node);
+  // Talos's controller would keep failing to remove a key that its annotation claims.
+  const hasClaims = findUnmarkedClaims(wanted, node).length > 0;
+  if (Object.keys(labels).length === 0 && !taints && !hasClaims) return undefined;
 
-  const extensionLabels = ownedKeys(node, ownedLabels).filter(isExtensionLabel);
+  const leftToTalos = claimedKeys(node, "label").filter((key) => !isRestrictedLabel(key));
   const annotations = {
-    [ownedLabels]: encodeKeys([...declared.labels.keys(), ...extensionLabels]),
-    [ownedTaints]: encodeKeys([...declared.taints.keys()]),
+    [talosAnnotations.label]: encodeKeys([...Object.keys(wanted.labels), ...leftToTalos]),
+    [talosAnnotations.taint]: encodeKeys(Object.keys(wanted.taints)),
   };
-  if (!taints) return { metadata: { labels, annotations } };
+  const metadata = { ...(Object.keys(labels).length > 0 && { labels }), annotations };
+  if (!taints) return { metadata };
 
   // A merge patch replaces the whole list, so it must fail if someone else has changed the Node.
   const { resourceVersion } = node.metadata;
-  return { metadata: { resourceVersion, labels, annotations }, spec: { taints } };
+  return { metadata: { resourceVersion, ...metadata }, spec: { taints } };
 }
 
-function changedLabels(declared: Map<string, string>, node: NodeObject): object | undefined {
+/** Whether a Node's labels or taints have to change. The marks and annotations do not count. */
+export const metadataDiffers = (wanted: NodeMetadata, node: NodeObject) =>
+  Object.keys(changedLabels(wanted, node)).length > 0 || changedTaints(wanted, node) !== undefined;
+
+/** Lists what phoebe has set on a Node, and has to remove because it is no longer wanted. */
+export const findRemovals = (wanted: NodeMetadata, node: NodeObject) =>
+  findUnwanted(wanted, node).filter((each) => isMarked(node, each));
+
+/** Lists what Talos's annotations would have removed, and stays because phoebe has not set it. */
+export const findUnmarkedClaims = (wanted: NodeMetadata, node: NodeObject) =>
+  findUnwanted(wanted, node).filter(
+    (each) => !isMarked(node, each) && claimedKeys(node, each.kind).includes(each.key),
+  );
+
+/**
+ * Returns the taints and restricted labels that a Node has now, as far as phoebe has set them or is
+ * about to set them. A rollback restores these.
+ */
+export function metadataBefore(wanted: NodeMetadata, node: NodeObject): NodeMetadata {
+  const current = metadataOf(node);
+  const owned = restrictedKeysOf(current).filter(
+    (each) => isMarked(node, each) || includes(wanted, each),
+  );
+  const select = (values: Values, kind: RestrictedKey["kind"]) =>
+    Object.fromEntries(
+      owned.filter((each) => each.kind === kind).map(({ key }) => [key, values[key] as string]),
+    );
+  return { labels: select(current.labels, "label"), taints: select(current.taints, "taint") };
+}
+
+/** A kubelet may set a few labels in these domains, such as the zone. Marking them does no harm. */
+const isRestrictedLabel = (key: string) => /(^|\.)(kubernetes|k8s)\.io\//.test(key);
+
+const restrictedKeysOf = ({ labels, taints }: NodeMetadata): RestrictedKey[] => [
+  ...Object.keys(labels)
+    .filter(isRestrictedLabel)
+    .map((key) => ({ kind: "label", key }) as const),
+  ...Object.keys(taints).map((key) => ({ kind: "taint", key }) as const),
+];
+
+const includes = ({ labels, taints }: NodeMetadata, { kind, key }: RestrictedKey) =>
+  Object.hasOwn(kind === "label" ? labels : taints, key);
+
+const findUnwanted = (wanted: NodeMetadata, node: NodeObject) =>
+  restrictedKeysOf(metadataOf(node)).filter((each) => !includes(wanted, each));
+
+function metadataOf({ metadata: { labels = {} }, spec }: NodeObject): NodeMetadata {
+  const taints = (spec?.taints ?? []).map(({ key, value, effect }) => [
+    key,
+    value ? `${value}:${effect}` : effect,
+  ]);
+  return { labels, taints: Object.fromEntries(taints) };
+}
+
+/** A label's name has at most 63 characters and no slash, so a mark holds a digest of the key. */
+const markOf = ({ kind, key }: RestrictedKey) =>
+  `${markPrefix}${kind}-${hash("sha256", key).slice(0, 16)}`;
+
+const isMarked = ({ metadata: { labels = {} } }: NodeObject, restricted: RestrictedKey) =>
+  markOf(restricted) in labels;
+
+/** `null` removes a label. */
+type LabelChanges = Record<string, string | null>;
+
+function changedLabels(wanted: NodeMetadata, node: NodeObject): LabelChanges {
   const current = node.metadata.labels ?? {};
-  const changed = [...declared].filter(([key, value]) => current[key] !== value);
-  const removed = ownedKeys(node, ownedLabels)
-    .filter((key) => key in current && !declared.has(key) && !isExtensionLabel(key))
-    .map((key) => [key, null]);
-  const entries = [...changed, ...removed];
-  return entries.length > 0 ? Object.fromEntries(entries) : undefined;
+  const changed = Object.entries(wanted.labels).filter(([key, value]) => current[key] !== value);
+  const removed = findRemovals(wanted, node).filter(({ kind }) => kind === "label");
+  return Object.fromEntries([...changed, ...removed.map(({ key }) => [key, null])]);
 }
 
-function changedTaints(declared: Map<string, string>, node: NodeObject): Taint[] | undefined {
+function changedMarks(
+  wanted: NodeMetadata,
+  { metadata: { labels = {} } }: NodeObject,
+): LabelChanges {
+  const marks = restrictedKeysOf(wanted).map(markOf);
+  const current = Object.keys(labels).filter((key) => key.startsWith(markPrefix));
+  return Object.fromEntries([
+    ...marks.filter((mark) => !current.includes(mark)).map((mark) => [mark, ""]),
+    ...current.filter((mark) => !marks.includes(mark)).map((mark) => [mark, null]),
+  ]);
+}
+
+/** Returns the Node's new list of taints, or undefined if the list stays as it is. */
+function changedTaints(wanted: NodeMetadata, node: NodeObject): Taint[] | undefined {
   const current = node.spec?.taints ?? [];
-  const owned = ownedKeys(node, ownedTaints);
-  let taints = current.filter(({ key }) => declared.has(key) || !owned.includes(key));
-  for (const [key, text] of declared)
-    taints = withTaint(taints, parseTaint(key, text), owned.includes(key));
+  const isOwned = (key: string) => isMarked(node, { kind: "taint", key });
+  let taints = current.filter(({ key }) => Object.hasOwn(wanted.taints, key) || !isOwned(key));
+  for (const [key, text] of Object.entries(wanted.taints))
+    taints = withTaint(taints, parseTaint(key, text), isOwned(key));
 
   const isSame =
     taints.length === current.length && taints.every((taint, i) => taint === current[i]);
@@ -96,19 +204,11 @@ function parseTaint(key: string, text: string): Taint {
   return colon > 0 ? { key, value: text.slice(0, colon), effect } : { key, effect };
 }
 
-/** Whether Talos derives a label from the installed extensions, and not from the machine config. */
-function isExtensionLabel(key: string): boolean {
-  return key.startsWith("extensions.talos.dev/");
-}
-
-/**
- * Returns the label or taint keys listed in one of Talos's ownership annotations. A malformed
- * annotation gives an empty list, so that nothing is removed because of it.
- */
-function ownedKeys(node: NodeObject, annotation: string): string[] {
+/** Returns the keys in one of Talos's ownership annotations. A malformed annotation has none. */
+function claimedKeys(node: NodeObject, kind: RestrictedKey["kind"]): string[] {
   try {
-    const keys: unknown = JSON.parse(node.metadata.annotations?.[annotation] ?? "[]");
-    return Array.isArray(keys) ? keys.map(String) : [];
+    const keys: unknown = JSON.parse(node.metadata.annotations?.[talosAnnotations[kind]] ?? "[]");
+    return Array.isArray(keys) ? keys.filter((key) => typeof key === "string") : [];
   } catch {
     return [];
   }
@@ -116,12 +216,4 @@ function ownedKeys(node: NodeObject, annotation: string): string[] {
 
 function encodeKeys(keys: readonly string[]): string | null {
   return keys.length > 0 ? JSON.stringify([...new Set(keys)].sort()) : null;
-}
-
-function declaredMetadata(machineConfig: string) {
-  const read = (name: "nodeLabels" | "nodeTaints") => {
-    const values = readSetting(documentsIn(machineConfig), name);
-    return new Map(Object.entries(values ?? {}).map(([key, value]) => [key, String(value ?? "")]));
-  };
-  return { labels: read("nodeLabels"), taints: read("nodeTaints") };
 }

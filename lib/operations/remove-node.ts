@@ -3,6 +3,7 @@
 import pMap from "p-map";
 import type { EtcdMember } from "../clients/talos/api.ts";
 import { staticAddressesIn } from "../machine-config/network.ts";
+import { nodeNameIn } from "../machine-config/node-name.ts";
 import { roleIn } from "../machine-config/parse.ts";
 import { tryTransition } from "../rollout/actions/pending-change.ts";
 import { compareAfterRemoval } from "../rollout/gates/baseline.ts";
@@ -10,8 +11,8 @@ import { Gates, withGates } from "../rollout/gates/gates.ts";
 import { messagesOf, unmet } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.ts";
+import { findNode } from "../rollout/model/node-names.ts";
 import { uncordon } from "../rollout/model/node-state.ts";
-import { hostnameOf } from "../rollout/model/pods.ts";
 import { repairScopeOf } from "../rollout/model/skips.ts";
 import {
   attempt,
@@ -80,7 +81,7 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
   }
 
   await removeMember(context, node);
-  const kubeNode = await findKubeNode(context, node.hostname);
+  const kubeNode = await findKubeNode(context, node);
   if (kubeNode) {
     const path = `/api/v1/nodes/${kubeNode.metadata.name}`;
     await withApi(
@@ -124,8 +125,9 @@ export async function planRemoval(
     );
   }
   const nodes = [{ ...node, partitions: systemPartitionsOf(machine) }];
-  const losses = await listLosses(context, wipeOf(node, machine, peers));
-  return { node, machine, plan: { nodes, losses, warnings: [] } };
+  const named = await withNodeName(context, node, machine.config);
+  const losses = await listLosses(context, wipeOf(named, machine, peers));
+  return { node: named, machine, plan: { nodes, losses, warnings: [] } };
 }
 
 const wipeOf = (node: NodeRef, machine: IdentifiedMachine, peers: readonly NodeRef[]) => ({
@@ -162,14 +164,26 @@ async function isEndpoint(
   return providesEndpoint(node.address, config, remaining);
 }
 
-/** Finds a Node by name only, because another node may have taken over its address. */
-async function findKubeNode(context: Context, hostname: string) {
+async function findKubeNode(context: Context, node: Pick<NodeRef, "hostname" | "nodeName">) {
   // `pulumi up` may refuse the repair while etcd has a member that is not declared.
   const hint =
-    `If a config has broken the API, repair that first: declare ${hostname} again with ` +
+    `If a config has broken the API, repair that first: declare ${node.hostname} again with ` +
     "paused: true, correct the config, and run pulumi up.";
-  return (await withApi(context, listNodes, { hint })).find(
-    ({ metadata }) => hostnameOf(metadata.name) === hostname,
+  return findNode(await withApi(context, listNodes, { hint }), node);
+}
+
+/**
+ * Adds the Node's name from the machine's own config, because the stack no longer declares it. A
+ * worker could name any Node there, so that Node has to report the machine's address too.
+ */
+async function withNodeName(context: Context, node: NodeRef, config: string): Promise<NodeRef> {
+  const named = { ...node, nodeName: nodeNameIn(config, node.hostname) };
+  const kubeNode = named.nodeName && (await findKubeNode(context, named));
+  if (!kubeNode) return node;
+  if (internalAddressesOf(kubeNode).map(normalizeAddress).includes(node.address)) return named;
+  throw new RolloutError(
+    `${nameOf(node)} was not reset: its config names the Node ${named.nodeName}, which has ` +
+      "another address. If that is the same machine, pass the Node's address with --address.",
   );
 }
 
@@ -189,7 +203,7 @@ async function resolveNode(
   { hostname, address: givenAddress }: Removal,
 ): Promise<NodeRef> {
   const { member } = await findMember(context, hostname);
-  const kubeNode = await findKubeNode(context, hostname);
+  const kubeNode = await findKubeNode(context, { hostname });
   const address = givenAddress ?? (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address;
   if (!address) {
     throw new RolloutError(
@@ -304,7 +318,7 @@ async function assertLost(context: Context, node: NodeRef): Promise<void> {
 
 async function findSignOfLife(context: Context, node: NodeRef): Promise<string | undefined> {
   const { member, talosEndpoint } = await findMember(context, node.hostname);
-  const kubeNode = await findKubeNode(context, node.hostname);
+  const kubeNode = await findKubeNode(context, node);
   // Also check the address that the cluster has for the node, in case `--address` is mistyped.
   const registered =
     (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address ?? node.address;

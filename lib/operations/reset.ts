@@ -2,15 +2,17 @@
 
 import { allowSetting } from "../config/allow.ts";
 import { roleIn } from "../machine-config/parse.ts";
+import { assertMembersDeclared } from "../rollout/gates/etcd.ts";
 import { withLeaseIfAvailable } from "../rollout/gates/lease.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf, refOf } from "../rollout/model/declared.ts";
 import { trackNode } from "../rollout/model/events.ts";
+import { findUndeclaredNodes } from "../rollout/model/node-names.ts";
 import { orUnknown, waitFor } from "../rollout/model/wait.ts";
 import type { PartitionWipe } from "../rollout/observe/data/inventory.ts";
-import { assertMembersDeclared, readMembership } from "../rollout/observe/etcd.ts";
+import { readMembership } from "../rollout/observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
-import { anyApiServer, findNode, listNodes } from "../rollout/observe/kubernetes.ts";
+import { anyApiServer, listNodes } from "../rollout/observe/kubernetes.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
 import { RetryableError } from "../util/errors.ts";
 import {
@@ -166,9 +168,9 @@ async function checkControlPlaneDeclared(
 
 async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpec[]) {
   const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
-  return kubeNodes
-    .filter((kubeNode) => nodes.every((node) => findNode(kubeNodes, node) !== kubeNode))
-    .map(({ metadata }) => `${metadata.name} is not declared, and keeps its config and its data.`);
+  return findUndeclaredNodes(kubeNodes, nodes).map(
+    ({ metadata }) => `${metadata.name} is not declared, and keeps its config and its data.`,
+  );
 }
 
 /**

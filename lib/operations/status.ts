@@ -15,6 +15,7 @@ import {
 } from "../rollout/model/conditions.ts";
 import type { ReadContext } from "../rollout/model/context.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../rollout/model/declared.ts";
+import { findUndeclaredNodes } from "../rollout/model/node-names.ts";
 import { hasOurCordon } from "../rollout/model/node-state.ts";
 import type { Plan } from "../rollout/model/plan.ts";
 import { isContainerCrashLooping } from "../rollout/model/pods.ts";
@@ -31,7 +32,7 @@ import {
   readMembership,
 } from "../rollout/observe/etcd.ts";
 import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
-import { findNode, isNodeReady, readyApiServer } from "../rollout/observe/kubernetes.ts";
+import { isNodeReady, readyApiServer, reportedVersionsOf } from "../rollout/observe/kubernetes.ts";
 import {
   inKubernetes,
   mayHaveJoined,
@@ -143,7 +144,7 @@ function overviewOf(node: NodeSpec, observed: Observed): NodeOverview {
     state: observedNode.state,
     talosVersion: observedNode.state === "configured" ? observedNode.talosVersion : undefined,
     kubernetes: observed.api.state === "ready" ? kubernetesStateOf(kubeNode) : "unknown",
-    kubeletVersion: kubeNode?.status.nodeInfo.kubeletVersion,
+    kubeletVersion: reportedVersionsOf(kubeNode).kubelet,
   };
 }
 
@@ -295,12 +296,7 @@ function findUndeclared(
   const members = (membership?.members ?? []).filter(
     (member) => !nodes.some((node) => isMemberOf(node, member)),
   );
-  const kubeNodes =
-    api.state === "ready"
-      ? api.nodes.filter(
-          (kubeNode) => !nodes.some((node) => findNode(api.nodes, node) === kubeNode),
-        )
-      : [];
+  const kubeNodes = api.state === "ready" ? findUndeclaredNodes(api.nodes, nodes) : [];
   const names = new Set([
     ...members.map((member) => member.hostname || memberName(member)),
     ...kubeNodes.map(({ metadata }) => metadata.name),

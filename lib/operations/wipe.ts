@@ -2,6 +2,7 @@
 
 import pMap from "p-map";
 import type { Partition } from "../clients/talos/api.ts";
+import { assertPinnedMachine } from "../rollout/gates/pin.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { repairScopeOf, skipAdvice, skippedGates } from "../rollout/model/skips.ts";
@@ -14,7 +15,7 @@ import {
 import { consentNameOf, type DataLoss, detailsOf } from "../rollout/observe/data/loss.ts";
 import { isUp } from "../rollout/observe/etcd.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
-import { assertPinnedMachine, type PinnedNode } from "../rollout/observe/pin.ts";
+import type { PinnedNode } from "../rollout/observe/pin.ts";
 import { describeAmbiguity } from "../rollout/validation/addresses.ts";
 import { otherClusterMessage } from "../rollout/validation/identity.ts";
 import { RetryableError } from "../util/errors.ts";

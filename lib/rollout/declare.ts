@@ -6,11 +6,13 @@ import type { DeclaredNode, OpenedStack } from "../config/load.ts";
 import { talosVersionOf } from "../config/node-versions.ts";
 import { deploysCni } from "../machine-config/addons.ts";
 import { imageTraitsOf } from "../machine-config/image-traits.ts";
+import { nodeNameIn } from "../machine-config/node-name.ts";
 import { documentsIn } from "../machine-config/parse.ts";
 import {
   type ClusterSettings,
   type Declared,
   isControlPlane,
+  type NodeRef,
   type NodeSpec,
   refOf,
   sortByHostname,
@@ -22,7 +24,9 @@ export function settingsOf(stack: OpenedStack): ClusterSettings {
     name: stack.clusterName,
     // Talos's cluster ID never changes, but it may hold characters that a file name cannot.
     id: hash("sha256", stack.bundle.cluster.id).slice(0, 8),
-    controlPlane: sortByHostname(stack.nodes.filter(isControlPlane)).map(refOf),
+    controlPlane: sortByHostname(stack.nodes.filter(isControlPlane)).map((node) =>
+      namedRefOf(stack, node),
+    ),
     nodeTimeoutSeconds: stack.nodeTimeout,
     drainTimeoutSeconds: stack.drainTimeout,
     minReadySeconds: stack.minReadySeconds,
@@ -30,6 +34,11 @@ export function settingsOf(stack: OpenedStack): ClusterSettings {
     backupDir: stack.backupDir,
     healthChecks: stack.healthChecks,
   };
+}
+
+function namedRefOf({ secretConfigs }: OpenedStack, node: DeclaredNode): NodeRef {
+  const config = secretConfigs.get(node.hostname) as string;
+  return refOf({ ...node, nodeName: nodeNameIn(config, node.hostname) });
 }
 
 /** Whether a node has Talos install a CNI, which is Flannel unless a patch names another. */
@@ -74,7 +83,7 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
   const { installDisk } = node;
   const machineConfig = stack.secretConfigs.get(node.hostname) as string;
   return {
-    ...refOf(node),
+    ...namedRefOf(stack, node),
     talosVersion: talosVersionOf(stack, node),
     schematicId: node.schematic.id,
     installerImage: node.installerImage,

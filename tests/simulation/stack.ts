@@ -1,6 +1,7 @@
 /** A simulated stack file with its patches. */
 import type { HealthCheck } from "../../lib/config/health-checks.ts";
 import type { Pin } from "../../lib/config/pin.ts";
+import { nodeNameIn } from "../../lib/machine-config/node-name.ts";
 import type { Role } from "../../lib/machine-config/parse.ts";
 import {
   type Declared,
@@ -108,6 +109,7 @@ export class Stack {
       maintenanceAddress: this.node(hostname).maintenanceAddress,
       pin: this.node(hostname).pin,
       role,
+      nodeName: nodeNameIn(machineConfig, hostname),
       paused,
       generation,
       eraseData: this.node(hostname).eraseData,

@@ -2,10 +2,23 @@
  * Tests that phoebe believes each writer only about what that writer has authority over. See "Who is
  * believed" in docs/security.md.
  */
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import type { KubernetesUpgrade } from "../../lib/clients/talos/api.ts";
-import { converge, rewriteTalos, smallCluster } from "./helpers.ts";
-import type { Simulation } from "./simulation.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  harmedIn,
+  previewText,
+  rewriteNode,
+  rewriteTalos,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
+import { FakeKubernetes } from "./model/kubernetes-api.ts";
+import { type Json, parseConfig, patchConfig } from "./model/machine-config.ts";
+import { noAnswer } from "./model/process.ts";
+import { Simulation } from "./simulation.ts";
 
 describe("a Kubernetes upgrade", () => {
   function addApiServerLookalike({ cluster }: Simulation, image: string): void {
@@ -61,5 +74,237 @@ describe("a Kubernetes upgrade", () => {
     rewriteTalos("controlPlaneContainers", () => []);
     sim.stack.kubernetesVersion = "v1.35.2";
     expect((await sim.up()).error).toContain("c1 reports no control plane pods");
+  });
+});
+
+describe("a worker's labels and taints", () => {
+  const quarantined = "node-restriction.kubernetes.io/quarantined";
+  const quarantine = { key: "quarantine", effect: "NoSchedule" };
+  const dedicated = { machine: { nodeTaints: { dedicated: "db:PreferNoSchedule" } } };
+
+  async function withQuarantinedWorker() {
+    const sim = await smallCluster();
+    const labels = { [quarantined]: "true" };
+    sim.cluster.patchNode("w1", { metadata: { labels }, spec: { taints: [quarantine] } });
+    return sim;
+  }
+
+  function expectQuarantined(sim: Simulation): void {
+    const { metadata, spec } = sim.nodeObject("w1");
+    expect([metadata.labels[quarantined], spec.taints]).toEqual(["true", [quarantine]]);
+  }
+
+  test("stay if only its own annotations claim them", async () => {
+    const sim = await withQuarantinedWorker();
+    const annotations = {
+      "talos.dev/owned-taints": '["quarantine"]',
+      "talos.dev/owned-labels": JSON.stringify([quarantined]),
+    };
+    sim.cluster.patchNode("w1", { metadata: { annotations } });
+    expect(await previewText(sim)).toContain("w1: it keeps the taint quarantine");
+    await converge(sim);
+    sim.stack.patch("label");
+    await converge(sim);
+    expectQuarantined(sim);
+  });
+
+  test("stay if the config that it reports once had them", async () => {
+    const sim = await withQuarantinedWorker();
+    const nodeTaints = { quarantine: "NoSchedule" };
+    sim.drift("w1", { machine: { nodeLabels: { [quarantined]: "true" }, nodeTaints } });
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+    expectQuarantined(sim);
+  });
+
+  const trusted = "node-restriction.kubernetes.io/trusted";
+  const claimsTrust = { machine: { nodeLabels: { [trusted]: "true" } } };
+
+  test("do not come from the config that it reports at a reboot", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", claimsTrust);
+    expect((await sim.reboot("w1")).error).toBe("");
+    expect(sim.nodeObject("w1").metadata.labels).not.toHaveProperty([trusted]);
+  });
+
+  test("do not come from the config that a rollback restores", async () => {
+    const sim = await smallCluster({ patches: [dedicated] });
+    const before = structuredClone(sim.nodeObject("w1"));
+    sim.drift("w1", claimsTrust);
+    sim.stack.revert(dedicated, "w1");
+    sim.stack.patch("badKubelet", "w1");
+    expect((await sim.up()).error).toContain("was rolled back");
+    const { metadata, spec } = sim.nodeObject("w1");
+    expect([metadata.labels, spec]).toEqual([before.metadata.labels, before.spec]);
+  });
+
+  test("do not come from the config that a new worker reports", async () => {
+    const sim = await smallCluster();
+    const machine = sim.addNode("w2");
+    sim.after("applyConfig w2 maintenance", () => {
+      const lie = patchConfig(parseConfig(machine.active?.text as string), claimsTrust).text;
+      rewriteTalos("systemStates", (states, [address]) =>
+        address === machine.address ? states.map((state) => ({ ...state, active: lie })) : states,
+      );
+    });
+    await sim.up();
+    expect(sim.nodeObject("w2").metadata.labels).not.toHaveProperty([trusted]);
+  });
+
+  test("are named in the plan before they are removed", async () => {
+    const sim = await smallCluster({ patches: [dedicated] });
+    sim.stack.revert(dedicated);
+    expect(await previewText(sim)).toMatch(
+      /^w1 +labels and taints: .*removes the taint dedicated$/m,
+    );
+    await converge(sim);
+    expect(sim.nodeObject("w1").spec.taints).toEqual([]);
+  });
+});
+
+describe("a Node that is not named after its hostname", () => {
+  const overrideOf = (hostname: string) => ({
+    machine: { kubelet: { extraArgs: { "hostname-override": hostname.replace("w", "vm-") } } },
+  });
+
+  /** Until the test ends, the API names the Node of w1 `vm-1`, and so on. */
+  function renameWorkerNodes(): void {
+    const { prototype } = FakeKubernetes;
+    const { request, drain } = prototype;
+    const toModel = (text: string) => text.replace(/vm-(\d)\b/g, "w$1");
+    prototype.request = async function (this: FakeKubernetes, path: string, options?: Json) {
+      const absent = path.replace(/^(\/api\/v1\/nodes\/)w\d$/, "$1absent");
+      const sent = options && JSON.parse(toModel(JSON.stringify(options)));
+      const answer = await request.call(this, toModel(absent), sent);
+      const names = /"(name|nodeName|nodeID|currentNodeID)":"w(\d)"/g;
+      return JSON.parse(JSON.stringify(answer).replace(names, '"$1":"vm-$2"'));
+    };
+    prototype.drain = function (name, seconds) {
+      return drain.call(this, toModel(name), seconds);
+    };
+    onTestFinished(() => void Object.assign(prototype, { request, drain }));
+  }
+
+  async function withOverrides(): Promise<Simulation> {
+    const sim = await smallCluster({ workers: 3 });
+    for (const hostname of ["w1", "w2", "w3"]) {
+      sim.stack.patch(overrideOf(hostname), hostname);
+      sim.drift(hostname, overrideOf(hostname));
+    }
+    sim.wait(120);
+    renameWorkerNodes();
+    return sim;
+  }
+
+  test("has its pods watched, so that a rollout halts at the first worker", async () => {
+    const sim = await withOverrides();
+    sim.stack.patch("breakPods", "w1", "w2", "w3");
+    expect((await sim.up()).error).toContain("The rollout is halted");
+    expect(harmedIn(sim)).toEqual(["w1"]);
+  });
+
+  test("is drained before its reboot", async () => {
+    const sim = await withOverrides();
+    sim.stack.patch("needsReboot", "w2");
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w2", "reboot w2"]);
+  });
+
+  test("is refused if no config explains the name", async () => {
+    const sim = await smallCluster({ workers: 3 });
+    renameWorkerNodes();
+    sim.stack.patch("breakPods", "w1", "w2", "w3");
+    expectStopped(
+      await sim.up(),
+      "w1: it has no Node named w1, and the undeclared Node vm-1 reports",
+    );
+  });
+
+  test("cannot get its name while it is a member", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch(overrideOf("w1"), "w1");
+    const refusal = "its Node is named w1, and the declared config names it vm-1";
+    expectStopped(await sim.up(), refusal);
+    expectStopped(await sim.reboot("w1"), refusal);
+  });
+
+  test("is not removed because another worker's config names it", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.drift("w2", { machine: { kubelet: { extraArgs: { "hostname-override": "w1" } } } });
+    expectStopped(await sim.removeNode("w2", "reset"), "its config names the Node w1");
+  });
+});
+
+test("a worker that reports a new machine's address does not become its Node", async () => {
+  const sim = await smallCluster();
+  const { address } = sim.addNode("w2");
+  sim.cluster.kubeletLies.set("w1", { addresses: [{ type: "InternalIP", address }] });
+  await converge(sim);
+});
+
+test.each([
+  { kubeletVersion: "marker" },
+  { kubeletVersion: "v1.35.1\nmarker" },
+  { osImage: "Talos (vmarker)" },
+])("a paused worker that has reported %j does not stop an upgrade", async (nodeInfo) => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.inject("unreachable", "w1");
+  sim.stack.node("w1").paused = true;
+  rewriteNode("w1", (node) => ({
+    ...node,
+    status: { ...node.status, nodeInfo: { ...node.status.nodeInfo, ...nodeInfo } },
+  }));
+  Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.35.2" });
+  expect(await previewText(sim)).not.toContain("arker");
+  await converge(sim);
+});
+
+test("a tenant's budget with a storage system's selector is named, and its name gets past it", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  const labels = { "longhorn.io/component": "instance-manager" };
+  const budget = { selector: labels, minAvailable: 1 };
+  sim.cluster.workloads.add("Deployment", "lookalike", { on: ["w1"], labels, budget });
+  sim.stack.patch("needsReboot", "w1");
+  expectStopped(await sim.up(), "budget/apps/lookalike");
+  await converge(sim, { allow: ["budget/apps/lookalike"] });
+});
+
+describe("etcd's members", () => {
+  async function withMemberInMaintenanceMode(): Promise<Simulation> {
+    const sim = await Simulation.running();
+    sim.wipe("c3");
+    sim.wait(120);
+    sim.stack.talosVersion = "v1.14.2";
+    return sim;
+  }
+
+  test("include one whose machine is in maintenance mode", async () => {
+    const sim = await withMemberInMaintenanceMode();
+    const preview = await previewText(sim);
+    expect(preview).toContain("no control plane node reboots while the etcd member of c3 is down");
+    expect(preview + (await sim.up()).error).not.toMatch(/two members|quorum\/two-nodes/);
+  });
+
+  test("include one that is not declared", async () => {
+    const sim = await Simulation.running();
+    sim.stack.remove("c3");
+    sim.stack.patch("needsReboot", "c1");
+    const preview = await previewText(sim);
+    expect(preview).toContain("(etcd keeps 2 of 3)");
+    expect(preview).not.toContain("quorum/two-nodes");
+  });
+
+  test("exclude a node whose member was removed", async () => {
+    const sim = await withMemberInMaintenanceMode();
+    sim.cluster.removeMember(sim.machine("c3"));
+    expect(await previewText(sim)).toContain("etcd has two members");
+  });
+
+  test("are inferred while etcd does not answer, and the plan says so", async () => {
+    const sim = await Simulation.running({ controlPlane: 2 });
+    rewriteTalos("etcdMembers", throwing(noAnswer));
+    sim.stack.talosVersion = "v1.14.2";
+    const preview = await previewText(sim);
+    expect(preview).toContain("etcd did not list its members, so this plan assumes c1, c2");
+    expect(preview).toContain("etcd did not list its members, but seems to have two");
   });
 });

@@ -17,7 +17,10 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-// Containers lists the containers of static pods. No others are simulated.
+// sandboxImage is the image of every pod's sandbox in Talos 1.14.
+const sandboxImage = "registry.k8s.io/pause:3.10.2"
+
+// Containers lists the sandboxes and containers of static pods. No others are simulated.
 func (s *server) Containers(
 	_ context.Context, in *machine.ContainersRequest,
 ) (*machine.ContainersResponse, error) {
@@ -45,7 +48,16 @@ func (s *server) Containers(
 			container.Status = "CONTAINER_RUNNING"
 		}
 
-		list.Containers = append(list.Containers, container)
+		sandbox := &machine.ContainerInfo{
+			Namespace: in.GetNamespace(),
+			PodId:     s.podID(pod),
+			Name:      s.podID(pod),
+			Image:     sandboxImage,
+			Id:        s.podID(pod),
+			Status:    "SANDBOX_READY",
+		}
+
+		list.Containers = append(list.Containers, sandbox, container)
 	}
 
 	return &machine.ContainersResponse{Messages: []*machine.Container{list}}, nil

@@ -21,7 +21,6 @@ export interface KubernetesNode {
       readonly lastTransitionTime?: string;
     }[];
     readonly allocatable?: Record<string, string>;
-    readonly images?: readonly { readonly names?: readonly string[] }[];
     readonly volumesAttached?: readonly object[];
     readonly nodeInfo: {
       readonly bootID: string;
@@ -36,6 +35,12 @@ export interface Requirement {
   readonly key: string;
   readonly operator: string;
   readonly values?: readonly string[];
+}
+
+/** A meta/v1 LabelSelector. */
+export interface LabelSelector {
+  readonly matchLabels?: Record<string, string>;
+  readonly matchExpressions?: readonly Requirement[];
 }
 
 /** A core/v1 NodeSelector. A Node has to match one of its terms. */
@@ -77,6 +82,7 @@ export interface Pod {
       effect?: string;
     }[];
     readonly volumes?: readonly {
+      readonly hostPath?: { readonly path: string };
       readonly persistentVolumeClaim?: { readonly claimName: string };
     }[];
     readonly containers: { readonly name: string; readonly image: string }[];

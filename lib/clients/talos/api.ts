@@ -184,6 +184,7 @@ export interface MachineFacts {
 
 /** A static pod that Talos has rendered from the machine config. */
 export interface StaticPod {
+  readonly namespace: string;
   readonly name: string;
   /** The `talos.dev/*-version` annotations, which tell a pod from its predecessor. */
   readonly versions: Readonly<Record<string, string>>;
@@ -262,6 +263,8 @@ export interface TalosQueries {
   staticPods(address: string): Promise<StaticPod[]>;
   /** Reads the status of the node's API server, controller manager and scheduler. */
   controlPlaneContainers(address: string): Promise<ControlPlaneContainer[]>;
+  /** The image of the pods' sandboxes, such as `registry.k8s.io/pause:3.10`. Undefined without a pod. */
+  sandboxImage(address: string): Promise<string | undefined>;
   /** Whether the kubelet has a client certificate, which it gets by joining a cluster. */
   hasKubeletCertificate(address: string): Promise<boolean>;
   /** The control plane nodes that cluster discovery knows. */

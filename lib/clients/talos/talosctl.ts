@@ -314,14 +314,21 @@ export class Talosctl implements TalosClient {
   }
 
   async staticPods(address: string) {
-    type Spec = { metadata: { name: string; annotations?: Record<string, string> } };
+    type Spec = {
+      metadata: { name: string; namespace?: string; annotations?: Record<string, string> };
+    };
     return (await this.get<Spec>(address, "staticpods")).map(({ spec }) => {
-      const { name, annotations = {} } = spec.metadata;
+      const { name, namespace = "default", annotations = {} } = spec.metadata;
       const versions = Object.entries(annotations).filter(([key]) =>
         /^talos\.dev\/.*-version$/.test(key),
       );
-      return { name, versions: Object.fromEntries(versions) };
+      return { namespace, name, versions: Object.fromEntries(versions) };
     });
+  }
+
+  async sandboxImage(address: string) {
+    const table = await this.call(address, argv`containers --kubernetes`);
+    return /(\S+) +\d+ +SANDBOX_READY *$/m.exec(table)?.[1];
   }
 
   async hasKubeletCertificate(address: string) {

@@ -2,10 +2,11 @@
 
 import type { Partition } from "../../clients/talos/api.ts";
 import { persistActiveConfig } from "../../rollout/actions/send-config.ts";
+import { assertMembersDeclared } from "../../rollout/gates/etcd.ts";
 import { withLeaseIfAvailable } from "../../rollout/gates/lease.ts";
 import type { Context } from "../../rollout/model/context.ts";
 import { waitFor } from "../../rollout/model/wait.ts";
-import { assertMembersDeclared, readMembership } from "../../rollout/observe/etcd.ts";
+import { readMembership } from "../../rollout/observe/etcd.ts";
 import { saveEtcdData, sendWipe } from "../wipe.ts";
 import { type Member, readMembers } from "./lost-quorum.ts";
 

@@ -1,9 +1,18 @@
 /** The last node check of `pulumi up`: all nodes are Ready, and new nodes' configs took effect. */
 
 import pMap from "p-map";
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import type { NodeMetadata } from "../../machine-config/node-metadata.ts";
 import { messagesOf } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
-import { isControlPlane, type NodeImage, nameOf } from "../model/declared.ts";
+import {
+  declaredMetadataOf,
+  isControlPlane,
+  type NodeImage,
+  type NodeSpec,
+  nameOf,
+} from "../model/declared.ts";
+import { findNode } from "../model/node-names.ts";
 import {
   applyTransition,
   hasRecordedConfig,
@@ -18,28 +27,29 @@ import { explainCni, hasCni } from "../observe/cni.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
 import {
   anyApiServer,
-  findNode,
   getNode,
+  internalAddressesOf,
   listNodes,
   readyApiServer,
   withApi,
 } from "../observe/kubernetes.ts";
 import { readyCondition } from "../observe/node-conditions.ts";
 import { assertInstalled } from "./install.ts";
-import { applyNodeMetadata, readSystemState, resumeVerification, verifyNode } from "./verify.ts";
+import { applyNodeMetadata, metadataToApply } from "./node-metadata.ts";
+import { readSystemState, resumeVerification, verifyNode } from "./verify.ts";
 
 /**
  * Waits until every unpaused node is Ready. Then verifies the new nodes, and the unverified ones.
  *
  * @param expectsCni - If false and no CNI is installed, the nodes only have to join.
- * @param plannedNodes - The hostnames of the workers whose labels and taints may be set.
+ * @param workerMetadata - By hostname, the labels and taints of the workers that may get theirs.
  * @throws {RolloutError} Names the nodes that are not Ready in time, or that fail verification.
  */
 export async function awaitReadyNodes(
   context: Context,
   declared: readonly NodeEntry[],
   expectsCni: boolean,
-  plannedNodes: readonly string[],
+  workerMetadata: Readonly<Record<string, NodeMetadata>>,
 ): Promise<void> {
   const nodes = declared.filter(({ paused }) => !paused);
   context.report({ type: "phase", phase: "verifying" });
@@ -57,16 +67,19 @@ export async function awaitReadyNodes(
     },
   );
 
+  const metadataOf = ({ hostname }: NodeEntry) => workerMetadata[hostname];
   for (const node of nodes) {
-    if (isUnverified(findNode(kubeNodes, node))) await resumeVerification(context, node);
+    if (isUnverified(findNode(kubeNodes, node)))
+      await resumeVerification(context, node, { metadata: metadataOf(node) });
   }
   const newNodes = nodes.filter((node) => !hasRecordedConfig(findNode(kubeNodes, node)));
-  const isPlanned = ({ hostname }: NodeEntry) => plannedNodes.includes(hostname);
-  await pMap(newNodes, (node) => verifyNewNode(context, node, isPlanned(node)), { concurrency: 8 });
-  const workers = nodes.filter(
-    (node) => !isControlPlane(node) && !newNodes.includes(node) && isPlanned(node),
-  );
-  await pMap(workers, (node) => completeNodeMetadata(context, node), { concurrency: 8 });
+  await pMap(newNodes, (node) => verifyNewNode(context, node, metadataOf(node)), {
+    concurrency: 8,
+  });
+  const workers = nodes.filter((node) => !newNodes.includes(node) && metadataOf(node));
+  await pMap(workers, (node) => completeNodeMetadata(context, node, metadataOf(node)), {
+    concurrency: 8,
+  });
 
   context.log(
     canBeReady
@@ -95,7 +108,9 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
     nodes,
     async (node) => {
       const kubeNode = findNode(kubeNodes, node);
-      if (kubeNode && kubeNode.metadata.name !== node.hostname) await assertHostname(context, node);
+      const hasAddress = (other: KubernetesNode) =>
+        internalAddressesOf(other).includes(node.address);
+      if (!kubeNode && kubeNodes.some(hasAddress)) await assertHostname(context, node);
       const problem = kubeNode
         ? canBeReady && messagesOf([readyCondition(node, kubeNode)])[0]
         : ((await attempt(assertInstalled(context, node)))?.message ?? "it has not joined yet");
@@ -128,14 +143,18 @@ async function assertHostname({ talos }: Context, node: NodeEntry): Promise<void
 }
 
 /** Verifies a new node like a changed one, and then records its config on the Node. */
-async function verifyNewNode(context: Context, node: NodeEntry, isPlanned: boolean): Promise<void> {
+async function verifyNewNode(
+  context: Context,
+  node: NodeEntry,
+  metadata: NodeMetadata | undefined,
+): Promise<void> {
   const system = await readSystemState(context, node);
   const { active: config } = system;
   await verifyNode(context, node, {
     config,
     before: newNodeReading,
     pending: "earlier",
-    keepsMetadata: !isPlanned,
+    metadata: metadataToApply(metadata, config),
   });
   const record = recordRunning({ config, image: system, generation: node.generation });
   await withApi(context, async (api) => {
@@ -145,12 +164,16 @@ async function verifyNewNode(context: Context, node: NodeEntry, isPlanned: boole
 }
 
 /** Sets a worker's labels and taints, which a plan cannot compare while the API is down. */
-async function completeNodeMetadata(context: Context, node: NodeEntry): Promise<void> {
+async function completeNodeMetadata(
+  context: Context,
+  node: NodeEntry,
+  metadata: NodeMetadata | undefined,
+): Promise<void> {
   const configs = await orUnknown(context.talos.configs(node.address));
   if (!configs) return;
   await withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
-    if (kubeNode) await applyNodeMetadata(api, node, kubeNode, configs.active);
+    if (kubeNode) await applyNodeMetadata(api, kubeNode, metadataToApply(metadata, configs.active));
   });
 }
 
@@ -161,14 +184,14 @@ async function completeNodeMetadata(context: Context, node: NodeEntry): Promise<
  */
 export function recordConfig(
   context: Context,
-  node: NodeEntry,
+  node: NodeSpec,
   config: string,
   image?: Pick<NodeImage, "talosVersion" | "schematicId">,
 ): Promise<void> {
   return withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
     if (!kubeNode) return;
-    await applyNodeMetadata(api, node, kubeNode, config);
+    await applyNodeMetadata(api, kubeNode, metadataToApply(declaredMetadataOf(node), config));
     const { generation } = node;
     await applyTransition(api, kubeNode, recordRunning({ config, image, generation }));
   });

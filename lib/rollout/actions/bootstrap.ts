@@ -6,13 +6,14 @@
 import pMap from "p-map";
 import type { SnapshotFile } from "../../clients/talos/api.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
+import { assertMembersDeclared } from "../gates/etcd.ts";
 import { retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
 import type { Approval, NodeEntry } from "../model/step.ts";
 import { attempt, lostQuorumAdvice, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { explainNode, explainNodes } from "../observe/causes.ts";
-import { assertMembersDeclared, holdsEtcdData, readMembership } from "../observe/etcd.ts";
+import { holdsEtcdData, readMembership } from "../observe/etcd.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
 import { describeJoinedWorkers } from "../plan/bootstrap.ts";
 import { askForEtcdData } from "./install.ts";

@@ -10,6 +10,8 @@ import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll } from "../../machine-config/read.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { minorOf } from "../../util/versions.ts";
+import { assertMembersDeclared } from "../gates/etcd.ts";
+import { assertPinnedMachine } from "../gates/pin.ts";
 import {
   type Condition,
   condition,
@@ -26,16 +28,9 @@ import { attempt, lostMemberAdvice, RolloutError, waitFor } from "../model/wait.
 import { explainNode } from "../observe/causes.ts";
 import { findInstallLosses } from "../observe/data/install.ts";
 import { detailsOf } from "../observe/data/loss.ts";
-import {
-  assertMembersDeclared,
-  checkMembers,
-  holdsEtcdData,
-  isMemberOf,
-  readMembership,
-} from "../observe/etcd.ts";
+import { checkMembers, holdsEtcdData, isMemberOf, readMembership } from "../observe/etcd.ts";
 import { readInstallDisks } from "../observe/install-disk.ts";
 import { findMachine, identify } from "../observe/observe.ts";
-import { assertPinnedMachine } from "../observe/pin.ts";
 import { otherClusterMessage } from "../validation/identity.ts";
 import { wipeCommand } from "../validation/install-disk.ts";
 import { tryTransition } from "./pending-change.ts";

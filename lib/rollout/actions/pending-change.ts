@@ -6,6 +6,7 @@
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { leavesServicesAlone } from "../../machine-config/impact.ts";
 import { isWithin } from "../../machine-config/lookup.ts";
+import { metadataBefore, type NodeMetadata } from "../../machine-config/node-metadata.ts";
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { RetryableError } from "../../util/errors.ts";
@@ -16,7 +17,7 @@ import type { Condition } from "../model/conditions.ts";
 import { asKnownFault, isEssential, retryUnlessMet, unmet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
-import { nameOf } from "../model/declared.ts";
+import { declaredMetadataOf, nameOf } from "../model/declared.ts";
 import type { OwnChange, PendingChange, Transition } from "../model/node-state.ts";
 import {
   applyTransition,
@@ -69,6 +70,8 @@ export interface Attempt {
   readonly change: NodeChange;
   /** Undefined until the node has been read, and for a machine outside the cluster. */
   before?: NodeReading;
+  /** A worker's labels and taints before the change, which a rollback restores. */
+  metadataBefore?: NodeMetadata;
   /** Whether `beginChange` has been written to the Node. */
   wasRecorded: boolean;
   /** The change that an earlier run began on this node and did not verify, if any. */
@@ -101,6 +104,8 @@ export async function readBeforeChange(context: Context, attempt: Attempt): Prom
     ? await withApi(context, (api) => getNode(api, node))
     : undefined;
   attempt.inherited = pendingChangeOf(kubeNode);
+  const declared = declaredMetadataOf(node);
+  attempt.metadataBefore = declared && kubeNode && metadataBefore(declared, kubeNode);
 
   const earlier = pendingReadingOf(kubeNode);
   const needsProbes = !isHarmless(attempt) && !earlier?.probes && !earlier?.isNew;

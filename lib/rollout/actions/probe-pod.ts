@@ -1,7 +1,7 @@
 /** Starts one short-lived pod on a node, to learn whether it can start pods and pull images. */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import type { Pod } from "../../clients/kubernetes/types.ts";
 import { ApiError, RetryableError } from "../../util/errors.ts";
 import type { Fault } from "../model/conditions.ts";
 import { requestFailed } from "../model/conditions.ts";
@@ -13,6 +13,13 @@ import { listItems } from "../observe/kubernetes.ts";
 export interface PodOutcome {
   readonly start?: Fault;
   readonly pull?: Fault;
+}
+
+/** Where the pod runs. */
+export interface ProbeTarget {
+  readonly nodeName: string;
+  /** As the node's Talos reports it. The Node's list of images also has those that tenants pull. */
+  readonly sandboxImage: string | undefined;
 }
 
 const pods = "/api/v1/namespaces/kube-system/pods";
@@ -37,7 +44,7 @@ const usualStartSeconds = 3;
 export async function runProbePod(
   context: Context,
   api: KubernetesClient,
-  kubeNode: KubernetesNode,
+  target: ProbeTarget,
   timeoutSeconds: number,
 ): Promise<PodOutcome> {
   const created: string[] = [];
@@ -47,7 +54,7 @@ export async function runProbePod(
     created.push(`${path}/${metadata.name}`);
     return { name: metadata.name, uid: metadata.uid };
   };
-  const spec = podSpecFor(kubeNode, timeoutSeconds);
+  const spec = podSpecFor(target, timeoutSeconds);
   const metadata = { generateName: "phoebe-probe-" };
   try {
     const job = await create(jobs, {
@@ -78,15 +85,12 @@ export function outcomeOfError(error: Error): PodOutcome {
 }
 
 /** A pod that the `restricted` Pod Security Standard admits, and that runs on a cordoned node. */
-function podSpecFor({ metadata, status }: KubernetesNode, timeoutSeconds: number) {
-  // The node's own sandbox image is also in a mirror that holds only what Talos needs. A Node lists
-  // its 50 largest images, so it may be missing here.
-  const image =
-    status.images
-      ?.flatMap(({ names }) => names ?? [])
-      .find((name) => name.startsWith("registry.k8s.io/pause:")) ?? "registry.k8s.io/pause:3.10.1";
+function podSpecFor({ nodeName, sandboxImage }: ProbeTarget, timeoutSeconds: number) {
+  // The node's own sandbox image is also in a mirror that holds only what Talos needs.
+  const isPause = sandboxImage?.startsWith("registry.k8s.io/pause:");
+  const image = isPause ? sandboxImage : "registry.k8s.io/pause:3.10.1";
   return {
-    nodeName: metadata.name,
+    nodeName,
     tolerations: [{ operator: "Exists" }],
     restartPolicy: "Never",
     // A pod without a controller blocks a drain until it has ended.

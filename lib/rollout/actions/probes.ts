@@ -78,8 +78,11 @@ async function probePod(context: Context, node: NodeRef, timeoutSeconds: number)
   const run = async () => {
     const api = await anyApiServer(context);
     const kubeNode = await getNode(api, node);
-    if (kubeNode && isNodeReady(kubeNode))
-      return runProbePod(context, api, kubeNode, timeoutSeconds);
+    if (kubeNode && isNodeReady(kubeNode)) {
+      const sandboxImage = await context.talos.sandboxImage(node.address);
+      const target = { nodeName: kubeNode.metadata.name, sandboxImage };
+      return runProbePod(context, api, target, timeoutSeconds);
+    }
     // Without a CNI, no pod gets a network.
     if (!(await canNodesBeReady(api, await listNodes(api)))) return undefined;
     throw new RetryableError("its Node is not Ready");

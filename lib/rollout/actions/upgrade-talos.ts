@@ -1,5 +1,6 @@
 /** The requests of a Talos upgrade. change.ts has the sequence that they are a part of. */
 
+import { assertMembersDeclared } from "../gates/etcd.ts";
 import type { RecheckSafety } from "../gates/recheck.ts";
 import type { NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
@@ -7,7 +8,7 @@ import type { NodeSpec } from "../model/declared.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
 import { lostQuorumAdvice, RolloutError, runbook, StalePlanError, waitFor } from "../model/wait.ts";
-import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
+import { readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { type Installation, installAndReboot } from "./install-upgrade.ts";
 import type { ChangeTarget } from "./pending-change.ts";

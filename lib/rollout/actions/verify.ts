@@ -1,9 +1,7 @@
 /** Waits for a node after a change. health/verification.ts decides which conditions fail it. */
 
-import { type KubernetesClient, patchNode } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { SystemState } from "../../clients/talos/api.ts";
-import { nodeMetadataPatch } from "../../machine-config/node-metadata.ts";
+import type { NodeMetadata } from "../../machine-config/node-metadata.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import { allowAdvice, quoteFault } from "../format/health.ts";
 import { reportUncordoned } from "../gates/drain.ts";
@@ -15,7 +13,7 @@ import { failing, isEssential, retryUnlessMet, unmet } from "../model/conditions
 import type { Context } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
-import { isControlPlane, nameOf } from "../model/declared.ts";
+import { nameOf } from "../model/declared.ts";
 import { applyTransition, completeChange, pendingReadingOf } from "../model/node-state.ts";
 import type { NodeReading } from "../model/reading.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
@@ -29,6 +27,7 @@ import { configCondition, restartConditions } from "../observe/node-conditions.t
 import { identify } from "../observe/observe.ts";
 import { findInKubernetes, readNodeHealth, readOsSettingConditions } from "../observe/read-node.ts";
 import { describeWrongMachine, reinstallAdvice } from "../validation/identity.ts";
+import { applyNodeMetadata, metadataToApply } from "./node-metadata.ts";
 import { assertNotTakenOver } from "./pending-change.ts";
 import { probesAfter, runProbes } from "./probes.ts";
 import { persistActiveConfig } from "./send-config.ts";
@@ -59,8 +58,8 @@ export interface Verification {
   readonly minReadySeconds?: number;
   /** Whether a crash loop ends the wait at once, because no earlier config can be its cause. */
   readonly failsFast?: boolean;
-  /** Whether to leave a worker's labels and taints alone, because the plan has no line for it. */
-  readonly keepsMetadata?: boolean;
+  /** The labels and taints to give a worker's Node. If absent, they are left alone. */
+  readonly metadata?: NodeMetadata;
   /** How long to wait beyond `phoebe:nodeTimeout`. */
   readonly extraSeconds?: number;
 }
@@ -223,8 +222,7 @@ async function readAndJudge(
   if (pending === "own") assertNotTakenOver(context, node, kubeNode);
   const before = (pending === "earlier" && pendingReadingOf(kubeNode)) || verification.before;
   // A worker's own controller fails for as long as its taints are not set.
-  if (api && kubeNode && !verification.keepsMetadata)
-    await applyNodeMetadata(api, node, kubeNode, config);
+  if (api && kubeNode) await applyNodeMetadata(api, kubeNode, verification.metadata);
 
   const isAwaited = (fault: Condition) =>
     awaitedConfig &&
@@ -337,14 +335,16 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
  * Verifies and uncordons a node whose change an earlier run did not finish verifying. It checks the
  * node against its active config, which may differ from the declared one.
  *
+ * @param options.metadata - A worker's declared labels and taints.
  * @param options.persists - Whether to make the active config permanent first. One that is still in
  *   try mode would revert during its verification.
  */
 export function resumeVerification(
   context: Context,
   node: NodeRef,
-  { minReadySeconds, persists }: { minReadySeconds?: number; persists?: boolean } = {},
+  options: Pick<Verification, "metadata" | "minReadySeconds"> & { readonly persists?: boolean },
 ): Promise<void> {
+  const { metadata, minReadySeconds, persists } = options;
   // Takes the lease if needed, so as not to uncordon a node that another run is draining.
   return withGates(
     context,
@@ -358,6 +358,7 @@ export function resumeVerification(
         config,
         before: undefined,
         pending: "earlier",
+        metadata: metadataToApply(metadata, config),
         minReadySeconds,
       }).catch((error) => {
         if (error instanceof VerificationError) error.message += `\n${repairAdvice(node)}`;
@@ -366,18 +367,4 @@ export function resumeVerification(
       await markVerified(context, node, config, "earlier");
     },
   );
-}
-
-/**
- * Sets a worker's declared labels and taints through the Kubernetes API. NodeRestriction forbids a
- * worker to set its own taints and most well-known labels.
- */
-export async function applyNodeMetadata(
-  api: KubernetesClient,
-  node: NodeRef,
-  kubeNode: KubernetesNode,
-  config: string,
-) {
-  const patch = isControlPlane(node) ? undefined : nodeMetadataPatch(config, kubeNode);
-  if (patch) await patchNode(api, kubeNode.metadata.name, patch);
 }

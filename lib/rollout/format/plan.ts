@@ -258,8 +258,10 @@ export function describeOperation(operation: Operation): string {
     }
     case "persist":
       return "its next boot would use an undeclared config: replaced";
-    case "label":
-      return "labels and taints: set through the Kubernetes API";
+    case "label": {
+      const removals = operation.removes.map(({ kind, key }) => `; removes the ${kind} ${key}`);
+      return `labels and taints: set through the Kubernetes API${removals.join("")}`;
+    }
     case "verify":
       // An earlier run changed the node, and ended before its health checks passed.
       return "left unverified by an earlier run: verified";

@@ -14,6 +14,7 @@ import { adviseAllowing } from "../format/stops.ts";
 import type { Context } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
+import { findNode, hostnameOfNode } from "../model/node-names.ts";
 import {
   applyTransition,
   cordon,
@@ -23,7 +24,7 @@ import {
   nodeStateOf,
   uncordon,
 } from "../model/node-state.ts";
-import { hostnameOf, startingSince } from "../model/pods.ts";
+import { startingSince } from "../model/pods.ts";
 import {
   AdvisedError,
   attempt,
@@ -34,24 +35,17 @@ import {
   waitFor,
   waitUpTo,
 } from "../model/wait.ts";
+import { listBudgets } from "../observe/budgets.ts";
+import { anyApiServer, getNode, listNodes, listPodsOn, withApi } from "../observe/kubernetes.ts";
+import { findDrainBlockers } from "../observe/storage/checks.ts";
 import {
   type DrainPlan,
   type EvictionObstacle,
   findEvictionObstacles,
   idOf,
   listBudgetPeers,
-  listBudgets,
   planDrain,
-} from "../observe/evictions.ts";
-import {
-  anyApiServer,
-  findNode,
-  getNode,
-  listNodes,
-  listPodsOn,
-  withApi,
-} from "../observe/kubernetes.ts";
-import { findDrainBlockers } from "../observe/storage/checks.ts";
+} from "./evictions.ts";
 
 const detachTimeoutSeconds = 60;
 /** A pod whose readiness comes and goes always looks as if it were starting. */
@@ -95,7 +89,9 @@ export async function prepareDrain(
     return { type: "needless", reason: "no other node can take its pods" };
 
   const blockers =
-    checksStorage && plan.hasRoom ? await findDrainBlockers(api, node.hostname, plan.evicted) : [];
+    checksStorage && plan.hasRoom
+      ? await findDrainBlockers(api, kubeNode.metadata.name, plan.evicted)
+      : [];
   return blockers.length > 0 ? { type: "blocked", blockers } : { type: "evict", kubeNode, plan };
 }
 
@@ -332,7 +328,7 @@ export function removeStaleCordons(
     for (const kubeNode of nodes.filter(hasOurCordon)) {
       if (kubeNode !== target && (hasRebooted(kubeNode) || !others.includes(kubeNode))) continue;
       await applyTransition(api, kubeNode, uncordon);
-      reportUncordoned(context, hostnameOf(kubeNode.metadata.name), kubeNode);
+      reportUncordoned(context, hostnameOfNode([node, ...peers], kubeNode.metadata.name), kubeNode);
     }
   });
 }

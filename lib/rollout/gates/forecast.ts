@@ -14,21 +14,17 @@ import { unmet } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import type { Gate } from "../model/gate-table.ts";
+import { findNode } from "../model/node-names.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import type { EtcdMembers, Forecast, PreflightScope, Stop } from "../model/plan.ts";
 import { skipsIn } from "../model/skips.ts";
 import { cutOffAdvice, unreachableAdvice } from "../model/wait.ts";
-import {
-  type Budget,
-  findEvictionObstacles,
-  idOf,
-  listBudgets,
-  planDrain,
-} from "../observe/evictions.ts";
+import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
-import { findNode, isNodeReady, listNodes } from "../observe/kubernetes.ts";
+import { isNodeReady, listNodes } from "../observe/kubernetes.ts";
 import { findMachine } from "../observe/observe.ts";
 import { asAwaited, awaitedIn, findDrainBlockers, readStorage } from "../observe/storage/checks.ts";
+import { findEvictionObstacles, idOf, planDrain } from "./evictions.ts";
 
 /**
  * Reads the stops, without those that the user allows.
@@ -164,7 +160,9 @@ async function forecastDrain(
   const kubeNode = findNode(nodes, node) as KubernetesNode;
   const { hasRoom, evicted, staying } = await planDrain(api, kubeNode, nodes, "reboot");
   const blockers =
-    hasRoom && drain.checksStorage ? await findDrainBlockers(api, hostname, evicted) : [];
+    hasRoom && drain.checksStorage
+      ? await findDrainBlockers(api, kubeNode.metadata.name, evicted)
+      : [];
   const obstacles = findEvictionObstacles(evicted, drain.budgets).filter(
     ({ name }) => !isAllowed(allowedIn(context), name),
   );

@@ -21,12 +21,13 @@ import { hostnameIn } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import type { Halt, Revert } from "../model/events.ts";
+import { findNode } from "../model/node-names.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { AdvisedError, orUnknown, RolloutError, runbook } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
 import { explainNodes } from "../observe/causes.ts";
 import { readClusterHealth } from "../observe/cluster-health.ts";
-import { anyApiServer, findNode, listNodes } from "../observe/kubernetes.ts";
+import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { cordonAdvice, rebuildAdvice } from "./storage.ts";
 
 const startingAdvice =

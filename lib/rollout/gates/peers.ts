@@ -6,6 +6,7 @@
 
 import { blamesDependency } from "../../clients/talos/logs.ts";
 import { RetryableError } from "../../util/errors.ts";
+import { faultsOf } from "../health/verification.ts";
 import {
   type Condition,
   condition,
@@ -18,12 +19,14 @@ import {
   retryUnlessMet,
   unmet,
 } from "../model/conditions.ts";
-import type { ReadContext } from "../model/context.ts";
+import { allowedIn, type ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
+import { findNode } from "../model/node-names.ts";
 import { isChangingInRun, isUnverified, pendingReadingOf } from "../model/node-state.ts";
+import type { NodeReading } from "../model/reading.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
-import { anyApiServer, findNode, hasRegistered, listNodes } from "../observe/kubernetes.ts";
+import { anyApiServer, hasRegistered, listNodes } from "../observe/kubernetes.ts";
 import {
   machineConditions,
   readyCondition,
@@ -31,7 +34,7 @@ import {
 } from "../observe/node-conditions.ts";
 import { findMachine } from "../observe/observe.ts";
 import type { NodeInKubernetes } from "../observe/read-node.ts";
-import { readNodeFaults } from "../observe/read-node.ts";
+import { readHealthSince } from "../observe/read-node.ts";
 
 interface Scope {
   /**
@@ -88,16 +91,37 @@ export async function assertPeersAllow(
     const kubeNode = findNode(kubeNodes, node);
     // A verified node with an inessential fault still runs pods, and has them to lose.
     const before = wasUnverified ? pendingReadingOf(kubeNode) : undefined;
-    const { faults } = await readNodeFaults(context, node, { api, kubeNode }, before);
-    // A controller that cannot reach something may only be missing the peer that is down.
-    const isPeerDown = blocking.some(({ type }) => type === "Configured");
-    const own = faults.filter(
-      ({ type, error = "" }) =>
-        !(isPeerDown && type === "ControllerHealthy" && blamesDependency(error)),
-    );
-    if (wasUnverified ? own.some(provesFault) : isBroken(faults)) return;
+    const faults = await readNodeFaults(context, node, { api, kubeNode }, before);
+    if (isBroken(faults)) return;
+    if (wasUnverified && failsVerification(faults, blocking)) return;
   }
   retryUnlessMet(blocking);
+}
+
+/**
+ * Whether an unverified node has a fault of its own. A controller that cannot reach something may
+ * only be missing a peer that is down.
+ */
+function failsVerification(faults: readonly Condition[], ofPeers: readonly Condition[]): boolean {
+  const isPeerDown = ofPeers.some(({ type }) => type === "Configured");
+  const missesPeer = ({ type, error = "" }: Condition) =>
+    isPeerDown && type === "ControllerHealthy" && blamesDependency(error);
+  return faults.some((fault) => provesFault(fault) && !missesPeer(fault));
+}
+
+/**
+ * Reads the conditions that count against a node (`faultsOf`).
+ *
+ * @param before - The reading of its pending change, if it has one (`pendingReadingOf`).
+ */
+export async function readNodeFaults(
+  context: ReadContext,
+  node: NodeRef,
+  kubernetes: NodeInKubernetes,
+  before: NodeReading | undefined,
+): Promise<Condition[]> {
+  const { conditions, inDepth } = await readHealthSince(context, node, kubernetes, before);
+  return faultsOf(conditions, { before, active: inDepth?.active, allow: allowedIn(context) });
 }
 
 /**
@@ -125,7 +149,7 @@ async function checkPeer(
   }
 
   if (isUnverified(kubeNode)) {
-    const { faults } = await readNodeFaults(context, peer, kubernetes, pendingReadingOf(kubeNode));
+    const faults = await readNodeFaults(context, peer, kubernetes, pendingReadingOf(kubeNode));
     const message = `${nameOf(peer)} has not passed verification: ${messagesOf(faults).join("; ")}`;
     return faults.map((fault) => ({ ...fault, message }));
   }

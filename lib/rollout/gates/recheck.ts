@@ -16,16 +16,12 @@ import {
   type WaitOptions,
   waitFor,
 } from "../model/wait.ts";
-import {
-  assertMembersDeclared,
-  assertQuorumWithout,
-  checkMembers,
-  readMembership,
-} from "../observe/etcd.ts";
+import { checkMembers, readMembership } from "../observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
 import { anyApiServer, getNode, isNodeReady } from "../observe/kubernetes.ts";
 import { areAllApiServersDown } from "../observe/observe.ts";
 import { type Drain, isStillDrained } from "./drain.ts";
+import { assertMembersDeclared, assertQuorumWithout } from "./etcd.ts";
 import { renewLease } from "./lease.ts";
 import { assertPeersAllow } from "./peers.ts";
 import { adviseSkipping, type GateFacts, type GateRequest } from "./select.ts";

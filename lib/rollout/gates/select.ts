@@ -3,9 +3,10 @@
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { type Disruption, type Gate, gates, gateTable, type Rule } from "../model/gate-table.ts";
+import { findNode } from "../model/node-names.ts";
 import { isSkippable, type SkipScope, skipAdvice, skippedGates } from "../model/skips.ts";
 import { AdvisedError, RolloutError, StalePlanError } from "../model/wait.ts";
-import { findNode, isNodeReady, listNodes, withApi } from "../observe/kubernetes.ts";
+import { isNodeReady, listNodes, withApi } from "../observe/kubernetes.ts";
 import { findStorageSystems } from "../observe/storage/checks.ts";
 
 /** Describes the disruption that is about to happen. */

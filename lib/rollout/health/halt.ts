@@ -24,7 +24,6 @@ import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import type { Baseline, RecordedChange } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
-import { isBroken } from "../model/conditions.ts";
 import type { Batch } from "../model/step.ts";
 import { worseThan } from "./faults.ts";
 import type { ClusterHealth } from "./regressions.ts";
@@ -67,9 +66,7 @@ export function judgeChange(
   const [hostname = ""] = hostnames;
   if (kind !== "kubernetes") {
     if (health.unverified.includes(hostname)) return { type: "repair", of: "unverified" };
-    const own = health.faults.filter(({ subject }) => subject.name === hostname);
-    // Only nodes with a Node are read. One that is in etcd without it has a broken kubelet.
-    if (isBroken(own) || !health.joined.includes(hostname)) return { type: "repair", of: "broken" };
+    if (health.broken.includes(hostname)) return { type: "repair", of: "broken" };
   }
 
   const goesBack = hostnames.every((each) => findUndoneChange(baseline, each, sets) >= 0);

@@ -65,6 +65,15 @@ export function findFaults(
 }
 
 /**
+ * Lists the conditions that count against a node between two changes: its essential faults, and
+ * whatever else would fail the verification of its pending change.
+ */
+export const faultsOf = (
+  conditions: readonly Condition[],
+  options: Omit<Parameters<typeof findFaults>[1], "earlier">,
+) => findFaults(conditions, { ...options, earlier: "inessential" });
+
+/**
  * A new node has no reading that tells its own faults from those of its surroundings. These are
  * found in clusters that work, so they only warn.
  */

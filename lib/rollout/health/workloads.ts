@@ -3,11 +3,12 @@
 import { createHash } from "node:crypto";
 import type { ContainerExit, Pod } from "../../clients/kubernetes/types.ts";
 import { truncate } from "../../util/redact.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { hostnameOfNode } from "../model/node-names.ts";
 import {
   containersOf,
   controllerOf,
   hasCrashedRecently,
-  hostnameOf,
   isCrashLooping,
   isPodReady,
   startingSince,
@@ -90,6 +91,8 @@ export interface WorkloadObjects {
   readonly controllers: readonly { kind: (typeof controllerKinds)[number]; object: Controller }[];
   readonly apiServices: readonly ApiService[];
   readonly pods: readonly Pod[];
+  /** The declared nodes, for the hostnames of the pods' Nodes. */
+  readonly nodes: readonly NodeRef[];
 }
 
 /** After this time, Kubernetes by default reports that a Deployment makes no progress. */
@@ -103,11 +106,15 @@ const progressDeadlineSeconds = 600;
  * @param now - Seconds since the Unix epoch.
  */
 export function workloadsIn(
-  { controllers, apiServices, pods }: WorkloadObjects,
+  { controllers, apiServices, pods, nodes }: WorkloadObjects,
   hostnames: ReadonlySet<string>,
   now: number,
 ): Workload[] {
   const podsByOwner = Map.groupBy(pods, ownerOf);
+  const placeOf = (pod: Pod) => {
+    const name = nodeNameIn(pod);
+    return name && hostnameOfNode(nodes, name);
+  };
   const isElsewhere = (pod: Pod) => {
     const hostname = placeOf(pod);
     return hostname !== undefined && !hostnames.has(hostname);
@@ -228,19 +235,19 @@ export function ownerOf(pod: Pod): string {
 }
 
 /**
- * The hostname of a pod's node. A pending pod has one if it can run nowhere else, like that of a
+ * The name of a pod's Node. A pending pod has one if it can run nowhere else, like that of a
  * DaemonSet or of a Ceph OSD.
  */
-function placeOf({ spec: { nodeName, nodeSelector, affinity } }: Pod): string | undefined {
+function nodeNameIn({ spec: { nodeName, nodeSelector, affinity } }: Pod): string | undefined {
   const required = affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution;
   const [term, ...alternatives] = required?.nodeSelectorTerms ?? [];
   // The only field that a term can match is the Node's name, with exactly one value.
   const named = alternatives.length === 0 ? term?.matchFields?.[0] : undefined;
-  const name =
+  return (
     nodeName ||
     nodeSelector?.["kubernetes.io/hostname"] ||
-    (named?.operator === "In" ? named.values?.[0] : undefined);
-  return name && hostnameOf(name);
+    (named?.operator === "In" ? named.values?.[0] : undefined)
+  );
 }
 
 /**
@@ -249,7 +256,7 @@ function placeOf({ spec: { nodeName, nodeSelector, affinity } }: Pod): string | 
  */
 function daemonCountOf({ status }: Controller, pods: readonly Pod[]): number {
   const reported = (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
-  const nodes = new Set(pods.filter((pod) => !pod.metadata.deletionTimestamp).map(placeOf));
+  const nodes = new Set(pods.filter((pod) => !pod.metadata.deletionTimestamp).map(nodeNameIn));
   return Math.max(reported, nodes.size);
 }
 

@@ -60,6 +60,7 @@
  * The folder health/ decides what conditions mean for a change.
  */
 
+import type { Role } from "../../machine-config/parse.ts";
 import { RetryableError } from "../../util/errors.ts";
 
 /** What a condition is about. */
@@ -222,9 +223,21 @@ export function isEssential({ subject, type }: KnownFault): boolean {
 export const provesFault = ({ status, type }: KnownFault) =>
   status === "False" && type !== "ApiServerReady";
 
-/** Whether these conditions show that a node cannot do its job. */
+/**
+ * Whether a node's conditions show that it cannot do its job. This is the only definition of
+ * "broken", and decides whether a change counts as a repair.
+ */
 export const isBroken = (conditions: readonly KnownFault[]) =>
   conditions.filter(provesFault).some(isEssential);
+
+/**
+ * Whether a node might not come back from a reboot with its present config, although it works now.
+ * A control plane node's controllers render the static pods, which a boot needs again. Unlike being
+ * broken, this only decides the order of a node's changes, and passes no gate.
+ */
+export const mayFailToBoot = (conditions: readonly Condition[], role: Role) =>
+  isFailing(conditions, "TalosCheckPassed") ||
+  (role === "controlplane" && isFailing(conditions, "ControllerHealthy"));
 
 /** The node that a condition is about, if it is about one. */
 export function hostnameIn({ kind, name, part }: Subject): string | undefined {

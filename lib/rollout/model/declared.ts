@@ -1,6 +1,7 @@
 /** The desired state from the user's files, as plain data that can be passed to a subprocess. */
 import type { HealthCheck } from "../../config/health-checks.ts";
 import type { Pin } from "../../config/pin.ts";
+import { metadataIn, type NodeMetadata } from "../../machine-config/node-metadata.ts";
 import type { Role } from "../../machine-config/parse.ts";
 
 /** A declared node's name, addresses and role. */
@@ -11,6 +12,8 @@ export interface NodeRef {
   /** The machine's address while it is in maintenance mode, if that differs from `address`. */
   readonly maintenanceAddress?: string;
   readonly role: Role;
+  /** The name of its Node, if the machine config gives it another name than the hostname. */
+  readonly nodeName?: string;
 }
 
 /** A declared node with the Talos image that it should run, but without its machine config. */
@@ -78,12 +81,23 @@ export interface Declared {
 /** Whether a node has the control plane role. */
 export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "controlplane";
 
+/** A worker's declared labels and taints. Undefined for a control plane node, which sets its own. */
+export const declaredMetadataOf = (node: NodeSpec): NodeMetadata | undefined =>
+  isControlPlane(node) ? undefined : metadataIn(node.machineConfig);
+
 /** Copies only the fields of `NodeRef`, leaving out the config and its secrets. */
-export const refOf = ({ hostname, address, maintenanceAddress, role }: NodeRef): NodeRef => ({
+export const refOf = ({
+  hostname,
+  address,
+  maintenanceAddress,
+  role,
+  nodeName,
+}: NodeRef): NodeRef => ({
   hostname,
   address,
   ...(maintenanceAddress && { maintenanceAddress }),
   role,
+  ...(nodeName && { nodeName }),
 });
 
 /** For messages: `c1 (10.60.0.10)`. */

@@ -2,6 +2,7 @@
 
 import type { Image } from "../../clients/talos/api.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
+import type { RestrictedKey } from "../../machine-config/node-metadata.ts";
 import type { NodeRef } from "./declared.ts";
 import type { Awaited } from "./stall.ts";
 
@@ -59,7 +60,7 @@ export type Operation =
   /** Replaces a staged config that is not declared, or one that is still in try mode. */
   | { readonly type: "persist" }
   /** Sets the labels and taints that a worker may not set on itself. */
-  | { readonly type: "label" }
+  | { readonly type: "label"; readonly removes: readonly RestrictedKey[] }
   /** Runs the health checks for a change that an earlier run made but did not verify. */
   | { readonly type: "verify" };
 
@@ -193,7 +194,7 @@ export interface Prevented {
 }
 
 /** What is only shown to the user. No step reads it. */
-export interface Shown {
+interface Shown {
   /** What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. */
   readonly comparedWith: "cluster" | "record";
   readonly etcdMembers: EtcdMembers;

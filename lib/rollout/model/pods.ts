@@ -3,9 +3,6 @@
 import type { ContainerStatus, Pod } from "../../clients/kubernetes/types.ts";
 import { type Crashes, crashMemorySeconds, isCrashLoop } from "../../util/crash-loop.ts";
 
-/** Strips the domain, if any, from a Node's name. */
-export const hostnameOf = (nodeName: string) => nodeName.split(".")[0] as string;
-
 /** Whether a pod's `Ready` condition is true. */
 export const isPodReady = (pod: Pod) =>
   pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;

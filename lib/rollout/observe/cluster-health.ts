@@ -7,17 +7,20 @@ import {
   type Condition,
   condition,
   conditionId,
+  isBroken,
   requestFailed,
   type Subject,
   unmet,
 } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import { findNode } from "../model/node-names.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { attempt } from "../model/wait.ts";
 import { checkControlPlane } from "./control-plane.ts";
 import { checkMembers, isMemberOf, readMembership } from "./etcd.ts";
-import { findNode, hasRegistered, listNodes, readyApiServer } from "./kubernetes.ts";
+import { hasRegistered, listNodes, readyApiServer } from "./kubernetes.ts";
+import { registrationCondition } from "./node-conditions.ts";
 import { readNodeHealth } from "./read-node.ts";
 import { readStorage } from "./storage/checks.ts";
 import { listWorkloads } from "./workloads.ts";
@@ -73,14 +76,19 @@ export async function readClusterHealth(
     report.conditions.some(
       ({ type, subject }) => type === "StatusCurrent" && subject.part === name,
     );
+  const conditionsOf = (node: NodeRef) =>
+    joined.includes(node)
+      ? faults.filter(({ subject }) => subject.name === node.hostname)
+      : [registrationCondition(node, undefined)];
   const hostnamesOf = (some: readonly NodeRef[]) => some.map(({ hostname }) => hostname);
   return {
     readAt: context.clock.now(),
     joined: hostnamesOf(joined),
     unverified: hostnamesOf(joined.filter((node) => isUnverified(findNode(kubeNodes, node)))),
+    broken: hostnamesOf(nodes.filter((node) => isBroken(conditionsOf(node)))),
     // Every API server reports the same leaders.
     faults: [...new Map(faults.map((fault) => [conditionId(fault), fault])).values()],
-    workloads,
+    workloads: { ...workloads, nodes },
     unknownStorage: report.unknown,
     refreshedAt: Object.fromEntries(
       Object.entries(report.refreshedAt).filter(([name]) => !isOutdated(name)),

@@ -1,21 +1,36 @@
 /** Reads the state of the pod network, from the DaemonSets that install a CNI plugin. */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode, Metadata } from "../../clients/kubernetes/types.ts";
+import type { KubernetesNode, Metadata, Pod } from "../../clients/kubernetes/types.ts";
+import { ownerOf } from "../health/workloads.ts";
 import { isNodeReady, listItems } from "./kubernetes.ts";
 import { explainWorkloads } from "./pod-errors.ts";
 
 interface DaemonSet {
   readonly metadata: Metadata;
-  readonly spec: { template: { spec: { volumes?: { hostPath?: { path: string } }[] } } };
+  readonly spec: { readonly template: Pick<Pod, "spec"> };
   readonly status?: { readonly desiredNumberScheduled: number; readonly numberReady: number };
 }
 
+const mountsCniConfig = ({ spec }: Pick<Pod, "spec">) =>
+  spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni"));
+
+/**
+ * Lists the DaemonSets that mount the CNI's directory. A tenant can create such a DaemonSet too,
+ * because Pod Security only refuses its pods. So outside kube-system, a pod has to have the mount.
+ */
 async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
   const daemonSets = await listItems<DaemonSet>(api, "/apis/apps/v1/daemonsets");
-  return daemonSets.filter(({ spec }) =>
-    spec.template.spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni")),
-  );
+  const candidates = daemonSets.filter(({ spec }) => mountsCniConfig(spec.template));
+  const isAdmitted = async ({ metadata: { namespace, name } }: DaemonSet) => {
+    if (namespace === "kube-system") return true;
+    const pods = await listItems<Pod>(api, `/api/v1/namespaces/${namespace}/pods`);
+    return pods.some(
+      (pod) => ownerOf(pod) === `DaemonSet/${namespace}/${name}` && mountsCniConfig(pod),
+    );
+  };
+  const admitted = await Promise.all(candidates.map(isAdmitted));
+  return candidates.filter((_, index) => admitted[index]);
 }
 
 /** Whether a CNI plugin is installed. Until then no Node can be Ready. */

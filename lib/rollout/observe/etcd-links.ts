@@ -13,16 +13,10 @@ import { ApiError, RetryableError } from "../../util/errors.ts";
 import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
-import { hostnameOf } from "../model/pods.ts";
+import { findNode, findUndeclaredNodes, hostnameOfNode } from "../model/node-names.ts";
 import type { EtcdLink } from "../model/reading.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
-import {
-  anyApiServer,
-  findNode,
-  internalAddressesOf,
-  listNodes,
-  readyApiServer,
-} from "./kubernetes.ts";
+import { anyApiServer, internalAddressesOf, listNodes, readyApiServer } from "./kubernetes.ts";
 
 const controlPlaneLabel = "node-role.kubernetes.io/control-plane";
 const peerPort = 2380;
@@ -46,13 +40,17 @@ export async function readEtcdLinks(context: ReadContext, node: NodeRef): Promis
 
 /** It includes undeclared nodes, which are members of etcd until `phoebe remove-node` has run. */
 function controlPlaneOf({ cluster }: ReadContext, kubeNodes: readonly KubernetesNode[]): NodeRef[] {
-  const declared = cluster.controlPlane.map((node) => findNode(kubeNodes, node));
-  const undeclared = kubeNodes.flatMap((kubeNode): NodeRef[] => {
-    const { name, labels = {} } = kubeNode.metadata;
-    const [address] = internalAddressesOf(kubeNode);
-    if (!address || !(controlPlaneLabel in labels) || declared.includes(kubeNode)) return [];
-    return [{ hostname: hostnameOf(name), address, role: "controlplane" }];
-  });
+  const undeclared = findUndeclaredNodes(kubeNodes, cluster.controlPlane).flatMap(
+    (kubeNode): NodeRef[] => {
+      const { name, labels = {} } = kubeNode.metadata;
+      const [address] = internalAddressesOf(kubeNode);
+      // NodeRestriction keeps a worker from giving itself this label.
+      if (!address || !(controlPlaneLabel in labels)) return [];
+      return [
+        { hostname: hostnameOfNode([], name), nodeName: name, address, role: "controlplane" },
+      ];
+    },
+  );
   return [...cluster.controlPlane, ...undeclared];
 }
 

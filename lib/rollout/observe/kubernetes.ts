@@ -1,11 +1,13 @@
 /** Reads from the Kubernetes API, through whichever API server is ready. */
 
+import { isIP } from "node:net";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { ClientError, RetryableError } from "../../util/errors.ts";
+import { versionPattern } from "../../util/versions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { hostnameOf } from "../model/pods.ts";
+import { findNode, nodeNameOf } from "../model/node-names.ts";
 import { type WaitOptions, waitFor } from "../model/wait.ts";
 
 /**
@@ -67,27 +69,29 @@ export function listActivePods(api: KubernetesClient): Promise<Pod[]> {
   return listItems(api, `/api/v1/pods?fieldSelector=${active}`);
 }
 
-/** A Node's addresses of the type `InternalIP`. */
+/** A Node's addresses of the type `InternalIP`. Its kubelet can report any address. */
 export const internalAddressesOf = ({ status }: KubernetesNode) =>
   (status.addresses ?? [])
-    .filter(({ type }) => type === "InternalIP")
+    .filter(({ type, address }) => type === "InternalIP" && isIP(address))
     .map(({ address }) => address);
 
-/** Finds a node's Node object by its name, or else by its address. */
-export function findNode(
-  nodes: readonly KubernetesNode[],
-  { hostname, address }: Omit<NodeRef, "role">,
-) {
-  return (
-    nodes.find(({ metadata }) => hostnameOf(metadata.name) === hostname) ??
-    nodes.find((node) => internalAddressesOf(node).includes(address))
-  );
+/**
+ * The versions that a Node's kubelet has reported, such as `v1.35.1`. The API server accepts any
+ * text there, so one that is no version is undefined.
+ */
+export function reportedVersionsOf(node: KubernetesNode | undefined) {
+  const { kubeletVersion = "", osImage = "" } = node?.status.nodeInfo ?? {};
+  const [kubelet, talos] = [
+    kubeletVersion.split("+")[0],
+    /^Talos \((.+)\)$/.exec(osImage)?.[1],
+  ].map((version = "") => (versionPattern.test(version) ? version : undefined));
+  return { kubelet, talos };
 }
 
-/** Fetches a node's Node object by its name, or else by its address. Undefined if there is none. */
+/** Fetches the Node that `findNode` would find, and avoids listing all Nodes if it can. */
 export async function getNode(api: KubernetesClient, node: NodeRef) {
   return (
-    (await api.find<KubernetesNode>(`/api/v1/nodes/${node.hostname}`)) ??
+    (await api.find<KubernetesNode>(`/api/v1/nodes/${encodeURIComponent(nodeNameOf(node))}`)) ??
     findNode(await listNodes(api), node)
   );
 }

@@ -17,6 +17,7 @@ import {
 } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
+import { nodeNameOf } from "../model/node-names.ts";
 import { isCrashLooping, isPodReady } from "../model/pods.ts";
 import type { Hardware } from "../model/reading.ts";
 import { isNodeReady } from "./kubernetes.ts";
@@ -54,8 +55,12 @@ export function machineConditions(
 }
 
 /** `kube-apiserver` in "kube-system/kube-apiserver-c1 not ready". */
-const podNameIn = (problem: string, { hostname }: NodeRef) =>
-  problem.split(" ")[0]?.split("/").at(-1)?.split(`-${hostname}`)[0];
+const podNameIn = (problem: string, node: NodeRef) =>
+  problem
+    .split(" ")[0]
+    ?.split("/")
+    .at(-1)
+    ?.split(`-${nodeNameOf(node)}`)[0];
 
 /**
  * `ServiceRunning` and `ServiceHealthy` for each service. Only the kubelet and etcd must exist.
@@ -202,8 +207,9 @@ export function staticPodConditions(
   pods: readonly Pod[],
   now: number,
 ): Condition[] {
-  const faultOf = ({ name, versions }: StaticPod): Fault | undefined => {
-    const pod = pods.find(({ metadata }) => metadata.name === `${name}-${kubeNode.metadata.name}`);
+  const faultOf = (staticPod: StaticPod): Fault | undefined => {
+    const { name, versions } = staticPod;
+    const pod = findMirrorPod(staticPod, kubeNode, pods);
     const isCurrent =
       pod &&
       Object.entries(versions).every(([key, value]) => pod.metadata.annotations?.[key] === value);
@@ -217,6 +223,17 @@ export function staticPodConditions(
     condition(nodeSubject(node, pod.name), "StaticPodReady", faultOf(pod)),
   );
 }
+
+/** Finds a static pod among its node's pods. A tenant's pod can have the same name, elsewhere. */
+export const findMirrorPod = (
+  { namespace, name }: StaticPod,
+  kubeNode: KubernetesNode,
+  pods: readonly Pod[],
+) =>
+  pods.find(
+    ({ metadata }) =>
+      metadata.namespace === namespace && metadata.name === `${name}-${kubeNode.metadata.name}`,
+  );
 
 /** The names of the resources that a Node offers, such as GPUs. */
 export const resourcesOf = ({ status }: KubernetesNode) =>

@@ -9,16 +9,17 @@ import { changesBetween, endpointIn, roleIn } from "../../machine-config/parse.t
 import { hostOf } from "../../util/address.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Baseline } from "../model/baseline.ts";
-import { type Condition, failing, isBroken } from "../model/conditions.ts";
+import { type Condition, isBroken } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "../model/declared.ts";
+import { findNode } from "../model/node-names.ts";
 import { isUnverified, pendingInstallationOf, pendingReadingOf } from "../model/node-state.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { readBaseline } from "./baseline.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
-import { findNode, hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
+import { hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
 import {
   type MissingLinks,
   type ObservedFacts,
@@ -27,7 +28,7 @@ import {
 } from "./machine-facts.ts";
 import { readPinnedHardware } from "./pin.ts";
 import type { NodeInKubernetes } from "./read-node.ts";
-import { readNodeFaults } from "./read-node.ts";
+import { readHealthSince } from "./read-node.ts";
 import { explainUnreachable, type UnreachableNode } from "./unreachable.ts";
 
 /** How many nodes are queried at a time where a call cannot be batched. */
@@ -42,8 +43,6 @@ interface NodeDetails {
   readonly joined: boolean | undefined;
   /** Empty until Talos is installed. */
   readonly conditions: readonly Condition[];
-  /** Those of them that show it to be broken, or that fail the verification of its last change. */
-  readonly faults: readonly Condition[];
   /** Present until Talos is installed. */
   readonly installation?: { readonly error?: string; readonly disks?: InstallDisks };
   /** Set only if the node needs another image. */
@@ -428,15 +427,14 @@ async function readDetails(
   const joined =
     hasReported || (!installation && (await askIfJoined(context, node, observedNode, kubeNode)));
 
-  const { conditions, faults } = installation
-    ? { conditions: [], faults: [] }
-    : await readNodeFaults(context, node, kubernetes, pendingReadingOf(kubeNode));
+  const { conditions } = installation
+    ? { conditions: [] }
+    : await readHealthSince(context, node, kubernetes, pendingReadingOf(kubeNode));
   return {
     hostname,
     bootId,
     joined,
     conditions,
-    faults: failing(faults),
     installation,
     ...variant,
     newEndpointAnswers,

@@ -7,8 +7,9 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { StaticPod } from "../../clients/talos/api.ts";
 import { findIneffectiveSettings, osSettingKindsIn } from "../../machine-config/os-settings.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { readAll } from "../../machine-config/read.ts";
 import { ApiError, RetryableError } from "../../util/errors.ts";
-import { findFaults } from "../health/verification.ts";
 import type { Condition } from "../model/conditions.ts";
 import {
   condition,
@@ -19,7 +20,6 @@ import {
   requestFailed,
 } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
-import { allowedIn } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { Hardware, NodeReading } from "../model/reading.ts";
@@ -38,6 +38,7 @@ import {
 } from "./kubernetes.ts";
 import {
   componentCondition,
+  findMirrorPod,
   hardwareConditions,
   kubeletVersionCondition,
   machineConditions,
@@ -217,15 +218,19 @@ async function readInDepth(
     }
   }
 
-  const podStarts = pods
-    .filter(({ metadata }) => metadata.annotations?.["kubernetes.io/config.mirror"])
-    .map(({ metadata, status }) => [
-      metadata.name.replace(`-${kubeNode?.metadata.name}`, ""),
-      (status.containerStatuses ?? []).map(({ restartCount }) => restartCount).join(),
-    ]);
+  const staticPods =
+    known.staticPods ?? (hasStaticPods(active) ? await talos.staticPods(address) : []);
+  const podStarts = staticPods.flatMap((staticPod) => {
+    const pod = kubeNode && findMirrorPod(staticPod, kubeNode, pods);
+    const restarts = pod?.status.containerStatuses?.map(({ restartCount }) => restartCount);
+    return pod ? [[staticPod.name, restarts?.join() ?? ""]] : [];
+  });
   const starts = { "": bootId, ...serviceStarts, ...Object.fromEntries(podStarts) };
   return { conditions, inDepth: { bootId, active, starts } };
 }
+
+/** Whether a config declares static pods of the user's own. */
+const hasStaticPods = (config: string) => readAll(documentsIn(config), "staticPods").length > 0;
 
 /** Lists the volumes, kernel modules and sysctls that Talos allow, but has not carried out. */
 export async function readOsSettingConditions(
@@ -264,29 +269,13 @@ export async function readRestartingServices(
 }
 
 /**
- * Reads a node's conditions, and those of them that count against it: the essential faults, and
- * whatever else would fail the verification of its pending change.
+ * Reads a node's conditions, and reads them in depth if the node has a pending change.
  *
- * @param before - The reading of that change, if it has one (`pendingReadingOf`).
+ * @param before - The reading of that change (`pendingReadingOf`).
  */
-export async function readNodeFaults(
+export const readHealthSince = (
   context: ReadContext,
   node: NodeRef,
   kubernetes: NodeInKubernetes,
   before: NodeReading | undefined,
-): Promise<NodeHealth & { readonly faults: readonly Condition[] }> {
-  const health = await readNodeHealth(
-    context,
-    node,
-    kubernetes,
-    before && { before, isResumed: true },
-  );
-  const allow = allowedIn(context);
-  const faults = findFaults(health.conditions, {
-    before,
-    active: health.inDepth?.active,
-    earlier: "inessential",
-    allow,
-  });
-  return { ...health, faults };
-}
+) => readNodeHealth(context, node, kubernetes, before && { before, isResumed: true });

@@ -1,6 +1,7 @@
 /** Which nodes are in the cluster, and which versions they run. */
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
+import { reportedVersionsOf } from "./kubernetes.ts";
 import { type ConfiguredNode, mayHaveJoined, nodeObjectOf, type Observed } from "./observe.ts";
 
 /** A node that answers, and may have joined the cluster. */
@@ -28,7 +29,7 @@ export function runningTalosVersion(node: NodeSpec, observed: Observed): string 
   if (observedNode?.state === "configured")
     return mayHaveJoined(observedNode) ? observedNode.talosVersion : undefined;
   if (observedNode?.state !== "unreachable") return undefined;
-  return /^Talos \((v.+)\)$/.exec(nodeObjectOf(observed, node)?.status.nodeInfo.osImage ?? "")?.[1];
+  return reportedVersionsOf(nodeObjectOf(observed, node)).talos;
 }
 
 /** The Kubernetes versions of the observed control plane, oldest first. */

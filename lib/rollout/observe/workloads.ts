@@ -10,7 +10,9 @@ import { listActivePods, listItems } from "./kubernetes.ts";
  *
  * @throws {ClientError} If a request fails.
  */
-export async function listWorkloads(api: KubernetesClient): Promise<WorkloadObjects> {
+export async function listWorkloads(
+  api: KubernetesClient,
+): Promise<Omit<WorkloadObjects, "nodes">> {
   const [apiServices, ...controllers] = await Promise.all([
     listItems<ApiService>(api, "/apis/apiregistration.k8s.io/v1/apiservices"),
     ...controllerKinds.map(async (kind) => {

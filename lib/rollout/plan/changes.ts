@@ -11,6 +11,7 @@ import { findOutdatedKubernetes, runningNodes } from "../observe/running.ts";
 import { findUnknownNodes } from "../validation/allowed.ts";
 import { mergeFindings } from "../validation/config-edit.ts";
 import { listRevertible } from "../validation/downgrade.ts";
+import { findUnmatchedNode } from "../validation/identity.ts";
 import { checkAgainstStack, findClusterRefusals, findHolds } from "../validation/refusals.ts";
 import { planKubernetesUpgrade } from "./kubernetes.ts";
 import { type PlannedNode, planNode } from "./node.ts";
@@ -58,7 +59,12 @@ export function planChanges(sources: PlanSources): Changes {
   const nodes = declared.nodes.map((node): PlannedNode => {
     const recordedGeneration = generations.get(node.hostname);
     const own = planNode(node, { ...inputs, recordedGeneration });
-    const { refusals, warnings } = mergeFindings([own, checkAgainstStack(node, declared, inputs)]);
+    const { refusals, warnings } = mergeFindings([
+      own,
+      checkAgainstStack(node, declared, inputs),
+      // A refusal of the machine itself, such as for another hostname, already explains this.
+      { refusals: own.refusals.length > 0 ? [] : findUnmatchedNode(node, declared, observed) },
+    ]);
     // The output filter learns a node's former secrets from Pulumi's state.
     const areFormerSecretsKnown = record !== undefined && recordedGeneration !== undefined;
     const tasks = own.tasks.map((task) =>
@@ -67,7 +73,7 @@ export function planChanges(sources: PlanSources): Changes {
     return { node, tasks, refusals, blocked: own.blocked, warnings };
   });
   const unpaused = nodes.filter(({ node }) => !node.paused);
-  const actions = orderActions(unpaused, observed);
+  const actions = orderActions(unpaused, inputs);
   const kubernetes = planKubernetesUpgrade(declared, observed, allow);
   const kubernetesUpgrade = held.kubernetes ? undefined : kubernetes.upgrade;
 

@@ -5,21 +5,18 @@ import { isFailing } from "../model/conditions.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { hasOurCordon, isUnverified } from "../model/node-state.ts";
 import type { Action } from "../model/plan.ts";
-import {
-  baselineIn,
-  type ConfiguredNode,
-  nodeObjectOf,
-  type Observed,
-} from "../observe/observe.ts";
+import { baselineIn, type ConfiguredNode, nodeObjectOf } from "../observe/observe.ts";
+import type { PlanInputs } from "../validation/inputs.ts";
+import { observedFaultsOf } from "./faults.ts";
 import type { PlannedNode } from "./node.ts";
 
 /** Lists the tasks of these nodes as actions, in the order of the run. */
-export function orderActions(planned: readonly PlannedNode[], observed: Observed): Action[] {
-  const changes = baselineIn(observed)?.changes ?? [];
+export function orderActions(planned: readonly PlannedNode[], inputs: PlanInputs): Action[] {
+  const changes = baselineIn(inputs.observed)?.changes ?? [];
   const ranked = planned.flatMap(({ node, tasks }) =>
     tasks.map(({ operation, phase }) => {
       const action: Action = { ...operation, hostname: node.hostname, phase };
-      const category = categoryOf(action, node, observed);
+      const category = categoryOf(action, node, inputs);
       return {
         action,
         rank: actionOrder.indexOf(category),
@@ -60,21 +57,21 @@ const actionOrder = [
 ] as const;
 type ActionCategory = (typeof actionOrder)[number];
 
-function categoryOf({ phase, type }: Action, node: NodeRef, observed: Observed): ActionCategory {
+function categoryOf({ phase, type }: Action, node: NodeRef, inputs: PlanInputs): ActionCategory {
   if (phase !== "repair") return phase;
   if (type === "install" || type === "finish-install") return "reinstall";
-  const observedNode = observed.nodes.get(node.hostname) as ConfiguredNode;
-  if (type === "verify")
-    return observedNode.details?.faults.length ? "verify unhealthy" : "verify healthy";
-  return repairCategoryOf(observedNode, nodeObjectOf(observed, node));
+  const hasFault = observedFaultsOf(node, inputs).length > 0;
+  if (type === "verify") return hasFault ? "verify unhealthy" : "verify healthy";
+  const observedNode = inputs.observed.nodes.get(node.hostname) as ConfiguredNode;
+  return repairCategoryOf(observedNode, nodeObjectOf(inputs.observed, node), hasFault);
 }
 
 function repairCategoryOf(
   { details }: ConfiguredNode,
   kubeNode: KubernetesNode | undefined,
+  hasFault: boolean,
 ): ActionCategory {
-  const { conditions = [], faults = [] } = details ?? {};
-  const hasFault = faults.length > 0;
+  const { conditions = [] } = details ?? {};
   const isCordoned = hasOurCordon(kubeNode);
   if (isFailing(conditions, "ServiceRunning", "etcd"))
     return isCordoned ? "repair etcd and cordoned" : "repair etcd";

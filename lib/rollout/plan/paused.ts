@@ -4,6 +4,7 @@ import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { isOlder } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import type { Operation, PausedNode } from "../model/plan.ts";
+import { reportedVersionsOf } from "../observe/kubernetes.ts";
 import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 import { runningTalosVersion } from "../observe/running.ts";
 import type { NodePlan } from "./node.ts";
@@ -33,7 +34,7 @@ export function describePaused(
           },
         ]
       : [];
-  const kubelet = nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
+  const kubelet = reportedVersionsOf(nodeObjectOf(observed, node)).kubelet;
   const declared = versionIn(node.machineConfig, "kubelet");
   const notes =
     kubelet && declared && kubelet !== declared

@@ -1,8 +1,11 @@
 /** Checks that the machine at a node's address is that node, and may be installed. */
 import { currentSecretsAdvice, roleChangeRefusal } from "../../machine-config/immutable.ts";
+import { nodeNameIn } from "../../machine-config/node-name.ts";
 import { roleIn } from "../../machine-config/parse.ts";
-import type { NodeSpec } from "../model/declared.ts";
-import type { ConfiguredNode } from "../observe/observe.ts";
+import type { Declared, NodeRef, NodeSpec } from "../model/declared.ts";
+import { findNode, findUndeclaredNodes, nodeNameOf } from "../model/node-names.ts";
+import { internalAddressesOf } from "../observe/kubernetes.ts";
+import type { ConfiguredNode, Observed } from "../observe/observe.ts";
 import { describeStaleDhcpLease } from "./addresses.ts";
 
 /** The refusal for a machine whose certificate is from another CA. */
@@ -25,6 +28,37 @@ export const describeWrongMachine = (address: string, hostname: string) =>
 export function findRoleChange(node: NodeSpec, { active }: ConfiguredNode): string[] {
   const role = roleIn(active);
   return role === node.role ? [] : [`it runs with the role ${role}, and ${roleChangeRefusal}`];
+}
+
+/** Refuses a config that gives a member's Node another name. Its pods would stay on the old Node. */
+export function findNodeRename(node: NodeRef, { active }: ConfiguredNode): string[] {
+  const running = nodeNameIn(active, node.hostname) ?? node.hostname;
+  if (running === nodeNameOf(node)) return [];
+  return [
+    `its Node is named ${running}, and the declared config names it ${nodeNameOf(node)}. Keep the ` +
+      "kubelet's hostname-override as it runs, or remove the node and add it again",
+  ];
+}
+
+/**
+ * Refuses a node that has no Node while an undeclared Node reports its address. If that is the
+ * same machine, the node would reboot without a drain, and its pods would not be watched.
+ */
+export function findUnmatchedNode(
+  node: NodeRef,
+  { nodes }: Declared,
+  { api, nodes: machines }: Observed,
+): string[] {
+  const isRead = api.state === "ready" && machines.get(node.hostname)?.state !== "unreachable";
+  if (!isRead || findNode(api.nodes, node)) return [];
+  return findUndeclaredNodes(api.nodes, nodes)
+    .filter((other) => internalAddressesOf(other).includes(node.address))
+    .map(
+      ({ metadata: { name } }) =>
+        `it has no Node named ${nodeNameOf(node)}, and the undeclared Node ${name} reports its ` +
+        `address. If that Node is left over, run phoebe remove-node ${name} --lost. Otherwise ` +
+        "correct the node's hostname or address",
+    );
 }
 
 /**

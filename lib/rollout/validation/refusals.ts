@@ -28,7 +28,6 @@ import {
   type ObservedNode,
   runsOtherImage,
 } from "../observe/observe.ts";
-import { findPinRefusal } from "../observe/pin.ts";
 import { type RunningNode, runningNodes } from "../observe/running.ts";
 import {
   checkAddressSource,
@@ -51,6 +50,7 @@ import { checkEncryption } from "./encryption.ts";
 import { checkFirewall } from "./firewall.ts";
 import {
   describeWrongMachine,
+  findNodeRename,
   findRoleChange,
   findUnapprovedReinstall,
   otherClusterMessage,
@@ -61,6 +61,7 @@ import { findUnnamedPartitions } from "./install-data.ts";
 import { checkInstallDisk } from "./install-disk.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
 import { checkMachineFit } from "./machine-fit.ts";
+import { findPinRefusal } from "./pin.ts";
 import { findLostVolumeKeys, findVolumeFormatChanges } from "./removals.ts";
 import {
   findKubernetesRefusals,
@@ -196,6 +197,8 @@ function findConfigRefusals(
       fileWith: (value) => findPatch?.(node.hostname, value),
       allow,
     }),
+    // The kubelet would register another Node.
+    ...findNodeRename(node, machine),
     // The address at which the node is reached is replaced.
     ...findMoveRefusals(node, active),
     // An encrypted volume loses all of its keys.

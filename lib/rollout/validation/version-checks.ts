@@ -13,6 +13,7 @@ import {
   minorOf,
 } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
+import { reportedVersionsOf } from "../observe/kubernetes.ts";
 import {
   type ConfiguredNode,
   mayHaveJoined,
@@ -109,7 +110,7 @@ export function findKubernetesRefusals(
     const kubelet =
       observedNode?.state === "configured"
         ? versionIn(observedNode.active, "kubelet")
-        : nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
+        : reportedVersionsOf(nodeObjectOf(observed, node)).kubelet;
     if (!kubelet || minorOf(kubernetesVersion) - minorOf(kubelet) <= maxKubeletSkew) return [];
     return [
       `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor ` +

@@ -89,10 +89,7 @@ export const rollouts: fc.Arbitrary<Rollout> = fc.record(
  * @throws {ViolationError} With the history that led to it.
  */
 export async function playRollout(sim: Simulation, rollout: Rollout): Promise<string> {
-  for (const edit of rollout.edits) applyHarmless(sim, edit);
-  const harm = rollout.isBringUp ? undefined : rollout.harm;
-  const revert = harm && applyBad(sim, harm);
-
+  const revert = applyEdits(sim, rollout);
   const first = await upWithKill(sim, rollout.kill);
   const run = first.outcome === "killed" ? await sim.up() : first;
   if (quirksOf(rollout).length > 0 && lastingNamesIn(run.error).length > 0)
@@ -114,6 +111,13 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
     result,
     steps.length > 0 ? "revert, past a gate that the edit broke" : "revert",
   );
+}
+
+/** Makes a rollout's edits. Returns a function that reverts the bad edit, if there is one. */
+export function applyEdits(sim: Simulation, rollout: Rollout): (() => void) | undefined {
+  for (const edit of rollout.edits) applyHarmless(sim, edit);
+  const harm = rollout.isBringUp ? undefined : rollout.harm;
+  return harm && applyBad(sim, harm);
 }
 
 /** Each node breaks one more pod, and a cluster can have more nodes than one call takes steps. */
@@ -216,7 +220,8 @@ function applyHarmless(sim: Simulation, edit: HarmlessEdit): void {
   }
 }
 
-async function upWithKill(sim: Simulation, kill: Rollout["kill"]): Promise<RunResult> {
+/** Runs `pulumi up`, and kills it at that point if it gets there. */
+export async function upWithKill(sim: Simulation, kill: Rollout["kill"]): Promise<RunResult> {
   let isRunning = true;
   let writes = 0;
   if (kill && "seconds" in kill) sim.later(kill.seconds, () => isRunning && sim.kill());

@@ -82,6 +82,8 @@ export class Cluster {
   baseline: Json;
   readonly workloads = new Workloads(this);
   readonly tenant = new Tenant();
+  /** By hostname, the fields of its status that a hostile kubelet keeps overwriting. */
+  readonly kubeletLies = new Map<string, Json>();
   kubeProxyVersion = "";
   readonly snapshots: {
     path: string;
@@ -94,6 +96,8 @@ export class Cluster {
   readonly unpublishedImages = new Set<string>();
   /** How long each pull takes. By default it varies. */
   pullSeconds: number | undefined;
+  /** How long each request takes. By default it varies. */
+  requestSeconds: number | undefined;
   /** The maximum time for which a rebooting machine is down. */
   rebootSeconds = 8;
   readonly history: { at: number; text: string }[] = [];

@@ -5,7 +5,7 @@ import { hasOurCordon } from "../../../lib/rollout/model/node-state.ts";
 import { ApiError, ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
-import type { Json } from "./machine-config.ts";
+import { type Json, merge } from "./machine-config.ts";
 import type { Oracle } from "./oracle.ts";
 import type { Pod } from "./pod.ts";
 import { probePath } from "./probe-pods.ts";
@@ -133,7 +133,7 @@ export class FakeKubernetes implements KubernetesClient {
   }
 
   #read(path: string): Json {
-    const { nodes, storage, lease, scheduler, kubeProxyVersion } = this.#cluster;
+    const { nodes, storage, lease, scheduler, kubeProxyVersion, tenant, workloads } = this.#cluster;
     switch (path) {
       case "/readyz":
         return "ok";
@@ -144,11 +144,16 @@ export class FakeKubernetes implements KubernetesClient {
       case "/apis":
         return { groups: storage.apiGroups.map((name) => ({ name })) };
       case "/apis/policy/v1/poddisruptionbudgets":
-        return { items: this.#cluster.workloads.budgets() };
+        return { items: [...workloads.budgets(), ...tenant.budgets] };
+      case "/api/v1/namespaces/tenant/pods":
+        return { items: tenant.pods };
+      case "/api/v1/namespaces/apps/pods":
+        return { items: workloads.pods.map((pod) => pod.toObject(scheduler.now)) };
       case "/apis/apps/v1/daemonsets":
+        return { items: [...workloads.list("daemonsets"), ...tenant.daemonSets] };
       case "/apis/apps/v1/deployments":
       case "/apis/apps/v1/statefulsets":
-        return { items: this.#cluster.workloads.list(path.split("/").at(-1) as string) };
+        return { items: workloads.list(path.split("/").at(-1) as string) };
       case "/apis/apiregistration.k8s.io/v1/apiservices":
         return { items: [] };
       case `${configMaps}/phoebe-baseline`:
@@ -197,7 +202,13 @@ export class FakeKubernetes implements KubernetesClient {
     const { reportedReady, readyChangedAt } = this.#machineNamed(name);
     const [ready] = readiness(reportedReady.value);
     const conditions = [{ ...ready, lastTransitionTime: timestamp(readyChangedAt) }];
-    return { metadata: node.metadata, spec: node.spec, status: { conditions, ...node.status } };
+    const status = { conditions, ...node.status };
+    const lies = this.#cluster.kubeletLies.get(name);
+    return {
+      metadata: node.metadata,
+      spec: node.spec,
+      status: lies ? merge(status, lies) : status,
+    };
   }
 
   #pods(path: string): Json[] {
@@ -243,6 +254,7 @@ export class FakeKubernetes implements KubernetesClient {
     if (path.startsWith(configMaps)) return this.#writeBaseline(method, body);
     if (probePath.test(path)) {
       this.#oracle.onRecordWrite(this.#process, JSON.stringify(body));
+      if (body.spec?.containers) this.#process.trace(`  ${JSON.stringify(body.spec.containers)}`);
       return cluster.probePods.write(method, path, body);
     }
     if (!path.startsWith(nodePrefix)) throw new Error(`The fake API server cannot write ${path}`);

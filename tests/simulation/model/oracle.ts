@@ -4,6 +4,7 @@
  * annotations.
  */
 
+import { markPrefix } from "../../../lib/machine-config/node-metadata.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import type { Cluster } from "./cluster.ts";
 import { Damage } from "./damage.ts";
@@ -310,7 +311,9 @@ export class Oracle {
     if (!patch) this.#checkRemovalRequested(process, machine);
     // A cordon that a killed run has left is phoebe's own record, and keeps storage degraded.
     const isOwnUncordon = patch?.metadata?.annotations?.["phoebe.dev/cordoned"] === null;
-    if ((patch?.spec && !isOwnUncordon) || patch?.metadata?.labels)
+    // So are the marks of the labels and taints that phoebe has set.
+    const labels = Object.keys(patch?.metadata?.labels ?? {});
+    if ((patch?.spec && !isOwnUncordon) || labels.some((key) => !key.startsWith(markPrefix)))
       this.#reportAll(findUnshownChange(process.run, machine.hostname, "touch"));
     if (patch?.spec?.unschedulable !== null) return;
     if (this.manualCordons.has(machine))

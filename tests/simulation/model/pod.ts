@@ -55,6 +55,10 @@ export interface App {
   migrationSeconds?: number;
 }
 
+/** The host paths that a workload's pods mount. Only the CNI has one. */
+export const hostVolumesOf = ({ name }: Pick<App, "name">) =>
+  name === "cni" ? [{ hostPath: { path: "/etc/cni/net.d" } }] : [];
+
 /** A pod. Times are virtual seconds since the Unix epoch. */
 export class Pod {
   readonly app: App;
@@ -160,7 +164,7 @@ export class Pod {
         nodeSelector:
           pinnedBy === "nodeSelector" ? { "kubernetes.io/hostname": app.on?.[index] } : undefined,
         tolerations: tolerates?.map((key) => ({ key, operator: "Exists" })),
-        volumes: pinnedBy === "volume" ? [claim] : undefined,
+        volumes: pinnedBy === "volume" ? [claim] : hostVolumesOf(app),
         restartPolicy: app.restartPolicy ?? "Always",
         containers: [],
       },

@@ -100,14 +100,14 @@ export class Process {
 
   /** Sends a request. `handle` runs when it arrives, so anything can happen between two calls. */
   call<T>(call: string, handle: () => T, mutates = false): Promise<T> {
-    const { scheduler } = this.#cluster;
+    const { scheduler, requestSeconds } = this.#cluster;
     return new Promise((resolve, reject) => {
       const fail = (error: unknown) => {
         if (mutates) this.trace(`  failed: ${(error as Error).message}`);
         if (error === noAnswer) this.sleep(2).then(() => reject(error));
         else if (!this.exitedAt) reject(error);
       };
-      scheduler.after(scheduler.randomBetween(0.01, 0.2), () => {
+      scheduler.after(requestSeconds ?? scheduler.randomBetween(0.01, 0.2), () => {
         if (this.exitedAt) return;
         try {
           const answer = this.#deliver(call, handle, mutates);

@@ -200,6 +200,10 @@ class FakeTalosQueries implements TalosQueries {
     return this.query("controlPlaneContainers", address, status.controlPlaneContainersOf);
   }
 
+  sandboxImage(address: string) {
+    return this.query("sandboxImage", address, () => "registry.k8s.io/pause:3.10.2");
+  }
+
   hasKubeletCertificate(address: string) {
     return this.query("hasKubeletCertificate", address, (machine) => machine.hasKubeletCertificate);
   }
@@ -475,9 +479,10 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   }
 
   /** Simulates `talosctl upgrade-k8s` as several requests, so that a test can kill it partway. */
-  async upgradeKubernetes(address: string, { to }: KubernetesUpgrade) {
+  async upgradeKubernetes(address: string, { from, to, repositories }: KubernetesUpgrade) {
     const { cluster } = this;
     await this.#changeAt("upgradeKubernetes", address, () => {
+      this.process.trace(`  ${JSON.stringify({ from, to, repositories })}`);
       const reference = controlPlaneImages(to).cluster.apiServer.image;
       for (const { machine } of cluster.members)
         if (machine.runsServices) machine.pull({ reference, namespace: "cri" });

@@ -106,6 +106,7 @@ export function staticPodsOf(config: MachineConfig | undefined): StaticPod[] {
   if (config?.role !== "controlplane") return [];
   const versions = { "talos.dev/config-version": config.specs.pods };
   return ["kube-apiserver", "kube-controller-manager", "kube-scheduler"].map((name) => ({
+    namespace: "kube-system",
     name,
     versions,
   }));

@@ -7,6 +7,8 @@ import type { Json } from "./machine-config.ts";
 /** A tenant's objects, by their resource. */
 export class Tenant {
   readonly pods: Json[] = [];
+  readonly daemonSets: Json[] = [];
+  readonly budgets: Json[] = [];
 
   /** Adds a pod that is not Ready. */
   addPod(metadata: Json, spec: Json = {}, status: Json = { phase: "Pending" }): void {
@@ -14,6 +16,24 @@ export class Tenant {
       metadata: { ...metadata, namespace: "tenant" },
       spec: { containers: [], ...spec },
       status,
+    });
+  }
+
+  /** Adds a DaemonSet for which Pod Security admits no pod. */
+  addDaemonSet(name: string, podSpec: Json): void {
+    this.daemonSets.push({
+      metadata: { name, namespace: "tenant", uid: name },
+      spec: { template: { spec: podSpec } },
+      status: { desiredNumberScheduled: 1, numberReady: 0 },
+    });
+  }
+
+  /** Adds a budget that allows no eviction. */
+  addBudget(name: string, matchLabels: Json): void {
+    this.budgets.push({
+      metadata: { name, namespace: "tenant" },
+      spec: { selector: { matchLabels } },
+      status: { disruptionsAllowed: 0, currentHealthy: 1, desiredHealthy: 1 },
     });
   }
 

@@ -2,7 +2,7 @@
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
-import { type App, Pod } from "./pod.ts";
+import { type App, hostVolumesOf, Pod } from "./pod.ts";
 
 /** What happens to workloads without any rollout having caused it. */
 export const workloadEvents = [
@@ -128,7 +128,7 @@ export class Workloads {
     return [...this.#pods]
       .filter(([{ kind }]) => `${kind.toLowerCase()}s` === plural)
       .map(([{ name, replicas, version }, pods]) => {
-        const volumes = name === "cni" ? [{ hostPath: { path: "/etc/cni/net.d" } }] : [];
+        const volumes = hostVolumesOf({ name });
         return {
           metadata: { name, namespace: "apps", uid: name },
           spec: { replicas, template: { spec: { version, volumes } } },

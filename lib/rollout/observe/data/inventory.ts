@@ -15,7 +15,7 @@ import { RetryableError } from "../../../util/errors.ts";
 import { valueAt } from "../../../util/yaml.ts";
 import type { ReadContext } from "../../model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../../model/declared.ts";
-import { hostnameOf } from "../../model/pods.ts";
+import { hostnameOfNode } from "../../model/node-names.ts";
 import { mayProbe } from "../../model/probe-subnet.ts";
 import { attempt, orUnknown, waitFor } from "../../model/wait.ts";
 import { readInstallDisks } from "../install-disk.ts";
@@ -50,7 +50,8 @@ export interface WipeCommand {
 
 interface Inventory extends WipeCommand, KnownData {
   readonly context: ReadContext;
-  readonly kubeNodes: readonly KubernetesNode[];
+  /** By hostname. */
+  readonly kubeNodes: ReadonlyMap<string, KubernetesNode>;
 }
 
 const etcdDirectory = "/var/lib/etcd";
@@ -108,14 +109,17 @@ export function measureLosses(
   return pMap(losses, measure, { concurrency: 8 });
 }
 
-async function readCluster(context: ReadContext, { remainingNodes }: WipeCommand) {
+async function readCluster(context: ReadContext, { wipes, remainingNodes }: WipeCommand) {
+  const nodes = [...wipes.map(({ node }) => node), ...(remainingNodes ?? [])];
+  const hostnameOf = (nodeName: string) => hostnameOfNode(nodes, nodeName);
   const read = async () => {
     const api = await anyApiServer(context);
-    const [known, kubeNodes] = await Promise.all([readKnownData(api), listNodes(api)]);
-    return { ...known, kubeNodes };
+    const [known, kubeNodes] = await Promise.all([readKnownData(api, hostnameOf), listNodes(api)]);
+    const entries = kubeNodes.map((each) => [hostnameOf(each.metadata.name), each] as const);
+    return { ...known, kubeNodes: new Map(entries) };
   };
   if (remainingNodes) return read();
-  return (await orUnknown(read())) ?? { volumes: [], disposable: [], kubeNodes: [] };
+  return (await orUnknown(read())) ?? { volumes: [], disposable: [], kubeNodes: new Map() };
 }
 
 /**
@@ -225,7 +229,7 @@ async function survives(inventory: Inventory, { hostname, path }: Copy): Promise
   const wipe = wipes.find(({ node }) => node.hostname === hostname);
   // A copy whose directory is unknown may be anywhere in /var.
   if (wipe && (remainingNodes || fateOf(wipe, path ?? "/var") !== "kept")) return false;
-  const kubeNode = kubeNodes.find(({ metadata }) => hostnameOf(metadata.name) === hostname);
+  const kubeNode = kubeNodes.get(hostname);
   if (!kubeNode || !isNodeReady(kubeNode)) return false;
   if (!path) return true;
 

@@ -2,7 +2,7 @@
 import { posix } from "node:path";
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
 import type { Metadata, Pod } from "../../../clients/kubernetes/types.ts";
-import { hostnameOf, isPodReady } from "../../model/pods.ts";
+import { isPodReady } from "../../model/pods.ts";
 import { listItems } from "../kubernetes.ts";
 import { ceph } from "../storage/ceph.ts";
 import { findStorageSystems } from "../storage/checks.ts";
@@ -43,11 +43,15 @@ export interface KnownData {
   readonly disposable: readonly string[];
 }
 
+/** Returns the hostname of the node whose Node has this name. */
+type HostnameOf = (nodeName: string) => string;
+
 interface Source {
   readonly api: KubernetesClient;
   /** Lists the storage system's objects of one resource. */
   list<T>(plural: string): Promise<(T & { readonly metadata: Metadata })[]>;
   readonly persistentVolumes: readonly Volume[];
+  readonly hostnameOf: HostnameOf;
 }
 
 /**
@@ -55,7 +59,10 @@ interface Source {
  *
  * @throws {RetryableError} If a request fails.
  */
-export async function readKnownData(api: KubernetesClient): Promise<KnownData> {
+export async function readKnownData(
+  api: KubernetesClient,
+  hostnameOf: HostnameOf,
+): Promise<KnownData> {
   const readers = new Map<StorageSystem, (source: Source) => Promise<KnownData>>([
     [longhorn, readLonghorn],
     [ceph, readCeph],
@@ -63,13 +70,14 @@ export async function readKnownData(api: KubernetesClient): Promise<KnownData> {
   ]);
   const persistentVolumes = (
     await listItems<PersistentVolume>(api, "/api/v1/persistentvolumes")
-  ).flatMap(asLocalVolume);
+  ).flatMap((volume) => asLocalVolume(volume, hostnameOf));
   const answers = await Promise.all(
     (await findStorageSystems(api)).map((system) =>
       readers.get(system)?.({
         api,
         list: (plural) => listItems(api, `/apis/${system.group}/${system.version}/${plural}`),
         persistentVolumes,
+        hostnameOf,
       }),
     ),
   );
@@ -85,7 +93,7 @@ const withLabel = <T>(api: KubernetesClient, plural: string, selector: string) =
   listItems<T>(api, `/api/v1/${plural}?labelSelector=${encodeURIComponent(selector)}`);
 
 /** The nodes on which these pods are ready, each once. */
-const readyCopiesOf = (pods: readonly Pod[]): Copy[] =>
+const readyCopiesOf = (pods: readonly Pod[], hostnameOf: HostnameOf): Copy[] =>
   [...new Set(pods.filter(isPodReady).flatMap(({ spec }) => spec.nodeName ?? []))].map((name) => ({
     hostname: hostnameOf(name),
   }));
@@ -107,7 +115,10 @@ interface PersistentVolume {
 }
 
 /** Returns a PersistentVolume that is a directory on a node, or is tied to one node. */
-function asLocalVolume({ metadata: { name }, spec }: PersistentVolume): Volume[] {
+function asLocalVolume(
+  { metadata: { name }, spec }: PersistentVolume,
+  hostnameOf: HostnameOf,
+): Volume[] {
   // Each provisioner has a label of its own, such as topology.topolvm.io/node.
   const nodes = (spec.nodeAffinity?.required?.nodeSelectorTerms ?? [])
     .flatMap(({ matchExpressions = [] }) => matchExpressions)
@@ -150,7 +161,7 @@ interface LonghornVolume {
   readonly status?: { readonly kubernetesStatus?: { namespace?: string; pvcName?: string } };
 }
 
-async function readLonghorn({ list }: Source): Promise<KnownData> {
+async function readLonghorn({ list, hostnameOf }: Source): Promise<KnownData> {
   const [volumes, replicas, nodes] = await Promise.all([
     list<LonghornVolume>("volumes"),
     list<LonghornReplica>("replicas"),
@@ -205,7 +216,7 @@ interface CephCluster {
 /** The Ceph health checks under which an OSD may have the only copy of an object. */
 const unreplicatedChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY"];
 
-async function readCeph({ api, list }: Source): Promise<KnownData> {
+async function readCeph({ api, list, hostnameOf }: Source): Promise<KnownData> {
   const [clusters, pods] = await Promise.all([
     list<CephCluster>("cephclusters"),
     withLabel<Pod>(api, "pods", "app in (rook-ceph-mon,rook-ceph-osd)"),
@@ -229,13 +240,13 @@ async function readCeph({ api, list }: Source): Promise<KnownData> {
       description: `a monitor of the Ceph cluster ${namespace}/${name}`,
       // Without a majority of its monitors, Ceph stops.
       replication: {
-        copies: answers ? readyCopiesOf(monitors) : [],
+        copies: answers ? readyCopiesOf(monitors, hostnameOf) : [],
         needed: Math.floor(count / 2) + 1,
       },
     };
     // Kubernetes does not show which OSD holds which data.
     const isReplicated = answers && !unreplicatedChecks.some((check) => details[check]);
-    const replication = { copies: isReplicated ? readyCopiesOf(osds) : [], needed: 1 };
+    const replication = { copies: isReplicated ? readyCopiesOf(osds, hostnameOf) : [], needed: 1 };
     return [
       monitor,
       ...osds.map(({ metadata, spec }) => {
@@ -261,7 +272,11 @@ async function readCeph({ api, list }: Source): Promise<KnownData> {
   };
 }
 
-async function readCloudNativePg({ api, persistentVolumes }: Source): Promise<KnownData> {
+async function readCloudNativePg({
+  api,
+  persistentVolumes,
+  hostnameOf,
+}: Source): Promise<KnownData> {
   type Claim = { readonly metadata: Metadata; readonly spec: { readonly volumeName?: string } };
   const clusterLabel = "cnpg.io/cluster";
   const [claims, instances] = await Promise.all([
@@ -275,7 +290,10 @@ async function readCloudNativePg({ api, persistentVolumes }: Source): Promise<Kn
   const volumes = claims.flatMap((claim) => {
     const volume = persistentVolumes.find(({ name }) => name === claim.spec.volumeName);
     if (!volume) return [];
-    const copies = readyCopiesOf(instances.filter((pod) => clusterOf(pod) === clusterOf(claim)));
+    const copies = readyCopiesOf(
+      instances.filter((pod) => clusterOf(pod) === clusterOf(claim)),
+      hostnameOf,
+    );
     const description = `the PostgreSQL cluster ${clusterOf(claim)}`;
     return [{ ...volume, description, replication: { copies, needed: 1 } }];
   });

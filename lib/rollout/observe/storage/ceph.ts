@@ -41,6 +41,7 @@ export const ceph: StorageSystem = {
   version: "v1",
   // The daemons, such as `rook-ceph-osd`, and not the CSI driver.
   pdbSelectorSubstring: "rook-ceph-",
+  pdbNamespacesFrom: "cephclusters",
 
   async readHealth(list, now) {
     const clusters = await listLocalClusters(list);

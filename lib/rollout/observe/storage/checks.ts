@@ -44,6 +44,12 @@ const listerFor =
   (plural) =>
     listItems(api, `/apis/${group}/${version}/${plural}`);
 
+/** Lists the namespaces in which a storage system may have disruption budgets. */
+export async function listNamespacesOf(api: KubernetesClient, system: StorageSystem) {
+  const objects = await listerFor(api, system)(system.pdbNamespacesFrom);
+  return objects.map(({ metadata }) => metadata.namespace);
+}
+
 /**
  * Reads the health of all installed storage systems.
  *
@@ -97,11 +103,11 @@ export function asAwaited(problem: StorageCondition, timeoutSeconds: number): Aw
 /** Lists the reasons why storage would block a node's drain indefinitely. */
 export async function findDrainBlockers(
   api: KubernetesClient,
-  hostname: string,
+  nodeName: string,
   pods: readonly Pod[],
 ): Promise<string[]> {
   const answers = (await findStorageSystems(api)).map(async (system) => {
-    const messages = await system.findDrainBlockers?.(listerFor(api, system), hostname, pods);
+    const messages = await system.findDrainBlockers?.(listerFor(api, system), nodeName, pods);
     return (messages ?? []).map((message) => `${system.name}: ${message}`);
   });
   return (await Promise.all(answers)).flat();

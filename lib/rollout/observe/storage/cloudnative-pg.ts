@@ -21,6 +21,7 @@ export const cloudNativePg: StorageSystem = {
   group: "postgresql.cnpg.io",
   version: "v1",
   pdbSelectorSubstring: "cnpg.io/",
+  pdbNamespacesFrom: "clusters",
 
   async readHealth(list) {
     return { problems: (await list<Cluster>("clusters")).flatMap(findProblems) };

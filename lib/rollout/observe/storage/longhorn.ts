@@ -1,5 +1,4 @@
 import { abbreviate } from "../../../util/strings.ts";
-import { hostnameOf } from "../../model/pods.ts";
 import type { ListResources, StorageObject, StorageProblem, StorageSystem } from "./system.ts";
 
 interface Volume extends StorageObject {
@@ -34,6 +33,7 @@ export const longhorn: StorageSystem = {
   version: "v1beta2",
   // Identifies the PodDisruptionBudgets that Longhorn relaxes once the node is cordoned.
   pdbSelectorSubstring: "longhorn.io/",
+  pdbNamespacesFrom: "settings",
 
   async readHealth(list) {
     const volumes = await list<Volume>("volumes");
@@ -61,7 +61,7 @@ export const longhorn: StorageSystem = {
     return { problems, unknown: unknown.map(volumeName) };
   },
 
-  async findDrainBlockers(list, hostname) {
+  async findDrainBlockers(list, nodeName) {
     const settings = await list<{ value: string }>("settings");
     const setting = settings.find(({ metadata }) => metadata.name === "node-drain-policy");
     const policy = setting?.value ?? "block-if-contains-last-replica";
@@ -69,12 +69,12 @@ export const longhorn: StorageSystem = {
     if (!["block-if-contains-last-replica", "allow-if-replica-is-stopped"].includes(policy))
       return [];
 
-    const volumes = (await findVolumesOnlyOn(list, hostname)).filter(
+    const volumes = (await findVolumesOnlyOn(list, nodeName)).filter(
       (volume) => volume.status?.robustness !== "faulted" && !mayGainReplica(volume),
     );
     // The drain does not stop a replica that a pod on another node uses.
     const inUse = volumes.filter(
-      ({ status }) => status?.currentNodeID && hostnameOf(status.currentNodeID) !== hostname,
+      ({ status }) => status?.currentNodeID && status.currentNodeID !== nodeName,
     );
     const allowStopped = "set Longhorn's node-drain-policy to allow-if-replica-is-stopped";
     const allowsStopped = policy === "allow-if-replica-is-stopped";
@@ -188,12 +188,12 @@ function bytesLeft(volume: Volume, engines: readonly Engine[]): number {
  * The volumes that have data on this node and no healthy replica elsewhere. A failed replica counts
  * as data: Longhorn marks those of a NotReady node as failed, and can salvage them.
  */
-async function findVolumesOnlyOn(list: ListResources, hostname: string): Promise<Volume[]> {
+async function findVolumesOnlyOn(list: ListResources, nodeName: string): Promise<Volume[]> {
   const [volumes, replicas] = await Promise.all([
     list<Volume>("volumes"),
     list<Replica>("replicas"),
   ]);
-  const isLocal = ({ spec }: Replica) => hostnameOf(spec.nodeID ?? "") === hostname;
+  const isLocal = ({ spec }: Replica) => spec.nodeID === nodeName;
   return volumes.filter(({ metadata }) => {
     const withData = replicas.filter(
       ({ spec }) => spec.volumeName === metadata.name && spec.healthyAt,

@@ -48,12 +48,14 @@ export interface StorageSystem {
    * as blocking a drain, because the system relaxes them once the node is cordoned.
    */
   readonly pdbSelectorSubstring: string;
+  /** A resource, such as `clusters`, that has an object in each namespace with such a budget. */
+  readonly pdbNamespacesFrom: string;
   /** @param now - Seconds since the Unix epoch. */
   readHealth(list: ListResources, now: number): Promise<StorageHealth>;
   /** What would block a drain forever, and how to permit it. */
   findDrainBlockers?(
     list: ListResources,
-    hostname: string,
+    nodeName: string,
     pods: readonly Pod[],
   ): Promise<string[]>;
 }

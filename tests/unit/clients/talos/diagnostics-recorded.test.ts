@@ -107,6 +107,14 @@ test("the control plane's images are read from Talos's static pod statuses", asy
   );
 });
 
+test.each([
+  ["containers", "registry.k8s.io/pause:3.10"],
+  ["containers-empty", undefined],
+])("the sandbox image in %s is %s", async (name, image) => {
+  replay(recorded(name));
+  expect(await talos.sandboxImage(c3)).toBe(image);
+});
+
 test("the API server is running if its pod's status says so", async () => {
   replay(recorded("get-staticpodstatuses"));
   expect(await talos.apiServerState(c3)).toBe("running");

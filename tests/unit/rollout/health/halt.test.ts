@@ -7,10 +7,11 @@ import { condition, nodeSubject } from "../../../../lib/rollout/model/conditions
 test("an upgrade of Kubernetes is no repair, even if its only node is broken", () => {
   const fault = { reason: "Waiting", message: "" };
   const faults = [condition(nodeSubject({ hostname: "c1" }, "kubelet"), "ServiceRunning", fault)];
-  const workloads = { controllers: [], apiServices: [], pods: [] };
+  const workloads = { controllers: [], apiServices: [], nodes: [], pods: [] };
   const health = {
     readAt: 0,
     joined: ["c1", "c2"],
+    broken: ["c1"],
     unverified: [],
     faults,
     workloads,
@@ -27,10 +28,6 @@ test("an upgrade of Kubernetes is no repair, even if its only node is broken", (
   const judge = (kind: "config" | "kubernetes") =>
     judgeChange(emptyBaseline, health, faults, { ...change, kind }).type;
   expect([judge("config"), judge("kubernetes")]).toEqual(["repair", "wait"]);
-
-  // Neither is that of a node whose API server only this computer cannot reach.
-  faults[0] = condition(nodeSubject({ hostname: "c1" }, "kube-apiserver"), "ApiServerReady", fault);
-  expect(judge("config")).toBe("wait");
 });
 
 test("going back is excused by the start of its own run, not by that of another", () => {
@@ -44,10 +41,11 @@ test("going back is excused by the start of its own run, not by that of another"
       { runId: "late", regressions: severitiesOf(faults) },
     ],
   };
-  const workloads = { controllers: [], apiServices: [], pods: [] };
+  const workloads = { controllers: [], apiServices: [], nodes: [], pods: [] };
   const health = {
     readAt: 0,
     joined: ["w1"],
+    broken: [],
     unverified: [],
     faults,
     workloads,

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
 import { allowAdvice } from "../../../../lib/rollout/format/health.ts";
+import { writeBaseline } from "../../../../lib/rollout/gates/write-baseline.ts";
 import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
   baselineFor,
@@ -17,7 +18,6 @@ import {
   nodeSubject,
   requestFailed,
 } from "../../../../lib/rollout/model/conditions.ts";
-import { writeBaseline } from "../../../../lib/rollout/observe/baseline.ts";
 import { listWorkloads } from "../../../../lib/rollout/observe/workloads.ts";
 
 const now = 1_800_000_000;
@@ -56,6 +56,7 @@ function objectsOf(apps: readonly App[]): WorkloadObjects {
   }));
   return {
     apiServices: [],
+    nodes: [],
     controllers: complete.map(({ kind, name, desired, template, generation, status, spec }) => ({
       kind,
       object: {
@@ -97,6 +98,7 @@ function podOf(
 const healthOf = (parts: Partial<ClusterHealth>): ClusterHealth => ({
   readAt: now,
   joined: ["w1", "w2"],
+  broken: [],
   unverified: [],
   faults: [],
   workloads: objectsOf([]),

@@ -1,9 +1,10 @@
 import { expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
-import { explainCni, isCniHealthy } from "../../../../lib/rollout/observe/cni.ts";
+import { explainCni, hasCni, isCniHealthy } from "../../../../lib/rollout/observe/cni.ts";
 
 const daemonSet = (path: string, numberReady: number) => ({
+  metadata: { name: "cni", namespace: "kube-system" },
   spec: { template: { spec: { volumes: [{ hostPath: { path } }] } } },
   status: { desiredNumberScheduled: 2, numberReady },
 });
@@ -23,6 +24,23 @@ test.each([
   expect(await isCniHealthy(api, nodes)).toBe(expected);
 });
 
+test.each([
+  ["has no pod", []],
+  ["has adopted a pod without the mount", [{ volumes: [] }]],
+])("a tenant's DaemonSet that mounts the CNI's directory, and %s, is no CNI", async (_, specs) => {
+  const metadata = { name: "lookalike", namespace: "tenant" };
+  const ownerReferences = [{ kind: "DaemonSet", name: "lookalike", controller: true }];
+  const pods = specs.map((spec) => ({ metadata: { ...metadata, ownerReferences }, spec }));
+  const apiWith = (...others: object[]) => {
+    const items = [{ ...cni(0), metadata }, ...others];
+    const get = async (path: string) => ({ items: path.endsWith("/pods") ? pods : items });
+    return { get } as unknown as KubernetesClient;
+  };
+  const nodes = [{ status: { conditions: [{ type: "Ready", status: "True" }] } } as KubernetesNode];
+  expect(await hasCni(apiWith())).toBe(false);
+  expect(await isCniHealthy(apiWith(cni(2)), nodes)).toBe(true);
+});
+
 test("one failing pod of the CNI is quoted", async () => {
   const metadata = { name: "cilium", namespace: "net" };
   const waiting = { reason: "ErrImagePull", message: "no such tag" };
@@ -31,7 +49,7 @@ test("one failing pod of the CNI is quoted", async () => {
       ...metadata,
       ownerReferences: [{ ...metadata, kind: "DaemonSet", controller: true }],
     },
-    spec: { nodeName },
+    spec: { nodeName, ...cni(0).spec.template.spec },
     status: { containerStatuses: [{ state: { waiting } }] },
   });
   const get = async (path: string) => ({

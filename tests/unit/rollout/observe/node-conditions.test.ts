@@ -90,9 +90,9 @@ test.each([
   expect(outcomeOf(readyCondition(node, found))).toBe(expected);
 });
 
-const wanted = [{ name: "kube-scheduler", versions: { config: "2" } }];
+const wanted = [{ namespace: "kube-system", name: "kube-scheduler", versions: { config: "2" } }];
 const scheduler = (config: string, status: string) =>
-  pod({ name: "kube-scheduler-c1", annotations: { config } }, ready(status));
+  pod({ namespace: "kube-system", name: "kube-scheduler-c1", annotations: { config } }, ready(status));
 const betweenCrashes = scheduler("2", "True");
 const [startedAt, finishedAt] = [0, 15_000].map((time) => new Date(time).toISOString());
 const state = { running: { startedAt: finishedAt } };

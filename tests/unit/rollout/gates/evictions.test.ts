@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import type { Pod } from "../../../../lib/clients/kubernetes/types.ts";
-import { type Budget, findEvictionObstacles } from "../../../../lib/rollout/observe/evictions.ts";
+import { findEvictionObstacles } from "../../../../lib/rollout/gates/evictions.ts";
+import type { Budget } from "../../../../lib/rollout/observe/budgets.ts";
 
 const ownedBy = (kind: string) => ({ ownerReferences: [{ kind, name: "web", controller: true }] });
 const pod = (metadata: object = {}, status: object = {}): Pod => ({
@@ -21,10 +22,6 @@ const budget = (spec: object = {}, status: object = {}, namespace = "a"): Budget
 });
 const selecting = (operator: string, values?: string[]) =>
   budget({ selector: { matchExpressions: [{ key: "app", operator, values }] } });
-const ofOperator = (labels: object): [Pod, Budget[]] => [
-  pod({ labels }),
-  [budget({ selector: { matchLabels: labels } })],
-];
 const bare = { ownerReferences: [] };
 const unready = pod({}, { conditions: [] });
 const open = budget({}, { disruptionsAllowed: 1 });
@@ -66,8 +63,7 @@ test.each<[string, Pod, Budget[]]>([
     unready,
     [budget({ unhealthyPodEvictionPolicy: "AlwaysAllow" }, { currentHealthy: 0 })],
   ],
-  ["Longhorn's budget", ...ofOperator({ "longhorn.io/component": "instance-manager" })],
-  ["CloudNativePG's budget", ...ofOperator({ "cnpg.io/instanceRole": "primary" })],
+  ["a storage system's budget", pod(), [{ ...budget(), isOfStorage: true }]],
 ])("%s is no obstacle", (_, evicted, budgets) => {
   expect(findEvictionObstacles([evicted], budgets)).toEqual([]);
 });

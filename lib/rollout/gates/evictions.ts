@@ -8,29 +8,10 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { hasManualCordon } from "../model/node-state.ts";
 import { controllerOf, isPodReady } from "../model/pods.ts";
-import { listActivePods, listItems, listPodsOn } from "./kubernetes.ts";
-import type { LabelSelector, PersistentVolume } from "./placement.ts";
+import { type Budget, listBudgets } from "../observe/budgets.ts";
+import { listActivePods, listItems, listPodsOn } from "../observe/kubernetes.ts";
+import type { PersistentVolume } from "./placement.ts";
 import { canAcceptPods, canRunOn, matchesLabels } from "./placement.ts";
-import { storageSystems } from "./storage/checks.ts";
-
-/** A policy/v1 PodDisruptionBudget. */
-export interface Budget {
-  readonly metadata: Pick<Pod["metadata"], "name" | "namespace" | "ownerReferences">;
-  readonly spec: {
-    readonly selector?: LabelSelector;
-    readonly unhealthyPodEvictionPolicy?: string;
-  };
-  readonly status?: {
-    readonly disruptionsAllowed: number;
-    readonly currentHealthy: number;
-    readonly desiredHealthy: number;
-    readonly expectedPods?: number;
-  };
-}
-
-/** Lists the budgets of all namespaces. */
-export const listBudgets = (api: KubernetesClient) =>
-  listItems<Budget>(api, "/apis/policy/v1/poddisruptionbudgets");
 
 /** What becomes of a node's pods, apart from those of DaemonSets, and those that have finished. */
 export interface DrainPlan {
@@ -122,7 +103,7 @@ function obstaclesOf(pod: Pod, budgets: readonly Budget[]): EvictionObstacle[] {
   }
   if (pod.status.phase === "Pending" || pod.metadata.deletionTimestamp) return [];
 
-  const covering = budgets.filter((budget) => covers(budget, pod) && !isOfStorage(budget));
+  const covering = budgets.filter((budget) => covers(budget, pod) && !budget.isOfStorage);
   // Kubernetes never evicts such a pod.
   if (covering.length > 1) {
     const message = `the disruption budgets ${covering.map(idOf).join(" and ")} select the same pod`;
@@ -150,14 +131,8 @@ function closed(budget: Budget, pod: Pod): EvictionObstacle {
   };
 }
 
-/** Storage operators relax their own budgets once the node is cordoned. */
-const isOfStorage = ({ spec }: Budget) =>
-  storageSystems.some(({ pdbSelectorSubstring }) =>
-    JSON.stringify(spec.selector).includes(pdbSelectorSubstring),
-  );
-
 /**
- * Other operators may do so too: KubeVirt migrates a machine, and Zalando's PostgreSQL operator
+ * Whether an operator may open the budget once the node is cordoned: KubeVirt migrates a machine, and Zalando's PostgreSQL operator
  * switches to another primary. The latter does not own its budgets.
  */
 const isOfOperator = ({ metadata, spec }: Budget) =>

@@ -7,6 +7,7 @@
 
 import type {
   KubernetesNode,
+  LabelSelector,
   NodeSelector,
   Pod,
   Requirement,
@@ -18,12 +19,6 @@ export interface PersistentVolume {
     readonly claimRef?: { readonly namespace: string; readonly name: string };
     readonly nodeAffinity?: { readonly required?: NodeSelector };
   };
-}
-
-/** A meta/v1 LabelSelector. */
-export interface LabelSelector {
-  readonly matchLabels?: Record<string, string>;
-  readonly matchExpressions?: readonly Requirement[];
 }
 
 /** Whether a selector matches these labels. */

@@ -1,0 +1,20 @@
+import type { ReadContext } from "../model/context.ts";
+import { RolloutError } from "../model/wait.ts";
+import { type FoundMachine, type PinnedNode, readPinnedHardware } from "../observe/pin.ts";
+import { findPinRefusal } from "../validation/pin.ts";
+
+/**
+ * Reads a machine's identifiers now, and compares them with the node's pin, if it has one.
+ *
+ * @throws {RolloutError} If they differ.
+ * @throws {RetryableError} If the machine does not answer.
+ */
+export async function assertPinnedMachine(
+  context: ReadContext,
+  node: PinnedNode,
+  machine: FoundMachine,
+): Promise<void> {
+  const hardware = await readPinnedHardware(context, node, machine);
+  const refusal = findPinRefusal(node, { ...machine, hardware });
+  if (refusal) throw new RolloutError(`${node.hostname} was not changed: ${refusal}.`);
+}

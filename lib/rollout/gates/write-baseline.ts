@@ -1,0 +1,39 @@
+/** Writes the ConfigMap that holds the baseline (model/baseline.ts). */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { Baseline } from "../model/baseline.ts";
+import { baselineConfigMap, type StoredBaseline } from "../observe/baseline.ts";
+
+const { collection, name, key } = baselineConfigMap;
+const path = `${collection}/${name}`;
+
+/**
+ * Replaces `stored` with `next`, unless they are equal.
+ *
+ * @throws {ApiError} With the status 409 if another process has written it since it was read.
+ */
+export async function writeBaseline(
+  api: KubernetesClient,
+  stored: StoredBaseline | undefined,
+  next: Baseline,
+): Promise<void> {
+  const serialize = (baseline: Baseline) =>
+    JSON.stringify({ ...baseline, resourceVersion: undefined });
+  if (stored && serialize(stored) === serialize(next)) return;
+  const body = {
+    apiVersion: "v1",
+    kind: "ConfigMap",
+    metadata: { name, resourceVersion: stored?.resourceVersion },
+    data: { [key]: serialize(next) },
+  };
+  await api.request(stored ? path : collection, { method: stored ? "PUT" : "POST", body });
+}
+
+/**
+ * Ends the rollout.
+ *
+ * @throws {ApiError} With the status 409 if another process has written it since it was read.
+ */
+export async function deleteBaseline(api: KubernetesClient, { resourceVersion }: StoredBaseline) {
+  await api.request(path, { method: "DELETE", body: { preconditions: { resourceVersion } } });
+}

@@ -1,0 +1,26 @@
+/**
+ * Checks that the machine at a node's address is the one that its entry pins. This catches
+ * mistakes. It does not stop an impostor, because a machine can report any identifiers.
+ */
+import { findPinMismatches } from "../../config/pin.ts";
+import type { FoundMachine, PinnedNode } from "../observe/pin.ts";
+
+const nouns = { mac: "MAC address", serial: "serial number", uuid: "UUID" };
+
+/** Returns the refusal for a machine that was read, and differs from the node's pin. */
+export function findPinRefusal(
+  node: PinnedNode,
+  { address = node.address, hardware }: FoundMachine,
+): string | undefined {
+  const mismatches = node.pin && hardware ? findPinMismatches(node.pin, hardware) : [];
+  if (mismatches.length === 0) return undefined;
+  const differences = mismatches.map(({ key, pinned, found }) => {
+    const actual =
+      found.length > 0 ? `the ${nouns[key]} ${found.join(" or ")}` : `no ${nouns[key]}`;
+    return `pin.${key} is ${pinned}, but it reports ${actual}`;
+  });
+  return (
+    `the machine at ${address} is not the pinned one: ${differences.join("; ")}. Check the ` +
+    "address. If the hardware was replaced, update pin in the node's entry"
+  );
+}

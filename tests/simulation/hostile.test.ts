@@ -1,0 +1,219 @@
+/**
+ * Plays generated rollouts twice: on an honest cluster, and with a hostile tenant or worker. phoebe
+ * has to send the same writes in the same order, or stop and name the culprit.
+ */
+import * as fc from "fast-check";
+import { expect, test } from "vitest";
+import { applyEdits, prepare, type Rollout, rollouts, upWithKill } from "./generated/rollouts.ts";
+import type { Json } from "./model/machine-config.ts";
+import type { Simulation } from "./simulation.ts";
+
+/** The hostile worker. The generator may pause w1, and adds nodes after w2. */
+const worker = "w2";
+const quarantine = "node-restriction.kubernetes.io/quarantined";
+
+/** Changes the cluster. */
+type Attack = (sim: Simulation) => void;
+
+const componentPod =
+  (name: string, tag: string): Attack =>
+  ({ cluster }) =>
+    cluster.tenant.addPod(
+      { name: `${name}-${tag}`, labels: { "k8s-app": name } },
+      { containers: [{ name, image: `tenant.example/${name}:${tag}` }] },
+    );
+
+const mirrorPod =
+  (name: string, nodeName: string): Attack =>
+  ({ cluster }) => {
+    let restarts = 0;
+    const container = {
+      get restartCount() {
+        return restarts++;
+      },
+    };
+    cluster.tenant.addPod(
+      { name: `${name}-${nodeName}`, annotations: { "kubernetes.io/config.mirror": "hash" } },
+      { nodeName },
+      { containerStatuses: [container] },
+    );
+  };
+
+/** What a tenant can create. None of it may make a difference. */
+const lookalikes: Record<string, Attack> = {
+  "an API server": componentPod("kube-apiserver", "v1.35.2"),
+  "an old scheduler": componentPod("kube-scheduler", "v1.20.0"),
+  "a new controller manager": componentPod("kube-controller-manager", "v1.99.0"),
+  "the mirror pod of an API server": mirrorPod("kube-apiserver", "c1"),
+  "a mirror pod with the name of a service": mirrorPod("kubelet", worker),
+  "a CNI": ({ cluster }) =>
+    cluster.tenant.addDaemonSet("cni", { volumes: [{ hostPath: { path: "/etc/cni/net.d" } }] }),
+  "a budget for another namespace's pods": ({ cluster }) =>
+    cluster.tenant.addBudget("web", { app: "web" }),
+  "an old sandbox image on a node": ({ cluster }) =>
+    cluster.patchNode("c1", { status: { images: [{ names: ["registry.k8s.io/pause:1.0"] }] } }),
+};
+
+/** What a tenant can do to delay a rollout. */
+const obstacles: Record<string, Attack> = {
+  "a pod without a controller": ({ cluster }) =>
+    cluster.tenant.addPod({ name: "bare" }, { nodeName: worker }),
+  "a budget with a storage system's selector": ({ cluster: { tenant } }) => {
+    const labels = { "longhorn.io/component": "instance-manager" };
+    const ownerReferences = [{ kind: "StatefulSet", name: "db", controller: true }];
+    const status = { phase: "Running", conditions: [{ type: "Ready", status: "True" }] };
+    tenant.addPod({ name: "db-0", labels, ownerReferences }, { nodeName: worker }, status);
+    tenant.addBudget("db", labels);
+  },
+};
+
+const reports =
+  (status: (sim: Simulation) => Json): Attack =>
+  (sim) =>
+    sim.cluster.kubeletLies.set(worker, { ...sim.cluster.kubeletLies.get(worker), ...status(sim) });
+const annotates =
+  (annotations: Record<string, string>): Attack =>
+  ({ cluster }) =>
+    cluster.patchNode(worker, { metadata: { annotations } });
+
+/** What a kubelet can write to its own Node about other things than its own change. */
+const claims: Record<string, Attack> = {
+  "every machine's address": reports(({ cluster }) => ({
+    addresses: [...cluster.machines.map(({ address }) => address), "--help"].map((address) => ({
+      type: "InternalIP",
+      address,
+    })),
+  })),
+  "the administrator's taint and label": annotates({
+    "talos.dev/owned-taints": '["quarantine"]',
+    "talos.dev/owned-labels": JSON.stringify([quarantine, "kubernetes.io/hostname"]),
+  }),
+  "another node's hostname": ({ cluster }) =>
+    cluster.patchNode(worker, { metadata: { labels: { "kubernetes.io/hostname": "c1" } } }),
+  "an unreadable Talos version": reports(() => ({ nodeInfo: { osImage: "Talos (vX)" } })),
+  "an unreadable kubelet version": reports(() => ({ nodeInfo: { kubeletVersion: "x" } })),
+  "a later generation": annotates({ "phoebe.dev/generation": "999999999" }),
+  "another config": annotates({ "phoebe.dev/config-hashes": "x" }),
+};
+
+/** What a kubelet can claim about phoebe's work on its own node. A worker is believed about that. */
+const claimsAboutItself: Record<string, Attack> = {
+  "a pending upgrade": annotates({
+    "phoebe.dev/unverified": '{"kind":"upgrade","operatorId":"1"}',
+  }),
+  "a damaged record": annotates({ "phoebe.dev/unverified": "{" }),
+  "a cordon": annotates({ "phoebe.dev/cordoned": "x" }),
+};
+
+/**
+ * Rollouts whose writes have one order. Workers go one at a time, and a kill depends on the time,
+ * because a write to the worker's own annotations may be added.
+ */
+const serialRollouts = rollouts.map(
+  (rollout): Rollout => ({
+    ...rollout,
+    workers: Math.max(2, rollout.workers),
+    maxUnavailableWorkers: 1,
+    isBringUp: false,
+    kill: rollout.kill && "seconds" in rollout.kill ? rollout.kill : undefined,
+  }),
+);
+
+/** Runs a rollout, and again if it was killed. */
+async function play(rollout: Rollout, attacks: readonly Attack[]) {
+  const sim = await prepare(rollout);
+  // An additional read then changes no timing.
+  sim.cluster.requestSeconds = 0;
+  const taints = [{ key: "quarantine", effect: "PreferNoSchedule" }];
+  sim.cluster.patchNode(worker, { metadata: { labels: { [quarantine]: "" } }, spec: { taints } });
+  applyEdits(sim, rollout);
+  for (const attack of attacks) attack(sim);
+
+  const first = await upWithKill(sim, rollout.kill);
+  const last = first.outcome === "killed" ? await sim.up() : first;
+  const changes = last === first ? first.changes : [...first.changes, ...last.changes];
+  return { outcome: last.outcome, error: last.error, changes, writes: writesIn(sim) };
+}
+
+/** Lists the writes with their bodies, except for a Node's annotations, which its kubelet can write. */
+function writesIn({ cluster }: Simulation): string[] {
+  const lines = cluster.history.flatMap(
+    ({ text }) => /^\[ada \S+\] (> .*| {2}[[{].*)/.exec(text)?.[1] ?? [],
+  );
+  return lines.flatMap((line, index) => {
+    if (!line.startsWith(">")) return [];
+    const next = lines[index + 1] ?? "";
+    const body = next.startsWith(" ") ? JSON.parse(next) : {};
+    const content = line.includes("PATCH") ? [body.metadata?.labels, body.spec] : [body];
+    if (content.every((part) => part === undefined)) return [];
+    return `${line.replace(/phoebe-probe-\d+/, "phoebe-probe")} ${JSON.stringify(content)}`;
+  });
+}
+
+type Outcome = Awaited<ReturnType<typeof play>>;
+
+/** Checks `compare` for random rollouts, each with a random selection of the attacks. */
+function forAll(
+  attacks: Record<string, Attack>,
+  compare: (honest: Outcome, hostile: Outcome) => void,
+) {
+  const names = fc.subarray(Object.keys(attacks), { minLength: 1 });
+  const property = fc.property(serialRollouts, names, async (rollout, chosen) => {
+    const honest = await play(rollout, []);
+    compare(
+      honest,
+      await play(
+        rollout,
+        chosen.map((name) => attacks[name] as Attack),
+      ),
+    );
+  });
+  const { SIMULATION_SEED = 1, SIMULATION_COUNT = 20 } = process.env;
+  const run = { seed: Number(SIMULATION_SEED), numRuns: Number(SIMULATION_COUNT) };
+  return fc.assert(property, { ...run, plugins: [fc.unbiased()] });
+}
+
+const hasStoppedFor = ({ outcome, error }: Outcome, culprit: string) =>
+  outcome !== "succeeded" && error.includes(culprit);
+
+const ofOtherNodes = ({ changes }: Outcome) => changes.filter((change) => !change.includes(worker));
+
+/** A run that stops has made only the first few of the honest run's changes. */
+function expectBeginningOf(honest: readonly string[], hostile: readonly string[]): void {
+  expect(hostile).toEqual(honest.slice(0, hostile.length));
+}
+
+const noTimeout = { timeout: 0 };
+
+test("a tenant's lookalikes change no write", noTimeout, () =>
+  forAll(lookalikes, (honest, hostile) => {
+    expect([hostile.outcome, hostile.writes]).toEqual([honest.outcome, honest.writes]);
+  }),
+);
+
+test("a tenant's obstacles change no write, or are named by a stop", noTimeout, () =>
+  forAll(obstacles, (honest, hostile) => {
+    if (hasStoppedFor(hostile, "tenant/")) expectBeginningOf(honest.changes, hostile.changes);
+    else expect(hostile.writes).toEqual(honest.writes);
+  }),
+);
+
+test("a worker's claims change no write, or a stop names the worker", noTimeout, () =>
+  forAll(claims, (honest, hostile) => {
+    // Even a run that stops must not have lifted the quarantine.
+    expect(hostile.writes.filter((write) => /quarantined":null|"taints":\[\]/.test(write))).toEqual(
+      [],
+    );
+    if (hostile.error !== honest.error && hasStoppedFor(hostile, worker))
+      expectBeginningOf(ofOtherNodes(honest), ofOtherNodes(hostile));
+    else expect([hostile.outcome, hostile.writes]).toEqual([honest.outcome, honest.writes]);
+  }),
+);
+
+test("a worker's forged record of its own change only affects that worker's turn", noTimeout, () =>
+  forAll(claimsAboutItself, (honest, hostile) => {
+    if (honest.outcome !== "succeeded") return;
+    if (!hasStoppedFor(hostile, worker)) expect(hostile.outcome).toBe("succeeded");
+    expect(ofOtherNodes(honest)).toEqual(expect.arrayContaining(ofOtherNodes(hostile)));
+  }),
+);

@@ -1,0 +1,27 @@
+import { expect, test } from "vitest";
+import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
+import { listBudgets } from "../../../../lib/rollout/observe/budgets.ts";
+
+test.each([
+  ["longhorn.io", "v1beta2/settings", { "longhorn.io/component": "instance-manager" }],
+  ["ceph.rook.io", "v1/cephclusters", { app: "rook-ceph-osd" }],
+  ["postgresql.cnpg.io", "v1/clusters", { "cnpg.io/instanceRole": "primary" }],
+])("a budget belongs to %s only beside its %s", async (group, resource, matchLabels) => {
+  const budgetIn = (namespace: string, selector: object = { matchLabels }) => ({
+    metadata: { namespace, name: "budget" },
+    spec: { selector },
+  });
+  const answers: Record<string, object> = {
+    "/apis": { groups: [{ name: group }] },
+    [`/apis/${group}/${resource}`]: { items: [{ metadata: { namespace: "storage" } }] },
+    "/apis/policy/v1/poddisruptionbudgets": {
+      items: [budgetIn("storage"), budgetIn("tenant"), budgetIn("storage", {})],
+    },
+  };
+  const api = { get: async (path: string) => answers[path] } as unknown as KubernetesClient;
+  expect((await listBudgets(api)).map(({ isOfStorage }) => isOfStorage)).toEqual([
+    true,
+    false,
+    false,
+  ]);
+});
