@@ -50,6 +50,22 @@ describe("Ceph", () => {
     expect(degraded()).toBe(1);
   });
 
+  test("is awaited while it recovers within the allowed size", async () => {
+    const { sim, storage } = await ordinaryCluster({ storage: "ceph", stack: { allow: [pool] } });
+    declareUpgrade(sim);
+    storage.undersized = { ...undersized, objects: 1012 };
+    for (let step = 1; step <= 100; step++)
+      sim.later(10 * step, () => {
+        storage.undersized.objects -= 10;
+      });
+    let objectsAtFirstDrain: number | undefined;
+    sim.before("drain", () => {
+      objectsAtFirstDrain = storage.undersized.objects;
+    });
+    await converge(sim);
+    expect(objectsAtFirstDrain).toBe(undersized.objects);
+  });
+
   test("stops for a lost OSD, although the pool is allowed", async () => {
     const { sim, storage } = await ordinaryCluster({ storage: "ceph", stack: { allow: [pool] } });
     storage.undersized = undersized;

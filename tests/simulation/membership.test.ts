@@ -356,6 +356,16 @@ test("a raised generation is used up even if the reinstall fails", async () => {
   expectStopped(await sim.up(), "generation in the stack file to 3");
 });
 
+test("a raised generation is not used up while its node is paused", async () => {
+  const sim = await smallCluster();
+  sim.wipe("w1");
+  sim.wait(120);
+  Object.assign(sim.stack.node("w1"), { generation: 2, paused: true });
+  expect((await converge(sim)).changes).toEqual([]);
+  sim.stack.node("w1").paused = false;
+  expect((await converge(sim)).changes).toContain("applyConfig w1 maintenance");
+});
+
 test("no other node is changed until a reinstalled one runs Talos", async () => {
   const sim = await smallCluster();
   sim.wipe("w1");

@@ -8,10 +8,22 @@ import {
   giveLeaseToOtherRun,
   smallCluster,
 } from "./helpers.ts";
+import { parseConfig } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 
 const replace = { replace: true };
 const labelsOf = ({ cluster }: Simulation) => cluster.snapshots.map(({ label }) => label);
+
+/** Gives a new control plane machine its config by hand, and lets it join etcd. */
+function joinUndeclaredMember(sim: Simulation, hostname: string): void {
+  const machine = sim.addNode(hostname);
+  const declared = sim.stack.declare().nodes.find((node) => node.hostname === hostname);
+  sim.stack.remove(hostname);
+  machine.installed = machine.image;
+  machine.persisted = parseConfig(declared?.machineConfig ?? "");
+  machine.boot();
+  sim.wait(600);
+}
 
 describe("restore --replace", () => {
   test("saves a working cluster, restores it, and leaves the workers' disks alone", async () => {
@@ -74,6 +86,14 @@ describe("restore --replace", () => {
         sim.cluster.hasDiscovery = false;
       },
       "not declared here: c3",
+    ],
+    [
+      "an undeclared member joins while the prompt is open",
+      (sim) => {
+        sim.cluster.hasDiscovery = false;
+        sim.user.askConsent = async () => joinUndeclaredMember(sim, "c4");
+      },
+      "not declared here: c4",
     ],
     [
       "another run is changing the cluster",

@@ -132,7 +132,7 @@ describe("a worker's labels and taints", () => {
     const before = structuredClone(sim.nodeObject("w1"));
     sim.drift("w1", claimsTrust);
     sim.stack.revert(dedicated, "w1");
-    sim.stack.patch("badKubelet", "w1");
+    sim.stack.patch("crashKubelet", "w1");
     expect((await sim.up()).error).toContain("was rolled back");
     const { metadata, spec } = sim.nodeObject("w1");
     expect([metadata.labels, spec]).toEqual([before.metadata.labels, before.spec]);

@@ -23,7 +23,7 @@ import { effectiveChanges, serializeSetting } from "../../machine-config/impact.
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import type { Baseline, RecordedChange } from "../model/baseline.ts";
-import type { Condition } from "../model/conditions.ts";
+import { type Condition, isBroken, type KnownFault, nodeSubject } from "../model/conditions.ts";
 import type { Batch } from "../model/step.ts";
 import { worseThan } from "./faults.ts";
 import type { ClusterHealth } from "./regressions.ts";
@@ -66,13 +66,19 @@ export function judgeChange(
   const [hostname = ""] = hostnames;
   if (kind !== "kubernetes") {
     if (health.unverified.includes(hostname)) return { type: "repair", of: "unverified" };
-    if (health.broken.includes(hostname)) return { type: "repair", of: "broken" };
+    if (isBroken(faultsOfNode(health, hostname))) return { type: "repair", of: "broken" };
   }
 
   const goesBack = hostnames.every((each) => findUndoneChange(baseline, each, sets) >= 0);
   const start = baseline.atRunStart?.find(({ runId }) => runId === batch.runId);
   const excused = goesBack ? start?.regressions : undefined;
   return { type: "wait", regressions: worseThan(excused ?? {}, regressions) };
+}
+
+/** A reading leaves out the nodes without a Node, so all that is known of them is that one fault. */
+function faultsOfNode({ joined, faults }: ClusterHealth, hostname: string): KnownFault[] {
+  if (joined.includes(hostname)) return faults.filter(({ subject }) => subject.name === hostname);
+  return [{ subject: nodeSubject({ hostname }), type: "NodeRegistered", status: "False" }];
 }
 
 /**

@@ -25,8 +25,6 @@ export interface ClusterHealth {
   readonly joined: readonly string[];
   /** Those of them whose last change has not passed verification. */
   readonly unverified: readonly string[];
-  /** The hostnames of the nodes that are broken (`isBroken`), including those without a Node. */
-  readonly broken: readonly string[];
   /** The conditions of the nodes, the control plane and storage that are not True. */
   readonly faults: readonly Condition[];
   readonly workloads: WorkloadObjects;

@@ -7,7 +7,6 @@ import {
   type Condition,
   condition,
   conditionId,
-  isBroken,
   requestFailed,
   type Subject,
   unmet,
@@ -20,7 +19,6 @@ import { attempt } from "../model/wait.ts";
 import { checkControlPlane } from "./control-plane.ts";
 import { checkMembers, isMemberOf, readMembership } from "./etcd.ts";
 import { hasRegistered, listNodes, readyApiServer } from "./kubernetes.ts";
-import { registrationCondition } from "./node-conditions.ts";
 import { readNodeHealth } from "./read-node.ts";
 import { readStorage } from "./storage/checks.ts";
 import { listWorkloads } from "./workloads.ts";
@@ -76,16 +74,11 @@ export async function readClusterHealth(
     report.conditions.some(
       ({ type, subject }) => type === "StatusCurrent" && subject.part === name,
     );
-  const conditionsOf = (node: NodeRef) =>
-    joined.includes(node)
-      ? faults.filter(({ subject }) => subject.name === node.hostname)
-      : [registrationCondition(node, undefined)];
   const hostnamesOf = (some: readonly NodeRef[]) => some.map(({ hostname }) => hostname);
   return {
     readAt: context.clock.now(),
     joined: hostnamesOf(joined),
     unverified: hostnamesOf(joined.filter((node) => isUnverified(findNode(kubeNodes, node)))),
-    broken: hostnamesOf(nodes.filter((node) => isBroken(conditionsOf(node)))),
     // Every API server reports the same leaders.
     faults: [...new Map(faults.map((fault) => [conditionId(fault), fault])).values()],
     workloads: { ...workloads, nodes },

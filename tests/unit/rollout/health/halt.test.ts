@@ -1,68 +1,99 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
-import { judgeChange, replacedValuesOf } from "../../../../lib/rollout/health/halt.ts";
+import {
+  judgeChange,
+  type RolloutChange,
+  replacedValuesOf,
+} from "../../../../lib/rollout/health/halt.ts";
 import { type Baseline, emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
-import { condition, nodeSubject } from "../../../../lib/rollout/model/conditions.ts";
+import {
+  type Condition,
+  condition,
+  nodeSubject,
+  requestFailed,
+} from "../../../../lib/rollout/model/conditions.ts";
+
+const fault = { reason: "Waiting", message: "" };
+const failingService = (hostname: string, service: string) =>
+  condition(nodeSubject({ hostname }, service), "ServiceRunning", fault);
+
+/** Judges a change, by default of c1's config, while these faults are the regressions. */
+function judge(faults: Condition[], change: Partial<RolloutChange> = {}, baseline = emptyBaseline) {
+  const health = {
+    readAt: 0,
+    joined: ["c1", "c2", "w1"],
+    unverified: [],
+    faults,
+    workloads: { controllers: [], apiServices: [], nodes: [], pods: [] },
+    refreshedAt: {},
+    unknownStorage: [],
+  };
+  return judgeChange(baseline, health, faults, {
+    kind: "config",
+    hostnames: ["c1"],
+    batch: { id: "", runId: "run" },
+    disrupts: true,
+    replaces: ["new"],
+    sets: ["old"],
+    ...change,
+  });
+}
 
 test("an upgrade of Kubernetes is no repair, even if its only node is broken", () => {
-  const fault = { reason: "Waiting", message: "" };
-  const faults = [condition(nodeSubject({ hostname: "c1" }, "kubelet"), "ServiceRunning", fault)];
-  const workloads = { controllers: [], apiServices: [], nodes: [], pods: [] };
-  const health = {
-    readAt: 0,
-    joined: ["c1", "c2"],
-    broken: ["c1"],
-    unverified: [],
-    faults,
-    workloads,
-    refreshedAt: {},
-    unknownStorage: [],
-  };
-  const change = {
-    hostnames: ["c1"],
-    batch: { id: "", runId: "" },
-    disrupts: true,
-    replaces: [],
-    sets: [],
-  } as const;
-  const judge = (kind: "config" | "kubernetes") =>
-    judgeChange(emptyBaseline, health, faults, { ...change, kind }).type;
-  expect([judge("config"), judge("kubernetes")]).toEqual(["repair", "wait"]);
+  const faults = [failingService("c1", "kubelet")];
+  expect(judge(faults).type).toBe("repair");
+  expect(judge(faults, { kind: "kubernetes" }).type).toBe("wait");
 });
 
-test("going back is excused by the start of its own run, not by that of another", () => {
-  const fault = { reason: "Waiting", message: "" };
-  const faults = [condition(nodeSubject({ hostname: "w1" }, "ext-ups"), "ServiceRunning", fault)];
-  const baseline: Baseline = {
+test.each([
+  [
+    "does not answer",
+    condition(nodeSubject({ hostname: "c1" }), "Reachable", requestFailed("timed out")),
+  ],
+  [
+    "has an API server that only this computer cannot reach",
+    condition(nodeSubject({ hostname: "c1" }, "kube-apiserver"), "ApiServerReady", fault),
+  ],
+  ["has a failing extension", failingService("c1", "ext-ups")],
+  ["has a broken peer", failingService("c2", "kubelet")],
+])("the change of a node that merely %s is no repair", (_, regression) => {
+  expect(judge([regression])).toEqual({ type: "wait", regressions: [regression] });
+});
+
+describe("going back", () => {
+  const faults = [failingService("w1", "ext-ups")];
+  const [held, passed] = [faults, []].map((regressions) => ({ type: "wait", regressions }));
+  const afterChangeOf = (kind: "config" | "kubernetes", ...hostnames: string[]): Baseline => ({
     ...emptyBaseline,
-    changes: [{ hostname: "w1", kind: "config", operatorId: "", replaced: ["old"], set: ["new"] }],
+    changes: hostnames.map((hostname) => ({
+      hostname,
+      kind,
+      operatorId: "",
+      replaced: ["old"],
+      set: ["new"],
+    })),
     atRunStart: [
       { runId: "early", regressions: {} },
-      { runId: "late", regressions: severitiesOf(faults) },
+      { runId: "run", regressions: severitiesOf(faults) },
     ],
-  };
-  const workloads = { controllers: [], apiServices: [], nodes: [], pods: [] };
-  const health = {
-    readAt: 0,
-    joined: ["w1"],
-    broken: [],
-    unverified: [],
-    faults,
-    workloads,
-    refreshedAt: {},
-    unknownStorage: [],
-  };
-  const judge = (runId: string) =>
-    judgeChange(baseline, health, faults, {
-      kind: "config",
-      hostnames: ["w1"],
-      batch: { id: "", runId },
-      disrupts: true,
-      replaces: ["new"],
-      sets: ["old"],
-    });
-  expect(judge("early")).toEqual({ type: "wait", regressions: faults });
-  expect(judge("late")).toEqual({ type: "wait", regressions: [] });
+  });
+
+  test("is excused by the start of its own run, not by that of another", () => {
+    const baseline = afterChangeOf("config", "c1");
+    expect(judge(faults, {}, baseline)).toEqual(passed);
+    expect(judge(faults, { batch: { id: "", runId: "early" } }, baseline)).toEqual(held);
+  });
+
+  test("needs a value that was replaced on the same node", () => {
+    expect(judge(faults, {}, afterChangeOf("config", "c2"))).toEqual(held);
+    expect(judge(faults, { sets: ["third"] }, afterChangeOf("config", "c1"))).toEqual(held);
+  });
+
+  test("to a Kubernetes version needs every node to go back", () => {
+    const change = { kind: "kubernetes", hostnames: ["c1", "c2"] } as const;
+    expect(judge(faults, change, afterChangeOf("kubernetes", "c1"))).toEqual(held);
+    expect(judge(faults, change, afterChangeOf("kubernetes", "c1", "c2"))).toEqual(passed);
+  });
 });
 
 const configOf = (token: string, rest: string) => `machine: { token: ${token}, ${rest} }`;

@@ -98,7 +98,6 @@ function podOf(
 const healthOf = (parts: Partial<ClusterHealth>): ClusterHealth => ({
   readAt: now,
   joined: ["w1", "w2"],
-  broken: [],
   unverified: [],
   faults: [],
   workloads: objectsOf([]),
