@@ -1,6 +1,7 @@
 /** Parses and compares machine configs. */
 import { type Document, parseAllDocuments, visit } from "yaml";
 import { type Difference, diffTrees } from "../util/diff.ts";
+import { oneLine } from "../util/lines.ts";
 import { isMapping } from "../util/yaml.ts";
 import { withoutUnsetFields } from "./empty-values.ts";
 import { type Documents, readSetting } from "./read.ts";
@@ -96,7 +97,7 @@ export const endpointIn = (machineConfig: string) =>
 
 /** Returns the changed paths, cut to three keys. Values are left out: any may be a secret. */
 export function changedPathsOf(changes: readonly SettingChange[]): string[] {
-  return [...new Set(changes.map(({ path }) => path.slice(0, 3).join(".")))];
+  return [...new Set(changes.map(({ path }) => oneLine(path.slice(0, 3).join("."))))];
 }
 
 /** Whether a node runs etcd and the Kubernetes control plane. */

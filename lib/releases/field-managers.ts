@@ -25,7 +25,7 @@ export function keepUndeclaredFields(
     const collection = await findCollection(context.api, object);
     if (!collection) throw new RetryableError(`the cluster does not serve ${object.apiVersion}`);
     const path = pathIn(collection, object);
-    const live = await context.api.find<LiveObject>(path);
+    const live = await context.api.find<LiveObject>(path, { verbatim: true });
     const { managedFields: entries = [], resourceVersion } = live?.metadata ?? {};
     const own = entries.find(({ manager }) => manager === ownManager);
     const atRisk = entries.filter(

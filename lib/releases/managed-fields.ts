@@ -14,7 +14,7 @@ interface Entry {
   readonly fieldsV1?: Fields;
 }
 
-/** The part of an object in the cluster that says who owns its fields. */
+/** The part of an object that says who owns its fields. It is written back, so read it `verbatim`. */
 export interface LiveObject {
   readonly metadata: { readonly resourceVersion: string; readonly managedFields?: Entry[] };
 }

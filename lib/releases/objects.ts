@@ -22,7 +22,7 @@ async function findObject(api: ApiReader, object: KubernetesObject) {
     (await findCollection(api, object)) ?? (await findCollectionInAnyVersion(api, object));
   if (!collection) return undefined;
   const path = pathIn(collection, object);
-  const live = await api.find<LiveObject>(path);
+  const live = await api.find<LiveObject>(path, { verbatim: true });
   return live && { path, live };
 }
 

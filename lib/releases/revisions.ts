@@ -3,6 +3,7 @@
 import { gunzipSync } from "node:zlib";
 import type { Metadata } from "../clients/kubernetes/types.ts";
 import { UserError } from "../util/errors.ts";
+import { oneLine } from "../util/lines.ts";
 import { type ApiReader, type AppsApi, isWrittenByPulumi, statusOf } from "./api.ts";
 
 /** Identifies a Helm release. */
@@ -104,8 +105,9 @@ export function decodeRevision({
       gunzipSync(gzipped, { maxOutputLength: maxContentBytes }).toString(),
     );
     const { name, version } = content.chart.metadata;
-    if ([content.namespace, name, version].every((field) => typeof field === "string"))
-      return content;
+    // Messages quote these fields, and Helm allows no line break in them.
+    const isValid = (field: unknown) => typeof field === "string" && field === oneLine(field);
+    if ([content.namespace, name, version].every(isValid)) return content;
   } catch {
     // The error may quote the release's values.
   }

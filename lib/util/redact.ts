@@ -8,6 +8,7 @@
 
 import { existsSync } from "node:fs";
 import { unescape as percentDecode } from "node:querystring";
+import { oneLine } from "./lines.ts";
 
 /** What output shows instead of a secret. */
 export const redacted = "(redacted)";
@@ -78,19 +79,38 @@ export function redact(text: string): string {
   return replaceRanges(text, findSecrets(text));
 }
 
+/** Tabs, line breaks, and the styles that phoebe uses. */
+// biome-ignore lint/suspicious/noControlCharactersInRegex: Finding them is the purpose.
+const keptControls = /\x1b\[(?:[0-24]|2[24]|3[1-69]|90)m|\r?\n|\t/;
+
+/** Each matches one character, without which the reader of the output sees plain text. */
+const escapedCharacters = [
+  // Control characters can move the cursor, hide lines or set the clipboard.
+  /[\p{Cc}\u2028\u2029]/u,
+  // An unknown color directive, such as `<{%a%}>`, crashes Pulumi's CLI.
+  // https://github.com/pulumi/pulumi/blob/master/sdk/go/common/diag/colors/colors.go
+  /<(?=\{%)/,
+  // GitHub Actions obeys `::name::` and `::name key=value::` at the start of a line, even if it is
+  // indented. Wrapping can move any word there. Addresses such as `::ffff:192.0.2.1` do not match.
+  // https://github.com/actions/runner/blob/main/src/Runner.Common/ActionCommand.cs
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: A style may be removed later.
+  /(?<=^|[\s\x85]|\x1b\[\d+m):(?=:[A-Za-z][\w-]*(?:::|\s))/,
+  // GitHub Actions obeys `##[name]` anywhere in a line, and Azure Pipelines `##vso[name]`.
+  /#(?=#[A-Za-z]*\[)/,
+];
+
+const controls = new RegExp(
+  [`(${keptControls.source})`, ...escapedCharacters.map(({ source }) => source)].join("|"),
+  "gu",
+);
+
 /**
- * Writes control characters as `\u001b`, so that text from a cluster or a file cannot move the
- * cursor, hide lines or set the clipboard. Tabs, line breaks and the styles that phoebe uses are
- * kept. JSON stays valid.
- *
- * Pulumi's color directives are escaped too: an unknown one, such as `<{%a%}>`, crashes its CLI.
- *
- * @see https://github.com/pulumi/pulumi/blob/master/sdk/go/common/diag/colors/colors.go
+ * Escapes what a terminal, Pulumi or a CI runner would obey instead of showing it, in the form
+ * `\u001b`. Tabs, line breaks and the styles that phoebe uses are kept. JSON stays valid.
  */
 export function escapeControls(text: string): string {
   return text.replace(
-    // biome-ignore lint/suspicious/noControlCharactersInRegex: Finding them is the purpose.
-    /(\x1b\[(?:[0-24]|2[24]|3[1-69]|90)m|\r?\n|\t)|\p{Cc}|<(?=\{%)/gu,
+    controls,
     (match, kept) => kept ?? `\\u${match.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
 }
@@ -126,7 +146,7 @@ function spellingsOf(secret: string): string[] {
     .filter((line) => line.length >= distinctiveLength && !line.startsWith("-----"));
   return [
     ...texts.flatMap(quotationsOf),
-    ...lines,
+    ...lines.flatMap((line) => [line, oneLine(line)]),
     encodeURIComponent(secret.toWellFormed()),
     ...encodeBase64(secret),
   ];
@@ -139,7 +159,7 @@ function quotationsOf(secret: string): string[] {
       text,
       JSON.stringify(text).slice(1, -1),
       text.replace(/\n(\s*\n)?/g, " "),
-      text.replace(/\s+/g, " "),
+      oneLine(text),
     ])
     .filter((text) => text.trim() !== "");
 }

@@ -67,13 +67,13 @@ function expectCalled<Args extends unknown[], T>(name: string, wrapped: (...args
 /** Until the test ends, rewrites the API servers' answers for the matching paths. */
 export function rewriteApi(pattern: RegExp, rewrite: (answer: Json) => Json): void {
   const { prototype } = FakeKubernetes;
-  const original = prototype.request;
+  const original = prototype.answer;
   const tracked = expectCalled(`the rewrite of ${pattern}`, rewrite);
-  prototype.request = function <T>(path: string, options?: RequestOptions) {
+  prototype.answer = function <T>(path: string, options?: RequestOptions) {
     const answer = original.call(this, path, options) as Promise<T>;
     return pattern.test(path) && options?.method !== "PATCH" ? answer.then(tracked) : answer;
   };
-  onTestFinished(() => void Object.assign(prototype, { request: original }));
+  onTestFinished(() => void Object.assign(prototype, { answer: original }));
 }
 
 /** Until the test ends, rewrites a Node object wherever the API servers return it. */

@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { parse } from "yaml";
 import { readKubeconfig } from "../../../lib/clients/credentials.ts";
-import { Kubernetes } from "../../../lib/clients/kubernetes/client.ts";
+import { Kubernetes, type RequestOptions } from "../../../lib/clients/kubernetes/client.ts";
 import { hostOf } from "../../../lib/util/address.ts";
 import { hasUnknown, type Values } from "../plugin.ts";
 
@@ -12,6 +12,13 @@ export interface Cluster {
   readonly api: Kubernetes;
   readonly kubeconfig: string;
   readonly helm: { readonly repositoryConfigPath?: string; readonly repositoryCache?: string };
+}
+
+/** Like the official plugin, it compares and stores objects exactly as the cluster has them. */
+class VerbatimKubernetes extends Kubernetes {
+  override request<T>(path: string, options?: RequestOptions): Promise<T> {
+    return super.request(path, { ...options, verbatim: true });
+  }
 }
 
 /** The default timeout of client-go's discovery client. */
@@ -26,7 +33,7 @@ export async function connect(settings: Readonly<Record<string, string>>): Promi
   const setting = (name: string) => settings[`kubernetes:config:${name}`] || "{}";
   const kubeconfig = setting("kubeconfig");
   const { server, ...credentials } = readKubeconfig(kubeconfig);
-  const api = new Kubernetes(hostOf(server), credentials);
+  const api = new VerbatimKubernetes(hostOf(server), credentials);
 
   // Only tests the TLS handshake, for which client-go allows ten seconds whatever the timeout.
   await api.certificateNames();

@@ -4,6 +4,7 @@ import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { hostPort, normalizeAddress } from "../../util/address.ts";
 import { ApiError, ClientError } from "../../util/errors.ts";
+import { oneLine, removeLineBreaks } from "../../util/lines.ts";
 import { truncate } from "../../util/redact.ts";
 import { argv } from "../arguments.ts";
 import { apiServerPort, type Credentials, kubeconfigFor } from "../credentials.ts";
@@ -23,18 +24,23 @@ export interface RequestOptions {
   readonly timeout?: number;
   /** Sends the request even if the client's abort signal has fired, as it does after Ctrl-C. */
   readonly isCleanup?: boolean;
+  /**
+   * Keeps the line breaks in the answer, for data that is evaluated or written back. Apply `oneLine`
+   * to any part of such an answer that goes into a message.
+   */
+  readonly verbatim?: boolean;
 }
 
 /**
  * A client for one API server. Failures are `ClientError`s, or the subclass `ApiError` if the
- * server answered.
+ * server answered. Each string in an answer is on one line (util/lines.ts), unless it is `verbatim`.
  */
 export interface KubernetesClient {
   /** Returns the parsed JSON, or the text of any other response. */
   request<T>(path: string, options?: RequestOptions): Promise<T>;
   get<T>(path: string, timeoutMs?: number): Promise<T>;
   /** Like `get`, but undefined for a 404. */
-  find<T>(path: string): Promise<T | undefined>;
+  find<T>(path: string, options?: Pick<RequestOptions, "verbatim">): Promise<T | undefined>;
   /** The subject alternative names of the server's certificate. Addresses are normalized. */
   certificateNames(): Promise<string[]>;
   /**
@@ -92,15 +98,15 @@ export class Kubernetes implements KubernetesClient {
       throw new ApiError(status, `${url} answers ${status}: ${reasonIn(content)}`);
     const answer = content.startsWith("{") ? parseJson(content) : content;
     if (answer === undefined) throw this.#unavailable(`${path} answers with invalid JSON`);
-    return answer as T;
+    return (options.verbatim ? answer : removeLineBreaks(answer)) as T;
   }
 
   get<T>(path: string, timeoutMs?: number): Promise<T> {
     return this.request(path, { timeout: timeoutMs });
   }
 
-  find<T>(path: string): Promise<T | undefined> {
-    return this.get<T>(path).catch((error) => {
+  find<T>(path: string, options?: Pick<RequestOptions, "verbatim">): Promise<T | undefined> {
+    return this.request<T>(path, options).catch((error) => {
       if (error instanceof ApiError && error.status === 404) return undefined;
       throw error;
     });
@@ -201,7 +207,7 @@ function reasonIn(content: string): string {
     return more.length > 0 ? `${failed} and ${more.length} more checks fail` : `${failed} fails`;
 
   const message = String(parseJson(content)?.message ?? content);
-  return truncate(message.replace(/\s+/g, " ").trim(), 300);
+  return truncate(oneLine(message), 300);
 }
 
 const connectionError =

@@ -82,7 +82,7 @@ const recoveredAfterSeconds = 60;
  * @see https://github.com/cosi-project/runtime/blob/v1.16.2/pkg/controller/runtime/internal/rruntime/run.go
  */
 export function findControllerFailures(log: string): ControllerFailure[] {
-  const record = /(\d{4}-\S+) \w+ controller (starting|failed) .*?"controller": ?"([^"]+)".*/g;
+  const record = /(\d{4}-\S+) \w+ controller (starting|failed) .*?"controller": ?"([^"\n]+)".*/g;
   const failures = new Map<string, ControllerFailure>();
   for (const [line, time = "", event, controller = ""] of log.matchAll(record)) {
     const at = Date.parse(time) / 1000;

@@ -3,6 +3,7 @@
 import { posix } from "node:path";
 import { hostOf } from "../../util/address.ts";
 import { ClientError, type FailureKind } from "../../util/errors.ts";
+import { removeLineBreaks } from "../../util/lines.ts";
 import { redacted } from "../../util/redact.ts";
 import {
   type Disk,
@@ -34,9 +35,15 @@ export interface ExtensionSpec {
 const splitResources = (output: string) =>
   output.split(/^(?=\{$)/m).filter((document) => document.trim() !== "");
 
-/** Parses the concatenated JSON documents that `talosctl get -o json` prints. */
-export const readResources = <T>(output: string): Resource<T>[] =>
-  splitResources(output).map((document) => JSON.parse(document));
+/** The field that holds a YAML document, by resource type: the config, and the schematic. */
+const documentFields: Record<string, string> = { machineconfig: "spec", extensions: "extraInfo" };
+
+/**
+ * Parses the concatenated JSON documents that `talosctl get <type> -o json` prints. Each string is
+ * put on one line (util/lines.ts), except for a YAML document.
+ */
+export const readResources = <T>(output: string, type: string): Resource<T>[] =>
+  splitResources(output).map((text) => removeLineBreaks(JSON.parse(text), documentFields[type]));
 
 /** Selects one node's documents from the output of `talosctl get -o json`. */
 export const selectResources = (output: string, address: string) =>

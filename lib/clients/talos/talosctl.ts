@@ -4,6 +4,7 @@ import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { hostPort } from "../../util/address.ts";
 import { ClientError, failedAs, UserError } from "../../util/errors.ts";
+import { oneLine } from "../../util/lines.ts";
 import { type Arguments, argv } from "../arguments.ts";
 import { type Credentials, readKubeconfig } from "../credentials.ts";
 import { apiServerUrl } from "../kubernetes/client.ts";
@@ -131,12 +132,12 @@ export class Talosctl implements TalosClient {
       first && others.length === 0 && !options
         ? this.#batcher.read(first, args, selectResources)
         : this.call(addresses, args, options);
-    return readResources<T>(await output);
+    return readResources<T>(await output, type);
   }
 
   /** Reads Talos resources from a machine in maintenance mode. */
   async getInMaintenance<T>(address: string, type: string, id?: string) {
-    return readResources<T>(await this.maintenance(address, argv`get ${type} ${id} -o json`));
+    return readResources<T>(await this.maintenance(address, argv`get ${type} ${id} -o json`), type);
   }
 
   #getIn<T>(state: "configured" | "maintenance", address: string, type: string) {
@@ -196,7 +197,7 @@ export class Talosctl implements TalosClient {
 
   async bootId(address: string) {
     const bootId = await this.call(address, argv`read /proc/sys/kernel/random/boot_id`);
-    return required(bootId.trim(), "boot ID");
+    return required(oneLine(bootId), "boot ID");
   }
 
   async machineStatuses(addresses: readonly string[], through?: string) {

@@ -1,6 +1,7 @@
 /** Turns conditions, and the record of a rollout, into text. */
 
 import { allowSetting, isName, mayLast } from "../../config/allow.ts";
+import { oneLine } from "../../util/lines.ts";
 import { docLink } from "../../util/paths.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
@@ -29,7 +30,7 @@ export const describeFault = ({ subject, message }: Condition) =>
  */
 export function quoteFault({ message, error }: Condition, configs: readonly string[]): string {
   if (!error) return message;
-  const words = hideQuotedValues(error, configs).replace(/\s+/g, " ").trim();
+  const words = oneLine(hideQuotedValues(error, configs));
   return `${message}: ${truncate(words, 500)}`;
 }
 

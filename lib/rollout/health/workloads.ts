@@ -297,8 +297,8 @@ export function describePod(pod: Pod): string {
   return `${metadata.name}${spec.nodeName ? ` on ${spec.nodeName}` : ""}: ${causes[0]}`;
 }
 
-/** The message is the runtime's error, or what the container left. Its last line has the cause. */
+/** The message is the runtime's error, or the last line of what the container left. */
 function describeExit({ reason, exitCode, message }: ContainerExit): string {
-  const cause = message?.trim().split("\n").at(-1);
+  const cause = message?.trim();
   return `${reason}, exit code ${exitCode}${cause ? `: ${truncate(cause, 300)}` : ""}`;
 }

@@ -47,6 +47,7 @@
 import { type KubernetesClient, patchNode } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { hashesOfConfig } from "../../machine-config/impact.ts";
+import { removeLineBreaks } from "../../util/lines.ts";
 import { areStrings } from "./conditions.ts";
 import type { NodeReading } from "./reading.ts";
 import { isNodeReading, newNodeReading } from "./reading.ts";
@@ -126,7 +127,7 @@ function parseChange(text: string | undefined): PendingChange | undefined {
   // An annotation that was damaged by hand still means that the node is unverified.
   const unknown: PendingChange = { kind: "config", operatorId: "" };
   try {
-    const change = { ...unknown, ...JSON.parse(text) };
+    const change = { ...unknown, ...removeLineBreaks(JSON.parse(text)) };
     return isWellFormed(change) ? change : unknown;
   } catch {
     return unknown;

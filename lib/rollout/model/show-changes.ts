@@ -10,6 +10,7 @@ import { isForInstallation } from "../../machine-config/impact.ts";
 import { factAbout, isWithin } from "../../machine-config/lookup.ts";
 import { rawDocumentsIn, type SettingChange } from "../../machine-config/parse.ts";
 import { anywhere } from "../../machine-config/settings.ts";
+import { oneLine } from "../../util/lines.ts";
 import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
 import { isMapping, stringsIn } from "../../util/yaml.ts";
 import type { Operation, ShownChange } from "./plan.ts";
@@ -72,7 +73,7 @@ export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
 function showPath({ path: [kind, ...keys], name, after }: SettingChange): string {
   const isRemoved = keys.length === 0 && after === undefined;
   const suffix = !name || isRemoved ? "" : `/${containsSecret(name) ? redacted : name}`;
-  return [kind + suffix, ...keys].join(".");
+  return oneLine([kind + suffix, ...keys].join("."));
 }
 
 /**

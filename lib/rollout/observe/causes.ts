@@ -2,6 +2,7 @@
 
 import pMap from "p-map";
 import { blamesDependency } from "../../clients/talos/logs.ts";
+import { oneLine } from "../../util/lines.ts";
 import { truncate } from "../../util/redact.ts";
 import type { Condition } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
@@ -47,7 +48,7 @@ export async function explainNode(
   errors.sort((a, b) => Number(blamesDependency(a.error)) - Number(blamesDependency(b.error)));
   return errors.map(({ component, error }) => {
     const text = hideQuotedValues(error, [configs.active, configs.persisted, ...otherConfigs]);
-    return `${component}: ${truncate(text.replace(/\s+/g, " ").trim(), maxErrorLength)}`;
+    return `${component}: ${truncate(oneLine(text), maxErrorLength)}`;
   });
 }
 

@@ -4,10 +4,10 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { compileCheck, type HealthCheck } from "../../config/health-checks.ts";
 import { CelError, type Predicate } from "../../util/cel.ts";
 import { RetryableError } from "../../util/errors.ts";
+import { oneLine } from "../../util/lines.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { type Condition, condition, type Fault, requestFailed } from "../model/conditions.ts";
 import { attempt } from "../model/wait.ts";
-import { listItems } from "./kubernetes.ts";
 
 interface CheckedObject {
   readonly metadata: { readonly name: string; readonly namespace?: string };
@@ -40,7 +40,11 @@ export function readHealthChecks(
   return Promise.all(checks.map(read));
 }
 
-/** @throws {RetryableError} If the kind or the named object does not exist, or a request fails. */
+/**
+ * Reads a check's objects verbatim, because its expression may compare any string in them.
+ *
+ * @throws {RetryableError} If the kind or the named object does not exist, or a request fails.
+ */
 async function readObjects(api: KubernetesClient, check: HealthCheck): Promise<CheckedObject[]> {
   const { apiVersion, kind, name, namespace, labelSelector } = check;
   const prefix = `${apiVersion.includes("/") ? "/apis" : "/api"}/${apiVersion}`;
@@ -55,11 +59,14 @@ async function readObjects(api: KubernetesClient, check: HealthCheck): Promise<C
   if (!name) {
     const query = labelSelector ? `?labelSelector=${encodeSelector(labelSelector)}` : "";
     // The items of a built-in kind's list lack these two fields.
-    const items = await listItems<CheckedObject>(api, path + query);
+    const options = { verbatim: true, timeout: 30_000 };
+    const { items } = await api.request<{ items: CheckedObject[] }>(path + query, options);
     return items.map((item) => ({ apiVersion, kind, ...item }));
   }
   if (resource.namespaced && !namespace) throw new RetryableError(`${name} needs a namespace`);
-  const object = await api.find<CheckedObject>(`${path}/${encodeURIComponent(name)}`);
+  const object = await api.find<CheckedObject>(`${path}/${encodeURIComponent(name)}`, {
+    verbatim: true,
+  });
   if (!object) throw new RetryableError(`${name} does not exist`);
   return [object];
 }
@@ -86,7 +93,10 @@ function judge(
   const unhealthy: string[] = [];
   const errors: string[] = [];
   for (const object of objects) {
-    const name = [object.metadata.namespace, object.metadata.name].filter(Boolean).join("/");
+    // The name of a Role, for example, can contain a line break.
+    const name = oneLine(
+      [object.metadata.namespace, object.metadata.name].filter(Boolean).join("/"),
+    );
     try {
       if (!isHealthy({ object, status: object.status ?? {} })) unhealthy.push(name);
     } catch (error) {

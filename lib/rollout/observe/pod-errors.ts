@@ -72,7 +72,7 @@ const hasFailed = (pod: Pod) =>
 async function explainPod(api: Reader, pod: Pod): Promise<string> {
   const event = hasFailed(pod) ? undefined : await readLastWarning(api, pod);
   const line = `pod ${pod.metadata.namespace}/${describePod(pod)}${event ? ` (${event})` : ""}`;
-  return truncate(line.replace(/\s+/g, " "), maxLineLength);
+  return truncate(line, maxLineLength);
 }
 
 /** Only an event says why a volume, a sandbox or a probe fails. */

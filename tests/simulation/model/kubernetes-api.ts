@@ -3,6 +3,7 @@
 import type { KubernetesClient, RequestOptions } from "../../../lib/clients/kubernetes/client.ts";
 import { hasOurCordon } from "../../../lib/rollout/model/node-state.ts";
 import { ApiError, ClientError } from "../../../lib/util/errors.ts";
+import { removeLineBreaks } from "../../../lib/util/lines.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import { type Json, merge } from "./machine-config.ts";
@@ -43,7 +44,14 @@ export class FakeKubernetes implements KubernetesClient {
     this.#server = cluster.machineAt(address);
   }
 
-  request<T>(path: string, { method = "GET", body }: RequestOptions = {}): Promise<T> {
+  /** Like the real client, it removes the line breaks from the server's answer. */
+  async request<T>(path: string, options: RequestOptions = {}): Promise<T> {
+    const answer = await this.answer<T>(path, options);
+    return options.verbatim ? answer : removeLineBreaks(answer);
+  }
+
+  /** What the API server sends. */
+  answer<T>(path: string, { method = "GET", body }: RequestOptions = {}): Promise<T> {
     const mutates = method !== "GET" && !path.includes("/token");
     const handle = () => (mutates ? this.#write(method, path, body) : this.#read(path));
     const [, proxied] = /^\/api\/v1\/nodes\/https:(.+):2380\/proxy\//.exec(path) ?? [];
@@ -55,8 +63,8 @@ export class FakeKubernetes implements KubernetesClient {
     return this.request(path);
   }
 
-  find<T>(path: string): Promise<T | undefined> {
-    return this.get<T>(path).catch((error) =>
+  find<T>(path: string, options?: RequestOptions): Promise<T | undefined> {
+    return this.request<T>(path, options).catch((error) =>
       error === notFound ? undefined : Promise.reject(error),
     );
   }

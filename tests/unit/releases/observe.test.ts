@@ -168,6 +168,13 @@ describe("a Secret that only looks like a Helm record", () => {
     ["is not JSON", () => encode("canary")],
     ["has no chart", () => encode('{"namespace":"system"}')],
     [
+      "has a line break in its version",
+      () => {
+        const metadata = { name: "app", version: "1\ncanary" };
+        return encode(JSON.stringify({ namespace: "system", chart: { metadata } }));
+      },
+    ],
+    [
       "inflates without bounds",
       () => encode(JSON.stringify({ namespace: "system", chart }).padEnd(2 ** 26 + 1)),
     ],

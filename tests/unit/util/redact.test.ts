@@ -4,6 +4,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { validateConfig } from "../../../lib/config/machines/generate.ts";
 import { signIn } from "../../../lib/config/secrets/onepassword.ts";
 import { ConfigError } from "../../../lib/util/config-error.ts";
+import { oneLine } from "../../../lib/util/lines.ts";
 import { packageScript } from "../../../lib/util/paths.ts";
 import {
   escapeControls,
@@ -125,6 +126,34 @@ test("a color directive, which can crash Pulumi, is escaped", () => {
   const text = "a <{%unknown%}> b";
   expect(escapeControls(text)).not.toContain("<{%");
   expect(JSON.parse(escapeControls(JSON.stringify(text)))).toBe(text);
+});
+
+test.each([
+  "::error::a",
+  "a\n \u00a0\t::add-mask::a",
+  "::ERROR file=a::b",
+  "\x1b[31m::stop-commands::a",
+  "a word that wrapping moves to the start of a line ::error::a",
+  "a##[error]b",
+  "###[group]a",
+  "a ##vso[task.complete]",
+])("the CI command in %j is escaped", (text) => {
+  const escaped = escapeControls(text);
+  expect(escaped).not.toMatch(/::[\w-]+( .*)?::|##\w*\[/);
+  expect(escapeControls(escaped)).toBe(escaped);
+  expect(JSON.parse(escapeControls(JSON.stringify(text)))).toBe(text);
+});
+
+test.each([
+  "::1 ::/0 [::]:6443 ::ffff:192.0.2.1 fd00::a and fd00::b",
+  "urn:pulumi:home::phoebe::command:local:Command::c1",
+  "### [Title](url)",
+])("%j is no CI command", (text) => expect(escapeControls(text)).toBe(text));
+
+test("a secret is recognized after a client has put it on one line", () => {
+  const [secret, line] = ["ab  cd\r\nef", "a long  line of another secret"];
+  registerSecrets([secret, `first\n${line}`]);
+  expect(redact(oneLine(`${secret},\n${line}`))).toBe("(redacted), (redacted)");
 });
 
 test("the styles of a stack trace are kept", () => {

@@ -18,18 +18,49 @@ test("a request to an API server that never answers times out", async () => {
   );
 });
 
-test("an error quotes the API server, and only a 404 means that an object is absent", async () => {
+/** Starts an API server with a status and a body for each path, and returns a client for it. */
+async function serve(address: string, answers: Record<string, [number, string]>) {
   const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const pair = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
-  const extensions = [
-    new x509.SubjectAlternativeNameExtension([{ type: "ip", value: "127.77.0.2" }]),
-  ];
+  const extensions = [new x509.SubjectAlternativeNameExtension([{ type: "ip", value: address }])];
   const certificate = await x509.X509CertificateGenerator.createSelfSigned(
     { keys: pair, signingAlgorithm: algorithm, extensions },
     webcrypto as never,
   );
   const key = KeyObject.from(pair.privateKey).export({ format: "pem", type: "pkcs8" });
-  const answers: Record<string, [number, string]> = {
+  const server = createHttpsServer(
+    { key, cert: certificate.toString("pem") },
+    ({ url = "" }, response) => {
+      const [status, text] = answers[url] ?? [404, "{}"];
+      if (status === 429) answers[url] = [200, "warm"];
+      response.writeHead(status, status === 429 ? { "retry-after": "1" } : {}).end(text);
+    },
+  ).listen(6443, address);
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  return new Kubernetes(address, {
+    ca: Buffer.from(certificate.toString("pem")).toString("base64"),
+    crt: "",
+    key: "",
+  });
+}
+
+test("an answer has no line breaks, unless it is read verbatim", async () => {
+  const object = { message: "a\nb" };
+  const kubernetes = await serve("127.77.0.4", {
+    "/object": [200, JSON.stringify(object)],
+    "/text": [200, "a\nb"],
+    "/denied": [403, JSON.stringify(object)],
+  });
+  expect(await kubernetes.get("/object")).toEqual({ message: "a b" });
+  expect(await kubernetes.find("/object")).toEqual({ message: "a b" });
+  expect(await kubernetes.get("/text")).toBe("a b");
+  await expect(kubernetes.find("/denied", { verbatim: true })).rejects.toThrow("403: a b");
+  expect(await kubernetes.find("/object", { verbatim: true })).toEqual(object);
+});
+
+test("an error quotes the API server, and only a 404 means that an object is absent", async () => {
+  const kubernetes = await serve("127.77.0.2", {
     "/api/v1/nodes": [
       403,
       JSON.stringify({ kind: "Status", message: 'nodes is forbidden: User "x" cannot list it' }),
@@ -38,21 +69,6 @@ test("an error quotes the API server, and only a 404 means that an object is abs
     "/refused": [500, "{not JSON"],
     "/cold": [429, "storage is (re)initializing"],
     "/readyz": [500, "[+]ping ok\n[-]etcd failed: reason withheld\nreadyz check failed\n"],
-  };
-  const server = createHttpsServer(
-    { key, cert: certificate.toString("pem") },
-    ({ url = "" }, response) => {
-      const [status, text] = answers[url] ?? [404, "{}"];
-      if (status === 429) answers[url] = [200, "warm"];
-      response.writeHead(status, status === 429 ? { "retry-after": "1" } : {}).end(text);
-    },
-  ).listen(6443, "127.77.0.2");
-  onTestFinished(() => void server.close());
-  await once(server, "listening");
-  const kubernetes = new Kubernetes("127.77.0.2", {
-    ca: Buffer.from(certificate.toString("pem")).toString("base64"),
-    crt: "",
-    key: "",
   });
   await expect(kubernetes.find("/api/v1/nodes")).rejects.toThrow(
     '/api/v1/nodes answers 403: nodes is forbidden: User "x" cannot list it',

@@ -284,3 +284,29 @@ describe("a node's time servers", () => {
     await expect(talos.timeServerError(c1)).rejects.toThrow("connection refused");
   });
 });
+
+describe("line breaks in a node's answer", () => {
+  const text = "a\nb";
+
+  test("are removed from resources, the boot ID and a controller's name", async () => {
+    mockTalosctl({
+      "get unattendedinstallstatuses": resources({ status: { error: text } }),
+      read: text,
+      logs: `${c1}: 2026-01-01T00:00:00Z ERROR controller failed {"controller": "${text}"}\n`,
+    });
+    expect(await talos.pendingInstallation(c1)).toEqual({ error: "a b" });
+    expect(await talos.bootId(c1)).toBe("a b");
+    expect(await talos.controllerFailures(c1)).toEqual([]);
+  });
+
+  test("are kept in the machine config and the schematic", async () => {
+    mockTalosctl({
+      "get machineconfig": resources({ v1alpha1: text }),
+      "get extensions": resources({ 0: { metadata: { version: text, extraInfo: text } } }),
+    });
+    expect((await talos.configs(c1)).active).toBe(text);
+    expect(await talos.get(c1, "extensions")).toMatchObject([
+      { spec: { metadata: { version: "a b", extraInfo: text } } },
+    ]);
+  });
+});

@@ -1,6 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { parse, stringify } from "yaml";
-import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
+import type {
+  KubernetesClient,
+  RequestOptions,
+} from "../../../../lib/clients/kubernetes/client.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { type HealthCheck, timeoutSecondsOf } from "../../../../lib/config/health-checks.ts";
 import { readStack } from "../../../../lib/config/load.ts";
@@ -8,6 +11,7 @@ import { readHealthChecks } from "../../../../lib/rollout/observe/health-checks.
 import { listDrivers } from "../../../../lib/rollout/observe/storage/drivers.ts";
 import { findUncheckedDrivers } from "../../../../lib/rollout/plan/batch-size.ts";
 import { proposeHealthChecks } from "../../../../lib/setup/tuppr.ts";
+import { removeLineBreaks } from "../../../../lib/util/lines.ts";
 import { defaultSettings, project } from "../../../project.ts";
 import { codeBlocks } from "../../docs/pages.ts";
 
@@ -24,7 +28,9 @@ async function evaluate(check: Partial<HealthCheck>, objects: object[], namespac
     const resources = ["things/status", "things"].map((name) => ({ name, kind, namespaced }));
     return kind === "Missing" ? undefined : { resources };
   };
-  const api = { get, find: get } as KubernetesClient;
+  const request = async (path: string, options?: RequestOptions) =>
+    options?.verbatim ? get(path) : removeLineBreaks(await get(path));
+  const api = { request, find: request } as KubernetesClient;
   const [condition] = await readHealthChecks(api, [{ ...base, ...check }]);
   return { ...condition, path: paths.at(-1) };
 }
@@ -51,6 +57,16 @@ test.each<[string, Partial<HealthCheck>, string]>([
 ])("a check is %s without objects for %j", async (status, check, reason) => {
   const message = expect.stringContaining(reason);
   expect(await evaluate(check, [])).toMatchObject({ status, message });
+});
+
+test.each([{}, metadata])("the check %j sees the line breaks in its object", async (selection) => {
+  const check = { ...selection, expr: "object.data.file == 'a\\nb'" };
+  expect(await evaluate(check, [{ data: { file: "a\nb" } }])).toMatchObject({ status: "True" });
+});
+
+test("a check names an object on one line", async () => {
+  const { message } = await evaluate({ expr: "false" }, [{ metadata: { name: "a\nb" } }]);
+  expect(message).toContain("false for a b");
 });
 
 test("a check selects objects by namespace and labels", async () => {
