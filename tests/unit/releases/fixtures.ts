@@ -3,6 +3,7 @@ import { vi } from "vitest";
 import type { Release } from "../../../lib/config/apps/types.ts";
 import type { AppsApi } from "../../../lib/releases/api.ts";
 import { ApiError } from "../../../lib/util/errors.ts";
+import { removeLineBreaks } from "../../../lib/util/lines.ts";
 
 /** A declared Helm release named `system/app`. By default, Pulumi manages it. */
 export const declaredRelease = (overrides: Partial<Release> = {}): Release => ({
@@ -88,7 +89,9 @@ export function fakeClients(
           ),
         },
     ),
-    find: vi.fn(async (path: string) => paths[path]),
+    find: vi.fn(async (path: string, options?: { verbatim?: boolean }) =>
+      options?.verbatim ? paths[path] : removeLineBreaks(structuredClone(paths[path])),
+    ),
     request: vi.fn().mockResolvedValue({}),
   };
   let now = 0;

@@ -133,7 +133,7 @@ describe("an object of a bootstrap release", () => {
       operation: "Apply",
       fieldsV1: { "f:data": data },
     });
-    const other = entry("other", { "f:c": {} });
+    const other = entry("other", { "f:a key with\na line break": {} });
     const managedFields = [
       entry("pulumi-phoebe", { "f:a": {} }),
       entry("kustomize-controller", { "f:b": {} }),
