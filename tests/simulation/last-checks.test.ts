@@ -1,7 +1,9 @@
 /** What changes between the first check of the gates and the disruption must still prevent it. */
 import { describe, expect, test } from "vitest";
 import { applyStep } from "../../lib/rollout/apply.ts";
+import { takeSnapshot } from "../../lib/rollout/gates/snapshot.ts";
 import {
+  advisedSkips,
   converge,
   disruptionsOf,
   expectStopped,
@@ -325,4 +327,31 @@ test("discarding a staged config does not overwrite a manual change", async () =
   sim.after("applyConfig w1 staged", () => sim.drift("w1", "volume"));
   await sim.up();
   expect(sim.machine("w1").active?.ofKind("UserVolumeConfig")).toHaveLength(1);
+});
+
+test("a node is not drained if the last reading of storage gets no answer", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "ceph" });
+  sim.stack.talosVersion = "v1.14.2";
+  sim.after("snapshotEtcd", () => rewriteApi(/cephclusters/, throwing(noAnswer)));
+  expectStopped(await sim.up(), "storage is degraded");
+});
+
+test("skipping the peers gate does not excuse a replica's node that goes silent", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.stack.patch("needsReboot", "w1");
+  sim.after("drained w1", () => sim.inject("unreachable", "w2"));
+  const allow = advisedSkips(await sim.up());
+  sim.heal();
+  sim.after("drained w1", () => sim.inject("unreachable", "w2"));
+  const { error, changes } = await sim.up({ allow });
+  expect(error).toContain("the nodes that hold replicas");
+  expect(changes).not.toContain("reboot w1");
+});
+
+test("a recent snapshot of another kind does not replace the one before an upgrade", async () => {
+  const sim = await smallCluster();
+  await sim.command(async (context) => void (await takeSnapshot(context, "by-hand")));
+  sim.stack.talosVersion = "v1.14.2";
+  await sim.up();
+  expect(sim.cluster.snapshots.at(-1)?.label).toMatch(/^before-/);
 });

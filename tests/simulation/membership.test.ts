@@ -360,10 +360,54 @@ test("a raised generation is not used up while its node is paused", async () => 
   const sim = await smallCluster();
   sim.wipe("w1");
   sim.wait(120);
+  // Without the Node, only Pulumi's state records the generation.
+  sim.cluster.nodes.delete("w1");
   Object.assign(sim.stack.node("w1"), { generation: 2, paused: true });
   expect((await converge(sim)).changes).toEqual([]);
   sim.stack.node("w1").paused = false;
   expect((await converge(sim)).changes).toContain("applyConfig w1 maintenance");
+});
+
+test("a generation that is lowered and raised again permits no reinstall", async () => {
+  const sim = await smallCluster();
+  for (const generation of [2, 1]) {
+    sim.stack.node("w1").generation = generation;
+    await converge(sim);
+  }
+  sim.wipe("w1");
+  sim.wait(120);
+  sim.cluster.nodes.delete("w1");
+  sim.stack.node("w1").generation = 2;
+  expectStopped(await sim.up(), "generation in the stack file to 3");
+});
+
+test("a machine that returns to maintenance mode is installed only once in a run", async () => {
+  const sim = await smallCluster();
+  const machine = sim.addNode("w2");
+  sim.preinstallTalos("w2", sim.stack.talosVersion);
+  // It loses its config just after it has reported that it has started.
+  rewriteTalos("services", (services, address) => {
+    const hasStarted = services.some(({ name, healthy }) => name === "cri" && healthy);
+    if (address === machine.address && hasStarted) {
+      machine.wipe({ keepTalos: true });
+      sim.cluster.nodes.delete("w2");
+      sim.wait(120);
+    }
+    return services;
+  });
+  const { error, changes } = await sim.up();
+  expect(error).toContain("is back in maintenance mode");
+  expect(changes).toEqual(["applyConfig w2 maintenance"]);
+});
+
+test("Kubernetes is not upgraded once an undeclared etcd member has joined", async () => {
+  const sim = await Simulation.running();
+  sim.stack.kubernetesVersion = "v1.35.2";
+  const stranger = { id: "9", hostname: "c9", address: "192.0.2.19", learner: false };
+  sim.before("snapshotEtcd", () =>
+    rewriteTalos("etcdMembers", (members) => [...members, stranger]),
+  );
+  expectStopped(await sim.up(), "not declared here: c9");
 });
 
 test("no other node is changed until a reinstalled one runs Talos", async () => {

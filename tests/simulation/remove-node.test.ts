@@ -1,5 +1,6 @@
 /** What `phoebe remove-node` checks before it wipes a machine or deletes its records. */
 import { describe, expect, test } from "vitest";
+import { removeNode } from "../../lib/operations/remove-node.ts";
 import {
   disruptionsOf,
   expectStopped,
@@ -49,6 +50,18 @@ describe("--lost", () => {
     expectStopped(await sim.removeNode(hostname, "lost"), reason);
   });
 
+  test("keeps a NotReady node that answers, although --address is mistyped", async () => {
+    const sim = await smallCluster();
+    sim.inject("kubeletDown", "w1");
+    sim.wait(120);
+    sim.stack.remove("w1");
+    const removal = { hostname: "w1", how: "lost", address: "192.0.2.99" } as const;
+    const run = await sim.command((context) =>
+      removeNode(context, { ...removal, peers: [], eraseData: [], askConsent: async () => {} }),
+    );
+    expectStopped(run, `it answers at ${sim.machine("w1").address}`);
+  });
+
   test("keeps the member if another one fails while the prompt is open", async () => {
     const { sim } = await withLostMember();
     sim.user.askConsent = async () => rewriteEtcdStatus(sim.machine("c2"), { errors: "NOSPACE" });
@@ -82,6 +95,19 @@ describe("--reset", () => {
     sim.cluster.removeMember(sim.machine("c3"));
     await expectSuccess(sim, sim.removeNode("c3", "reset"));
     expect(sim.cluster.snapshots.at(-1)?.label).toBe("before-removing-c3");
+  });
+
+  test("drains no node while another worker is NotReady", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.inject("kubeletDown", "w2");
+    sim.wait(120);
+    expectStopped(await sim.removeNode("w1", "reset"), "w2");
+  });
+
+  test("checks storage again if it has degraded during the later checks", async () => {
+    const sim = await Simulation.running({ workers: 1, storage: "ceph" });
+    sim.after("snapshotEtcd", () => sim.inject("replicaFailed", "c1") && sim.wait(120));
+    expectStopped(await sim.removeNode("c3", "reset"), "storage is degraded");
   });
 
   test("drains the node even if no other can take its pods", async () => {

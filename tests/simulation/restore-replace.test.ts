@@ -59,6 +59,28 @@ describe("restore --replace", () => {
     expect(changes.slice(3)).toEqual(["reset c1", "bootstrap c1"]);
   });
 
+  test("does not boot a member into a config that was staged by hand", async () => {
+    const sim = await Simulation.running();
+    sim.drift("c3", "crashEtcd", "staged");
+    await expectSuccess(sim, sim.restore(replace));
+    expect(sim.differences()).toEqual([]);
+  });
+
+  test("saves the members again if a power cut has prevented their wipes", async () => {
+    const sim = await Simulation.running();
+    for (const machine of sim.cluster.machines) {
+      const { reset } = machine;
+      machine.reset = () => {
+        machine.reset = reset;
+        machine.reboot();
+      };
+    }
+    // The old cluster works again by the time that the last member is back.
+    sim.after("reset c3", () => sim.wait(300));
+    await expectSuccess(sim, sim.restore(replace));
+    expect(labelsOf(sim).filter((label) => label === "rescued-c1")).toHaveLength(2);
+  });
+
   test("saves a member whose etcd has failed while the prompt was open", async () => {
     const sim = await Simulation.running();
     sim.user.askConsent = async () => {
@@ -84,6 +106,8 @@ describe("restore --replace", () => {
         sim.stack.remove("c3");
         sim.inject("unreachable", "c3");
         sim.cluster.hasDiscovery = false;
+        // The stop has to come before the prompt.
+        declineConsent(sim);
       },
       "not declared here: c3",
     ],
@@ -94,6 +118,11 @@ describe("restore --replace", () => {
         sim.user.askConsent = async () => joinUndeclaredMember(sim, "c4");
       },
       "not declared here: c4",
+    ],
+    [
+      "it loses the lease while it saves the data",
+      (sim) => sim.after("snapshotEtcd", () => giveLeaseToOtherRun(sim)),
+      "Another run has taken the lease",
     ],
     [
       "another run is changing the cluster",

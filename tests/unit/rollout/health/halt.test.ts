@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
+  isReverted,
   judgeChange,
   type RolloutChange,
   replacedValuesOf,
@@ -94,6 +95,15 @@ describe("going back", () => {
     expect(judge(faults, change, afterChangeOf("kubernetes", "c1"))).toEqual(held);
     expect(judge(faults, change, afterChangeOf("kubernetes", "c1", "c2"))).toEqual(passed);
   });
+});
+
+test("a rollout is reverted only once every node has gone back", () => {
+  const edit = (hostname: string, from: string, to: string) =>
+    ({ hostname, kind: "config", operatorId: "", replaced: [from], set: [to] }) as const;
+  const changes = [edit("c1", "old", "new"), edit("c2", "old", "new"), edit("c2", "new", "old")];
+  expect(isReverted({ ...emptyBaseline, changes })).toBe(false);
+  changes.push(edit("c1", "new", "old"));
+  expect(isReverted({ ...emptyBaseline, changes })).toBe(true);
 });
 
 const configOf = (token: string, rest: string) => `machine: { token: ${token}, ${rest} }`;

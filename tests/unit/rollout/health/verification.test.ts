@@ -80,6 +80,11 @@ test.each<[string, Partial<FailedConfig>, string]>([
     { before: readingWith(kubelet), faults: [kubeletLoop] },
     "roll-back",
   ],
+  [
+    "the fault of a part while another part had the same",
+    { before: readingWith(extension), faults: [fault(extension.type, "ext-other")] },
+    "roll-back",
+  ],
   ["an old crash loop", { before: readingWith(kubeletLoop), faults: [kubeletLoop] }, "was-broken"],
   [
     "the crash loop of a pod that was not ready",
