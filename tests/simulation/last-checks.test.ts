@@ -331,8 +331,12 @@ test("discarding a staged config does not overwrite a manual change", async () =
 
 test("a node is not drained if the last reading of storage gets no answer", async () => {
   const sim = await smallCluster({ workers: 2, storage: "ceph" });
-  sim.stack.talosVersion = "v1.14.2";
-  sim.after("snapshotEtcd", () => rewriteApi(/cephclusters/, throwing(noAnswer)));
+  sim.stack.patch("needsReboot", "w1");
+  // With the lease, the node's pods are read for the drain, after the wait for storage.
+  sim.after(
+    (call) => call.includes("spec.nodeName") && sim.cluster.lease?.holder !== undefined,
+    () => rewriteApi(/cephclusters/, throwing(noAnswer)),
+  );
   expectStopped(await sim.up(), "storage is degraded");
 });
 

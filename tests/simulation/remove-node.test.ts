@@ -105,9 +105,13 @@ describe("--reset", () => {
   });
 
   test("checks storage again if it has degraded during the later checks", async () => {
-    const sim = await Simulation.running({ workers: 1, storage: "ceph" });
-    sim.after("snapshotEtcd", () => sim.inject("replicaFailed", "c1") && sim.wait(120));
-    expectStopped(await sim.removeNode("c3", "reset"), "storage is degraded");
+    const sim = await smallCluster({ workers: 3, storage: "ceph" });
+    // The node's pods are read for the drain, after the wait for storage.
+    sim.after("GET /api/v1/pods?fieldSelector=spec.nodeName", () => {
+      sim.inject("replicaFailed", "w2");
+      sim.wait(120);
+    });
+    expectStopped(await sim.removeNode("w1", "reset"), "storage is degraded");
   });
 
   test("drains the node even if no other can take its pods", async () => {
