@@ -7,9 +7,16 @@ import type { StackStatus } from "./read.ts";
 
 type Node = StackStatus["nodes"][number];
 
+const uninstallWarning =
+  "helm uninstall deletes whatever the release's Secret lists, in any namespace. If others can " +
+  "write Secrets in the release's namespace, read helm get manifest first.";
+
 /** The table of nodes, followed by the lease, problems, the plan and the last snapshot. */
 export function formatStatus(status: StackStatus): string[] {
   const { nodes, problems, plan, appRemovals, snapshot, lease } = status;
+  const suggestsUninstall = [...appRemovals, ...status.possibleAppRemovals].some((command) =>
+    command.startsWith("helm "),
+  );
   return [
     ...formatTable(nodes),
     "",
@@ -26,6 +33,7 @@ export function formatStatus(status: StackStatus): string[] {
         "Pulumi installed a release that no app declares. Unless your program declares it, " +
         `remove it with any data it holds: ${removal}`,
     ),
+    ...(suggestsUninstall ? [uninstallWarning] : []),
     ...(plan.prevented.refusals.length > 0
       ? plan.prevented.refusals.map((refusal) => `Refused: ${formatFinding(refusal)}`)
       : formatPlan(plan)),

@@ -132,7 +132,11 @@ export interface Metadata {
   readonly namespace?: string;
   readonly labels?: Readonly<Record<string, string>>;
   readonly annotations?: Readonly<Record<string, string>>;
-  readonly managedFields?: readonly { readonly manager?: string; readonly apiVersion?: string }[];
+  readonly managedFields?: readonly {
+    readonly manager?: string;
+    readonly apiVersion?: string;
+    readonly subresource?: string;
+  }[];
 }
 
 /** An object's metadata, with its kind and the API path of its collection. */

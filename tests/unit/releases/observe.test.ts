@@ -195,19 +195,27 @@ describe("a Secret that only looks like a Helm record", () => {
 });
 
 describe("removal is suggested", () => {
-  const item = (metadata: object, plural = "secrets") => ({
+  const item = (metadata: object, plural = "secrets", group = "/api/v1") => ({
+    path: `${group}/${plural}`,
     plural,
     kind: "Secret",
     metadata: { ...secret.metadata, managedFields: [{ manager: "pulumi-phoebe" }], ...metadata },
   });
   const nothing = { appRemovals: [], possibleAppRemovals: [] };
   const emptyStack = { releases: [], manifests: [] };
-  const installedByPhoebe = {
-    inventory: async () => [item({}), item(revision(1, "deployed", byInstallStep).metadata)],
-  };
+  /** A cluster in which Pulumi manages the namespace `system`, but not `tenant`. */
+  const clusterWith = (...objects: ReturnType<typeof item>[]) => ({
+    inventory: async () => [
+      item({ name: "system", namespace: undefined }, "namespaces"),
+      item({ name: "tenant", namespace: undefined, managedFields: [] }, "namespaces"),
+      ...objects,
+    ],
+  });
+  const installed = revision(1, "deployed", byInstallStep).metadata;
+  const installedByPhoebe = clusterWith(item({}), item(installed));
 
   test("with a name that a shell would interpret in quotes", async () => {
-    const api = { inventory: async () => [item({ name: "--all;'$(id)" }, "roles")] };
+    const api = clusterWith(item({ name: "--all;'$(id)" }, "roles"));
     expect((await listAppRemovalCommands(api, emptyStack)).appRemovals).toEqual([
       `kubectl delete -n system roles -- '--all;'\\''$(id)'`,
     ]);
@@ -224,11 +232,37 @@ describe("removal is suggested", () => {
     ["installed", revision(1, "deployed", byProvider)],
     ["taken over from an app", revision(2, "deployed", { ...byInstallStep, ...byProvider })],
   ])("only as a possibility for a release that the program may have %s", async (_, deployed) => {
-    const inventory = async () => [item(deployed.metadata)];
+    const { inventory } = clusterWith(item(deployed.metadata));
     expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual({
       ...nothing,
       possibleAppRemovals: ["helm uninstall -n system app"],
     });
+  });
+
+  test("with the API group, so that kubectl cannot choose another kind", async () => {
+    const api = clusterWith(item({}, "services", "/apis/serving.knative.dev/v1"));
+    expect((await listAppRemovalCommands(api, emptyStack)).appRemovals).toEqual([
+      "kubectl delete -n system services.serving.knative.dev git",
+    ]);
+  });
+
+  test.each([
+    ["a tenant's object", item({ namespace: "tenant" })],
+    ["a tenant's Helm release", item({ ...installed, namespace: "tenant" })],
+    ["a worker's Node", item({ namespace: undefined }, "nodes")],
+    ["a worker's mirror pod", item({}, "pods")],
+    ["a worker's event with Helm's labels", item(installed, "events")],
+    ["a ConfigMap with Helm's labels", item(installed, "configmaps")],
+    [
+      "a claim whose status a worker has written",
+      item(
+        { managedFields: [{ manager: "pulumi-phoebe", subresource: "status" }] },
+        "persistentvolumeclaims",
+      ),
+    ],
+    ["a name of several lines", item({ name: "a\nkubectl delete nodes --all\n" }, "roles")],
+  ])("never for %s", async (_, forged) => {
+    expect(await listAppRemovalCommands(clusterWith(forged), emptyStack)).toEqual(nothing);
   });
 
   test("never for declared apps", async () => {
@@ -236,14 +270,13 @@ describe("removal is suggested", () => {
   });
 
   test("never for namespaces or for what others manage", async () => {
-    const inventory = async () => [
-      item({ namespace: undefined }, "namespaces"),
+    const { inventory } = clusterWith(
       item({ managedFields: undefined }),
       item({ managedFields: [{ manager: "pulumi-kubernetes-0123abcd" }] }),
       item({ annotations: { "meta.helm.sh/release-name": "app" } }),
       item({ labels: { "kustomize.toolkit.fluxcd.io/name": "flux-system" } }),
       item(revision(2, "deployed", byFlux).metadata),
-    ];
+    );
     expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual(nothing);
   });
 });
