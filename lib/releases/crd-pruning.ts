@@ -6,6 +6,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import type { KubernetesObject } from "../config/apps/types.ts";
+import { toPortableJson } from "../util/yaml.ts";
 import type { ApiReader } from "./api.ts";
 
 interface Schema {
@@ -71,7 +72,9 @@ function unknownFields(value: unknown, schema: Schema, path: string): string[] {
     .filter(([key]) => !implicit.includes(key))
     .flatMap(([key, child]) => {
       const known = properties?.[key] ?? additionalProperties;
-      if (typeof known === "object") return unknownFields(child, known, `${path}.${key}`);
-      return known || schema["x-kubernetes-preserve-unknown-fields"] ? [] : [`${path}.${key}`];
+      // The object's author chooses the keys of a map, which can have line breaks.
+      const field = `${path}.${/^[\w./-]+$/.test(key) ? key : toPortableJson(key)}`;
+      if (typeof known === "object") return unknownFields(child, known, field);
+      return known || schema["x-kubernetes-preserve-unknown-fields"] ? [] : [field];
     });
 }

@@ -75,9 +75,12 @@ async function explainPod(api: Reader, pod: Pod): Promise<string> {
   return truncate(line, maxLineLength);
 }
 
-/** Only an event says why a volume, a sandbox or a probe fails. */
+/**
+ * Returns a pod's last warning, because only an event says why a volume, a sandbox or a probe
+ * fails. It selects by UID: any kubelet can write an event about a pod whose name it can guess.
+ */
 async function readLastWarning(api: Reader, { metadata }: Pod): Promise<string | undefined> {
-  const selector = encodeURIComponent(`involvedObject.name=${metadata.name},type=Warning`);
+  const selector = encodeURIComponent(`involvedObject.uid=${metadata.uid},type=Warning`);
   const events = await listOrNone<{ message?: string; lastTimestamp?: string | null }>(
     api,
     `/api/v1/namespaces/${metadata.namespace}/events?fieldSelector=${selector}`,

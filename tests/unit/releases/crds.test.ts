@@ -103,6 +103,11 @@ test("an upgrade that would prune a field in use is refused", async () => {
   expect(context.api.request).not.toHaveBeenCalled();
 });
 
+test("the key of a pruned field cannot add a line to the refusal", async () => {
+  const context = setUpFieldRemoval({ "a\nRun this": 1 });
+  await expect(upgradeCrds(context, declaredRelease())).rejects.toThrow('."a\\nRun this" (fast)');
+});
+
 test("an upgrade may remove a field that no object uses", async () => {
   const context = setUpFieldRemoval({ size: 1 });
   await upgradeCrds(context, declaredRelease());

@@ -235,6 +235,7 @@ describe("a release that times out", () => {
   const podOf = (name: string, status: object) => ({
     metadata: {
       name: `${name}-x`,
+      uid: `${name}-uid`,
       namespace: "system",
       ownerReferences: [{ kind: "DaemonSet", name, controller: true }],
     },
@@ -245,7 +246,7 @@ describe("a release that times out", () => {
     { state: { waiting: { reason } }, lastState: { terminated } },
   ];
   const noCaps = { reason: "StartError", exitCode: 128, message: "unable to apply caps" };
-  const events = `events?fieldSelector=${encodeURIComponent("involvedObject.name=agent-x,type=Warning")}`;
+  const events = `events?fieldSelector=${encodeURIComponent("involvedObject.uid=agent-uid,type=Warning")}`;
 
   test.each([
     [
