@@ -58,6 +58,6 @@ export interface AppsContext extends ApiContext {
 export interface BootstrapRelease extends Omit<HelmInstall, "labels" | "chart"> {
   /** It is downloaded only if something has to be installed. */
   readonly chart: ChartRef;
-  /** Where Flux looks for the release's history. Defaults to `namespace`. */
+  /** Where Flux looks for the release's history, if the user's files say so. */
   readonly storageNamespace?: string;
 }

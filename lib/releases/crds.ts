@@ -9,9 +9,10 @@ import { UserError } from "../util/errors.ts";
 import type { AppsContext, BootstrapRelease } from "./api.ts";
 import { type ApiContext, type ApiReader, waitForApi } from "./api.ts";
 import { type Crd, findPrunedFields } from "./crd-pruning.ts";
+import { readHistory, type StoredRelease } from "./history.ts";
 import { createIfAbsent, isCrd, type ResourceList } from "./objects.ts";
 import { parseRendered } from "./rendered.ts";
-import { listRevisionsAnywhere, type ReleaseRef } from "./revisions.ts";
+import type { ReleaseRef } from "./revisions.ts";
 
 type Renderable = Omit<HelmTemplate, "kubernetesVersion" | "apiVersions">;
 
@@ -29,12 +30,17 @@ const inventoryPath = (release: ReleaseRef) =>
  * Whether phoebe has to create CRDs for a `lifecycle: crds` release. False once Flux has installed
  * the release, because Flux then manages its CRDs.
  */
-export async function needsCrds(api: ApiReader, release: ReleaseRef): Promise<boolean> {
-  if ((await listRevisionsAnywhere(api, release)).length > 0) return false;
+export async function needsCrds(api: ApiReader, release: StoredRelease): Promise<boolean> {
+  if (await hasListedCrds(api, release)) return false;
+  return (await readHistory(api, release)).length === 0;
+}
+
+/** Whether phoebe has created a release's CRDs, and all of them still exist. */
+async function hasListedCrds(api: ApiReader, release: ReleaseRef): Promise<boolean> {
   const inventory = await api.find<{ data?: Record<string, string> }>(inventoryPath(release));
-  if (!inventory) return true;
+  if (!inventory) return false;
   const names = Object.keys(inventory.data ?? {});
-  return (await Promise.all(names.map((name) => api.find(crdPath(name))))).includes(undefined);
+  return !(await Promise.all(names.map((name) => api.find(crdPath(name))))).includes(undefined);
 }
 
 /** Creates a chart's missing CRDs, from `crds/`, subcharts and templates. Returns how many. */

@@ -11,14 +11,13 @@ import { RetryableError, UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
 import { type ApiReader, statusOf } from "./api.ts";
 import { needsCrds } from "./crds.ts";
+import { needsInstall, readHistory } from "./history.ts";
 import { objectExists } from "./objects.ts";
-import { needsInstall } from "./releases.ts";
 import {
   decodeRevision,
   isDeployed,
   isPhoebeRevision,
   listRevisions,
-  listRevisionsAnywhere,
   type Revision,
 } from "./revisions.ts";
 import { describeChange, findUndeclaredSecrets, podNetworkChanges } from "./values.ts";
@@ -186,7 +185,7 @@ async function observeCrds(api: ApiReader, release: Release) {
 }
 
 async function observeInstall(api: ApiReader, release: Release) {
-  const revisions = await listRevisionsAnywhere(api, release);
+  const revisions = await readHistory(api, release);
   const isAbsent = needsInstall(revisions);
   const warnings = isAbsent
     ? ["is not installed. pulumi up installs it."]

@@ -5,6 +5,7 @@ import { explainRelease } from "../rollout/observe/pod-errors.ts";
 import { UserError } from "../util/errors.ts";
 import { type AppsApi, type AppsContext, type BootstrapRelease, waitForApi } from "./api.ts";
 import { upgradeCrds } from "./crds.ts";
+import { needsInstall, readHistory } from "./history.ts";
 import {
   decodeRevision,
   deleteRevision,
@@ -13,7 +14,6 @@ import {
   isPending,
   isPhoebeRevision,
   listRevisions,
-  listRevisionsAnywhere,
   moveRevision,
   type ReleaseRef,
   type Revision,
@@ -24,25 +24,16 @@ import { describeChange, podNetworkChanges } from "./values.ts";
 const waitDescription = "Helm's release history";
 
 /**
- * Whether a bootstrap release has to be installed: it has no revisions, or only an unfinished first
- * install by phoebe. Any other release belongs to someone else, even if it has failed.
+ * Installs a release if the API confirms that it is absent. Returns whether it did.
+ *
+ * @throws {UserError} If a Secret in another namespace may be the release's history.
  */
-export function needsInstall(revisions: readonly Revision[]): boolean {
-  return revisions.every(
-    ({ number, status, metadata }) =>
-      number === 1 && ["failed", "pending-install"].includes(status) && isPhoebeRevision(metadata),
-  );
-}
-
-/** Installs a release if the API confirms that it is absent. Returns whether it did. */
 export async function installIfAbsent(
   context: AppsContext,
   release: BootstrapRelease,
 ): Promise<boolean> {
   const { api, helm } = context;
-  const revisions = await waitForApi(context, waitDescription, () =>
-    listRevisionsAnywhere(api, release),
-  );
+  const revisions = await waitForApi(context, waitDescription, () => readHistory(api, release));
   if (!needsInstall(revisions)) return false;
   const chart = await context.fetchChart(release.chart);
 

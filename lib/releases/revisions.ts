@@ -66,13 +66,9 @@ export function listRevisions(api: ApiReader, { namespace, name }: ReleaseRef) {
   return listAt(api, `/api/v1/namespaces/${namespace}/secrets`, name);
 }
 
-/** Also lists revisions in other namespaces, where Flux's `storageNamespace` may put them. */
-export async function listRevisionsAnywhere(api: ApiReader, { namespace, name }: ReleaseRef) {
-  return (await listAt(api, "/api/v1/secrets", name)).filter(
-    (revision) =>
-      revision.metadata.namespace === namespace || decodeRevision(revision).namespace === namespace,
-  );
-}
+/** Lists the revisions of all releases with this name. Any tenant may have written them. */
+export const listRevisionsAnywhere = (api: ApiReader, name: string) =>
+  listAt(api, "/api/v1/secrets", name);
 
 async function listAt(api: ApiReader, path: string, name: string): Promise<Revision[]> {
   const selector = encodeURIComponent(`owner=helm,name=${name}`);

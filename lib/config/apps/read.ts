@@ -160,6 +160,12 @@ class AppsReader {
     return namespace;
   }
 
+  #declareStorageNamespace(file: string, name: string | undefined): void {
+    if (name === undefined) return;
+    assertNamedLike(file, name, "namespace", "the storage namespace");
+    this.#declareNamespace(name);
+  }
+
   #readRelease(location: ReleaseLocation): void {
     assertNamedLike(location.folder, location.name, "release");
     const { releases } = this.#apps;
@@ -189,6 +195,11 @@ class AppsReader {
       return;
     }
     const { valuesFiles, ...declared } = parseWith(chartReleaseSchema, content, file);
+    if (declared.lifecycle === "managed" && declared.storageNamespace !== undefined) {
+      const detail = "is only for lifecycle: bootstrap or crds. Remove it";
+      throw new ConfigError(file, [{ path: "storageNamespace", detail }]);
+    }
+    this.#declareStorageNamespace(file, declared.storageNamespace);
     const values = [
       ...valuesFiles.map((path) => this.#resolve(file, "valuesFiles", path, "file")),
       join(location.folder, "values.yaml"),
@@ -211,8 +222,7 @@ class AppsReader {
 
     const path = this.#resolve(file, "helmRelease", helmRelease, "file");
     const release = readHelmRelease(context, path, { ...location, lifecycle });
-    assertNamedLike(helmRelease, release.storageNamespace, "namespace", "the storage namespace");
-    this.#declareNamespace(release.storageNamespace);
+    this.#declareStorageNamespace(helmRelease, release.storageNamespace);
     const values = applyOverlay(release.values, declared.values);
     assertPlainData(helmRelease, { values });
     const settings = { lifecycle, cni, after, timeout: timeout ?? release.timeout };

@@ -82,6 +82,13 @@ export const chartReleaseSchema = z.strictObject({
   lifecycle: z
     .enum(["managed", "bootstrap", "crds"])
     .describe(`\`managed\`: changes are rolled out. ${installOnceDescription}`),
+  storageNamespace: z
+    .string()
+    .optional()
+    .describe(
+      "For `bootstrap` and `crds`: where Flux stores the release's history. Helm's Secrets in " +
+        "tenants' namespaces then cannot stop the install",
+    ),
   ...installKeys,
 });
 

@@ -22,7 +22,7 @@ export interface Release extends ChartRef {
   after: string[];
   /** In seconds. */
   timeout?: number;
-  /** Where Flux looks for the release's history. Defaults to `namespace`. */
+  /** Where Flux looks for the release's history, if the user's files say so. */
   storageNamespace?: string;
   options?: InstallOptions;
 }

@@ -21,7 +21,6 @@ export const declaredRelease = (overrides: Partial<Release> = {}): Release => ({
 });
 
 /** The chart in every Helm revision, with Cilium's default values. */
-/** The chart of every revision. */
 export const chart = {
   metadata: { name: "cilium", version: "2.0.0" },
   values: {

@@ -72,7 +72,8 @@ export function readHelmRelease(flux: FluxContext, path: string, declared: Decla
 
   if (fieldAt(document.content, "spec.postRenderers"))
     flux.warn(locate(document, "postRenderers:"), "the first install does not run postRenderers");
-  const storageNamespace = stringAt(document.content, "spec.storageNamespace") ?? namespace;
+  const storageNamespace =
+    stringAt(document.content, "spec.storageNamespace") ?? namespaceOf(document);
   return { ...chart, values, storageNamespace, ...install };
 }
 

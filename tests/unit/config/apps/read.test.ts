@@ -164,3 +164,13 @@ describe("a manifests/ folder accepts", () => {
     ]);
   });
 });
+
+test("only a release that Flux takes over can have a storageNamespace", () => {
+  const text = release("storageNamespace: flux\n");
+  const read = (file: string) => readApps(project({ "apps/web/app/release.yaml": file }), "apps");
+  expect(() => read(text)).toThrow("is only for lifecycle: bootstrap or crds");
+
+  const { releases, namespaces } = read(text.replace("managed", "bootstrap"));
+  expect(releases.at(-1)).toMatchObject({ storageNamespace: "flux" });
+  expect(namespaces.map(({ name }) => name)).toContain("flux");
+});
