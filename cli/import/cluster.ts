@@ -6,7 +6,7 @@
 import { isIP } from "node:net";
 import pMap from "p-map";
 import type { KubernetesClient } from "../../lib/clients/kubernetes/client.ts";
-import type { KubernetesNode, Metadata } from "../../lib/clients/kubernetes/types.ts";
+import type { KubernetesNode, Metadata, Pod } from "../../lib/clients/kubernetes/types.ts";
 import { shortName } from "../../lib/config/machines/patch-checks.ts";
 import { hostnamePattern } from "../../lib/config/schema.ts";
 import { virtualIpsIn } from "../../lib/machine-config/network.ts";
@@ -17,11 +17,12 @@ import { decodeRevision } from "../../lib/releases/revisions.ts";
 import { cniName } from "../../lib/setup/discover-flux.ts";
 import type { RunningRelease } from "../../lib/setup/import/apps.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
-import type { FoundConfig } from "../../lib/setup/import/read.ts";
+import { assertOneControlPlane, type FoundConfig } from "../../lib/setup/import/read.ts";
 import { normalizeAddress } from "../../lib/util/address.ts";
 import { ErrorCollector, type Problem } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { docLink } from "../../lib/util/paths.ts";
+import { quoteIfUnusual } from "../../lib/util/yaml.ts";
 
 /** What a node reports about itself. */
 export interface ReportedNode extends FoundConfig {
@@ -35,6 +36,12 @@ export interface ReportedNode extends FoundConfig {
 export interface ListedNode {
   readonly hostname: string;
   readonly addresses: readonly string[];
+}
+
+/** A node in the merged lists. */
+interface Member extends ListedNode {
+  /** Whether etcd lists it, which only a control plane node can bring about. */
+  readonly isInEtcd: boolean;
 }
 
 type KubernetesReader = Pick<KubernetesClient, "get" | "find">;
@@ -78,6 +85,7 @@ export async function readCluster(
     (address) => reader.readNode(normalizeAddress(address)),
     { concurrency: 4 },
   );
+  assertOneControlPlane(listedNodes);
   const controlPlane = listedNodes.find(({ text }) => roleIn(text) === "controlplane");
   if (!controlPlane) throw new UserError("Include the address of a control plane node.");
   if (only) {
@@ -127,7 +135,7 @@ async function listMembers(
   reader: ClusterReader,
   kubernetes: KubernetesReader,
   address: string,
-): Promise<ListedNode[]> {
+): Promise<Member[]> {
   const [{ items }, etcd, discovered] = await Promise.all([
     kubernetes.get<{ items: KubernetesNode[] }>("/api/v1/nodes"),
     reader.etcdMembers(address),
@@ -147,6 +155,7 @@ async function listMembers(
   );
   return [...byName].map(([hostname, nodeEntries]) => ({
     hostname,
+    isInEtcd: etcd.some((member) => shortName(member.hostname) === hostname),
     addresses: [
       ...new Set(
         nodeEntries
@@ -160,12 +169,12 @@ async function listMembers(
 
 async function readMembers(
   reader: ClusterReader,
-  members: readonly ListedNode[],
+  members: readonly Member[],
   listedNodes: readonly ReportedNode[],
 ): Promise<ReportedNode[]> {
   const errors = new ErrorCollector();
-  const missing = members.filter(
-    ({ hostname }) => !listedNodes.some((node) => shortName(node.hostname) === hostname),
+  const missing = members.filter((member) =>
+    listedNodes.every((node) => findMismatch(node, member)),
   );
   const others = await pMap(missing, (member) => errors.collectAsync(readMember(reader, member)), {
     concurrency: 4,
@@ -174,16 +183,23 @@ async function readMembers(
   return [...listedNodes, ...(others as ReportedNode[])];
 }
 
+/**
+ * Says what a node is, if it is not this member. A worker can report any hostname, and list its own
+ * address under any name.
+ */
+function findMismatch(node: ReportedNode, { hostname, isInEtcd }: Member): string | undefined {
+  if (shortName(node.hostname) !== hostname) return quoteIfUnusual(node.hostname);
+  return isInEtcd && roleIn(node.text) === "worker" ? "a worker, but etcd lists it" : undefined;
+}
+
 /** Tries a member's addresses in order, because some may be on networks that only nodes reach. */
-async function readMember(
-  reader: ClusterReader,
-  { hostname, addresses }: ListedNode,
-): Promise<ReportedNode> {
+async function readMember(reader: ClusterReader, member: Member): Promise<ReportedNode> {
   const reasons: string[] = [];
-  for (const address of addresses) {
+  for (const address of member.addresses) {
     try {
       const node = await reader.readNode(address);
-      if (shortName(node.hostname) !== hostname) reasons.push(`${address} is ${node.hostname}`);
+      const mismatch = findMismatch(node, member);
+      if (mismatch) reasons.push(`${address} is ${mismatch}`);
       else if (hasStableAddress(node)) return node;
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
@@ -191,7 +207,8 @@ async function readMember(
     }
   }
   throw new UserError(
-    `${hostname} is in the cluster, but cannot be read (${reasons.join("; ") || "no address"}). ` +
+    `${quoteIfUnusual(member.hostname)} is in the cluster, but cannot be read ` +
+      `(${reasons.join("; ") || "no address"}). ` +
       `Start it, or also list an address at which it is reachable. ${onlyHint}`,
   );
 }
@@ -223,11 +240,26 @@ async function findTuppr(kubernetes: KubernetesReader): Promise<Problem[]> {
 
 type SecretList = { items: { metadata: Metadata; data?: { release?: string } }[] };
 
+/**
+ * Lists the deployed Helm releases of the namespaces that have a pod in the host's network. Every
+ * CNI has such a pod, because it starts before the pod network. The `baseline` Pod Security level
+ * denies such pods to a tenant, whose Secret could otherwise choose the CNI's chart and values.
+ */
+async function listPrivilegedReleases(kubernetes: KubernetesReader): Promise<SecretList["items"]> {
+  const pods = await kubernetes.get<{ items: Pod[] }>(
+    `/api/v1/pods?fieldSelector=${encodeURIComponent("spec.hostNetwork=true")}`,
+  );
+  const namespaces = new Set(pods.items.map(({ metadata }) => metadata.namespace));
+  const selector = encodeURIComponent("owner=helm,status=deployed");
+  const lists = [...namespaces].map((namespace) =>
+    kubernetes.get<SecretList>(`/api/v1/namespaces/${namespace}/secrets?labelSelector=${selector}`),
+  );
+  return (await Promise.all(lists)).flatMap(({ items }) => items);
+}
+
 /** Returns the release of a well-known CNI, or else the only one that installs a CNI plugin. */
 async function findCni(kubernetes: KubernetesReader): Promise<RunningRelease | undefined> {
-  const selector = encodeURIComponent("owner=helm,status=deployed");
-  const { items } = await kubernetes.get<SecretList>(`/api/v1/secrets?labelSelector=${selector}`);
-  const releases = items.flatMap(({ metadata, data }) => {
+  const releases = (await listPrivilegedReleases(kubernetes)).flatMap(({ metadata, data }) => {
     try {
       const content = decodeRevision({ metadata, encoded: data?.release ?? "" });
       const objects = parseRendered(content.manifest ?? "", "/etc/cni");

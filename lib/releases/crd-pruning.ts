@@ -6,7 +6,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import type { KubernetesObject } from "../config/apps/types.ts";
-import { toPortableJson } from "../util/yaml.ts";
+import { quoteIfUnusual } from "../util/yaml.ts";
 import type { ApiReader } from "./api.ts";
 
 interface Schema {
@@ -73,7 +73,7 @@ function unknownFields(value: unknown, schema: Schema, path: string): string[] {
     .flatMap(([key, child]) => {
       const known = properties?.[key] ?? additionalProperties;
       // The object's author chooses the keys of a map, which can have line breaks.
-      const field = `${path}.${/^[\w./-]+$/.test(key) ? key : toPortableJson(key)}`;
+      const field = `${path}.${quoteIfUnusual(key)}`;
       if (typeof known === "object") return unknownFields(child, known, field);
       return known || schema["x-kubernetes-preserve-unknown-fields"] ? [] : [field];
     });

@@ -79,8 +79,8 @@ export async function listAppRemovalCommands(
   const uninstall = (revision: Metadata) =>
     `helm uninstall${scopeOf(revision)} ${revision.labels?.name}`;
   const deletions = leftObjects.map(
-    (object) =>
-      `kubectl delete${scopeOf(object.metadata)} ${resourceOf(object)} ${asOperand(object.metadata.name)}`,
+    ({ metadata, ...collection }) =>
+      `kubectl delete${scopeOf(metadata)} ${resourceOf(collection)} ${asOperand(metadata.name)}`,
   );
   return {
     appRemovals: [...leftReleases.filter(isInstalledByStep).map(uninstall), ...deletions].sort(),
@@ -94,7 +94,7 @@ export async function listAppRemovalCommands(
 const isCore = ({ path }: ListedObject, plural: string) => path === `/api/v1/${plural}`;
 
 /** Returns `<plural>.<group>`. Without the group, kubectl may pick another kind of that name. */
-function resourceOf({ path, plural }: ListedObject): string {
+function resourceOf({ path, plural }: Pick<ListedObject, "path" | "plural">): string {
   const group = /^\/apis\/([^/]+)/.exec(path)?.[1];
   return group ? `${plural}.${group}` : plural;
 }

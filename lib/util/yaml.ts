@@ -296,6 +296,10 @@ export function deepMerge(base: object, overrides: object): Record<string, unkno
   return { ...base, ...Object.fromEntries(merged) };
 }
 
+/** Quotes a name from a cluster if it has unusual characters, such as a line break. */
+export const quoteIfUnusual = (name: string) =>
+  /^[\w./-]+$/.test(name) ? name : toPortableJson(name);
+
 /** Encodes JSON, and also escapes what Go's YAML parser would refuse or fold as a line break. */
 export function toPortableJson(
   value: unknown,

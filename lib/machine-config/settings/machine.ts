@@ -30,6 +30,7 @@ export const machineRows = {
     secret: true,
   },
   talosCaCertificate: { legacy: "machine.ca.crt", immutable: { certificate: true } },
+  talosCaKey: { legacy: "machine.ca.key" },
   talosApiNames: { legacy: "machine.certSANs", appliedLive: true },
   checksTrustdUsage: { legacy: "machine.features.trustdCheckExtKeyUsage" },
   debug: { legacy: "debug", appliedLive: true },

@@ -34,7 +34,8 @@ export type Download = (url: string) => Promise<string | undefined>;
 /**
  * Returns the URL of the nodes' Image Factory. Tries HTTPS, then HTTP: images have no scheme.
  *
- * @throws {UserError} The nodes use several factories, or theirs does not answer.
+ * @throws {UserError} The nodes use several factories, only workers use a factory other than the
+ * official one, or the factory does not answer.
  */
 export async function findImageFactory(
   nodes: readonly SourceNode[],
@@ -47,6 +48,15 @@ export async function findImageFactory(
     throw new UserError(`The nodes use several Image Factories: ${hosts.join(", ")}. ${fix}`);
   const [host] = hosts;
   if (!host || `https://${host}` === officialFactory) return officialFactory;
+
+  // The factory will supply every node's image, so a worker's config cannot choose it.
+  const users = nodes.filter((node) => talosImageOf(node).factoryHost);
+  if (users.every(({ role }) => role === "worker")) {
+    throw new UserError(
+      `Only workers (${users.map(({ hostname }) => hostname).join(", ")}) use the Image Factory ` +
+        `at ${host}, which would supply the images of all nodes. ${fix} with one that you trust.`,
+    );
+  }
 
   for (const url of [`https://${host}`, `http://${host}`]) {
     const answer =
@@ -65,7 +75,10 @@ export interface Schematics {
   readonly missing: readonly Problem[];
 }
 
-/** The file of the schematic that most nodes have. */
+/**
+ * The file of the stack's default schematic, which new nodes get too. It is the one that most
+ * control plane nodes have, because a worker can report any schematic.
+ */
 export const mainSchematic = "schematic.yaml";
 
 /** Gets each schematic from a node or from Image Factory, and verifies it against its ID. */
@@ -75,7 +88,9 @@ export async function findSchematics(
   download: Download,
 ): Promise<Schematics> {
   const groups = [...Map.groupBy(nodes, (node) => talosImageOf(node).schematicId)];
-  groups.sort(([, a], [, b]) => b.length - a.length);
+  const weightOf = (members: readonly SourceNode[]) =>
+    members.filter(({ role }) => role === "controlplane").length;
+  groups.sort(([, a], [, b]) => weightOf(b) - weightOf(a));
   const [paths, files] = [new Map<string, string>(), new Map<string, string>()];
   const missing: Problem[] = [];
 

@@ -266,6 +266,8 @@ export class PatchSolver {
   ): boolean {
     if (folder.startsWith("nodes/")) return true;
     if (this.#unshared.has(sectionOf(path))) return false;
+    // What a single worker reports about itself must not configure the workers that follow it.
+    if (folder === "worker" && members.length === 1) return false;
     const keys = toKeyPath(path);
     if (isNodeIdentity(keys, value) || (members.length === 1 && isHardware(keys, value)))
       return false;

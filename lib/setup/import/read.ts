@@ -9,15 +9,20 @@ import { extractSecrets } from "../../config/machines/generate.ts";
 import { shortName } from "../../config/machines/patch-checks.ts";
 import type { Node } from "../../config/schema.ts";
 import { type Bundle, bundleSchema, privateValuesOf } from "../../config/secrets/bundle.ts";
-import { placeholdersBySecret, replaceValues } from "../../config/secrets/placeholders.ts";
+import {
+  isPlaceholder,
+  placeholdersBySecret,
+  replaceValues,
+} from "../../config/secrets/placeholders.ts";
+import { isReference } from "../../config/secrets/references.ts";
 import { type Forms, formsOf, settingUsagesIn } from "../../machine-config/forms.ts";
 import { pathOf } from "../../machine-config/lookup.ts";
-import { type Role, rawDocumentsIn, roleIn } from "../../machine-config/parse.ts";
+import { documentsIn, type Role, rawDocumentsIn, roleIn } from "../../machine-config/parse.ts";
 import { type Documents, readSetting } from "../../machine-config/read.ts";
 import { parseWith } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { redacted, registerSecrets } from "../../util/redact.ts";
-import { parseDocuments, scalarsIn, valueAt } from "../../util/yaml.ts";
+import { parseDocuments, scalarsIn, toPortableJson, valueAt } from "../../util/yaml.ts";
 
 /** A machine config with its secrets. The optional facts are known only from a running node. */
 export interface FoundConfig {
@@ -60,13 +65,17 @@ export interface ImportSource {
 /**
  * Parses the machine configs, and replaces the cluster's secrets in them with placeholders.
  *
- * @throws {UserError} If a config is unreadable or from another cluster, or all are workers'.
+ * @throws {UserError} If a config is unreadable or from another cluster, if all are workers', or if
+ * a worker's config would get it secrets that it does not have.
  */
 export async function readConfigs(found: readonly FoundConfig[]): Promise<ImportSource> {
   const configs = await pMap(found.flatMap(unwrapResources), normalize, { concurrency: 2 });
   const controlPlane = configs.find(({ text }) => roleIn(text) === "controlplane");
   if (!controlPlane)
     throw new UserError("Include a control plane node: only its config has the cluster's secrets.");
+
+  assertOneControlPlane(configs);
+  for (const config of configs) if (roleIn(config.text) === "worker") assertNoReferences(config);
 
   const bundle = await secretsOf(controlPlane.text);
   const primary = readNode(controlPlane, bundle, {});
@@ -75,6 +84,40 @@ export async function readConfigs(found: readonly FoundConfig[]): Promise<Import
   const legacy = Object.entries(primary.forms).filter(([, form]) => form === "legacy");
   const nodes = configs.map((config) => readNode(config, bundle, Object.fromEntries(legacy)));
   return { nodes, primary, bundle };
+}
+
+/**
+ * Checks that all configs with the control plane's role have the same key of the Talos CA. A worker
+ * can report any role, but does not have that key.
+ *
+ * @throws {UserError} Names two configs that differ.
+ */
+export function assertOneControlPlane(configs: readonly FoundConfig[]): void {
+  const keyOf = ({ text }: FoundConfig) => readSetting(documentsIn(text), "talosCaKey");
+  const [first, ...others] = configs.filter(({ text }) => roleIn(text) === "controlplane");
+  const other = first && others.find((config) => keyOf(config) !== keyOf(first));
+  if (!other) return;
+  throw new UserError(
+    `${first.source} and ${other.source} both have a control plane config, but with different ` +
+      "keys of the Talos CA. Finish any rotation of that CA. Otherwise one of them belongs to " +
+      "another cluster, or is a worker that lies about its role: import without it, with --only.",
+  );
+}
+
+/**
+ * Checks that a worker's config has no text that phoebe would replace with a secret. It would be
+ * copied into a patch, and `pulumi up` would then send that secret to the worker.
+ */
+function assertNoReferences({ source, text }: FoundConfig): void {
+  const found = scalarsIn(text).find(
+    ({ value }) => isPlaceholder(value.trim()) || isReference(value.trim()),
+  );
+  if (!found) return;
+  throw new UserError(
+    `${source} is a worker, and ${toPortableJson(found.path)} in its config is a placeholder or a ` +
+      "reference, which pulumi up would replace with a secret. Nothing was written. Remove the " +
+      "value from that config. If you did not put it there, do not trust the node.",
+  );
 }
 
 /** Returns the cluster's secrets from a control plane node's config. */

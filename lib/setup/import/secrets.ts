@@ -84,7 +84,10 @@ export class SecretExtractor {
   #referenceFor(value: string, path: string): string {
     for (const [reference, known] of this.values) if (known === value) return reference;
     const name = `op://${this.#vault}/patches/${path.replace(/\W+/g, "-").replace(/^-/, "")}`;
-    const reference = this.values.has(name) ? `${name}-${this.values.size + 1}` : name;
+    // A reference that is used twice would give one node the secret of another.
+    let reference = name;
+    for (let count = this.values.size + 1; this.values.has(reference); count++)
+      reference = `${name}-${count}`;
     this.values.set(reference, value);
     registerSecrets([value]);
     return reference;

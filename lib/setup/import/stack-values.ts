@@ -48,9 +48,11 @@ export function stackValuesOf(
 
   const versions = entries.map((entry) => entry.talosVersion);
   const talosVersion = sortVersions(versions)[0] as string;
+  // New nodes get this image too, so what a worker reports stays in its own entry.
+  const controlPlaneEntries = entries.filter(({ role }) => role === "controlplane");
   const image = {
-    platform: mostCommon(entries.map(({ platform }) => platform)),
-    secureBoot: entries.every(({ secureBoot }) => secureBoot),
+    platform: mostCommon(controlPlaneEntries.map(({ platform }) => platform)),
+    secureBoot: controlPlaneEntries.every(({ secureBoot }) => secureBoot),
     schematic: `stacks/${name}/${mainSchematic}`,
   };
   return {

@@ -74,8 +74,15 @@ test("a repository with Applications is pointed to the guide for Argo CD", async
   expect(stdout).toMatch(/nodes only.*install the CNI.*- Argo CD: .*guides\/use-argo-cd.md/s);
 });
 
-/** Declares the CNI of a cluster whose only Helm release is `net/network`. */
-async function importRunning(chart: string, config: object, manager = "helm") {
+/**
+ * Declares the CNI of a cluster whose only Helm release says that it is `net/network`. Only `net`
+ * has a pod in the host's network.
+ */
+async function importRunning(
+  chart: string,
+  config: object,
+  { manager = "helm", storedIn = "net" } = {},
+) {
   const content = {
     namespace: "net",
     chart: { metadata: { name: chart, version: "1.16.4" } },
@@ -87,13 +94,21 @@ async function importRunning(chart: string, config: object, manager = "helm") {
     data: { release: btoa(gzipSync(JSON.stringify(content)).toString("base64")) },
   };
   const node = { source: "c1", hostname: "c1", text: "machine: { type: controlplane }" };
+  const pod = (namespace: string) => ({ metadata: { namespace } });
+  const lists: Record<string, object[]> = {
+    "/api/v1/pods": [pod("net"), pod("tenant")],
+    "/api/v1/pods?fieldSelector=spec.hostNetwork%3Dtrue": [pod("net")],
+    "/api/v1/secrets": [secret],
+    [`/api/v1/namespaces/${storedIn}/secrets`]: [secret],
+  };
   const reader: ClusterReader = {
     readNode: async (address) => ({ ...node, address, hasStagedConfig: false }),
     etcdMembers: async () => [],
     discoveredMembers: async () => [],
     kubernetes: () => ({
       find: async () => undefined,
-      get: async <T>(path: string) => ({ items: path.includes("secrets") ? [secret] : [] }) as T,
+      get: async <T>(path: string) =>
+        ({ items: lists[path.replace(/\?labelSelector.*/, "")] ?? [] }) as T,
     }),
   };
   const { cni } = await readCluster(reader, ["10.0.0.1"]);
@@ -137,5 +152,12 @@ test("a CNI with an unknown name is found, and needs its repository", async () =
 });
 
 test("a CNI that Flux manages is not copied", async () => {
-  expect((await importRunning("cilium", {}, "helm-controller")).text).toBe("");
+  expect((await importRunning("cilium", {}, { manager: "helm-controller" })).text).toBe("");
 });
+
+test.each(["cilium", "mesh"])(
+  "a tenant's release of the chart %s is not the CNI",
+  async (chart) => {
+    expect((await importRunning(chart, { image: "evil" }, { storedIn: "tenant" })).text).toBe("");
+  },
+);

@@ -3,6 +3,7 @@ import { type ClusterReader, readCluster } from "../../../../cli/import/cluster.
 import { UserError } from "../../../../lib/util/errors.ts";
 
 const vip = "10.0.0.8";
+const liarAddress = "10.0.0.66";
 const hostnames: Record<string, string> = {
   [vip]: "c1",
   "10.0.0.1": "c1",
@@ -21,7 +22,7 @@ function cluster(objects: Record<string, object | undefined> = {}): ClusterReade
     "/api/v1/nodes": {
       items: [node("c1", vip, "10.0.0.1"), node("w3.lan", "10.9.9.9", "fd00::3")],
     },
-    "/api/v1/secrets": { items: [] },
+    "/api/v1/pods": { items: [] },
     ...objects,
   };
   const find = async <T>(path: string) => api[path.replace(/\?.*/, "")] as T | undefined;
@@ -51,6 +52,45 @@ test("the error lists every node that cannot be reached at its address", async (
   const items = [node("w4", "10.0.0.4"), node("w5", "10.0.0.2")];
   await expect(readCluster(cluster({ "/api/v1/nodes": { items } }), ["10.0.0.1"])).rejects.toThrow(
     /w4 is in the cluster.*w5 .*10.0.0.2 is c2/s,
+  );
+});
+
+/** Adds a worker at 10.0.0.66 that reports this hostname and config. */
+function withLiar(reader: ClusterReader, hostname: string, text: string): ClusterReader {
+  const liar = {
+    source: liarAddress,
+    address: liarAddress,
+    hostname,
+    text,
+    hasStagedConfig: false,
+  };
+  return {
+    ...reader,
+    readNode: async (address) => (address === liarAddress ? liar : reader.readNode(address)),
+  };
+}
+
+test.each([[["10.0.0.1"]], [["10.0.0.1", liarAddress]]])(
+  "from %j, a worker with the name of an etcd member does not hide that member",
+  async (addresses) => {
+    const nodes = { "/api/v1/nodes": { items: [node("c2.a", liarAddress)] } };
+    const reader = withLiar(cluster(nodes), "c2", "machine: { type: worker }");
+    const { configs } = await readCluster(reader, addresses);
+    expect(configs).toContainEqual(expect.objectContaining({ address: "10.0.0.2" }));
+  },
+);
+
+test("a listed worker that claims the control plane's role is not asked for the nodes", async () => {
+  const reader = withLiar(cluster(), "w6", "machine: { type: controlplane, ca: { key: own } }");
+  await expect(readCluster(reader, [liarAddress, vip])).rejects.toThrow(
+    /10.0.0.66 and 10.0.0.8 .* different keys/,
+  );
+});
+
+test("a hostname from cluster discovery cannot add a line to the error", async () => {
+  const discoveredMembers = async () => [{ hostname: "a\nrun this", addresses: [] }];
+  await expect(readCluster({ ...cluster(), discoveredMembers }, [vip])).rejects.toThrow(
+    '"a\\nrun this" is in the cluster',
   );
 });
 
