@@ -16,6 +16,11 @@ export const annotations: Record<string, Record<string, string>> = {
       "A boot ID, and the image that an upgrade began to install during that boot",
     "phoebe.dev/generation": "The node's `generation` at its last installation. Defaults to 1",
   },
+  "Node labels": {
+    "phoebe.node-restriction.kubernetes.io/*":
+      "One for each taint or restricted label that phoebe has set on a worker. phoebe removes no " +
+      "others. A kubelet cannot write these marks",
+  },
   "Lease annotations": {
     "phoebe.dev/holder": "On `kube-system/phoebe`: who holds the lease, and for which node",
   },

@@ -185,14 +185,17 @@ describe("a drain that may not finish", () => {
     expect((await sim.preview()).shown.warnings).toEqual([]);
   });
 
-  test("is not mentioned if no other node could take the pods", async () => {
+  test("is only a warning if no other node could take the pods", async () => {
     const sim = await smallCluster();
     addBarePod(sim);
     sim.cluster.patchNode("c1", {
       spec: { taints: [{ key: "control-plane", effect: "NoSchedule" }] },
     });
     sim.stack.patch("needsReboot", "w1");
-    expect((await sim.preview()).shown.warnings).toEqual([]);
+    expect((await sim.preview()).shown).toMatchObject({
+      warnings: [{ message: expect.stringContaining("go down with the node") }],
+      forecast: [],
+    });
   });
 });
 

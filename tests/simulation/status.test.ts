@@ -231,7 +231,7 @@ test("a virtual IP that is down is a difference", async () => {
   sim.wait(10);
   expect(await statusOf(sim)).toMatchObject({
     verdict: "different",
-    plan: { actions: [], refusals: [], blocked: [] },
+    plan: { work: { actions: [] }, prevented: { refusals: [], blocked: [] } },
     problems: [expect.stringMatching(/endpoint https:\/\/192.0.2.100:6443 does not answer/)],
   });
 });

@@ -140,13 +140,11 @@ describe("a worker's labels and taints", () => {
 
   test("do not come from the config that a new worker reports", async () => {
     const sim = await smallCluster();
-    const machine = sim.addNode("w2");
-    sim.after("applyConfig w2 maintenance", () => {
-      const lie = patchConfig(parseConfig(machine.active?.text as string), claimsTrust).text;
-      rewriteTalos("systemStates", (states, [address]) =>
-        address === machine.address ? states.map((state) => ({ ...state, active: lie })) : states,
-      );
-    });
+    const { address } = sim.addNode("w2");
+    const lie = (config: string) => patchConfig(parseConfig(config), claimsTrust).text;
+    rewriteTalos("systemStates", (states, [asked]) =>
+      states.map((state) => (asked === address ? { ...state, active: lie(state.active) } : state)),
+    );
     await sim.up();
     expect(sim.nodeObject("w2").metadata.labels).not.toHaveProperty([trusted]);
   });

@@ -4,7 +4,8 @@
  *
  * 1. `findClusterRefusals`: all nodes together.
  * 2. `judgeNode`: each node against its machine. Its step repeats this just before it acts.
- * 3. `checkAgainstStack`: each node's config against the rest of the stack.
+ * 3. `checkAgainstStack`: each node's config against the rest of the stack. `findUnmatchedNode`
+ *    (identity.ts) likewise compares a node with the undeclared Nodes.
  * 4. `findHolds`: the upgrades that are held.
  *
  * What the plan cannot know is checked elsewhere:

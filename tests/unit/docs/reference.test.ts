@@ -1,6 +1,7 @@
 import { globSync } from "node:fs";
 import { expect, test } from "vitest";
 import { skippableGates } from "../../../lib/config/allow.ts";
+import { markPrefix } from "../../../lib/machine-config/node-metadata.ts";
 import { annotations } from "../../../scripts/reference/annotations.ts";
 import { referencePages } from "../../../scripts/reference/pages.ts";
 import { variables } from "../../../scripts/reference/variables.ts";
@@ -34,7 +35,7 @@ test("scripts/reference/variables.ts lists exactly the variables that the code r
 test("scripts/reference/annotations.ts lists exactly the keys that the code uses", () => {
   // Go import paths have the same domain, but more segments.
   const used = sources.flatMap((source) => captures(source, /(phoebe\.dev\/[\w-]+)(?![\w/-])/g));
-  expect(namesIn(annotations)).toEqual(new Set(used));
+  expect(namesIn(annotations)).toEqual(new Set([...used, `${markPrefix}*`]));
 });
 
 test.each(skippableGates)("the reference explains the %s safety check", (gate) => {

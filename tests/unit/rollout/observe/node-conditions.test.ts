@@ -92,7 +92,10 @@ test.each([
 
 const wanted = [{ namespace: "kube-system", name: "kube-scheduler", versions: { config: "2" } }];
 const scheduler = (config: string, status: string) =>
-  pod({ namespace: "kube-system", name: "kube-scheduler-c1", annotations: { config } }, ready(status));
+  pod(
+    { namespace: "kube-system", name: "kube-scheduler-c1", annotations: { config } },
+    ready(status),
+  );
 const betweenCrashes = scheduler("2", "True");
 const [startedAt, finishedAt] = [0, 15_000].map((time) => new Date(time).toISOString());
 const state = { running: { startedAt: finishedAt } };
