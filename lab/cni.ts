@@ -75,7 +75,10 @@ async function installIfMissing({ stack, context, node, api }: LabConnection): P
     return true;
   };
   // The timeout is long, because Pulumi may download its plugins before it starts the cluster.
-  return waitFor(context, "the API server", install, { timeoutSeconds: 1800, helpTopic: "api" });
+  return waitFor(context, "the API server", install, {
+    timeoutSeconds: 1800,
+    code: "api-unavailable",
+  });
 }
 
 function waitForReadyNodes({ context, api }: LabConnection): Promise<void> {

@@ -56,7 +56,7 @@ export function restoreSnapshot(
  * members join.
  */
 function retry<T>({ context }: LabConnection, request: () => Promise<T>): Promise<T> {
-  return waitFor(context, "the restored API server", request, { helpTopic: "api" });
+  return waitFor(context, "the restored API server", request, { code: "api-unavailable" });
 }
 
 async function installControlPlane({ stack, context }: LabConnection): Promise<void> {

@@ -8,20 +8,13 @@ import { roleIn } from "../machine-config/parse.ts";
 import { tryTransition } from "../rollout/actions/pending-change.ts";
 import { compareAfterRemoval } from "../rollout/gates/baseline.ts";
 import { Gates, withGates } from "../rollout/gates/gates.ts";
-import { messagesOf, unmet } from "../rollout/model/conditions.ts";
+import { hostnamesIn, messagesOf, unmet } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.ts";
 import { findNode } from "../rollout/model/node-names.ts";
 import { uncordon } from "../rollout/model/node-state.ts";
 import { repairScopeOf } from "../rollout/model/skips.ts";
-import {
-  attempt,
-  lostQuorumAdvice,
-  orUnknown,
-  RolloutError,
-  runbook,
-  waitFor,
-} from "../rollout/model/wait.ts";
+import { attempt, orUnknown, waitFor } from "../rollout/model/wait.ts";
 import { findDataLosses } from "../rollout/observe/data/inventory.ts";
 import { checkMembers, memberName, readMembership } from "../rollout/observe/etcd.ts";
 import {
@@ -31,10 +24,12 @@ import {
   withApi,
 } from "../rollout/observe/kubernetes.ts";
 import { identify } from "../rollout/observe/observe.ts";
+import { runbook } from "../rollout/stop/catalog.ts";
+import { StopError } from "../rollout/stop/error.ts";
+import type { NextStep } from "../rollout/stop/next-step.ts";
 import { providesEndpoint } from "../rollout/validation/removals.ts";
 import { normalizeAddress } from "../util/address.ts";
 import { failedAs, RetryableError } from "../util/errors.ts";
-import { docLink } from "../util/paths.ts";
 import {
   type AskConsent,
   assertLossesNamed,
@@ -63,7 +58,7 @@ export interface Removal {
  * Asks for consent, wipes the machine unless it is lost, and deletes its etcd member and its Node.
  * If it is interrupted at any point, it can be run again.
  *
- * @throws {RolloutError} If etcd would lose quorum, data would be lost without being named, the
+ * @throws {StopError} If etcd would lose quorum, data would be lost without being named, the
  *   cluster would lose its endpoint, or a supposedly lost machine still responds.
  */
 export async function removeNode(context: Context, removal: Removal): Promise<void> {
@@ -76,7 +71,8 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
   else {
     // A machine in maintenance mode has no identity, so the node may be running elsewhere.
     await waitFor(context, `${node.hostname} to stop`, () => assertUnreachable(context, node), {
-      hint: `The machine in maintenance mode at ${node.address} may be another one.`,
+      code: "node-still-running",
+      nodes: [node],
     });
   }
 
@@ -97,7 +93,7 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
  * Finds the node and what its removal would erase. It changes nothing. `machine` is undefined if
  * the node is lost, or in maintenance mode.
  *
- * @throws {RolloutError} If etcd would lose quorum, or the cluster its endpoint.
+ * @throws {StopError} If etcd would lose quorum, or the cluster its endpoint.
  */
 export async function planRemoval(
   context: Context,
@@ -109,20 +105,18 @@ export async function planRemoval(
   const nothing = { nodes: [{ ...node, partitions: [] }], losses: [], warnings: [] };
   if (removal.how === "lost") {
     const warnings = (await isEndpoint(context, node, "", peers))
-      ? [`The cluster's endpoint is the address of ${node.hostname}. See ${endpointGuide}.`]
+      ? [`The cluster's endpoint is the address of ${node.hostname}. See ${runbook.endpoint}.`]
       : [];
     return { node, plan: { ...nothing, warnings } };
   }
 
   const machine = await waitFor(context, nameOf(node), () => readIdentifiedMachine(context, node), {
-    hint: `If its machine is permanently gone: phoebe remove-node ${node.hostname} --lost.`,
+    code: "member-absent",
+    nodes: [node],
   });
   if (!machine) return { node, plan: nothing };
   if (await isEndpoint(context, node, machine.config, peers)) {
-    throw new RolloutError(
-      `${nameOf(node)} was not reset: no other node has the address of the cluster's endpoint. ` +
-        `Declare it again, and move the endpoint first. See ${endpointGuide}.`,
-    );
+    throw new StopError({ code: "is-endpoint", nodes: [node] });
   }
   const nodes = [{ ...node, partitions: systemPartitionsOf(machine) }];
   const named = await withNodeName(context, node, machine.config);
@@ -135,8 +129,6 @@ const wipeOf = (node: NodeRef, machine: IdentifiedMachine, peers: readonly NodeR
   wipes: [{ node, machine, erased: systemPartitionsOf(machine), etcdHasCopy: true }],
   remainingNodes: peers,
 });
-
-const endpointGuide = docLink("guides/edit-the-machine-config.md#change-the-endpoint");
 
 /**
  * Whether other nodes reach the Kubernetes API only through this one.
@@ -166,10 +158,10 @@ async function isEndpoint(
 
 async function findKubeNode(context: Context, node: Pick<NodeRef, "hostname" | "nodeName">) {
   // `pulumi up` may refuse the repair while etcd has a member that is not declared.
-  const hint =
-    `If a config has broken the API, repair that first: declare ${node.hostname} again with ` +
-    "paused: true, correct the config, and run pulumi up.";
-  return findNode(await withApi(context, listNodes, { hint }), node);
+  const steps = (): NextStep[] => [
+    { action: "redeclare", to: "repair-api", hostnames: [node.hostname] },
+  ];
+  return findNode(await withApi(context, listNodes, { steps }), node);
 }
 
 /**
@@ -181,16 +173,12 @@ async function withNodeName(context: Context, node: NodeRef, config: string): Pr
   const kubeNode = named.nodeName && (await findKubeNode(context, named));
   if (!kubeNode) return node;
   if (internalAddressesOf(kubeNode).map(normalizeAddress).includes(node.address)) return named;
-  throw new RolloutError(
-    `${nameOf(node)} was not reset: its config names the Node ${named.nodeName}, which has ` +
-      "another address. If that is the same machine, pass the Node's address with --address.",
-  );
+  throw new StopError({ code: "other-node-name", nodes: [node], about: named.nodeName });
 }
 
 async function findMember(context: Context, hostname: string) {
   const membership = await waitFor(context, "etcd's members", () => readMembership(context), {
-    helpTopic: "etcd",
-    hint: lostQuorumAdvice,
+    code: "etcd-unavailable",
   });
   return {
     ...membership,
@@ -206,10 +194,7 @@ async function resolveNode(
   const kubeNode = await findKubeNode(context, { hostname });
   const address = givenAddress ?? (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address;
   if (!address) {
-    throw new RolloutError(
-      `Neither etcd nor Kubernetes knows a node ${hostname}. ` +
-        "To reset a machine anyway, add --address <ip>.",
-    );
+    throw new StopError({ code: "unknown-node", about: hostname });
   }
   return { hostname, address: normalizeAddress(address), role: member ? "controlplane" : "worker" };
 }
@@ -222,11 +207,15 @@ async function assertQuorumRemains(context: Context, node: NodeRef): Promise<voi
   const problems = unmet(await checkMembers(context, { members: others, talosEndpoint }));
   const quorum = Math.floor(others.length / 2) + 1;
   if (others.length - problems.length >= quorum) return;
-  throw new RolloutError(
-    `Without ${memberName(member)}, etcd would lose its quorum: ${quorum} of the other ` +
-      `${others.length} members have to be healthy. ${messagesOf(problems).join("; ")}. ` +
-      `See ${runbook.etcd}.`,
-  );
+  throw new StopError({
+    code: "removal-loses-quorum",
+    about: memberName(member),
+    nodes: hostnamesIn(problems).map((hostname) => ({ hostname })),
+    facts: [
+      `${quorum} of the other ${others.length} members have to be healthy`,
+      ...messagesOf(problems),
+    ],
+  });
 }
 
 async function resetMachine(
@@ -270,9 +259,8 @@ async function resetMachine(
       if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
     };
     await waitFor(context, `${nameOf(node)} to enter maintenance mode`, assertReset, {
-      hint:
-        "If it cannot be reset, power it off, run " +
-        `phoebe remove-node ${node.hostname} --lost, and wipe its disk before it boots again.`,
+      code: "not-reset",
+      nodes: [node],
     });
     if (gates.baseline) await compareAfterRemoval(context, peers, gates.baseline);
   } catch (error) {
@@ -307,10 +295,7 @@ async function assertLost(context: Context, node: NodeRef): Promise<void> {
   await waitFor(context, `${nameOf(node)} to stay silent for ${seconds} s`, async () => {
     const sign = await findSignOfLife(context, node);
     if (sign) {
-      throw new RolloutError(
-        `${nameOf(node)} is not lost: ${sign}. ` +
-          `To remove it: phoebe remove-node ${node.hostname} --reset. Nothing was changed.`,
-      );
+      throw new StopError({ code: "not-lost", nodes: [node], facts: [sign] });
     }
     if (context.clock.now() - start < seconds) throw new RetryableError("no sign of life so far");
   });
@@ -373,7 +358,7 @@ async function removeMember(context: Context, node: NodeRef): Promise<void> {
         context.log(`removing the etcd member ${memberName(member)}`);
         await context.talos.removeEtcdMember(talosEndpoint, member.id);
       };
-      return waitFor(context, "etcd to remove the member", remove, { helpTopic: "etcd" });
+      return waitFor(context, "etcd to remove the member", remove, { code: "etcd-unavailable" });
     },
   );
 }

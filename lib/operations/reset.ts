@@ -205,6 +205,7 @@ function waitForMaintenance(context: Context, node: NodeSpec): Promise<void> {
     if (state !== "maintenance") throw new RetryableError(`it is ${state}`);
   };
   return waitFor(context, `${nameOf(node)} to enter maintenance mode`, check, {
-    hint: "If DHCP has given it another address, set maintenanceAddress and run this again.",
+    code: "not-in-maintenance",
+    nodes: [node],
   });
 }

@@ -20,7 +20,7 @@ import { hasOurCordon } from "../rollout/model/node-state.ts";
 import type { Plan } from "../rollout/model/plan.ts";
 import { isContainerCrashLooping } from "../rollout/model/pods.ts";
 import { hideQuotedValues } from "../rollout/model/show-changes.ts";
-import { attempt, orUnknown, runbook } from "../rollout/model/wait.ts";
+import { attempt, orUnknown } from "../rollout/model/wait.ts";
 import { explainNode } from "../rollout/observe/causes.ts";
 import { checkControlPlane } from "../rollout/observe/control-plane.ts";
 import { readEndpoint } from "../rollout/observe/endpoint.ts";
@@ -42,6 +42,7 @@ import {
 } from "../rollout/observe/observe.ts";
 import { readNodeHealth } from "../rollout/observe/read-node.ts";
 import type { PlannedRun } from "../rollout/plan/plan.ts";
+import { runbook } from "../rollout/stop/catalog.ts";
 import { RetryableError } from "../util/errors.ts";
 
 /** The versions and health of one node. Fields that could not be read are absent. */

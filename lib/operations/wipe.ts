@@ -3,10 +3,11 @@
 import pMap from "p-map";
 import type { Partition } from "../clients/talos/api.ts";
 import { assertPinnedMachine } from "../rollout/gates/pin.ts";
+import { retryUnlessMet, unansweredBy } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
-import { repairScopeOf, skipAdvice, skippedGates } from "../rollout/model/skips.ts";
-import { attempt, cutOffAdvice, RolloutError, retryIfAny, waitFor } from "../rollout/model/wait.ts";
+import { repairScopeOf, skippedGates, skipSteps } from "../rollout/model/skips.ts";
+import { attempt, waitFor } from "../rollout/model/wait.ts";
 import {
   findDataLosses,
   measureLosses,
@@ -16,10 +17,10 @@ import { consentNameOf, type DataLoss, detailsOf } from "../rollout/observe/data
 import { isUp } from "../rollout/observe/etcd.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
 import type { PinnedNode } from "../rollout/observe/pin.ts";
+import { StopError } from "../rollout/stop/error.ts";
 import { describeAmbiguity } from "../rollout/validation/addresses.ts";
 import { otherClusterMessage } from "../rollout/validation/identity.ts";
 import { RetryableError } from "../util/errors.ts";
-import { docLink } from "../util/paths.ts";
 
 /** What the user is asked to agree to. */
 export interface WipePlan {
@@ -49,22 +50,16 @@ export async function listLosses(context: Context, command: WipeCommand): Promis
  *
  * @param eraseData - The values of `--erase-data`. Those that name nothing are ignored, so that an
  *   interrupted command can be repeated.
- * @throws {RolloutError} Lists the data, and the options that consent to losing it.
+ * @throws {StopError} Lists the data, and the options that consent to losing it.
  */
 export function assertLossesNamed(losses: readonly DataLoss[], eraseData: readonly string[]): void {
   const unnamed = losses.filter((loss) => !eraseData.includes(consentNameOf(loss)));
   if (unnamed.length === 0) return;
-  const quoted = (word: string) =>
-    /^[\w./:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
-  throw new RolloutError(
-    [
-      "Nothing was erased, because no other copy of this data is known to be healthy:",
-      ...unnamed.map((loss) => `- ${consentNameOf(loss)}${detailsOf(loss)}`),
-      "Move, replicate or copy it (talosctl -n <ip> copy <path> <folder>). To lose it, add:",
-      unnamed.map((loss) => `  --erase-data ${quoted(consentNameOf(loss))}`).join(" \\\n"),
-      `See ${docLink("guides/add-or-replace-a-node.md#what-a-wipe-destroys")}.`,
-    ].join("\n"),
-  );
+  throw new StopError({
+    code: "only-copy",
+    facts: unnamed.map((loss) => `${consentNameOf(loss)}${detailsOf(loss)}`),
+    steps: [{ action: "erase-data", names: unnamed.map(consentNameOf), in: "command" }],
+  });
 }
 
 /** Returns the values of `--erase-data` that concern a node, without its hostname. */
@@ -85,7 +80,7 @@ export interface IdentifiedMachine {
  * Confirms a machine's identity, and reads its config and partitions. Returns undefined for a
  * machine in maintenance mode.
  *
- * @throws {RolloutError} If the machine at the address is another node, another cluster's, or not
+ * @throws {StopError} If the machine at the address is another node, another cluster's, or not
  *   the pinned one.
  * @throws {RetryableError} If that cannot be determined.
  */
@@ -97,7 +92,7 @@ export async function readIdentifiedMachine(
   const observedNode = await findMachine(context, node);
   if (observedNode.state === "unreachable") throw new RetryableError(observedNode.reason);
   if (observedNode.state === "foreign")
-    throw new RolloutError(`${nameOf(node)} was not reset: ${otherClusterMessage}.`);
+    throw new StopError({ code: "wrong-machine", nodes: [node], facts: [otherClusterMessage] });
   // In maintenance mode too: another machine there is no evidence that the node's data is gone.
   await assertPinnedMachine(context, node, observedNode);
   if (observedNode.state === "maintenance") return undefined;
@@ -110,22 +105,23 @@ export async function readIdentifiedMachine(
   ]);
   if (!isUp(status?.stage)) throw new RetryableError(`it is ${status?.stage}`);
   if (hostname === node.hostname) return { bootId, config: observedNode.active, partitions };
-  throw new RolloutError(
-    `${node.hostname} was not reset: the machine at ${node.address} is the node ${hostname}. ` +
-      "Correct the address.",
-  );
+  throw new StopError({
+    code: "wrong-machine",
+    nodes: [node],
+    facts: [`the machine at ${node.address} is the node ${hostname}`],
+  });
 }
 
 /**
  * Returns the address at which a node's machine answers while it is in maintenance mode.
  *
- * @throws {RolloutError} If there is a machine in maintenance mode at each of its two addresses.
+ * @throws {StopError} If there is a machine in maintenance mode at each of its two addresses.
  */
 export async function maintenanceAddressOf(context: Context, node: NodeRef): Promise<string> {
   const observedNode = await findMachine(context, node);
   if (observedNode.state !== "maintenance") return node.address;
   if (observedNode.isAmbiguous)
-    throw new RolloutError(`${node.hostname}: ${describeAmbiguity(node)}.`);
+    throw new StopError({ code: "refused", nodes: [node], facts: [describeAmbiguity(node)] });
   return observedNode.address ?? node.address;
 }
 
@@ -149,34 +145,27 @@ export function readFromAllNodes<Node extends NodeRef, T>(
 ): Promise<T[]> {
   const readOnce = async () => {
     const answers = await pMap(nodes, (node) => attempt(read(node)), { concurrency: 8 });
-    retryIfAny(
+    retryUnlessMet(
       nodes.flatMap((node, index) => {
         const answer = answers[index];
-        return answer instanceof RetryableError ? [`${nameOf(node)}: ${answer.message}`] : [];
+        return answer instanceof RetryableError ? unansweredBy(node, answer.message) : [];
       }),
     );
     return answers as T[];
   };
-  return waitFor(context, "the nodes", readOnce, {
-    hint:
-      "A silent node may still have the cluster's data. If its disk is permanently gone, " +
-      "remove its entry from the stack file. If it is in maintenance mode at another address, " +
-      `set maintenanceAddress. ${cutOffAdvice} If its config keeps it from booting, ` +
-      "correct that and run pulumi up.",
-  });
+  // A silent node may still have the cluster's data.
+  return waitFor(context, "all of the nodes to answer", readOnce, { code: "etcd-data-unknown" });
 }
 
 /**
  * Stops a command that would change a node that is declared with `paused: true`.
  *
- * @throws {RolloutError} If any of these nodes is paused.
+ * @throws {StopError} If any of these nodes is paused.
  */
 export function assertNonePaused(nodes: readonly NodeSpec[]): void {
-  const paused = nodes.filter((node) => node.paused).map(({ hostname }) => hostname);
+  const paused = nodes.filter((node) => node.paused);
   if (paused.length === 0) return;
-  throw new RolloutError(
-    `Paused nodes are never changed: ${paused.join(", ")}. Remove paused: true first.`,
-  );
+  throw new StopError({ code: "paused", nodes: paused });
 }
 
 /**
@@ -243,8 +232,9 @@ export async function saveEtcdData(context: Context, node: NodeRef, label: strin
     `a copy of the etcd data on ${nameOf(node)}`,
     () => snapshots.save(`${label}-${node.hostname}`, write),
     {
-      helpTopic: "etcd",
-      hint: `${skipAdvice(overrides.allow, scope, ["snapshot"])} (that erases it without a copy).`,
+      code: "snapshot-failed",
+      nodes: [node],
+      steps: () => skipSteps(overrides.allow, scope, ["snapshot"]),
     },
   );
   context.log(`saved the etcd data of ${node.hostname} as ${path}`);

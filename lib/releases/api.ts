@@ -5,8 +5,8 @@ import type { HelmInstall } from "../clients/helm/install.ts";
 import type { KubernetesClient } from "../clients/kubernetes/client.ts";
 import type { Metadata } from "../clients/kubernetes/types.ts";
 import type { ChartRef } from "../config/apps/types.ts";
-import { RolloutError, type WaitContext, waitFor } from "../rollout/model/wait.ts";
-import { ApiError, failedAs } from "../util/errors.ts";
+import { type WaitContext, waitFor } from "../rollout/model/wait.ts";
+import { ApiError, failedAs, UserError } from "../util/errors.ts";
 
 /** Read-only access to the Kubernetes API. */
 export type ApiReader = Pick<KubernetesClient, "get" | "find">;
@@ -37,9 +37,9 @@ export const isWrittenByPulumi = ({ managedFields = [] }: Metadata) =>
 export function waitForApi<T>(context: WaitContext, what: string, action: () => Promise<T>) {
   const failIfRejected = (error: Error): never => {
     if (!failedAs(error, "rejected") || statusOf(error) === 404) throw error;
-    throw new RolloutError(`The request for ${what} was rejected: ${error.message}`);
+    throw new UserError(`The request for ${what} was rejected: ${error.message}`);
   };
-  return waitFor(context, what, () => action().catch(failIfRejected), { helpTopic: "api" });
+  return waitFor(context, what, () => action().catch(failIfRejected), { code: "api-unavailable" });
 }
 
 /** The clients for installing Helm releases and manifests. */

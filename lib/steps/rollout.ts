@@ -4,11 +4,13 @@ import type { Context } from "../rollout/model/context.ts";
 import type { StepInput, StepRecord } from "../rollout/model/step.ts";
 import type { Journal } from "../rollout/progress/journal.ts";
 import { withJournal } from "../rollout/progress/run.ts";
+import { StopError } from "../rollout/stop/error.ts";
+import { UserError } from "../util/errors.ts";
 import { registerSecrets } from "../util/redact.ts";
 import type { RolloutRequest, StepHost } from "./protocol.ts";
 
 /** Runs one step of the rollout against the real cluster. */
-export function runRolloutStep(
+export async function runRolloutStep(
   { cluster, input, credentials }: RolloutRequest,
   { signal, log, journal, token, settings, lastResult }: StepHost,
 ): Promise<StepRecord> {
@@ -17,12 +19,18 @@ export function runRolloutStep(
     { ...cluster, ...JSON.parse(settings) },
     { talos: credentials, signal, log },
   );
-  return applyStep(
-    journal ? withoutWaitOutput(withJournal(context, journal), journal, input) : context,
-    input,
-    token && JSON.parse(token),
-    lastResult && JSON.parse(lastResult),
-  );
+  try {
+    return await applyStep(
+      journal ? withoutWaitOutput(withJournal(context, journal), journal, input) : context,
+      input,
+      token && JSON.parse(token),
+      lastResult && JSON.parse(lastResult),
+    );
+  } catch (error) {
+    // The program prints the stop from the journal, at the end of the run.
+    if (!journal || !(error instanceof StopError)) throw error;
+    throw new UserError("Stopped. The run's summary says why, and what to do next.");
+  }
 }
 
 /** Pulumi repeats all of a failed step's output in its error, so the program displays the waits. */

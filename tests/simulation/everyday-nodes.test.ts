@@ -2,16 +2,17 @@
 
 import { describe, expect, test } from "vitest";
 import { declareUpgrade, expectOneRun, ordinaryCluster } from "./everyday.ts";
-import { firstStepIn, lastingNamesIn, runWithAdvice } from "./generated/advice.ts";
+import { runWithAdvice } from "./generated/advice.ts";
 import { converge, expectStopped, rewriteNode, rewriteTalos } from "./helpers.ts";
 import { backupCheck } from "./model/addons.ts";
 import type { Simulation } from "./simulation.ts";
+import { actionsOf, lastingNamesOf } from "./stops.ts";
 
 describe("a worker that is switched off", () => {
   test.each<[string, (sim: Simulation) => void]>([
     ["an upgrade", declareUpgrade],
     ["an edit of the kubelet", ({ stack }) => stack.patch("kubelet")],
-  ])("stops %s early, and pausing it is the first advice", async (_, edit) => {
+  ])("stops %s early, and advises bringing it back or pausing it", async (_, edit) => {
     const { sim } = await ordinaryCluster({ workers: 2 });
     sim.inject("powerOff", "w1");
     sim.wait(900);
@@ -19,7 +20,7 @@ describe("a worker that is switched off", () => {
     const run = await sim.up();
     expectStopped(run, "w1");
     expect(run.seconds).toBeLessThan(120);
-    expect(firstStepIn(run.error)).toBe("pause");
+    expect(actionsOf(run).slice(0, 2)).toEqual(["repair", "pause"]);
 
     sim.stack.node("w1").paused = true;
     await converge(sim);
@@ -32,9 +33,9 @@ describe("a worker that is switched off", () => {
     sim.wait(900);
     sim.stack.patch("label");
     await sim.preview();
-    const { error, seconds } = await sim.confirm();
-    expect(firstStepIn(error)).toBe("pause");
-    expect(seconds).toBeLessThan(120);
+    const run = await sim.confirm();
+    expect(actionsOf(run).slice(0, 2)).toEqual(["repair", "pause"]);
+    expect(run.seconds).toBeLessThan(120);
   });
 
   test("is waited for if it has only just gone down", async () => {
@@ -120,7 +121,7 @@ describe("a GPU that is advertised again", () => {
   test("after 12 minutes needs one line, which does not cover a lost disk", async () => {
     const sim = await withSlowGpu(720);
     declareUpgrade(sim);
-    sim.stack.allow = lastingNamesIn((await sim.up()).error);
+    sim.stack.allow = lastingNamesOf(await sim.up());
     expect(sim.stack.allow).toEqual(["node/c2/gpu"]);
     await converge(sim);
     await expectOneRun(sim);
@@ -145,7 +146,7 @@ test("a control plane of two nodes needs one line", async () => {
   declareUpgrade(sim);
   const run = await sim.up();
   expectStopped(run, "quorum/two-nodes");
-  sim.stack.allow = lastingNamesIn(run.error);
+  sim.stack.allow = lastingNamesOf(run);
   await converge(sim);
   await expectOneRun(sim);
 });

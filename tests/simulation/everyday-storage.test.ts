@@ -10,9 +10,10 @@ import {
   trackMaximum,
   trackOutage,
 } from "./everyday.ts";
-import { firstStepIn, lastingNamesIn, runWithAdvice } from "./generated/advice.ts";
+import { runWithAdvice } from "./generated/advice.ts";
 import { converge, expectStopped, previewText, rewriteApi } from "./helpers.ts";
 import type { Simulation } from "./simulation.ts";
+import { actionsOf, lastingNamesOf } from "./stops.ts";
 
 /** Returns a function for the most replicas that were missing or behind at once. */
 const trackDegraded = (sim: Simulation) =>
@@ -80,7 +81,7 @@ describe("Ceph", () => {
     declareUpgrade(sim);
     sim.powerCycle("c3");
     sim.wait(240);
-    expect(lastingNamesIn((await sim.up()).error)).toEqual([pool]);
+    expect(lastingNamesOf(await sim.up())).toEqual([pool]);
   });
 
   test("does not take a count that grows with new writes for progress", async () => {
@@ -103,9 +104,7 @@ describe.each(["longhorn", "ceph"] as const)("a rebuild of over an hour, with %s
   }
 
   test("advises another run, and offers no way past it", async () => {
-    const { error } = await (await withSlowRebuilds()).up();
-    expect(firstStepIn(error)).toBe("run again");
-    expect(error).not.toMatch(/PHOEBE_ALLOW|phoebe:allow/);
+    expect(actionsOf(await (await withSlowRebuilds()).up())).toEqual(["wait"]);
   });
 
   test("ends without two replicas ever missing, for a user who follows the advice", async () => {

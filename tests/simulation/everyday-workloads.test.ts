@@ -12,10 +12,10 @@ import {
   ordinaryCluster,
   trackOutage,
 } from "./everyday.ts";
-import { firstStepIn, lastingNamesIn, oneRunNamesIn } from "./generated/advice.ts";
 import { converge, previewText, rewriteApi } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
 import type { AppOptions } from "./model/workloads.ts";
+import { actionsOf, lastingNamesOf, oneRunNamesOf } from "./stops.ts";
 import type { RunResult } from "./user.ts";
 
 const nodes = ["c1", "c2", "c3"];
@@ -106,9 +106,9 @@ describe("an app that needs 12 minutes to start", () => {
   test("is said to be starting, and the next run completes", async () => {
     const sim = await withSlowApp();
     declareUpgrade(sim);
-    const { error } = await sim.up();
-    expect(error).toMatch(/apps\/prometheus.*starting.*nodeTimeout/s);
-    expect(firstStepIn(error)).toBe("run again");
+    const run = await sim.up();
+    expect(run.error).toMatch(/apps\/prometheus.*starting.*nodeTimeout/s);
+    expect(actionsOf(run)[0]).toBe("wait");
     await converge(sim);
   });
 
@@ -131,22 +131,22 @@ describe("a fault that only a reboot reveals", () => {
   test("halts at the first of three sealed pods, and with its name at the second", async () => {
     const { sim, vault, halt } = await withVault(3);
     expect(upgradedIn(halt)).toEqual(["c1"]);
-    expect(oneRunNamesIn(halt.error)).toEqual(["statefulset/apps/vault=1"]);
+    expect(oneRunNamesOf(halt)).toEqual(["statefulset/apps/vault=1"]);
 
-    const next = await sim.up({ allow: oneRunNamesIn(halt.error) });
+    const next = await sim.up({ allow: oneRunNamesOf(halt) });
     expect(upgradedIn(next)).toEqual(["c2"]);
-    expect(oneRunNamesIn(next.error)).toEqual(["statefulset/apps/vault=2"]);
+    expect(oneRunNamesOf(next)).toEqual(["statefulset/apps/vault=2"]);
     expect(sim.cluster.workloads.readyCountOf(vault)).toBe(1);
   });
 
   test("is not called starting for ever", async () => {
     const { sim } = await withVault(1);
-    expect(firstStepIn((await sim.up()).error)).not.toBe("run again");
+    expect(actionsOf(await sim.up())[0]).not.toBe("wait");
   });
 
   test("does not stop the next upgrade once its name is in the stack file", async () => {
     const { sim, vault, halt } = await withVault(1);
-    sim.stack.allow = lastingNamesIn(halt.error);
+    sim.stack.allow = lastingNamesOf(halt);
     await converge(sim);
     vault.unsealedAt = sim.cluster.scheduler.now;
     await expectOneRun(sim);
@@ -157,10 +157,10 @@ describe("a fault that only a reboot reveals", () => {
     const failsOn = ({ hostname }: Machine) => hostname !== "c1";
     workloads.add("Deployment", "redis", { on: ["c1"], failsOn });
     declareUpgrade(sim);
-    const { error } = await sim.up();
-    expect(firstStepIn(error)).not.toBe("run again");
-    expect(oneRunNamesIn(error)).toEqual(["deployment/apps/redis=1"]);
-    await converge(sim, { allow: oneRunNamesIn(error) });
+    const run = await sim.up();
+    expect(actionsOf(run)[0]).not.toBe("wait");
+    expect(oneRunNamesOf(run)).toEqual(["deployment/apps/redis=1"]);
+    await converge(sim, { allow: oneRunNamesOf(run) });
   });
 });
 
@@ -195,7 +195,7 @@ describe("disruption budgets", () => {
     workloads.add("Deployment", "api", { replicas: 2, on: ["c1", "c1"], failsOn, budget: single });
     declareUpgrade(sim);
     const run = await sim.up();
-    expect([lastingNamesIn(run.error), upgradedIn(run)]).toEqual([["budget/apps/api"], []]);
+    expect([lastingNamesOf(run), upgradedIn(run)]).toEqual([["budget/apps/api"], []]);
     expect(run.seconds).toBeLessThan(700);
   });
 
@@ -252,7 +252,7 @@ describe("a pod without a controller", () => {
     sim.after("upgrade c1", () => workloads.add("Pod", "debug", { on: ["c3"] }));
     declareUpgrade(sim);
     const run = await sim.up();
-    expect(lastingNamesIn(run.error)).toEqual(["pod/apps/debug"]);
+    expect(lastingNamesOf(run)).toEqual(["pod/apps/debug"]);
     expect([upgradedIn(run), sim.isCordoned("c3")]).toEqual([["c1", "c2"], false]);
   });
 });
@@ -368,7 +368,7 @@ describe("what operators run", () => {
     workloads.add("StatefulSet", "logs", { replicas: 2, on: ["c2", "c3"], budget });
     declareUpgrade(sim);
     expect(await previewText(sim)).toContain("budget/apps/logs-es-default");
-    sim.stack.allow = lastingNamesIn((await sim.up()).error);
+    sim.stack.allow = lastingNamesOf(await sim.up());
     await converge(sim);
     await expectOneRun(sim);
   });

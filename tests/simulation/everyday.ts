@@ -1,10 +1,10 @@
 /** Fixtures for the tests of ordinary days, which use the real default timeouts. */
 import { expect } from "vitest";
-import { lastingNamesIn } from "./generated/advice.ts";
 import { converge, expectStopped, previewText } from "./helpers.ts";
 import type { App } from "./model/pod.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { defaultTimeouts } from "./stack.ts";
+import { lastingNamesOf } from "./stops.ts";
 import type { RunResult } from "./user.ts";
 
 /** By default, it has three control plane nodes. They take up to two minutes to reboot. */
@@ -43,8 +43,8 @@ export async function expectStopAtOnce(sim: Simulation, ...texts: string[]): Pro
  * with them this upgrade and the next need nothing else. Returns the run that follows the stop.
  */
 export async function expectOneDecision(sim: Simulation, ...names: string[]): Promise<RunResult> {
-  const { error } = await expectStopAtOnce(sim, ...names);
-  expect(lastingNamesIn(error).sort()).toEqual(names.toSorted());
+  const stop = await expectStopAtOnce(sim, ...names);
+  expect(lastingNamesOf(stop).sort()).toEqual(names.toSorted());
   sim.stack.allow = [...sim.stack.allow, ...names];
   const run = await converge(sim);
   await expectOneRun(sim);

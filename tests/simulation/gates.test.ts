@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { gates } from "../../lib/rollout/model/gate-table.ts";
-import { runbook } from "../../lib/rollout/model/wait.ts";
+import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import { ApiError, ClientError } from "../../lib/util/errors.ts";
 import {
   converge,

@@ -16,6 +16,7 @@ import type { Machine } from "./model/machine.ts";
 import type { Json } from "./model/machine-config.ts";
 import { FakeTalos } from "./model/talos-api.ts";
 import { type Setup, Simulation } from "./simulation.ts";
+import { oneRunNamesOf } from "./stops.ts";
 import type { RunResult } from "./user.ts";
 
 /** A running cluster. By default, it has the control plane node c1 and the worker w1. */
@@ -190,11 +191,11 @@ export function declineConsent({ user }: Simulation): void {
   user.askConsent = throwing(new UserError("declined"));
 }
 
-/** The value of `PHOEBE_ALLOW` that a run's error advises. */
-export function advisedSkips({ error }: RunResult): string[] {
-  const [, value = ""] = /PHOEBE_ALLOW=(\S+)/.exec(error) ?? [];
-  expect(value, error).not.toBe("");
-  return [...readOverrides({ PHOEBE_ALLOW: value }).allow];
+/** The value of `PHOEBE_ALLOW` that a run's stop offers. It fails if there is none. */
+export function advisedSkips(run: RunResult): string[] {
+  const names = oneRunNamesOf(run);
+  expect(names, run.error).not.toEqual([]);
+  return [...readOverrides({ PHOEBE_ALLOW: names.join() }).allow];
 }
 
 /** The skips for repairing these nodes while the Kubernetes API is down. */

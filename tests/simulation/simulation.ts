@@ -117,8 +117,12 @@ export class Simulation {
     return sim;
   }
 
-  up(overrides: Partial<Overrides> = {}): Promise<RunResult> {
-    return this.#finish(this.user.up(this.stack.declare(), overrides));
+  async up(overrides: Partial<Overrides> = {}): Promise<RunResult> {
+    const { stack } = this;
+    const patches = new Map(stack.nodes.map((node) => [node.hostname, [...node.patches]]));
+    const run = await this.#finish(this.user.up(stack.declare(), overrides));
+    if (run.outcome === "succeeded") stack.applied = patches;
+    return run;
   }
 
   async preview(overrides: Partial<Overrides> = {}): Promise<Plan> {

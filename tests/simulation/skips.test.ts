@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
-import { runbook } from "../../lib/rollout/model/wait.ts";
+import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import {
   advisedSkips,
   converge,

@@ -50,6 +50,8 @@ export class Stack {
   localApiClients: Declared["localApiClients"] = [];
   /** Former entries, by hostname. */
   readonly removed = new Map<string, StackNode>();
+  /** The patches of the last successful `pulumi up`, by hostname. */
+  applied = new Map<string, readonly Patch[]>();
 
   node(hostname: string): StackNode {
     const node = this.nodes.find((entry) => entry.hostname === hostname);

@@ -8,10 +8,10 @@ import { findUndeclaredControlPlane } from "../../rollout/actions/bootstrap.ts";
 import type { Context } from "../../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../../rollout/model/declared.ts";
 import { mayProbe } from "../../rollout/model/probe-subnet.ts";
-import { orUnknown, RolloutError, waitFor } from "../../rollout/model/wait.ts";
+import { orUnknown, waitFor } from "../../rollout/model/wait.ts";
 import { etcdSatisfies, etcdServiceIn } from "../../rollout/observe/etcd-rules.ts";
+import { StopError } from "../../rollout/stop/error.ts";
 import { RetryableError } from "../../util/errors.ts";
-import { docLink } from "../../util/paths.ts";
 import { type IdentifiedMachine, readFromAllNodes, readIdentifiedMachine } from "../wipe.ts";
 import type { VerifiedSnapshot } from "./snapshot-file.ts";
 
@@ -30,7 +30,7 @@ export interface Member {
 }
 
 /** etcd works, and the user has not asked to replace it. */
-export class EtcdHasQuorumError extends RolloutError {}
+export class EtcdHasQuorumError extends StopError {}
 
 /** Reads the state of etcd on each control plane node. */
 export const readMembers = (context: Context, nodes: readonly NodeSpec[]) =>
@@ -98,10 +98,7 @@ async function readEtcdState(context: Context, node: NodeRef): Promise<Member["e
 }
 
 const hasQuorumError = (node: NodeRef) =>
-  new EtcdHasQuorumError(
-    `etcd on ${nameOf(node)} has quorum. To take a working cluster back to the snapshot, add ` +
-      `--replace. To repair one node, see ${docLink("guides/add-or-replace-a-node.md")}.`,
-  );
+  new EtcdHasQuorumError({ code: "has-quorum", nodes: [node] });
 
 /** Selects the etcd members that no declared node has the hostname or the address of. */
 export const undeclaredAmong = (members: VerifiedSnapshot["members"], nodes: readonly NodeRef[]) =>
@@ -132,8 +129,5 @@ export async function assertNoUndeclaredMembers(
     if ((await context.talos.probe(member.address)) === "trusted") alive.push(nameOf(member));
   }
   if (alive.length === 0) return;
-  throw new RolloutError(
-    `etcd may still run on nodes that are not declared: ${[...new Set(alive)].join(", ")}. ` +
-      "Declare them. Cluster discovery forgets a dead node after 30 minutes.",
-  );
+  throw new StopError({ code: "undeclared-control-plane", facts: alive });
 }

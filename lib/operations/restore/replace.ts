@@ -16,7 +16,7 @@ export const hasQuorum = ({ etcd }: Member) => etcd === "has-quorum";
 /**
  * Checks that a working etcd has no member that the restore would leave running.
  *
- * @throws {RolloutError} If it has an undeclared one.
+ * @throws {StopError} If it has an undeclared one.
  */
 export async function assertAllMembersReplaced(context: Context, members: readonly Member[]) {
   const working = members.find(hasQuorum);
@@ -24,7 +24,7 @@ export async function assertAllMembersReplaced(context: Context, members: readon
   const read = () => readMembership(context, working.node);
   assertMembersDeclared(
     context,
-    await waitFor(context, "etcd's members", read, { helpTopic: "etcd" }),
+    await waitFor(context, "etcd's members", read, { code: "etcd-unavailable" }),
   );
 }
 

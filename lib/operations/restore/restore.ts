@@ -5,11 +5,7 @@
  */
 
 import type { Partition } from "../../clients/talos/api.ts";
-import {
-  currentSecretsAdvice,
-  findClusterMismatches,
-  rotatableSecrets,
-} from "../../machine-config/immutable.ts";
+import { findClusterMismatches, rotatableSecrets } from "../../machine-config/immutable.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { startEtcd } from "../../rollout/actions/bootstrap.ts";
 import {
@@ -26,8 +22,9 @@ import {
   nameOf,
   sortByHostname,
 } from "../../rollout/model/declared.ts";
-import { RolloutError } from "../../rollout/model/wait.ts";
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
+import { combineStops, StalePlanError, StopError } from "../../rollout/stop/error.ts";
+import { nextStepsOf } from "../../rollout/stop/stop.ts";
 import { minorOf } from "../../util/versions.ts";
 import {
   type AskConsent,
@@ -91,7 +88,7 @@ interface PlannedMember extends Member {
  * again after a kill at any point.
  *
  * @returns `resumed` if an earlier run had restored etcd, and this one only did the rest.
- * @throws {RolloutError} Before anything is erased, if etcd has or may have quorum without `replace`,
+ * @throws {StopError} Before anything is erased, if etcd has or may have quorum without `replace`,
  *   if the snapshot is not this cluster's, or if data would be lost without being named.
  */
 export async function restoreCluster(
@@ -117,16 +114,12 @@ export async function restoreCluster(
   await finishEtcd(context, restore.controlPlane[0]).finally(renew);
   const record = recordStore.read() ?? { bootIds: {}, sentAt: 0 };
   await resynchronizeNodes(context, request.nodes, record, renew).catch((error) => {
-    if (error instanceof RolloutError) error.message += `\n${unfinishedAdvice}`;
-    throw error;
+    if (!(error instanceof StopError)) throw error;
+    throw new StopError(combineStops("restore-unfinished", [error.stop]));
   });
   recordStore.write(undefined);
   return outcome;
 }
-
-const unfinishedAdvice =
-  "etcd runs from the snapshot, but the nodes have not all been checked and rebooted. If a config " +
-  "is at fault, correct it and run pulumi up. Then run this again.";
 
 /** Returns what `restoreCluster` would erase. It changes nothing, and saves nothing. */
 export async function planRestore(context: Context, request: RestoreRequest): Promise<WipePlan> {
@@ -149,10 +142,7 @@ async function assertResumable(context: Context, restore: Restore, error: EtcdHa
   const unfinished = await findUnfinished(context, restore);
   if (unfinished === "resumable") return;
   if (!unfinished) throw error;
-  throw new RolloutError(
-    `${error.message} A restore from this file stopped more than an hour ago, and is not ` +
-      "resumed. To finish it, reboot the workers that have not rebooted since.",
-  );
+  throw new StopError({ code: "restore-expired", steps: nextStepsOf(error.stop) });
 }
 
 /** Reads the members. Unless the cluster is being replaced, quorum is an error. */
@@ -163,10 +153,11 @@ const readMembersFor = (context: Context, { replace, controlPlane }: Restore) =>
 function assertKeysMatch({ snapshot }: Restore, node: NodeSpec, config: string, source: string) {
   const problem = snapshot.findKeyProblem(config);
   if (!problem) return;
-  throw new RolloutError(
-    `${snapshot.path} does not fit the ${source} config of ${node.hostname}: ${problem}. ` +
-      "Nothing was changed.",
-  );
+  throw new StopError({
+    code: "snapshot-does-not-fit",
+    about: snapshot.path,
+    facts: [`with the ${source} config of ${node.hostname}, ${problem}`],
+  });
 }
 
 /** Runs every check, saves the remaining data and asks the user. It changes no node. */
@@ -215,11 +206,11 @@ function assertVersionsFit(members: readonly Member[]): void {
     members.flatMap(({ node, machine }) => (machine ? [] : node.machineConfig)),
   );
   if (!kept || !declared || Math.abs(minorOf(declared) - minorOf(kept)) <= 1) return;
-  throw new RolloutError(
-    `The restore would install Kubernetes ${declared} beside ${kept}, more than one minor ` +
-      "version apart. Nothing was changed. For the restore, " +
-      `set phoebe:kubernetesVersion to ${kept}.`,
-  );
+  throw new StopError({
+    code: "versions-apart",
+    about: declared,
+    steps: [{ action: "set-version", key: "kubernetesVersion", version: kept }],
+  });
 }
 
 /**
@@ -239,11 +230,12 @@ function assertSettingsFit(members: readonly Member[]): void {
     const [other] = comparisons;
     // The members of an imported cluster may disagree with each other. Matching one is enough.
     if (!other || comparisons.some(({ paths }) => paths.length === 0)) continue;
-    throw new RolloutError(
-      `After the restore, ${node.hostname} would differ from ${other.hostname} in ` +
-        `${other.paths.join(", ")}, which cannot change later. Nothing was changed. Declare what ` +
-        `${other.hostname} runs. For a key or a CA, ${currentSecretsAdvice}.`,
-    );
+    throw new StopError({
+      code: "settings-differ",
+      nodes: [node],
+      about: other.hostname,
+      facts: other.paths,
+    });
   }
 }
 
@@ -297,7 +289,7 @@ function partitionsToWipe(restore: Restore, { node, machine, etcd }: Member) {
 
   const find = (wanted: string) => machine.partitions.find(({ label }) => label === wanted);
   const partition = find("ETCD") ?? find("EPHEMERAL");
-  if (!partition) throw new RolloutError(`${nameOf(node)} reports no partition that holds etcd.`);
+  if (!partition) throw new StopError({ code: "no-etcd-partition", nodes: [node] });
   return [partition];
 }
 
@@ -339,7 +331,7 @@ async function emptyControlPlane(
   const changed = members.find(
     ({ machine }, index) => machine?.bootId !== current[index]?.machine?.bootId,
   );
-  if (changed) throw new RolloutError(`${nameOf(changed.node)} has rebooted. Run this again.`);
+  if (changed) throw new StalePlanError(`${nameOf(changed.node)} has rebooted`);
   await assertAllDeclared(context, restore, members);
   assertLossesNamed(await findDataLosses(context, wipesOf(context, members)), restore.eraseData);
 
@@ -382,7 +374,7 @@ async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
   const { snapshot, controlPlane, recordStore } = restore;
   const members = await readMembersFor(context, restore);
   const unready = members.find(({ machine, etcd }) => !machine || etcd !== "empty");
-  if (unready) throw new RolloutError(`${nameOf(unready.node)} was not emptied. Run this again.`);
+  if (unready) throw new StalePlanError(`${nameOf(unready.node)} was not emptied`);
   await assertAllDeclared(context, restore, members);
 
   const bootIds = await readBootIds(context, restore.nodes);

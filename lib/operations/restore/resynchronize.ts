@@ -65,8 +65,7 @@ export function disarmAlarms(context: Context, node: NodeRef): Promise<void> {
     await context.talos.disarmEtcdAlarms(address);
   };
   return waitFor(context, `etcd on ${nameOf(node)}`, disarm, {
-    helpTopic: "etcd",
-    hint: "If its config is at fault, correct that and run pulumi up.",
+    code: "etcd-not-starting",
   });
 }
 

@@ -7,7 +7,7 @@ import { createHash } from "node:crypto";
 import { accessSync, constants, createReadStream, statSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import { stringAt } from "../../config/apps/documents.ts";
-import { runbook } from "../../rollout/model/wait.ts";
+import { runbook } from "../../rollout/stop/catalog.ts";
 import { hostOf } from "../../util/address.ts";
 import { UserError } from "../../util/errors.ts";
 import { explainFailure } from "../../util/files.ts";

@@ -3,7 +3,15 @@
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { NodeMetadata } from "../../machine-config/node-metadata.ts";
-import { messagesOf } from "../model/conditions.ts";
+import { RetryableError } from "../../util/errors.ts";
+import type { Condition } from "../model/conditions.ts";
+import {
+  condition,
+  hostnamesIn,
+  nodeSubject,
+  retryUnlessMet,
+  unansweredBy,
+} from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import {
   declaredMetadataOf,
@@ -21,7 +29,7 @@ import {
 } from "../model/node-state.ts";
 import { newNodeReading } from "../model/reading.ts";
 import type { NodeEntry } from "../model/step.ts";
-import { attempt, orUnknown, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
+import { attempt, orUnknown, retryIfAny, waitFor } from "../model/wait.ts";
 import { explainNodes } from "../observe/causes.ts";
 import { explainCni, hasCni } from "../observe/cni.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
@@ -34,6 +42,8 @@ import {
   withApi,
 } from "../observe/kubernetes.ts";
 import { readyCondition } from "../observe/node-conditions.ts";
+import { StopError } from "../stop/error.ts";
+import type { NextStep } from "../stop/next-step.ts";
 import { assertInstalled } from "./install.ts";
 import { applyNodeMetadata, metadataToApply } from "./node-metadata.ts";
 import { readSystemState, resumeVerification, verifyNode } from "./verify.ts";
@@ -43,7 +53,7 @@ import { readSystemState, resumeVerification, verifyNode } from "./verify.ts";
  *
  * @param expectsCni - If false and no CNI is installed, the nodes only have to join.
  * @param workerMetadata - By hostname, the labels and taints of the workers that may get theirs.
- * @throws {RolloutError} Names the nodes that are not Ready in time, or that fail verification.
+ * @throws {StopError} Names the nodes that are not Ready in time, or that fail verification.
  */
 export async function awaitReadyNodes(
   context: Context,
@@ -58,8 +68,8 @@ export async function awaitReadyNodes(
     "all nodes to be Ready",
     () => assertAllReady(context, nodes, expectsCni),
     {
-      helpTopic: "unhealthy",
-      hint: "Check the CNI's pods: kubectl -n kube-system get pods -o wide.",
+      code: "nodes-not-ready",
+      steps: stepsForUnready,
       explain: async () => [
         ...((await orUnknown(anyApiServer(context).then(explainCni))) ?? []),
         ...(await explainNodes(context, await findPossibleCauses(context, nodes))),
@@ -88,6 +98,16 @@ export async function awaitReadyNodes(
   );
 }
 
+/** Only a kubelet that reports NotReady points at the CNI. An API server fails with its etcd member. */
+function stepsForUnready(unmet: readonly Condition[]): NextStep[] {
+  const hostnames = hostnamesIn(unmet.filter(({ type }) => type === "ApiServerReady"));
+  if (hostnames.length > 0) return [{ action: "remove-node", because: "beyond-repair", hostnames }];
+  const instruction = "Check the CNI's pods: kubectl -n kube-system get pods -o wide.";
+  return unmet.some(({ reason }) => reason === "KubeletNotReady")
+    ? [{ action: "repair", instruction }]
+    : [];
+}
+
 /** The nodes that can keep the cluster from being ready: the control plane, and those NotReady. */
 async function findPossibleCauses(
   context: Context,
@@ -111,14 +131,14 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
       const hasAddress = (other: KubernetesNode) =>
         internalAddressesOf(other).includes(node.address);
       if (!kubeNode && kubeNodes.some(hasAddress)) await assertHostname(context, node);
-      const problem = kubeNode
-        ? canBeReady && messagesOf([readyCondition(node, kubeNode)])[0]
-        : ((await attempt(assertInstalled(context, node)))?.message ?? "it has not joined yet");
-      return problem ? [`${nameOf(node)}: ${problem}`] : [];
+      const named = (each: Condition) => ({ ...each, message: `${nameOf(node)}: ${each.message}` });
+      if (kubeNode) return canBeReady ? [named(readyCondition(node, kubeNode))] : [];
+      const reason = (await attempt(assertInstalled(context, node)))?.message;
+      return [unansweredBy(node, reason ?? "it has not joined yet")];
     },
     { concurrency: 8 },
   );
-  retryIfAny(problems.flat());
+  retryUnlessMet(problems.flat());
 
   const voters = (await readMembership(context)).members.filter(({ learner }) => !learner);
   const withoutVote = nodes.filter(
@@ -126,9 +146,15 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
   );
   retryIfAny(withoutVote.map((node) => `${nameOf(node)}: it has no vote in etcd yet`));
   // A Node is Ready even while its API server crashes.
-  await Promise.all(
-    nodes.filter(isControlPlane).map(({ address }) => readyApiServer(context, address)),
-  );
+  const servers = nodes.filter(isControlPlane).map(async (node) => {
+    const answer = await attempt(readyApiServer(context, node.address));
+    const fault = answer instanceof RetryableError && {
+      reason: "NotReady",
+      message: `${nameOf(node)}: ${answer.message}`,
+    };
+    return condition(nodeSubject(node, "kube-apiserver"), "ApiServerReady", fault);
+  });
+  retryUnlessMet(await Promise.all(servers));
   return { kubeNodes, canBeReady };
 }
 
@@ -136,10 +162,7 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
 async function assertHostname({ talos }: Context, node: NodeEntry): Promise<void> {
   const hostname = await talos.hostname(node.address);
   if (hostname === node.hostname) return;
-  throw new RolloutError(
-    `${nameOf(node)} has joined with the hostname ${hostname}. Use that name in its entry, or ` +
-      "remove the patch that deletes its hostname and reinstall it.",
-  );
+  throw new StopError({ code: "wrong-hostname", nodes: [node], about: hostname });
 }
 
 /** Verifies a new node like a changed one, and then records its config on the Node. */

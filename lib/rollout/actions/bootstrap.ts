@@ -11,11 +11,12 @@ import { retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
 import type { Approval, NodeEntry } from "../model/step.ts";
-import { attempt, lostQuorumAdvice, RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { attempt, waitFor } from "../model/wait.ts";
 import { explainNode, explainNodes } from "../observe/causes.ts";
 import { holdsEtcdData, readMembership } from "../observe/etcd.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
 import { describeJoinedWorkers } from "../plan/bootstrap.ts";
+import { StopError } from "../stop/error.ts";
 import { askForEtcdData } from "./install.ts";
 
 /**
@@ -23,7 +24,7 @@ import { askForEtcdData } from "./install.ts";
  *
  * @param existedBefore - Whether Pulumi's state records an earlier bootstrap. The nodes cannot show
  *   this, because a wiped cluster looks like a new one.
- * @throws {RolloutError} If there is evidence of an earlier cluster, or a wait times out.
+ * @throws {StopError} If there is evidence of an earlier cluster, or a wait times out.
  */
 export async function bootstrapCluster(
   context: Context,
@@ -31,7 +32,6 @@ export async function bootstrapCluster(
   approval: Approval | undefined,
   existedBefore: boolean,
 ): Promise<void> {
-  const hint = lostQuorumAdvice;
   const member = await findNodeWithEtcdData(context, controlPlane);
   if (member && !existedBefore) {
     // etcd has data that Pulumi has no record of. The stack may be using another cluster's secrets,
@@ -39,8 +39,7 @@ export async function bootstrapCluster(
     assertMembersDeclared(
       context,
       await waitFor(context, "etcd's members", () => readMembership(context, member), {
-        helpTopic: "etcd",
-        hint,
+        code: "etcd-unavailable",
         explain: () => explainNode(context, member),
       }),
     );
@@ -51,15 +50,14 @@ export async function bootstrapCluster(
   const node = member ?? first;
   if (!member) {
     if (first.paused)
-      throw new RolloutError(
-        `The cluster is bootstrapped on ${nameOf(first)}, which is paused. Remove paused: true.`,
-      );
+      throw new StopError({
+        code: "paused",
+        nodes: [first],
+        facts: ["the cluster is bootstrapped on it"],
+      });
     await assertNeverExisted(context, approval?.peers ?? [], existedBefore);
     if (!approval?.mayBootstrap) {
-      throw new RolloutError(
-        "No control plane node has etcd's data, and this run's plan does not start a new " +
-          `cluster. Run pulumi preview, and see ${runbook.lostCluster}.`,
-      );
+      throw new StopError({ code: "bootstrap-not-planned" });
     }
     await startEtcd(context, node);
   }
@@ -68,8 +66,7 @@ export async function bootstrapCluster(
     `the API server of ${nameOf(node)}`,
     () => readyApiServer(context, node.address),
     {
-      helpTopic: "api",
-      hint,
+      code: "etcd-unavailable",
       explain: () => explainNode(context, node),
     },
   );
@@ -89,14 +86,12 @@ function findNodeWithEtcdData(
     if (!member) retryUnlessMet(unanswered);
     return member;
   };
-  const paused = controlPlane.filter((node) => node.paused).map(({ hostname }) => hostname);
-  const hint =
-    "A cluster is bootstrapped only when all of them answer. A node that is back in " +
-    "maintenance mode needs a higher generation. One that its first config has cut off has to be " +
-    "reset at its console." +
-    (paused.length > 0 ? ` Remove paused: true from ${paused.join(", ")}.` : "");
-  const explain = () => explainNodes(context, controlPlane);
-  return waitFor(context, "every control plane node", check, { hint, explain });
+  const hostnames = controlPlane.filter(({ paused }) => paused).map(({ hostname }) => hostname);
+  return waitFor(context, "every control plane node to answer before the bootstrap", check, {
+    code: "etcd-data-unknown",
+    steps: () => (hostnames.length > 0 ? [{ action: "unpause", hostnames }] : []),
+    explain: () => explainNodes(context, controlPlane),
+  });
 }
 
 /**
@@ -134,12 +129,12 @@ async function assertNeverExisted(
     (joined.length > 0 && describeJoinedWorkers(joined));
   if (!evidence) return;
 
-  throw new RolloutError(
-    `Cluster ${context.cluster.name} is not bootstrapped again: ${evidence}. If a node still ` +
-      "has the data, declare it. If the data is lost, run " +
-      `phoebe restore ${snapshot ?? "<snapshot>"}, or phoebe reset to start empty. ` +
-      `See ${runbook.lostCluster}.`,
-  );
+  throw new StopError({
+    code: "cluster-existed",
+    about: context.cluster.name,
+    facts: [evidence],
+    steps: [{ action: "restore", snapshot }],
+  });
 }
 
 /** Names the undeclared control plane nodes that cluster discovery on these nodes lists. */
@@ -190,8 +185,7 @@ export async function startEtcd(
     if (!(await holdsEtcdData(context, node))) throw new RetryableError("it has no data yet");
   };
   await waitFor(context, `etcd on ${nameOf(node)}`, check, {
-    helpTopic: "etcd",
-    hint: "If its config is at fault, correct that and run pulumi up.",
+    code: "etcd-not-starting",
     explain,
   });
 }

@@ -11,7 +11,8 @@ import type { ConfigChange, NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { skippedGates } from "../model/skips.ts";
-import { RolloutError, StalePlanError, sleep, waitFor } from "../model/wait.ts";
+import { sleep, waitFor } from "../model/wait.ts";
+import { StalePlanError } from "../stop/error.ts";
 import { skipScopeOf } from "../validation/allowed.ts";
 import type { ChangeTarget } from "./pending-change.ts";
 import {
@@ -49,7 +50,7 @@ async function assertConfigUnchanged(
   { node, observedNode }: ChangeTarget,
 ): Promise<void> {
   if (!(await isActive(context, node, observedNode.active)))
-    throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
+    throw new StalePlanError(`${nameOf(node)} has changed since it was planned`);
 }
 
 /** Asks Talos, in a dry run, whether it accepts each config that will be sent. */
@@ -115,7 +116,7 @@ export async function restorePreviousConfig(
 ): Promise<void> {
   const previous = observedNode.active;
   if (!(await waitFor(context, nameOf(node), () => isActive(context, node, config))))
-    throw new RolloutError("It does not run the config that this run applied.");
+    throw new StalePlanError("it does not run the config that this run applied");
   if (mode !== "reboot") {
     await sendConfig(context, node, previous, { mode: "no-reboot" });
     return sleep(context, settleSeconds);

@@ -20,9 +20,10 @@ import {
   pendingInstallationOf,
   recordInstallation,
 } from "../model/node-state.ts";
-import { attempt, RolloutError, StalePlanError, sleep, waitFor } from "../model/wait.ts";
+import { attempt, sleep, waitFor } from "../model/wait.ts";
 import { anyApiServer, getNode } from "../observe/kubernetes.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
+import { StalePlanError, StopError } from "../stop/error.ts";
 import { type ChangeTarget, canRecord, tryTransition } from "./pending-change.ts";
 import { isRebooting, persistActiveConfig, sendReboot } from "./send-config.ts";
 
@@ -40,7 +41,7 @@ const installerSeconds = 60;
 /**
  * Installs the node's declared image, checks the gates again, and asks for the reboot.
  *
- * @throws {RolloutError} If a gate does not pass. It says if the next boot starts the new image.
+ * @throws {StopError} If a gate does not pass. It says if the next boot starts the new image.
  */
 export async function installAndReboot(
   context: Context,
@@ -70,12 +71,12 @@ export async function installAndReboot(
     // version that boots only by kexec would be found at the next power failure, on all nodes.
     await sendReboot(context, node, bootId, recheckSafety, { kexec: node.kexec });
   } catch (error) {
-    if (!(error instanceof RolloutError) || error instanceof StalePlanError) throw error;
+    if (!(error instanceof StopError) || error instanceof StalePlanError) throw error;
     const state = installation.outcome === "finished" ? "has" : "may have";
-    throw new RolloutError(
+    const fact =
       `${nameOf(node)} ${state} Talos ${node.talosVersion} installed for its next boot, and was ` +
-        `not rebooted. The next pulumi up finishes or reverts that. ${error.message}`,
-    );
+      "not rebooted. The next pulumi up finishes or reverts that";
+    throw new StopError({ ...error.stop, facts: [...(error.stop.facts ?? []), fact] });
   }
   return installation;
 }
@@ -99,7 +100,7 @@ function recheckAndRecord(context: Context, target: ChangeTarget, recheckSafety:
     if (kubeNode) await applyTransition(api, kubeNode, recordInstallation(bootId, imageIdOf(node)));
     return pendingInstallationOf(kubeNode, bootId);
   };
-  return waitFor(context, "the Kubernetes API", record, { helpTopic: "api" });
+  return waitFor(context, "the Kubernetes API", record, { code: "api-unavailable" });
 }
 
 /** Sends the installation once. It is never retried. */

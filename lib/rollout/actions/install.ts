@@ -24,13 +24,14 @@ import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
 import { forgetImage, recordReinstall } from "../model/node-state.ts";
 import type { Operation } from "../model/plan.ts";
-import { attempt, lostMemberAdvice, RolloutError, waitFor } from "../model/wait.ts";
+import { attempt, waitFor } from "../model/wait.ts";
 import { explainNode } from "../observe/causes.ts";
 import { findInstallLosses } from "../observe/data/install.ts";
 import { detailsOf } from "../observe/data/loss.ts";
 import { checkMembers, holdsEtcdData, isMemberOf, readMembership } from "../observe/etcd.ts";
 import { readInstallDisks } from "../observe/install-disk.ts";
 import { findMachine, identify } from "../observe/observe.ts";
+import { StopError } from "../stop/error.ts";
 import { otherClusterMessage } from "../validation/identity.ts";
 import { wipeCommand } from "../validation/install-disk.ts";
 import { tryTransition } from "./pending-change.ts";
@@ -44,7 +45,7 @@ const oldestUpgradableTalos = "v1.12";
  *
  * @returns `installing` if Talos is being installed, or `started` if an existing installation was
  *   booted, which may still need an upgrade.
- * @throws {RolloutError} If the machine is not the pinned one, its disk cannot be reused, or etcd
+ * @throws {StopError} If the machine is not the pinned one, its disk cannot be reused, or etcd
  *   cannot accept another member.
  */
 export async function installNode(
@@ -96,7 +97,7 @@ export async function installNode(
 /**
  * Checks that a machine's disk allows it to join etcd.
  *
- * @throws {RolloutError} If the disk holds a cluster's data, or another minor version of Talos.
+ * @throws {StopError} If the disk holds a cluster's data, or another minor version of Talos.
  */
 export async function assertEmptyAndInstallable(context: Context, node: NodeSpec): Promise<void> {
   const existing = await waitFor(context, `the disks of ${nameOf(node)}`, () =>
@@ -180,15 +181,16 @@ export async function askForEtcdData(
 
 async function inspectDisks(
   { talos }: Context,
-  { address }: NodeRef,
+  node: NodeRef,
 ): Promise<ExistingInstallation | undefined> {
+  const { address } = node;
   const existing = await talos.existingInstallation(address);
   if (!existing || existing.bootable) return existing;
-  throw new RolloutError(
-    `The installation of Talos on ${address} was interrupted, and the machine cannot boot from ` +
-      `its disk. Wipe it: ${wipeCommand(address, existing.disk)}. Then power-cycle it, raise its ` +
-      "generation in the stack file, and run pulumi up.",
-  );
+  throw new StopError({
+    code: "installation-interrupted",
+    nodes: [node],
+    steps: [{ action: "wipe-disk", command: wipeCommand(address, existing.disk) }],
+  });
 }
 
 /**
@@ -214,11 +216,13 @@ async function checkEtcdCanGrow(
     retryUnlessMet(await checkMembers(context, { ...membership, members: others }));
     return others.length < membership.members.length ? "knows-node" : "running";
   };
-  const hint =
-    "etcd cannot add a member while another is down. Bring it back online. If its config is at " +
-    `fault, correct that in the patches and with talosctl -n <ip> edit machineconfig. ${lostMemberAdvice} ` +
-    `If it is waiting to join too, do that for ${node.hostname}, which you can add again later.`;
-  return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { helpTopic: "etcd", hint });
+  // etcd cannot add a member while another is down.
+  return waitFor(context, `etcd to accept ${nameOf(node)}`, check, {
+    code: "etcd-member-unhealthy",
+    steps: () => [
+      { action: "remove-node", because: "waiting-to-join", hostnames: [node.hostname] },
+    ],
+  });
 }
 
 async function findRunningMember(
@@ -234,17 +238,12 @@ async function findRunningMember(
   );
   if (!hasTalosOnDisk && !listening.includes(true)) return undefined;
 
-  return waitFor(
-    context,
-    "the other control plane nodes",
-    async () => {
-      const { member, unanswered } = await askForEtcdData(context, others);
-      // A machine in maintenance mode runs no etcd.
-      if (!member) retryUnlessMet(unanswered.filter(({ reason }) => reason !== "Maintenance"));
-      return member;
-    },
-    { hint: "Switch them on. One that a config has cut off has to be reset at its console." },
-  );
+  return waitFor(context, "the other control plane nodes", async () => {
+    const { member, unanswered } = await askForEtcdData(context, others);
+    // A machine in maintenance mode runs no etcd.
+    if (!member) retryUnlessMet(unanswered.filter(({ reason }) => reason !== "Maintenance"));
+    return member;
+  });
 }
 
 /** Refuses an existing installation that is unsafe to boot. Wiping it is left to the user. */
@@ -255,11 +254,12 @@ function assertReusable(
 ) {
   const { address } = node;
   if (existing.dataPartition && isControlPlane(node) && !isRejoining) {
-    throw new RolloutError(
-      `${nameOf(node)} still has a cluster's data on its disk, and its etcd would start with ` +
-        `that. If nobody needs it, delete it: talosctl -n ${address} wipe disk ` +
-        `${existing.dataPartition} --insecure --drop-partition. Then run this again.`,
-    );
+    const command = `talosctl -n ${address} wipe disk ${existing.dataPartition} --insecure --drop-partition`;
+    throw new StopError({
+      code: "disk-has-cluster",
+      nodes: [node],
+      steps: [{ action: "wipe-disk", command }],
+    });
   }
 
   // etcd refuses a member of an older version. The failed member remains as a learner, which
@@ -273,11 +273,13 @@ function assertReusable(
     ? whyMinimalConfigFails(node, isRejoining)
     : `cannot join a cluster with ${node.talosVersion}`;
   if (!obstacle) return;
-  throw new RolloutError(
-    `${nameOf(node)} has Talos ${existing.talosVersion} on its disk, which ${obstacle}. Delete ` +
-      `it: ${wipeCommand(address, existing.disk)}. Then power-cycle the machine with the ISO ` +
-      `image of ${node.talosVersion}, and run this again.`,
-  );
+  throw new StopError({
+    code: "disk-has-other-talos",
+    nodes: [node],
+    about: node.talosVersion,
+    facts: [`Talos ${existing.talosVersion} ${obstacle}`],
+    steps: [{ action: "wipe-disk", command: wipeCommand(address, existing.disk) }],
+  });
 }
 
 /**
@@ -326,10 +328,11 @@ async function assertErasesOnly(
   const disks = await readInstallDisks(context, address, node.machineConfig, node.installDisk);
   const other = findInstallLosses(node.hostname, disks).find(({ name }) => !erases.includes(name));
   if (!other) return;
-  throw new RolloutError(
-    `${nameOf(node)} was not installed: its install disk now has ${other.name}` +
-      `${detailsOf(other)}. Run this again.`,
-  );
+  throw new StopError({
+    code: "exceeds-plan",
+    nodes: [node],
+    facts: [`its install disk now has ${other.name}${detailsOf(other)}`],
+  });
 }
 
 function waitUntilUpgradable(context: Context, node: NodeRef, joinsEtcd: boolean): Promise<void> {

@@ -32,7 +32,7 @@ import type { NodePulls } from "../model/plan.ts";
 import type { EtcdLink, NodeReading } from "../model/reading.ts";
 import { stateIdOf } from "../model/skips.ts";
 import type { Batch, ConfigAfterUpgrade } from "../model/step.ts";
-import { orUnknown, RolloutError, StalePlanError, waitFor, waitUpTo } from "../model/wait.ts";
+import { orUnknown, waitFor, waitUpTo } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
 import { readEtcdLinks } from "../observe/etcd-links.ts";
 import { anyApiServer, getNode, isNodeReady, listNodes, withApi } from "../observe/kubernetes.ts";
@@ -44,6 +44,7 @@ import {
   readNodeHealth,
   readRestartingServices,
 } from "../observe/read-node.ts";
+import { StalePlanError, StopError } from "../stop/error.ts";
 import { findPassingProbes } from "./probes.ts";
 
 /** The node to change, and its state at the time when the change was planned. */
@@ -220,8 +221,7 @@ const ownChangeOf = ({ thisProcess }: Context, { target, change, before }: Attem
  * Creates the error that forces a new plan once the Kubernetes API is back. The old plan could not
  * read the Node's annotations, so it may have missed drift or an unverified change.
  */
-export const apiIsBack = () =>
-  new StalePlanError("The Kubernetes API is available again. Run this again.");
+export const apiIsBack = () => new StalePlanError("The Kubernetes API is available again");
 
 /** Checks that the machine, its Node and the Kubernetes API are as they were planned. */
 export async function assertAsPlanned(context: Context, attempt: Attempt): Promise<void> {
@@ -233,7 +233,7 @@ export async function assertAsPlanned(context: Context, attempt: Attempt): Promi
   await assertMachineUnchanged(context, target, hasBegun ? configsOf(change) : []);
   // A node can join at any time, for example during an image pull. From then on the gates apply.
   if (!isMember && (await hasJoined(context, node)))
-    throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
+    throw new StalePlanError(`${nameOf(node)} has joined the cluster`);
   if (!wasRecorded) return;
   const kubeNode = await getNode(await anyApiServer(context), node);
   if (kubeNode && pendingChangeOf(kubeNode)?.operatorId !== context.thisProcess.id)
@@ -260,8 +260,7 @@ async function assertMachineUnchanged(
     bootId === observedNode.details?.bootId &&
     isUp(machine?.stage) &&
     expected.some((config) => changesBetween(active, config).length === 0);
-  if (!isSame)
-    throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
+  if (!isSame) throw new StalePlanError(`${nameOf(node)} has changed since it was planned`);
 }
 
 /** Workers may be changed without the lease, so another run may have begun its own change. */
@@ -275,9 +274,7 @@ export function assertNotTakenOver(
 }
 
 const takenOverError = (node: NodeRef) =>
-  new RolloutError(
-    `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
-  );
+  new StopError({ code: "other-run", nodes: [node], facts: [`it is working on ${nameOf(node)}`] });
 
 /** Writes a transition, ignoring API failures. Use it only for those that the next run repeats. */
 export async function tryTransition(context: Context, node: NodeRef, transition: Transition) {

@@ -7,7 +7,7 @@
  */
 
 import { RetryableError } from "../../util/errors.ts";
-import { quoteFault } from "../format/health.ts";
+import { quoteFault } from "../health/facts.ts";
 import type { Condition, ConditionType } from "../model/conditions.ts";
 import { condition, nodeSubject, requestFailed } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";

@@ -5,15 +5,8 @@ import type { Context } from "../model/context.ts";
 import { type NodeImage, nameOf } from "../model/declared.ts";
 import type { NodePulls, PlannedPull } from "../model/plan.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
-import {
-  allOrErrors,
-  attempt,
-  orUnknown,
-  RolloutError,
-  runbook,
-  sleep,
-  waitFor,
-} from "../model/wait.ts";
+import { attempt, orUnknown, sleep, waitFor } from "../model/wait.ts";
+import { StopError } from "../stop/error.ts";
 
 /** A registry that says this has answered, and would say it again. */
 const finalAnswers = /not found|unauthorized|forbidden|denied|manifest unknown/i;
@@ -21,31 +14,23 @@ const finalAnswers = /not found|unauthorized|forbidden|denied|manifest unknown/i
 type Machine = Pick<NodePulls, "hostname" | "address">;
 
 /**
- * In the `preflight` step, all nodes pull all of their images at once.
- *
- * @throws {RolloutError} Names every image that a node cannot pull.
- */
-export async function pullImages(context: Context, pulls: readonly NodePulls[]): Promise<void> {
-  const footer = `No healthy node was changed. See ${runbook.pull}.`;
-  await allOrErrors(
-    pulls.map((node) => pullOnNode(context, node)),
-    footer,
-  );
-}
-
-/**
  * Pulls a node's installer, where the `preflight` step has not vouched for it: in a repair, on a
  * machine that this run has configured, and where a failure there was only a warning.
  *
- * @throws {RolloutError} If the node cannot pull it.
+ * @throws {StopError} If the node cannot pull it.
  */
 export async function pullInstaller(context: Context, node: NodeImage): Promise<void> {
   const { hostname, address, installerImage: reference } = node;
   const images = [{ reference, namespace: "system", onFailure: "stop" }] as const;
-  await pullOnNode(context, { hostname, address, images });
+  await pullImages(context, { hostname, address, images });
 }
 
-async function pullOnNode(context: Context, node: NodePulls): Promise<void> {
+/**
+ * Pulls all of a node's images at once.
+ *
+ * @throws {StopError} Names every image that the node cannot pull, and needs.
+ */
+export async function pullImages(context: Context, node: NodePulls): Promise<void> {
   context.report({ type: "phase", phase: "pulling" });
   const results = await Promise.all(node.images.map((image) => pull(context, node, image)));
   const failed = node.images.flatMap((image, index) => {
@@ -56,21 +41,19 @@ async function pullOnNode(context: Context, node: NodePulls): Promise<void> {
 
   // The error may quote a registry's credentials.
   const configs = await orUnknown(context.talos.configs(node.address));
-  const list = hideQuotedValues(
-    failed.map(({ failure }) => failure).join("; "),
-    configs ? [configs.active] : [],
+  const facts = failed.map(({ failure }) =>
+    hideQuotedValues(failure, configs ? [configs.active] : []),
   );
   if (failed.some(({ onFailure }) => onFailure !== "warn")) {
-    const advice = failed.some(({ onFailure }) => onFailure === "config-first")
-      ? " Its new config comes after the upgrade. If that config is the fix, keep the running " +
-        "versions and schematic, and apply it alone first."
-      : "";
-    throw new RolloutError(
-      `${nameOf(node)} was not touched, because it cannot pull ${list}.${advice}`,
-    );
+    const needsConfig = failed.some(({ onFailure }) => onFailure === "config-first");
+    throw new StopError({
+      code: needsConfig ? "image-needs-config" : "image-unavailable",
+      nodes: [node],
+      facts,
+    });
   }
   context.log(
-    `warning: ${nameOf(node)} cannot pull ${list}. Going on, because that may work later in this run`,
+    `warning: ${nameOf(node)} cannot pull ${facts.join("; ")}. Going on, because that may work later in this run`,
   );
 }
 

@@ -11,8 +11,9 @@ import type { NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
-import { attempt, orUnknown, RolloutError, sleep, waitFor, waitUpTo } from "../model/wait.ts";
+import { attempt, orUnknown, sleep, waitFor, waitUpTo } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
+import { StopError } from "../stop/error.ts";
 
 /** The pause after an apply. Talos acknowledges a config before its controllers act on it. */
 export const settleSeconds = 3;
@@ -39,20 +40,20 @@ async function offerConfig(
     if (!(error instanceof ClientError)) throw error;
     const reason = hideQuotedValues(error.message, [config]);
     if (failedAs(error, "rejected"))
-      return { message: `Talos on ${nameOf(node)} rejects the config: ${reason}` };
+      return { stop: { code: "config-rejected", nodes: [node], facts: [reason] } };
     throw new ClientError(error.kind, reason);
   }
 }
 
-/** Turns `NotApplied` into a `RolloutError`, for a caller that has no other use for it. */
+/** Turns `NotApplied` into a `StopError`, for a caller that has no other use for it. */
 export function assertApplied(notApplied: NotApplied | undefined): void {
-  if (notApplied) throw new RolloutError(notApplied.message);
+  if (notApplied) throw new StopError(notApplied.stop);
 }
 
 /**
  * Sends a config once.
  *
- * @throws {RolloutError} If Talos rejects it.
+ * @throws {StopError} If Talos rejects it.
  * @throws {ClientError} If it is unknown whether the config arrived.
  */
 export async function sendConfigOnce(
@@ -161,14 +162,10 @@ export async function applyWithTry(
   if (isConfirmed || (await waitForTryToEnd(context, node, config, timeoutSeconds)) === "kept")
     return undefined;
 
-  const cause = sendError
-    ? `did not acknowledge the new config (${sendError.message})`
-    : "was unreachable with the new config";
-  return {
-    message:
-      `${nameOf(node)} ${cause}, and has reverted to its previous one. Check the network and ` +
-      "firewall settings in the edit.",
-  };
+  const fact = sendError
+    ? `it did not acknowledge the new config (${sendError.message})`
+    : "it was unreachable with the new config";
+  return { stop: { code: "config-reverted", nodes: [node], facts: [fact] } };
 }
 
 function waitForTryToEnd(context: Context, node: NodeRef, config: string, trySeconds: number) {

@@ -7,9 +7,11 @@ import type { Context } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
-import { lostQuorumAdvice, RolloutError, runbook, StalePlanError, waitFor } from "../model/wait.ts";
+import { waitFor } from "../model/wait.ts";
 import { readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
+import { StalePlanError, StopError } from "../stop/error.ts";
+import type { Stop } from "../stop/stop.ts";
 import { type Installation, installAndReboot } from "./install-upgrade.ts";
 import type { ChangeTarget } from "./pending-change.ts";
 import { tryTransition } from "./pending-change.ts";
@@ -24,7 +26,7 @@ export async function prepareUpgrade(context: Context, target: ChangeTarget): Pr
       context,
       "etcd's members",
       () => readMembership(context, node),
-      { helpTopic: "etcd", hint: lostQuorumAdvice },
+      { code: "etcd-unavailable" },
     );
     assertMembersDeclared(context, membership);
   }
@@ -42,23 +44,25 @@ export async function installUpgrade(
 ): Promise<Installation | NotApplied> {
   const { node, observedNode } = target;
   const installation = await installAndReboot(context, target, recheckSafety);
-  if (installation.outcome === "refused")
-    return { message: `${notInstalled(node, installation.cause)} It keeps running as before.` };
+  if (installation.outcome === "refused") return { stop: notInstalled(node, installation.cause) };
   await waitForReboot(context, node, observedNode.details?.bootId, {
     // Servers spend minutes in their firmware.
     timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
-    hint: node.kexec ? undefined : "If it hangs in its firmware, set reboot: kexec in its entry.",
   });
   return installation;
 }
 
-const notInstalled = (node: NodeSpec, cause: string) =>
-  `${nameOf(node)} did not install ${node.installerImage}: ${cause}.`;
+const notInstalled = (node: NodeSpec, cause: string): Stop => ({
+  code: "not-installed",
+  nodes: [node],
+  about: node.installerImage,
+  facts: [cause],
+});
 
 /**
  * Records the node's new image.
  *
- * @throws {RolloutError} If it has booted its previous one.
+ * @throws {StopError} If it has booted its previous one.
  */
 export async function assertUpgraded(
   context: Context,
@@ -71,16 +75,12 @@ export async function assertUpgraded(
     return;
   }
   if (installation.outcome === "inherited")
-    throw new StalePlanError(`An earlier run did not finish installing on ${nameOf(node)}.`);
+    throw new StalePlanError(`An earlier run did not finish installing on ${nameOf(node)}`);
   if (installation.outcome === "unanswered")
-    throw new RolloutError(
-      `${notInstalled(node, installation.cause)} It has rebooted into its previous system. Run ` +
-        "pulumi up again.",
-    );
-  throw new RolloutError(
-    `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, ` +
-      `schematic ${system.schematicId.slice(0, 12)}. Either the new one did not boot, or Talos ` +
-      "reverted the installation because the shutdown failed, for example at a busy volume. See " +
-      `${runbook.unhealthy}.`,
-  );
+    throw new StopError(notInstalled(node, installation.cause));
+  throw new StopError({
+    code: "previous-system",
+    nodes: [node],
+    about: `Talos ${system.talosVersion}, schematic ${system.schematicId.slice(0, 12)}`,
+  });
 }

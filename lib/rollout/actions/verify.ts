@@ -3,13 +3,13 @@
 import type { SystemState } from "../../clients/talos/api.ts";
 import type { NodeMetadata } from "../../machine-config/node-metadata.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
-import { allowAdvice, quoteFault } from "../format/health.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import { withGates } from "../gates/gates.ts";
-import { mayAwaitConfig, withoutAllowed } from "../health/faults.ts";
+import { quoteFault } from "../health/facts.ts";
+import { allowFaults, mayAwaitConfig, withoutAllowed } from "../health/faults.ts";
 import { findFaults, selectEarlierFaults } from "../health/verification.ts";
 import type { Condition } from "../model/conditions.ts";
-import { failing, isEssential, retryUnlessMet, unmet } from "../model/conditions.ts";
+import { failing, isEssential, retryUnlessMet, UnmetError, unmet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
@@ -20,13 +20,16 @@ import { hideQuotedValues } from "../model/show-changes.ts";
 import { repairScopeOf } from "../model/skips.ts";
 import type { ConfigAfterUpgrade } from "../model/step.ts";
 import type { WaitOptions } from "../model/wait.ts";
-import { RolloutError, retryIfAny, runbook, sleep, TimeoutError, waitFor } from "../model/wait.ts";
+import { retryIfAny, sleep, waitFor } from "../model/wait.ts";
 import { explainNode } from "../observe/causes.ts";
 import { getNode, withApi } from "../observe/kubernetes.ts";
 import { configCondition, restartConditions } from "../observe/node-conditions.ts";
 import { identify } from "../observe/observe.ts";
 import { findInKubernetes, readNodeHealth, readOsSettingConditions } from "../observe/read-node.ts";
-import { describeWrongMachine, reinstallAdvice } from "../validation/identity.ts";
+import { StopError, TimeoutError } from "../stop/error.ts";
+import type { NextStep } from "../stop/next-step.ts";
+import type { Stop } from "../stop/stop.ts";
+import { describeWrongMachine } from "../validation/identity.ts";
 import { applyNodeMetadata, metadataToApply } from "./node-metadata.ts";
 import { assertNotTakenOver } from "./pending-change.ts";
 import { probesAfter, runProbes } from "./probes.ts";
@@ -64,17 +67,12 @@ export interface Verification {
   readonly extraSeconds?: number;
 }
 
-/** What to do about a node that stays unverified. */
-export const repairAdvice = ({ hostname }: NodeRef) =>
-  `Fix or revert what broke ${hostname}, and run pulumi up. To go on without it, set paused: true ` +
-  "in its entry.";
-
 /** A node has failed verification because of these conditions. */
-export class VerificationError extends RolloutError {
+export class VerificationError extends StopError {
   readonly faults: readonly Condition[];
 
-  constructor(message: string, faults: readonly Condition[]) {
-    super(message);
+  constructor(stop: Stop, faults: readonly Condition[]) {
+    super(stop);
     this.faults = faults;
   }
 }
@@ -82,7 +80,7 @@ export class VerificationError extends RolloutError {
 /**
  * Waits until the node has a new boot ID.
  *
- * @throws {RolloutError} If it boots into maintenance mode, or does not return in time.
+ * @throws {StopError} If it boots into maintenance mode, or does not return in time.
  */
 export async function waitForReboot(
   context: Context,
@@ -94,10 +92,11 @@ export async function waitForReboot(
     const bootId = await context.talos.bootId(node.address).catch(async (error) => {
       if (failedAs(error, "unavailable") || (await identify(context, node)).state !== "maintenance")
         throw error;
-      throw new RolloutError(
-        `${nameOf(node)} came back in maintenance mode: it lost its disk, or booted from ` +
-          `another one. ${reinstallAdvice(node.address)}.`,
-      );
+      throw new StopError({
+        code: "back-in-maintenance",
+        nodes: [node],
+        steps: [{ action: "reinstall", address: node.address }],
+      });
     });
     if (bootId === previousBootId) throw new RetryableError("it has not rebooted yet");
 
@@ -106,7 +105,11 @@ export async function waitForReboot(
       throw new RetryableError(describeWrongMachine(node.address, hostname));
   };
   context.report({ type: "phase", phase: "rebooting" });
-  await waitFor(context, `${nameOf(node)} to come back`, check, options);
+  await waitFor(context, `${nameOf(node)} to come back`, check, {
+    code: "node-not-back",
+    nodes: [node],
+    ...options,
+  });
   context.report({ type: "changed", change: { type: "reboot" } });
 }
 
@@ -133,8 +136,9 @@ export async function verifyNode(
 ): Promise<void> {
   const { config, otherConfigs = [], extraSeconds = 0 } = verification;
   const { minReadySeconds = context.cluster.minReadySeconds } = verification;
-  const quote = (faults: readonly Condition[]) =>
-    [...new Set(faults.map((fault) => quoteFault(fault, [config, ...otherConfigs])))].join("; ");
+  const quote = (faults: readonly Condition[]) => [
+    ...new Set(faults.map((fault) => quoteFault(fault, [config, ...otherConfigs]))),
+  ];
   const isFinal = ({ isFinal, type }: Condition) =>
     isFinal && (verification.failsFast || type === "OsSettingEffective");
   context.report({ type: "phase", phase: "verifying" });
@@ -146,19 +150,18 @@ export async function verifyNode(
     last = await readAndJudge(context, node, verification, firstStarts);
     if (last.faults.some(({ type }) => type === "Stable")) firstStarts = undefined;
     timesFinal = last.faults.some(isFinal) ? timesFinal + 1 : 0;
-    if (timesFinal >= finalReadings) {
-      const causes = quote(last.faults.filter(isFinal));
-      throw failure(`On ${node.hostname}, ${causes}. See ${runbook.unhealthy}.`);
-    }
+    if (timesFinal >= finalReadings) throw failure(quote(last.faults.filter(isFinal)));
     if (last.faults.length === 0) return;
     // A reading takes many requests, to a node that may be starting.
     await sleep(context, 1);
-    throw new RetryableError(quote(last.faults));
+    throw new UnmetError(quote(last.faults));
   };
-  const failure = (message: string) => {
-    const mayAccept = last.faults.length > 0 && !last.faults.some(isEssential);
-    const advice = allowAdvice(last.faults, context.overrides.allow);
-    return new VerificationError(mayAccept ? `${message}\n${advice}` : message, last.faults);
+  const failure = (facts: Stop["facts"]) => {
+    const steps = stepsForFaults(context, node, last.faults);
+    return new VerificationError(
+      { code: "verification-failed", nodes: [node], facts, steps },
+      last.faults,
+    );
   };
   const probed: Condition[] = [];
   const probe = async () => {
@@ -169,7 +172,7 @@ export async function verifyNode(
     const faults = findFaults(conditions, { before, earlier: "inessential", allow });
     probed.push(...conditions.filter((each) => !faults.includes(each)));
     last = { ...last, faults };
-    if (faults.length > 0) throw new RetryableError(quote(faults));
+    if (faults.length > 0) throw new UnmetError(quote(faults));
   };
   let readAgainAt: number | undefined;
   const check = async () => {
@@ -187,15 +190,28 @@ export async function verifyNode(
   };
 
   await waitFor(context, `${nameOf(node)} to be healthy`, check, {
-    helpTopic: "unhealthy",
+    code: "verification-failed",
     timeoutSeconds: context.cluster.nodeTimeoutSeconds + extraSeconds + minReadySeconds,
     explain: () => explainNode(context, node, otherConfigs, last.faults),
   }).catch((error) => {
-    throw error instanceof TimeoutError ? failure(error.message) : error;
+    throw error instanceof TimeoutError ? failure(error.stop.facts) : error;
   });
   const kind = verification.before?.isNew ? "a problem" : "an earlier problem";
   const excused = [...last.excused, ...unmet(probed)];
   warnOf(context, `${node.hostname} has ${kind}`, excused, [config, ...otherConfigs]);
+}
+
+/** The steps that depend on which conditions have failed. An essential fault cannot be allowed. */
+function stepsForFaults(
+  { overrides }: Context,
+  { hostname }: NodeRef,
+  faults: readonly Condition[],
+): NextStep[] {
+  if (!faults.some(isEssential)) return allowFaults(faults, overrides.allow);
+  const hasBrokenEtcd = faults.some(({ subject }) => subject.part === "etcd");
+  return hasBrokenEtcd
+    ? [{ action: "remove-node", because: "beyond-repair", hostnames: [hostname] }]
+    : [];
 }
 
 /** What one reading means for a verification. */
@@ -304,14 +320,13 @@ export function verifyConfig(
     );
     const causes = faults.map((fault) => quoteFault(fault, [config]));
     if (faults.some(({ isFinal }) => isFinal))
-      throw new RolloutError(
-        `On ${node.hostname}, ${causes.join("; ")}. See ${runbook.unhealthy}.`,
-      );
+      throw new StopError({ code: "config-ineffective", nodes: [node], facts: causes });
     retryIfAny(causes);
     warnOf(context, `${node.hostname} has an earlier problem`, settings, [config]);
   };
   return waitFor(context, `the config of ${nameOf(node)} to take effect`, check, {
-    helpTopic: "unhealthy",
+    code: "config-ineffective",
+    nodes: [node],
   });
 }
 
@@ -325,10 +340,11 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
   );
   if (!failure) return;
   const reason = hideQuotedValues(failure.error, [node.machineConfig]);
-  throw new RolloutError(
-    `On ${node.hostname}, ${failure.component} cannot start with the declared config: ` +
-      `${reason}. See ${runbook.unhealthy}.`,
-  );
+  throw new StopError({
+    code: "cannot-start",
+    nodes: [node],
+    facts: [`${failure.component}: ${reason}`],
+  });
 }
 
 /**
@@ -360,9 +376,6 @@ export function resumeVerification(
         pending: "earlier",
         metadata: metadataToApply(metadata, config),
         minReadySeconds,
-      }).catch((error) => {
-        if (error instanceof VerificationError) error.message += `\n${repairAdvice(node)}`;
-        throw error;
       });
       await markVerified(context, node, config, "earlier");
     },

@@ -8,10 +8,12 @@ import {
   type Operation,
   type Plan,
   type PlannedKubernetesUpgrade,
+  type Problem,
   reboots,
   type ShownChange,
 } from "../model/plan.ts";
 import type { StepInput } from "../model/step.ts";
+import { describeStepsInline } from "../stop/stop-text.ts";
 import { formatChange } from "./change.ts";
 import { formatSummary } from "./summary.ts";
 
@@ -106,11 +108,15 @@ export function formatRefusals(refusals: readonly Finding[]): string {
 }
 
 /** Formats a finding as a sentence, prefixed with its hostnames. */
-export function formatFinding({ hostnames, message }: Finding): string {
+export function formatFinding({ hostnames, ...problem }: Finding): string {
   const subject = hostnames.length > 0 ? `${hostnames.join(", ")}: ` : "";
-  // A message may end with a question, or with a patch to copy.
-  return `${subject}${message}${/[.?}]$/.test(message) ? "" : "."}`;
+  const text = describeProblem(problem);
+  // A text may end with a question, with a patch to copy, or with a command.
+  return `${subject}${text}${problem.steps || /[.?}]$/.test(text) ? "" : "."}`;
 }
+
+const describeProblem = ({ message, steps }: Problem) =>
+  steps ? `${message}. ${describeStepsInline(steps)}` : message;
 
 function formatSteps(plan: Plan): string[] {
   const { actions, kubernetesUpgrade } = plan.work;
@@ -145,7 +151,7 @@ function formatSteps(plan: Plan): string[] {
         [
           "paused",
           ...missing.map((operation) => `pending: ${describeOperation(operation)}`),
-          ...notes,
+          ...notes.map(describeProblem),
         ].join("; "),
       ),
     ),

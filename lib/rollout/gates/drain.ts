@@ -10,10 +10,10 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { isAllowed } from "../../config/allow.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
-import { adviseAllowing } from "../format/stops.ts";
+import { describePod } from "../health/workloads.ts";
 import type { Context } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
-import { type NodeRef, nameOf } from "../model/declared.ts";
+import type { NodeRef } from "../model/declared.ts";
 import { findNode, hostnameOfNode } from "../model/node-names.ts";
 import {
   applyTransition,
@@ -24,27 +24,22 @@ import {
   nodeStateOf,
   uncordon,
 } from "../model/node-state.ts";
-import { startingSince } from "../model/pods.ts";
-import {
-  AdvisedError,
-  attempt,
-  RolloutError,
-  retryIfAny,
-  runbook,
-  TimeoutError,
-  waitFor,
-  waitUpTo,
-} from "../model/wait.ts";
+import { isPodReady, startingSince } from "../model/pods.ts";
+import { attempt, orUnknown, retryIfAny, waitFor, waitUpTo } from "../model/wait.ts";
 import { listBudgets } from "../observe/budgets.ts";
 import { anyApiServer, getNode, listNodes, listPodsOn, withApi } from "../observe/kubernetes.ts";
 import { findDrainBlockers } from "../observe/storage/checks.ts";
+import type { DrainBlocker } from "../observe/storage/system.ts";
+import { StopError, TimeoutError } from "../stop/error.ts";
 import {
   type DrainPlan,
   type EvictionObstacle,
   findEvictionObstacles,
   idOf,
   listBudgetPeers,
+  obstaclesBlockDrain,
   planDrain,
+  storageBlocksDrain,
 } from "./evictions.ts";
 
 const detachTimeoutSeconds = 60;
@@ -67,7 +62,7 @@ interface DrainOptions {
 export type PreparedDrain =
   | { readonly type: "needless"; readonly reason: string }
   /** Storage would never let it finish. */
-  | { readonly type: "blocked"; readonly blockers: readonly string[] }
+  | { readonly type: "blocked"; readonly blockers: readonly DrainBlocker[] }
   | { readonly type: "evict"; readonly kubeNode: KubernetesNode; readonly plan: DrainPlan };
 
 /**
@@ -99,7 +94,7 @@ export async function prepareDrain(
  * Cordons a node and evicts its pods, respecting PodDisruptionBudgets.
  *
  * @returns Undefined if the drain was skipped, because no pod can move.
- * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
+ * @throws {StopError} Names the pods that remain. The caller removes the cordon.
  */
 export async function drainNode(
   context: Context,
@@ -111,8 +106,7 @@ export async function drainNode(
     return undefined;
   }
   context.report({ type: "phase", phase: "draining" });
-  if (prepared.type === "blocked")
-    throw new RolloutError(cannotDrain(node, prepared.blockers.join(". ")));
+  if (prepared.type === "blocked") throw new StopError(storageBlocksDrain(node, prepared.blockers));
 
   const { kubeNode, plan } = prepared;
   const isManual = hasManualCordon(kubeNode);
@@ -177,9 +171,6 @@ export function reportUncordoned(context: Context, hostname: string, before: Kub
   if (hasOurCordon(before)) context.report({ type: "cordon", hostname, cordoned: false });
 }
 
-const cannotDrain = (node: NodeRef, cause: string) =>
-  `${nameOf(node)} cannot be drained. ${cause.replace(/\.$/, "")}. See ${runbook.drain}.`;
-
 /** A node that has been cordoned, and the name of its Node. */
 interface Cordoned {
   readonly node: NodeRef;
@@ -215,7 +206,7 @@ async function evictPods(
     // kubectl refuses to evict a pod that nothing replaces. The eviction API does not.
     const unmanaged = refused.find((each) => staying.length > 0 && each.name.startsWith("pod/"));
     const failure =
-      unmanaged?.message ??
+      (unmanaged && [unmanaged.message]) ??
       (await whyPodsRemain(async () => {
         await removePods(context, api, name, doomed, "delete");
         if (staying.length > 0) await removePods(context, api, name, plan.evicted, "evict");
@@ -226,18 +217,37 @@ async function evictPods(
     obstacles = await readObstacles();
     if (attempts === 1 && obstacles.some(isAllowedToGo)) continue;
     if (attempts < maxDrainAttempts && (await awaitsStartingPod(context, api, obstacles))) continue;
-    const advice = adviseAllowing(
-      obstacles
-        .filter((each) => !isAllowedToGo(each))
-        .map(({ name, clears }) => ({
-          name,
-          waitSeconds: clears === "never" ? 0 : timeoutSeconds,
-        })),
-      context.overrides.allow,
-    );
-    const message = [cannotDrain(node, failure), ...advice].join("\n");
-    throw advice.length > 0 ? new AdvisedError(message) : new RolloutError(message);
+    const remaining = obstacles.filter((each) => !isAllowedToGo(each));
+    const stop = obstaclesBlockDrain(node, remaining, context.overrides.allow);
+    const waits = (await orUnknown(describeWaits(api, cordoned, remaining))) ?? [];
+    // Without an obstacle, a pod is slow to end, or an operator has not opened its budget yet.
+    const mayClear = stop.mayClear || remaining.length === 0;
+    throw new StopError({
+      ...stop,
+      facts: [...(stop.facts ?? []), ...waits, ...failure],
+      mayClear,
+    });
   }
+}
+
+/** Says what the pods that remain are waiting for: other pods of their budget, or their own end. */
+async function describeWaits(
+  api: KubernetesClient,
+  { name }: Cordoned,
+  obstacles: readonly EvictionObstacle[],
+): Promise<string[]> {
+  const [peers, onNode] = await Promise.all([
+    listBudgetPeers(
+      api,
+      obstacles.flatMap(({ pods }) => pods),
+    ),
+    listPodsOn(api, name),
+  ]);
+  const awaited = [
+    ...peers.filter((pod) => !isPodReady(pod)),
+    ...onNode.filter(({ metadata }) => metadata.deletionTimestamp),
+  ];
+  return awaited.map((pod) => `it waits for the pod ${pod.metadata.namespace}/${describePod(pod)}`);
 }
 
 /** Whether a budget is closed for a pod that is still starting, for as long as a halt says so. */
@@ -254,11 +264,11 @@ async function awaitsStartingPod(
   );
 }
 
-/** Undefined if none does. */
+/** Returns why pods remain, as facts. Undefined if no pod does. */
 const whyPodsRemain = (remove: () => Promise<void>) =>
   remove().catch((error: Error) => {
-    if (failedAs(error, "rejected")) return error.message;
-    if (error instanceof TimeoutError) return (error.cause as Error).message;
+    if (failedAs(error, "rejected")) return [error.message];
+    if (error instanceof TimeoutError) return error.stop.facts ?? [];
     throw error;
   });
 
@@ -305,7 +315,7 @@ async function removePods(
   };
   await waitFor(context, `the pods of ${nodeName} to end`, check, {
     timeoutSeconds: context.cluster.drainTimeoutSeconds,
-    helpTopic: "drain",
+    code: "drain-blocked",
   });
 }
 

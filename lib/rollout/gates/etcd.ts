@@ -1,10 +1,8 @@
 /** Decides whether etcd's members allow a disruption. */
 
-import { lastingAdvice } from "../../config/allow.ts";
 import { retryUnlessMet } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
-import { type NodeRef, nameOf } from "../model/declared.ts";
-import { AdvisedError, RolloutError } from "../model/wait.ts";
+import type { NodeRef } from "../model/declared.ts";
 import {
   checkMembers,
   isMemberOf,
@@ -13,23 +11,30 @@ import {
   readMembership,
 } from "../observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
+import { allowLastingOrForRun } from "../stop/allow-steps.ts";
+import { StopError } from "../stop/error.ts";
 
 /**
  * Compares etcd's members with the declared control plane.
  *
- * @throws {RolloutError} If etcd has a member that the stack does not declare.
+ * @throws {StopError} If etcd has a member that the stack does not declare.
  */
 export function assertMembersDeclared({ cluster }: ReadContext, { members }: Membership): void {
   const undeclared = members.filter(
     (member) => !cluster.controlPlane.some((node) => isMemberOf(node, member)),
   );
   if (undeclared.length === 0) return;
-  throw new RolloutError(
-    `etcd has members that are not declared here: ${undeclared.map(memberName).join(", ")}. ` +
-      "They count towards its quorum, and may belong to another stack with the same secrets. " +
-      `Declare them, or run phoebe remove-node ${undeclared[0]?.hostname || "<hostname>"} ` +
-      "with --reset, or with --lost if the machine is permanently gone.",
-  );
+  throw new StopError({
+    code: "undeclared-members",
+    facts: undeclared.map(memberName),
+    steps: [
+      {
+        action: "remove-node",
+        because: "undeclared",
+        hostnames: undeclared.slice(0, 1).flatMap(({ hostname }) => hostname || []),
+      },
+    ],
+  });
 }
 
 /**
@@ -59,10 +64,11 @@ export async function assertQuorumWithout(
 
   const losesQuorum = stopsEtcd && members.length === 2 && others.length === 1;
   if (losesQuorum && !allowedIn(context).includes("quorum/two-nodes")) {
-    throw new AdvisedError(
-      `${nameOf(node)} cannot reboot: etcd has two members, and loses its quorum while one is ` +
-        `down. Add a third control plane node.\n${lastingAdvice("To reboot anyway", ["quorum/two-nodes"])}`,
-    );
+    throw new StopError({
+      code: "two-members",
+      nodes: [node],
+      steps: allowLastingOrForRun("quorum/two-nodes", context.overrides.allow),
+    });
   }
 }
 

@@ -10,6 +10,10 @@ import { hasManualCordon } from "../model/node-state.ts";
 import { controllerOf, isPodReady } from "../model/pods.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { listActivePods, listItems, listPodsOn } from "../observe/kubernetes.ts";
+import type { DrainBlocker } from "../observe/storage/system.ts";
+import { allowLastingOrForRun } from "../stop/allow-steps.ts";
+import type { NextStep } from "../stop/next-step.ts";
+import type { Stop, StopNode } from "../stop/stop.ts";
 import type { PersistentVolume } from "./placement.ts";
 import { canAcceptPods, canRunOn, matchesLabels } from "./placement.ts";
 
@@ -60,7 +64,7 @@ const isDrained = (pod: Pod) =>
 export interface EvictionObstacle {
   /** The name that allows deleting the pods instead (config/allow.ts). */
   readonly name: string;
-  /** A clause, which advice may follow. */
+  /** A clause. */
   readonly message: string;
   /** When it may clear by itself. */
   readonly clears:
@@ -82,6 +86,42 @@ export function findEvictionObstacles(
     pods: group.flatMap((obstacle) => obstacle.pods),
   }));
 }
+
+/**
+ * The stop of a drain that these obstacles keep from finishing.
+ *
+ * @param kept - The names in `PHOEBE_ALLOW`.
+ */
+export function obstaclesBlockDrain(
+  node: StopNode,
+  obstacles: readonly EvictionObstacle[],
+  kept: readonly string[],
+): Stop {
+  const remedyFor = ({ name, clears }: EvictionObstacle) => {
+    if (name.startsWith("pod/")) return "Delete the pod yourself, once it is no longer needed.";
+    return clears === "once its pods are ready"
+      ? "Repair the budget's pods that are not ready. Deleting a ready one can stop the app."
+      : "Give the budget room, with another replica or a lower limit.";
+  };
+  return {
+    code: "drain-blocked",
+    nodes: [node],
+    facts: obstacles.map(({ message }) => message),
+    steps: obstacles.flatMap((obstacle): NextStep[] => [
+      { action: "repair", instruction: remedyFor(obstacle) },
+      ...allowLastingOrForRun(obstacle.name, kept),
+    ]),
+    mayClear: obstacles.some(({ clears }) => clears !== "never"),
+  };
+}
+
+/** The stop of a drain that a storage system would never let finish. */
+export const storageBlocksDrain = (node: StopNode, blockers: readonly DrainBlocker[]): Stop => ({
+  code: "drain-blocked",
+  nodes: [node],
+  facts: blockers.map(({ fact }) => fact),
+  steps: blockers.map(({ remedy }) => ({ action: "repair", instruction: remedy })),
+});
 
 /** Lists the pods, on any node, of the budgets that select one of these pods. */
 export async function listBudgetPeers(api: KubernetesClient, pods: readonly Pod[]): Promise<Pod[]> {
@@ -123,10 +163,9 @@ function closed(budget: Budget, pod: Pod): EvictionObstacle {
   if (isOfOperator(budget)) return { ...common, clears: "during the drain" };
   if (currentHealthy >= expectedPods) return { ...common, clears: "never" };
   const ready = `${currentHealthy} of its ${expectedPods} pods are ready`;
-  const risk = currentHealthy > 0 ? ": deleting a ready one can stop the app" : "";
   return {
     ...common,
-    message: `${message}, because ${ready}. Wait for its pods or repair them first${risk}`,
+    message: `${message}, because ${ready}`,
     clears: "once its pods are ready",
   };
 }

@@ -16,15 +16,22 @@ import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import type { Gate } from "../model/gate-table.ts";
 import { findNode } from "../model/node-names.ts";
 import { hasOurCordon } from "../model/node-state.ts";
-import type { EtcdMembers, Forecast, PreflightScope, Stop } from "../model/plan.ts";
+import type { EtcdMembers, Forecast, ForeseenStop, PreflightScope } from "../model/plan.ts";
 import { skipsIn } from "../model/skips.ts";
-import { cutOffAdvice, unreachableAdvice } from "../model/wait.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
 import { isNodeReady, listNodes } from "../observe/kubernetes.ts";
 import { findMachine } from "../observe/observe.ts";
 import { asAwaited, awaitedIn, findDrainBlockers, readStorage } from "../observe/storage/checks.ts";
-import { findEvictionObstacles, idOf, planDrain } from "./evictions.ts";
+import { allowLastingOrForRun } from "../stop/allow-steps.ts";
+import type { Stop } from "../stop/stop.ts";
+import {
+  findEvictionObstacles,
+  idOf,
+  obstaclesBlockDrain,
+  planDrain,
+  storageBlocksDrain,
+} from "./evictions.ts";
 
 /**
  * Reads the stops, without those that the user allows.
@@ -54,7 +61,7 @@ export async function readForecast(
   const [drains, ...others] = await Promise.all([
     pMap(guardedBy("drain"), readDrain, { concurrency: 8 }),
     skips.some(({ gate }) => gate === "peers") ? [] : findAbsentNodes(context, scope, nodes),
-    scope.twoMembers && applies("etcd") ? [quorumStop(scope.twoMembers)] : [],
+    scope.twoMembers && applies("etcd") ? [quorumStop(context, scope.twoMembers)] : [],
     // phoebe's own cordon keeps storage degraded, and the gate removes it first.
     applies("storage") && nodes.length > 1 && !nodes.some(hasOurCordon)
       ? findStorageStops(context, api)
@@ -70,23 +77,18 @@ export async function readForecast(
   };
 }
 
-const lastingStop = (message: string, name?: string): Stop => ({
-  id: message,
-  message,
+/** A stop that waiting cannot clear. */
+const lasting = (stop: Stop, name?: string): ForeseenStop => ({
+  id: JSON.stringify(stop),
+  stop,
   name,
   waitSeconds: 0,
 });
 
-function quorumStop(source: EtcdMembers["source"]): Stop {
-  const size =
-    source === "etcd"
-      ? "etcd has two members"
-      : "etcd did not list its members, but seems to have two";
-  return lastingStop(
-    `${size}, and loses its quorum while one reboots. The Kubernetes API is then down. A third ` +
-      "control plane node would prevent that",
-    "quorum/two-nodes",
-  );
+function quorumStop({ overrides }: ReadContext, source: EtcdMembers["source"]): ForeseenStop {
+  const name = "quorum/two-nodes";
+  const steps = allowLastingOrForRun(name, overrides.allow);
+  return lasting({ code: "two-members", about: source, steps }, name);
 }
 
 /** The time that a node has already been away counts towards its timeout. */
@@ -94,7 +96,7 @@ async function findAbsentNodes(
   context: ReadContext,
   { absent, reboots }: PreflightScope,
   nodes: readonly KubernetesNode[],
-): Promise<Stop[]> {
+): Promise<ForeseenStop[]> {
   const stopFor = async (node: NodeRef) => {
     const machine = await findMachine(context, node);
     if (machine.state !== "unreachable") return [];
@@ -102,43 +104,43 @@ async function findAbsentNodes(
     const since = ready?.status === "True" ? undefined : ready?.lastTransitionTime;
     const { nodeTimeoutSeconds } = context.cluster;
     const isOverdue = context.clock.now() - Date.parse(since ?? "") / 1000 >= nodeTimeoutSeconds;
-    const advice = adviseOnAbsent(node, reboots);
-    const message = `${nameOf(node)} is unreachable (${machine.reason}). ${advice}`;
-    return { id: node.hostname, message, waitSeconds: isOverdue ? 0 : nodeTimeoutSeconds };
+    // No other control plane node may reboot without it, so pausing it would not help.
+    const isNeededMember = isControlPlane(node) && reboots.some(isControlPlane);
+    const stop: Stop = {
+      code: isNeededMember ? "member-absent" : "node-absent",
+      nodes: [node],
+      facts: [`${nameOf(node)} is unreachable (${machine.reason})`],
+    };
+    return { id: node.hostname, stop, waitSeconds: isOverdue ? 0 : nodeTimeoutSeconds };
   };
   return (await Promise.all(absent.map(stopFor))).flat();
 }
 
-function adviseOnAbsent(node: NodeRef, reboots: readonly NodeRef[]): string {
-  if (!isControlPlane(node)) return unreachableAdvice;
-  if (!reboots.some(isControlPlane)) {
-    return (
-      `Bring it back. ${cutOffAdvice} To go on without it, and without upgrading Kubernetes, set ` +
-      "paused: true in its entry."
-    );
-  }
-  return (
-    `Bring it back, because no other control plane node may reboot without it. ${cutOffAdvice} ` +
-    `If it is permanently gone, remove its entry and run phoebe remove-node ${node.hostname} --lost`
-  );
+async function findStorageStops(
+  context: ReadContext,
+  api: KubernetesClient,
+): Promise<ForeseenStop[]> {
+  const { allow, storageTimeoutSeconds } = context.overrides;
+  return awaitedIn(await readStorage(context, api)).map((problem) => {
+    const name = nameOfFault(problem);
+    const steps = allowLastingOrForRun(name, allow);
+    return {
+      ...asAwaited(problem, storageTimeoutSeconds),
+      stop: { code: "storage-degraded", facts: [problem.message], steps },
+      name,
+      mayBeRecovering: problem.mayBeRecovering,
+    };
+  });
 }
 
-async function findStorageStops(context: ReadContext, api: KubernetesClient): Promise<Stop[]> {
-  return awaitedIn(await readStorage(context, api)).map((problem) => ({
-    ...asAwaited(problem, context.overrides.storageTimeoutSeconds),
-    message: problem.message,
-    name: nameOfFault(problem),
-    isStorage: true,
-    mayBeRecovering: problem.mayBeRecovering,
-  }));
-}
-
-async function findFailingChecks({ cluster }: ReadContext, api: KubernetesClient): Promise<Stop[]> {
+async function findFailingChecks(
+  { cluster }: ReadContext,
+  api: KubernetesClient,
+): Promise<ForeseenStop[]> {
   const { healthChecks = [] } = cluster;
   return unmet(await readHealthChecks(api, healthChecks)).map(({ subject, message }) => ({
     id: subject.name,
-    message: `${message}. If that will not pass by itself, fix it or change the check`,
-    isHealthCheck: true,
+    stop: { code: "health-check-fails", facts: [message] },
     waitSeconds: timeoutSecondsOf(healthChecks),
   }));
 }
@@ -172,14 +174,14 @@ async function forecastDrain(
   const uncertain = obstacles.filter(({ clears }) => clears === "during the drain");
   return {
     stops: [
-      ...blockers.map((blocker) => lastingStop(`${hostname} cannot be drained. ${blocker}`)),
+      ...(blockers.length > 0 ? [lasting(storageBlocksDrain({ hostname }, blockers))] : []),
       ...obstacles
         .filter((obstacle) => !uncertain.includes(obstacle))
-        .map(({ name, message, clears }) => ({
-          id: `${hostname} ${name}`,
-          message: `${hostname} cannot be drained: ${message}`,
-          name,
-          waitSeconds: clears === "never" ? 0 : podsSeconds,
+        .map((obstacle) => ({
+          id: `${hostname} ${obstacle.name}`,
+          stop: obstaclesBlockDrain({ hostname }, [obstacle], context.overrides.allow),
+          name: obstacle.name,
+          waitSeconds: obstacle.clears === "never" ? 0 : podsSeconds,
         })),
     ],
     warnings: [

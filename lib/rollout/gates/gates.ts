@@ -3,9 +3,8 @@
 import type { RolloutChange } from "../health/halt.ts";
 import type { Baseline } from "../model/baseline.ts";
 import type { Context } from "../model/context.ts";
-import { nameOf } from "../model/declared.ts";
 import type { Gate } from "../model/gate-table.ts";
-import { RolloutError } from "../model/wait.ts";
+import { StopError } from "../stop/error.ts";
 import {
   compareBeforeRemoval,
   keepBaseline,
@@ -37,7 +36,7 @@ const maxRounds = 10;
  * The gates of one disruption. Each method does nothing unless the gate table requires its gate, so
  * a caller lists them all, in this order. `actions/change.ts` shows the whole sequence.
  *
- * A method throws a `RolloutError` if its gate does not pass in time, with the setting that skips
+ * A method throws a `StopError` if its gate does not pass in time, with the setting that skips
  * it, and a `StalePlanError` if the node has changed since it was planned.
  */
 export class Gates {
@@ -151,7 +150,7 @@ export class Gates {
   /**
    * Whether the results of the methods above no longer hold, because a later one had to wait.
    *
-   * @throws {RolloutError} If that has happened too often.
+   * @throws {StopError} If that has happened too often.
    */
   async areOutOfDate(): Promise<boolean> {
     const context = this.#context;
@@ -161,10 +160,11 @@ export class Gates {
       (!this.#waitsForStorage || (await isStorageHealthy(context))) &&
       (!this.#required.has("checks") || (await doHealthChecksPass(context)));
     if (isCurrent || ++this.#rounds < maxRounds) return !isCurrent;
-    throw new RolloutError(
-      `${nameOf(this.#request.node)} was not touched: ${maxRounds} times, one safety check failed ` +
-        "while another was waited for. Run this again once phoebe status shows a calm cluster.",
-    );
+    throw new StopError({
+      code: "never-calm",
+      nodes: [this.#request.node],
+      facts: [`${maxRounds} times, one safety check failed while another was waited for`],
+    });
   }
 
   /** Cordons the node and evicts its pods. Nothing is compared after that: it costs replicas. */
@@ -205,7 +205,7 @@ export class Gates {
         checksStorage: !isSkipped(context, request, "storage"),
       });
     };
-    return { gate: "drain", what: "the Kubernetes API", helpTopic: "api", run };
+    return { gate: "drain", what: "the Kubernetes API", code: "api-unavailable", run };
   }
 
   get #waitsForStorage(): boolean {

@@ -16,8 +16,8 @@ import { anyApiServer } from "../observe/kubernetes.ts";
 export async function waitForHealthChecks(context: ReadContext, node: NodeRef): Promise<void> {
   await waitFor(context, "your health checks", async () => retryUnlessMet(await read(context)), {
     timeoutSeconds: timeoutSecondsOf(context.cluster.healthChecks ?? []),
-    helpTopic: "checks",
-    hint: `${node.hostname} was not touched.`,
+    code: "health-check-fails",
+    nodes: [node],
   });
 }
 

@@ -8,9 +8,10 @@ import { timeoutSecondsOf } from "../../config/health-checks.ts";
 import { RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { repairScopeOf, skipAdvice, skippedGates } from "../model/skips.ts";
-import { attempt, orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
+import { repairScopeOf, skippedGates, skipSteps } from "../model/skips.ts";
+import { attempt, orUnknown, sleep, waitFor } from "../model/wait.ts";
 import { anyApiServer, withApi } from "../observe/kubernetes.ts";
+import { StopError } from "../stop/error.ts";
 
 const collection = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const path = `${collection}/phoebe`;
@@ -53,7 +54,7 @@ export async function readLeaseHolder(
  * lease if the API keeps failing, and does not queue behind another run.
  *
  * @param work - Should call `recheckLease` before it disrupts nodes.
- * @throws {RolloutError} If a live run holds the lease.
+ * @throws {StopError} If a live run holds the lease.
  */
 export async function withLeaseIfAvailable<T>(
   context: Context,
@@ -134,7 +135,7 @@ export async function acquireLease(context: Context, workingOn: string): Promise
     const holder = await withApi(context, tryAcquire);
     if (holder) throw new RetryableError(`it is held by ${holder}`);
   };
-  await waitFor(context, "the lease", check, { timeoutSeconds, helpTopic: "lease" });
+  await waitFor(context, "the lease", check, { timeoutSeconds, code: "lease-held" });
 }
 
 /** Takes a free or abandoned lease. Returns false if the API keeps failing. */
@@ -160,7 +161,7 @@ async function acquireIfAvailable(context: Context, workingOn: string): Promise<
 /**
  * Waits until another run's lease has expired.
  *
- * @throws {RolloutError} As soon as the lease changes, which shows that a run is alive.
+ * @throws {StopError} As soon as the lease changes, which shows that a run is alive.
  */
 async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
   const holder = otherHolderOf(context, lease);
@@ -171,17 +172,14 @@ async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
   const check = async () => {
     const current = await (await anyApiServer(context)).find<Lease>(path);
     if (current?.metadata.resourceVersion !== lease.metadata.resourceVersion) {
-      throw new RolloutError(
-        `Another run is changing the cluster: ${holder}. Let it finish or stop it, and run this ` +
-          `again. See ${runbook.lease}.`,
-      );
+      throw new StopError({ code: "other-run", facts: [`the lease is held by ${holder}`] });
     }
     if (!hasExpired(current)) throw new RetryableError(`it is held by ${holder}`);
   };
   await waitFor(context, "the lease", check, {
     timeoutSeconds: durationSeconds + context.cluster.nodeTimeoutSeconds,
-    helpTopic: "lease",
-    hint: `${skipAdvice(context.overrides.allow, scope, ["lease"])} if no other run is active.`,
+    code: "lease-held",
+    steps: () => skipSteps(context.overrides.allow, scope, ["lease"]),
   });
 }
 
@@ -222,17 +220,14 @@ function leaseBody({ clock }: Context, metadata: Lease["metadata"], holderIdenti
 /**
  * Extends the lease, which also confirms that this process still holds it.
  *
- * @throws {RolloutError} If another run has taken the lease.
+ * @throws {StopError} If another run has taken the lease.
  * @throws {RetryableError} If the API does not answer.
  */
 export async function renewLease(context: Context): Promise<void> {
   const api = await anyApiServer(context);
   const lease = await api.find<Lease>(path);
   if (lease?.spec.holderIdentity !== context.thisProcess.id) {
-    throw new RolloutError(
-      "Another run has taken the lease. Run this again when it has finished. See " +
-        `${runbook.lease}.`,
-    );
+    throw new StopError({ code: "other-run", facts: ["it has taken the lease"] });
   }
   await api.request(path, {
     method: "PUT",

@@ -1,12 +1,12 @@
 import type { ReadContext } from "../model/context.ts";
-import { RolloutError } from "../model/wait.ts";
 import { type FoundMachine, type PinnedNode, readPinnedHardware } from "../observe/pin.ts";
+import { StopError } from "../stop/error.ts";
 import { findPinRefusal } from "../validation/pin.ts";
 
 /**
  * Reads a machine's identifiers now, and compares them with the node's pin, if it has one.
  *
- * @throws {RolloutError} If they differ.
+ * @throws {StopError} If they differ.
  * @throws {RetryableError} If the machine does not answer.
  */
 export async function assertPinnedMachine(
@@ -16,5 +16,5 @@ export async function assertPinnedMachine(
 ): Promise<void> {
   const hardware = await readPinnedHardware(context, node, machine);
   const refusal = findPinRefusal(node, { ...machine, hardware });
-  if (refusal) throw new RolloutError(`${node.hostname} was not changed: ${refusal}.`);
+  if (refusal) throw new StopError({ code: "wrong-machine", nodes: [node], facts: [refusal] });
 }

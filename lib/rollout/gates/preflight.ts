@@ -1,14 +1,16 @@
 /** Stops a run before its first healthy node changes, with all that the user has to decide. */
 
 import { RetryableError } from "../../util/errors.ts";
-import { adviseAllowing, listStops } from "../format/stops.ts";
+import { UnmetError } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { PreflightScope } from "../model/plan.ts";
 import { trendTracker } from "../model/stall.ts";
-import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { attempt, orUnknown, waitFor } from "../model/wait.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
+import { combineStops, factsOf, StopError } from "../stop/error.ts";
+import { withSteps } from "../stop/stop.ts";
 import { readForecast } from "./forecast.ts";
-import { cordonAdvice } from "./storage.ts";
+import { uncordonSteps } from "./storage.ts";
 
 /** One lost request must not let a run begin that is bound to stop midway. */
 const maxFailedReads = 3;
@@ -17,7 +19,7 @@ const maxFailedReads = 3;
  * Waits until each stop has cleared, makes progress, or has stalled. What may be recovering is left
  * to its gate, and so is everything if Kubernetes does not answer.
  *
- * @throws {RolloutError} Lists the stops that have stalled, and their names.
+ * @throws {StopError} Lists the stops that have stalled, and their names.
  */
 export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
   const trendsOf = trendTracker();
@@ -38,7 +40,7 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
       ({ id, mayBeRecovering }) => trends.get(id) === "new" && !mayBeRecovering,
     );
     if (undecided.length > 0 && now < deadline)
-      throw new RetryableError(undecided.map(({ message }) => message).join("; "));
+      throw new UnmetError(undecided.flatMap(({ stop }) => factsOf(stop)));
     return stops.filter(
       ({ id, mayBeRecovering }) => trends.get(id) === "stalled" && !mayBeRecovering,
     );
@@ -46,19 +48,14 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
   const stalled = await waitFor(context, "what would stop this run to clear", findStalled, {
     timeoutSeconds: Infinity,
     endsAt: () => Math.min(deadline, trendsOf.stallsAt()),
-    helpTopic: "preflight",
+    code: "preflight",
   });
   if (stalled.length === 0) return;
 
-  const nodes = stalled.some(({ isStorage, isHealthCheck }) => isStorage || isHealthCheck)
-    ? await orUnknown(anyApiServer(context).then(listNodes))
-    : [];
-  throw new RolloutError(
-    [
-      "No healthy node was changed, because this would stop the rollout:",
-      ...listStops(stalled),
-      `${cordonAdvice(nodes ?? [])}See ${runbook.preflight}.`,
-      ...adviseAllowing(stalled, context.overrides.allow),
-    ].join("\n"),
+  const stops = stalled.map(({ stop }) => stop);
+  const mayNeedNodes = stops.some(
+    ({ code }) => code === "storage-degraded" || code === "health-check-fails",
   );
+  const kubeNodes = mayNeedNodes ? await orUnknown(anyApiServer(context).then(listNodes)) : [];
+  throw new StopError(withSteps(combineStops("preflight", stops), uncordonSteps(kubeNodes ?? [])));
 }

@@ -5,21 +5,18 @@
 
 import pMap from "p-map";
 import { RetryableError } from "../../util/errors.ts";
-import { retryUnlessMet } from "../model/conditions.ts";
+import type { Condition } from "../model/conditions.ts";
+import { hostnamesIn, retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
-import { type NodeRef, nameOf } from "../model/declared.ts";
+import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import type { Gate } from "../model/gate-table.ts";
-import {
-  lostMemberAdvice,
-  orUnknown,
-  StalePlanError,
-  type WaitOptions,
-  waitFor,
-} from "../model/wait.ts";
+import { orUnknown, type WaitOptions, waitFor } from "../model/wait.ts";
 import { checkMembers, readMembership } from "../observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
 import { anyApiServer, getNode, isNodeReady } from "../observe/kubernetes.ts";
 import { areAllApiServersDown } from "../observe/observe.ts";
+import { StalePlanError } from "../stop/error.ts";
+import type { NextStep } from "../stop/next-step.ts";
 import { type Drain, isStillDrained } from "./drain.ts";
 import { assertMembersDeclared, assertQuorumWithout } from "./etcd.ts";
 import { renewLease } from "./lease.ts";
@@ -60,28 +57,24 @@ export function checksFor(
   const { node, disruption, peers, runId } = request;
   const { peerBootIds } = facts;
   const disruptedNode = disruption === "kubernetes" ? undefined : node;
-  // An upgrade of Kubernetes and a restore need the whole control plane.
-  const pausable = ["kubernetes", "resync"].includes(disruption) ? "worker" : "node";
-  // A removal needs the API.
-  const removal = disruption === "outage" ? "" : ` ${lostMemberAdvice}`;
   const checks: (Check | false)[] = [
     required.has("snapshot") && {
       gate: "snapshot",
       what: "an etcd snapshot",
-      helpTopic: "etcd",
+      code: "snapshot-failed",
       run: () => ensureRecentSnapshot(context, request.newVersion ?? `removing-${node.hostname}`),
     },
     { what: nameOf(node), run: () => assertFactsUnchanged(context, request, facts) },
     required.has("data") && {
       what: "the data on the node",
-      helpTopic: "storage",
+      code: "data-unknown",
       run: async () => request.assertNoDataLost?.(),
     },
     required.has("peers") && {
       gate: "peers",
       what: "the other nodes",
-      helpTopic: "peers",
-      hint: `To go on without a ${pausable}, set paused: true in its entry.`,
+      code: "peer-down",
+      steps: (unmet) => stepsForPeers(request, unmet),
       run: () =>
         assertPeersAllow(context, {
           node: disruptedNode,
@@ -94,24 +87,46 @@ export function checksFor(
     peerBootIds !== undefined && {
       gate: "storage",
       what: "the nodes that hold replicas",
-      helpTopic: "storage",
       run: () => assertNoPeerRebooted(context, request, peerBootIds),
     },
     required.has("lease") && {
       gate: "lease",
       what: "the lease to be renewed",
-      helpTopic: "api",
+      code: "api-unavailable",
       run: () => renewLease(context),
     },
     required.has("etcd") && {
       gate: "etcd",
       what: disruptedNode ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
-      helpTopic: "etcd",
-      hint: `Bring the member back. Pausing the node does not help.${removal}`,
+      // A removal needs the API.
+      code: disruption === "outage" ? "etcd-unavailable" : "etcd-member-unhealthy",
       run: () => assertEtcdAllows(context, request),
     },
   ];
   return checks.filter((check) => check !== false);
+}
+
+/** What to do about the peers that keep a node from being disrupted. */
+function stepsForPeers(
+  { disruption, peers }: GateRequest,
+  unmet: readonly Condition[],
+): NextStep[] {
+  // An upgrade of Kubernetes and a restore need the whole control plane.
+  const needsControlPlane = disruption === "kubernetes" || disruption === "resync";
+  const pausable = peers
+    .filter((peer) => hostnamesIn(unmet).includes(peer.hostname))
+    .filter((peer) => !needsControlPlane || !isControlPlane(peer))
+    .map(({ hostname }) => hostname);
+  const inMaintenance = hostnamesIn(unmet.filter(({ reason }) => reason === "maintenance"));
+  const silent = hostnamesIn(
+    unmet.filter(({ type, status }) => type === "Configured" && status === "Unknown"),
+  );
+  const steps: Extract<NextStep, { hostnames: unknown }>[] = [
+    { action: "check-boot-order", hostnames: inMaintenance },
+    { action: "pause", hostnames: pausable },
+    { action: "reset-at-console", hostnames: silent },
+  ];
+  return steps.filter(({ hostnames }) => hostnames.length > 0);
 }
 
 /**
@@ -138,7 +153,7 @@ export async function passTogether(
     }
   };
   await waitFor(context, "all safety checks to pass together", round, {
-    helpTopic: "peers",
+    code: "never-calm",
     timeoutSeconds: 2 * context.cluster.nodeTimeoutSeconds,
   });
   return { hasWaited: rounds > 1 };
@@ -155,9 +170,9 @@ async function assertFactsUnchanged(
   if (!facts.isReportedNotReady && !facts.drain) return;
   const kubeNode = await getNode(await anyApiServer(context), node);
   if (kubeNode && facts.drain && !isStillDrained(kubeNode, facts.drain))
-    throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain. Run this again.`);
+    throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain`);
   if (kubeNode && facts.isReportedNotReady && isNodeReady(kubeNode))
-    throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
+    throw new StalePlanError(`${nameOf(node)} has become Ready`);
 }
 
 /** Checks that every API server is still down, which is what allows skipping most gates. */
@@ -170,7 +185,7 @@ async function assertOutage(context: Context, { address }: NodeRef): Promise<voi
     assertMembersDeclared(context, { members, talosEndpoint: address });
   }
   if (!(await areAllApiServersDown(context)))
-    throw new StalePlanError("An API server is running again. Run this again.");
+    throw new StalePlanError("An API server is running again");
 }
 
 /** Undefined stands for a node that does not answer. */
@@ -196,9 +211,7 @@ async function assertNoPeerRebooted(
   for (const [peer, bootId] of await readPeerBootIds(context, request)) {
     if (bootId === peerBootIds.get(peer)) continue;
     if (!bootId) throw new RetryableError(`${nameOf(peer)} is unreachable`);
-    throw new StalePlanError(
-      `${nameOf(peer)} may have rebooted since storage was checked. Run this again.`,
-    );
+    throw new StalePlanError(`${nameOf(peer)} may have rebooted since storage was checked`);
   }
 }
 

@@ -4,10 +4,12 @@ import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { type Disruption, type Gate, gates, gateTable, type Rule } from "../model/gate-table.ts";
 import { findNode } from "../model/node-names.ts";
-import { isSkippable, type SkipScope, skipAdvice, skippedGates } from "../model/skips.ts";
-import { AdvisedError, RolloutError, StalePlanError } from "../model/wait.ts";
+import { isSkippable, type SkipScope, skippedGates, skipSteps } from "../model/skips.ts";
 import { isNodeReady, listNodes, withApi } from "../observe/kubernetes.ts";
 import { findStorageSystems } from "../observe/storage/checks.ts";
+import { StalePlanError, StopError } from "../stop/error.ts";
+import { isBypass } from "../stop/next-step.ts";
+import { nextStepsOf, withSteps } from "../stop/stop.ts";
 
 /** Describes the disruption that is about to happen. */
 export interface GateRequest {
@@ -50,19 +52,21 @@ export function gatesThatNeedApi({ disruption }: Pick<GateRequest, "disruption">
   );
 }
 
-/** Returns a handler that rethrows these gates' failure with the setting that skips them. */
+/** Returns a handler that rethrows these gates' failure with the step that skips them. */
 export function adviseSkipping(
   { overrides }: Context,
   { skipScope }: Pick<GateRequest, "skipScope">,
   failed: readonly Gate[],
 ) {
-  const skippable = failed.filter(isSkippable);
+  const skips = skipSteps(overrides.allow, skipScope, failed.filter(isSkippable));
   return (error: unknown): never => {
-    const hasOwnAdvice = error instanceof StalePlanError || error instanceof AdvisedError;
-    const isFailure = error instanceof RolloutError && !hasOwnAdvice;
-    if (isFailure && skippable.length > 0)
-      error.message += `\n${skipAdvice(overrides.allow, skipScope, skippable)}`;
-    throw error;
+    if (!(error instanceof StopError) || error instanceof StalePlanError) throw error;
+    // A name for one fault is a better way out than skipping a whole gate. A halt always has one,
+    // unless storage is recovering, which only needs time.
+    const { code } = error.stop;
+    const hasBetterWay =
+      nextStepsOf(error.stop).some(isBypass) || code === "halted" || code === "storage-recovering";
+    throw hasBetterWay ? error : new StopError(withSteps(error.stop, skips));
   };
 }
 

@@ -4,14 +4,13 @@ import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
-import { allowAdvice } from "../format/health.ts";
-import { withoutAllowed } from "../health/faults.ts";
+import { allowFaults, withoutAllowed } from "../health/faults.ts";
 import { condition, conditionId, messagesOf, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
-import { type NodeRef, nameOf } from "../model/declared.ts";
+import type { NodeRef } from "../model/declared.ts";
 import { trendTracker } from "../model/stall.ts";
-import { AdvisedError, attempt, orUnknown, RolloutError, runbook, sleep } from "../model/wait.ts";
+import { attempt, orUnknown, sleep } from "../model/wait.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import {
   asAwaited,
@@ -21,6 +20,8 @@ import {
   type StorageCondition,
   type StorageReport,
 } from "../observe/storage/checks.ts";
+import { StopError } from "../stop/error.ts";
+import type { NextStep } from "../stop/next-step.ts";
 
 type Problems = readonly StorageCondition[];
 
@@ -36,7 +37,7 @@ const refreshSeconds = 120;
  *
  * A problem that the user allows does not count, unless it has become smaller between the readings.
  *
- * @throws {RolloutError} After the storage timeout, or once a problem has stalled.
+ * @throws {StopError} After the storage timeout, or once a problem has stalled.
  */
 export async function waitForHealthyStorage(context: ReadContext, node: NodeRef): Promise<void> {
   const interval = Math.min(60, context.overrides.storageTimeoutSeconds / 60);
@@ -121,37 +122,31 @@ function trackProgress(context: ReadContext, node: NodeRef) {
     if (problems.length === 0) return;
 
     if (stalled.length > 0 || now - start >= limit)
-      throw await degradedError(context, node, summary, stalled);
+      throw await degradedError(context, node, problems, stalled);
     if (summary === logged.summary && now - logged.at < 60) return;
     logWait(`waiting for healthy storage: ${summary}`);
     logged = { summary, at: now };
   };
 }
 
-/** What to do about storage that was still recovering at the timeout. */
-export const rebuildAdvice =
-  "Storage is still recovering. Run this again, or raise PHOEBE_STORAGE_TIMEOUT.\n" +
-  `See ${runbook.storage}.`;
-
-/** Only a problem that has stalled is offered a name, and only one without a name the gate's skip. */
+/** Only a problem that has stalled is offered a name. */
 async function degradedError(
   context: ReadContext,
   node: NodeRef,
-  summary: string,
+  problems: Problems,
   stalled: Problems,
-) {
-  const what = `${nameOf(node)} was not touched, because storage is degraded: ${summary}.`;
-  if (stalled.length === 0) return new AdvisedError(`${what}\n${rebuildAdvice}`);
+): Promise<StopError> {
+  const situation = { nodes: [node], facts: messagesOf(problems) };
+  if (stalled.length === 0) return new StopError({ code: "storage-recovering", ...situation });
 
-  const nodes = await orUnknown(anyApiServer(context).then(listNodes));
-  const advice = allowAdvice(stalled, context.overrides.allow);
-  const message = `${what}\n${cordonAdvice(nodes ?? [])}See ${runbook.storage}.`;
-  return advice ? new AdvisedError(`${message}\n${advice}`) : new RolloutError(message);
+  const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  const steps = [...uncordonSteps(kubeNodes), ...allowFaults(stalled, context.overrides.allow)];
+  return new StopError({ code: "storage-degraded", ...situation, steps });
 }
 
-/** Names the cordoned nodes, whose replicas are often the ones that are missing. */
-export function cordonAdvice(nodes: readonly KubernetesNode[]): string {
-  const names = nodes.filter(({ spec }) => spec.unschedulable).map(({ metadata }) => metadata.name);
-  if (names.length === 0) return "";
-  return `These nodes are cordoned: ${names.join(", ")}. Unpause or uncordon them first. `;
+/** The step that uncordons the cordoned Nodes, whose replicas are often the ones that are missing. */
+export function uncordonSteps(kubeNodes: readonly KubernetesNode[]): NextStep[] {
+  const cordoned = kubeNodes.filter(({ spec }) => spec.unschedulable);
+  const hostnames = cordoned.map(({ metadata }) => metadata.name);
+  return hostnames.length > 0 ? [{ action: "uncordon", hostnames }] : [];
 }

@@ -4,6 +4,8 @@ import { isAllowed } from "../../config/allow.ts";
 import type { Severities } from "../model/baseline.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
 import { isEssential, isExtension, unmet } from "../model/conditions.ts";
+import { allowForRun } from "../stop/allow-steps.ts";
+import { maxListed } from "./facts.ts";
 import { digestOf } from "./workloads.ts";
 
 /**
@@ -48,6 +50,14 @@ export function nameOfFault({ subject: { kind, name, part }, type, count }: Know
   const hasSize = count !== undefined && name !== "APIService";
   return `${fact.replace(/[^\w./-]+/g, "-").replace(/\/+/g, "/")}${hasSize ? `=${count}` : ""}`;
 }
+
+/**
+ * The step that goes on despite these faults. Empty if none has a name.
+ *
+ * @param kept - The names in `PHOEBE_ALLOW`.
+ */
+export const allowFaults = (faults: readonly KnownFault[], kept: readonly string[]) =>
+  allowForRun(faults.slice(0, maxListed).map(nameOfFault), kept);
 
 /** Leaves out the conditions that the user allows. */
 export const withoutAllowed = <T extends Condition>(

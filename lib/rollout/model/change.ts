@@ -2,6 +2,7 @@
 
 import type { ConfigMode } from "../../machine-config/impact.ts";
 import { livePartOf } from "../../machine-config/impact.ts";
+import type { Stop } from "../stop/stop.ts";
 
 /** What is done to a running node. */
 export type NodeChange =
@@ -50,6 +51,5 @@ export function configsOf(change: NodeChange): string[] {
 
 /** The outcome of a request that certainly had no effect, so the node can be uncordoned. */
 export interface NotApplied {
-  /** Says what failed, and what to do. */
-  readonly message: string;
+  readonly stop: Stop;
 }

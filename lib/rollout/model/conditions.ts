@@ -256,7 +256,33 @@ export const messagesOf = (conditions: readonly Condition[]) => [
   ...new Set(unmet(conditions).map(({ message }) => message)),
 ];
 
+/** The nodes that these conditions are about, each once. */
+export const hostnamesIn = (conditions: readonly Condition[]) => [
+  ...new Set(conditions.flatMap(({ subject }) => hostnameIn(subject) ?? [])),
+];
+
+/** A check has found problems. If its wait times out, the stop quotes each as a fact. */
+export class UnmetError extends RetryableError {
+  readonly problems: readonly string[];
+  /** The conditions behind the problems, if there are any. They name the stop's nodes. */
+  readonly conditions: readonly Condition[];
+
+  constructor(problems: readonly string[], conditions: readonly Condition[] = []) {
+    super(problems.join("; "));
+    this.problems = problems;
+    this.conditions = conditions;
+  }
+}
+
+/** `Reachable`, which is Unknown, for a node that gave no usable answer. Its message names the node. */
+export const unansweredBy = (node: { hostname: string; address: string }, reason: string) =>
+  condition(
+    nodeSubject(node),
+    "Reachable",
+    requestFailed(`${node.hostname} (${node.address}): ${reason}`),
+  );
+
 /** Makes `waitFor` retry, with the conditions' messages, unless all of them are True. */
 export function retryUnlessMet(conditions: readonly Condition[]): void {
-  if (unmet(conditions).length > 0) throw new RetryableError(messagesOf(conditions).join("; "));
+  if (unmet(conditions).length > 0) throw new UnmetError(messagesOf(conditions), unmet(conditions));
 }

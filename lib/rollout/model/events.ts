@@ -1,7 +1,8 @@
 /** What a rollout reports while it runs. Events are plain data. */
 
 import { UserError } from "../../util/errors.ts";
-import type { RecordedChange } from "./baseline.ts";
+import { StopError } from "../stop/error.ts";
+import type { Stop } from "../stop/stop.ts";
 import type { StepInput } from "./step.ts";
 
 /** What is being done. `checking` covers reading the cluster's state and the gates. */
@@ -27,35 +28,9 @@ export interface Wait {
   /** Why it does not hold, for example `Longhorn: 1 volume is rebuilding`. */
   readonly reason: string;
   /** The troubleshooting topic, such as `storage` or `etcd`. */
-  readonly topic: string;
+  readonly topic?: string;
   /** When the run gives up unless something changes, in seconds since the Unix epoch. */
   readonly endsAt?: number;
-}
-
-/** A regression that has halted the rollout. */
-export interface Halt {
-  /** What was healthy when the rollout began, and is not now. */
-  readonly faults: readonly string[];
-  /** Whether all of that may be pods that only need more time. */
-  readonly areStarting: boolean;
-  /** The rollout's changes, including those of earlier runs. */
-  readonly changes: readonly Pick<RecordedChange, "hostname" | "kind">[];
-  /** The setting of `PHOEBE_ALLOW` that lets the rollout go on, if these faults have names. */
-  readonly allow?: string;
-  /** Whether going on can lose data. */
-  readonly risksData: boolean;
-}
-
-/** What it takes to undo a rollout. */
-export interface Revert {
-  /** The patch versions that the rollout has brought. */
-  readonly running: readonly string[];
-  /** The versions that those have replaced, by their key in the stack file. */
-  readonly previous: Readonly<Record<string, string>>;
-  /** The setting of `PHOEBE_ALLOW` that the revert needs. */
-  readonly allow?: string;
-  /** Whether the rollout includes a new minor version, which cannot be undone. */
-  readonly isPartial: boolean;
 }
 
 /** A change that has been made, for the summary. */
@@ -74,6 +49,9 @@ export type CompletedChange =
         | "restore";
     };
 
+/** A stop, or the message of any other error. */
+export type Failure = Stop | string;
+
 /** An event without a hostname is about the whole cluster. */
 export type ProgressEvent = { readonly hostname?: string } & (
   | { readonly type: "phase"; readonly phase: ProgressPhase }
@@ -87,9 +65,6 @@ export type ProgressEvent = { readonly hostname?: string } & (
   | { readonly type: "cordon"; readonly cordoned: boolean }
   /** The rollout has stopped at a regression on a node that it had changed. */
   | { readonly type: "damaged" }
-  | { readonly type: "halted"; readonly halt: Halt }
-  /** The work is about to fail because a change has done damage, which this would undo. */
-  | { readonly type: "revertible"; readonly revert: Revert }
   /** A step's log line about a wait, for the program to display. */
   | { readonly type: "logged"; readonly line: string }
   | { readonly type: "skipped" }
@@ -98,7 +73,7 @@ export type ProgressEvent = { readonly hostname?: string } & (
    * in a later one.
    */
   | { readonly type: "finished"; readonly step?: StepInput["kind"] }
-  | { readonly type: "failed"; readonly error: string; readonly step?: StepInput["kind"] }
+  | { readonly type: "failed"; readonly failure: Failure; readonly step?: StepInput["kind"] }
 );
 
 interface Reporting {
@@ -124,10 +99,14 @@ export async function trackNode<C extends Reporting, T>(
     report({ type: "finished", step });
     return result;
   } catch (error) {
-    if (!context.signal.aborted) report({ type: "failed", error: safeMessageOf(error), step });
+    if (!context.signal.aborted) report({ type: "failed", failure: failureOf(error), step });
     throw error;
   }
 }
+
+/** Returns what an error says, in a form that is safe to record. */
+export const failureOf = (error: unknown): Failure =>
+  error instanceof StopError ? error.stop : safeMessageOf(error);
 
 /**
  * Returns a message that is safe to log. Any error but a `UserError` gets a generic message, since

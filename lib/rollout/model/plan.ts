@@ -3,6 +3,8 @@
 import type { Image } from "../../clients/talos/api.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
 import type { RestrictedKey } from "../../machine-config/node-metadata.ts";
+import type { NextStep } from "../stop/next-step.ts";
+import type { Stop } from "../stop/stop.ts";
 import type { NodeRef } from "./declared.ts";
 import type { Awaited } from "./stall.ts";
 
@@ -67,10 +69,16 @@ export type Operation =
 /** An operation, with its node and the phase in which it runs. */
 export type Action = Operation & { readonly hostname: string; readonly phase: Phase };
 
-/** An entry of a plan's `refusals`, `blocked` or `warnings`. No hostnames means the cluster. */
-export interface Finding {
-  readonly hostnames: readonly string[];
+/** A problem, and what the user can do about it. */
+export interface Problem {
   readonly message: string;
+  /** Absent for an error in the user's files, whose message says how to correct it. */
+  readonly steps?: readonly NextStep[];
+}
+
+/** An entry of a plan's `refusals`, `blocked` or `warnings`. No hostnames means the cluster. */
+export interface Finding extends Problem {
+  readonly hostnames: readonly string[];
 }
 
 /** The images that a node pulls in the `preflight` step. */
@@ -99,19 +107,16 @@ export interface PreflightScope {
 }
 
 /** Something that would stop a planned change now. */
-export interface Stop extends Awaited {
-  /** One or more sentences, without the last full stop. */
-  readonly message: string;
+export interface ForeseenStop extends Awaited {
+  readonly stop: Stop;
   /** The name that allows it (config/allow.ts), if it has one. */
   readonly name?: string;
-  readonly isStorage?: boolean;
-  readonly isHealthCheck?: boolean;
   readonly mayBeRecovering?: boolean;
 }
 
 /** What the gates would say about a plan's changes now. */
 export interface Forecast {
-  readonly stops: readonly Stop[];
+  readonly stops: readonly ForeseenStop[];
   /** Sentences about what may go wrong, or is unusual, and stops nothing in advance. */
   readonly warnings: readonly string[];
 }
@@ -217,7 +222,7 @@ export interface PausedNode {
   readonly hostname: string;
   readonly missing: readonly Operation[];
   /** What is unknown about the node, or would prevent its operations once it is unpaused. */
-  readonly notes?: readonly string[];
+  readonly notes?: readonly Problem[];
 }
 
 /** An unpaused node that a preview could not read, with the most that may happen to it. */
@@ -276,4 +281,14 @@ export function kubernetesScopeOf({
 }
 
 /** Creates a finding that concerns no particular node. */
-export const aboutCluster = (message: string): Finding => ({ hostnames: [], message });
+export const aboutCluster = (problem: string | Problem): Finding => ({
+  hostnames: [],
+  ...(typeof problem === "string" ? { message: problem } : problem),
+});
+
+/** The stop of a run whose plan has these blocked findings. */
+export const blockedStopOf = (blocked: readonly Finding[]): Stop => ({
+  code: "blocked",
+  facts: blocked.map(({ hostnames, message }) => `${hostnames.join(", ")}: ${message}`),
+  steps: blocked.flatMap(({ steps = [] }) => steps),
+});

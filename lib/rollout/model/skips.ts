@@ -9,7 +9,8 @@
  * Nothing records that a skip was used, because skips must work without the Kubernetes API.
  */
 import { createHash } from "node:crypto";
-import { allowSetting, skippableGates } from "../../config/allow.ts";
+import { skippableGates } from "../../config/allow.ts";
+import { allowForRun } from "../stop/allow-steps.ts";
 import type { Gate } from "./gate-table.ts";
 
 /** A `skip/` name, in its parts. */
@@ -63,26 +64,14 @@ export const skippedGates = (allow: readonly string[], scope: SkipScope): Gate[]
 export const skipFor = (gate: Gate, { hostname, isRepair, stateId }: SkipScope) =>
   `skip/${gate}/${hostname}${isRepair ? "" : `@${stateId}`}`;
 
-const risks: Partial<Record<Gate, string>> = {
-  etcd: "stop the cluster",
-  storage: "lose data",
-  snapshot: "lose etcd's data",
-};
-
-/** A sentence with the setting that also skips these gates for a change, and with the risk. */
-export function skipAdvice(
-  allow: readonly string[],
-  scope: SkipScope,
-  gates: readonly Gate[],
-): string {
+/** The step that also skips these gates for a change. It drops the node's skips that have ended. */
+export function skipSteps(allow: readonly string[], scope: SkipScope, gates: readonly Gate[]) {
   const ended = skipsIn(allow).filter(
     (skip) => skip.hostname === scope.hostname && !covers(skip, scope),
   );
   const kept = allow.filter((name) => !ended.some((skip) => skip.name === name));
-  const names = gates.map((gate) => skipFor(gate, scope));
-  const risk = gates.flatMap((gate) => risks[gate] ?? []).join(" or ");
-  return (
-    `To go on without ${gates.length > 1 ? "these checks" : "this check"} for ${scope.hostname} ` +
-    `only${risk && `, which can ${risk}`}, set ${allowSetting(names, kept)}`
+  return allowForRun(
+    gates.map((gate) => skipFor(gate, scope)),
+    kept,
   );
 }

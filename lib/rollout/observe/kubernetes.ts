@@ -43,11 +43,11 @@ export function anyApiServer(context: ReadContext): Promise<KubernetesClient> {
 export function withApi<T>(
   context: ReadContext,
   use: (api: KubernetesClient) => Promise<T>,
-  advice?: Pick<WaitOptions, "hint" | "explain">,
+  options?: Pick<WaitOptions, "steps" | "explain">,
 ) {
   return waitFor(context, "the Kubernetes API", async () => use(await anyApiServer(context)), {
-    helpTopic: "api",
-    ...advice,
+    code: "api-unavailable",
+    ...options,
   });
 }
 

@@ -3,8 +3,8 @@
 import type { HealthCheck } from "../../config/health-checks.ts";
 import { pluralize } from "../../util/strings.ts";
 import { type Action, reboots } from "../model/plan.ts";
-import { runbook } from "../model/wait.ts";
 import type { DriverUse } from "../observe/storage/drivers.ts";
+import { runbook } from "../stop/catalog.ts";
 import type { PlanSources } from "./sources.ts";
 
 /** The drivers that need no check from the user. Any other may replicate data between nodes. */

@@ -1,6 +1,6 @@
 /** Decides whether a run starts a new, empty cluster. */
-import { runbook } from "../model/wait.ts";
 import { mayHaveJoined, type Observed, type ObservedNode } from "../observe/observe.ts";
+import { runbook } from "../stop/catalog.ts";
 import type { PlanSources } from "./sources.ts";
 
 interface BootstrapPlan {

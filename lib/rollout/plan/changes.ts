@@ -103,10 +103,15 @@ function groupFindings(
   kind: "refusals" | "blocked" | "warnings",
 ): Finding[] {
   const findings = planned.flatMap((entry) =>
-    entry[kind].map((message) => ({ message, hostname: entry.node.hostname })),
+    entry[kind].map((problem) => ({
+      problem: aboutCluster(problem),
+      hostname: entry.node.hostname,
+    })),
   );
-  return [...Map.groupBy(findings, ({ message }) => message)].map(([message, group]) => ({
-    hostnames: group.map(({ hostname }) => hostname),
-    message,
-  }));
+  return [...Map.groupBy(findings, ({ problem }) => JSON.stringify(problem)).values()].map(
+    (group) => ({
+      ...(group[0]?.problem as Finding),
+      hostnames: group.map(({ hostname }) => hostname),
+    }),
+  );
 }

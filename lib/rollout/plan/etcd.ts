@@ -3,8 +3,8 @@
 import type { EtcdMember } from "../../clients/talos/api.ts";
 import { type Declared, isControlPlane, type NodeRef } from "../model/declared.ts";
 import { type Action, type EtcdMembers, reboots } from "../model/plan.ts";
-import { runbook } from "../model/wait.ts";
 import { mayHaveJoined, nodeObjectOf, type Observed } from "../observe/observe.ts";
+import { runbook } from "../stop/catalog.ts";
 
 /**
  * Returns the members that etcd has listed. Without that list, each control plane node counts that

@@ -3,17 +3,20 @@
 import { bootstrapManifests } from "../../machine-config/bootstrap-manifests.ts";
 import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
 import { type Declared, isControlPlane } from "../model/declared.ts";
-import type { PlannedKubernetesUpgrade } from "../model/plan.ts";
+import type { PlannedKubernetesUpgrade, Problem } from "../model/plan.ts";
 import type { Observed } from "../observe/observe.ts";
 import { runningKubernetesVersions, runningNodes } from "../observe/running.ts";
-import { downgradeCommand, mayDowngrade } from "../validation/downgrade.ts";
+import { allowDowngrade, mayDowngrade } from "../validation/downgrade.ts";
 
 /** Returns the upgrade that the cluster needs, if any, or warnings that say why there is none. */
 export function planKubernetesUpgrade(
   declared: Declared,
   observed: Observed,
   allow: readonly string[],
-): { readonly upgrade?: PlannedKubernetesUpgrade; readonly warnings: readonly string[] } {
+): {
+  readonly upgrade?: PlannedKubernetesUpgrade;
+  readonly warnings: readonly (string | Problem)[];
+} {
   const { nodes, kubernetesVersion: to } = declared;
   const members = runningNodes(declared, observed).filter(({ node }) => isControlPlane(node));
   const upgradeFrom = (from: string) => {
@@ -34,10 +37,9 @@ export function planKubernetesUpgrade(
   if (nodes.some((node) => node.paused && isControlPlane(node)))
     return { warnings: [`kube-proxy stays at ${version} while a control plane node is paused`] };
   if (isOlder(to, version) && !mayDowngrade(version, to, allow)) {
-    const advice = isPatchDowngrade(version, to)
-      ? `. To downgrade it, run ${downgradeCommand([version])}`
-      : "";
-    return { warnings: [`kube-proxy stays at ${version}, which is newer than ${to}${advice}`] };
+    const message = `kube-proxy stays at ${version}, which is newer than ${to}`;
+    const steps = isPatchDowngrade(version, to) ? allowDowngrade([version], []) : undefined;
+    return { warnings: [{ message, steps }] };
   }
   return { upgrade: { ...upgradeFrom(version), onlyKubeProxy: true }, warnings: [] };
 }

@@ -18,7 +18,7 @@ export function describePaused(
   if (observed.nodes.get(hostname)?.state !== "unreachable") {
     // `missing` lists the operations that would run if the node were not paused.
     const missing = tasks.map(({ operation }) => operation);
-    return { hostname, missing, notes: [...refusals, ...blocked] };
+    return { hostname, missing, notes: [...refusals.map((message) => ({ message })), ...blocked] };
   }
 
   const from = runningTalosVersion(node, observed);
@@ -40,5 +40,9 @@ export function describePaused(
     kubelet && declared && kubelet !== declared
       ? [`pending: kubelet ${kubelet.slice(1)} → ${declared.slice(1)}`]
       : [];
-  return { hostname, missing, notes: [...notes, "unreachable, so its config is unknown"] };
+  return {
+    hostname,
+    missing,
+    notes: [...notes, "unreachable, so its config is unknown"].map((message) => ({ message })),
+  };
 }

@@ -1,17 +1,17 @@
 /**
- * The block that ends `pulumi up`. Pulumi prints a failed step's error before or after it, in no
- * fixed order, so the block says everything by itself: what happened, on which node, which nodes
+ * The block that ends `pulumi up`. A failed step's own error only refers to it, because Pulumi
+ * prints the two in no fixed order. So the block says everything: what happened, on which node, which nodes
  * have the change, and what to run next.
  */
 
-import { describeChanged, formatRevert } from "../format/health.ts";
 import { formatFinding } from "../format/plan.ts";
-import type { Halt } from "../model/events.ts";
-import { formatCordons, formatTable, isUntouched } from "./format.ts";
+import type { Failure } from "../model/events.ts";
+import { describeCordoned, headlineOf } from "../stop/stop-text.ts";
+import { cordonedIn, formatFailure, formatTable } from "./format.ts";
 import { type Progress, type RunProgress, stateOf } from "./state.ts";
 
-/** The step's own error lists more. */
-const maxFaults = 5;
+/** The ending has to fit a terminal of 24 lines. The log has all facts, in full. */
+const limits = { maxFacts: 3, maxFactLength: 180 };
 
 /** Pulumi indents the block by four columns. */
 const maxColumns = 96;
@@ -40,20 +40,19 @@ function formatBlocked(run: RunProgress): string[] {
 
 function formatNextSteps(run: RunProgress): string[] {
   const all: readonly (Progress & { hostname?: string })[] = [...run.nodes, run.cluster];
-  const failed = all.filter(({ error }) => error !== undefined);
-  const halt = failed.find((each) => each.halt)?.halt;
-  const errors = failed
-    .filter((each) => !each.halt)
-    .flatMap((each) => `Stopped${placeOf(each)}: ${each.error}`.split("\n"));
-  const cordons = formatCordons(run);
-  const revert = failed.find((each) => each.revert)?.revert;
-  const goBack = revert ? formatRevert(revert) : [];
-
-  if (halt)
-    return [...errors, ...formatHalt(run, halt), ...cordons, ...formatWaysOut(run, halt, goBack)];
-  if (revert) return [...errors, ...cordons, ...goBack];
-  if (errors.length > 0)
-    return [...errors, ...cordons, `To resume after that, run ${run.command} again.`];
+  const cordoned = cordonedIn(run);
+  const cordons = describeCordoned(cordoned);
+  const [failure, ...others] = all
+    .flatMap((each) => each.failure ?? [])
+    .sort((a, b) => Number(isConsequence(a)) - Number(isConsequence(b)));
+  if (failure) {
+    const lines = formatFailure(failure, { ...limits, cordoned, command: run.command });
+    const resume =
+      typeof failure === "string"
+        ? [...cordons, `To resume after that, run ${run.command} again.`]
+        : [];
+    return [...lines, ...resume, ...new Set(others.map(mention))];
+  }
   if (stateOf(run) === "finished") return cordons;
 
   const active = all.flatMap(({ hostname, activity }) =>
@@ -70,10 +69,12 @@ function formatNextSteps(run: RunProgress): string[] {
 
 const on = (hostname: string | undefined) => (hostname ? ` on ${hostname}` : "");
 
-const placeOf = (progress: Progress & { hostname?: string }) =>
-  progress.hostname && isUntouched(progress)
-    ? ` before ${progress.hostname}`
-    : on(progress.hostname);
+/** A worker that waits for a failed worker of its batch is not the cause of the run's stop. */
+const isConsequence = (failure: Failure) =>
+  typeof failure !== "string" && failure.code === "peer-down";
+
+const mention = (failure: Failure) =>
+  `Also: ${typeof failure === "string" ? failure.split("\n")[0] : `${headlineOf(failure)}.`}`;
 
 /** Breaks a line between words. A command stays on one line, so that it can be copied. */
 function wrap(line: string): string[] {
@@ -81,33 +82,8 @@ function wrap(line: string): string[] {
     "_".repeat(length),
   );
   const end = unbreakable.lastIndexOf(" ", maxColumns);
-  if (line.length <= maxColumns || end <= 2) return [line];
-  return [line.slice(0, end), ...wrap(`  ${line.slice(end + 1)}`)];
-}
-
-function formatHalt({ nodes }: RunProgress, halt: Halt): string[] {
-  const damaged = nodes.flatMap((node) => (node.isDamaged ? node.hostname : []));
-  const hidden = halt.faults.length - maxFaults;
-  return [
-    `Halted: ${damaged.join(", ") || "the cluster"} became unhealthy during this rollout.`,
-    ...halt.faults.slice(0, maxFaults).map((fault) => `- ${fault}`),
-    ...(hidden > 0 ? [`- and ${hidden} more`] : []),
-    describeChanged(halt),
-  ];
-}
-
-/** The safest comes first. */
-function formatWaysOut(
-  { command }: RunProgress,
-  { areStarting, allow, risksData }: Halt,
-  goBack: readonly string[],
-): string[] {
-  const risk = risksData ? ", which can lose data" : "";
-  return [
-    ...(areStarting ? [`If those pods only need more time to start, run ${command} again.`] : []),
-    ...goBack,
-    ...(allow
-      ? [`To go on anyway${risk}, or with an edit that fixes it, run:`, `  ${allow} pulumi up`]
-      : []),
-  ];
+  const indent = /^\d\. |^ {3}/.test(line) ? "   " : "  ";
+  const isToCopy = line.startsWith("     ");
+  if (line.length <= maxColumns || end <= indent.length || isToCopy) return [line];
+  return [line.slice(0, end), ...wrap(`${indent}${line.slice(end + 1)}`)];
 }

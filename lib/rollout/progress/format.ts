@@ -1,5 +1,6 @@
 /** Turns progress into text. */
-import type { CompletedChange, ProgressEvent } from "../model/events.ts";
+import type { CompletedChange, Failure, ProgressEvent } from "../model/events.ts";
+import { describeCordoned, formatStop, type StopFormat } from "../stop/stop-text.ts";
 import {
   type Activity,
   countNodes,
@@ -58,7 +59,7 @@ const labelByWaitTopic: Readonly<Record<string, string>> = {
 export function formatActivity({ phase, waitingFor }: Activity, now: number): string {
   if (!waitingFor) return phase;
   const { topic, endsAt } = waitingFor;
-  const label = labelByWaitTopic[topic];
+  const label = topic && labelByWaitTopic[topic];
   // In other phases, the phase itself says better why the node does not answer.
   const isOwnWait = topic === "unreachable" && phase !== "checking";
   const what = label && !isOwnWait ? `awaits ${label}` : phase;
@@ -99,29 +100,34 @@ export function formatEvent(event: ProgressEvent): string | undefined {
     case "cordon":
       return `${subject}: ${event.cordoned ? "cordoned" : "uncordoned"}`;
     case "failed":
-      return `${subject}: failed: ${event.error}`;
+      return `${subject}: failed: ${formatFailure(event.failure, forLog).join("\n")}`;
     default:
       return undefined;
   }
 }
+
+/** The log has room for every fact, in full. */
+const forLog: StopFormat = { maxFacts: Infinity, maxFactLength: Infinity };
+
+/** Formats a stop, or splits the message of another error into lines. */
+export const formatFailure = (failure: Failure, format: StopFormat) =>
+  typeof failure === "string" ? failure.split("\n") : formatStop(failure, format);
 
 /** The summary of a command that prints its error afterwards, and the command that resumes it. */
 export function formatSummary(run: RunProgress, now: number, command: string): string[] {
   const state = stateOf(run);
   return [
     ...formatTable(run, now),
-    ...formatCordons(run),
+    ...describeCordoned(cordonedIn(run)),
     // A run that has ended while still "running" was interrupted.
     ...(state === "running" ? [`To resume, run ${command} again.`] : []),
     ...(state === "failed" ? [`To resume, do what the error says, and run ${command} again.`] : []),
   ];
 }
 
-/** Names the nodes that a run leaves cordoned. Empty if there are none. */
-export function formatCordons({ nodes }: RunProgress): string[] {
-  const cordoned = nodes.filter((node) => node.cordoned).map(({ hostname }) => hostname);
-  return cordoned.length > 0 ? [`Still cordoned: ${cordoned.join(", ")}.`] : [];
-}
+/** The hostnames of the nodes that a run leaves cordoned. */
+export const cordonedIn = ({ nodes }: RunProgress) =>
+  nodes.filter((node) => node.cordoned).map(({ hostname }) => hostname);
 
 /** What happened to each node in a run that has ended. */
 export function formatTable(run: RunProgress, now: number): string[] {
@@ -131,13 +137,30 @@ export function formatTable(run: RunProgress, now: number): string[] {
     const duration = seconds > 0 ? formatDuration(seconds) : "";
     return [`  ${name}`, formatOutcome(progress), duration, formatDetails(progress)];
   };
-  const rows = nodes.map((node) => rowOf(node.hostname, node));
+  const rows = groupAlike(nodes).map(([name, node]) => rowOf(name, node));
   if (formatDetails(cluster) && !isUntouched(cluster)) rows.push(rowOf("cluster", cluster));
 
   return [
     `Summary: ${formatCount(nodes)} in ${formatDuration(now - run.startedAt)}`,
     ...alignColumns(rows),
   ];
+}
+
+/** With more nodes, the table would push the stop out of a small terminal. */
+const maxRows = 6;
+
+/** Gives each node a row. In a long table, the nodes that the run has left alone share rows. */
+function groupAlike(nodes: RunProgress["nodes"]): [name: string, progress: Progress][] {
+  const isIdle = (node: Progress) => node.seconds === 0 && !formatDetails(node) && !node.isDamaged;
+  const keyOf = (node: RunProgress["nodes"][number]) =>
+    nodes.length > maxRows && isIdle(node) ? formatOutcome(node) : node;
+  return [...Map.groupBy(nodes, keyOf).values()].map((group) => {
+    const first = group[0] as RunProgress["nodes"][number];
+    return [
+      group.length > 1 ? `${first.hostname} and ${group.length - 1} more` : first.hostname,
+      first,
+    ];
+  });
 }
 
 /** A step that fails at a gate is only where the run stopped. The cause is elsewhere. */

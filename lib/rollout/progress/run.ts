@@ -1,7 +1,7 @@
 /** Records a run in a journal, and prints its summary. */
 import { projectRoot } from "../../util/paths.ts";
 import type { Context } from "../model/context.ts";
-import { type ProgressEvent, safeMessageOf } from "../model/events.ts";
+import { failureOf, type ProgressEvent } from "../model/events.ts";
 import { formatEvent, formatSummary } from "./format.ts";
 import { createJournal, type Journal } from "./journal.ts";
 import { initialProgress, stateOf } from "./state.ts";
@@ -41,7 +41,7 @@ export async function withProgress<C extends Context, T>(
   const run = (recording: C) =>
     work(recording).catch((error) => {
       if (!context.signal.aborted && stateOf(journal.read()) !== "failed")
-        recording.report({ type: "failed", error: safeMessageOf(error) });
+        recording.report({ type: "failed", failure: failureOf(error) });
       throw error;
     });
 

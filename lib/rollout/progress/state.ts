@@ -2,10 +2,9 @@
 
 import type {
   CompletedChange,
-  Halt,
+  Failure,
   ProgressEvent,
   ProgressPhase,
-  Revert,
   Wait,
 } from "../model/events.ts";
 import type { Finding } from "../model/plan.ts";
@@ -31,11 +30,7 @@ export interface Progress {
   readonly changes: readonly CompletedChange[];
   readonly failedIn?: ProgressPhase;
   readonly failedStep?: StepInput["kind"];
-  readonly error?: string;
-  /** The halt that stopped this work. Its cause may be on another node. */
-  readonly halt?: Halt;
-  /** The way back from the damage that stopped this work. */
-  readonly revert?: Revert;
+  readonly failure?: Failure;
   /** Whether the run has halted at a regression on this node, whatever became of its own steps. */
   readonly isDamaged?: boolean;
   /** Whether phoebe has cordoned the node, in this run or an earlier one. */
@@ -125,10 +120,6 @@ function applyToProgress<T extends Progress>(
       return { ...progress, cordoned: event.cordoned };
     case "damaged":
       return { ...progress, isDamaged: true };
-    case "halted":
-      return { ...progress, halt: event.halt };
-    case "revertible":
-      return { ...progress, revert: event.revert };
     case "skipped":
       // In `pulumi up`, only the step with the planned work decides the outcome.
       return lastStep ? progress : { ...progress, outcome: "skipped" };
@@ -140,7 +131,7 @@ function applyToProgress<T extends Progress>(
         outcome: "failed",
         failedIn: activity?.phase,
         failedStep: event.step,
-        error: event.error,
+        failure: event.failure,
       };
   }
 }

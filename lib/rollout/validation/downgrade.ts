@@ -1,15 +1,11 @@
-/**
- * Decides what happens to a node that runs a newer version than is declared. A reverted upgrade
- * looks the same as a stale checkout or another tool's upgrade, so a downgrade needs
- * the name `downgrade/<running version>`. It stays within a minor version, because
- * another one may have migrated etcd's data or the stored objects.
- */
-import { allowSetting } from "../../config/allow.ts";
 import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
-import { docLink } from "../../util/paths.ts";
 import { isOlder, isPatchDowngrade, minorOf, sortVersions } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
+import type { Problem } from "../model/plan.ts";
 import { type ConfiguredNode, mayHaveJoined } from "../observe/observe.ts";
+import { allowForRun } from "../stop/allow-steps.ts";
+import { runbook } from "../stop/catalog.ts";
+import type { NextStep } from "../stop/next-step.ts";
 import type { PlanInputs } from "./inputs.ts";
 
 /** A running version that is newer than the declared one. */
@@ -39,11 +35,16 @@ function listNewerVersions(node: NodeSpec, machine: ConfiguredNode): NewerVersio
 export const mayDowngrade = (running: string, declared: string, allow: readonly string[]) =>
   isPatchDowngrade(running, declared) && allow.includes(`downgrade/${running}`);
 
-/** The command that consents to a downgrade from all of these versions. */
-export function downgradeCommand(versions: readonly string[], allowedForRun?: readonly string[]) {
-  const names = sortVersions(versions).map((version) => `downgrade/${version}`);
-  return `${allowSetting(names, allowedForRun)} pulumi up`;
-}
+/**
+ * The step that consents to a downgrade from all of these versions.
+ *
+ * @param kept - The names in `PHOEBE_ALLOW`.
+ */
+export const allowDowngrade = (versions: readonly string[], kept: readonly string[]) =>
+  allowForRun(
+    sortVersions(versions).map((version) => `downgrade/${version}`),
+    kept,
+  );
 
 /** Reports a node's newer versions that this run may not downgrade. */
 export function findNewerVersions(
@@ -51,31 +52,36 @@ export function findNewerVersions(
   machine: ConfiguredNode,
   {
     allow,
-    allowedForRun,
+    allowedForRun = [],
     revertible = [],
     outdatedKubernetes,
   }: Partial<PlanInputs> & Pick<PlanInputs, "allow">,
-): string[] {
+): Problem[] {
   const own = listRevertible(node, machine);
   return listNewerVersions(node, machine)
     .filter(({ running, declared }) => !mayDowngrade(running, declared, allow))
-    .map(({ product, running, declared }) => {
+    .map(({ product, running, declared }): Problem => {
       const fact = `it runs ${product} ${running}, which is newer than the declared ${declared}`;
       // This node holds back the change of the control plane that declaring its version would need.
       const isAhead =
         product === "Kubernetes" &&
         outdatedKubernetes &&
         minorOf(running) > Math.max(minorOf(outdatedKubernetes), minorOf(declared));
-      if (isAhead && node.role === "worker")
-        return `${fact}. Set paused: true in its entry until the control plane has caught up`;
-      const keep =
-        product === "Talos"
-          ? `set phoebe:talosVersion to ${running}, or talosVersion in this node's entry`
-          : `set phoebe:kubernetesVersion to ${running}`;
-      const goBack = isPatchDowngrade(running, declared)
-        ? `To downgrade, run ${downgradeCommand([...own, ...revertible], allowedForRun)}`
-        : `phoebe does not go back a minor version: see ${docLink("guides/upgrade.md#go-back")}`;
-      return `${fact}. To keep that, ${keep}. ${goBack}`;
+      if (isAhead && node.role === "worker") {
+        const message = `${fact}, and than the control plane, which has to catch up first`;
+        return { message, steps: [{ action: "pause", hostnames: [node.hostname] }] };
+      }
+      const key = product === "Talos" ? "talosVersion" : "kubernetesVersion";
+      const keep: NextStep = { action: "set-version", key, version: running };
+      if (isPatchDowngrade(running, declared))
+        return {
+          message: fact,
+          steps: [keep, ...allowDowngrade([...own, ...revertible], allowedForRun)],
+        };
+      return {
+        message: `${fact}. phoebe does not go back a minor version: see ${runbook.goBack}`,
+        steps: [keep],
+      };
     });
 }
 

@@ -5,8 +5,11 @@ import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
 import { isOlder } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { hasConfigDrifted, haveBootSettingsDrifted, isRecordedImage } from "../model/node-state.ts";
-import { runbook } from "../model/wait.ts";
+import type { Problem } from "../model/plan.ts";
 import { type ConfiguredNode, runsOtherImage } from "../observe/observe.ts";
+import { allowForRun } from "../stop/allow-steps.ts";
+import { runbook } from "../stop/catalog.ts";
+import type { NextStep } from "../stop/next-step.ts";
 
 /**
  * Reports a node that ran the declared Talos image, and no longer does, as after `talosctl
@@ -17,40 +20,41 @@ export function findImageDrift(
   node: NodeSpec,
   observedNode: ConfiguredNode,
   kubeNode: KubernetesNode | undefined,
-  consent: string,
-): string[] {
+  allowedForRun: readonly string[],
+): Problem[] {
   const { talosVersion, schematicId } = observedNode;
   if (!kubeNode || !runsOtherImage(node, observedNode)) return [];
   if (!isRecordedImage(kubeNode, node)) return [];
   // `findNewerVersions` reports a newer version, which needs another kind of consent.
   if (isOlder(node.talosVersion, talosVersion)) return [];
-  return [
+  const message =
     `it was changed outside phoebe to Talos ${talosVersion} with the schematic ` +
-      `${schematicId.slice(0, 12) || "of a custom image"}. Undoing that needs a reboot. ` +
-      consentAdvice(consent),
-  ];
+    `${schematicId.slice(0, 12) || "of a custom image"}. Undoing that needs a reboot`;
+  return [{ message, steps: driftSteps(node, allowedForRun) }];
 }
 
-const consentAdvice = (setting: string) =>
-  `Declare the change, or consent with ${setting} pulumi up. See ${runbook.drift}`;
+const driftSteps = ({ hostname }: NodeSpec, allowedForRun: readonly string[]): NextStep[] => [
+  { action: "edit", instruction: `To keep the change, declare it: see ${runbook.drift}.` },
+  ...allowForRun([`drift/${hostname}`], allowedForRun),
+];
 
 /** Reports drift in protected settings that needs consent to undo. */
 export function findProtectedDrift(
   node: NodeSpec,
   observedNode: ConfiguredNode,
   kubeNode: KubernetesNode | undefined,
-  consent: string,
-): string[] {
+  allowedForRun: readonly string[],
+): Problem[] {
   const changes = protectedChanges(
     changesBetween(observedNode.active, node.machineConfig),
     observedNode.talosVersion,
   );
   if (changes.length === 0) return [];
   if (!hasConfigDrifted(kubeNode, observedNode.active)) return [];
-  return [
+  const message =
     `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. ` +
-      `Undoing that needs a reboot or touches a volume or a key. ${consentAdvice(consent)}`,
-  ];
+    "Undoing that needs a reboot or touches a volume or a key";
+  return [{ message, steps: driftSteps(node, allowedForRun) }];
 }
 
 /**

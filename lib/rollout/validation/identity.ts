@@ -4,8 +4,10 @@ import { nodeNameIn } from "../../machine-config/node-name.ts";
 import { roleIn } from "../../machine-config/parse.ts";
 import type { Declared, NodeRef, NodeSpec } from "../model/declared.ts";
 import { findNode, findUndeclaredNodes, nodeNameOf } from "../model/node-names.ts";
+import type { Problem } from "../model/plan.ts";
 import { internalAddressesOf } from "../observe/kubernetes.ts";
 import type { ConfiguredNode, Observed } from "../observe/observe.ts";
+import type { NextStep } from "../stop/next-step.ts";
 import { describeStaleDhcpLease } from "./addresses.ts";
 
 /** The refusal for a machine whose certificate is from another CA. */
@@ -13,11 +15,6 @@ export const otherClusterMessage =
   "its certificate is from another CA, so the machine belongs to another cluster, or the CA was " +
   `rotated. Check the address and phoebe:secrets. After a rotation, ${currentSecretsAdvice}. ` +
   "To reuse another cluster's machine, reset it there";
-
-/** Explains how to consent to reinstalling the machine at an address. */
-export const reinstallAdvice = (address: string) =>
-  `To reinstall it, check installDisk (talosctl -n ${address} get disks --insecure) and raise ` +
-  "its generation in the stack file";
 
 /** The error message for an address at which another node of this cluster was found. */
 export const describeWrongMachine = (address: string, hostname: string) =>
@@ -72,13 +69,15 @@ export function findUnapprovedReinstall(
   node: NodeSpec,
   address: string,
   installedGeneration: number,
-): string[] {
+): Problem[] {
   if (node.generation > installedGeneration) return [];
   const state =
     installedGeneration > 0 && address !== node.address
       ? `but ${describeStaleDhcpLease(node)}`
       : "and is now in maintenance mode";
-  return [
-    `it was installed before, ${state}. ${reinstallAdvice(address)} to ${installedGeneration + 1}`,
+  const steps: NextStep[] = [
+    { action: "check-boot-order", hostnames: [node.hostname] },
+    { action: "reinstall", address, generation: installedGeneration + 1 },
   ];
+  return [{ message: `it was installed before, ${state}`, steps }];
 }

@@ -1,9 +1,10 @@
-/** Decides whether an installation may erase the data on its disk. */
-import { docLink } from "../../util/paths.ts";
 import type { NodeSpec } from "../model/declared.ts";
+import type { Problem } from "../model/plan.ts";
 import { findInstallLosses } from "../observe/data/install.ts";
 import { type DataLoss, detailsOf } from "../observe/data/loss.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
+import { runbook } from "../stop/catalog.ts";
+import type { NextStep } from "../stop/next-step.ts";
 
 const list = (losses: readonly DataLoss[]) =>
   losses.map((loss) => `${loss.name}${detailsOf(loss)}`).join(", ");
@@ -16,16 +17,16 @@ export function findUnnamedPartitions(
   { hostname, eraseData = [] }: NodeSpec,
   disks: InstallDisks | undefined,
   installedGeneration: number,
-): string[] {
+): Problem[] {
   const losses = findInstallLosses(hostname, disks);
   const unnamed = losses.filter(({ name }) => !eraseData.includes(name));
   if (installedGeneration === 0 || unnamed.length === 0) return [];
-  return [
-    `its install disk has data: ${list(unnamed)}. Check installDisk, because disks can change ` +
-      `their names. To erase the data, set eraseData: ` +
-      `${JSON.stringify(losses.map(({ name }) => name))} in its entry. ` +
-      `See ${docLink("guides/add-or-replace-a-node.md#replace-a-node")}`,
+  const instruction = `Check installDisk, because disks can change their names: see ${runbook.replace}.`;
+  const steps: NextStep[] = [
+    { action: "edit", instruction },
+    { action: "erase-data", names: losses.map(({ name }) => name), in: "entry" },
   ];
+  return [{ message: `its install disk has data: ${list(unnamed)}`, steps }];
 }
 
 /** Returns the names of the data that an installation erases, and a warning that lists it. */

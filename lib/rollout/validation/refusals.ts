@@ -1,26 +1,6 @@
-/**
- * Why an edit is refused, or a node is blocked: every check that the plan makes of the nodes. They
- * are pure, and each returns its messages, or none. A paused node's own are only notes (paused.ts).
- *
- * 1. `findClusterRefusals`: all nodes together.
- * 2. `judgeNode`: each node against its machine. Its step repeats this just before it acts.
- * 3. `checkAgainstStack`: each node's config against the rest of the stack. `findUnmatchedNode`
- *    (identity.ts) likewise compares a node with the undeclared Nodes.
- * 4. `findHolds`: the upgrades that are held.
- *
- * What the plan cannot know is checked elsewhere:
- *
- * - Before it, `readStack` and `openStack` (config/load.ts) reject invalid files and secrets.
- * - Beside it, `observeApps` (releases/observe.ts) refuses a change of the CNI's pod network.
- * - Beside it, `findExcess` (plan/limits.ts) refuses what the confirmed preview did not show.
- * - Then, the `preflight` step stops if an image cannot be pulled (actions/pull-images.ts).
- * - Later, a step stops if it needs more than its approval (`mayProceed` in apply.ts), if Talos
- *   rejects the config in a dry run (actions/configure.ts), if a disk cannot be reused
- *   (actions/install.ts), or if a gate does not pass (model/gate-table.ts).
- */
-import { allowSetting } from "../../config/allow.ts";
 import { findImmutableChanges } from "../../machine-config/immutable.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
+import type { Problem } from "../model/plan.ts";
 import {
   type ConfiguredNode,
   mayHaveJoined,
@@ -30,6 +10,7 @@ import {
   runsOtherImage,
 } from "../observe/observe.ts";
 import { type RunningNode, runningNodes } from "../observe/running.ts";
+import type { NextStep } from "../stop/next-step.ts";
 import {
   checkAddressSource,
   checkFirstAddress,
@@ -73,7 +54,7 @@ import {
 } from "./version-checks.ts";
 
 /** Lists the refusals that concern the cluster as a whole. */
-export function findClusterRefusals(declared: Declared, observed: Observed): string[] {
+export function findClusterRefusals(declared: Declared, observed: Observed): (string | Problem)[] {
   const running = runningNodes(declared, observed);
   return [
     // The virtual IP that is the cluster's endpoint is removed.
@@ -94,17 +75,17 @@ export function findClusterRefusals(declared: Declared, observed: Observed): str
 }
 
 /** Why a node gets no work. */
-export interface RefusedOrBlocked {
-  readonly type: "refused" | "blocked";
-  readonly messages: readonly string[];
+export type RefusedOrBlocked =
+  | { readonly type: "refused"; readonly messages: readonly string[] }
+  | { readonly type: "blocked"; readonly problems: readonly Problem[] };
+
+function refuse(...all: (string | undefined)[]): RefusedOrBlocked | undefined {
+  const messages = all.filter((message) => message !== undefined);
+  return messages.length > 0 ? { type: "refused", messages } : undefined;
 }
 
-const ifAny = (type: RefusedOrBlocked["type"], messages: readonly (string | undefined)[]) => {
-  const found = messages.filter((message) => message !== undefined);
-  return found.length > 0 ? { type, messages: found } : undefined;
-};
-const refuse = (...messages: (string | undefined)[]) => ifAny("refused", messages);
-const block = (...messages: string[]) => ifAny("blocked", messages);
+const block = (...problems: Problem[]): RefusedOrBlocked | undefined =>
+  problems.length > 0 ? { type: "blocked", problems } : undefined;
 
 /** Returns the first reason not to plan work for a node. Undefined if there is none. */
 export function judgeNode(node: NodeSpec, inputs: PlanInputs): RefusedOrBlocked | undefined {
@@ -168,13 +149,12 @@ function judgeConfigured(
   const newerVersions = findNewerVersions(node, machine, inputs);
   if (inputs.allow.includes(`drift/${node.hostname}`)) return block(...newerVersions);
   const kubeNode = nodeObjectOf(inputs.observed, node);
-  const consent = allowSetting([`drift/${node.hostname}`], inputs.allowedForRun);
   return block(
     ...newerVersions,
     // Its Talos image was changed outside phoebe.
-    ...findImageDrift(node, machine, kubeNode, consent),
+    ...findImageDrift(node, machine, kubeNode, inputs.allowedForRun),
     // A volume, a key or a setting that needs a reboot was changed outside phoebe.
-    ...findProtectedDrift(node, machine, kubeNode, consent),
+    ...findProtectedDrift(node, machine, kubeNode, inputs.allowedForRun),
   );
 }
 
@@ -261,11 +241,11 @@ export function findHolds(
   const paused = outdatedKubernetes
     ? declared.nodes.filter((node) => node.paused && isControlPlane(node))
     : [];
-  const removal =
-    paused.length === 1 && declared.cluster.controlPlane.length > 1
-      ? `. If it cannot be repaired and the others work, remove its entry and run phoebe remove-node ${paused[0]?.hostname} --reset, or --lost if it is gone`
-      : "";
-  const message = `a paused control plane node holds the Kubernetes upgrade back. Remove paused: true${removal}`;
+  const hostnames = paused.map(({ hostname }) => hostname);
+  const steps: NextStep[] = [{ action: "unpause", hostnames }];
+  if (paused.length === 1 && declared.cluster.controlPlane.length > 1)
+    steps.push({ action: "remove-node", because: "beyond-repair", hostnames });
+  const message = "a paused control plane node holds the Kubernetes upgrade back";
   return {
     held: {
       talos:
@@ -273,7 +253,6 @@ export function findHolds(
         running.some(({ node, observedNode }) => runsOtherImage(node, observedNode)),
       kubernetes: outdatedKubernetes !== undefined && (hasNewerNode || paused.length > 0),
     },
-    reasons:
-      paused.length > 0 ? [{ hostnames: paused.map(({ hostname }) => hostname), message }] : [],
+    reasons: paused.length > 0 ? [{ hostnames, message, steps }] : [],
   };
 }

@@ -13,6 +13,7 @@ import {
   minorOf,
 } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
+import type { Problem } from "../model/plan.ts";
 import { reportedVersionsOf } from "../observe/kubernetes.ts";
 import {
   type ConfiguredNode,
@@ -90,15 +91,19 @@ export function findTalosDowngrade(running: readonly RunningNode[]): string[] {
 export function findKubernetesRefusals(
   { nodes, kubernetesVersion }: Declared,
   observed: Observed,
-): string[] {
+): (string | Problem)[] {
   const [oldest, ...newer] = runningKubernetesVersions(nodes, observed);
   if (!oldest || oldest === kubernetesVersion) return [];
   const tooNew = newer.find((version) => minorOf(version) - minorOf(oldest) > 1);
   const behind = nodes.find((node) => runningKubernetesVersions([node], observed).includes(oldest));
   if (tooNew && behind && minorOf(kubernetesVersion) >= minorOf(tooNew)) {
+    const { hostname } = behind;
+    const message = `${hostname} runs Kubernetes ${oldest} beside ${tooNew}, and no upgrade closes that gap`;
     return [
-      `${behind.hostname} runs Kubernetes ${oldest} beside ${tooNew}, and no upgrade closes that ` +
-        `gap. Remove its entry, run phoebe remove-node ${behind.hostname} --reset, and add it again`,
+      {
+        message,
+        steps: [{ action: "remove-node", because: "beyond-repair", hostnames: [hostname] }],
+      },
     ];
   }
   const pathProblem = findVersionPathProblem("Kubernetes", oldest, kubernetesVersion);

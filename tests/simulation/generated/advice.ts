@@ -1,265 +1,221 @@
 /**
- * A simulated user who does what phoebe's errors say. The user takes the first step that a stop
- * prints, and that step must work.
+ * A simulated user who does what a stop says. The user takes the first step whose condition holds,
+ * and that step must work.
  */
 
+import type { Finding } from "../../../lib/rollout/model/plan.ts";
+import type { NextStep } from "../../../lib/rollout/stop/next-step.ts";
+import type { Stop } from "../../../lib/rollout/stop/stop.ts";
+import type { Machine } from "../model/machine.ts";
+import { harmfulSchematic, type PatchName } from "../model/machine-config.ts";
+import { minorOf } from "../model/oracle.ts";
 import type { Simulation } from "../simulation.ts";
 import type { RunResult } from "../user.ts";
+import { badPatches, goodPatches, harmfulPatches } from "./scenario.ts";
 
 /** A command that the user runs again after each step. */
 export type Command = () => Promise<RunResult>;
 
-/** Where an instruction is in the output. */
-interface Printed {
-  /** The first group of the instruction's pattern. */
-  readonly value: string;
-  /** What precedes the instruction on its line. */
-  readonly before: string;
-  readonly output: string;
+type Action = NextStep["action"];
+
+/** Takes a step. It may start other commands, whose stops the user follows too. */
+type Take = (followUp: (command: Command) => Promise<unknown>) => unknown;
+
+/**
+ * Returns how the user takes a step, or false if its condition does not hold.
+ *
+ * @param steps - All steps of the stop.
+ */
+function wayToTake(sim: Simulation, step: NextStep, steps: readonly NextStep[]): Take | false {
+  const { stack, user } = sim;
+  const hostnames = "hostnames" in step ? step.hostnames : [];
+  const nodes = stack.nodes.filter(({ hostname }) => hostnames.includes(hostname));
+  /** Does something to each of the step's machines for which a condition holds. */
+  const forEach = (holds: (machine: Machine) => unknown, act: (hostname: string) => void) => {
+    const chosen = hostnames.filter((hostname) => holds(sim.machine(hostname)));
+    if (chosen.length === 0) return false;
+    return () => {
+      for (const hostname of chosen) act(hostname);
+      sim.wait(60);
+    };
+  };
+
+  switch (step.action) {
+    case "run-again":
+    case "wait":
+      return () => sim.wait(300);
+    // The scenarios end their faults, and prepare wiped machines, before they follow any advice.
+    case "repair":
+    case "check-boot-order":
+    case "edit":
+    case "command":
+    case "wipe-disk":
+    case "reinstall":
+      return false;
+    case "uncordon":
+      return () => {
+        for (const hostname of hostnames) {
+          // A node that is halfway through its removal is no longer in the stack.
+          const node = nodes.find((each) => each.hostname === hostname);
+          if (node?.paused) node.paused = false;
+          else sim.uncordonByHand(hostname);
+        }
+        sim.wait(300);
+      };
+    case "fix-edit":
+    case "fix-config":
+      return hasBadEdit(sim) && (() => revertBadEdits(sim));
+    case "set-version":
+      // A user who has reverted a version on purpose does not keep it, if there is a way back.
+      if (steps.some(allowsDowngrade) && !wasUpgradedByHand(sim, step.version)) return false;
+      return () => Object.assign(stack, { [step.key]: step.version });
+    case "earlier-patch":
+      return () => Object.assign(stack, { kubernetesVersion: `v1.${minorOf(step.version)}.0` });
+    case "unpause": {
+      const isBeyondRepair =
+        steps.some(({ action }) => action === "remove-node") &&
+        stack.nodes.every(({ hostname, paused }) => paused || sim.machine(hostname).isHealthy) &&
+        hostnames.some((hostname) => sim.machine(hostname).isBrokenByConfig);
+      if (isBeyondRepair) return false;
+      return () => {
+        for (const node of nodes) node.paused = false;
+      };
+    }
+    case "redeclare":
+      return (followUp) => {
+        const removed = hostnames.flatMap((hostname) => stack.removed.get(hostname) ?? []);
+        stack.nodes.push(...removed);
+        if (step.to === "move-endpoint") stack.revert("removeVirtualIp");
+        else for (const node of removed) node.paused = true;
+        return followUp(() => sim.up());
+      };
+    case "up":
+      return (followUp) => followUp(() => sim.up());
+    case "go-back":
+      return canGoBack(sim, step) && (() => goBack(sim, step));
+    case "pause":
+      if (nodes.every(({ paused }) => paused)) return false;
+      return () => {
+        for (const node of nodes) node.paused = true;
+      };
+    case "edit-on-node":
+      return forEach(
+        ({ active }) => active?.blocksEtcd,
+        (hostname) => sim.drift(hostname, "correctEtcdFirewall"),
+      );
+    case "reset-at-console":
+      return forEach(
+        ({ active }) => active?.breaks.access,
+        (hostname) => {
+          sim.wipe(hostname);
+          for (const node of nodes.filter((each) => each.hostname === hostname))
+            Object.assign(node, { paused: false, generation: node.generation + 1 });
+        },
+      );
+    case "remove-node":
+      return wayToRemove(sim, step);
+    case "restore":
+      return (followUp) => followUp(() => sim.restore());
+    case "erase-data":
+      if (step.in === "entry") return false;
+      return () => Object.assign(user, { eraseData: [...user.eraseData, ...step.names] });
+    case "allow":
+      return () => {
+        if (step.in === "stack file") stack.allow = [...stack.allow, ...step.names];
+        else user.exported = { ...user.exported, allow: [...step.kept, ...step.names] };
+      };
+  }
 }
 
-/** An instruction that a stop may print. When phoebe gets a new one, add it to `advice`. */
-interface Advice {
-  readonly name: string;
-  /** It matches from where the instruction begins, which decides what the user reads first. */
-  readonly pattern: RegExp;
-  /** Whether its condition holds, if the text states one. */
-  readonly isFor?: (sim: Simulation, printed: Printed) => boolean;
-  /** @param others - For the stops of a command that it starts, which must not lead back to it. */
-  readonly follow: (sim: Simulation, printed: Printed, others: readonly Advice[]) => unknown;
+const allowsDowngrade = (step: NextStep) =>
+  step.action === "allow" && step.names.some((name) => name.startsWith("downgrade/"));
+
+const wasUpgradedByHand = ({ cluster }: Simulation, version: string) =>
+  cluster.history.some(({ text }) => text.endsWith(`${version} by hand`));
+
+const brokenPatches = [...badPatches, ...harmfulPatches];
+
+const hasBadEdit = ({ stack }: Simulation) =>
+  stack.schematicId === harmfulSchematic ||
+  stack.nodes.some(({ patches }) => brokenPatches.some((patch) => patches.includes(patch)));
+
+function revertBadEdits({ stack }: Simulation): void {
+  for (const patch of brokenPatches) stack.revert(patch);
+  if (stack.schematicId === harmfulSchematic) stack.schematicId = "plain";
 }
 
-/** It leaves out the command of a revert, which the scenarios make by themselves. */
-const oneRunPattern = /(?<!, and run:\n +)PHOEBE_ALLOW=(\S*\w)/;
-const lastingPattern = /phoebe:allow.*((?:\n +- \S+)+)/;
+type GoBack = Extract<NextStep, { action: "go-back" }>;
 
-/** The value of `PHOEBE_ALLOW` that an error prints. */
-export const oneRunNamesIn = (error: string) => oneRunPattern.exec(error)?.[1]?.split(",") ?? [];
-
-/** The names that an error offers for the stack file: in a list, or those for one run. */
-export const lastingNamesIn = (error: string) =>
-  lastingPattern.exec(error)?.[1]?.split(/\s+- /).slice(1) ??
-  (error.includes("phoebe:allow") ? oneRunNamesIn(error) : []);
-
-const namedIn = (sim: Simulation, text: string) =>
-  sim.stack.nodes.filter(({ hostname }) => text.includes(hostname));
-
-const cutOffIn = (sim: Simulation, text: string) =>
-  namedIn(sim, text).filter(({ hostname }) => sim.machine(hostname).active?.breaks.access);
-
-const firewalledIn = (sim: Simulation, text: string) =>
-  namedIn(sim, text).filter(({ hostname }) => sim.machine(hostname).active?.blocksEtcd);
-
-/** The node that the run was waiting for is named last. */
-const pausableIn = (sim: Simulation, text: string) =>
-  namedIn(sim, text.split(/waiting for/).at(-1) ?? "").filter(
-    ({ role }) => role === "worker" || !text.includes("without a worker"),
+/** The harmless patches that the user has added since the last successful run. */
+const newPatchesOf = ({ stack }: Simulation): PatchName[] =>
+  goodPatches.filter((patch) =>
+    stack.nodes.some(
+      ({ hostname, patches }) =>
+        patches.includes(patch) && stack.applied.get(hostname)?.includes(patch) === false,
+    ),
   );
 
-const lostIn = ({ value, before }: Printed) =>
-  /(\w+) \S+ is unreachable/.exec(before)?.[1] ?? value;
+/** Whether anything is left to undo. A new minor version, for example, has to stay. */
+const canGoBack = (sim: Simulation, { previous }: GoBack) =>
+  hasBadEdit(sim) ||
+  newPatchesOf(sim).length > 0 ||
+  Object.entries(previous).some(([key, version]) => sim.stack[key as "talosVersion"] !== version);
 
-/** "Run pulumi up", when that is what has stopped. It comes last, whatever else is printed. */
-const repeatUp: Advice = {
-  name: "run again",
-  pattern: /$(?<=run pulumi up.*)/is,
-  follow: (sim) => sim.wait(300),
-};
-
-const advice: readonly Advice[] = [
-  {
-    name: "run again",
-    pattern: /\brun (this|it|pulumi up) again/i,
-    follow: (sim) => sim.wait(300),
-  },
-  {
-    name: "pulumi up",
-    pattern: /\brun pulumi up(?! again)/i,
-    follow: (sim, _, others) => runWithAdvice(sim, () => sim.up(), [...others, repeatUp]),
-  },
-  {
-    name: "uncordon",
-    pattern: /Unpause or uncordon them/,
-    follow(sim, { before }) {
-      // A node that is halfway through its removal is no longer in the stack.
-      for (const hostname of before.split("cordoned:").at(-1)?.match(/\w+/g) ?? []) {
-        const [node] = namedIn(sim, hostname);
-        if (node?.paused) node.paused = false;
-        else sim.uncordonByHand(hostname);
-      }
-      sim.wait(300);
-    },
-  },
-  {
-    name: "PHOEBE_ALLOW",
-    pattern: oneRunPattern,
-    follow({ user }, { output }) {
-      user.exported = { ...user.exported, allow: oneRunNamesIn(output) };
-    },
-  },
-  {
-    name: "phoebe:allow",
-    pattern: lastingPattern,
-    follow({ stack }, { output }) {
-      stack.allow = [...stack.allow, ...lastingNamesIn(output)];
-    },
-  },
-  {
-    name: "--erase-data",
-    pattern: /--erase-data/,
-    follow({ user }, { output }) {
-      const names = [...output.matchAll(/--erase-data (\S+)/g)].map(([, name]) => name as string);
-      user.eraseData = [...user.eraseData, ...names];
-    },
-  },
-  {
-    name: "one minor version",
-    pattern: /one minor version at a time.*first (v1\.\d+)/,
-    follow(sim, { value, before }) {
-      const version = `${value}.0`;
-      if (before.includes("Kubernetes")) sim.stack.kubernetesVersion = version;
-      else for (const node of namedIn(sim, before)) node.talosVersion = version;
-    },
-  },
-  {
-    name: "an earlier patch version",
-    pattern: /If (v1\.\d+)\S+ does not start, declare an earlier patch version/,
-    follow: ({ stack }, { value }) => Object.assign(stack, { kubernetesVersion: `${value}.0` }),
-  },
-  {
-    name: "keep the running version",
-    pattern: /set phoebe:(\w+Version to v[\d.]+\d)/,
-    // "To keep that" is not for a user who has reverted the version on purpose, and can go back.
-    isFor: ({ cluster }, { value, output }) =>
-      !output.includes("To downgrade") ||
-      cluster.history.some(({ text }) => text.endsWith(`${value.split(" ").at(-1)} by hand`)),
-    follow({ stack }, { value }) {
-      const [key, version] = value.split(" to ") as [string, string];
-      Object.assign(stack, { [key]: version });
-    },
-  },
-  {
-    name: "keep the running pod subnet",
-    pattern: /declare the running value/,
-    isFor: (_, { before }) => before.includes("pod subnets"),
-    follow(sim, { before }) {
-      const hostnames = namedIn(sim, before).map(({ hostname }) => hostname);
-      if (before.includes("It is 172.20.")) sim.stack.patch("podSubnet", ...hostnames);
-      else sim.stack.revert("podSubnet", ...hostnames);
-    },
-  },
-  {
-    name: "reset at the console",
-    pattern: /reset at its console/,
-    isFor: (sim, { before }) => cutOffIn(sim, before).length > 0,
-    follow(sim, { before }) {
-      for (const node of cutOffIn(sim, before)) {
-        sim.wipe(node.hostname);
-        Object.assign(node, { paused: false, generation: node.generation + 1 });
-      }
-      sim.wait(60);
-    },
-  },
-  {
-    name: "correct a member's firewall by hand",
-    pattern: /talosctl -n <ip> edit machineconfig/,
-    isFor: (sim, { before }) => firewalledIn(sim, before).length > 0,
-    follow(sim, { before }) {
-      for (const { hostname } of firewalledIn(sim, before))
-        sim.drift(hostname, "correctEtcdFirewall");
-      sim.wait(60);
-    },
-  },
-  {
-    name: "move the endpoint",
-    pattern: /Declare it again, and move the endpoint first/,
-    follow(sim, { before }, others) {
-      const { nodes, removed } = sim.stack;
-      nodes.push(...[...removed.values()].filter(({ hostname }) => before.includes(hostname)));
-      sim.stack.revert("removeVirtualIp");
-      return runWithAdvice(sim, () => sim.up(), others);
-    },
-  },
-  {
-    name: "repair the API before a removal",
-    pattern: /declare (\w+) again with paused: true/,
-    follow(sim, { value }, others) {
-      const node = sim.stack.removed.get(value);
-      if (node) sim.stack.nodes.push(Object.assign(node, { paused: true }));
-      return runWithAdvice(sim, () => sim.up(), others);
-    },
-  },
-  {
-    name: "unpause",
-    pattern: /Remove paused: true/,
-    isFor: (sim, { before, output }) =>
-      !output.includes("If it cannot be repaired") ||
-      sim.stack.nodes.some(({ hostname, paused }) => !paused && !sim.machine(hostname).isHealthy) ||
-      !namedIn(sim, before).some(({ hostname }) => sim.machine(hostname).isBrokenByConfig),
-    follow(sim, { before }) {
-      for (const node of namedIn(sim, before)) node.paused = false;
-    },
-  },
-  {
-    name: "pause",
-    pattern: /(?<!Remove )paused: true/,
-    isFor: (sim, { before }) =>
-      !before.includes("without a worker") || pausableIn(sim, before).length > 0,
-    follow(sim, { before }) {
-      for (const node of pausableIn(sim, before)) node.paused = true;
-    },
-  },
-  {
-    name: "remove-node --lost",
-    pattern: /remove-node (\S+) --lost/,
-    isFor: (sim, printed) =>
-      !printed.before.includes("If its disk is gone") ||
-      namedIn(sim, lostIn(printed)).some(({ hostname }) => !sim.machine(hostname).active),
-    follow: (sim, printed) => sim.removeNode(lostIn(printed), "lost"),
-  },
-  {
-    name: "remove-node --lost, for the second lost disk",
-    pattern: /If it is waiting to join too, do that for (\w+)/,
-    isFor: (sim, { before }) =>
-      namedIn(sim, before)
-        .map(({ hostname }) => sim.machine(hostname))
-        .some(({ active, etcdData }) => active && !etcdData),
-    follow: (sim, { value }) => sim.removeNode(value, "lost"),
-  },
-  {
-    name: "remove-node --reset",
-    pattern: /run phoebe remove-node (\w+) (with )?--reset/,
-    follow(sim, { value }, others) {
-      // A step on the way may remove it as lost.
-      const { history } = sim.cluster;
-      const start = history.length;
-      const isRemoved = () =>
-        history.slice(start).some(({ text }) => text.includes(`${value} --lost: succeeded`));
-      const remove = () => (isRemoved() ? sim.up() : sim.removeNode(value, "reset"));
-      return runWithAdvice(sim, remove, others);
-    },
-  },
-  {
-    name: "phoebe restore",
-    pattern: /phoebe restore/,
-    follow: (sim, _, others) => runWithAdvice(sim, () => sim.restore(), others),
-  },
-];
-
-/** The instructions in an output, in the order in which they are printed. */
-function stepsIn(output: string, known: readonly Advice[]) {
-  const found = known.flatMap((step) => {
-    const match = step.pattern.exec(output);
-    if (!match) return [];
-    const { index } = match;
-    const before = output.slice(output.lastIndexOf("\n", index) + 1, index);
-    return { ...step, index, printed: { value: match[1] ?? "", before, output } };
-  });
-  return found.sort((a, b) => a.index - b.index);
+function goBack(sim: Simulation, { previous, allow }: GoBack): void {
+  const { stack, user } = sim;
+  revertBadEdits(sim);
+  for (const patch of newPatchesOf(sim)) stack.revert(patch);
+  Object.assign(stack, previous);
+  user.exported = { ...user.exported, allow };
 }
 
-/** The name of the first step that an error prints, such as `run again` or `pause`. */
-export const firstStepIn = (error: string) => stepsIn(error, advice)[0]?.name;
+function wayToRemove(
+  sim: Simulation,
+  { hostnames, because }: Extract<NextStep, { action: "remove-node" }>,
+): Take | false {
+  const applies = {
+    gone: ({ active }: Machine) => !active,
+    "waiting-to-join": ({ active, etcdData }: Machine) => active && !etcdData,
+    "beyond-repair": () => true,
+    undeclared: () => true,
+  }[because];
+  const hostname = hostnames.find((each) => applies(sim.machine(each)));
+  if (!hostname) return false;
+  if (because === "gone" || because === "waiting-to-join")
+    return () => sim.removeNode(hostname, "lost");
+
+  // A step on the way may remove it as lost.
+  const { history } = sim.cluster;
+  const start = history.length;
+  const isRemoved = () =>
+    history.slice(start).some(({ text }) => text.includes(`${hostname} --lost: succeeded`));
+  return (followUp) => followUp(() => (isRemoved() ? sim.up() : sim.removeNode(hostname, "reset")));
+}
+
+/**
+ * Corrects what a refusal has found in the user's files: a skipped minor version, or a changed pod
+ * subnet. Such a refusal has no steps.
+ */
+function correctFiles(sim: Simulation, { hostnames }: Finding): void {
+  const { stack } = sim;
+  const members = sim.cluster.machines.filter(({ active, etcdData }) => active && etcdData);
+  const limit = (declared: string, running: string) =>
+    minorOf(declared) - minorOf(running) > 1 ? `v1.${minorOf(running) + 1}.0` : declared;
+  for (const { active } of members)
+    stack.kubernetesVersion = limit(stack.kubernetesVersion, active?.controlPlaneVersion ?? "");
+
+  for (const node of stack.nodes.filter(({ hostname }) => hostnames.includes(hostname))) {
+    const machine = sim.machine(node.hostname);
+    const declared = node.talosVersion ?? stack.talosVersion;
+    const reachable = limit(declared, machine.image.talosVersion);
+    if (reachable !== declared) node.talosVersion = reachable;
+
+    const isJoining = node.role !== "worker" && !machine.etcdData;
+    const running = (isJoining ? (members[0] ?? machine) : machine).active;
+    stack.revert("podSubnet", node.hostname);
+    if (running?.text.includes("172.20.")) stack.patch("podSubnet", node.hostname);
+  }
+}
 
 /** How a command ended, and the steps that the user took on the way. */
 export interface Ending {
@@ -271,48 +227,60 @@ export interface Ending {
 const maxSteps = 6;
 
 /**
- * Runs a command, and takes the first step of each stop until it succeeds.
+ * Runs a command, and takes the first step of each stop until it succeeds. Nobody knows whether a
+ * cause only needs more time, so the user waits once, and takes the next step if the stop recurs.
  *
- * @throws {ViolationError} If a stop prints no step, or its first step leads to an earlier stop.
+ * @param within - The steps that have started this command. Its stops must not lead back to them.
+ * @throws {ViolationError} If a stop has no step, or its first step leads to an earlier stop.
  */
 export async function runWithAdvice(
   sim: Simulation,
   command: Command,
-  known = advice,
+  within: readonly Action[] = [],
 ): Promise<Ending> {
-  const steps: string[] = [];
+  const taken: string[] = [];
   const stops: RunResult[] = [];
+  const waitedFor: RunResult[] = [];
   let result = await command();
-  while (result.outcome !== "succeeded" && steps.length < maxSteps) {
-    const { error } = result;
-    // The ending of a run begins with its blocked nodes. A refused run has no ending.
-    const output = [...(result.outcome === "refused" ? [] : blockedIn(result)), error].join("\n");
-    const step = stepsIn(output, known).find(({ isFor, printed }) => isFor?.(sim, printed) ?? true);
-    if (!step) throw sim.violation(`stop: no step: ${error}`);
+  while (result.outcome !== "succeeded" && taken.length < maxSteps) {
+    const stop = result;
+    const hasWaited = waitedFor.some((earlier) => repeats(stop, earlier));
+    const choice = choose(sim, stop, hasWaited ? [...within, "wait"] : within);
+    if (!choice) throw sim.violation(`stop: no step: ${stop.error}`);
 
-    sim.cluster.trace(`* the user follows the advice: ${step.name}`);
-    await step.follow(
-      sim,
-      step.printed,
-      known.filter(({ name }) => name !== step.name),
-    );
-    steps.push(step.name);
-    stops.push(result);
-    const next = await command();
-    if (stops.some((stop) => repeats(next, stop)))
-      throw sim.violation(`stop: "${step.name}" does not work: ${error}`);
-    result = next;
+    sim.cluster.trace(`* the user follows the advice: ${choice.name}`);
+    await choice.take((next) => runWithAdvice(sim, next, [...within, choice.name as Action]));
+    result = await command();
+    (choice.name === "wait" ? waitedFor : stops).push(stop);
+    if (stops.some((earlier) => repeats(result, earlier)))
+      throw sim.violation(`stop: "${choice.name}" does not work: ${stop.error}`);
+    if (choice.name !== "wait" || !repeats(result, stop)) taken.push(choice.name);
   }
-  return { result, steps };
+  return { result, steps: taken };
 }
 
-const blockedIn = ({ planText }: RunResult) => planText?.match(/^Blocked: .*/gm) ?? [];
+function choose(sim: Simulation, run: RunResult, excluded: readonly Action[]) {
+  const refusal = run.plan?.prevented.refusals.find(({ steps }) => !steps);
+  if (refusal) return { name: "correct the files", take: () => correctFiles(sim, refusal) };
+  for (const step of run.nextSteps) {
+    const take = !excluded.includes(step.action) && wayToTake(sim, step, run.nextSteps);
+    if (take) return { name: step.action, take };
+  }
+  return undefined;
+}
 
 /** Why a run stops, without the durations and IDs, which differ from one run to the next. */
-const gistOf = (run: RunResult) =>
-  [run.error, ...blockedIn(run)].join().replace(/\d+ (s|min)\b|(?<=@)\w+/g, "");
+const gistOf = ({ stops, plan }: RunResult) =>
+  JSON.stringify([
+    stops.map(({ code, nodes, about, waited, facts }: Stop) => [
+      [code, nodes, about, waited?.what],
+      facts?.map((fact) => fact.replace(/\d+ (s|min)\b|(?<=@)\w+/g, "")),
+    ]),
+    plan?.prevented,
+  ]);
 
 /** Whether a run ends like an earlier one, without a change that the other had not come to. */
 const repeats = (next: RunResult, earlier: RunResult) =>
+  next.outcome !== "succeeded" &&
   gistOf(next) === gistOf(earlier) &&
   next.changes.every((change) => earlier.changes.includes(change));

@@ -8,6 +8,8 @@ import { parseConfig } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
 import { downgradesFrom } from "../stack.ts";
+import { oneRunNamesOf } from "../stops.ts";
+import type { RunResult } from "../user.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover, runningVersions } from "./recover.ts";
 import type { Interruption, Reboot, Round, Scenario, Tally, Wipe } from "./scenario.ts";
@@ -30,8 +32,8 @@ export async function play(sim: Simulation, scenario: Scenario, tally: Tally): P
   }
   if (scenario.hasUnknownDriver) sim.cluster.addons.driver = "new.example.com";
   for (const [index, round] of scenario.rounds.entries()) {
-    const { error } = await playRound(sim, round, index + 1, tally);
-    if (scenario.followsAdvice) await followAdvice(sim, error, tally);
+    const run = await playRound(sim, round, index + 1, tally);
+    if (scenario.followsAdvice) await followAdvice(sim, run, tally);
   }
   if (scenario.revertsAtEnd) applyEdit(sim, { type: "revert" });
   const outcome = await recover(sim, tally);
@@ -40,11 +42,15 @@ export async function play(sim: Simulation, scenario: Scenario, tally: Tally): P
   return `with faults, ${outcome}`;
 }
 
-/** Exports the skips that an error advises, for all later commands, and runs `up` with them. */
-async function followAdvice(sim: Simulation, error: string, tally: Tally): Promise<void> {
-  const [, value = ""] = /PHOEBE_ALLOW=(\S+)/.exec(error) ?? [];
-  if (!/^(skip\/(?!lease|etcd)[^,]+,?)+$/.test(value)) return;
-  sim.user.exported = { allow: value.split(",") };
+/** Exports the skips that a stop offers, for all later commands, and runs `up` with them. */
+async function followAdvice(sim: Simulation, run: RunResult, tally: Tally): Promise<void> {
+  const allow = oneRunNamesOf(run);
+  const isSkip = (name: string) => {
+    const [kind, gate] = name.split("/");
+    return kind === "skip" && gate !== "lease" && gate !== "etcd";
+  };
+  if (allow.length === 0 || !allow.every(isSkip)) return;
+  sim.user.exported = { allow };
   const { log, outcome } = await upAndCheck(sim, [], false);
   resetDriftTracking(sim, outcome === "succeeded");
   if (log.some((line) => line.includes("skipping the"))) tally("feature: a gate is skipped");
@@ -94,7 +100,7 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
   tallyCanariesAndPauses(sim, result.changes, tally);
   if (result.log.some((line) => line.endsWith(") has rebooted"))) tally("feature: phoebe reboot");
   tally(`run: ${result.outcome}`);
-  if (result.error.includes("was rolled back")) tally("run: rolled back");
+  if (result.stops.some(({ code }) => code === "rolled-back")) tally("run: rolled back");
   for (const type of injected) tally(`during a run: ${type}`);
   for (const change of result.changes) tally(`call: ${change.replace(/ \w+/, "")}`);
   const hasConverged = round.command === "up" && result.outcome === "succeeded" && !injected.length;

@@ -8,7 +8,8 @@ import type { Machine } from "../model/machine.ts";
 import { brokenReleases, type PatchName } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
 import type { Simulation } from "../simulation.ts";
-import { type Command, oneRunNamesIn, runWithAdvice } from "./advice.ts";
+import { oneRunNamesOf } from "../stops.ts";
+import { type Command, runWithAdvice } from "./advice.ts";
 import { badPatches, forbiddenPatches, harmfulPatches, type Tally } from "./scenario.ts";
 import { unfinishedWipesOf } from "./wipes.ts";
 
@@ -41,7 +42,7 @@ export async function recover(sim: Simulation, tally: Tally): Promise<string> {
   // A newer kube-proxy is only a warning, which has the command that downgrades it.
   if (isOlder(sim.stack.kubernetesVersion, sim.cluster.kubeProxyVersion)) {
     const { warnings } = (await sim.preview()).shown;
-    const allow = warnings.flatMap(({ message }) => oneRunNamesIn(message));
+    const allow = oneRunNamesOf({ nextSteps: warnings.flatMap(({ steps = [] }) => steps) });
     isUnattended = false;
     sim.user.exported = { allow };
     if (!(await finish(() => sim.up()))) return unfinished;

@@ -10,8 +10,9 @@ import type { StorageKind } from "../model/storage.ts";
 import { type WorkloadEvent, workloadEvents } from "../model/workloads.ts";
 import { Simulation } from "../simulation.ts";
 import { defaultTimeouts, downgradesFrom, otherSchematic } from "../stack.ts";
+import { lastingNamesOf, oneRunNamesOf } from "../stops.ts";
 import type { RunResult } from "../user.ts";
-import { lastingNamesIn, runWithAdvice } from "./advice.ts";
+import { runWithAdvice } from "./advice.ts";
 import { addQuirk, needsNodes, type Quirk, quirks } from "./quirks.ts";
 import { runningVersions } from "./recover.ts";
 import { badPatches, goodPatches, harmfulPatches } from "./scenario.ts";
@@ -92,15 +93,15 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
   const revert = applyEdits(sim, rollout);
   const first = await upWithKill(sim, rollout.kill);
   const run = first.outcome === "killed" ? await sim.up() : first;
-  if (quirksOf(rollout).length > 0 && lastingNamesIn(run.error).length > 0)
+  if (quirksOf(rollout).length > 0 && lastingNamesOf(run).length > 0)
     return decideOnce(sim, run, [...first.changes, ...run.changes]);
   if (!revert) return finish(sim, run, run === first ? "harmless rollout" : "rerun after a kill");
 
   // The oracle reports it if a plain rerun carries the damage further.
   const again = run.outcome === "succeeded" ? run : await sim.up();
   // The user accepts broken pods, but no broken node.
-  if (rollout.wayOut === "accept" && /=daemonset\/\S+$/m.test(again.error))
-    return finish(sim, await acceptRegression(sim), "regression accepted");
+  if (rollout.wayOut === "accept" && hasOnlyBrokenPods(again))
+    return finish(sim, await acceptRegression(sim, again), "regression accepted");
 
   revert();
   const up = () => sim.up({ allow: downgradesFrom(runningVersions(sim)) });
@@ -120,12 +121,17 @@ export function applyEdits(sim: Simulation, rollout: Rollout): (() => void) | un
   return harm && applyBad(sim, harm);
 }
 
-/** Each node breaks one more pod, and a cluster can have more nodes than one call takes steps. */
-async function acceptRegression(sim: Simulation): Promise<RunResult> {
-  const { result } = await runWithAdvice(sim, () => sim.up());
-  return result.outcome === "succeeded"
-    ? result
-    : (await runWithAdvice(sim, () => sim.up())).result;
+function hasOnlyBrokenPods(run: RunResult): boolean {
+  const names = oneRunNamesOf(run);
+  return names[0]?.startsWith("daemonset/") === true;
+}
+
+/** Allows what a halt names. Each node breaks one more pod, so that takes a run for each node. */
+async function acceptRegression(sim: Simulation, halt: RunResult): Promise<RunResult> {
+  let run = halt;
+  for (let left = sim.stack.nodes.length + 1; left > 0 && run.outcome !== "succeeded"; left--)
+    run = await sim.up({ allow: oneRunNamesOf(run) });
+  return run;
 }
 
 const quirksOf = ({ quirks, harm, isBringUp }: Rollout) => (harm || isBringUp ? [] : quirks);
@@ -133,7 +139,7 @@ const quirksOf = ({ quirks, harm, isBringUp }: Rollout) => (harm || isBringUp ? 
 /** A lasting fault may stop a rollout once, before any change, with all the names that it needs. */
 async function decideOnce(sim: Simulation, stop: RunResult, changes: readonly string[]) {
   sim.assert(changes.length === 0, `everyday: a harmless rollout stops midway: ${stop.error}`);
-  sim.stack.allow = lastingNamesIn(stop.error);
+  sim.stack.allow = lastingNamesOf(stop);
   return finish(sim, await sim.up(), "harmless rollout, after one decision");
 }
 

@@ -91,7 +91,7 @@ export async function findDataLosses(
       ...(await pMap(command.installs ?? [], installing, { concurrency: 4 })),
     ].flat();
   };
-  return waitFor(context, "a list of the data to erase", read, { helpTopic: "storage" });
+  return waitFor(context, "a list of the data to erase", read, { code: "data-unknown" });
 }
 
 /** Adds the sizes that Talos can measure in a few seconds. */

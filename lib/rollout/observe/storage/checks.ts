@@ -15,7 +15,7 @@ import { listItems } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
 import { longhorn } from "./longhorn.ts";
-import type { ListResources, StorageProblem, StorageSystem } from "./system.ts";
+import type { DrainBlocker, ListResources, StorageProblem, StorageSystem } from "./system.ts";
 
 /** The supported storage systems. */
 export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
@@ -105,10 +105,13 @@ export async function findDrainBlockers(
   api: KubernetesClient,
   nodeName: string,
   pods: readonly Pod[],
-): Promise<string[]> {
+): Promise<DrainBlocker[]> {
   const answers = (await findStorageSystems(api)).map(async (system) => {
-    const messages = await system.findDrainBlockers?.(listerFor(api, system), nodeName, pods);
-    return (messages ?? []).map((message) => `${system.name}: ${message}`);
+    const blockers = await system.findDrainBlockers?.(listerFor(api, system), nodeName, pods);
+    return (blockers ?? []).map(({ fact, remedy }) => ({
+      fact: `${system.name}: ${fact}`,
+      remedy,
+    }));
   });
   return (await Promise.all(answers)).flat();
 }

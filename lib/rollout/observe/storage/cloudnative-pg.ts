@@ -36,11 +36,10 @@ export const cloudNativePg: StorageSystem = {
           !spec.nodeMaintenanceWindow?.inProgress,
       )
       .filter((cluster) => podsOf(cluster, pods).length > 0)
-      .map(
-        (cluster) =>
-          `${qualifiedName(cluster)} has its only instance on this node. Set instances: 2, or ` +
-          "enablePDB: false to let it stop",
-      );
+      .map((cluster) => ({
+        fact: `${qualifiedName(cluster)} has its only instance on this node`,
+        remedy: "Set instances: 2, or enablePDB: false to let it stop.",
+      }));
   },
 };
 

@@ -82,7 +82,10 @@ export const longhorn: StorageSystem = {
     const describe = (some: readonly Volume[], remedy: string) =>
       some.length > 0
         ? [
-            `it holds the last replica of ${abbreviate(some.map(volumeName))}. Add a replica, or ${remedy}`,
+            {
+              fact: `it holds the last replica of ${abbreviate(some.map(volumeName))}`,
+              remedy: `Add a replica, or ${remedy}.`,
+            },
           ]
         : [];
     return [

@@ -29,6 +29,13 @@ export interface StorageProblem extends Fault {
   readonly delaySeconds?: number;
 }
 
+/** What would keep a drain from ever finishing. */
+export interface DrainBlocker {
+  readonly fact: string;
+  /** A sentence that says how to permit the drain. */
+  readonly remedy: string;
+}
+
 /** The health of one storage system. */
 interface StorageHealth {
   readonly problems: readonly StorageProblem[];
@@ -57,7 +64,7 @@ export interface StorageSystem {
     list: ListResources,
     nodeName: string,
     pods: readonly Pod[],
-  ): Promise<string[]>;
+  ): Promise<DrainBlocker[]>;
 }
 
 /** Returns `<namespace>/<name>`. */

@@ -1,9 +1,8 @@
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
-import { allowAdvice } from "../../../../lib/rollout/format/health.ts";
 import { writeBaseline } from "../../../../lib/rollout/gates/write-baseline.ts";
-import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
+import { allowFaults, severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
   baselineFor,
   type ClusterHealth,
@@ -307,7 +306,9 @@ test("an APIService that becomes unavailable is a regression, with Kubernetes's 
   expect(regressions[0]?.message).toBe(
     "APIService v1beta1.metrics.k8s.io is unavailable (no endpoints)",
   );
-  expect(allowAdvice(regressions, ["a"])).toMatch(/=a,apiservice\/v1beta1.metrics.k8s.io$/m);
+  expect(allowFaults(regressions, ["a"])).toMatchObject([
+    { names: ["apiservice/v1beta1.metrics.k8s.io"], kept: ["a"] },
+  ]);
 });
 
 const fault = (hostname: string, part: string, rest: Partial<Condition> = {}): Condition => ({

@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Context } from "../../../../lib/rollout/model/context.ts";
 import { trackNode } from "../../../../lib/rollout/model/events.ts";
-import { runbook } from "../../../../lib/rollout/model/wait.ts";
 import { formatActivity } from "../../../../lib/rollout/progress/format.ts";
 import { withProgress } from "../../../../lib/rollout/progress/run.ts";
+import { runbook } from "../../../../lib/rollout/stop/catalog.ts";
 import { limitOutput } from "../../../../lib/steps/output-limit.ts";
 import { UserError } from "../../../../lib/util/errors.ts";
 

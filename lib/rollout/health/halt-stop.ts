@@ -1,0 +1,89 @@
+/** Builds the parts of a stop that say what a rollout has done, and how to undo it. */
+
+import type { SystemState } from "../../clients/talos/api.ts";
+import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
+import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
+import type { RecordedChange } from "../model/baseline.ts";
+import { hostnameIn } from "../model/conditions.ts";
+import type { NextStep } from "../stop/next-step.ts";
+import type { NodeChanged, Stop } from "../stop/stop.ts";
+import { describeFault } from "./facts.ts";
+import type { Regression } from "./regressions.ts";
+
+/** What each changed node runs now, by hostname. A node that did not answer is missing. */
+export type RunningSystems = ReadonlyMap<string, SystemState>;
+
+/**
+ * Lists the nodes that have changed. An upgrade of Kubernetes is recorded for the whole control
+ * plane before it begins, so each node's config has to show that the upgrade has reached it.
+ */
+export function findChanged(
+  changes: readonly RecordedChange[],
+  systems: RunningSystems,
+): NodeChanged[] {
+  const hasReached = ({ hostname, kind, set }: RecordedChange) => {
+    const system = systems.get(hostname);
+    if (kind !== "kubernetes" || !system) return true;
+    return controlPlaneVersionsIn([system.active]).some((version) => set.includes(version));
+  };
+  return changes.filter(hasReached).map(({ hostname, kind }) => ({ hostname, kind }));
+}
+
+/** The stop of a halt, without its steps. Its nodes are the changed nodes that have a regression. */
+export function haltSituationOf(
+  regressions: readonly Regression[],
+  changed: readonly NodeChanged[],
+): Stop {
+  const places = regressions.flatMap(({ subject, hostnames }) => hostnames ?? hostnameIn(subject));
+  const damaged = new Set(
+    changed.map(({ hostname }) => hostname).filter((hostname) => places.includes(hostname)),
+  );
+  return {
+    code: "halted",
+    nodes: [...damaged].map((hostname) => ({ hostname })),
+    facts: regressions.map(describeFault),
+    changed,
+  };
+}
+
+/**
+ * Returns the step that undoes a rollout. Empty if no edit has reached a node, because a reboot
+ * cannot be undone.
+ *
+ * @param allow.forRun - The names in `PHOEBE_ALLOW`.
+ * @param allow.all - Those, and the names in the stack file.
+ */
+export function goBackStepsOf(
+  changes: readonly RecordedChange[],
+  systems: RunningSystems,
+  allow: Record<"forRun" | "all", readonly string[]>,
+): NextStep[] {
+  if (changes.every(({ kind }) => kind === "reboot")) return [];
+  const upgradesOf = (hostname: string, system: SystemState, kind: "talos" | "kubernetes") => {
+    // A later change may have replaced a version that was broken already.
+    const change = changes.find((each) => each.kind === kind && each.hostname === hostname);
+    const running =
+      kind === "talos" ? [system.talosVersion] : controlPlaneVersionsIn([system.active]);
+    // A replaced image is `<schematic>:<version>`.
+    const replaced = change?.replaced.map((id) => id.slice(id.lastIndexOf(":") + 1)) ?? [];
+    return running.flatMap((to) =>
+      replaced.filter((from) => isOlder(from, to)).map((from) => ({ kind, from, to })),
+    );
+  };
+  const upgrades = [...systems].flatMap(([hostname, system]) => [
+    ...upgradesOf(hostname, system, "talos"),
+    ...upgradesOf(hostname, system, "kubernetes"),
+  ]);
+  const patches = upgrades.filter(({ from, to }) => isPatchDowngrade(to, from));
+  const running = [...new Set(patches.map(({ to }) => to))];
+  const needed = running.map((version) => `downgrade/${version}`);
+  return [
+    {
+      action: "go-back",
+      running,
+      previous: Object.fromEntries(patches.map(({ kind, from }) => [`${kind}Version`, from])),
+      allow: [...allow.forRun, ...needed.filter((name) => !allow.all.includes(name))],
+      isPartial: patches.length < upgrades.length,
+    },
+  ];
+}

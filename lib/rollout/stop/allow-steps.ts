@@ -1,0 +1,21 @@
+/** Builds the steps that allow a name. */
+
+import { isName, mayLast } from "../../config/allow.ts";
+import type { AllowStep } from "./next-step.ts";
+
+/**
+ * Returns the step that allows these names for one run. Empty if none of them is a valid name, as
+ * for storage that cannot be read.
+ *
+ * @param kept - The names in `PHOEBE_ALLOW`.
+ */
+export function allowForRun(names: readonly string[], kept: readonly string[]): AllowStep[] {
+  const valid = names.filter(isName);
+  return valid.length > 0 ? [{ action: "allow", names: valid, in: "run", kept }] : [];
+}
+
+/** Like `allowForRun`, but a name for a lasting fact goes into the stack file instead. */
+export function allowLastingOrForRun(name: string, kept: readonly string[]): AllowStep[] {
+  if (!isName(name) || !mayLast(name)) return allowForRun([name], kept);
+  return [{ action: "allow", names: [name], in: "stack file", kept }];
+}

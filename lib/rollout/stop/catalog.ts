@@ -1,0 +1,470 @@
+/**
+ * Every way in which a rollout or an operation can stop, by its code: what has happened, and the
+ * steps that always apply. The place that stops adds its facts, and the steps that depend on them.
+ */
+
+import { currentSecretsAdvice } from "../../machine-config/immutable.ts";
+import { docLink } from "../../util/paths.ts";
+import type { NextStep } from "./next-step.ts";
+
+/** The section of the documentation for each topic. */
+export const runbook = {
+  unreachable: docLink("guides/troubleshoot.md#a-node-is-unreachable"),
+  unhealthy: docLink("guides/troubleshoot.md#a-node-fails-verification"),
+  api: docLink("guides/troubleshoot.md#the-kubernetes-api-is-unavailable"),
+  etcd: docLink("guides/troubleshoot.md#etcd-is-unhealthy"),
+  lease: docLink("guides/troubleshoot.md#another-run-holds-the-lease"),
+  peers: docLink("guides/troubleshoot.md#another-node-is-down"),
+  regression: docLink("guides/troubleshoot.md#a-regression-halts-the-rollout"),
+  storage: docLink("guides/troubleshoot.md#storage-is-degraded"),
+  checks: docLink("guides/health-checks.md"),
+  drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
+  pull: docLink("guides/troubleshoot.md#an-image-cannot-be-pulled"),
+  preflight: docLink("guides/troubleshoot.md#the-run-stops-before-the-first-node"),
+  drift: docLink("guides/drift.md"),
+  lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
+  replace: docLink("guides/add-or-replace-a-node.md#replace-a-node"),
+  wipe: docLink("guides/add-or-replace-a-node.md#what-a-wipe-destroys"),
+  endpoint: docLink("guides/edit-the-machine-config.md#change-the-endpoint"),
+  goBack: docLink("guides/upgrade.md#go-back"),
+} as const;
+
+/** What the words of a stop are filled in with. */
+export interface StopSubject {
+  /** The stop's nodes as text, such as `c1 (10.0.0.11)`. */
+  readonly node: string;
+  readonly hostnames: readonly string[];
+  /** What else the stop is about, such as a version. Each entry's use shows what it expects. */
+  readonly about: string;
+}
+
+/** What a code means. */
+export interface StopKind {
+  /** A sentence without its full stop. A wait's stop has none, and says what it has waited for. */
+  readonly headline?: string;
+  readonly steps: readonly NextStep[];
+  readonly topic?: keyof typeof runbook;
+}
+
+const runAgain: NextStep = { action: "run-again" };
+const wait: NextStep = { action: "wait" };
+const waitForNode: NextStep = { action: "wait", limit: "phoebe:nodeTimeout" };
+const waitForStorage: NextStep = { action: "wait", limit: "PHOEBE_STORAGE_TIMEOUT" };
+const fixEdit: NextStep = { action: "fix-edit" };
+const fixConfig: NextStep = { action: "fix-config" };
+const restore: NextStep = { action: "restore" };
+const repair = (instruction: string): NextStep => ({ action: "repair", instruction });
+const edit = (instruction: string): NextStep => ({ action: "edit", instruction });
+const command = (instruction: string): NextStep => ({ action: "command", instruction });
+
+/** Returns a step about the stop's nodes, or none if the stop names no node. */
+const forNodes = (hostnames: readonly string[], ...steps: NextStep[]) =>
+  hostnames.length > 0 ? steps : [];
+
+/** For nodes that do not answer. Talos has no other way in than its API. */
+const bringBack = (hostnames: readonly string[]): NextStep[] => [
+  repair(`Bring ${hostnames.join(", ") || "the node"} back online.`),
+  ...forNodes(hostnames, { action: "reset-at-console", hostnames }),
+];
+
+/** For members of etcd that do not work. Pausing their nodes does not help. */
+const repairMember = (hostnames: readonly string[]): NextStep[] => [
+  repair(`Bring the etcd member${hostnames.length > 0 ? ` of ${hostnames.join(", ")}` : ""} back.`),
+  ...forNodes(
+    hostnames,
+    { action: "edit-on-node", hostnames },
+    { action: "remove-node", because: "gone", hostnames },
+    { action: "remove-node", because: "beyond-repair", hostnames },
+  ),
+];
+
+type Catalog = Record<string, (subject: StopSubject) => StopKind>;
+
+/** The stops of waits that have timed out. */
+const waits = {
+  "no-answer": ({ hostnames }) => ({
+    steps: [waitForNode, ...bringBack(hostnames)],
+    topic: "unreachable",
+  }),
+  "node-absent": ({ hostnames }) => ({
+    steps: [...bringBack(hostnames), ...forNodes(hostnames, { action: "pause", hostnames })],
+    topic: "unreachable",
+  }),
+  "member-absent": ({ hostnames }) => ({
+    steps: [
+      ...bringBack(hostnames),
+      ...forNodes(hostnames, { action: "remove-node", because: "gone", hostnames }),
+    ],
+    topic: "unreachable",
+  }),
+  "node-not-back": () => ({
+    steps: [
+      waitForNode,
+      repair(
+        "Check its console. If an upgrade hangs in the firmware, set reboot: kexec in its entry.",
+      ),
+    ],
+    topic: "unreachable",
+  }),
+  "peer-down": ({ hostnames }) => ({
+    steps: [
+      repair(`Repair ${hostnames.join(", ") || "the other nodes"}, or bring it back.`),
+      fixConfig,
+    ],
+    topic: "peers",
+  }),
+  "api-unavailable": () => ({ steps: [wait, fixConfig], topic: "api" }),
+  "etcd-unavailable": () => ({ steps: [wait, fixConfig, restore], topic: "etcd" }),
+  "etcd-not-starting": () => ({ steps: [wait, fixConfig], topic: "etcd" }),
+  "etcd-member-unhealthy": ({ hostnames }) => ({ steps: repairMember(hostnames), topic: "etcd" }),
+  "snapshot-failed": () => ({
+    steps: [
+      wait,
+      repair("Check etcd's health, and the space and permissions of phoebe:backupDir."),
+    ],
+    topic: "etcd",
+  }),
+  "lease-held": () => ({ steps: [wait], topic: "lease" }),
+  "health-check-fails": () => ({
+    steps: [
+      { action: "wait", limit: "the check's timeout" },
+      repair("Otherwise fix what the check finds, or change the check."),
+    ],
+    topic: "checks",
+  }),
+  "nodes-not-ready": () => ({
+    steps: [waitForNode, repair("Repair what is quoted above."), fixConfig],
+    topic: "unhealthy",
+  }),
+  "config-ineffective": ({ node }) => ({
+    headline: `The config of ${node} has not taken effect`,
+    steps: [fixEdit],
+    topic: "unhealthy",
+  }),
+  "etcd-data-unknown": ({ hostnames }) => ({
+    steps: [
+      ...bringBack(hostnames),
+      edit(
+        "A node that is back in maintenance mode needs a higher generation, or maintenanceAddress " +
+          "if it has another address. If its disk is permanently gone, remove its entry.",
+      ),
+      fixConfig,
+    ],
+    topic: "unreachable",
+  }),
+  "not-in-maintenance": () => ({
+    steps: [waitForNode, edit("If DHCP has given it another address, set maintenanceAddress.")],
+    topic: "unreachable",
+  }),
+  "not-reset": ({ hostnames }) => ({
+    steps: [
+      waitForNode,
+      command(
+        `If it cannot be reset, power it off, run phoebe remove-node ${hostnames[0]} --lost, and ` +
+          "wipe its disk before it boots again.",
+      ),
+    ],
+    topic: "unreachable",
+  }),
+  "node-still-running": () => ({
+    steps: [wait, repair("Check the address: the machine in maintenance mode may be another one.")],
+    topic: "unreachable",
+  }),
+  "data-unknown": () => ({ steps: [wait], topic: "storage" }),
+  "never-calm": () => ({
+    headline: "The safety checks never passed together",
+    steps: [wait],
+    topic: "peers",
+  }),
+} satisfies Catalog;
+
+/** The stops of a plan, or of a step that finds more than was planned. */
+const planning = {
+  stale: () => ({ headline: "The cluster has changed since this was planned", steps: [runAgain] }),
+  "exceeds-plan": ({ node }) => ({
+    headline: `${node || "The cluster"} was not changed, because it now needs more than this run planned`,
+    steps: [runAgain],
+  }),
+  refused: ({ node }) => ({
+    headline: `${node || "The cluster"} was not changed`,
+    steps: [edit("Correct that in the stack file or the patches.")],
+  }),
+  blocked: () => ({ headline: "These need your decision", steps: [] }),
+  "keeps-changing": ({ node }) => ({
+    headline: `${node} keeps changing`,
+    steps: [repair("Stop any other tool that manages it.")],
+  }),
+  paused: ({ hostnames, node }) => ({
+    headline: `Paused nodes are never changed, and this needs ${node}`,
+    steps: [{ action: "unpause", hostnames }],
+  }),
+  "other-run": () => ({
+    headline: "Another run is changing the cluster",
+    steps: [wait],
+    topic: "lease",
+  }),
+  preflight: () => ({
+    headline: "The rollout has not started. These would stop it halfway",
+    steps: [],
+    topic: "preflight",
+  }),
+  forecast: () => ({
+    headline: "pulumi up changes no healthy node until this has cleared",
+    steps: [],
+  }),
+} satisfies Catalog;
+
+/** The stops of the gates. The node has not been changed. */
+const gates = {
+  halted: ({ node }) => ({
+    headline: `The rollout is halted, because ${node || "the cluster"} became unhealthy during it`,
+    steps: [],
+    topic: "regression",
+  }),
+  "storage-recovering": ({ node }) => ({
+    headline: `${node} was not touched, because storage is still recovering`,
+    steps: [waitForStorage],
+    topic: "storage",
+  }),
+  "storage-degraded": ({ node }) => ({
+    // A forecast has no node, and its facts name the storage system.
+    headline: node && `${node} was not touched, because storage is degraded`,
+    steps: [repair("Repair the storage.")],
+    topic: "storage",
+  }),
+  "drain-blocked": ({ node }) => ({
+    headline: `${node} cannot be drained`,
+    steps: [],
+    topic: "drain",
+  }),
+  "two-members": ({ about: source }) => ({
+    headline:
+      `etcd ${source === "inference" ? "did not list its members, but seems to have two" : "has two members"}, ` +
+      "and loses its quorum while one reboots",
+    steps: [edit("Add a third control plane node.")],
+  }),
+  "undeclared-members": () => ({
+    headline:
+      "etcd has members that are not declared here. They count towards its quorum, and may " +
+      "belong to another stack with the same secrets",
+    steps: [edit("Declare them.")],
+  }),
+  "image-unavailable": ({ node }) => ({
+    headline: `${node} was not touched, because it cannot pull an image`,
+    steps: [wait, edit("Correct the version, the schematic or the registry's settings.")],
+    topic: "pull",
+  }),
+  "image-needs-config": ({ node }) => ({
+    headline: `${node} was not touched, because it cannot pull an image that it needs before its new config`,
+    steps: [
+      wait,
+      edit(
+        "If the new config is the fix, keep the running versions and schematic, and apply it alone first.",
+      ),
+    ],
+    topic: "pull",
+  }),
+} satisfies Catalog;
+
+const repairNode = (hostnames: readonly string[]) => repair(`Repair ${hostnames.join(", ")}.`);
+
+/** The stops during and after a change of a running node. */
+const changes = {
+  "config-rejected": ({ node }) => ({
+    headline: `Talos on ${node} rejects the config`,
+    steps: [fixEdit],
+  }),
+  "config-reverted": ({ node }) => ({
+    headline: `${node} has reverted to its previous config`,
+    steps: [edit("Correct the network and firewall settings in the edit, or revert it.")],
+  }),
+  "rolled-back": ({ node, about: paths }) => ({
+    headline: `${node} failed verification with its new config (${paths}), and was rolled back`,
+    steps: [fixEdit],
+    topic: "unhealthy",
+  }),
+  "rollback-failed": ({ node, hostnames, about: paths }) => ({
+    headline:
+      `${node} failed verification with its new config (${paths}). The rollback did not ` +
+      "complete, so the node stays unverified",
+    steps: [fixEdit, { action: "pause", hostnames }],
+    topic: "unhealthy",
+  }),
+  "not-rolled-back": ({ node, hostnames, about: reason }) => ({
+    headline: `${node} failed verification. It was not rolled back, because ${reason}`,
+    steps: [fixEdit, { action: "pause", hostnames }],
+    topic: "unhealthy",
+  }),
+  "verification-failed": ({ node, hostnames }) => ({
+    headline: `${node} failed verification`,
+    steps: [repairNode(hostnames), fixConfig, { action: "pause", hostnames }],
+    topic: "unhealthy",
+  }),
+  "cannot-start": ({ node }) => ({
+    headline: `A component of ${node} cannot start with the declared config`,
+    steps: [fixEdit],
+    topic: "unhealthy",
+  }),
+  "back-in-maintenance": ({ node, hostnames }) => ({
+    headline: `${node} came back in maintenance mode. It has booted from another medium, or lost its disk`,
+    steps: [{ action: "check-boot-order", hostnames }],
+    topic: "replace",
+  }),
+  "other-image": ({ node, about: version }) => ({
+    headline: `${node} came back with another image (Talos ${version})`,
+    steps: [{ action: "up" }],
+  }),
+  "not-installed": ({ node, about: image }) => ({
+    headline: `${node} did not install ${image}, and runs its previous system`,
+    steps: [wait, repair("Repair what is quoted above.")],
+  }),
+  "previous-system": ({ node, about: image }) => ({
+    headline:
+      `${node} came back with its previous system (${image}). Either the new one did not boot, or ` +
+      "Talos reverted the installation because the shutdown failed",
+    steps: [repair("Look for the cause on its console, such as a busy volume."), fixEdit],
+    topic: "unhealthy",
+  }),
+  "kubernetes-incomplete": ({ about: version }) => ({
+    headline: `The upgrade to Kubernetes ${version} is incomplete`,
+    steps: [],
+    topic: "api",
+  }),
+  "kubernetes-newer": ({ about: version }) => ({
+    headline: `Kubernetes was not changed, because it is newer than the declared ${version}`,
+    steps: [],
+  }),
+} satisfies Catalog;
+
+/** The stops of installations and of the bootstrap. */
+const installations = {
+  "wrong-machine": ({ node }) => ({
+    headline: `${node} was not changed, because another machine answers for it`,
+    steps: [edit("Correct its address, its hostname or its pin.")],
+  }),
+  "wrong-hostname": ({ node, about: hostname }) => ({
+    headline: `${node} has joined with the hostname ${hostname}`,
+    steps: [
+      edit(
+        "Use that name in its entry, or remove the patch that deletes its hostname and reinstall it.",
+      ),
+    ],
+  }),
+  "installation-interrupted": ({ node }) => ({
+    headline: `The installation of Talos on ${node} was interrupted, and it cannot boot from its disk`,
+    steps: [
+      command("Then power-cycle it, raise its generation in the stack file, and run pulumi up."),
+    ],
+  }),
+  "disk-has-cluster": ({ node }) => ({
+    headline: `${node} still has a cluster's data on its disk, and its etcd would start with that`,
+    steps: [repair("Check that this is the right machine.")],
+  }),
+  "disk-has-other-talos": ({ node, about: declared }) => ({
+    headline: `${node} has a Talos on its disk that cannot be used`,
+    steps: [command(`Then power-cycle the machine with the ISO image of ${declared}.`)],
+  }),
+  "bootstrap-not-planned": () => ({
+    headline:
+      "No control plane node has etcd's data, and this run's plan does not start a new cluster",
+    steps: [repair("Run pulumi preview, which says why."), restore],
+    topic: "lostCluster",
+  }),
+  "cluster-existed": ({ about: name }) => ({
+    headline: `Cluster ${name} is not bootstrapped again`,
+    steps: [
+      edit("If a node still has the data, declare it."),
+      command("To start empty, run phoebe reset."),
+    ],
+    topic: "lostCluster",
+  }),
+} satisfies Catalog;
+
+/** The stops of `remove-node`, `reset` and `restore`. */
+const operations = {
+  "not-yet-installed": ({ node }) => ({
+    headline: `${node} was not rebooted, because Talos is not installed`,
+    steps: [{ action: "up" }],
+  }),
+  "unknown-node": ({ about: hostname }) => ({
+    headline: `Neither etcd nor Kubernetes knows a node ${hostname}`,
+    steps: [command("To reset a machine anyway, add --address <ip>.")],
+  }),
+  "other-node-name": ({ node, about: name }) => ({
+    headline: `${node} was not reset: its config names the Node ${name}, which has another address`,
+    steps: [command("If that is the same machine, pass the Node's address with --address.")],
+  }),
+  "not-lost": ({ node, hostnames }) => ({
+    headline: `${node} is not lost. Nothing was changed`,
+    steps: [wait, command(`To remove it, run phoebe remove-node ${hostnames[0]} --reset.`)],
+  }),
+  "is-endpoint": ({ node, hostnames }) => ({
+    headline: `${node} was not reset: no other node has the address of the cluster's endpoint`,
+    steps: [{ action: "redeclare", to: "move-endpoint", hostnames }],
+    topic: "endpoint",
+  }),
+  "removal-loses-quorum": ({ hostnames, about: member }) => ({
+    headline: `Without ${member}, etcd would lose its quorum`,
+    steps: repairMember(hostnames),
+    topic: "etcd",
+  }),
+  "only-copy": () => ({
+    headline: "Nothing was erased, because no other copy of this data is known to be healthy",
+    steps: [repair("Move, replicate or copy it (talosctl -n <ip> copy <path> <folder>).")],
+    topic: "wipe",
+  }),
+  "has-quorum": ({ node }) => ({
+    headline: `etcd on ${node} has quorum`,
+    steps: [
+      repair("To repair one node, replace that node instead."),
+      command("To take a working cluster back to the snapshot, add --replace."),
+    ],
+    topic: "replace",
+  }),
+  "restore-expired": () => ({
+    headline:
+      "etcd has quorum. A restore from this file stopped more than an hour ago, and is not resumed",
+    steps: [command("To finish it, reboot the workers that have not rebooted since.")],
+  }),
+  "restore-unfinished": () => ({
+    headline: "etcd runs from the snapshot, but the nodes have not all been checked and rebooted",
+    steps: [fixConfig],
+  }),
+  "snapshot-does-not-fit": ({ about: file }) => ({
+    headline: `${file} does not fit this cluster. Nothing was changed`,
+    steps: [
+      edit("Use a snapshot of this cluster, or the secrets that the snapshot was taken with."),
+    ],
+  }),
+  "versions-apart": ({ about: declared }) => ({
+    headline:
+      `The restore would install Kubernetes ${declared}, more than one minor version from what ` +
+      "the other members run. Nothing was changed",
+    steps: [],
+  }),
+  "settings-differ": ({ node, about: other }) => ({
+    headline: `After the restore, ${node} would differ from ${other} in what cannot change later. Nothing was changed`,
+    steps: [edit(`Declare what ${other} runs. For a key or a CA, ${currentSecretsAdvice}.`)],
+  }),
+  "no-etcd-partition": ({ node }) => ({
+    headline: `${node} reports no partition that holds etcd`,
+    steps: [wait, repair("Check its disk on its console.")],
+  }),
+  "undeclared-control-plane": () => ({
+    headline: "etcd may still run on nodes that are not declared",
+    steps: [wait, edit("Declare them. Cluster discovery forgets a dead node after 30 minutes.")],
+  }),
+} satisfies Catalog;
+
+/** What each code means. */
+export const catalog = {
+  ...waits,
+  ...planning,
+  ...gates,
+  ...changes,
+  ...installations,
+  ...operations,
+};
+
+/** Identifies a way to stop. */
+export type StopCode = keyof typeof catalog;

@@ -1,0 +1,129 @@
+/** What a user can do after a stop. Steps are plain data, which step-text.ts puts into words. */
+
+/** A key of the stack file that holds a version. */
+export type VersionKey = "talosVersion" | "kubernetesVersion";
+
+/** What it takes to undo a rollout. */
+export interface Revert {
+  /** The patch versions that the rollout has brought. */
+  readonly running: readonly string[];
+  /** The versions that those have replaced. */
+  readonly previous: Readonly<Partial<Record<VersionKey, string>>>;
+  /** All names that `PHOEBE_ALLOW` needs for the revert. */
+  readonly allow: readonly string[];
+  /** Whether the rollout includes a new minor version, which cannot be undone. */
+  readonly isPartial: boolean;
+}
+
+/** Allows names (config/allow.ts), and so gets past a check. */
+export interface AllowStep {
+  readonly action: "allow";
+  readonly names: readonly string[];
+  /** `run` is `PHOEBE_ALLOW`, and `stack file` is `phoebe:allow`. */
+  readonly in: "run" | "stack file";
+  /** The names in `PHOEBE_ALLOW` that have to stay, or an earlier stop would come back. */
+  readonly kept: readonly string[];
+}
+
+/** The nodes that a step is about. */
+interface OfNodes {
+  readonly hostnames: readonly string[];
+}
+
+/** One thing that a user can do. Most steps apply only under a condition, which their text states. */
+export type NextStep =
+  /** The cause has passed. */
+  | { readonly action: "run-again" }
+  /** The cause may pass by itself. `limit` names the setting that gives it more time. */
+  | { readonly action: "wait"; readonly limit?: string }
+  /** Here and below, `instruction` is a whole sentence. */
+  | { readonly action: "repair"; readonly instruction: string }
+  | ({ readonly action: "check-boot-order" } & OfNodes)
+  | ({ readonly action: "uncordon" } & OfNodes)
+  | ({ readonly action: "edit-on-node" } & OfNodes)
+  | { readonly action: "fix-edit" }
+  | { readonly action: "fix-config" }
+  | { readonly action: "edit"; readonly instruction: string }
+  | { readonly action: "set-version"; readonly key: VersionKey; readonly version: string }
+  | { readonly action: "earlier-patch"; readonly version: string }
+  | ({ readonly action: "unpause" } & OfNodes)
+  | ({ readonly action: "redeclare"; readonly to: "move-endpoint" | "repair-api" } & OfNodes)
+  | { readonly action: "up" }
+  | ({ readonly action: "go-back" } & Revert)
+  | ({ readonly action: "pause" } & OfNodes)
+  | ({ readonly action: "reset-at-console" } & OfNodes)
+  | { readonly action: "reinstall"; readonly address: string; readonly generation?: number }
+  | { readonly action: "wipe-disk"; readonly command: string }
+  | ({ readonly action: "remove-node"; readonly because: RemovalReason } & OfNodes)
+  | { readonly action: "restore"; readonly snapshot?: string }
+  | { readonly action: "command"; readonly instruction: string }
+  | {
+      readonly action: "erase-data";
+      readonly names: readonly string[];
+      readonly in: "command" | "entry";
+    }
+  | AllowStep;
+
+/** Why a node would be removed. `gone` and `waiting-to-join` need `--lost`, the others `--reset`. */
+export type RemovalReason = "gone" | "waiting-to-join" | "beyond-repair" | "undeclared";
+
+/**
+ * The actions, from the least risky to the most. The kinds of steps follow each other in this list,
+ * except that pausing a node comes after going back: a pause lets the rollout reach the other nodes.
+ */
+const actionsByRisk = [
+  // Run again.
+  "run-again",
+  "wait",
+  // Repair something by hand.
+  "check-boot-order",
+  "uncordon",
+  "repair",
+  // Edit the stack file.
+  "fix-edit",
+  "set-version",
+  "earlier-patch",
+  "fix-config",
+  "edit",
+  "unpause",
+  "redeclare",
+  "up",
+  // Go back.
+  "go-back",
+  "pause",
+  // Run a command that phoebe does not check, or that erases a machine.
+  "edit-on-node",
+  "reset-at-console",
+  "wipe-disk",
+  "reinstall",
+  "remove-node",
+  "restore",
+  "command",
+  // Bypass a check.
+  "erase-data",
+  "allow",
+] as const satisfies readonly NextStep["action"][];
+
+/** A step's place in the order of risk. A higher number is riskier. */
+export const riskRankOf = ({ action }: NextStep) => actionsByRisk.indexOf(action);
+
+/** Whether a step gets past a check without removing the reason for it. */
+export const isBypass = ({ action }: NextStep) => action === "allow" || action === "erase-data";
+
+/** Puts steps into the order of their risk. It drops duplicates, and joins the names to allow. */
+export function orderSteps(steps: readonly NextStep[]): NextStep[] {
+  const keyOf = (step: NextStep) => {
+    if (step.action === "allow") return `allow in ${step.in}`;
+    return step.action === "wait" ? "wait" : JSON.stringify(step);
+  };
+  const join = (group: readonly NextStep[]): NextStep => {
+    const last = group.at(-1) as NextStep;
+    if (last.action !== "allow") return last;
+    const names = group.flatMap((step) => (step.action === "allow" ? step.names : []));
+    return { ...last, names: [...new Set(names)] };
+  };
+  // A name for one run is for what must never become a lasting exception, so it is the riskier.
+  const rankOf = (step: NextStep) =>
+    riskRankOf(step) + (step.action === "allow" && step.in === "run" ? 0.5 : 0);
+  return [...Map.groupBy(steps, keyOf).values()].map(join).sort((a, b) => rankOf(a) - rankOf(b));
+}

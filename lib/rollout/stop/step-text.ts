@@ -1,0 +1,158 @@
+/** Puts a next step into words. */
+
+import { allowSetting, mayLast } from "../../config/allow.ts";
+import { docLink } from "../../util/paths.ts";
+import type { AllowStep, NextStep, RemovalReason, Revert } from "./next-step.ts";
+
+/** A sentence or two, and then any lines that the user can copy. */
+export type StepText = readonly [text: string, ...toCopy: string[]];
+
+/**
+ * Describes a step.
+ *
+ * @param command - What has stopped, such as `pulumi up`. Undefined if that is unknown here.
+ */
+export function describeStep(step: NextStep, command?: string): StepText {
+  const again = command ? `run ${command} again` : "run this again";
+  const nodes = "hostnames" in step ? step.hostnames.join(", ") : "";
+  switch (step.action) {
+    case "run-again":
+      return [`${again.replace("run", "Run")}.`];
+    case "wait": {
+      const limit = step.limit ? ` If it always takes this long, raise ${step.limit}.` : "";
+      return [`If it only needs more time, ${again}.${limit}`];
+    }
+    case "repair":
+    case "edit":
+    case "command":
+      return [step.instruction];
+    case "check-boot-order":
+      return [
+        `If the disk of ${nodes} is intact, remove the installer's medium or correct the boot ` +
+          "order, and power-cycle it.",
+      ];
+    case "uncordon":
+      return [`Unpause or uncordon ${nodes}, because a cordoned node takes no replicas.`];
+    case "edit-on-node":
+      return [
+        `If a firewall rule keeps ${nodes} out of etcd, correct it in the patches and with ` +
+          "talosctl -n <ip> edit machineconfig.",
+      ];
+    case "fix-edit":
+      return ["Fix or revert the edit, and run pulumi up."];
+    case "fix-config":
+      return ["If a machine config is the cause, correct it and run pulumi up."];
+    case "set-version":
+      return [`To keep the running version, set phoebe:${step.key} to ${step.version}.`];
+    case "earlier-patch":
+      return [`If ${step.version} does not start, declare an earlier patch version first.`];
+    case "unpause":
+      return [`Remove paused: true from ${nodes}.`];
+    case "redeclare":
+      return step.to === "move-endpoint"
+        ? [`Declare ${nodes} again, and move the endpoint first.`]
+        : [
+            `If a config has broken the API, declare ${nodes} again with paused: true, correct ` +
+              "the config, and run pulumi up.",
+          ];
+    case "up":
+      return ["Run pulumi up."];
+    case "go-back":
+      return describeGoingBack(step);
+    case "pause":
+      return [`To go on without ${nodes}, set paused: true in its entry.`];
+    case "reset-at-console":
+      return [`If a config has cut ${nodes} off, reset it at its console, which erases it.`];
+    case "reinstall":
+      return [
+        `To erase and reinstall it, check installDisk (talosctl -n ${step.address} get disks ` +
+          `--insecure) and raise its generation in the stack file${step.generation ? ` to ${step.generation}` : ""}.`,
+      ];
+    case "wipe-disk":
+      return ["If nobody needs what is on it, erase it:", step.command];
+    case "remove-node":
+      return [describeRemoval(step.hostnames, step.because)];
+    case "restore":
+      return [
+        `If etcd has permanently lost its quorum or its data, run phoebe restore ${step.snapshot ?? "<snapshot>"}.`,
+      ];
+    case "erase-data":
+      return step.in === "entry"
+        ? [`To lose that data, set eraseData: ${JSON.stringify(step.names)} in its entry.`]
+        : [
+            "To lose that data, add:",
+            step.names.map((name) => `--erase-data ${quoted(name)}`).join(" \\\n"),
+          ];
+    case "allow":
+      return describeAllowing(step, command);
+  }
+}
+
+const quoted = (word: string) =>
+  /^[\w./:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+
+function describeRemoval(hostnames: readonly string[], because: RemovalReason): string {
+  const [nodes, [first = "<hostname>"]] = [hostnames.join(" or "), hostnames];
+  const remove = `phoebe remove-node ${hostnames.length > 1 ? "<hostname>" : first}`;
+  switch (because) {
+    case "gone":
+      return `If the machine or the disk of ${nodes} is gone, remove its entry and run ${remove} --lost.`;
+    case "waiting-to-join":
+      return (
+        `If another member is waiting to join too, remove the entry of ${nodes}, run ${remove} ` +
+        "--lost, and add it again later."
+      );
+    case "beyond-repair":
+      return (
+        `If ${nodes} cannot be repaired, as with corrupt etcd data, remove its entry, run ` +
+        `${remove} --reset, and add it again.`
+      );
+    case "undeclared":
+      return `To remove ${nodes} instead, run ${remove} --reset, or --lost if the machine is gone.`;
+  }
+}
+
+function describeGoingBack({ running, previous, allow, isPartial }: Revert): StepText {
+  const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
+  const were = versions.length > 0 ? ` (${versions.join(", ")})` : "";
+  // The name of a downgrade has the version that is left, which would otherwise look like a typo.
+  const from = running.length > 0 ? ` from ${running.join(" and ")}` : "";
+  const text = isPartial
+    ? `phoebe does not go back a minor version: see ${docLink("guides/upgrade.md#go-back")}. To ` +
+      `undo any other edit${were}, revert it and run:`
+    : `To go back${from}, undo your edit${were}, and run:`;
+  return [text, `${allow.length > 0 ? `${allowSetting(allow)} ` : ""}pulumi up`];
+}
+
+function describeAllowing({ names, in: where, kept }: AllowStep, command?: string): StepText {
+  const risks = [...new Set(names.map(riskOf))].join(" and ");
+  if (where === "stack file") {
+    const text = `Only if it is always like this, add to phoebe:allow in the stack file. That ${risks}:`;
+    return [text, ...names.map((name) => `- ${name}`)];
+  }
+  const lasting = names.every(mayLast) ? " (or use phoebe:allow, for every run)" : "";
+  const setting = allowSetting(names, kept);
+  // The command may begin with the setting that this one replaces.
+  const line = command ? `${setting} ${command.replace(/^PHOEBE_ALLOW=\S* /, "")}` : setting;
+  return [`To go on anyway, which ${risks}, ${command ? "run" : "set"}${lasting}:`, line];
+}
+
+/** What each name risks. The first pattern that matches applies. */
+const risks: readonly (readonly [RegExp, string])[] = [
+  [/^(ceph|longhorn|cloudnativepg|skip\/storage)\//, "can lose data"],
+  [/^skip\/snapshot\//, "can lose etcd's data"],
+  [/^skip\/etcd\//, "can stop the cluster"],
+  [/^skip\/drain\//, "reboots the node with its pods still running"],
+  [/^skip\/lease\//, "lets two runs take nodes down at once"],
+  [/^skip\/checks\//, "interrupts whatever your health checks protect"],
+  [/^skip\/peers\//, "takes a second node down"],
+  [/^(budget|pod)\//, "deletes those pods"],
+  [/^quorum\//, "takes the Kubernetes API down at each reboot"],
+  [/^downgrade\//, "downgrades the nodes"],
+  [/^drift\//, "overwrites what was changed by hand"],
+  [/^node\/[^/]+\/disk\//, "can cost every other node that disk too"],
+];
+
+/** Says what allowing a name risks, as a predicate such as "can lose data". */
+export const riskOf = (name: string) =>
+  risks.find(([pattern]) => pattern.test(name))?.[1] ?? "can spread the fault to the other nodes";

@@ -1,0 +1,101 @@
+/** Puts a stop into words: for an error, the ending of a run, a preview and `status`. */
+
+import { runbook } from "./catalog.ts";
+import { type NextStep, orderSteps } from "./next-step.ts";
+import { describeStep } from "./step-text.ts";
+import { kindOf, type NodeChanged, nextStepsOf, type Stop } from "./stop.ts";
+
+/** How much of a stop is shown, and for which command. */
+export interface StopFormat {
+  /** What has stopped, such as `pulumi up`. */
+  readonly command?: string;
+  readonly maxFacts?: number;
+  /** In characters. */
+  readonly maxFactLength?: number;
+  /** The nodes that stay cordoned. */
+  readonly cordoned?: readonly string[];
+}
+
+/** Says what has happened and on which node, what state the cluster is in, and what to do next. */
+export function formatStop(stop: Stop, format: StopFormat = {}): string[] {
+  const { topic } = kindOf(stop);
+  return [
+    ...describeSituation(stop, format),
+    ...formatSteps(nextStepsOf(stop), format.command),
+    ...(topic ? [`See ${runbook[topic]}.`] : []),
+  ];
+}
+
+/** The beginning of `formatStop`, without the steps. */
+export function describeSituation(stop: Stop, format: StopFormat = {}): string[] {
+  const { maxFacts = 20, maxFactLength = 600, cordoned = [] } = format;
+  const facts = [...new Set(stop.facts)];
+  // The headline of the preflight says that this run has changed no healthy node.
+  const lead = stop.code === "preflight" ? "Changed by an earlier run or a repair" : undefined;
+  return [
+    `${headlineOf(stop)}${facts.length > 0 ? ":" : "."}`,
+    ...facts.slice(0, maxFacts).map((fact) => `- ${shorten(fact, maxFactLength)}`),
+    ...(facts.length > maxFacts ? [`- and ${facts.length - maxFacts} more`] : []),
+    ...describeChanged(stop.changed ?? [], lead),
+    ...describeCordoned(cordoned),
+  ];
+}
+
+/** One sentence about what has happened, without its full stop. Empty if the facts say it all. */
+export function headlineOf(stop: Stop): string {
+  const { waited } = stop;
+  const timeout = waited ? `Timed out after ${waited.seconds} s waiting for ${waited.what}` : "";
+  return kindOf(stop).headline || timeout;
+}
+
+function formatSteps(steps: readonly NextStep[], command: string | undefined): string[] {
+  const texts = steps.map((step) => describeStep(step, command));
+  const indented = (lines: readonly string[]) =>
+    lines.flatMap((line) => line.split("\n")).map((line) => `     ${line}`);
+  const [only, second] = texts;
+  if (only && !second) return [only[0], ...indented(only.slice(1))];
+  return [
+    "What you can do, the safest first:",
+    ...texts.flatMap(([text, ...toCopy], index) => [`${index + 1}. ${text}`, ...indented(toCopy)]),
+  ];
+}
+
+/** Describes steps within a line, as a finding of a plan or a problem in `status` needs them. */
+export const describeStepsInline = (steps: readonly NextStep[]) =>
+  orderSteps(steps)
+    .flatMap((step) => describeStep(step, "pulumi up"))
+    .join(" ");
+
+/** Cuts the middle out of a long fact. A wrapped error has its context first, and its cause last. */
+function shorten(fact: string, maxLength: number): string {
+  if (fact.length <= maxLength) return fact;
+  const start = fact
+    .slice(0, maxLength * 0.4)
+    .replace(/(:| )[^:]*$/, "$1")
+    .trimEnd();
+  const end = fact.slice(-(maxLength - start.length - 3)).replace(/^[^:]{0,40}: |^\S* /, "");
+  return `${start} … ${end}`;
+}
+
+const changeNames = {
+  talos: "Talos",
+  kubernetes: "Kubernetes",
+  config: "the config",
+  reboot: "a reboot",
+} satisfies Record<NodeChanged["kind"], string>;
+
+/** Says in one line which nodes have the rollout's changes. Empty if none has. */
+export function describeChanged(
+  changed: readonly NodeChanged[],
+  lead = "Changed so far",
+): string[] {
+  const parts = Object.entries(changeNames).flatMap(([kind, name]) => {
+    const hostnames = changed.filter((each) => each.kind === kind).map(({ hostname }) => hostname);
+    return hostnames.length > 0 ? `${name} on ${[...new Set(hostnames)].join(", ")}` : [];
+  });
+  return parts.length > 0 ? [`${lead}: ${parts.join("; ")}.`] : [];
+}
+
+/** Says in one line which nodes stay cordoned. Empty if none does. */
+export const describeCordoned = (hostnames: readonly string[]) =>
+  hostnames.length > 0 ? [`Still cordoned: ${hostnames.join(", ")}.`] : [];
