@@ -2,7 +2,12 @@ import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
 import { type Credentials, kubeconfigFor } from "../lib/clients/credentials.ts";
 import { apiServerUrl } from "../lib/clients/kubernetes/client.ts";
+import type { Bundle } from "../lib/config/secrets/bundle.ts";
+import { findKubernetesAdminProblem } from "../lib/config/secrets/certificates.ts";
 import { isControlPlane, type NodeSpec, sortByHostname } from "../lib/rollout/model/declared.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { sha256 } from "../lib/util/strings.ts";
+import { throwForPulumi } from "./program/log.ts";
 
 /** The arguments of {@link Kubeconfig}. */
 export interface KubeconfigArgs {
@@ -14,6 +19,8 @@ export interface KubeconfigArgs {
   readonly nodes: readonly NodeSpec[];
   /** The address of a node whose API server is ready. Undefined if there is none yet. */
   readonly readyApiServer: string | undefined;
+  /** The cluster's secrets bundle, which has the only Kubernetes CA that is trusted. */
+  readonly bundle: Bundle;
   /** Talos API client credentials. */
   readonly talosCredentials: pulumi.Input<Credentials>;
   /**
@@ -55,14 +62,18 @@ export class Kubeconfig extends pulumi.ComponentResource {
     const certificate = new talos.cluster.Kubeconfig(
       name,
       { node, endpoint: node, clientConfiguration },
-      // The provider keeps a certificate until it is about to expire, even after a CA rotation.
-      { parent: this, replaceOnChanges: ["clientConfiguration"], hooks: { beforeCreate } },
+      {
+        parent: this,
+        // The provider keeps a certificate until it is about to expire, even after a rotation of
+        // the Talos CA or the Kubernetes CA.
+        replaceOnChanges: ["clientConfiguration"],
+        replacementTrigger: sha256(args.bundle.certs.k8s.crt),
+        hooks: { beforeCreate },
+      },
     );
-    const issued = certificate.kubernetesClientConfiguration.apply((configuration) => ({
-      ca: configuration.caCertificate,
-      crt: configuration.clientCertificate,
-      key: configuration.clientKey,
-    }));
+    const issued = pulumi
+      .all([certificate.kubernetesClientConfiguration, certificate.urn])
+      .apply(([answer, urn]) => verifyAnswer(answer, args.bundle, { node, urn }));
     const credentials = pulumi.secret(
       certificate.urn.apply(() => pulumi.output(isNew ? args.previewCredentials : issued)),
     );
@@ -73,6 +84,31 @@ export class Kubeconfig extends pulumi.ComponentResource {
     this.forStack = forServer(apiServerUrl(args.readyApiServer ?? node));
     this.registerOutputs();
   }
+}
+
+/**
+ * Returns the certificate and key that the provider got from a node, with the bundle's CA. Nothing
+ * else in the answer is used. The provider first connects without verifying TLS, and keeps that
+ * connection if the machine answers, so anyone at the node's address can have written the answer.
+ *
+ * @throws {pulumi.RunError} If the answer does not match the bundle.
+ * @see https://github.com/siderolabs/terraform-provider-talos/blob/v0.11.0/pkg/talos/util.go
+ */
+function verifyAnswer(
+  answer: pulumi.Unwrap<talos.cluster.Kubeconfig["kubernetesClientConfiguration"]>,
+  bundle: Bundle,
+  { node, urn }: { readonly node: string; readonly urn: string },
+): Credentials {
+  const { caCertificate: ca, clientCertificate: crt, clientKey: key } = answer;
+  const problem = findKubernetesAdminProblem(bundle, { ca, crt, key });
+  if (!problem) return { ca: bundle.certs.k8s.crt, crt, key };
+  const error = new UserError(
+    `The kubeconfig from ${node} was not used, because ${problem}. Another machine may have ` +
+      "answered at that address. No app was changed.\n" +
+      "Check which machine has the address. Pulumi has stored the answer, so then request a " +
+      `new kubeconfig:\n  pulumi up --replace '${urn}'`,
+  );
+  throwForPulumi(error);
 }
 
 /** Sorts by hostname, as the etcd bootstrap does, so that every run picks the same node. */

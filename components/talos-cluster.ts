@@ -192,6 +192,7 @@ export class TalosCluster extends pulumi.ComponentResource {
         endpoint,
         nodes,
         readyApiServer: observed.api.state === "ready" ? observed.api.address : undefined,
+        bundle,
         talosCredentials: secrets.talosCredentials,
         previewCredentials: secrets.kubernetesCredentials,
       },

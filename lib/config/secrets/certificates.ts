@@ -21,6 +21,10 @@ const dayMs = 24 * 60 * minuteMs;
 const clockSkewMs = dayMs;
 const renewalPeriodMs = 180 * dayMs;
 
+/** The group of Kubernetes's administrators. */
+const adminGroup = "system:masters";
+const pemCertificate = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+
 /** An Ed25519 key in PKCS #8 is this header followed by a 32-byte seed (RFC 8410). */
 const ed25519Header = Buffer.from("302e020100300506032b657004220420", "hex");
 
@@ -49,7 +53,7 @@ export function kubernetesCredentials(bundle: Bundle): Credentials {
 /** Returns new administrator credentials for the Kubernetes API, for a user name. */
 export function issueKubernetesAdmin(bundle: Bundle, user: string, ttlMs: number): Credentials {
   return issueWithNewKey(bundle.certs.k8s, ttlMs, {
-    subject: { organization: "system:masters", commonName: user },
+    subject: { organization: adminGroup, commonName: user },
     key: generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey,
   });
 }
@@ -60,6 +64,36 @@ export function issueTalosClient(bundle: Bundle, role: string, ttlMs: number): C
     subject: { organization: role },
     key: generateKeyPairSync("ed25519").privateKey,
   });
+}
+
+/**
+ * Compares Kubernetes credentials from an unauthenticated source with the secrets bundle. Their
+ * `ca` may list further CAs, as Talos does for `cluster.acceptedCAs`.
+ *
+ * @returns What is wrong, or undefined if they are an administrator's, from the bundle's CA.
+ */
+export function findKubernetesAdminProblem(
+  { certs: { k8s } }: Bundle,
+  { ca, crt, key }: Credentials,
+): string | undefined {
+  const own = new X509Certificate(Buffer.from(k8s.crt, "base64"));
+  try {
+    const listed = atob(ca).match(pemCertificate) ?? [];
+    if (!listed.some((pem) => new X509Certificate(pem).raw.equals(own.raw)))
+      return "its CA is not the Kubernetes CA of the secrets file";
+
+    const client = new X509Certificate(Buffer.from(crt, "base64"));
+    if (!client.verify(own.publicKey))
+      return "its certificate was not signed by the Kubernetes CA of the secrets file";
+    // A kubelet also has a certificate from this CA.
+    if (!client.subject.split("\n").includes(`O=${adminGroup}`))
+      return "its certificate is not an administrator's";
+    return client.checkPrivateKey(parsePrivateKey(key))
+      ? undefined
+      : "its key does not belong to its certificate";
+  } catch {
+    return "its certificates or its key cannot be read";
+  }
 }
 
 /** Returns when a certificate expires. */

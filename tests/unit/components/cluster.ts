@@ -9,6 +9,7 @@ import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { fillConfig, renderConfigs } from "../../../lib/config/machines/render.ts";
 import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
 import { privateValuesOf } from "../../../lib/config/secrets/bundle.ts";
+import { kubernetesCredentials } from "../../../lib/config/secrets/certificates.ts";
 import type { PlannedStack } from "../../../lib/operations/plan-stack.ts";
 import { declare } from "../../../lib/rollout/declare.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
@@ -28,9 +29,12 @@ export const plantedSecret = "a-secret-of-the-machine-config";
 /** Sets the mocks, and returns a stack with six nodes, a CNI and one other release. */
 export async function setUpStack(): Promise<OpenedStack> {
   const schematic = parseSchematic("s.yaml", "");
+  const bundle = await generateSecrets("v1.6");
+  const { ca, crt, key } = kubernetesCredentials(bundle);
+  const issued = { caCertificate: ca, clientCertificate: crt, clientKey: key };
   const newResource = ({ inputs }: pulumi.runtime.MockResourceArgs) => ({
     id: schematic.id,
-    state: { ...inputs, kubernetesClientConfiguration: {} },
+    state: { ...inputs, kubernetesClientConfiguration: issued },
   });
   await pulumi.runtime.setMocks(
     { newResource, call: ({ token }) => expect.unreachable(token) },
@@ -39,7 +43,6 @@ export async function setUpStack(): Promise<OpenedStack> {
     false,
   );
   recordRegistrations();
-  const bundle = await generateSecrets("v1.6");
   const cluster = parseCluster({ ...defaultSettings, nodes, maxUnavailableWorkers: 2 });
   const patch = { file: "env.yaml", text: `machine: { env: { PLANTED: ${plantedSecret} } }` };
   const rendered = await renderConfigs(

@@ -16,6 +16,8 @@ interface Registration {
   readonly custom: boolean;
   readonly dependencies: readonly string[];
   readonly ignoreChanges: readonly string[];
+  /** Pulumi replaces the resource when this value changes. */
+  readonly replacementTrigger: unknown;
   readonly protect: boolean;
   readonly retainOnDelete: boolean;
   readonly secretOutputs: readonly string[];
@@ -74,6 +76,7 @@ export function recordRegistrations(): void {
         custom,
         dependencies,
         ignoreChanges,
+        replacementTrigger: request.getReplacementTrigger()?.toJavaScript(),
         protect,
         retainOnDelete: retainondelete,
         secretOutputs,
