@@ -40,7 +40,9 @@ export class Schematic extends pulumi.ComponentResource {
       const { stdout } = new Step(name, { request, trigger }, { parent: this });
       this.id = pulumi.unsecret(stdout).apply((json) => (JSON.parse(json) as SchematicResult).id);
     } else {
-      this.id = new talos.imagefactory.Schematic(name, { schematic: text }, { parent: this }).id;
+      // The URL is a setting of the provider, whose change alone would not submit anything.
+      const options = { parent: this, replacementTrigger: imageFactoryUrl };
+      this.id = new talos.imagefactory.Schematic(name, { schematic: text }, options).id;
     }
 
     // A preview does not contact Image Factory.

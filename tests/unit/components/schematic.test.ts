@@ -3,6 +3,7 @@ import { beforeAll, expect, test } from "vitest";
 import { Schematic } from "../../../components/schematic.ts";
 import { reencodeSchematic } from "../../../lab/plugins/talos-schematic.ts";
 import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
+import { recordRegistrations, registrationOf } from "./registrations.ts";
 
 const idOf = (text: string) => parseSchematic("", text).id;
 
@@ -17,7 +18,10 @@ function newResource({ inputs }: pulumi.runtime.MockResourceArgs) {
   return { id: "id", state: { stdout } };
 }
 
-beforeAll(() => pulumi.runtime.setMocks({ newResource, call: () => ({}) }, "p", "s", false));
+beforeAll(async () => {
+  await pulumi.runtime.setMocks({ newResource, call: () => ({}) }, "p", "s", false);
+  recordRegistrations();
+});
 
 test.each([
   "extraKernelArgs: [iommu=pt]",
@@ -29,4 +33,22 @@ test.each([
   const args = { schematic, imageFactoryUrl: "https://a.example", secrets: [] };
   const { id } = new Schematic(schematic.id, args);
   expect(await new Promise((resolve) => id.apply(resolve))).toBe(schematic.id);
+});
+
+test.each([
+  ["the provider", "extraKernelArgs: [iommu=pt]"],
+  ["a step", "diskImage: { sectorSize: 4096 }"],
+])("%s submits a schematic again to another Image Factory", async (_, customization) => {
+  const schematic = parseSchematic("schematic.yaml", `customization: { ${customization} }`);
+  /** Returns what Pulumi compares to decide whether the resource changes. */
+  async function register(imageFactoryUrl: string) {
+    const { id } = new Schematic("moved", { schematic, imageFactoryUrl, secrets: [] });
+    await new Promise((resolve) => id.apply(resolve));
+    const { unmaskedInputs, replacementTrigger, ignoreChanges } = registrationOf("moved");
+    expect(ignoreChanges).not.toContain("*");
+    return { unmaskedInputs, replacementTrigger };
+  }
+  const before = await register("https://a.example");
+  expect(await register("https://a.example")).toEqual(before);
+  expect(await register("https://b.example")).not.toEqual(before);
 });
