@@ -51,13 +51,39 @@ describe("the digests of a stack", () => {
     expect(await digest({ files })).toEqual(await digest());
   });
 
+  const namespace =
+    "{ apiVersion: v1, kind: Namespace, metadata: { name: kube-system, labels: { a: b } } }";
+  const configMap = "{ apiVersion: v1, kind: ConfigMap, metadata: { name: a } }";
+
   test.each([
     ["node w1", { files: { "patches/worker/a.yaml": "machine: { env: { A: b } }" } }],
     ["node w1", { password: "b" }],
     ["the settings", { settings: { allow: ["quorum/two-nodes"] } }],
     ["release kube-system/cilium", { files: { "apps/kube-system/cilium/values.yaml": "a: 1" } }],
+    ["the namespaces", { files: { "apps/kube-system/namespace.yaml": namespace } }],
+    ["the manifests", { files: { "apps/kube-system/manifests/a.yaml": configMap } }],
   ])("name %s if it changes", async (part, change) => {
     expect(compare(await digest(), await digest(change))).toThrow(`It affects ${part}.`);
+  });
+
+  const site = {
+    "apps/web/site/release.yaml":
+      "chart: site\nversion: 1.0.0\nrepository: https://helm.example\nlifecycle: managed\n",
+  };
+  const [c1, w1] = defaultSettings.nodes;
+
+  test.each([
+    ["release web/site", { files: site }],
+    ["node w2", { settings: { nodes: [c1, w1, { ...w1, hostname: "w2", address: "10.0.0.22" }] } }],
+  ])("name %s if it is added or removed", async (part, addition) => {
+    const [smaller, larger] = [await digest(), await digest(addition)];
+    expect(compare(smaller, larger)).toThrow(new RegExp(`It affects .*${part}`));
+    expect(compare(larger, smaller)).toThrow(new RegExp(`It affects .*${part}`));
+  });
+
+  test("name the settings if only the order of the nodes changes", async () => {
+    const reordered = await digest({ settings: { nodes: [w1, c1] } });
+    expect(compare(await digest(), reordered)).toThrow("It affects the settings.");
   });
 
   test("need the cluster's key, so a guessed password cannot be tested", async () => {
