@@ -8,6 +8,7 @@ import { findPulumiProcess } from "../../lib/clients/pulumi-process.ts";
 import type { OpenedStack } from "../../lib/config/load.ts";
 import {
   assertSameInputs,
+  assertSigned,
   type Binding,
   digestInputs,
   readSavedPlan,
@@ -27,6 +28,8 @@ export interface ConfirmedPreview {
   /** For messages. */
   readonly name: string;
   readonly binding: Binding;
+  /** The content of a file that others may have edited. The run's own preview has none. */
+  readonly content?: object;
 }
 
 /**
@@ -42,7 +45,7 @@ export function readConfirmedPreviews(): ConfirmedPreview[] {
 
   const file = process.env.PHOEBE_PLAN;
   return [
-    ...(file ? [{ name: `the plan in ${file}`, binding: readSavedPlan(file).binding }] : []),
+    ...(file ? [{ name: `the plan in ${file}`, ...readSavedPlan(file) }] : []),
     ...(own ? [{ name: "the preview", binding: own.binding }] : []),
   ];
 }
@@ -50,11 +53,12 @@ export function readConfirmedPreviews(): ConfirmedPreview[] {
 /**
  * Returns the limits that the previews set.
  *
- * @throws {UserError} If one of them was made from other files or secrets.
+ * @throws {UserError} If one of them was made from other files or secrets, or was edited.
  */
 export function limitsFrom(previews: readonly ConfirmedPreview[], stack: OpenedStack): Limits[] {
-  return previews.map(({ name, binding }) => {
+  return previews.map(({ name, binding, content }) => {
     assertSameInputs(binding, identify(stack), name);
+    if (content) assertSigned(content, stack.bundle, name);
     return binding.limits;
   });
 }

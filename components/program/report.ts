@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
-import type { Binding } from "../../lib/operations/binding.ts";
+import { signPlan } from "../../lib/operations/binding.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import {
   formatOtherSteps,
@@ -26,7 +26,7 @@ import { log, throwForPulumi } from "./log.ts";
  * @throws {UserError} If the plan has refusals.
  */
 export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
-  savePlan(plan);
+  savePlan(redactValues(plan));
   if (plan.prevented.refusals.length > 0)
     throw new UserError(formatRefusals(plan.prevented.refusals));
   // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
@@ -38,10 +38,10 @@ export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
   for (const { text } of warningsAndStopsOf(plan)) log("warn", text);
 }
 
-function savePlan(plan: Plan, binding?: Binding): void {
+function savePlan(content: object): void {
   const file = process.env.PHOEBE_SAVE_PLAN;
   if (!file) return;
-  writeFileSync(file, `${JSON.stringify({ ...redactValues(plan), binding }, undefined, 2)}\n`);
+  writeFileSync(file, `${JSON.stringify(content, undefined, 2)}\n`);
 }
 
 /** Plans again with the last runs of the rollout's steps, and prints and saves that plan. */
@@ -57,7 +57,8 @@ export function reportPreview(planned: PlannedStack, steps: readonly RolloutStep
         plan,
         running.map(({ input }) => input),
       );
-      savePlan(plan, bindUpdate(planned.stack, limitsOf(plan, generationsIn(recorded))));
+      const binding = bindUpdate(planned.stack, limitsOf(plan, generationsIn(recorded)));
+      savePlan(signPlan(redactValues(plan), binding, planned.stack.bundle));
     } catch (error) {
       throwForPulumi(error);
     }

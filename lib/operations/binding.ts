@@ -4,6 +4,7 @@ import { createHmac } from "node:crypto";
 import { z } from "zod";
 import { releaseKeyOf } from "../config/apps/types.ts";
 import type { OpenedStack } from "../config/load.ts";
+import type { Bundle } from "../config/secrets/bundle.ts";
 import { declare } from "../rollout/declare.ts";
 import { impacts, kubernetesScopes } from "../rollout/model/plan.ts";
 import { type Limits, previewAgain } from "../rollout/plan/limits.ts";
@@ -30,9 +31,17 @@ const savedPlanSchema = z.object({
       generations: z.record(z.string(), z.number()),
     }),
   }),
-  /** The warnings that the preview has printed. */
   warned: z.array(z.string()).default([]),
 });
+
+/** A file that a preview wrote. */
+export interface SavedPlan {
+  readonly binding: Binding;
+  /** The warnings that the preview has printed. */
+  readonly warned: readonly string[];
+  /** The whole file, as parsed JSON. */
+  readonly content: object;
+}
 
 /** How many changed inputs an error names. */
 const maxNamed = 6;
@@ -51,9 +60,40 @@ export function digestInputs(stack: OpenedStack): Binding["inputs"] {
     ["the namespaces", stack.namespaces],
     ["the manifests", stack.manifests],
   ];
-  const digest = (content: unknown) =>
-    createHmac("sha256", stack.bundle.certs.os.key).update(JSON.stringify(content)).digest("hex");
-  return Object.fromEntries(parts.map(([name, content]) => [name, digest(content)]));
+  return Object.fromEntries(
+    parts.map(([name, content]) => [name, digest(stack.bundle, JSON.stringify(content))]),
+  );
+}
+
+const digest = ({ certs }: Bundle, text: string) =>
+  createHmac("sha256", certs.os.key).update(text).digest("hex");
+
+/** The prefix keeps the digest of an input, which is JSON, from passing as a signature. */
+const signatureOf = (content: object, bundle: Bundle) =>
+  digest(bundle, `saved plan\n${JSON.stringify(content)}`);
+
+/**
+ * Returns the content of a saved plan. A reviewer reads the plan, whereas a run obeys the binding,
+ * so a signature with the Talos CA's private key ties the two together.
+ */
+export function signPlan(plan: object, binding: Binding, bundle: Bundle): object {
+  const content = { ...plan, binding };
+  return { ...content, signature: signatureOf(content, bundle) };
+}
+
+/**
+ * Checks that a saved plan is as {@link signPlan} returned it, apart from white space.
+ *
+ * @param preview - The plan's name in messages.
+ * @throws {UserError} If it was edited, or has no signature.
+ */
+export function assertSigned(saved: object, bundle: Bundle, preview: string): void {
+  const { signature, ...content } = saved as { signature?: unknown };
+  if (signature === signatureOf(content, bundle)) return;
+  throw new UserError(
+    `Nothing was changed, because ${preview} was edited after the preview saved it. ` +
+      `It may permit more than it shows.\n${previewAgain}.`,
+  );
 }
 
 /**
@@ -61,10 +101,11 @@ export function digestInputs(stack: OpenedStack): Binding["inputs"] {
  *
  * @throws {UserError} If it cannot be read, or is not from a preview that succeeded.
  */
-export function readSavedPlan(file: string): { binding: Binding; warned: readonly string[] } {
+export function readSavedPlan(file: string): SavedPlan {
   const text = readArgument(file);
   try {
-    return savedPlanSchema.parse(JSON.parse(text));
+    const content = JSON.parse(text);
+    return { ...savedPlanSchema.parse(content), content };
   } catch {
     throw new UserError(`${file} is not the plan of a successful preview. ${previewAgain}.`);
   }

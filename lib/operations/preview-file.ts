@@ -10,14 +10,14 @@ import { join } from "node:path";
 import { describeProcess, type ProcessInfo } from "../clients/pulumi-process.ts";
 import { readPidScope } from "../clients/system.ts";
 import { writeAtomically } from "../util/files.ts";
-import { readSavedPlan } from "./binding.ts";
+import { readSavedPlan, type SavedPlan } from "./binding.ts";
 
 /** Relative to the project. */
 export const previewFolder = ".phoebe/previews";
 /** How long a file is kept whose process cannot be looked up, as in another container. */
 const maxAgeMs = 7 * 86_400_000;
 
-type SavedPlan = ReturnType<typeof readSavedPlan>;
+type Preview = Pick<SavedPlan, "binding" | "warned">;
 
 /** Names the PID namespace and the boot, outside of which a PID means nothing. */
 const pidScope = () =>
@@ -30,7 +30,7 @@ const pathOf = (root: string, { pid, startTime }: ProcessInfo) =>
   join(root, previewFolder, `${pidScope()}-${pid}-${startTime}.json`);
 
 /** Writes the file of a `pulumi` process, or replaces it. */
-export function writePreviewFile(root: string, pulumi: ProcessInfo, content: SavedPlan): void {
+export function writePreviewFile(root: string, pulumi: ProcessInfo, content: Preview): void {
   mkdirSync(join(root, previewFolder), { recursive: true, mode: 0o700 });
   writeFileSync(join(root, previewFolder, ".gitignore"), "*\n");
   writeAtomically(pathOf(root, pulumi), JSON.stringify(content), 0o600);
@@ -41,11 +41,12 @@ export function writePreviewFile(root: string, pulumi: ProcessInfo, content: Sav
  *
  * @throws {UserError} If the file is damaged.
  */
-export function takePreviewFile(root: string, pulumi: ProcessInfo): SavedPlan | undefined {
+export function takePreviewFile(root: string, pulumi: ProcessInfo): Preview | undefined {
   const path = pathOf(root, pulumi);
   if (!existsSync(path)) return undefined;
   try {
-    return readSavedPlan(path);
+    const { binding, warned } = readSavedPlan(path);
+    return { binding, warned };
   } finally {
     rmSync(path, { force: true });
   }

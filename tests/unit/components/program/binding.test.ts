@@ -4,7 +4,7 @@ import * as pulumi from "@pulumi/pulumi";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { limitsFrom, readConfirmedPreviews } from "../../../../components/program/binding.ts";
 import type { OpenedStack } from "../../../../lib/config/load.ts";
-import type { Binding } from "../../../../lib/operations/binding.ts";
+import { type Binding, signPlan } from "../../../../lib/operations/binding.ts";
 import { takePreviewFile } from "../../../../lib/operations/preview-file.ts";
 import type { Work } from "../../../../lib/rollout/model/plan.ts";
 import { findExcess, type Limits } from "../../../../lib/rollout/plan/limits.ts";
@@ -36,16 +36,36 @@ const work: Pick<Work, "actions" | "kubernetesUpgrade"> = {
   kubernetesUpgrade: { from: "v1.36.0", to: "v1.36.1", manifests: [] },
 };
 
-function limit(saved: Binding, own: Binding): Limits[] {
-  const root = project({ "plan.json": JSON.stringify({ binding: saved }) });
+const stackWithKey = (key: string) => ({ bundle: { certs: { os: { key } } } }) as OpenedStack;
+const stack = stackWithKey("the CA's key");
+
+const limit = (saved: Binding, own: Binding) =>
+  limitByFile(signPlan({ work }, saved, stack.bundle), own);
+
+function limitByFile(content: object, own = allowing): Limits[] {
+  const root = project({ "plan.json": JSON.stringify(content, undefined, 2) });
   vi.stubEnv("PHOEBE_PLAN", join(root, "plan.json"));
   onTestFinished(() => void vi.unstubAllEnvs());
   vi.mocked(takePreviewFile).mockReturnValue({ binding: own, warned: [] });
-  return limitsFrom(readConfirmedPreviews(), {} as OpenedStack);
+  return limitsFrom(readConfirmedPreviews(), stack);
 }
 
 test("a plan that both allow is not refused", () => {
   expect(findExcess(work, limit(allowing, allowing))).toEqual([]);
+});
+
+describe("a saved plan that shows no action cannot permit one", () => {
+  const idle = { work: { actions: [] } };
+  const permitsNothing = { ...allowing, limits: { ...limits, nodes: {} } };
+
+  test.each([
+    ["with raised limits", { ...signPlan(idle, permitsNothing, stack.bundle), binding: allowing }],
+    ["with its actions removed", { ...signPlan({ work }, allowing, stack.bundle), ...idle }],
+    ["without a signature", { ...idle, binding: allowing }],
+    ["signed with another key", signPlan(idle, allowing, stackWithKey("a guess").bundle)],
+  ])("%s", (_, content) => {
+    expect(() => limitByFile(content)).toThrow("plan.json was edited after the preview saved it");
+  });
 });
 
 describe.each([
