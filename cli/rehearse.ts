@@ -6,7 +6,7 @@ import { connectStack } from "../lib/operations/plan-stack.ts";
 import { takeSnapshot } from "../lib/rollout/gates/snapshot.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
-import { openSelectedStack, selectedStack } from "./stack.ts";
+import { openSelectedStack, selectedStack, selectedStackOffline } from "./stack.ts";
 
 interface RehearseOptions extends StackOptions {
   /** The commit that the cluster runs now. */
@@ -22,12 +22,14 @@ interface RehearseOptions extends StackOptions {
 export async function rehearse(options: RehearseOptions): Promise<number> {
   // The lab downloads or builds all other tools itself.
   await checkTools(["git"]);
-  const qualifiedName = options.stack ?? (await selectedStack());
+  const isOffline = !options.data && !options.snapshot;
+  const qualifiedName =
+    options.stack ?? (isOffline ? selectedStackOffline() : await selectedStack());
   // The name may be qualified, as in org/project/home.
   const stack = qualifiedName.replace(/^.*\//, "");
   const signal = abortOnSignals();
   const data = chooseEtcdData({ ...options, stack: qualifiedName }, signal);
-  const report = await runRehearsal({ ...options, stack, qualifiedName, data, signal });
+  const report = await runRehearsal({ ...options, stack, qualifiedName, isOffline, data, signal });
 
   console.log(formatReport(report));
   if (signal.aborted) return Number(process.exitCode);

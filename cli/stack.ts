@@ -9,6 +9,7 @@ import { type OpenedStack, openStack, readStack, type Stack } from "../lib/confi
 import { declaredTalosVersions } from "../lib/config/node-versions.ts";
 import {
   needsPulumi,
+  readSettingsOffline,
   resolveSettings,
   runPulumi,
   type StackRef,
@@ -35,7 +36,7 @@ export function namedOrAllStacks(name: string | undefined): StackRef[] {
  * @param tools - Other required tools. If Pulumi is missing, one error lists all missing tools.
  */
 export async function selectedStack(tools: readonly ToolName[] = []): Promise<string> {
-  const fromEnvironment = process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK;
+  const fromEnvironment = stackInEnvironment();
   if (fromEnvironment) return fromEnvironment;
 
   const names = namedOrAllStacks(undefined).map(({ name }) => name);
@@ -49,6 +50,21 @@ export async function selectedStack(tools: readonly ToolName[] = []): Promise<st
     );
   }
 }
+
+/**
+ * Like {@link selectedStack}, for a command that needs no credentials. It does not ask Pulumi, which
+ * would log in to the backend that `Pulumi.yaml` names.
+ *
+ * @throws {UserError} If the project has several stacks, and no variable selects one.
+ */
+export function selectedStackOffline(): string {
+  const names = namedOrAllStacks(stackInEnvironment()).map(({ name }) => name);
+  if (names.length > 1) throw new UserError(`Add --stack with one of: ${names.join(", ")}.`);
+  return names[0] as string;
+}
+
+const stackInEnvironment = () =>
+  process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK || undefined;
 
 async function requirePulumi(tools: readonly ToolName[]): Promise<void> {
   if (!findTool("pulumi")) await checkTools(["pulumi", "talosctl", ...tools]);
@@ -88,8 +104,7 @@ export async function openSelectedStack(
 ): Promise<OpenedStack> {
   const stack = locateStack(name ?? (await selectedStack(tools)));
   if (needsPulumi(readStackConfig(projectRoot, stack.file))) await requirePulumi(tools);
-  const { settings, warning } = await resolveSettings(stack);
-  if (warning) throw new UserError(warning);
+  const { settings } = await resolveSettings(stack);
 
   const cluster = parseCluster(settings);
   await checkTools(
@@ -103,18 +118,17 @@ export async function openSelectedStack(
 /** A validated stack. */
 interface OfflineStack {
   readonly stack: Stack;
-  /** Set if placeholders stand in for values that Pulumi could not read. */
+  /** Set if placeholders stand in for values that only Pulumi can read. */
   readonly warning: string | undefined;
 }
 
 /**
- * Loads a stack without its Talos secrets bundle. It also works without a Pulumi backend.
+ * Loads a stack without its Talos secrets bundle. It uses no credentials, and does not run Pulumi.
  *
  * @throws {UncheckedError} If its Talos is newer than talosctl, and nothing else is wrong.
  */
 export async function readStackOffline(ref: StackRef): Promise<OfflineStack> {
-  const { settings, warning: reason } = await resolveSettings(ref);
-  const warning = reason && `Using defaults or placeholders, because ${reason}`;
+  const { settings, warning } = readSettingsOffline(ref.file);
   try {
     return { stack: await readStack(projectRoot, ref.file, settings), warning };
   } catch (error) {

@@ -9,6 +9,7 @@ import {
   resolveSettings,
 } from "../lib/config/resolve-settings.ts";
 import { readStackConfig, type Settings } from "../lib/config/settings.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { ensurePrivateFolder } from "../lib/util/git.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { registerSecrets } from "../lib/util/redact.ts";
@@ -28,6 +29,8 @@ export interface SettingsSource {
   readonly qualifiedName?: string;
   /** The folder of the stack file. Defaults to the user's project. */
   readonly project?: string;
+  /** True for a command that needs no credentials, and so must not run Pulumi with the user's. */
+  readonly isOffline?: boolean;
 }
 
 /**
@@ -37,7 +40,7 @@ export interface SettingsSource {
  */
 export async function readDeclaredSettings(
   folder: string,
-  { stack, qualifiedName = stack, project = projectRoot }: SettingsSource,
+  { stack, qualifiedName = stack, project = projectRoot, isOffline }: SettingsSource,
 ): Promise<ResolvedSettings> {
   const file = `Pulumi.${stack}.yaml`;
   const config = readStackConfig(project, file);
@@ -45,21 +48,25 @@ export async function readDeclaredSettings(
   if (!needsPulumi(config)) return { settings: written, secrets: [] };
 
   const savedFile = join(folder, `decrypted.${stack}.json`);
-  if (!isLabShell()) {
-    const resolved = await resolveSettings({ name: qualifiedName, file }, project);
-    if (!resolved.warning) {
+  if (!isOffline && !isLabShell()) {
+    const resolved = await resolveSettings({ name: qualifiedName, file }, project).catch(warn);
+    if (resolved) {
       // The values also reach the lab's stack file, state and machines, all in this folder.
       ensurePrivateFolder(folder);
       writeSecret(savedFile, JSON.stringify({ ...resolved, written } satisfies SavedSettings));
       return resolved;
     }
-    log(`Warning: ${resolved.warning}`);
   }
 
   if (existsSync(savedFile))
     return applySavedValues(JSON.parse(readFileSync(savedFile, "utf8")), written);
   if (config.hasEnvironment) log("Warning: the lab runs without the stack's ESC environment.");
   return { settings: written, secrets: [] };
+}
+
+function warn(error: unknown): undefined {
+  if (!(error instanceof UserError)) throw error;
+  log(`Warning: ${error.message}`);
 }
 
 /** Uses the saved value of each setting that has not been edited since it was saved. */

@@ -110,8 +110,8 @@ function findUnusableSettings(settings: Settings): Problem[] {
     .map(([path]) => ({
       path,
       detail:
-        "is encrypted. Run this in a shell where pulumi config --show-secrets reads it, which a " +
-        "lab's shell cannot, or override it with --set",
+        "is encrypted. Override it with --set. Or run this without --no-data, in a shell where " +
+        "pulumi config --show-secrets reads it, which a lab's shell cannot",
     }));
   const remote = ["imageFactoryUrl", "chartMirror"]
     .filter((key) => isRemoteUrl(String(settings[key])))

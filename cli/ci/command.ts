@@ -116,8 +116,7 @@ async function registerSecureSettings(name: string | undefined): Promise<void> {
   const files = name ? [locateStack(name).file] : [...stackFiles(projectRoot).values()];
   if (!files.some((file) => needsPulumi(readStackConfig(projectRoot, file)))) return;
 
-  const { warning } = await resolveSettings(locateStack(name || (await selectedStack())));
-  if (warning) throw new UserError(warning);
+  await resolveSettings(locateStack(name || (await selectedStack())));
 }
 
 /**

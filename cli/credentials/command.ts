@@ -10,7 +10,6 @@ import {
   issueKubernetesAdmin,
   issueTalosClient,
 } from "../../lib/config/secrets/certificates.ts";
-import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import type { StackOptions } from "../command.ts";
 import { locateStack, selectedStack } from "../stack.ts";
@@ -51,8 +50,7 @@ export async function talosconfig(
 
 /** Reads only the stack file and the bundle, so that a broken patch or app locks nobody out. */
 async function openCluster(name: string | undefined) {
-  const { settings, warning } = await resolveSettings(locateStack(name ?? (await selectedStack())));
-  if (warning) throw new UserError(warning);
+  const { settings } = await resolveSettings(locateStack(name ?? (await selectedStack())));
   const cluster = parseCluster(settings);
   const { bundle } = await openSecrets(projectRoot, cluster.secrets, [], cluster.secretValuesFile);
   return { ...cluster, bundle };

@@ -1,5 +1,5 @@
 /** Loads the stack that an import has written, and runs the rebuild check on it. */
-import { resolveSettings } from "../../lib/config/resolve-settings.ts";
+import { readSettingsOffline } from "../../lib/config/resolve-settings.ts";
 import { checkRebuild, type Rebuild } from "../../lib/releases/rebuild/check.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import type { ImportedStack } from "../../lib/setup/import/stack.ts";
@@ -22,7 +22,7 @@ export async function verifyStack(
 ): Promise<{ rebuild: Rebuild; notes: Note[] }> {
   const file = `Pulumi.${name}.yaml`;
   const check = async () => {
-    const { settings } = await resolveSettings({ name, file });
+    const { settings } = readSettingsOffline(file);
     const stack = await readImportedStack(projectRoot, name, settings, missingSchematics);
     return checkRebuild(projectRoot, stack);
   };

@@ -32,8 +32,6 @@ export interface ResolvedSettings {
   readonly settings: Settings;
   /** The decrypted values, which the output filter already knows. */
   readonly secrets: readonly string[];
-  /** Names the values that could not be resolved, and why. */
-  readonly warning?: string;
 }
 
 /** Runs Pulumi in a project folder, and returns its standard output. */
@@ -61,8 +59,7 @@ export const needsPulumi = (config: StackConfig) => listUnresolved(config).lengt
 /**
  * Returns the settings that `pulumi up` would see. It runs Pulumi only if it has to.
  *
- * If Pulumi fails, as it does without a backend, the result has a `warning` and defaults in place
- * of the unresolved values. Such settings must not be used to reach a cluster.
+ * @throws {UserError} If Pulumi fails, as it does without a backend.
  */
 export async function resolveSettings(
   stack: StackRef,
@@ -74,12 +71,31 @@ export async function resolveSettings(
     return await readPulumiConfig(root, stack, config);
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
-    return {
-      settings: withoutEncrypted(config.settings),
-      secrets: [],
-      warning: `Pulumi could not read ${listUnresolved(config).join(", ")}: ${error.message}`,
-    };
+    const unresolved = listUnresolved(config).join(", ");
+    throw new UserError(`Pulumi could not read ${unresolved}: ${error.message}`);
   }
+}
+
+/**
+ * Returns a stack's settings with defaults or placeholders for what only Pulumi can read, and a
+ * `warning` if there is any. Such settings must not be used to reach a cluster.
+ *
+ * A command that needs no credentials uses this function, and never runs Pulumi. Pulumi would send
+ * the user's credentials to the `backend` and the `secretsprovider` that the project's files name,
+ * and those files may come from a pull request.
+ */
+export function readSettingsOffline(
+  file: string,
+  root = projectRoot,
+): { readonly settings: Settings; readonly warning?: string } {
+  const config = readStackConfig(root, file);
+  if (!needsPulumi(config)) return { settings: config.settings };
+  return {
+    settings: withoutEncrypted(config.settings),
+    warning:
+      `Using defaults or placeholders for ${listUnresolved(config).join(", ")}, because this ` +
+      "command uses no credentials. pulumi preview checks the real values.",
+  };
 }
 
 async function readPulumiConfig(

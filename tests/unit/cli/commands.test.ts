@@ -2,7 +2,7 @@
  * `cliProject` creates a project with the two-node stack `home`, from extra files and fake tools
  * (shell scripts). The only real tools on its PATH are talosctl and git.
  */
-import { renameSync, writeFileSync } from "node:fs";
+import { existsSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -10,7 +10,7 @@ import { formatMachine } from "../../../cli/init/format.ts";
 import { openSelectedStack } from "../../../cli/stack.ts";
 import { readStackFile } from "../../../lib/config/settings.ts";
 import type { Machine } from "../../../lib/setup/new-stack.ts";
-import { defaultSettings, stackFile } from "../../project.ts";
+import { defaultSettings, git, stackFile } from "../../project.ts";
 import { cliProject } from "./phoebe.ts";
 
 /** A fake Pulumi that prints what `pulumi config --json --show-secrets` would. */
@@ -51,26 +51,47 @@ describe("values that only Pulumi can read", () => {
   const encrypted = { "Pulumi.home.yaml": stackFile({ endpoint: secure, nodes }) };
   const loggedOut = { pulumi: "echo 'error: not logged in' >&2; exit 1" };
 
-  test("render uses them without printing them", async () => {
-    const pulumi = pulumiWithSecrets({ endpoint: "https://hidden.example:6443" });
-    const { stdout } = await cliProject(encrypted, pulumi).run("render");
-    expect(stdout).toContain("endpoint: (redacted)");
-    expect(stdout).not.toContain("hidden.example");
+  // Pulumi would send the user's credentials to the backend or secrets provider of a pull request.
+  describe.each([
+    ["an encrypted setting", encrypted],
+    ["an ESC environment", { "Pulumi.home.yaml": stackFile({}, { environment: ["shared"] }) }],
+  ])("with %s", (_, files) => {
+    test.each([
+      "validate",
+      "render",
+      "render --diff HEAD",
+      "check-rebuild",
+      "ci check out --base HEAD",
+    ])("%s does not run Pulumi", async (command) => {
+      const { root, run } = cliProject(files, { pulumi: ': > "$HOME/ran"; exit 1' });
+      git(root, "init");
+      git(root, "add", ".");
+      git(root, "commit", "--message=first");
+      const { stdout, stderr } = await run(...command.split(" "));
+      expect(existsSync(join(root, "bin/ran"))).toBe(false);
+      expect(stdout + stderr).toContain("because this command uses no credentials");
+    });
   });
 
-  test.each(["validate", "backup", "status"])(
-    "%s checks an ESC value without printing it",
-    async (name) => {
-      const files = { "Pulumi.home.yaml": stackFile({}, { environment: ["shared"] }) };
-      const { run } = cliProject(files, pulumiWithSecrets({ nodeTimeout: "hidden" }));
-      const { stdout, stderr } = await run(name, "--stack", "org/infra/home");
-      expect(stdout + stderr).toContain('nodeTimeout: "(redacted)"');
-    },
-  );
+  test.runIf(process.platform === "linux")("rehearse --no-data does not run Pulumi", async () => {
+    const { root, run } = cliProject(encrypted, { pulumi: ': > "$HOME/ran"; exit 1' });
+    git(root, "init");
+    git(root, "commit", "--allow-empty", "--message=first");
+    const { stdout } = await run("rehearse", "--no-data");
+    expect(existsSync(join(root, "bin/ran"))).toBe(false);
+    expect(stdout).toContain("is encrypted. Override it with --set");
+  });
 
-  test("without a backend, validate passes and names what it could not read", async () => {
-    const { stdout, exitCode } = await cliProject(encrypted, loggedOut).run("validate");
-    expect(stdout).toContain("endpoint, nodes[0].address, nodes[0].installDisk: not logged in");
+  test.each(["backup", "status"])("%s checks an ESC value without printing it", async (name) => {
+    const files = { "Pulumi.home.yaml": stackFile({}, { environment: ["shared"] }) };
+    const { run } = cliProject(files, pulumiWithSecrets({ nodeTimeout: "hidden" }));
+    const { stdout, stderr } = await run(name, "--stack", "org/infra/home");
+    expect(stdout + stderr).toContain('nodeTimeout: "(redacted)"');
+  });
+
+  test("validate passes, and names what it did not read", async () => {
+    const { stdout, exitCode } = await cliProject(encrypted).run("validate");
+    expect(stdout).toContain("for endpoint, nodes[0].address, nodes[0].installDisk, because");
     expect(exitCode, stdout).toBe(0);
   });
 
