@@ -2,12 +2,13 @@
  * `phoebe integrate`. The templates are the workflow and Renovate rules of phoebe's repository.
  * There is then only one copy to test.
  */
-import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { dirname, join, relative } from "node:path";
+import { existsSync, globSync, readFileSync } from "node:fs";
+import { join, relative } from "node:path";
 import { parseDocument } from "yaml";
 import { helmCli, pulumi, talosctl } from "../lab/tools.ts";
 import { readStackFile, stackFiles } from "../lib/config/settings.ts";
 import { UserError } from "../lib/util/errors.ts";
+import { writeAtomically } from "../lib/util/files.ts";
 import { locateInRepository } from "../lib/util/git.ts";
 import { packageRoot, projectRoot } from "../lib/util/paths.ts";
 import { readText } from "../lib/util/reader.ts";
@@ -44,8 +45,7 @@ export async function integrate(
       console.log(`Kept ${relative("", path)}. Move it away to generate it again.`);
       continue;
     }
-    mkdirSync(dirname(path), { recursive: true });
-    writeFileSync(path, text);
+    writeAtomically(path, text);
     console.log(`Wrote ${relative("", path)}${nextStep ? `. ${nextStep}` : ""}`);
   }
 }

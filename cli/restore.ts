@@ -16,6 +16,7 @@ import { declare } from "../lib/rollout/declare.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
 import { parseWith } from "../lib/util/config-error.ts";
 import { readArgument } from "../lib/util/files.ts";
+import { assertNoCommittedLink } from "../lib/util/git.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { parseYaml } from "../lib/util/yaml.ts";
 import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
@@ -71,6 +72,7 @@ function recordStoreAt(path: string): RestoreRequest["recordStore"] {
   return {
     read: () => (existsSync(path) ? readRecord(path) : undefined),
     write(record) {
+      assertNoCommittedLink(`${path}.part`);
       if (!record) return rmSync(path, { force: true });
       prepareBackupDir(dirname(path), basename(path));
       writeFileSync(`${path}.part`, JSON.stringify(record), { flush: true });

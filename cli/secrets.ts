@@ -1,5 +1,5 @@
 /** `phoebe secrets`: checks a cluster's secrets, or stores them in 1Password. */
-import { accessSync, constants, existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { accessSync, constants, existsSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import type { Client, ItemCategory, ItemFieldType } from "@1password/sdk";
 import { Document } from "yaml";
@@ -8,6 +8,7 @@ import { generateSecrets } from "../lib/config/machines/generate.ts";
 import { type Bundle, bundleValues, readBundleFile } from "../lib/config/secrets/bundle.ts";
 import { callSdk, signIn } from "../lib/config/secrets/onepassword.ts";
 import { UserError } from "../lib/util/errors.ts";
+import { makeFolder } from "../lib/util/files.ts";
 import { supportedTalos } from "../lib/util/versions.ts";
 import type { StackOptions } from "./command.ts";
 import { openSelectedStack } from "./stack.ts";
@@ -49,7 +50,7 @@ export async function initSecrets(file: string, options: InitSecretsOptions): Pr
 
 function prepareFolder(folder: string): void {
   try {
-    mkdirSync(folder, { recursive: true });
+    makeFolder(folder);
     accessSync(folder, constants.W_OK);
   } catch (error) {
     throw new UserError(`Cannot write to ${folder}: ${(error as Error).message}`);

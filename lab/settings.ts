@@ -10,7 +10,7 @@ import {
 } from "../lib/config/resolve-settings.ts";
 import { readStackConfig, type Settings } from "../lib/config/settings.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { ensurePrivateFolder } from "../lib/util/git.ts";
+import { ensurePrivateFolder } from "../lib/util/files.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { registerSecrets } from "../lib/util/redact.ts";
 import { log } from "./log.ts";

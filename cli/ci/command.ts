@@ -10,7 +10,12 @@ import { needsPulumi, resolveSettings } from "../../lib/config/resolve-settings.
 import { readStackConfig, readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
-import { findGitRoot, listFiles, locateInRepository } from "../../lib/util/git.ts";
+import {
+  assertNoCommittedLinkIn,
+  findGitRoot,
+  listFiles,
+  locateInRepository,
+} from "../../lib/util/git.ts";
 import { packageScript, projectRoot } from "../../lib/util/paths.ts";
 import { resolveInRepository } from "../../lib/util/reader.ts";
 import { filterText } from "../../lib/util/redact.ts";
@@ -44,6 +49,7 @@ export function newestTalosVersion(root: string): string | undefined {
 export async function installTools(folder: string): Promise<void> {
   if (process.platform !== "linux") throw new UserError("phoebe ci tools needs Linux.");
   const tools = [talosctl(newestTalosVersion(projectRoot)), helmCli(), sops()];
+  assertNoCommittedLinkIn(folder);
   mkdirSync(folder, { recursive: true });
   await pMap(
     tools.flatMap(({ downloads }) => downloads),
@@ -102,6 +108,7 @@ export async function preview(resultsFolder: string, { stack }: StackOptions): P
 
 /** Replaces an earlier result, so that a job that dies does not look as if it had passed. */
 function startResult(resultsFolder: string, file: ResultFile): void {
+  assertNoCommittedLinkIn(resultsFolder);
   mkdirSync(resultsFolder, { recursive: true });
   rmSync(join(resultsFolder, file), { force: true });
   saveStatus(resultsFolder, file, "did not finish");
@@ -168,6 +175,8 @@ export async function comment(
 ): Promise<void> {
   const { GITHUB_REPOSITORY: repository, GITHUB_RUN_ID: run, GITHUB_TOKEN: token } = process.env;
   const { GITHUB_SERVER_URL: server, GITHUB_API_URL: api = "https://api.github.com" } = process.env;
+  // The comment would publish the file that a link leads to.
+  assertNoCommittedLinkIn(resultsFolder);
   const contents = sections
     .flatMap(({ file }) => [file, `${file}.status`])
     .filter((file) => existsSync(join(resultsFolder, file)))

@@ -6,6 +6,7 @@ import { z } from "zod";
 import { assertKeptOutOfGit } from "../../lib/config/secrets/plaintext-files.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { writeAtomically } from "../../lib/util/files.ts";
+import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { parseYaml, valueAt } from "../../lib/util/yaml.ts";
 
 /** The file format of kubectl, or that of talosctl. */
@@ -94,7 +95,8 @@ const talosconfigFormat: Format<z.output<typeof talosconfigSchema>> = {
 };
 
 /**
- * Writes a config for one cluster to a file with mode 0600. A symbolic link is followed.
+ * Writes a config for one cluster to a file with mode 0600. A symbolic link is followed, unless git
+ * tracks it.
  *
  * @throws {UserError} If git could commit the file, if it is not of this kind, or if credentials
  *   from another CA would be lost. The file is then unchanged.
@@ -107,6 +109,7 @@ export function writeClientConfig(
 ): void {
   const format = (kind === "kubeconfig" ? kubeconfigFormat : talosconfigFormat) as Format<unknown>;
   try {
+    assertNoCommittedLink(file);
     const stats = statSync(file, { throwIfNoEntry: false });
     if (stats && !stats.isFile())
       throw new UserError(`${file} is not a regular file. Credentials are never printed.`);

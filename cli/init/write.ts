@@ -16,6 +16,7 @@ import {
 import { writeProject } from "../../lib/setup/project.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { writeAtomically } from "../../lib/util/files.ts";
+import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 
 const secretsFile = "talsecret.yaml";
@@ -51,6 +52,7 @@ export async function writeNewStack(stack: NewStack): Promise<void> {
 
   writeProject(projectRoot);
   const staging = join(projectRoot, `stacks/.${stack.name}`);
+  assertNoCommittedLink(staging);
   rmSync(staging, { recursive: true, force: true });
   for (const [path, text] of contents) {
     mkdirSync(dirname(join(staging, path)), { recursive: true });

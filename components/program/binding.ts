@@ -76,7 +76,8 @@ export function bindUpdate(stack: OpenedStack, limits: Limits): Binding {
   try {
     writePreviewFile(projectRoot, cli, { binding, warned: [...warned] });
   } catch (error) {
-    warn(`${previewFolder} cannot be written (${(error as NodeJS.ErrnoException).code})`);
+    const { code, message } = error as NodeJS.ErrnoException;
+    warn(`${previewFolder} cannot be written (${code ?? message})`);
   }
   return binding;
 }

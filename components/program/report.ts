@@ -14,6 +14,7 @@ import { limitsOf } from "../../lib/rollout/plan/limits.ts";
 import { plan as planFrom } from "../../lib/rollout/plan/plan.ts";
 import { generationsIn } from "../../lib/rollout/plan/recorded.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { redactValues } from "../../lib/util/redact.ts";
 import type { RolloutStep } from "../rollout-step.ts";
 import { bindUpdate } from "./binding.ts";
@@ -41,6 +42,7 @@ export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
 function savePlan(content: object): void {
   const file = process.env.PHOEBE_SAVE_PLAN;
   if (!file) return;
+  assertNoCommittedLink(file);
   writeFileSync(file, `${JSON.stringify(content, undefined, 2)}\n`);
 }
 

@@ -1,17 +1,9 @@
 /** Checks out the commit that the cluster runs now, so that its stack can be brought up. */
-import {
-  accessSync,
-  constants,
-  cpSync,
-  existsSync,
-  linkSync,
-  mkdirSync,
-  symlinkSync,
-} from "node:fs";
+import { accessSync, constants, cpSync, existsSync, linkSync, symlinkSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { execa } from "execa";
 import { UserError } from "../../lib/util/errors.ts";
-import { readIfPresent } from "../../lib/util/files.ts";
+import { makeFolder, readIfPresent } from "../../lib/util/files.ts";
 
 /** The root folders of the user's repository and of the checkout. */
 interface Roots {
@@ -73,7 +65,7 @@ async function linkIgnoredFiles({ repository, checkout }: Roots): Promise<void> 
 
 /** A symbolic link would lead outside the checkout, where a stack's files may not be. */
 function hardLink(source: string, path: string): void {
-  mkdirSync(dirname(path), { recursive: true });
+  makeFolder(dirname(path));
   try {
     linkSync(source, path);
   } catch {
@@ -109,7 +101,7 @@ const readLockFile = (folder: string) => readIfPresent(join(folder, "package-loc
 
 /** Creates a symbolic link at `path`, and any folders above it. */
 export function link(target: string, path: string): void {
-  mkdirSync(dirname(path), { recursive: true });
+  makeFolder(dirname(path));
   symlinkSync(target, path);
 }
 

@@ -3,9 +3,10 @@
  * loads this module, so it must not have slow imports.
  */
 import { cpSync, existsSync, globSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { UserError } from "../../lib/util/errors.ts";
-import { ensurePrivateFolder, removeWorktree } from "../../lib/util/git.ts";
+import { ensurePrivateFolder } from "../../lib/util/files.ts";
+import { assertNoCommittedLinkIn, removeWorktree } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { tryLock } from "../lock.ts";
 import { killOrphans, markDescendants } from "./orphans.ts";
@@ -25,6 +26,7 @@ const lockName = `rehearsal in ${projectRoot}`;
 export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
   if (process.platform !== "linux")
     throw new UserError("A rehearsal needs Linux. Run it in a container or virtual machine.");
+  assertNoCommittedLinkIn(dirname(rehearsalFolder));
   const unlock = await tryLock(lockName);
   if (!unlock) throw new UserError("Another rehearsal is running in this project.");
   try {
@@ -42,6 +44,7 @@ export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
 /** Deletes what a killed rehearsal left behind. A running rehearsal is not affected. */
 export async function removeAbandonedRehearsal(): Promise<void> {
   if (process.platform !== "linux" || !hasFiles()) return;
+  assertNoCommittedLinkIn(dirname(rehearsalFolder));
   const unlock = await tryLock(lockName);
   if (!unlock) return;
   await removeLeftovers().finally(unlock);

@@ -1,5 +1,6 @@
-import { mkdirSync, readdirSync } from "node:fs";
-import { addIgnorePatterns, isIgnored } from "../util/git.ts";
+import { readdirSync } from "node:fs";
+import { addIgnorePatterns, makeFolder } from "../util/files.ts";
+import { isIgnored } from "../util/git.ts";
 
 /** The .gitignore patterns for finished and partial etcd snapshots. */
 const snapshotPatterns = ["*.db", "*.db.*"];
@@ -9,7 +10,7 @@ const snapshotPatterns = ["*.db", "*.db.*"];
  * Other files in the folder are not affected. Call this before writing a snapshot.
  */
 export function prepareBackupDir(folder: string, fileName = "sample.db"): void {
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  makeFolder(folder, 0o700);
   const samples = [fileName, `${fileName}.part`];
   if (samples.every((sample) => isIgnored(folder, sample))) return;
 

@@ -4,12 +4,13 @@
  */
 
 import { createHash } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { describeProcess, type ProcessInfo } from "../clients/pulumi-process.ts";
 import { readPidScope } from "../clients/system.ts";
-import { writeAtomically } from "../util/files.ts";
+import { makeFolder, writeAtomically } from "../util/files.ts";
+import { assertNoCommittedLink } from "../util/git.ts";
 import { readSavedPlan, type SavedPlan } from "./binding.ts";
 
 /** Relative to the project. */
@@ -31,8 +32,8 @@ const pathOf = (root: string, { pid, startTime }: ProcessInfo) =>
 
 /** Writes the file of a `pulumi` process, or replaces it. */
 export function writePreviewFile(root: string, pulumi: ProcessInfo, content: Preview): void {
-  mkdirSync(join(root, previewFolder), { recursive: true, mode: 0o700 });
-  writeFileSync(join(root, previewFolder, ".gitignore"), "*\n");
+  makeFolder(join(root, previewFolder), 0o700);
+  writeAtomically(join(root, previewFolder, ".gitignore"), "*\n");
   writeAtomically(pathOf(root, pulumi), JSON.stringify(content), 0o600);
 }
 
@@ -56,6 +57,7 @@ export function takePreviewFile(root: string, pulumi: ProcessInfo): Preview | un
 export function removeAbandonedPreviews(root: string): void {
   const folder = join(root, previewFolder);
   try {
+    assertNoCommittedLink(folder);
     for (const name of readdirSync(folder)) {
       const [, scope, pid, startTime] = /^(\w{12})-(\d+)-(\w+)\.json/.exec(name) ?? [];
       if (!scope) continue;

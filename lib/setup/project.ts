@@ -1,8 +1,8 @@
 /** The files that make a folder a Pulumi project which uses the phoebe package. */
-import { existsSync, globSync, writeFileSync } from "node:fs";
+import { existsSync, globSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { UserError } from "../util/errors.ts";
-import { addIgnorePatterns } from "../util/git.ts";
+import { addIgnorePatterns, writeAtomically } from "../util/files.ts";
 import { packageRoot } from "../util/paths.ts";
 import { readExternalFile, readOptionalText } from "../util/reader.ts";
 
@@ -74,10 +74,10 @@ export function writeProject(root: string): void {
   if (existsSync(join(root, "Pulumi.yaml"))) return;
 
   const manifest = { private: true, ...readManifest(root), type: "module" };
-  writeFileSync(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
-  writeFileSync(join(root, "index.ts"), programSource);
+  writeAtomically(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
+  writeAtomically(join(root, "index.ts"), programSource);
   // Written last, so that an interrupted run is completed by the next one.
-  writeFileSync(join(root, "Pulumi.yaml"), projectFile);
+  writeAtomically(join(root, "Pulumi.yaml"), projectFile);
 }
 
 /**

@@ -1,10 +1,26 @@
-/** File system helpers. What a stack or a Flux repository names is read by `reader.ts` instead. */
+/**
+ * File system helpers. What a stack or a Flux repository names is read by `reader.ts` instead.
+ *
+ * Write below a project only with these functions, or after `assertNoCommittedLink`. None of them
+ * writes through a symbolic link that came with the repository.
+ */
 // biome-ignore-all lint/style/noRestrictedImports: These paths do not come from a file.
 import { randomUUID } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  chmodSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join } from "node:path";
 import { getSystemErrorMap } from "node:util";
 import { UserError } from "./errors.ts";
+import { assertNoCommittedLink } from "./git.ts";
 
 /** A path cannot be read. */
 export class UnreadableError extends UserError {
@@ -17,9 +33,22 @@ export class UnreadableError extends UserError {
   }
 }
 
-/** Writes a file and creates its folders. A concurrent reader never sees partial content. */
+/**
+ * Creates a folder and its parents, unless they exist.
+ *
+ * @throws {UserError} If the path has a symbolic link that git tracks.
+ */
+export function makeFolder(folder: string, mode?: number): void {
+  assertNoCommittedLink(folder);
+  mkdirSync(folder, { recursive: true, mode });
+}
+
+/**
+ * Writes a file and creates its folders. A concurrent reader never sees partial content. If the
+ * file is a symbolic link, the link is replaced and its target stays as it is.
+ */
 export function writeAtomically(path: string, content: string | Buffer, mode?: number): void {
-  mkdirSync(dirname(path), { recursive: true });
+  makeFolder(dirname(path));
   const temporary = `${path}.${randomUUID()}`;
   try {
     writeFileSync(temporary, content, { mode });
@@ -36,10 +65,36 @@ export function writeFiles(
   folder: string,
   files: Iterable<readonly [path: string, text: string]>,
 ): void {
-  for (const [path, text] of files) {
-    mkdirSync(dirname(join(folder, path)), { recursive: true });
-    writeFileSync(join(folder, path), text);
-  }
+  for (const [path, text] of files) writeAtomically(join(folder, path), text);
+}
+
+/** Appends to a file in an existing folder. `mode` applies if the file is new. */
+export function appendToFile(path: string, text: string, mode?: number): void {
+  assertNoCommittedLink(path);
+  appendFileSync(path, text, { mode });
+}
+
+/**
+ * Adds patterns to a folder's .gitignore, and keeps what is already there.
+ *
+ * @throws {UserError} If the .gitignore is a symbolic link.
+ */
+export function addIgnorePatterns(folder: string, patterns: readonly string[]): void {
+  const file = join(folder, ".gitignore");
+  if (lstatSync(file, { throwIfNoEntry: false })?.isSymbolicLink())
+    throw new UserError(`${file} is a symbolic link, which git does not read. Make it a file.`);
+  const lines = (readIfPresent(file) ?? "").split("\n");
+  // A negation can override any pattern above it.
+  const effective = lines.slice(lines.findLastIndex((line) => line.startsWith("!")) + 1);
+  const missing = patterns.filter((pattern) => !effective.includes(pattern));
+  if (missing.length > 0) appendToFile(file, `${lines.at(-1) ? "\n" : ""}${missing.join("\n")}\n`);
+}
+
+/** Creates a folder if it is missing, and hides its content from other users and from git. */
+export function ensurePrivateFolder(folder: string): void {
+  makeFolder(folder, 0o700);
+  chmodSync(folder, 0o700);
+  addIgnorePatterns(folder, ["*"]);
 }
 
 /** Returns the text of a file with a fixed name, or undefined if it does not exist. */

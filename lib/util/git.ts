@@ -1,9 +1,8 @@
-/** Queries and small edits of the git repository around a project. */
+/** Queries the git repository around a project. */
 import { spawnSync } from "node:child_process";
-import { appendFileSync, chmodSync, existsSync, mkdirSync } from "node:fs";
-import { dirname, join, relative, sep } from "node:path";
+import { type BigIntStats, existsSync, lstatSync, realpathSync } from "node:fs";
+import { dirname, join, relative, resolve, sep } from "node:path";
 import { UserError } from "./errors.ts";
-import { readIfPresent } from "./files.ts";
 
 /** Runs git without throwing. `status` is null if git is not installed. */
 function runGit(cwd: string, ...args: string[]) {
@@ -36,22 +35,58 @@ export function listFiles(folder: string, ...args: string[]): string[] {
   return stdout.split("\0").filter(Boolean);
 }
 
-/** Adds patterns to a folder's .gitignore, and keeps what is already there. */
-export function addIgnorePatterns(folder: string, patterns: readonly string[]): void {
-  const file = join(folder, ".gitignore");
-  const lines = (readIfPresent(file) ?? "").split("\n");
-  // A negation can override any pattern above it.
-  const effective = lines.slice(lines.findLastIndex((line) => line.startsWith("!")) + 1);
-  const missing = patterns.filter((pattern) => !effective.includes(pattern));
-  if (missing.length > 0)
-    appendFileSync(file, `${lines.at(-1) ? "\n" : ""}${missing.join("\n")}\n`);
+/**
+ * Checks that no part of a path is a symbolic link that git tracks. A pull request can commit a
+ * link at any path that phoebe writes or deletes, and so aim that at the user's other files. A link
+ * that git does not track is the user's own, such as one from `backups` to another disk.
+ *
+ * @throws {UserError} Names the link.
+ */
+export function assertNoCommittedLink(path: string): void {
+  const absolute = resolve(path);
+  const folder = dirname(absolute);
+  if (folder === absolute) return;
+  assertNoCommittedLink(folder);
+  const link = statLink(absolute);
+  if (!link) return;
+  // Compare the files and not their names, because macOS ignores the case of names.
+  const tracked = listTracked(folder, "--", ":(glob)*").map(statLink);
+  if (tracked.some((other) => other?.ino === link.ino)) throw committedLinkError(absolute);
 }
 
-/** Creates a folder if it is missing, and hides its content from other users and from git. */
-export function ensurePrivateFolder(folder: string): void {
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
-  chmodSync(folder, 0o700);
-  addIgnorePatterns(folder, ["*"]);
+/**
+ * Like {@link assertNoCommittedLink}, for a folder and everything in it. Use it for a folder in
+ * which other programs write.
+ */
+export function assertNoCommittedLinkIn(folder: string): void {
+  assertNoCommittedLink(folder);
+  const link = existsSync(folder) && listTracked(folder, "--recurse-submodules").find(statLink);
+  if (link) throw committedLinkError(link);
+}
+
+/** Returns the paths that git tracks in a folder. Outside a repository, it does not run git. */
+function listTracked(folder: string, ...args: string[]): string[] {
+  if (!existsSync(join(findGitRoot(realpathSync(folder)), ".git"))) return [];
+  return listFiles(folder, ...args).map((name) => join(folder, name));
+}
+
+/** Returns undefined unless the path is a symbolic link. */
+function statLink(path: string): BigIntStats | undefined {
+  try {
+    const stats = lstatSync(path, { bigint: true });
+    return stats.isSymbolicLink() ? stats : undefined;
+  } catch {
+    // Nothing can be written through a path that cannot be looked up.
+    return undefined;
+  }
+}
+
+function committedLinkError(link: string): UserError {
+  const name = relative(".", link);
+  return new UserError(
+    `${name} is a symbolic link that git tracks, so phoebe does not write through it. Delete it. ` +
+      `If you made it yourself, keep it out of git instead: git rm --cached ${name}`,
+  );
 }
 
 /**

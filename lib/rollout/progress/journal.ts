@@ -5,8 +5,10 @@
  */
 
 import { createHash, randomUUID } from "node:crypto";
-import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { appendToFile, makeFolder, writeAtomically } from "../../util/files.ts";
+import { assertNoCommittedLink } from "../../util/git.ts";
 import { filterText, redactValues } from "../../util/redact.ts";
 import type { ClusterRef } from "../model/step.ts";
 import { applyEvent, type RunProgress, type TimedEvent } from "./state.ts";
@@ -49,10 +51,10 @@ export function createJournal(
     const file = join(cacheDir, logFolder, `${clusterName}-${time}.log`);
     // The log goes below `cacheDir`, but the events that steps share always go below the root.
     for (const folder of [join(root, logFolder), join(root, cacheDir, logFolder)]) {
-      mkdirSync(folder, { recursive: true, mode: 0o700 });
-      writeFileSync(join(folder, ".gitignore"), "*\n");
+      makeFolder(folder, 0o700);
+      writeAtomically(join(folder, ".gitignore"), "*\n");
     }
-    appendFileSync(join(root, file), "", { mode: 0o600 });
+    appendToFile(join(root, file), "", 0o600);
     return file;
   });
 
@@ -72,7 +74,7 @@ export function createJournal(
 export function shareJournal(root: string, cluster: ClusterRef, journal: Journal): void {
   const header: Header = { run: redactValues(journal.read()), logFile: journal.logFile };
   ignoreErrors(() =>
-    writeFileSync(sharedPath(root, cluster), `${JSON.stringify(header)}\n`, { mode: 0o600 }),
+    writeAtomically(sharedPath(root, cluster), `${JSON.stringify(header)}\n`, 0o600),
   );
 }
 
@@ -83,7 +85,8 @@ export function removeSharedJournal(root: string, cluster: ClusterRef): void {
 
 /** Opens the journal of the current `pulumi up`. Undefined if there is none. */
 export function openSharedJournal(root: string, cluster: ClusterRef): Journal | undefined {
-  const path = sharedPath(root, cluster);
+  const path = ignoreErrors(() => sharedPath(root, cluster));
+  if (!path) return undefined;
   // What follows the last line break is still being written.
   const readLines = () => readFileSync(path, "utf8").split("\n").slice(0, -1);
   const header = ignoreErrors<Header>(() => JSON.parse(readLines()[0] ?? ""));
@@ -95,9 +98,7 @@ export function openSharedJournal(root: string, cluster: ClusterRef): Journal | 
     logFile: header.logFile,
     log: (text) => appendLog(root, header.logFile, text),
     record: (event) =>
-      ignoreErrors(() =>
-        appendFileSync(path, `${JSON.stringify(redactValues(event))}\n`, { mode: 0o600 }),
-      ),
+      ignoreErrors(() => appendToFile(path, `${JSON.stringify(redactValues(event))}\n`, 0o600)),
     read() {
       for (const line of ignoreErrors(readLines)?.slice(linesRead) ?? []) {
         run = ignoreErrors(() => applyEvent(run, JSON.parse(line))) ?? run;
@@ -112,16 +113,20 @@ export function openSharedJournal(root: string, cluster: ClusterRef): Journal | 
  * Returns the path of the events file that the steps share. Each step derives it from the cluster's
  * settings, because passing a per-run path as an input would make Pulumi run every step every time.
  * Runs do not collide, because Pulumi allows one update of a stack at a time.
+ *
+ * @throws {UserError} If its folder is behind a committed link. The file names the log that steps
+ *   append to, so they must not read a file that the run could not replace.
  */
 function sharedPath(root: string, { name, controlPlane }: ClusterRef): string {
   const addresses = controlPlane.map(({ address }) => address).join();
   const hash = createHash("sha256").update(addresses).digest("hex").slice(0, 8);
+  assertNoCommittedLink(join(root, logFolder));
   return join(root, logFolder, `.${name}-${hash}.jsonl`);
 }
 
 function appendLog(root: string, logFile: string | undefined, text: string): void {
   const lines = filterText(text).replace(/^/gm, `${new Date().toISOString()} `);
-  if (logFile) ignoreErrors(() => appendFileSync(join(root, logFile), `${lines}\n`));
+  if (logFile) ignoreErrors(() => appendToFile(join(root, logFile), `${lines}\n`));
 }
 
 function ignoreErrors<T>(operation: () => T): T | undefined {

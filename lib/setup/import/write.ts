@@ -9,8 +9,8 @@ import { assertKeptOutOfGit } from "../../config/secrets/plaintext-files.ts";
 import { isReference } from "../../config/secrets/references.ts";
 import { readStackFile } from "../../config/settings.ts";
 import { UserError } from "../../util/errors.ts";
-import { writeAtomically } from "../../util/files.ts";
-import { addIgnorePatterns, listFiles, matchesIndex } from "../../util/git.ts";
+import { addIgnorePatterns, writeAtomically } from "../../util/files.ts";
+import { assertNoCommittedLink, listFiles, matchesIndex } from "../../util/git.ts";
 import { readExternalFile, readOptionalText, readText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
 import { parseYaml, valueAt } from "../../util/yaml.ts";
@@ -44,6 +44,7 @@ export function writeStack(
   ]);
   const inFolder = (file: string) => `${folder}/${file}`;
 
+  for (const file of [".", ...secrets.keys()]) assertNoCommittedLink(join(root, folder, file));
   assertStaged(root, [stackFile, folder]);
   assertNoneIgnored(root, [...regeneratedFolders, ...files.keys()].map(inFolder));
   for (const file of secrets.keys())
