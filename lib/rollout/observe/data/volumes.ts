@@ -26,6 +26,8 @@ export interface Volume {
   /** Its directory, or a pattern as in disposable.ts. */
   readonly path?: string;
   readonly description: string;
+  /** The claim that a PersistentVolume is bound to, as `<namespace>/<name>`. */
+  readonly claim?: string;
   /** Set if a storage system replicates it. */
   readonly replication?: {
     /** They may include this one. */
@@ -127,9 +129,9 @@ function asLocalVolume(
   const hostname = nodes.length === 1 ? hostnameOf(nodes[0] as string) : undefined;
   const path = (spec.local ?? spec.hostPath)?.path;
   if (!hostname && !path) return [];
-  const { claimRef: claim } = spec;
-  const description = `the volume ${claim ? `${claim.namespace}/${claim.name}` : name}`;
-  return [{ hostname, name, path: path && pathOf(path), description }];
+  const claim = spec.claimRef && `${spec.claimRef.namespace}/${spec.claimRef.name}`;
+  const description = `the volume ${claim ?? name}`;
+  return [{ hostname, name, path: path && pathOf(path), description, claim }];
 }
 
 interface LonghornReplica {
@@ -289,7 +291,8 @@ async function readCloudNativePg({
   // Claims outlive their pods, as when the node is drained or the cluster hibernates.
   const volumes = claims.flatMap((claim) => {
     const volume = persistentVolumes.find(({ name }) => name === claim.spec.volumeName);
-    if (!volume) return [];
+    // A tenant's claim can name any volume. Only the volume says which claim it is bound to.
+    if (volume?.claim !== `${claim.metadata.namespace}/${claim.metadata.name}`) return [];
     const copies = readyCopiesOf(
       instances.filter((pod) => clusterOf(pod) === clusterOf(claim)),
       hostnameOf,

@@ -289,11 +289,12 @@ describe("Ceph", () => {
 
 describe("a CloudNativePG instance", () => {
   const labels = { "cnpg.io/cluster": "db" };
+  const claimRef = { namespace: "ns", name: "db-1" };
   const setupOf = (pods: object[], source: object = { local: { path: "/var/db/1" } }): Setup => ({
     files: "local" in source ? ["/var/db/1/pgdata/PG_VERSION"] : [],
     objects: {
       pods,
-      persistentvolumes: [persistentVolume("pvc-1", source)],
+      persistentvolumes: [persistentVolume("pvc-1", { ...source, claimRef })],
       persistentvolumeclaims: [named("db-1", { spec: { volumeName: "pvc-1" } }, labels)],
     },
   });
@@ -308,6 +309,13 @@ describe("a CloudNativePG instance", () => {
     ["the cluster hibernates", []],
   ])("is lost if %s", async (_, pods) => {
     expect(await lossesOf(setupOf(pods))).toEqual(["/var/db/1"]);
+  });
+
+  test("does not vouch for a volume that its claim names, and is not bound to", async () => {
+    const setup = setupOf([pod(labels, "w2")]);
+    const source = { local: { path: "/var/db/1" }, claimRef: { ...claimRef, namespace: "other" } };
+    const objects = { ...setup.objects, persistentvolumes: [persistentVolume("pvc-1", source)] };
+    expect(await lossesOf({ ...setup, objects })).toEqual(["/var/db/1"]);
   });
 
   test("is lost with a volume that a driver keeps on another disk of the node", async () => {
