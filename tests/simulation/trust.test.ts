@@ -2,14 +2,16 @@
  * Tests that phoebe believes each writer only about what that writer has authority over. See "Who is
  * believed" in docs/security.md.
  */
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { KubernetesUpgrade } from "../../lib/clients/talos/api.ts";
+import type { ControlPlaneContainer } from "../../lib/clients/talos/diagnostics.ts";
 import {
   converge,
   disruptionsOf,
   expectStopped,
   harmedIn,
   previewText,
+  rewriteApi,
   rewriteNode,
   rewriteTalos,
   smallCluster,
@@ -18,6 +20,7 @@ import {
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
 import { type Json, parseConfig, patchConfig } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
+import { FakeTalos } from "./model/talos-api.ts";
 import { Simulation } from "./simulation.ts";
 
 describe("a Kubernetes upgrade", () => {
@@ -59,19 +62,58 @@ describe("a Kubernetes upgrade", () => {
     });
   });
 
-  test("fails while Talos reports that a component still runs the old version", async () => {
+  /** Until the test ends, rewrites the list of the pods on c1. */
+  const rewritePodsOfC1 = (rewrite: (pods: Json[]) => Json[]) =>
+    rewriteApi(/spec\.nodeName%3Dc1$/, ({ items }) => ({ items: rewrite(items) }));
+
+  /** Until the test ends, Talos has these statuses, whether or not phoebe asks for them. */
+  function reportToTalos(containers: ControlPlaneContainer[]): void {
+    const spy = vi.spyOn(FakeTalos.prototype, "controlPlaneContainers");
+    spy.mockResolvedValue(containers);
+    onTestFinished(() => spy.mockRestore());
+  }
+
+  test("ignores a tenant's pod with the name of a mirror pod", async () => {
+    const sim = await smallCluster();
+    const containers = [{ name: "kube-apiserver", image: "tenant.example/kube-apiserver:v1.99.0" }];
+    sim.cluster.tenant.addPod({ name: "kube-apiserver-c1" }, { nodeName: "c1", containers });
+    expect(await upgrade(sim)).toMatchObject([{ from: "v1.35.1" }]);
+  });
+
+  test("ignores the name under which a tenant has pulled a copy of an image", async () => {
+    const sim = await smallCluster();
+    const status = { pod: "", name: "kube-apiserver", image: "a.example/copy:v1.99.0" };
+    reportToTalos([status]);
+    rewritePodsOfC1((pods) =>
+      pods.map((pod) => ({ ...pod, status: { ...pod.status, containerStatuses: [status] } })),
+    );
+    expect(await upgrade(sim)).toMatchObject([{ from: "v1.35.1" }]);
+  });
+
+  test("needs no pod statuses from Talos, which has none until the kubelet's CSR is approved", async () => {
+    const sim = await smallCluster();
+    reportToTalos([]);
+    expect(await upgrade(sim)).toHaveLength(1);
+  });
+
+  test("fails while a component still runs the old version", async () => {
     const sim = await smallCluster();
     const image = "registry.k8s.io/kube-scheduler:v1.35.1";
-    rewriteTalos("controlPlaneContainers", (containers) =>
-      containers.map((each) => (each.name === "kube-scheduler" ? { ...each, image } : each)),
+    const spec = { nodeName: "c1", containers: [{ name: "kube-scheduler", image }] };
+    rewritePodsOfC1((pods) =>
+      pods.map((pod) => (pod.metadata.name === "kube-scheduler-c1" ? { ...pod, spec } : pod)),
     );
     sim.stack.kubernetesVersion = "v1.35.2";
     expect((await sim.up()).error).toContain(`kube-scheduler on c1 runs ${image}`);
   });
 
-  test("fails while Talos reports no components", async () => {
+  test("fails while a member has no mirror pods", async () => {
     const sim = await smallCluster();
-    rewriteTalos("controlPlaneContainers", () => []);
+    let hasUpgraded = false;
+    rewriteTalos("upgradeKubernetes", () => {
+      hasUpgraded = true;
+    });
+    rewritePodsOfC1((pods) => (hasUpgraded ? [] : pods));
     sim.stack.kubernetesVersion = "v1.35.2";
     expect((await sim.up()).error).toContain("c1 reports no control plane pods");
   });

@@ -83,8 +83,6 @@ export interface ControlPlaneContainer extends ContainerStatus {
   readonly pod: string;
   /** For example `kube-apiserver`. */
   readonly name: string;
-  /** The container runtime's name for the image, which has no tag if it was pulled by digest. */
-  readonly image: string;
   readonly ready?: boolean;
 }
 

@@ -226,7 +226,7 @@ export function staticPodConditions(
 
 /** Finds a static pod among its node's pods. A tenant's pod can have the same name, elsewhere. */
 export const findMirrorPod = (
-  { namespace, name }: StaticPod,
+  { namespace, name }: Pick<StaticPod, "namespace" | "name">,
   kubeNode: KubernetesNode,
   pods: readonly Pod[],
 ) =>

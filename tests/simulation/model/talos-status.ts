@@ -118,7 +118,6 @@ export function controlPlaneContainersOf(machine: Machine): ControlPlaneContaine
   return staticPodsOf(config).map(({ name }) => ({
     pod: `kube-system/${name}-${machine.hostname}`,
     name,
-    image: `registry.k8s.io/${name}:${config?.controlPlaneVersion}`,
   }));
 }
 

@@ -96,15 +96,14 @@ test("a halted boot's cause is quoted, without the errors that follow it", async
   expect(await talos.componentFailures(w1, "worker")).toMatchObject([{ component: "boot", error }]);
 });
 
-test("the control plane's images are read from Talos's static pod statuses", async () => {
+test("the control plane's containers are read from Talos's static pod statuses", async () => {
   replay(recorded("get-staticpodstatuses"));
   const containers = await talos.controlPlaneContainers(c3);
-  expect(containers.map(({ name, image }) => [name, image])).toEqual(
-    ["kube-apiserver", "kube-controller-manager", "kube-scheduler"].map((name) => [
-      name,
-      `registry.k8s.io/${name}:v1.37.3`,
-    ]),
-  );
+  expect(containers.map(({ name }) => name)).toEqual([
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+  ]);
 });
 
 test.each([
