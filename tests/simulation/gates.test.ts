@@ -330,6 +330,11 @@ test("a drain logs the PodDisruptionBudgets that block it, except those of stora
     budget("pg", labels),
     budget("none"),
   ];
+  // A budget counts as CloudNativePG's only in the namespace of a database.
+  sim.cluster.storage.addDatabase("pg", []);
+  rewriteApi(/cnpg.*clusters/, () => ({
+    items: [{ metadata: { name: "pg", namespace: "ns" }, spec: { instances: 0 } }],
+  }));
   rewriteApi(/budgets/, () => ({ items }));
   const metadata = { namespace: "ns", labels, ownerReferences: [{ controller: true }] };
   rewriteApi(/nodeName%3Dw1/, () => ({ items: [{ metadata, status: {} }] }));
