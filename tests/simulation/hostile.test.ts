@@ -93,7 +93,6 @@ const claims: Record<string, Attack> = {
   "an unreadable Talos version": reports(() => ({ nodeInfo: { osImage: "Talos (vX)" } })),
   "an unreadable kubelet version": reports(() => ({ nodeInfo: { kubeletVersion: "x" } })),
   "a later generation": annotates({ "phoebe.dev/generation": "999999999" }),
-  "another config": annotates({ "phoebe.dev/config-hashes": "x" }),
 };
 
 /** What a kubelet can claim about phoebe's work on its own node. A worker is believed about that. */
@@ -103,6 +102,7 @@ const claimsAboutItself: Record<string, Attack> = {
   }),
   "a damaged record": annotates({ "phoebe.dev/unverified": "{" }),
   "a cordon": annotates({ "phoebe.dev/cordoned": "x" }),
+  "another config": annotates({ "phoebe.dev/config-hashes": "x" }),
 };
 
 /**
@@ -135,13 +135,16 @@ async function play(rollout: Rollout, attacks: readonly Attack[]) {
   return { outcome: last.outcome, error: last.error, changes, writes: writesIn(sim) };
 }
 
+/** The lease and the baseline are renewed by the clock, and a worker can make its own turn longer. */
+const isRenewal = (line: string) => /^> PUT .*\/(phoebe|phoebe-baseline)$/.test(line);
+
 /** Lists the writes with their bodies, except for a Node's annotations, which its kubelet can write. */
 function writesIn({ cluster }: Simulation): string[] {
   const lines = cluster.history.flatMap(
     ({ text }) => /^\[ada \S+\] (> .*| {2}[[{].*)/.exec(text)?.[1] ?? [],
   );
   return lines.flatMap((line, index) => {
-    if (!line.startsWith(">")) return [];
+    if (!line.startsWith(">") || isRenewal(line)) return [];
     const next = lines[index + 1] ?? "";
     const body = next.startsWith(" ") ? JSON.parse(next) : {};
     const content = line.includes("PATCH") ? [body.metadata?.labels, body.spec] : [body];
