@@ -81,6 +81,12 @@ describe("the digests of a stack", () => {
     expect(compare(larger, smaller)).toThrow(new RegExp(`It affects .*${part}`));
   });
 
+  test("name a release if only its chart's version changes", async () => {
+    const file = "apps/web/site/release.yaml";
+    const newer = await digest({ files: { [file]: site[file].replace("1.0.0", "1.0.1") } });
+    expect(compare(await digest({ files: site }), newer)).toThrow("It affects release web/site.");
+  });
+
   test("name the settings if only the order of the nodes changes", async () => {
     const reordered = await digest({ settings: { nodes: [w1, c1] } });
     expect(compare(await digest(), reordered)).toThrow("It affects the settings.");
@@ -98,13 +104,19 @@ test("a plan for another stack is refused", () => {
   );
 });
 
-test.each(["", "{}", '{"binding":{"stack":"home","inputs":{},"limits":{"nodes":{"c1":"all"}}}}'])(
-  "the saved plan %j permits nothing",
-  (text) => {
-    const file = join(project({ "plan.json": text }), "plan.json");
-    expect(() => readSavedPlan(file)).toThrow("is not the plan of a successful preview");
-  },
-);
+const withLimit = (limit: object) =>
+  JSON.stringify({ binding: { ...binding, limits: { ...limits, ...limit } } });
+
+test.each([
+  "",
+  "{}",
+  withLimit({ nodes: { c1: "all" } }),
+  withLimit({ kubernetes: "all" }),
+  withLimit({ bootstraps: "false" }),
+])("the saved plan %j permits nothing", (text) => {
+  const file = join(project({ "plan.json": text }), "plan.json");
+  expect(() => readSavedPlan(file)).toThrow("is not the plan of a successful preview");
+});
 
 describe("a preview's file", () => {
   const running = describeProcess(process.pid) as ProcessInfo;
