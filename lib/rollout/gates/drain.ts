@@ -31,6 +31,7 @@ import { anyApiServer, getNode, listNodes, listPodsOn, withApi } from "../observ
 import { findDrainBlockers } from "../observe/storage/checks.ts";
 import type { DrainBlocker } from "../observe/storage/system.ts";
 import { StopError, TimeoutError } from "../stop/error.ts";
+import type { Stop } from "../stop/stop.ts";
 import {
   type DrainPlan,
   type EvictionObstacle,
@@ -218,16 +219,26 @@ async function evictPods(
     if (attempts === 1 && obstacles.some(isAllowedToGo)) continue;
     if (attempts < maxDrainAttempts && (await awaitsStartingPod(context, api, obstacles))) continue;
     const remaining = obstacles.filter((each) => !isAllowedToGo(each));
-    const stop = obstaclesBlockDrain(node, remaining, context.overrides.allow);
-    const waits = (await orUnknown(describeWaits(api, cordoned, remaining))) ?? [];
-    // Without an obstacle, a pod is slow to end, or an operator has not opened its budget yet.
-    const mayClear = stop.mayClear || remaining.length === 0;
-    throw new StopError({
-      ...stop,
-      facts: [...(stop.facts ?? []), ...waits, ...failure],
-      mayClear,
-    });
+    throw new StopError(await explainFailedDrain(context, api, cordoned, remaining, failure));
   }
+}
+
+/** Builds the stop of a drain that has left pods on the node. `failure` is the drain's own report. */
+async function explainFailedDrain(
+  context: Context,
+  api: KubernetesClient,
+  cordoned: Cordoned,
+  obstacles: readonly EvictionObstacle[],
+  failure: readonly string[],
+): Promise<Stop> {
+  const stop = obstaclesBlockDrain(cordoned.node, obstacles, context.overrides.allow);
+  const waits = (await orUnknown(describeWaits(api, cordoned, obstacles))) ?? [];
+  return {
+    ...stop,
+    facts: [...(stop.facts ?? []), ...waits, ...failure],
+    // Without an obstacle, a pod is slow to end, or an operator has not opened its budget yet.
+    mayClear: stop.mayClear || obstacles.length === 0,
+  };
 }
 
 /** Says what the pods that remain are waiting for: other pods of their budget, or their own end. */
