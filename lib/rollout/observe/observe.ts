@@ -96,6 +96,8 @@ export type ObservedApi =
       readonly nodes: readonly KubernetesNode[];
       /** Present while a rollout is unfinished. */
       readonly baseline?: Baseline;
+      /** The control plane nodes whose own API server is not ready, as when their etcd is down. */
+      readonly unready?: readonly string[];
     }
   /** Talos itself reports every API server as down. */
   | { readonly state: "down"; readonly reason: string }
@@ -240,6 +242,10 @@ async function observeApi(
     });
   const servers = await Promise.all(controlPlane.map((node) => attempt(connect(node))));
 
+  const unready = controlPlane
+    .filter((_, index) => servers[index] instanceof RetryableError)
+    .map(({ hostname }) => hostname);
+
   const causes: string[] = [];
   for (const [index, api] of servers.entries()) {
     const answers =
@@ -248,7 +254,7 @@ async function observeApi(
         : await attempt(Promise.all([listNodes(api), readBaseline(api)]));
     const { address } = controlPlane[index] as NodeRef;
     if (answers instanceof RetryableError) causes.push(answers.message);
-    else return { state: "ready", address, nodes: answers[0], baseline: answers[1] };
+    else return { state: "ready", address, nodes: answers[0], baseline: answers[1], unready };
   }
   return { state: "unknown", reason: causes.join("; ") };
 }
@@ -282,7 +288,7 @@ async function addDetails(
       const observedNode = node.pin ? await addHardware(context, node, found) : found;
       if (observedNode.state === "maintenance")
         return [node.hostname, await addDisks(context, node, observedNode)];
-      if (observedNode.state !== "configured" || !needsDetails(node, observedNode, kubeNode))
+      if (observedNode.state !== "configured" || !needsDetails(node, observedNode, basics))
         return [node.hostname, observedNode];
 
       const kubernetes = inKubernetes(context, basics, node);
@@ -384,13 +390,11 @@ export const runsOtherImage = (node: NodeToObserve, observedNode: SystemState) =
   (node.talosVersion !== observedNode.talosVersion ||
     node.schematicId !== observedNode.schematicId);
 
-/** Whether a node is not Ready, is unverified, or differs from its declaration. */
-function needsDetails(
-  node: NodeToObserve,
-  observedNode: SystemState,
-  kubeNode: KubernetesNode | undefined,
-): boolean {
-  if (node.inDetail) return true;
+/** Whether a node or its API server is not ready, or the node is unverified or not as declared. */
+function needsDetails(node: NodeToObserve, observedNode: SystemState, basics: Observed): boolean {
+  const { api } = basics;
+  if (node.inDetail || (api.state === "ready" && api.unready?.includes(node.hostname))) return true;
+  const kubeNode = nodeObjectOf(basics, node);
   if (
     !kubeNode ||
     !isNodeReady(kubeNode) ||

@@ -1,8 +1,12 @@
+/** Finds the faults of nodes in the first round of observation. */
+
 import { faultsOf } from "../health/verification.ts";
-import { type Condition, failing } from "../model/conditions.ts";
+import { type Condition, failing, isBroken, messagesOf } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { pendingReadingOf } from "../model/node-state.ts";
-import { nodeObjectOf } from "../observe/observe.ts";
+import type { Finding } from "../model/plan.ts";
+import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
+import type { NextStep } from "../stop/next-step.ts";
 import type { PlanInputs } from "../validation/inputs.ts";
 
 /** Lists the observed conditions that show a node to be broken, or that fail its verification. */
@@ -14,4 +18,34 @@ export function observedFaultsOf(
   if (machine?.state !== "configured" || !machine.details) return [];
   const before = pendingReadingOf(nodeObjectOf(observed, node));
   return failing(faultsOf(machine.details.conditions, { before, active: machine.active, allow }));
+}
+
+/**
+ * Warns of each of these nodes that is broken. Otherwise a run without work
+ * would succeed in silence beside a dead etcd member.
+ */
+export function findBrokenNodes(
+  nodes: readonly NodeRef[],
+  inputs: Pick<PlanInputs, "observed" | "allow">,
+): Finding[] {
+  const { observed } = inputs;
+  return nodes.flatMap((node) => {
+    const { hostname } = node;
+    const faults = observedFaultsOf(node, inputs).filter((fault) => isBroken([fault]));
+    // A node cannot work before it has joined the cluster.
+    const isInCluster = nodeObjectOf(observed, node) || mayHaveJoined(observed.nodes.get(hostname));
+    if (faults.length === 0 || !isInCluster) return [];
+
+    const hostnames = [hostname];
+    const steps: NextStep[] = [
+      {
+        action: "repair",
+        instruction: "If that lasts, repair it: phoebe status quotes the cause.",
+      },
+    ];
+    // Removing a member needs the quorum of the others, which a working API shows.
+    if (faults.some(({ subject }) => subject.part === "etcd") && observed.api.state === "ready")
+      steps.push({ action: "remove-node", because: "beyond-repair", hostnames });
+    return { hostnames, message: `it is broken: ${messagesOf(faults).join("; ")}`, steps };
+  });
 }

@@ -1,0 +1,140 @@
+/** Stops whose obvious advice does harm or leads nowhere, and runs that must not be silent. */
+import { describe, expect, test } from "vitest";
+import { declareUpgrade, ordinaryCluster } from "./everyday.ts";
+import { converge, disruptionsOf, expectSuccess, previewText } from "./helpers.ts";
+import { backupCheck } from "./model/addons.ts";
+import { brokenReleases } from "./model/machine-config.ts";
+import type { Simulation } from "./simulation.ts";
+import { actionsOf } from "./stops.ts";
+
+const codesOf = ({ stops }: Awaited<ReturnType<Simulation["up"]>>) => stops.map(({ code }) => code);
+
+test.each([
+  ["before the first node", true],
+  ["at a node's gate", false],
+])("a backup that outlasts its health check %s only needs another run", async (_, looksAhead) => {
+  const { sim } = await ordinaryCluster({ stack: { healthChecks: [backupCheck] } });
+  sim.user.looksForStops = looksAhead;
+  declareUpgrade(sim);
+  sim.injectFor(900, "backupRunning");
+  const run = await sim.up();
+  expect([actionsOf(run)[0], disruptionsOf(run)]).toEqual(["wait", []]);
+  sim.wait(900);
+  await converge(sim);
+});
+
+test("after a reboot has lost a data disk, allowing that comes last, with its risk", async () => {
+  const { sim } = await ordinaryCluster();
+  for (const { hostname } of sim.stack.nodes) sim.inject("losesDiskOnReboot", hostname);
+  declareUpgrade(sim);
+  for (const run of [await sim.up(), await sim.up()]) {
+    expect(actionsOf(run)[0]).toBe("repair");
+    expect(actionsOf(run)).toContain("go-back");
+    expect(actionsOf(run).at(-1)).toBe("allow");
+    expect(run.error).toContain("can cost every other node that disk too");
+  }
+  expect(sim.cluster.machines.filter(({ hasDataDisk }) => !hasDataDisk)).toHaveLength(1);
+});
+
+test("a node that comes back in maintenance mode is power-cycled before it is erased", async () => {
+  const { sim } = await ordinaryCluster();
+  const machine = sim.machine("c2");
+  const { boot } = machine;
+  let disk = {};
+  // The machine misses its disk at one boot.
+  machine.boot = () => {
+    const { installed, persisted, etcdData } = machine;
+    disk = { installed, persisted, etcdData };
+    Object.assign(machine, { boot, installed: undefined, faultedAt: sim.cluster.scheduler.now });
+    machine.boot();
+  };
+  declareUpgrade(sim);
+
+  for (const run of [await sim.up(), await sim.up()]) {
+    expect(actionsOf(run)[0]).toBe("check-boot-order");
+    expect(actionsOf(run)).toContain("reinstall");
+  }
+  Object.assign(machine, disk);
+  sim.powerCycle("c2");
+  sim.wait(120);
+  await converge(sim);
+});
+
+describe("an etcd member with corrupt data", () => {
+  const removal = { action: "remove-node", because: "beyond-repair", hostnames: ["c2"] };
+
+  async function withCorruptMember() {
+    const { sim } = await ordinaryCluster();
+    const wipeData = sim.inject("etcdDown", "c2");
+    sim.wait(900);
+    return { sim, wipeData };
+  }
+
+  test("is warned of by a run without work, whose way out works", async () => {
+    const { sim, wipeData } = await withCorruptMember();
+    for (const plan of [await sim.preview(), (await converge(sim)).plan]) {
+      expect(plan?.work.actions).toEqual([]);
+      expect(plan?.shown.warnings).toMatchObject([
+        { hostnames: ["c2"], steps: [{ action: "repair" }, removal] },
+      ]);
+    }
+
+    const entry = sim.stack.node("c2");
+    sim.stack.remove("c2");
+    await converge(sim);
+    await expectSuccess(sim, sim.removeNode("c2", "reset"));
+    wipeData();
+    sim.wait(120);
+    sim.stack.nodes.push(entry);
+    await converge(sim);
+    expect([sim.cluster.members.length, await previewText(sim)]).toEqual([3, ""]);
+  });
+
+  test("is not reinstalled by a higher generation, which the preview says", async () => {
+    const { sim } = await withCorruptMember();
+    sim.stack.node("c2").generation = 2;
+    expect(await previewText(sim)).toContain("does not reinstall a machine that runs");
+    const run = await sim.up();
+    expect(run.nextSteps).toContainEqual(removal);
+    expect(run.error).not.toContain("CNI");
+  });
+
+  test("stops an upgrade, with the same way out", async () => {
+    const { sim } = await withCorruptMember();
+    declareUpgrade(sim);
+    expect((await sim.up()).nextSteps).toContainEqual(removal);
+  });
+});
+
+test("a run without work warns of a worker that is broken, unless it is paused", async () => {
+  const { sim } = await ordinaryCluster({ workers: 1 });
+  sim.inject("kubeletDown", "w1");
+  sim.wait(300);
+  expect((await converge(sim)).planText).toMatch(/^Warning: w1: it is broken: .*kubelet/);
+  sim.stack.node("w1").paused = true;
+  expect(await previewText(sim)).not.toContain("broken");
+});
+
+test("a Kubernetes upgrade that fails on its first node names only that node as changed", async () => {
+  const { sim } = await ordinaryCluster();
+  sim.stack.kubernetesVersion = brokenReleases.apiServer;
+  const { stops } = await sim.up();
+  expect(stops.map(({ changed }) => changed)).toEqual([[{ hostname: "c1", kind: "kubernetes" }]]);
+});
+
+test("a drain that times out says what the pods of the budget are waiting for", async () => {
+  const { sim, workloads } = await ordinaryCluster();
+  const api = workloads.add("Deployment", "api", {
+    replicas: 2,
+    on: ["c1", "c1"],
+    budget: { maxUnavailable: 1 },
+  });
+  api.startSeconds = 7200;
+  sim.wait(8000);
+  sim.stack.patch("needsReboot", "c1");
+  const run = await sim.up();
+  expect([codesOf(run), actionsOf(run)[0]]).toEqual([["drain-blocked"], "wait"]);
+  expect(run.error).toMatch(
+    /it waits for the pod apps\/api\S+ on c\d: containers with unready status/,
+  );
+});

@@ -1,0 +1,113 @@
+/** The three rules for the steps of a stop, for every code, and the wording of a stop. */
+import { describe, expect, test } from "vitest";
+import { catalog, type StopCode } from "../../../../lib/rollout/stop/catalog.ts";
+import { StopError } from "../../../../lib/rollout/stop/error.ts";
+import type { NextStep } from "../../../../lib/rollout/stop/next-step.ts";
+import { describeStep, riskOf } from "../../../../lib/rollout/stop/step-text.ts";
+import { nextStepsOf, type Stop } from "../../../../lib/rollout/stop/stop.ts";
+import { formatStop } from "../../../../lib/rollout/stop/stop-text.ts";
+
+/** The kinds of steps, from the least risky to the most. It is written independently of the code. */
+const kinds: readonly (readonly NextStep["action"][])[] = [
+  ["run-again", "wait"],
+  ["repair", "check-boot-order", "uncordon"],
+  ["fix-edit", "fix-config", "edit", "set-version", "earlier-patch", "unpause", "redeclare", "up"],
+  ["go-back"],
+  ["pause"],
+  [
+    "edit-on-node",
+    "reset-at-console",
+    "wipe-disk",
+    "reinstall",
+    "remove-node",
+    "restore",
+    "command",
+  ],
+  ["erase-data", "allow"],
+];
+const kindOf = ({ action }: NextStep) => kinds.findIndex((actions) => actions.includes(action));
+
+const bypass: NextStep = { action: "allow", names: ["skip/drain/w1"], in: "run", kept: [] };
+const goBack: NextStep = {
+  action: "go-back",
+  running: [],
+  previous: {},
+  allow: [],
+  isPartial: false,
+};
+
+describe.each(Object.keys(catalog) as StopCode[])("the stop %s", (code) => {
+  const stop: Stop = {
+    code,
+    nodes: [{ hostname: "w1", address: "192.0.2.21" }],
+    about: "v1.14.2",
+    waited: { what: "w1", seconds: 600 },
+    facts: ["a fact"],
+  };
+
+  test("orders its steps by risk, so that a bypass is last", () => {
+    const steps = nextStepsOf({ ...stop, steps: [bypass, goBack, { action: "fix-edit" }] });
+    const ranks = steps.map(kindOf);
+    expect(ranks).not.toContain(-1);
+    expect(ranks).toEqual(ranks.toSorted());
+    expect(steps.at(-1)).toEqual(bypass);
+  });
+
+  test("never has a bypass as its only step, and states the bypass's risk", () => {
+    const withBypass = { ...stop, steps: [bypass] };
+    expect(nextStepsOf(withBypass)[0]?.action).not.toBe("allow");
+    expect(formatStop(withBypass).join("\n")).toContain(
+      "reboots the node with its pods still running",
+    );
+  });
+
+  test("begins with running again if its cause can end by itself", () => {
+    const [first] = nextStepsOf({ ...stop, steps: [bypass, goBack], mayClear: true });
+    expect(first && kindOf(first)).toBe(0);
+  });
+
+  test("has a headline and a step, also without nodes", () => {
+    for (const each of [stop, { ...stop, nodes: [] }]) {
+      expect(nextStepsOf(each)).not.toEqual([]);
+      expect(formatStop(each)[0]).toMatch(/\w/);
+    }
+    expect(formatStop(stop).join("\n")).not.toMatch(/undefined|\[object/);
+  });
+});
+
+test.each([
+  ["node/w1/disk/sdb", "can cost every other node that disk too"],
+  ["node/w1/pod-start", "can spread the fault to the other nodes"],
+  ["longhorn/longhorn-system/pvc-1", "can lose data"],
+  ["skip/checks/w1@1a2b", "interrupts whatever your health checks protect"],
+  ["budget/apps/api", "deletes those pods"],
+  ["quorum/two-nodes", "takes the Kubernetes API down at each reboot"],
+])("allowing %s says that it %s, for one run and in the stack file", (name, risk) => {
+  expect(riskOf(name)).toBe(risk);
+  for (const where of ["run", "stack file"] as const)
+    expect(describeStep({ action: "allow", names: [name], in: where, kept: [] })[0]).toContain(
+      risk,
+    );
+});
+
+test("the names of several steps become one command, which keeps what was allowed already", () => {
+  const allow = (name: string): NextStep => ({ ...bypass, names: [name], kept: ["drift/w2"] });
+  const stop: Stop = { code: "halted", steps: [allow("pod/a/b"), allow("pod/a/c")] };
+  expect(formatStop(stop, { command: "PHOEBE_ALLOW=drift/w2 pulumi up" })).toContain(
+    "     PHOEBE_ALLOW=drift/w2,pod/a/b,pod/a/c pulumi up",
+  );
+});
+
+test("a long fact keeps its subject and the cause at its end", () => {
+  const fact = `w1: no pod starts: ${"rpc error: failed to create the sandbox: ".repeat(9)}no runtime for "nvidia" is configured`;
+  const [, line = ""] = formatStop({ code: "rolled-back", facts: [fact] }, { maxFactLength: 180 });
+  expect(line).toMatch(/^- w1: no pod starts: .* … .*no runtime for "nvidia" is configured$/);
+  expect(line.length).toBeLessThanOrEqual(182);
+});
+
+test("an error keeps only the name and address of a declared node, which has secrets", () => {
+  const node = { hostname: "w1", address: "192.0.2.21", machineConfig: "token: secret" };
+  expect(JSON.stringify(new StopError({ code: "no-answer", nodes: [node] }).stop)).not.toContain(
+    "secret",
+  );
+});
