@@ -71,7 +71,7 @@ test("an initial config that does not assign the declared address is refused", a
 test("an older Talos on the disk is refused, since it would stay at the DHCP address", async () => {
   const sim = await clusterWithNewWorker();
   sim.preinstallTalos("w2", "v1.13.0");
-  expectStopped(await sim.up(), /without the static address.*talosctl -n 192.0.2.122 wipe/);
+  expectStopped(await sim.up(), /without the static address.*talosctl -n 192.0.2.122 wipe/s);
 });
 
 test.each([

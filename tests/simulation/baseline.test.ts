@@ -6,6 +6,7 @@ import {
   advisedSkips,
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   harmedIn,
   previewText,
@@ -100,7 +101,7 @@ describe("minReadySeconds", () => {
     sim.after("applyConfig w1", () => Object.assign(sim.machine("w1"), { crashingExtension }));
     sim.stack.patch("kubelet", "w1");
     const run = await sim.up();
-    expect(run.error).toMatch(/was rolled back.*ext-tailscale keeps restarting/);
+    expect(run.error).toMatch(/was rolled back.*ext-tailscale keeps restarting/s);
     await converge(sim, { allow: acceptedBy(run) });
   });
 
@@ -132,7 +133,7 @@ describe("while a worker is NotReady", () => {
   test("the last working one does not reboot", async () => {
     const sim = await withW1NotReady();
     sim.stack.patch("needsReboot", "w2");
-    expectStopped(await sim.up(), /w1 .*NotReady.*paused: true/);
+    expectStopped(await sim.up(), /w1 .*NotReady.*paused: true/s);
     expectStopped(await sim.reboot("w2"), /w1 .*NotReady/);
   });
 
@@ -474,7 +475,7 @@ test("a config is not rolled back for a fault that is not the node's", async () 
     rewriteApi(/leases\/kube-scheduler$/, () => ({ spec: {} })),
   );
   const run = await sim.up();
-  expect(run.error).toMatch(/no leader.*not rolled back/s);
+  expectFailed(run, ["not-rolled-back", "no leader"]);
   expect(run.changes).toEqual(["applyConfig c1 no-reboot"]);
 });
 

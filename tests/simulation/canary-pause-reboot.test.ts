@@ -37,7 +37,7 @@ describe("a canary", () => {
     sim.stack.node("w1").talosVersion = "v1.14.2";
     await converge(sim);
     sim.stack.node("w1").talosVersion = undefined;
-    expectStopped(await sim.up(), "talosVersion in this node's entry");
+    expectStopped(await sim.up(), "talosVersion in a node's entry");
   });
 
   test("is not downgraded even if it was unreachable during planning", async () => {

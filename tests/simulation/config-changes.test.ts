@@ -8,6 +8,7 @@ import { ClientError } from "../../lib/util/errors.ts";
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   rewriteApi,
   rewriteTalos,
@@ -193,7 +194,8 @@ describe("a rollback", () => {
     sim.after("reboot c1", () => sim.inject("etcdDown", "c2"));
     const run = await sim.up();
     expect(disruptionsOf(run)).toEqual(["drain c1", "reboot c1"]);
-    expect(run.error).toMatch(/quorum without c1: c2.*cordoned/s);
+    expectFailed(run, ["rollback-failed", /quorum without c1: c2/]);
+    expect(sim.isCordoned("c1")).toBe(true);
     expect(sim.isCordoned("c1")).toBe(true);
   });
 
@@ -237,7 +239,7 @@ describe("an old, unrelated fault", () => {
   test("does not hide a config that the kubelet rejects, nor fail the run after its revert", async () => {
     const sim = await withKubeletDown();
     sim.stack.patch("crashKubelet", "w1");
-    expect((await sim.up()).error).toMatch(/was rolled back.*unknown flag/);
+    expect((await sim.up()).error).toMatch(/was rolled back.*unknown flag/s);
     sim.stack.revert("crashKubelet");
     await converge(sim);
   });
@@ -312,7 +314,12 @@ test("a worker's restricted labels and taints are set, repaired and removed", as
   const labels = { "node-role.kubernetes.io/worker": "" };
   const taints = [{ key: "dedicated", value: "db", effect: "NoSchedule" }];
   const patch = { machine: { nodeLabels: labels, nodeTaints: { dedicated: "db:NoSchedule" } } };
-  const metadata = () => [sim.nodeObject("w1").metadata.labels, sim.nodeObject("w1").spec.taints];
+  const isMark = (key: string) => key.startsWith("phoebe.node-restriction.kubernetes.io/");
+  const metadata = () => {
+    const { metadata, spec } = sim.nodeObject("w1");
+    const entries = Object.entries(metadata.labels ?? {}).filter(([key]) => !isMark(key));
+    return [Object.fromEntries(entries), spec.taints];
+  };
   sim.stack.patch(patch, "w1");
   await converge(sim);
   expect(metadata()).toEqual([{ ...own, ...labels }, taints]);

@@ -6,6 +6,7 @@ import { converge, disruptionsOf, expectStopped, previewText, smallCluster } fro
 import { brokenReleases } from "./model/machine-config.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { downgradesFrom } from "./stack.ts";
+import { oneRunNamesOf } from "./stops.ts";
 import type { RunResult } from "./user.ts";
 
 const initial = { talosVersion: "v1.14.1", kubernetesVersion: "v1.35.1" };
@@ -46,7 +47,7 @@ describe("a reverted patch upgrade", () => {
       const sim = await reverted(newer);
       expectStopped(
         await sim.up({ allow: downgradesFrom(versions) }),
-        "downgrade/v1.14.2,downgrade/v1.35.2 pulumi up",
+        /=downgrade\/v1.14.2,downgrade\/v1.35.2$/,
       );
       await converge(sim, both);
     },
@@ -71,7 +72,7 @@ describe("a reverted patch upgrade", () => {
     const sim = await reverted({ talosVersion: "v1.14.2" });
     sim.after("upgrade c1", () => sim.upgradeByHand("w1", "v1.14.3"));
     const run = await sim.up(both);
-    expect(run.error).toContain(",downgrade/v1.14.3 ");
+    expect(oneRunNamesOf(run)).toContain("downgrade/v1.14.3");
     expect(upgradedBy(run)).toEqual(["c1"]);
   });
 
@@ -79,7 +80,9 @@ describe("a reverted patch upgrade", () => {
     const sim = await reverted({ kubernetesVersion: "v1.35.2" }, { workers: 0 });
     sim.before("upgradeProxy", () => sim.kill());
     await sim.up(both);
-    expect((await sim.up()).plan?.shown.warnings[0]?.message).toContain("=downgrade/v1.35.2 ");
+    expect((await sim.up()).plan?.shown.warnings[0]?.steps).toMatchObject([
+      { action: "allow", names: ["downgrade/v1.35.2"] },
+    ]);
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.2");
     await converge(sim, both);
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");

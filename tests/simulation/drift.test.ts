@@ -37,7 +37,7 @@ describe("drift", () => {
     const sim = await smallCluster();
     sim.upgradeByHand("c1", "v1.14.2");
     sim.wait(120);
-    const advice = /c1: .*set phoebe:talosVersion to v1.14.2/;
+    const advice = /c1: .*set phoebe:talosVersion.* to v1.14.2/s;
     expect(await previewText(sim)).toMatch(advice);
     expectStopped(await sim.up(), advice);
     // The node's steps only log the advice. The cluster's final readiness check fails the run.
@@ -188,6 +188,8 @@ test("consent to overwrite drift does not downgrade a node", async () => {
   sim.upgradeByHand("w1", "v1.14.2");
   sim.wait(120);
   const { prevented, work } = await sim.preview({ allow: ["drift/w1"] });
-  expect(prevented.blocked).toMatchObject([{ message: expect.stringContaining("PHOEBE_ALLOW") }]);
+  expect(prevented.blocked).toMatchObject([
+    { steps: [{ action: "set-version" }, { names: ["downgrade/v1.14.2"] }] },
+  ]);
   expect(work.actions).toEqual([]);
 });

@@ -72,7 +72,7 @@ test("Kubernetes is not upgraded while a member is unhealthy", async () => {
   const sim = await Simulation.running();
   sim.stack.kubernetesVersion = "v1.35.2";
   rewriteEtcdStatus(sim.machine("c2"), { errors: "NOSPACE" });
-  expectStopped(await sim.up(), /etcd to be healthy.*NOSPACE/);
+  expectStopped(await sim.up(), /etcd to be healthy.*NOSPACE/s);
 });
 
 describe("one of two members", () => {
@@ -130,7 +130,7 @@ describe("a member that the stack does not declare", () => {
     const stranger = { id: "ffff", hostname: "c9", address: "192.0.2.19", learner: false };
     rewriteTalos("etcdMembers", (members) => [...members, stranger]);
     arrange(sim);
-    expectStopped(await sim.up(), "not declared here: c9");
+    expectStopped(await sim.up(), ["undeclared-members", "c9"]);
   });
 });
 
@@ -138,7 +138,7 @@ test("no member is added while another is unhealthy", async () => {
   const sim = await Simulation.running();
   sim.inject("etcdDown", "c2");
   sim.addNode("c4");
-  expectStopped(await sim.up(), "etcd cannot add a member while another is down");
+  expectStopped(await sim.up(), ["etcd-member-unhealthy", "c2"]);
 });
 
 test("a reinstall that waits for a firewalled member says how to repair that one", async () => {
@@ -147,7 +147,7 @@ test("a reinstall that waits for a firewalled member says how to repair that one
   sim.wipe("c1");
   sim.stack.node("c1").generation++;
   sim.wait(120);
-  expectStopped(await sim.up(), /c3 .* fails Talos's health check.*edit machineconfig/);
+  expectStopped(await sim.up(), /c3 .* fails Talos's health check.*edit machineconfig/s);
   sim.drift("c3", "correctEtcdFirewall");
   sim.wait(60);
   await converge(sim);
@@ -162,7 +162,7 @@ test("two members that wait for each other to join again are told a way out", as
   await sim.up();
   const c3 = sim.stack.node("c3");
   c3.generation++;
-  expectStopped(await sim.up(), "waiting to join too, do that for c3");
+  expectStopped(await sim.up(), "waiting to join too, remove the entry of c3");
   expect((await sim.removeNode("c3", "lost")).error).toBe("");
   await converge(sim);
   sim.stack.nodes.push(c3);

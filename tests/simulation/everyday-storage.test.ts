@@ -111,7 +111,7 @@ describe.each(["longhorn", "ceph"] as const)("a rebuild of over an hour, with %s
     const sim = await withSlowRebuilds();
     const degraded = trackDegraded(sim);
     const { result, steps } = await runWithAdvice(sim, () => sim.up());
-    expect([result.outcome, new Set(steps)]).toEqual(["succeeded", new Set(["run again"])]);
+    expect([result.outcome, new Set(steps)]).toEqual(["succeeded", new Set(["wait"])]);
     expect(degraded()).toBe(1);
   });
 });
@@ -187,7 +187,7 @@ describe("CloudNativePG", () => {
     const database = storage.addDatabase("pg", ["c1", "c2", "c3"]);
     database.failsOn = ({ hostname }) => hostname === "c3";
     declareUpgrade(sim);
-    expect(await previewText(sim)).toContain("only if it is always like this");
+    expect(await previewText(sim)).toContain("Only if it is always like this");
   });
 
   test("needs one line for an instance that never starts, and waits for the others", async () => {

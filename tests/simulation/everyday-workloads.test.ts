@@ -103,11 +103,11 @@ describe("an app that needs 12 minutes to start", () => {
     return sim;
   }
 
-  test("is said to be starting, and the next run completes", async () => {
+  test("is given more time, and the next run completes", async () => {
     const sim = await withSlowApp();
     declareUpgrade(sim);
     const run = await sim.up();
-    expect(run.error).toMatch(/apps\/prometheus.*starting.*nodeTimeout/s);
+    expect(run.error).toMatch(/apps\/prometheus.*more time.*nodeTimeout/s);
     expect(actionsOf(run)[0]).toBe("wait");
     await converge(sim);
   });

@@ -205,7 +205,7 @@ describe("a wait for storage that takes the rest of an hour", () => {
       if (killAfterSeconds) sim.later(killAfterSeconds, () => sim.kill());
     });
     const { error, outcome } = await sim.up();
-    expect(error || outcome).toContain(killAfterSeconds ? "killed" : "Storage is still recovering");
+    expect(error || outcome).toContain(killAfterSeconds ? "killed" : "storage is still recovering");
     storage.rebuildSeconds = 90;
     // This starts the rebuild again, at the new speed.
     sim.machine(after).replicaSynced.follow(false, 0);

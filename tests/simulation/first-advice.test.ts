@@ -4,10 +4,7 @@ import { declareUpgrade, ordinaryCluster } from "./everyday.ts";
 import { converge, disruptionsOf, expectSuccess, previewText } from "./helpers.ts";
 import { backupCheck } from "./model/addons.ts";
 import { brokenReleases } from "./model/machine-config.ts";
-import type { Simulation } from "./simulation.ts";
-import { actionsOf } from "./stops.ts";
-
-const codesOf = ({ stops }: Awaited<ReturnType<Simulation["up"]>>) => stops.map(({ code }) => code);
+import { actionsOf, codesOf } from "./stops.ts";
 
 test.each([
   ["before the first node", true],

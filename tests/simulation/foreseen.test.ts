@@ -41,7 +41,7 @@ describe("the install disk", () => {
       sim.preinstallTalos("c1", "v1.14.1");
       sim.machine("c1").systemDisk = "mmcblk0";
     });
-    expectStopped(await sim.up(), /was not changed: Talos is already on/);
+    expectStopped(await sim.up(), ["refused", "Talos is already on"]);
   });
 
   test.each<[string, Patch[], RegExp]>([

@@ -153,7 +153,7 @@ describe("the lease", () => {
       Object.assign(sim.cluster.lease?.object.spec, { holderIdentity: "bob" }),
     );
     const run = await sim.up();
-    expect(run.error).toContain("Another run has taken the lease");
+    expect(run.error).toMatch(/Another run.*has taken the lease/s);
     expect(disruptionsOf(run)).toEqual(["drain c1"]);
   });
 });
@@ -163,7 +163,7 @@ describe("etcd", () => {
     const sim = await Simulation.running();
     sim.stack.patch("needsReboot", "c1");
     sim.inject("etcdDown", "c2");
-    expectStopped(await sim.up(), /quorum without c1: c2/);
+    expectStopped(await sim.up(), /quorum without c1:\n- c2/);
   });
 
   test("is checked again right before the reboot", async () => {
@@ -206,7 +206,7 @@ describe("storage", () => {
     expect(await previewText(sim)).toContain("Ceph: Possible data damage");
     expectStopped(
       await sim.up(),
-      /Possible data damage.*lose data, set PHOEBE_ALLOW=ceph\S+PG_DAMAGED/s,
+      /Possible data damage.*lose data, set:\s+PHOEBE_ALLOW=ceph\S+PG_DAMAGED/s,
     );
   });
 
@@ -309,7 +309,7 @@ describe("storage", () => {
     sim.after("drained w1", () => sim.kill());
     await sim.up();
     // The replica on w2 does not come back for as long as w2 is cordoned.
-    expect((await sim.up()).error).toContain("These nodes are cordoned: w2.");
+    expect((await sim.up()).nextSteps[0]).toEqual({ action: "uncordon", hostnames: ["w2"] });
     expect(sim.differences()).toEqual([]);
     expect([sim.isCordoned("w1"), sim.isCordoned("w2")]).toEqual([false, true]);
   });
@@ -347,7 +347,7 @@ describe("a halted rollout", () => {
     const sim = await smallCluster();
     sim.inject("powerOff", "w1");
     sim.stack.patch("needsReboot", "c1");
-    expectStopped(await sim.up(), /w1 .* is unreachable.*paused: true/);
+    expectStopped(await sim.up(), /w1 .* is unreachable.*paused: true/s);
     sim.stack.node("w1").paused = true;
     await converge(sim);
   });
@@ -397,7 +397,7 @@ describe("every failed wait names its cause and a troubleshooting section", () =
     ["1 volume is rebuilding", "storage", rebuildForever],
     ["default/app: Cannot evict", "drain", (sim) => sim.inject("drainBlocked", "c1")],
     ["checksum is wrong", "etcd", (sim) => sim.inject("snapshotFails")],
-    ["to come back: no answer", "unreachable", (sim) => sim.inject("hangsOnReboot", "c1")],
+    ["to come back:\n- no answer", "unreachable", (sim) => sim.inject("hangsOnReboot", "c1")],
     ["its previous system", "unhealthy", (sim) => sim.inject("upgradeFallsBack", "c1")],
     ["lacks the resource cpu", "unhealthy", (sim) => sim.after("upgrade c1", () => loseCpu(sim))],
     ["Unauthorized", "api", (sim) => sim.after("drained", () => sim.inject("apiUnauthorized"))],

@@ -183,17 +183,17 @@ describe("damage that closes a disruption budget", () => {
   test("is named before the drain that it blocks", async () => {
     const { run } = await stoppedByBudget();
     expect(run.error).toMatch(
-      /^c1 became unhealthy.*\n.*apps\/api.*CrashLoopBackOff.*\nw1 .* drained/,
+      /^w1 .* drained:\n- c1 became unhealthy.*apps\/api.*CrashLoopBackOff/,
     );
   });
 
   test("is named before the preflight's stop in the next run", async () => {
     const { sim } = await stoppedByBudget();
-    expectStopped(await sim.up(), /^c1 became unhealthy.*\n.*apps\/api/);
+    expectStopped(await sim.up(), ["preflight", /^c1 became unhealthy.*apps\/api/]);
   });
 
   test("does not get the budget overruled for good without a warning", async () => {
-    expect((await stoppedByBudget()).run.error).toContain("only if it is always like this");
+    expect((await stoppedByBudget()).run.error).toContain("Only if it is always like this");
   });
 });
 

@@ -25,7 +25,9 @@ describe("a health check", () => {
     const sim = await withCheck();
     sim.injectFor(400, "backupRunning");
     sim.stack.patch("needsReboot", "w1");
-    expect(await previewText(sim)).toContain("- healthChecks[0] (Backup): false for media/photos.");
+    expect(await previewText(sim)).toContain(
+      "- healthChecks[0] (Backup): false for media/photos\n",
+    );
     expect((await converge(sim)).seconds).toBeGreaterThan(400);
   });
 

@@ -10,13 +10,14 @@ import type {
 import { readOverrides } from "../../lib/rollout/connect.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { gatesThatNeedApi } from "../../lib/rollout/gates/select.ts";
+import type { StopCode } from "../../lib/rollout/stop/catalog.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
 import type { Machine } from "./model/machine.ts";
 import type { Json } from "./model/machine-config.ts";
 import { FakeTalos } from "./model/talos-api.ts";
 import { type Setup, Simulation } from "./simulation.ts";
-import { oneRunNamesOf } from "./stops.ts";
+import { codesOf, oneRunNamesOf } from "./stops.ts";
 import type { RunResult } from "./user.ts";
 
 /** A running cluster. By default, it has the control plane node c1 and the worker w1. */
@@ -42,10 +43,25 @@ export async function converge(sim: Simulation, overrides?: Parameters<Simulatio
   return run;
 }
 
-/** Asserts that a run failed with this error before it changed a machine or evicted a pod. */
-export function expectStopped({ error, changes }: RunResult, reason: RegExp | string): void {
-  expect(error).toMatch(reason);
-  expect(changes).toEqual([]);
+/** A part of an error's text, or a stop's code with a part of one of its facts. */
+export type Reason = RegExp | string | readonly [code: StopCode, fact?: RegExp | string];
+
+/** Asserts that a run failed for this reason. */
+export function expectFailed(run: RunResult, reason: Reason): void {
+  if (typeof reason === "string" || reason instanceof RegExp) {
+    expect(run.error).toMatch(reason);
+    return;
+  }
+  const [code, fact = ""] = reason;
+  expect(codesOf(run), run.error).toContain(code);
+  const stops = run.stops.filter((stop) => stop.code === code);
+  expect(stops.flatMap(({ facts = [] }) => facts).join("\n")).toMatch(fact);
+}
+
+/** Asserts that a run failed for this reason before it changed a machine or evicted a pod. */
+export function expectStopped(run: RunResult, reason: Reason): void {
+  expectFailed(run, reason);
+  expect(run.changes).toEqual([]);
 }
 
 /** Returns a list that receives the matching calls of the next run. */

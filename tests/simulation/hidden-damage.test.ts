@@ -31,7 +31,7 @@ describe("a typo in the audit policy", () => {
     const sim = await Simulation.running();
     sim.stack.patch("needsReboot");
     sim.stack.patch("auditTypo");
-    expect((await sim.up()).error).toMatch(/was rolled back.*omitStage/);
+    expect((await sim.up()).error).toMatch(/was rolled back.*omitStage/s);
   });
 
   test("that is already there leaves no API server after a power cut, until it is reverted", async () => {

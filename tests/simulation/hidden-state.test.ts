@@ -14,6 +14,7 @@ import { referencedSecret } from "./model/machine-config.ts";
 import * as status from "./model/talos-status.ts";
 import { Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
+import { actionsOf } from "./stops.ts";
 
 afterEach(() => vi.restoreAllMocks());
 
@@ -113,7 +114,7 @@ describe("an older Talos on the disk has to be wiped", () => {
     sim.wait(60);
     sim.preinstallTalos("w1", "v1.13.3");
     sim.stack.node("w1").generation++; // Permits the reinstall.
-    expectStopped(await sim.up(), /too old to rejoin.*wipe disk sda/);
+    expectStopped(await sim.up(), /too old to rejoin.*wipe disk sda/s);
   });
 
   test.each([
@@ -123,7 +124,7 @@ describe("an older Talos on the disk has to be wiped", () => {
   ])("if system volumes are declared (%#)", async (patch) => {
     const sim = new Simulation({ controlPlane: 1, patches: [patch] });
     sim.preinstallTalos("c1", "v1.13.3");
-    expectStopped(await sim.up(), /system volumes.*wipe disk sda/);
+    expectStopped(await sim.up(), /system volumes.*wipe disk sda/s);
   });
 });
 
@@ -171,7 +172,7 @@ test("a storage timeout names the cordoned nodes before it offers a name", async
   await sim.up();
   sim.wait(300);
   sim.stack.node("w1").paused = true;
-  expect((await sim.up()).error).toMatch(/cordoned: w1\. .*phoebe:allow/s);
+  expect(actionsOf(await sim.up())).toEqual(["uncordon", "repair", "allow"]);
 });
 
 test("the old pod's error does not reveal a secret of the replaced config", async () => {
@@ -200,5 +201,5 @@ test.each([
 
   sim.stack.kubernetesVersion = "v1.35.2";
   sim.before("upgradeKubernetes", throwing(new ClientError("unavailable", `bad ${secret}`)));
-  expect((await sim.up()).error).toContain("is incomplete: bad (redacted)");
+  expect((await sim.up()).error).toContain("is incomplete:\n- bad (redacted)");
 });

@@ -4,6 +4,7 @@ import { ClientError } from "../../lib/util/errors.ts";
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   previewText,
   recordCalls,
   smallCluster,
@@ -46,7 +47,7 @@ test("an installation whose request was lost is only reported after a reboot", a
   const { sim, w1 } = await pendingUpgrade();
   const { boots } = w1;
   sim.before("install w1", throwing(noAnswer));
-  expect((await sim.up()).error).toMatch(/w1 .* did not install .*no answer in time/);
+  expect((await sim.up()).error).toMatch(/w1 .* did not install .*no answer in time/s);
   expect([w1.boots, sim.isCordoned("w1")]).toEqual([boots + 1, false]);
   await converge(sim);
 });
@@ -55,7 +56,7 @@ test("a refused installation uncordons the node without a reboot, and is tried a
   const { sim } = await pendingUpgrade();
   sim.before("install w1", throwing(new ClientError("rejected", "no space left")));
   const run = await sim.up();
-  expect(run.error).toContain("no space left. It keeps running as before");
+  expectFailed(run, ["not-installed", "no space left"]);
   expect([disruptionsOf(run), sim.isCordoned("w1")]).toEqual([["drain w1"], false]);
   expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
 });

@@ -6,6 +6,7 @@ import {
   advisedSkips,
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   expectSuccess,
   giveLeaseToOtherRun,
@@ -92,7 +93,7 @@ describe("a drained node is not rebooted", () => {
       () => sim.cluster.patchNode("w1", { metadata: { annotations: { [key]: "{}" } } }),
     );
     const run = await sim.reboot("w1");
-    expect(run.error).toContain("Another run is working on w1");
+    expectFailed(run, ["other-run", "working on w1"]);
     expect(disruptionsOf(run)).toEqual(["drain w1"]);
   });
 
@@ -154,7 +155,7 @@ describe("the lease", () => {
     sim.inject("losesDiskOnReboot", "c1");
     sim.after("reboot c1", () => giveLeaseToOtherRun(sim));
     const run = await sim.up();
-    expect(run.error).toContain("Another run has taken the lease");
+    expect(run.error).toMatch(/Another run.*has taken the lease/s);
     expect(disruptionsOf(run)).toEqual(["drain c1", "reboot c1"]);
   });
 });
@@ -176,7 +177,7 @@ test("one planned installation does not erase a disk twice", async () => {
     () => sim.wipe("c1"),
   );
   const { error, changes } = await sim.up();
-  expect(error).toContain("is back in maintenance mode");
+  expect(error).toContain("came back in maintenance mode");
   expect(changes).toEqual(["applyConfig c1 maintenance"]);
 });
 
@@ -258,7 +259,7 @@ describe("a Kubernetes upgrade", () => {
     sim.after("GET /apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy", () =>
       sim.drift("c1", controlPlaneImages("v1.35.0")),
     );
-    expectStopped(await sim.up(), "was not in this run's plan");
+    expectStopped(await sim.up(), ["exceeds-plan", "Kubernetes"]);
   });
 
   test("does not undo a later version that was configured before it got the lease", async () => {
@@ -268,7 +269,7 @@ describe("a Kubernetes upgrade", () => {
       (call, mutates) => mutates && call.includes("/leases"),
       () => sim.drift("c1", controlPlaneImages("v1.36.0")),
     );
-    expectStopped(await sim.up(), "Kubernetes was not changed");
+    expectStopped(await sim.up(), ["refused", "does not go back a minor version"]);
   });
 
   test("fails if a component keeps its version, although talosctl succeeds", async () => {
@@ -287,7 +288,7 @@ test("a step fails if its change has become unsafe since the plan", async () => 
   sim.stack.patch("sysctl");
   sim.after("applyConfig c1", () => sim.drift("w1", "podSubnet"));
   const { error, changes } = await sim.up();
-  expect(error).toMatch(/w1 .* was not changed: the pod subnets/);
+  expect(error).toMatch(/w1 .* was not changed:\n- the pod subnets/);
   expect(changes).toEqual(["applyConfig c1 no-reboot"]);
 });
 

@@ -72,7 +72,7 @@ describe("a new cluster", () => {
   test.each([
     [{ dataPartition: "sda6" }, "wipe disk sda6"],
     [{ bootable: false }, "was interrupted"],
-    [{ talosVersion: "v1.9.0" }, "has Talos v1.9.0 on its disk"],
+    [{ talosVersion: "v1.9.0" }, "Talos v1.9.0 cannot join"],
   ])("sends nothing to a preinstalled machine with %o", async (found, advice) => {
     rewriteTalos("existingInstallation", () => ({
       talosVersion: "v1.14.1",
@@ -140,7 +140,7 @@ describe("a wiped cluster", () => {
       for (const node of sim.stack.nodes) node.generation = 2;
       if (evidence === "a snapshot") sim.losePulumiState();
       else sim.cluster.snapshots.length = 0;
-      const advice = /not bootstrapped again.*restore-a-cluster/;
+      const advice = /not bootstrapped again.*restore-a-cluster/s;
       expect(await previewText(sim)).toMatch(advice);
       const { error, changes } = await sim.up();
       expect(error).toMatch(advice);
@@ -169,7 +169,7 @@ describe("without Pulumi's state or a snapshot", () => {
   test("no empty cluster is bootstrapped under a worker that has joined", async () => {
     const sim = await lostControlPlane();
     expect(await previewText(sim)).toMatch(/w1 joined this cluster before.*not bootstrapped again/);
-    expect((await sim.up()).error).toMatch(/w1 joined this cluster before.*phoebe restore/);
+    expect((await sim.up()).error).toMatch(/w1 joined this cluster before.*phoebe restore/s);
     expect((await sim.restore()).outcome).toBe("succeeded");
   });
 
@@ -333,7 +333,7 @@ describe("an older Talos on the disk is not started", () => {
     const sim = await smallCluster({ workers: 0 });
     sim.addNode("w1").etcdData = "otherCluster";
     sim.preinstallTalos("w1", "v1.13.3");
-    expectStopped(await sim.up(), "has Talos v1.13.3 on its disk");
+    expectStopped(await sim.up(), ["disk-has-other-talos", "v1.13.3"]);
   });
 
   test("while an unreachable control plane node may run etcd", async () => {
@@ -396,7 +396,7 @@ test("a machine that returns to maintenance mode is installed only once in a run
     return services;
   });
   const { error, changes } = await sim.up();
-  expect(error).toContain("is back in maintenance mode");
+  expect(error).toContain("came back in maintenance mode");
   expect(changes).toEqual(["applyConfig w2 maintenance"]);
 });
 
@@ -407,7 +407,7 @@ test("Kubernetes is not upgraded once an undeclared etcd member has joined", asy
   sim.before("snapshotEtcd", () =>
     rewriteTalos("etcdMembers", (members) => [...members, stranger]),
   );
-  expectStopped(await sim.up(), "not declared here: c9");
+  expectStopped(await sim.up(), ["undeclared-members", "c9"]);
 });
 
 test("no other node is changed until a reinstalled one runs Talos", async () => {

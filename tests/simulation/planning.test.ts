@@ -254,7 +254,7 @@ describe("an update that targets one node", () => {
   test.each(["c1", "w1"])("does not change the Kubernetes version of %s", async (hostname) => {
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.36.0";
-    expectStopped(await targetedUp(sim, hostname), "Run pulumi up");
+    expectStopped(await targetedUp(sim, hostname), ["exceeds-plan", "does not run Kubernetes"]);
   });
 
   test("takes a snapshot before it upgrades Talos, on that node only", async () => {
@@ -369,7 +369,7 @@ describe("a paused node", () => {
     sim.stack.node("c5").paused = true;
     sim.stack.patch("needsReboot", "c1");
     expect(await previewText(sim)).toMatch(/etcd keeps 4 of 5.*member of c5 is down, even if/s);
-    expectStopped(await sim.up(), "Bring the member back. Pausing the node does not help");
+    expectStopped(await sim.up(), /member of c5.*Pausing a node does not help/);
 
     sim.wait(120);
     expect((await sim.removeNode("c5", "lost")).error).toBe("");
@@ -382,7 +382,7 @@ describe("a paused node", () => {
     sim.stack.kubernetesVersion = "v1.36.0";
     expectStopped(
       await sim.up(),
-      /c3: .*holds the Kubernetes upgrade back.*remove-node c3 --reset/,
+      /c3: .*holds the Kubernetes upgrade back.*remove-node c3 --reset/s,
     );
     expect((await sim.removeNode("c3", "reset")).error).toBe("");
     await converge(sim);
@@ -394,7 +394,7 @@ describe("a paused node", () => {
     sim.addNode("c4");
     sim.inject("unreachable", "c4");
     const { error } = await sim.up();
-    expect(error).toMatch(/the control plane: c4.*Bring it back online/);
+    expect(error).toMatch(/the control plane:\n- c4.*Bring c4 back online/s);
     expect(error).not.toContain("paused");
   });
 

@@ -26,7 +26,7 @@ describe("images", () => {
     const sim = await smallCluster();
     Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.35.2" });
     sim.cluster.unpublishedImages.add(image);
-    expectStopped(await sim.up(), `cannot pull ${image} (not found)`);
+    expectStopped(await sim.up(), `cannot pull an image: ${image} (not found)`);
   });
 
   test.each([
@@ -37,7 +37,7 @@ describe("images", () => {
     const sim = await smallCluster();
     sim.stack.patch(patch, "c1");
     sim.cluster.unpublishedImages.add("typo/image:v1.35.1");
-    expectStopped(await sim.up(), "cannot pull typo/image:v1.35.1");
+    expectStopped(await sim.up(), ["image-unavailable", "typo/image:v1.35.1"]);
   });
 
   test("the error names every node that cannot pull, even if its turn is last", async () => {
@@ -45,7 +45,7 @@ describe("images", () => {
     sim.stack.talosVersion = "v1.14.2";
     sim.inject("pullFails", "w1");
     sim.inject("pullFails", "w2");
-    expectStopped(await sim.up(), /w1 .* cannot pull.*\nw2 .* cannot pull/);
+    expectStopped(await sim.up(), /w1 .* cannot pull.*\n- w2 .* cannot pull/);
   });
 
   test("each goes to the namespace in which Talos looks for it", async () => {

@@ -31,14 +31,14 @@ test.each([
 test("the last control plane node that can hold the virtual IP keeps it", async () => {
   const sim = await Simulation.running();
   sim.stack.patch("virtualIpOnMissingLink", "c1", "c2", "c3");
-  expect((await sim.up()).error).toMatch(/c3 .* was rolled back.*endpoint/);
+  expect((await sim.up()).error).toMatch(/c3 .* was rolled back.*endpoint/s);
 });
 
 test("an upgrade after which no image can be pulled halts, until pulls work again", async () => {
   const sim = await smallCluster();
   sim.stack.talosVersion = "v1.14.2";
   sim.after("upgrade c1", () => sim.inject("pullFails", "c1"));
-  expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/);
+  expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/s);
   expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/);
   expect(sim.machine("w1").image.talosVersion).toBe("v1.14.1");
   sim.machine("c1").faults.clear();
@@ -121,7 +121,7 @@ describe("a new node", () => {
     const sim = newCluster();
     sim.stack.patch("virtualIpOnMissingLink", "c1");
     const { error } = await sim.up({ allow: ["machine/c1"] });
-    expect(error).toMatch(/c1 .*endpoint .* does not answer .*virtual IP/);
+    expect(error).toMatch(/c1 .*endpoint .* does not answer .*virtual IP/s);
     sim.stack.revert("virtualIpOnMissingLink");
     await converge(sim);
   });
@@ -130,7 +130,7 @@ describe("a new node", () => {
     const sim = newCluster();
     const idleExtensionAwaits = 'file "/dev/virtio-ports/org.qemu.guest_agent.0" to exist';
     Object.assign(sim.machine("w1"), { hasIdleExtension: true, idleExtensionAwaits });
-    const cause = /w1 .*ext-nut-client .* reboots it after 70 minutes: Waiting for file/;
+    const cause = /w1 .*ext-nut-client .* reboots it after 70 minutes: Waiting for file/s;
     expect((await sim.up()).error).toMatch(cause);
     expect((await sim.up()).error).toMatch(cause);
   });

@@ -68,7 +68,7 @@ async function beforeUpgrade(setup?: Setup): Promise<Simulation> {
 async function goBackAsPrinted(sim: Simulation, ending: string): Promise<string> {
   for (const [, key = "", version] of ending.matchAll(/(\w+Version)\s+was\s+(v[\d.]+)/g))
     Object.assign(sim.stack, { [key]: version });
-  const allow = /^To go back.*?PHOEBE_ALLOW=(\S+) pulumi up$/ms.exec(ending)?.[1]?.split(",");
+  const allow = /To go back[^:]*:\s+PHOEBE_ALLOW=(\S+) pulumi up$/m.exec(ending)?.[1]?.split(",");
   const { state, summary } = await recordUp(sim, allow);
   expect([state, sim.differences()], `${ending}\n${summary}`).toEqual(["finished", []]);
   return summary;
@@ -243,7 +243,7 @@ test("a halt ends with the command that applies a fix which is no revert", async
   const { summary } = await recordUp(sim);
 
   sim.stack.schematicId = otherSchematic;
-  await converge(sim, { allow: /PHOEBE_ALLOW=(\S+) pulumi up$/.exec(summary)?.slice(1) ?? [] });
+  await converge(sim, { allow: /PHOEBE_ALLOW=(\S+) pulumi up$/m.exec(summary)?.slice(1) ?? [] });
 });
 
 test("a halt at pods that may still be starting offers to wait, and to go back", async () => {
@@ -252,7 +252,7 @@ test("a halt at pods that may still be starting offers to wait, and to go back",
   sim.wait(60);
   slow.startSeconds = 3600;
   expect((await recordUp(sim)).summary).toMatch(
-    /Halted: c1 .*more time to start, run pulumi up again.\nTo go back.*pulumi up$/s,
+    /halted, because c1 .*\n1\. If it only needs more time, run pulumi up again.*\n2\. To go back/s,
   );
 });
 
@@ -265,7 +265,7 @@ test("a second halt offers the version from before the first", async () => {
   sim.stack.talosVersion = "v1.14.3";
   const { summary } = await recordUp(sim, ["daemonset/apps/gpu=1"]);
   expect(summary).toMatch(/talosVersion was v1.14.1.*downgrade\/v1.14.3/s);
-  expect(summary).toMatch(/\n {2}PHOEBE_ALLOW=daemonset\/apps\/gpu=2 pulumi up$/);
+  expect(summary).toMatch(/^ +PHOEBE_ALLOW=daemonset\/apps\/gpu=2 pulumi up$/m);
 });
 
 test("a halt at a new minor version offers no revert, and its way out works", async () => {
@@ -275,7 +275,7 @@ test("a halt at a new minor version offers no revert, and its way out works", as
   sim.wait(60);
   sim.stack.talosVersion = "v1.15.0";
   const { summary } = await recordUp(sim);
-  expect(summary).toMatch(/not go back a minor version.*\nRepair it by hand.*\n +pulumi up\n/);
+  expect(summary).toMatch(/1\. phoebe does not go back a minor version.*by hand/s);
   expect(summary).not.toContain("To go back");
 
   gpu.failsOn = () => false;
@@ -317,7 +317,7 @@ test("the ending of a failed run has its error", async () => {
   const sim = await beforeUpgrade();
   sim.inject("drainBlocked", "w1");
   expect((await recordUp(sim)).summary).toMatch(
-    /\nStopped on w1: .*drain.*\nChanged so far: Talos on c1.*\nTo resume .* pulumi up again\.$/s,
+    /\nw1 .* cannot be drained:.*\nChanged so far: Talos on c1.*run pulumi up again\./s,
   );
 });
 
@@ -367,11 +367,11 @@ test("a typo that was rolled back is no reason to downgrade Talos", async () => 
   expect(summary).not.toContain("downgrade");
 });
 
-test("a connection that is lost during a Kubernetes upgrade is no reason to go back", async () => {
+test("a connection that is lost during a Kubernetes upgrade first needs another run", async () => {
   const sim = await smallCluster();
   sim.stack.kubernetesVersion = "v1.35.2";
   sim.before("upgradeProxy", throwing(noAnswer));
-  expect((await recordUp(sim)).summary).toMatch(/run pulumi up again\.$/);
+  expect((await recordUp(sim)).summary).toMatch(/^1\. .*run pulumi up again\.$/m);
   await converge(sim);
 });
 

@@ -1,7 +1,7 @@
 /** A change is verified against one reading of its node, which excuses no more than it has to. */
 
 import { expect, test } from "vitest";
-import { converge, rewriteTalos, smallCluster } from "./helpers.ts";
+import { converge, expectFailed, rewriteTalos, smallCluster } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
 import { timestamp } from "./model/storage.ts";
 import { Simulation } from "./simulation.ts";
@@ -18,7 +18,7 @@ test("an extension that has just restarted is not excused from an edit of its co
   ]);
   const kind = "ExtensionServiceConfig";
   sim.stack.patch({ apiVersion: "v1alpha1", kind, name: "vpn", environment: ["typo"] });
-  expect((await sim.up()).error).toMatch(/c1 .* was rolled back.*ext-vpn/);
+  expect((await sim.up()).error).toMatch(/c1 .* was rolled back.*ext-vpn/s);
 });
 
 test("a health check that fails just before a change does not prevent its rollback", async () => {
@@ -47,7 +47,7 @@ test("a volume that fails with its old and its new config fails the edit, but no
     provisioning,
   };
   sim.stack.patch(edit, "w1");
-  expect((await sim.up()).error).toMatch(/was rolled back.*no disks matched/);
+  expect((await sim.up()).error).toMatch(/was rolled back.*no disks matched/s);
   sim.stack.revert(edit);
   await converge(sim);
 });
@@ -68,13 +68,13 @@ test("a sysctl without effect is named, although its controller fails too", asyn
     ];
   });
   sim.stack.patch("unknownSysctl", "w1");
-  expect((await sim.up()).error).toMatch(/rolled back\. On w1, sysctl vm.unknown has no effect/);
+  expectFailed(await sim.up(), ["rolled-back", /^sysctl vm.unknown has no effect/]);
 });
 
 test("a new node is verified like a changed one", async () => {
   const sim = new Simulation({ controlPlane: 1, workers: 1 });
   sim.after("serviceStarts w1", () => sim.later(5, () => sim.inject("kubeletDown", "w1")));
-  expect((await sim.up()).error).toMatch(/w1 .* to be healthy: .*kubelet/);
+  expectFailed(await sim.up(), ["verification-failed", "kubelet"]);
 });
 
 test("an extension without a config is only a warning for a new node", async () => {
@@ -113,7 +113,7 @@ test("gates that never pass together end the run, instead of holding the lease",
     hasCompared = false;
     return bootId;
   });
-  expect((await sim.up()).error).toContain("w1 (192.0.2.21) was not touched: 10 times");
+  expectFailed(await sim.up(), ["never-calm", "10 times"]);
 });
 
 test.each(["verified", "unverified"])(

@@ -2,7 +2,14 @@
 
 import { describe, expect, test } from "vitest";
 import type { OsSettingsStatus } from "../../lib/clients/talos/diagnostics.ts";
-import { converge, disruptionsOf, rewriteNode, rewriteTalos, smallCluster } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectFailed,
+  rewriteNode,
+  rewriteTalos,
+  smallCluster,
+} from "./helpers.ts";
 import type { Patch } from "./model/machine-config.ts";
 import { merge } from "./model/machine-config.ts";
 import { type Setup, Simulation } from "./simulation.ts";
@@ -62,7 +69,7 @@ describe.each<{ patch: Patch; fault: OsSettingsStatus; cause: string }>([
   test("rolls back an edit of another setting", async () => {
     const sim = await breakingWhen(({ cluster }) => cluster.machines[0]?.boots === 2);
     sim.stack.patch("needsReboot");
-    expect((await sim.up()).error).toMatch(new RegExp(`was rolled back.*${cause}`));
+    expectFailed(await sim.up(), ["rolled-back", new RegExp(cause)]);
   });
 
   test("is only a warning if it did not work before either", async () => {
@@ -84,7 +91,7 @@ describe("a node that has no GPU after its reboot", () => {
 
   test("fails verification, with the setting that accepts it", async () => {
     const sim = await losingGpu();
-    expect((await sim.up()).error).toMatch(/lacks the resource gpu.*\n.*=node\/w1\/gpu/);
+    expect((await sim.up()).error).toMatch(/lacks the resource gpu.*=node\/w1\/gpu/s);
     await converge(sim, { allow: ["node/w1/gpu"] });
     expect(sim.isCordoned("w1")).toBe(false);
   });

@@ -100,7 +100,7 @@ test.each([
     sim.cluster.patchNode("w1", { metadata, spec: { unschedulable: true } });
   });
   const { error, changes } = await sim.up();
-  expect(error).toContain("Another run is working on w1");
+  expect(error).toContain("it is working on w1");
   expect(changes).toEqual(["applyConfig w1 no-reboot"]);
   expect(sim.isCordoned("w1")).toBe(true);
 });
@@ -240,7 +240,7 @@ describe("without the Kubernetes API", () => {
     sim.drift("c2", "crashApiServer");
     sim.stack.remove("c1");
     sim.wait(60);
-    expectStopped(await sim.up(), "not declared here: c1");
+    expectStopped(await sim.up(), ["undeclared-members", "c1"]);
   });
 
   test("skipping safety checks repairs an outage that Talos cannot confirm", async () => {
@@ -336,7 +336,7 @@ test("pausing a node whose etcd is starting bootstraps no other node", async () 
   await sim.up();
   sim.machine("c1").isBootstrapping = true;
   sim.stack.node("c1").paused = true;
-  expectStopped(await sim.up(), "which is paused");
+  expectStopped(await sim.up(), ["paused", "bootstrapped"]);
 });
 
 describe("a Kubernetes upgrade that was killed before it updated kube-proxy", () => {

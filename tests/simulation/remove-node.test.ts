@@ -153,7 +153,7 @@ test("pulumi up leaves the cordon of an interrupted removal, and names it", asyn
   sim.after("drained w1", () => sim.kill());
   await sim.removeNode("w1", "reset");
   sim.stack.patch("needsReboot");
-  expectStopped(await sim.up(), "cordoned: w1");
+  expectStopped(await sim.up(), "uncordon w1");
 });
 
 test("a node that a killed rollout left drained can be removed", async () => {

@@ -49,7 +49,11 @@ test.each(["reset w1", "reset c1", "reset c3"])("reset resumes right after %s", 
 
 test.each<[string, (sim: Simulation) => unknown, string]>([
   ["the user declines", declineConsent, "declined"],
-  ["a node is unreachable", (sim) => sim.inject("unreachable", "c3"), "silent node"],
+  [
+    "a node is unreachable",
+    (sim) => sim.inject("unreachable", "c3"),
+    "may still have the cluster's data",
+  ],
   ["a node is paused", (sim) => Object.assign(sim.stack.node("w1"), { paused: true }), "Paused"],
   ["a member is not declared", (sim) => sim.stack.remove("c3"), "not declared"],
   [
@@ -77,12 +81,12 @@ describe("if the declared control plane is empty, and another member is not decl
   test("a worker's cluster discovery stops the reset", async () => {
     const sim = await withUndeclaredMember(1);
     sim.cluster.snapshots.length = 0;
-    expectStopped(await sim.reset(), "not declared: c2");
+    expectStopped(await sim.reset(), ["undeclared-control-plane", "c2"]);
   });
 
   test("the members in the newest snapshot stop the reset", async () => {
     const sim = await withUndeclaredMember();
-    expectStopped(await sim.reset(), "not declared: c2");
+    expectStopped(await sim.reset(), ["undeclared-control-plane", "c2"]);
     expect(sim.user.state.has("bootstrap")).toBe(true);
   });
 
@@ -104,7 +108,7 @@ describe("the lease (the cluster-wide lock)", () => {
         sim.before("drain c3", resolve);
         rollout = sim.startConcurrentUp();
       });
-    expectStopped(await sim.reset(), /Another run is changing the cluster: bob.*c3/);
+    expectStopped(await sim.reset(), ["other-run", /bob.*c3/]);
     expect((await rollout)?.outcome).toBe("succeeded");
   });
 
@@ -130,7 +134,7 @@ describe("the lease (the cluster-wide lock)", () => {
   test("stops a reset that has lost it", async () => {
     const sim = await smallCluster();
     sim.after("snapshot", () => giveLeaseToOtherRun(sim));
-    expectStopped(await sim.reset(), "Another run has taken the lease");
+    expectStopped(await sim.reset(), ["other-run", "has taken the lease"]);
   });
 
   test("can be skipped", async () => {
@@ -190,7 +194,7 @@ test("a reset followed by a restore takes a working cluster back to a snapshot",
   sim.cluster.snapshots.push(...snapshots);
   await expectSuccess(sim, sim.restore());
 
-  expect((await sim.up()).error).toMatch(/w1.*raise its generation/);
+  expect((await sim.up()).error).toMatch(/w1.*raise its generation/s);
   sim.stack.node("w1").generation++; // Permits the reinstall.
   await converge(sim);
 });
@@ -256,7 +260,7 @@ test.each<[string, (sim: Simulation) => unknown]>([
   const sim = await Simulation.running();
   sim.stack.remove("c3");
   arrange(sim);
-  expectStopped(await sim.reset(), /not declared.*c3/);
+  expectStopped(await sim.reset(), /not declared.*c3/s);
 });
 
 test("reset spares a machine that takes a node's address while the prompt is open", async () => {

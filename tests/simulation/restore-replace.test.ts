@@ -1,5 +1,6 @@
 /** Tests `phoebe restore` on a cluster that has quorum. */
 import { describe, expect, test } from "vitest";
+import type { Reason } from "./helpers.ts";
 import {
   converge,
   declineConsent,
@@ -91,10 +92,14 @@ describe("restore --replace", () => {
     expect(labelsOf(sim)).toContain("rescued-c3");
   });
 
-  test.each<[string, (sim: Simulation) => unknown, string]>([
+  test.each<[string, (sim: Simulation) => unknown, Reason]>([
     ["the user declines", declineConsent, "declined"],
     ["the data cannot be saved", (sim) => sim.inject("snapshotFails"), "a copy of the etcd data"],
-    ["a member does not answer", (sim) => sim.inject("unreachable", "c3"), "silent node"],
+    [
+      "a member does not answer",
+      (sim) => sim.inject("unreachable", "c3"),
+      "may still have the cluster's data",
+    ],
     [
       "a member holds a volume",
       (sim) => Object.assign(sim.machine("c2"), { volumePaths: ["/var/photos"] }),
@@ -109,7 +114,7 @@ describe("restore --replace", () => {
         // The stop has to come before the prompt.
         declineConsent(sim);
       },
-      "not declared here: c3",
+      ["undeclared-members", "c3"],
     ],
     [
       "an undeclared member joins while the prompt is open",
@@ -117,12 +122,12 @@ describe("restore --replace", () => {
         sim.cluster.hasDiscovery = false;
         sim.user.askConsent = async () => joinUndeclaredMember(sim, "c4");
       },
-      "not declared here: c4",
+      ["undeclared-members", "c4"],
     ],
     [
       "it loses the lease while it saves the data",
       (sim) => sim.after("snapshotEtcd", () => giveLeaseToOtherRun(sim)),
-      "Another run has taken the lease",
+      ["other-run", "has taken the lease"],
     ],
     [
       "another run is changing the cluster",
@@ -161,7 +166,7 @@ describe("after a restore has stopped before the workers", () => {
   test("a restore a week later is not taken for the rest of it", async () => {
     const sim = await unfinishedRestore();
     sim.wait(7 * 86400);
-    expectStopped(await sim.restore(), /add --replace.*is not resumed/);
+    expectStopped(await sim.restore(), /is not resumed.*add --replace/s);
   });
 
   test("it is finished without --replace", async () => {

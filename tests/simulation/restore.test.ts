@@ -157,7 +157,7 @@ describe("restore succeeds", () => {
   test("on the survivor alone, once the dead members are no longer declared", async () => {
     const sim = await Simulation.running();
     for (const hostname of ["c2", "c3"]) sim.inject("powerOff", hostname);
-    expectStopped(await sim.restore(), /c2.*c3.*may still have the cluster's data/);
+    expectStopped(await sim.restore(), ["etcd-data-unknown", /c2.*\nc3/]);
 
     for (const hostname of ["c2", "c3"]) {
       sim.wipe(hostname);
@@ -193,13 +193,17 @@ describe("restore changes nothing", () => {
 
   test.each<[string, (sim: Simulation) => unknown, string]>([
     ["the user declines", declineConsent, "declined"],
-    ["the survivor is unreachable", (sim) => sim.inject("unreachable", "c3"), "silent node"],
+    [
+      "the survivor is unreachable",
+      (sim) => sim.inject("unreachable", "c3"),
+      "may still have the cluster's data",
+    ],
     [
       "the survivor is paused",
       (sim) => Object.assign(sim.stack.node("c3"), { paused: true }),
       "Paused",
     ],
-    ["the survivor is not declared", (sim) => sim.stack.remove("c3"), "not declared: c3"],
+    ["the survivor is not declared", (sim) => sim.stack.remove("c3"), "not declared:\n- c3"],
     ["its data cannot be saved", (sim) => sim.inject("snapshotFails"), "a copy of the etcd data"],
     [
       "a machine is another cluster's",
@@ -270,7 +274,7 @@ describe("restore does not ask for consent", () => {
     [
       "only the snapshot knows the undeclared survivor",
       (sim) => sim.stack.remove("c3"),
-      "not declared: c3",
+      "not declared:\n- c3",
     ],
   ])("if %s", async (_, arrange, reason) => {
     const sim = await clusterWithoutQuorum();
@@ -288,7 +292,10 @@ describe("restore does not ask for consent", () => {
     declineConsent(sim);
     const findKeyProblem = (config: string) =>
       config.includes("swappiness") ? "another key" : undefined;
-    expectStopped(await sim.restore({ findKeyProblem }), `does not fit the ${source} config of c3`);
+    expectStopped(await sim.restore({ findKeyProblem }), [
+      "snapshot-does-not-fit",
+      `the ${source} config of c3`,
+    ]);
   });
 
   // /var/mnt/media is a partition of its own, and /var/mnt/media2 is not inside it.
@@ -319,7 +326,7 @@ describe("a confirmed restore", () => {
 
   test.each<[string, (sim: Simulation) => unknown, string]>([
     ["the survivor has rebooted", (sim) => sim.powerCycle("c3"), "has rebooted"],
-    ["an undeclared member has appeared", discoverStranger, "not declared: c9"],
+    ["an undeclared member has appeared", discoverStranger, "not declared:\n- c9"],
   ])("wipes nothing if %s since the prompt opened", async (_, change, reason) => {
     const sim = await clusterWithoutQuorum();
     sim.user.askConsent = async () => void change(sim);
@@ -336,7 +343,7 @@ describe("a confirmed restore", () => {
 
   test.each<[string, (sim: Simulation) => unknown, string]>([
     ["a power cut has prevented the wipe", (sim) => sim.powerCycle("c3"), "was not emptied"],
-    ["an undeclared member appears after the wipe", discoverStranger, "not declared: c9"],
+    ["an undeclared member appears after the wipe", discoverStranger, "not declared:\n- c9"],
   ])("does not start etcd if %s", async (_, change, reason) => {
     const sim = await clusterWithoutQuorum();
     sim.after("reset c3", () => change(sim));
@@ -385,7 +392,7 @@ test.each([
 ] as const)("a restore installs no %s that differs from the survivor's", async (patch, path) => {
   const sim = await clusterWithoutQuorum();
   sim.stack.patch(patch);
-  expectStopped(await sim.restore(), `c1 would differ from c3 in ${path}`);
+  expectStopped(await sim.restore(), ["settings-differ", path]);
   sim.stack.revert(patch);
   await expectSuccess(sim, sim.restore());
   await converge(sim);

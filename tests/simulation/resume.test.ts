@@ -1,6 +1,6 @@
 /** The run after a kill verifies as much as the killed one would have. */
-import { expect, test } from "vitest";
-import { converge, smallCluster } from "./helpers.ts";
+import { test } from "vitest";
+import { converge, expectFailed, smallCluster } from "./helpers.ts";
 
 test("a live edit does not cut the verification of an interrupted upgrade short", async () => {
   const sim = await smallCluster();
@@ -9,7 +9,7 @@ test("a live edit does not cut the verification of an interrupted upgrade short"
   sim.after("upgrade w1", () => sim.kill());
   await sim.up();
   sim.after("applyConfig w1 no-reboot", () => sim.later(20, () => sim.inject("kubeletDown", "w1")));
-  expect((await sim.up()).error).toMatch(/w1 .* to be healthy: .*kubelet/);
+  expectFailed(await sim.up(), ["not-rolled-back", "kubelet"]);
 });
 
 test("a config that is still in try mode does not revert during its verification", async () => {

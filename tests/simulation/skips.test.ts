@@ -142,7 +142,7 @@ describe("the storage gate", () => {
 
   test("stops at any other error, and offers its name only for one run", async () => {
     const run = await upgradeWithCeph(cephError("OSD_FULL"));
-    expectStopped(run, "can lose data, set PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_FULL");
+    expectStopped(run, "can lose data, set:\n     PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_FULL");
     expect(run.error).not.toContain("phoebe:allow");
   });
 
@@ -172,6 +172,6 @@ describe("the storage gate", () => {
       PG_DEGRADED: { message: "9 pgs undersized" },
     };
     const run = await upgradeWithCeph((status) => ({ ...status, details }));
-    expectStopped(run, "can lose data, set PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_DOWN=9");
+    expectStopped(run, "can lose data, set:\n     PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_DOWN=9");
   });
 });

@@ -1,7 +1,8 @@
 /** Reads the steps of a run's stops. */
 
-import { mayLast } from "../../lib/config/allow.ts";
+import { isAllowed, mayLast } from "../../lib/config/allow.ts";
 import type { AllowStep, NextStep } from "../../lib/rollout/stop/next-step.ts";
+import type { Stop } from "../../lib/rollout/stop/stop.ts";
 
 /** A run, or a finding of a plan with its steps. */
 interface Stopped {
@@ -15,12 +16,17 @@ const allowStepsOf = ({ nextSteps }: Stopped) =>
 export const actionsOf = ({ nextSteps }: Stopped) => nextSteps.map(({ action }) => action);
 
 /** The value of `PHOEBE_ALLOW` that a stop offers. Empty if it offers none. */
-export const oneRunNamesOf = (run: Stopped) => [
-  ...new Set(
-    allowStepsOf(run).flatMap((step) => (step.in === "run" ? [...step.kept, ...step.names] : [])),
-  ),
-];
+export function oneRunNamesOf(run: Stopped): string[] {
+  const steps = allowStepsOf(run).filter((step) => step.in === "run");
+  const names = steps.flatMap((step) => step.names);
+  const kept = steps.flatMap((step) => step.kept).filter((name) => !isAllowed(names, name));
+  return [...new Set([...kept, ...names])];
+}
 
 /** The names that a stop offers for the stack file. */
 export const lastingNamesOf = (run: Stopped) =>
   allowStepsOf(run).flatMap(({ names }) => (names.every(mayLast) ? names : []));
+
+/** The codes of a run's stops. */
+export const codesOf = ({ stops }: { readonly stops: readonly Stop[] }) =>
+  stops.map(({ code }) => code);

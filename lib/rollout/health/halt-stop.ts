@@ -5,6 +5,7 @@ import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions
 import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
 import type { RecordedChange } from "../model/baseline.ts";
 import { hostnameIn } from "../model/conditions.ts";
+import { runbook } from "../stop/catalog.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import type { NodeChanged, Stop } from "../stop/stop.ts";
 import { describeFault } from "./facts.ts";
@@ -77,13 +78,16 @@ export function goBackStepsOf(
   const patches = upgrades.filter(({ from, to }) => isPatchDowngrade(to, from));
   const running = [...new Set(patches.map(({ to }) => to))];
   const needed = running.map((version) => `downgrade/${version}`);
-  return [
-    {
-      action: "go-back",
-      running,
-      previous: Object.fromEntries(patches.map(({ kind, from }) => [`${kind}Version`, from])),
-      allow: [...allow.forRun, ...needed.filter((name) => !allow.all.includes(name))],
-      isPartial: patches.length < upgrades.length,
-    },
-  ];
+  const goBack: NextStep = {
+    action: "go-back",
+    running,
+    previous: Object.fromEntries(patches.map(({ kind, from }) => [`${kind}Version`, from])),
+    allow: [...allow.forRun, ...needed.filter((name) => !allow.all.includes(name))],
+    isPartial: patches.length < upgrades.length,
+  };
+  if (!goBack.isPartial) return [goBack];
+
+  const instruction = `phoebe does not go back a minor version (${runbook.goBack}), so repair the cause by hand.`;
+  const hasOtherEdit = changes.some(({ kind }) => kind !== "kubernetes");
+  return [{ action: "repair", instruction }, ...(hasOtherEdit ? [goBack] : [])];
 }

@@ -67,9 +67,12 @@ const bringBack = (hostnames: readonly string[]): NextStep[] => [
   ...forNodes(hostnames, { action: "reset-at-console", hostnames }),
 ];
 
-/** For members of etcd that do not work. Pausing their nodes does not help. */
+/** For members of etcd that do not work. */
 const repairMember = (hostnames: readonly string[]): NextStep[] => [
-  repair(`Bring the etcd member${hostnames.length > 0 ? ` of ${hostnames.join(", ")}` : ""} back.`),
+  repair(
+    `Repair the etcd member${hostnames.length > 0 ? ` of ${hostnames.join(", ")}` : ""}, or bring ` +
+      "it back. Pausing a node does not help.",
+  ),
   ...forNodes(
     hostnames,
     { action: "edit-on-node", hostnames },
@@ -142,6 +145,7 @@ const waits = {
     topic: "unhealthy",
   }),
   "etcd-data-unknown": ({ hostnames }) => ({
+    headline: "A node that does not answer may still have the cluster's data",
     steps: [
       ...bringBack(hostnames),
       edit(
@@ -250,12 +254,12 @@ const gates = {
     steps: [edit("Declare them.")],
   }),
   "image-unavailable": ({ node }) => ({
-    headline: `${node} was not touched, because it cannot pull an image`,
+    headline: `${node} cannot pull an image`,
     steps: [wait, edit("Correct the version, the schematic or the registry's settings.")],
     topic: "pull",
   }),
   "image-needs-config": ({ node }) => ({
-    headline: `${node} was not touched, because it cannot pull an image that it needs before its new config`,
+    headline: `${node} cannot pull an image that it needs before its new config`,
     steps: [
       wait,
       edit(

@@ -1,7 +1,6 @@
 /** Puts a next step into words. */
 
 import { allowSetting, mayLast } from "../../config/allow.ts";
-import { docLink } from "../../util/paths.ts";
 import type { AllowStep, NextStep, RemovalReason, Revert } from "./next-step.ts";
 
 /** A sentence or two, and then any lines that the user can copy. */
@@ -42,8 +41,10 @@ export function describeStep(step: NextStep, command?: string): StepText {
       return ["Fix or revert the edit, and run pulumi up."];
     case "fix-config":
       return ["If a machine config is the cause, correct it and run pulumi up."];
-    case "set-version":
-      return [`To keep the running version, set phoebe:${step.key} to ${step.version}.`];
+    case "set-version": {
+      const orEntry = step.key === "talosVersion" ? ", or talosVersion in a node's entry," : "";
+      return [`To keep the running version, set phoebe:${step.key}${orEntry} to ${step.version}.`];
+    }
     case "earlier-patch":
       return [`If ${step.version} does not start, declare an earlier patch version first.`];
     case "unpause":
@@ -118,8 +119,7 @@ function describeGoingBack({ running, previous, allow, isPartial }: Revert): Ste
   // The name of a downgrade has the version that is left, which would otherwise look like a typo.
   const from = running.length > 0 ? ` from ${running.join(" and ")}` : "";
   const text = isPartial
-    ? `phoebe does not go back a minor version: see ${docLink("guides/upgrade.md#go-back")}. To ` +
-      `undo any other edit${were}, revert it and run:`
+    ? `To undo any edit besides the new minor version${were}, revert it and run:`
     : `To go back${from}, undo your edit${were}, and run:`;
   return [text, `${allow.length > 0 ? `${allowSetting(allow)} ` : ""}pulumi up`];
 }

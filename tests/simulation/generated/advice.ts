@@ -10,6 +10,7 @@ import type { Machine } from "../model/machine.ts";
 import { harmfulSchematic, type PatchName } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
 import type { Simulation } from "../simulation.ts";
+import { oneRunNamesOf } from "../stops.ts";
 import type { RunResult } from "../user.ts";
 import { badPatches, goodPatches, harmfulPatches } from "./scenario.ts";
 
@@ -122,7 +123,7 @@ function wayToTake(sim: Simulation, step: NextStep, steps: readonly NextStep[]):
     case "allow":
       return () => {
         if (step.in === "stack file") stack.allow = [...stack.allow, ...step.names];
-        else user.exported = { ...user.exported, allow: [...step.kept, ...step.names] };
+        else user.exported = { ...user.exported, allow: oneRunNamesOf({ nextSteps: [step] }) };
       };
   }
 }

@@ -2,11 +2,14 @@
  * The generated commands that erase disks: the volumes that are at stake, the failures that lead to
  * the command, and the user's consent.
  */
+
+import type { StopCode } from "../../../lib/rollout/stop/catalog.ts";
 import { UserError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { dataPartitionOf } from "../model/files.ts";
 import type { Machine } from "../model/machine.ts";
 import type { Simulation } from "../simulation.ts";
+import { actionsOf, codesOf } from "../stops.ts";
 import type { RunResult } from "../user.ts";
 import type { Command } from "./advice.ts";
 import { nodeAt } from "./events.ts";
@@ -98,12 +101,14 @@ export function* unfinishedWipesOf(sim: Simulation): Generator<Command> {
     // An interrupted `--replace` may have left the old cluster with its quorum.
     const restore = async () => {
       const result = await sim.restore();
-      return result.error.includes("add --replace") ? replaceCluster(sim) : result;
+      return codesOf(result).some(hasQuorum) ? replaceCluster(sim) : result;
     };
     yield wipe === "reset" ? () => sim.reset() : restore;
   }
   yield* unfinishedRemovalsOf(sim);
 }
+
+const hasQuorum = (code: StopCode) => code === "has-quorum" || code === "restore-expired";
 
 /** A removal needs a healthy cluster. In any other, the user declares the node again. */
 function* unfinishedRemovalsOf(sim: Simulation): Generator<Command> {
@@ -154,11 +159,7 @@ function addVolume(sim: Simulation, { kind, nodes }: Volume, first: number): voi
 }
 
 /** Counts the commands that stopped for data, and those that erased it. */
-export function tallyWipe(
-  wipe: Wipe,
-  { changes, error }: RunResult,
-  tally: (what: string) => void,
-): void {
-  if (/--erase-data|eraseData/.test(error)) tally(`wipe: ${wipe.type} stops for data`);
-  if (changes.some((change) => /^reset|maintenance$/.test(change))) tally(`wipe: ${wipe.type}`);
+export function tallyWipe(wipe: Wipe, run: RunResult, tally: (what: string) => void): void {
+  if (actionsOf(run).includes("erase-data")) tally(`wipe: ${wipe.type} stops for data`);
+  if (run.changes.some((change) => /^reset|maintenance$/.test(change))) tally(`wipe: ${wipe.type}`);
 }

@@ -36,7 +36,7 @@ test.each<[string, Pod, Budget[], string]>([
     "a budget that lacks a pod",
     pod(),
     [budget({}, { currentHealthy: 2, desiredHealthy: 2, expectedPods: 3 })],
-    "repair them first: deleting a ready one can stop the app",
+    "because 2 of its 3 pods are ready",
   ],
   ["overlapping budgets", pod(), [open, open], "select the same pod"],
   ["a pod without an owner", pod(bare), [], "no controller"],

@@ -122,7 +122,7 @@ describe("a reboot", () => {
 
 test("a database with one instance blocks a drain, unless its PDB is disabled", async () => {
   const blockers = (objects: Objects) => findDrainBlockers(apiWith(objects), "w1", [pod("w1")]);
-  expect((await blockers(postgres(1, 1))).join()).toContain(
+  expect((await blockers(postgres(1, 1)))[0]?.remedy).toContain(
     "Set instances: 2, or enablePDB: false",
   );
   expect(await blockers(postgres(1, 1, { enablePDB: false }))).toEqual([]);
@@ -153,7 +153,9 @@ describe("the node with a Longhorn volume's last replica", () => {
     [block, "healthy", { currentNodeID: "w2" }, "or stop the pod that uses it and set Longhorn's"],
     [allowStopped, "healthy", { currentNodeID: "w2" }, "or stop the pod that uses it"],
   ])("cannot be drained under %s if it is %s with %j", async (policy, health, status, advice) => {
-    expect(await blockers(policy, health, status)).toEqual([expect.stringContaining(advice)]);
+    expect(await blockers(policy, health, status)).toMatchObject([
+      { remedy: expect.stringContaining(advice) },
+    ]);
   });
 
   test.each([
