@@ -1,6 +1,5 @@
 /** Tears a cluster down. Only an explicit command runs this, never Pulumi. */
 
-import { allowSetting } from "../config/allow.ts";
 import { roleIn } from "../machine-config/parse.ts";
 import { assertMembersDeclared } from "../rollout/gates/etcd.ts";
 import { withLeaseIfAvailable } from "../rollout/gates/lease.ts";
@@ -14,6 +13,7 @@ import { readMembership } from "../rollout/observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
 import { anyApiServer, listNodes } from "../rollout/observe/kubernetes.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
+import { allowForRun } from "../rollout/stop/allow-steps.ts";
 import { RetryableError } from "../util/errors.ts";
 import {
   assertNoUndeclaredMembers,
@@ -112,7 +112,9 @@ async function saveAndWipe(
   const controlPlane = targets.filter(({ node }) => isControlPlane(node));
   const workers = targets.filter(({ node }) => !isControlPlane(node));
   for (const { node } of controlPlane) {
-    if (await waitFor(context, nameOf(node), () => hasDataToSave(context, node)))
+    const steps = () => allowForRun([`skip/snapshot/${node.hostname}`], context.overrides.allow);
+    const options = { nodes: [node], steps };
+    if (await waitFor(context, nameOf(node), () => hasDataToSave(context, node), options))
       await saveEtcdData(context, node, "final");
   }
 
@@ -179,16 +181,13 @@ async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpe
  */
 async function hasDataToSave(context: Context, node: NodeSpec) {
   const { talos } = context;
-  const { address, hostname } = node;
+  const { address } = node;
   // Return true, so that `saveEtcdData` logs that it is skipped.
   if (!savesEtcdData(context, node)) return true;
   const etcd = etcdServiceIn(await talos.services(address));
   if (await talos.hasEtcdData(address)) return true;
   if (etcdSatisfies(etcd, "empty means nothing to save")) return false;
-  const setting = allowSetting([`skip/snapshot/${hostname}`], context.overrides.allow);
-  throw new RetryableError(
-    `it is unknown whether it has etcd data (${setting} wipes it without a copy)`,
-  );
+  throw new RetryableError("it is unknown whether it has etcd data");
 }
 
 async function wipe(context: Context, targets: readonly Target[]): Promise<void> {

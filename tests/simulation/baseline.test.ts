@@ -236,18 +236,19 @@ describe("a halt", () => {
   test("names the workload, its cause, the changed nodes and the way out", async () => {
     const { sim, run } = await haltedAtW1();
     expect(run.error).toMatchInlineSnapshot(`
-      "The rollout is halted. This was healthy when it began:
+      "The rollout is halted, because w1 became unhealthy during it:
       - DaemonSet apps/agent lacks 1 of 5 pods (agent-1 on w1: CrashLoopBackOff (Error, exit code 1))
-      To go back, undo your edit, and run:
-        pulumi up
-      To go on because this is intended or unrelated, set PHOEBE_ALLOW=daemonset/apps/agent=1
-      The number is how many pods may be missing. To allow it in every rollout, use phoebe:allow instead.
-      See docs/guides/troubleshoot.md#a-regression-halts-the-rollout.
-      Changed so far: the config on w1."
+      Changed so far: the config on w1.
+      What you can do, the safest first:
+      1. To go back, undo your edit, and run:
+           pulumi up
+      2. To go on anyway, which can spread the fault to the other nodes, set (or use phoebe:allow, for every run):
+           PHOEBE_ALLOW=daemonset/apps/agent=1
+      See docs/guides/troubleshoot.md#a-regression-halts-the-rollout."
     `);
     expect(harmedIn(sim)).toEqual(["w1"]);
     expect(await previewText(sim)).toMatch(
-      /halted by: DaemonSet apps\/agent.*\nUntil that clears.*\nChanged so far: the config on w1/,
+      /halted, because w1 .*\n- DaemonSet apps\/agent.*\nChanged so far: the config on w1.\nUntil that clears/,
     );
   });
 

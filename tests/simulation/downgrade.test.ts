@@ -47,7 +47,7 @@ describe("a reverted patch upgrade", () => {
       const sim = await reverted(newer);
       expectStopped(
         await sim.up({ allow: downgradesFrom(versions) }),
-        /=downgrade\/v1.14.2,downgrade\/v1.35.2$/,
+        /[=,]downgrade\/v1.14.2,downgrade\/v1.35.2$/,
       );
       await converge(sim, both);
     },

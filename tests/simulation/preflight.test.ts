@@ -26,7 +26,7 @@ describe("images", () => {
     const sim = await smallCluster();
     Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.35.2" });
     sim.cluster.unpublishedImages.add(image);
-    expectStopped(await sim.up(), `cannot pull an image: ${image} (not found)`);
+    expectStopped(await sim.up(), new RegExp(`cannot pull an image:[-\\s]+${image} \\(not found`));
   });
 
   test.each([

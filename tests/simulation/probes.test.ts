@@ -39,7 +39,7 @@ test("an upgrade after which no image can be pulled halts, until pulls work agai
   sim.stack.talosVersion = "v1.14.2";
   sim.after("upgrade c1", () => sim.inject("pullFails", "c1"));
   expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/s);
-  expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/);
+  expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/s);
   expect(sim.machine("w1").image.talosVersion).toBe("v1.14.1");
   sim.machine("c1").faults.clear();
   await converge(sim);

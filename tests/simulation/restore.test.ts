@@ -123,7 +123,7 @@ describe("restore succeeds", () => {
   test("once an unreachable worker is paused, and reboots the other workers", async () => {
     const sim = await clusterWithoutQuorum({ workers: 2 });
     sim.inject("unreachable", "w1");
-    expect((await sim.restore()).error).toMatch(/w1.*paused: true/);
+    expect((await sim.restore()).error).toMatch(/w1.*paused: true/s);
     expect(sim.cluster.hasApiServer).toBe(true);
 
     sim.stack.node("w1").paused = true;

@@ -24,6 +24,7 @@ import {
 } from "../../rollout/model/declared.ts";
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
 import { combineStops, StalePlanError, StopError } from "../../rollout/stop/error.ts";
+import type { NextStep } from "../../rollout/stop/next-step.ts";
 import { nextStepsOf } from "../../rollout/stop/stop.ts";
 import { minorOf } from "../../util/versions.ts";
 import {
@@ -115,7 +116,12 @@ export async function restoreCluster(
   const record = recordStore.read() ?? { bootIds: {}, sentAt: 0 };
   await resynchronizeNodes(context, request.nodes, record, renew).catch((error) => {
     if (!(error instanceof StopError)) throw error;
-    throw new StopError(combineStops("restore-unfinished", [error.stop]));
+    const stop = combineStops("restore-unfinished", [error.stop]);
+    // A restore refuses to run while a control plane node is paused.
+    const pausesMember = (step: NextStep) =>
+      step.action === "pause" &&
+      restore.controlPlane.some(({ hostname }) => step.hostnames.includes(hostname));
+    throw new StopError({ ...stop, steps: stop.steps?.filter((step) => !pausesMember(step)) });
   });
   recordStore.write(undefined);
   return outcome;

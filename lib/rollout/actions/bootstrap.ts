@@ -86,10 +86,8 @@ function findNodeWithEtcdData(
     if (!member) retryUnlessMet(unanswered);
     return member;
   };
-  const hostnames = controlPlane.filter(({ paused }) => paused).map(({ hostname }) => hostname);
   return waitFor(context, "every control plane node to answer before the bootstrap", check, {
     code: "etcd-data-unknown",
-    steps: () => (hostnames.length > 0 ? [{ action: "unpause", hostnames }] : []),
     explain: () => explainNodes(context, controlPlane),
   });
 }

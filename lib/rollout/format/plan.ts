@@ -115,7 +115,7 @@ export function formatFinding({ hostnames, ...problem }: Finding): string {
   return `${subject}${text}${problem.steps || /[.?}]$/.test(text) ? "" : "."}`;
 }
 
-const describeProblem = ({ message, steps }: Problem) =>
+export const describeProblem = ({ message, steps }: Problem) =>
   steps ? `${message}. ${describeStepsInline(steps)}` : message;
 
 function formatSteps(plan: Plan): string[] {

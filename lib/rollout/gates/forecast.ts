@@ -94,7 +94,7 @@ function quorumStop({ overrides }: ReadContext, source: EtcdMembers["source"]): 
 /** The time that a node has already been away counts towards its timeout. */
 async function findAbsentNodes(
   context: ReadContext,
-  { absent, reboots }: PreflightScope,
+  { absent, reboots, upgradesKubernetes }: PreflightScope,
   nodes: readonly KubernetesNode[],
 ): Promise<ForeseenStop[]> {
   const stopFor = async (node: NodeRef) => {
@@ -104,8 +104,9 @@ async function findAbsentNodes(
     const since = ready?.status === "True" ? undefined : ready?.lastTransitionTime;
     const { nodeTimeoutSeconds } = context.cluster;
     const isOverdue = context.clock.now() - Date.parse(since ?? "") / 1000 >= nodeTimeoutSeconds;
-    // No other control plane node may reboot without it, so pausing it would not help.
-    const isNeededMember = isControlPlane(node) && reboots.some(isControlPlane);
+    // These changes need every control plane node, so pausing this one would not help.
+    const isNeededMember =
+      isControlPlane(node) && (upgradesKubernetes || reboots.some(isControlPlane));
     const stop: Stop = {
       code: isNeededMember ? "member-absent" : "node-absent",
       nodes: [node],

@@ -104,6 +104,8 @@ export interface PreflightScope {
   readonly twoMembers?: EtcdMembers["source"];
   /** The nodes that did not answer, and without which the run cannot succeed. */
   readonly absent: readonly NodeRef[];
+  /** Whether the run upgrades Kubernetes, which needs every control plane node. */
+  readonly upgradesKubernetes?: true;
 }
 
 /** Something that would stop a planned change now. */

@@ -34,6 +34,7 @@ export function preflightScopeOf(
     reboots: refsOf(rebooted),
     ...(losesQuorum && { twoMembers: etcd.source }),
     absent: refsOf(absent),
+    ...(changes.kubernetesUpgrade && { upgradesKubernetes: true }),
   };
 }
 

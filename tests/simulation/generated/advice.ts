@@ -6,6 +6,7 @@
 import type { Finding } from "../../../lib/rollout/model/plan.ts";
 import type { NextStep } from "../../../lib/rollout/stop/next-step.ts";
 import type { Stop } from "../../../lib/rollout/stop/stop.ts";
+import type { Cluster } from "../model/cluster.ts";
 import type { Machine } from "../model/machine.ts";
 import { harmfulSchematic, type PatchName } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
@@ -25,10 +26,11 @@ type Take = (followUp: (command: Command) => Promise<unknown>) => unknown;
 /**
  * Returns how the user takes a step, or false if its condition does not hold.
  *
- * @param steps - All steps of the stop.
+ * @param run - The run that has stopped.
  */
-function wayToTake(sim: Simulation, step: NextStep, steps: readonly NextStep[]): Take | false {
+function wayToTake(sim: Simulation, step: NextStep, run: RunResult): Take | false {
   const { stack, user } = sim;
+  const steps = run.nextSteps;
   const hostnames = "hostnames" in step ? step.hostnames : [];
   const nodes = stack.nodes.filter(({ hostname }) => hostnames.includes(hostname));
   /** Does something to each of the step's machines for which a condition holds. */
@@ -39,6 +41,9 @@ function wayToTake(sim: Simulation, step: NextStep, steps: readonly NextStep[]):
       for (const hostname of chosen) act(hostname);
       sim.wait(60);
     };
+  };
+  const setPaused = (paused: boolean) => () => {
+    for (const node of nodes) node.paused = paused;
   };
 
   switch (step.action) {
@@ -65,23 +70,15 @@ function wayToTake(sim: Simulation, step: NextStep, steps: readonly NextStep[]):
       };
     case "fix-edit":
     case "fix-config":
-      return hasBadEdit(sim) && (() => revertBadEdits(sim));
+      return wayToFixConfig(sim, run);
     case "set-version":
       // A user who has reverted a version on purpose does not keep it, if there is a way back.
       if (steps.some(allowsDowngrade) && !wasUpgradedByHand(sim, step.version)) return false;
       return () => Object.assign(stack, { [step.key]: step.version });
     case "earlier-patch":
       return () => Object.assign(stack, { kubernetesVersion: `v1.${minorOf(step.version)}.0` });
-    case "unpause": {
-      const isBeyondRepair =
-        steps.some(({ action }) => action === "remove-node") &&
-        stack.nodes.every(({ hostname, paused }) => paused || sim.machine(hostname).isHealthy) &&
-        hostnames.some((hostname) => sim.machine(hostname).isBrokenByConfig);
-      if (isBeyondRepair) return false;
-      return () => {
-        for (const node of nodes) node.paused = false;
-      };
-    }
+    case "unpause":
+      return !isBeyondRepair(sim, hostnames, steps) && setPaused(false);
     case "redeclare":
       return (followUp) => {
         const removed = hostnames.flatMap((hostname) => stack.removed.get(hostname) ?? []);
@@ -95,10 +92,7 @@ function wayToTake(sim: Simulation, step: NextStep, steps: readonly NextStep[]):
     case "go-back":
       return canGoBack(sim, step) && (() => goBack(sim, step));
     case "pause":
-      if (nodes.every(({ paused }) => paused)) return false;
-      return () => {
-        for (const node of nodes) node.paused = true;
-      };
+      return nodes.some(({ paused }) => !paused) && setPaused(true);
     case "edit-on-node":
       return forEach(
         ({ active }) => active?.blocksEtcd,
@@ -116,7 +110,7 @@ function wayToTake(sim: Simulation, step: NextStep, steps: readonly NextStep[]):
     case "remove-node":
       return wayToRemove(sim, step);
     case "restore":
-      return (followUp) => followUp(() => sim.restore());
+      return hasLostQuorum(sim.cluster) && ((followUp) => followUp(() => sim.restore()));
     case "erase-data":
       if (step.in === "entry") return false;
       return () => Object.assign(user, { eraseData: [...user.eraseData, ...step.names] });
@@ -128,6 +122,26 @@ function wayToTake(sim: Simulation, step: NextStep, steps: readonly NextStep[]):
   }
 }
 
+function wayToFixConfig(sim: Simulation, run: RunResult): Take | false {
+  // An operation has no plan. The stack may be correct already, and only needs to be applied.
+  const needsUp = !run.plan && sim.cluster.machines.some(runsBadConfig);
+  if (!hasBadEdit(sim) && !needsUp) return false;
+  return (followUp) => {
+    revertBadEdits(sim);
+    return needsUp && followUp(() => sim.up());
+  };
+}
+
+/** Whether the user gives up on these paused nodes, and removes one instead. */
+const isBeyondRepair = (
+  sim: Simulation,
+  hostnames: readonly string[],
+  steps: readonly NextStep[],
+) =>
+  steps.some(({ action }) => action === "remove-node") &&
+  sim.stack.nodes.every(({ hostname, paused }) => paused || sim.machine(hostname).isHealthy) &&
+  hostnames.some((hostname) => sim.machine(hostname).isBrokenByConfig);
+
 const allowsDowngrade = (step: NextStep) =>
   step.action === "allow" && step.names.some((name) => name.startsWith("downgrade/"));
 
@@ -135,6 +149,8 @@ const wasUpgradedByHand = ({ cluster }: Simulation, version: string) =>
   cluster.history.some(({ text }) => text.endsWith(`${version} by hand`));
 
 const brokenPatches = [...badPatches, ...harmfulPatches];
+
+const runsBadConfig = ({ isBrokenByConfig, harm }: Machine) => isBrokenByConfig || harm;
 
 const hasBadEdit = ({ stack }: Simulation) =>
   stack.schematicId === harmfulSchematic ||
@@ -157,8 +173,9 @@ const newPatchesOf = ({ stack }: Simulation): PatchName[] =>
   );
 
 /** Whether anything is left to undo. A new minor version, for example, has to stay. */
-const canGoBack = (sim: Simulation, { previous }: GoBack) =>
+const canGoBack = (sim: Simulation, { previous, allow }: GoBack) =>
   hasBadEdit(sim) ||
+  allow.some((name) => !sim.user.exported.allow?.includes(name)) ||
   newPatchesOf(sim).length > 0 ||
   Object.entries(previous).some(([key, version]) => sim.stack[key as "talosVersion"] !== version);
 
@@ -264,7 +281,7 @@ function choose(sim: Simulation, run: RunResult, excluded: readonly Action[]) {
   const refusal = run.plan?.prevented.refusals.find(({ steps }) => !steps);
   if (refusal) return { name: "correct the files", take: () => correctFiles(sim, refusal) };
   for (const step of run.nextSteps) {
-    const take = !excluded.includes(step.action) && wayToTake(sim, step, run.nextSteps);
+    const take = !excluded.includes(step.action) && wayToTake(sim, step, run);
     if (take) return { name: step.action, take };
   }
   return undefined;
@@ -285,3 +302,9 @@ const repeats = (next: RunResult, earlier: RunResult) =>
   next.outcome !== "succeeded" &&
   gistOf(next) === gistOf(earlier) &&
   next.changes.every((change) => earlier.changes.includes(change));
+
+/** Whether too few of etcd's members have their data to form a quorum. */
+export function hasLostQuorum({ members, exists }: Cluster): boolean {
+  const voters = members.filter(({ learner }) => !learner);
+  return exists && 2 * voters.filter(({ machine }) => machine.etcdData).length <= voters.length;
+}

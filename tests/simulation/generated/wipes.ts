@@ -5,13 +5,13 @@
 
 import type { StopCode } from "../../../lib/rollout/stop/catalog.ts";
 import { UserError } from "../../../lib/util/errors.ts";
-import type { Cluster } from "../model/cluster.ts";
 import { dataPartitionOf } from "../model/files.ts";
 import type { Machine } from "../model/machine.ts";
 import type { Simulation } from "../simulation.ts";
 import { actionsOf, codesOf } from "../stops.ts";
 import type { RunResult } from "../user.ts";
 import type { Command } from "./advice.ts";
+import { hasLostQuorum } from "./advice.ts";
 import { nodeAt } from "./events.ts";
 import type { Volume, Wipe } from "./scenario.ts";
 
@@ -135,12 +135,6 @@ function declareAll(sim: Simulation): void {
   const { nodes, removed } = sim.stack;
   for (const node of removed.values())
     if (!nodes.includes(node) && sim.machine(node.hostname).persisted) nodes.push(node);
-}
-
-/** Whether too few of etcd's members have their data to form a quorum. */
-function hasLostQuorum({ members, exists }: Cluster): boolean {
-  const voters = members.filter(({ learner }) => !learner);
-  return exists && 2 * voters.filter(({ machine }) => machine.etcdData).length <= voters.length;
 }
 
 /** @param first - The index of the command's node, from which the volume's nodes are counted. */
