@@ -56,7 +56,7 @@ export interface KnownWorkload {
 }
 
 /** What a rollout can do to a node. */
-export const changeKinds = ["talos", "kubernetes", "config", "reboot"] as const;
+const changeKinds = ["talos", "kubernetes", "config", "reboot"] as const;
 
 /** One thing that a rollout has done to a node. */
 export interface RecordedChange {

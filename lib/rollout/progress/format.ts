@@ -164,7 +164,7 @@ function groupAlike(nodes: RunProgress["nodes"]): [name: string, progress: Progr
 }
 
 /** A step that fails at a gate is only where the run stopped. The cause is elsewhere. */
-export const isUntouched = ({ failedIn, changes, cordoned }: Progress) =>
+const isUntouched = ({ failedIn, changes, cordoned }: Progress) =>
   failedIn === "checking" && changes.length === 0 && !cordoned;
 
 /** Formats how a node's work has ended, in a word or two. */

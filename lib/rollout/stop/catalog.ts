@@ -30,7 +30,7 @@ export const runbook = {
 } as const;
 
 /** What the words of a stop are filled in with. */
-export interface StopSubject {
+interface StopSubject {
   /** The stop's nodes as text, such as `c1 (10.0.0.11)`. */
   readonly node: string;
   readonly hostnames: readonly string[];

@@ -1,7 +1,7 @@
 /** What a user can do after a stop. Steps are plain data, which step-text.ts puts into words. */
 
 /** A key of the stack file that holds a version. */
-export type VersionKey = "talosVersion" | "kubernetesVersion";
+type VersionKey = "talosVersion" | "kubernetesVersion";
 
 /** What it takes to undo a rollout. */
 export interface Revert {
@@ -105,7 +105,7 @@ const actionsByRisk = [
 ] as const satisfies readonly NextStep["action"][];
 
 /** A step's place in the order of risk. A higher number is riskier. */
-export const riskRankOf = ({ action }: NextStep) => actionsByRisk.indexOf(action);
+const riskRankOf = ({ action }: NextStep) => actionsByRisk.indexOf(action);
 
 /** Whether a step gets past a check without removing the reason for it. */
 export const isBypass = ({ action }: NextStep) => action === "allow" || action === "erase-data";

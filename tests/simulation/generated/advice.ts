@@ -123,12 +123,15 @@ function wayToTake(sim: Simulation, step: NextStep, run: RunResult): Take | fals
 }
 
 function wayToFixConfig(sim: Simulation, run: RunResult): Take | false {
-  // An operation has no plan. The stack may be correct already, and only needs to be applied.
-  const needsUp = !run.plan && sim.cluster.machines.some(runsBadConfig);
-  if (!hasBadEdit(sim) && !needsUp) return false;
+  // The stack may be correct already, and not have reached every node: an operation applies no
+  // config, and a run may have stopped after its first repair.
+  const isOperation = !run.plan;
+  const isUnapplied =
+    sim.cluster.machines.some(runsBadConfig) && (isOperation || run.changes.length > 0);
+  if (!hasBadEdit(sim) && !isUnapplied) return false;
   return (followUp) => {
     revertBadEdits(sim);
-    return needsUp && followUp(() => sim.up());
+    return isOperation && followUp(() => sim.up());
   };
 }
 
