@@ -52,6 +52,25 @@ test("an hour without a change does not excuse it", async () => {
   await expect(applyUnchecked(sim, "w2")).rejects.toThrow(violation);
 });
 
+test("an update of the broken workload does not excuse it", async () => {
+  const sim = await withRegression();
+  for (const app of sim.cluster.workloads.daemonSets) app.version++;
+  sim.wait(60);
+  await expect(applyUnchecked(sim, "w2")).rejects.toThrow(violation);
+});
+
+test("a pod that its own update has broken is no regression", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  const csi = sim.cluster.workloads.add("DaemonSet", "csi", { badVersion: 2 });
+  sim.wait(60);
+  sim.stack.patch("label");
+  await applyUnchecked(sim, "w1");
+  csi.version = 2;
+  sim.wait(60);
+  expect(sim.cluster.workloads.readyCountOf(csi)).toBe(0);
+  expect((await applyUnchecked(sim, "w2")).changes).toHaveLength(1);
+});
+
 test("accepting another regression does not excuse it", async () => {
   const sim = await withRegression();
   const run = applyUnchecked(sim, "w2", { allow: ["daemonset/apps/cni"] });

@@ -1,7 +1,7 @@
 /**
  * The oracle's rules for guarantee 15. A regression is a part of the model that was healthy when
- * the rollout began, and is broken now, whatever broke it. The rules know nothing of phoebe's
- * baseline.
+ * the rollout began, and is broken now. Only a pod that its own bad version has broken is none. The
+ * rules know nothing of phoebe's baseline.
  */
 
 import type { Cluster } from "./cluster.ts";
@@ -38,8 +38,8 @@ interface Change {
 
 /** Lasts from the first change of a node until `pulumi up` or `phoebe reboot` succeeds. */
 interface Rollout {
-  /** The parts that were healthy when it began, with the version of their workload. */
-  readonly healthy: Map<Part, number | undefined>;
+  /** The parts that were healthy when it began. */
+  readonly healthy: Set<Part>;
   /** What each node that it has changed ran before. */
   readonly originals: Map<Machine, { installer: string; config: MachineConfig | undefined }>;
   /** The things that it has replaced, as `<hostname> <path>=<value>`. */
@@ -199,7 +199,7 @@ export class Damage {
 
   #newRollout(run: Run): Rollout {
     return {
-      healthy: new Map(this.#healthyDuring(run).map((part) => [part, part.app?.version])),
+      healthy: new Set(this.#healthyDuring(run)),
       originals: new Map(),
       replaced: new Set(),
       changes: [],
@@ -266,8 +266,6 @@ export class Damage {
       .filter((change) => !isSuperseded(change))
       .map(({ machine }) => machine);
     return [...(this.#rollout?.healthy ?? [])]
-      .filter(([part, version]) => part.app?.version === version)
-      .map(([part]) => part)
       .filter(({ machine }) => !machine || isManaged(machine))
       .filter(
         (part) =>

@@ -68,7 +68,7 @@ export class Parts {
       const watched = this.#watchedApps.get(machine);
       if (watched === daemonSets.length) continue;
       if (watched === undefined) this.all.push(...servicesOf(this.#cluster, machine));
-      this.all.push(...daemonSets.slice(watched).map((app) => podOf(app, machine)));
+      this.all.push(...daemonSets.slice(watched).map((app) => podOf(this.#cluster, app, machine)));
       this.#watchedApps.set(machine, daemonSets.length);
     }
     for (const app of workloads.added) {
@@ -130,12 +130,13 @@ const isAllowedFor = (app: App) => (run: Run, regressed: readonly Part[]) =>
   allowedSizeOf(run, `${app.kind.toLowerCase()}/apps/${app.name}`) >=
   regressed.filter((part) => part.app === app).length;
 
-function podOf(app: App, machine: Machine): Part {
+function podOf({ workloads }: Cluster, app: App, machine: Machine): Part {
   const name = `the pod of ${app.name} on ${machine.hostname}`;
   const harm = app.name === "agent" ? "pods" : undefined;
   return new Part({ name, machine, isAllowed: isAllowedFor(app), harm, app }, () =>
     stateOf(
-      app.failsOn(machine),
+      app.failsOn(machine) ||
+        workloads.podsOf(app).some((pod) => pod.machine === machine && pod.isBroken),
       machine.runsServices && machine.reportedReady.value && !app.crashedAt.has(machine),
     ),
   );

@@ -25,6 +25,8 @@ export interface App {
   replicas: number;
   /** Raising it changes the pod template, and so replaces the pods. */
   version: number;
+  /** The version whose pods crash-loop on every node. */
+  badVersion?: number;
   /** How many of its pods fit on a node. A crash-looping pod is Ready for half of the time. */
   working: number | "crash-looping";
   /** Whether its pod crash-loops on a machine. */
@@ -92,7 +94,7 @@ export class Pod {
     return this.deletedAt !== Infinity;
   }
 
-  /** Whether it stays unavailable, however long one waits. */
+  /** Whether it stays unavailable, however long one waits, for a reason other than its version. */
   get isBroken(): boolean {
     const { app, machine, startedAt } = this;
     const isSealed = startedAt !== Infinity && startedAt > (app.unsealedAt ?? Infinity);
@@ -140,7 +142,11 @@ export class Pod {
 
   #runsAt(now: number): boolean {
     const { app, machine } = this;
-    return app.working === "crash-looping" ? now % 40 < 20 : !(machine && app.failsOn(machine));
+    return app.working === "crash-looping" ? now % 40 < 20 : !(machine && this.#failsOn(machine));
+  }
+
+  #failsOn(machine: Machine): boolean {
+    return this.version === this.app.badVersion || this.app.failsOn(machine);
   }
 
   /** The object that the API returns. */
@@ -189,7 +195,7 @@ export class Pod {
     };
     if (startedAt === Infinity) return { phase: "Pending", conditions: [ready] };
 
-    const isLooping = app.failsOn(machine) || app.working === "crash-looping";
+    const isLooping = this.#failsOn(machine) || app.working === "crash-looping";
     const crashedAt = isLooping ? now - (now % 40) - 20 : app.crashedAt.get(machine);
     const container = containerStatus(this.#runsAt(now), startedAt, crashedAt);
     return { phase: "Running", conditions: [ready], containerStatuses: [container] };
