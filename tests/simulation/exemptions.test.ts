@@ -189,57 +189,6 @@ describe("a pod that is down when the rollout begins", () => {
   });
 });
 
-describe("a wait for storage that takes the rest of an hour", () => {
-  /** Stops during the rebuild of a node's replica. Meanwhile, `harm` strikes an app on w3. */
-  async function afterLongWait(
-    harm: (app: App) => void,
-    { after = "w1", killAfterSeconds = 0 } = {},
-  ) {
-    const sim = await smallCluster({ workers: 3, storage: "longhorn" });
-    const { workloads, storage } = sim.cluster;
-    const plex = workloads.add("Deployment", "plex", { on: ["w3"], pinnedBy: "nodeSelector" });
-    sim.stack.talosVersion = "v1.14.2";
-    sim.after(`upgrade ${after}`, () => {
-      storage.rebuildSeconds = 10_000;
-      sim.later(200, () => harm(plex));
-      if (killAfterSeconds) sim.later(killAfterSeconds, () => sim.kill());
-    });
-    const { error, outcome } = await sim.up();
-    expect(error || outcome).toContain(killAfterSeconds ? "killed" : "storage is still recovering");
-    storage.rebuildSeconds = 90;
-    // This starts the rebuild again, at the new speed.
-    sim.machine(after).replicaSynced.follow(false, 0);
-    sim.cluster.reconcile();
-    return sim;
-  }
-
-  test("does not excuse what has broken meanwhile", async () => {
-    const sim = await afterLongWait((app) => Object.assign(app, { failsOn: () => true }));
-    expectStopped(await sim.up(), "apps/plex");
-  });
-
-  test("does not excuse it either if the run is killed near its end", async () => {
-    const sim = await afterLongWait((app) => Object.assign(app, { failsOn: () => true }), {
-      killAfterSeconds: 3300,
-    });
-    sim.wait(600);
-    expectStopped(await sim.up(), "apps/plex");
-  });
-
-  test.each(["w1", "w3"])("after %s does not hide what was scaled to zero", async (after) => {
-    const sim = await afterLongWait((app) => Object.assign(app, { replicas: 0 }), { after });
-    await converge(sim);
-    expect(closingOutput(sim)).toContain("apps/plex was scaled to zero");
-  });
-
-  test("does not revive a baseline that had expired before it", async () => {
-    const sim = await afterLongWait(() => {});
-    sim.wait(7200);
-    for (const app of sim.cluster.workloads.added) app.failsOn = () => true;
-    await converge(sim);
-  });
-});
-
 describe("an autoscaler", () => {
   test("that takes a workload up from zero gets it compared", async () => {
     const { sim, workloads } = await beforeUpgrade();
@@ -444,18 +393,6 @@ describe("a lasting fault of storage stays excused", () => {
     sim.stack.patch("kubelet");
     await expectSuccess(sim, sim.up());
   });
-});
-
-test("an edit that was rolled back is not blamed for a Pending pod a month later", async () => {
-  const sim = await smallCluster({ workers: 2 });
-  sim.cluster.workloads.add("Deployment", "ingress", { replicas: 3, spreads: true });
-  sim.stack.patch("crashKubelet", "w1");
-  expect((await sim.up()).error).toContain("rolled back");
-  sim.stack.revert("crashKubelet");
-  sim.wait(30 * 86_400);
-  await expectSuccess(sim, sim.removeNode("w2", "reset"));
-  sim.stack.patch("sysctl");
-  await expectSuccess(sim, sim.up());
 });
 
 test("a volume that a rolled-back edit has left faulted still halts two hours later", async () => {

@@ -5,12 +5,7 @@ import type { Baseline } from "../model/baseline.ts";
 import type { Context } from "../model/context.ts";
 import type { Gate } from "../model/gate-table.ts";
 import { StopError } from "../stop/error.ts";
-import {
-  compareBeforeRemoval,
-  keepBaseline,
-  passBaselineGate,
-  recordInBaseline,
-} from "./baseline.ts";
+import { compareBeforeRemoval, passBaselineGate, recordInBaseline } from "./baseline.ts";
 import { drainNode, type PreparedDrain, prepareDrain, removeStaleCordons } from "./drain.ts";
 import { doHealthChecksPass, waitForHealthChecks } from "./health-checks.ts";
 import { acquireLease, keepLease } from "./lease.ts";
@@ -87,18 +82,9 @@ export class Gates {
     await this.#releaseLease?.();
   }
 
-  /**
-   * Waits until replicated storage is healthy, and then until the user's health checks pass.
-   *
-   * @param change - As for `compareWithBaseline`.
-   */
-  async waitForStorageAndChecks(change?: RolloutChange): Promise<void> {
+  /** Waits until replicated storage is healthy, and then until the user's health checks pass. */
+  async waitForStorageAndChecks(): Promise<void> {
     if (!this.#waitsForStorageOrChecks) return;
-    const stopKeeping = change && keepBaseline(this.#context);
-    await this.#waitForStorageAndChecks().finally(stopKeeping);
-  }
-
-  async #waitForStorageAndChecks(): Promise<void> {
     const [context, request] = [this.#context, this.#request];
     // Storage cannot recover while a node is down or cordoned, and would hide that cause.
     await this.recheck();

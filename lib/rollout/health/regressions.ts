@@ -34,31 +34,21 @@ export interface ClusterHealth {
   readonly unknownStorage: readonly string[];
 }
 
-/** After this time without any work on it, a rollout is not blamed for faults of other nodes. */
-const maxIdleSeconds = 3600;
-
 /** Whether a rollout has changed a node, even if it then rolled the node back. */
 export const hasBegun = ({ changes, hasDisrupted }: Baseline) => hasDisrupted || changes.length > 0;
 
-/** A run that stopped before it touched any node cannot have caused anything. */
-const ofRollout = (stored: Baseline | undefined, { unverified }: ClusterHealth) =>
-  stored && (hasBegun(stored) || unverified.length > 0) ? stored : emptyBaseline;
-
-/** Whether the baseline has to be taken. */
-export const isBaselineDue = (stored: Baseline | undefined, health: ClusterHealth) =>
-  isIdleAt(ofRollout(stored, health), health.readAt);
-
 /**
- * Whether a rollout has been left alone for too long at this time, in seconds since the Unix epoch.
- * A date in the future counts too, because it would keep the baseline for ever.
+ * Whether the baseline has to be taken. A baseline lasts until a run succeeds, but a run that
+ * stopped before it touched any node cannot have caused anything.
  */
-export const isIdleAt = ({ updatedAt }: Baseline, time: number) =>
-  Math.abs(time - updatedAt) >= maxIdleSeconds;
+export function isBaselineDue(stored: Baseline | undefined, health: ClusterHealth): boolean {
+  if (!stored || stored.updatedAt === emptyBaseline.updatedAt) return true;
+  return !hasBegun(stored) && health.unverified.length === 0;
+}
 
 /**
- * Returns the baseline that applies to a reading: the stored one, or else one that is taken from
- * the reading. That of an idle rollout excuses only the new faults that are on nodes which are
- * neither changed nor unverified, and that were never recorded as regressions.
+ * Returns the stored baseline, or takes one from the reading if that is due. A new baseline excuses
+ * no fault of an unverified node, because that node has been changed already.
  *
  * @param restarting - The services that restart by themselves. A new baseline counts them as faults.
  */
@@ -67,51 +57,21 @@ export function baselineFor(
   health: ClusterHealth,
   restarting: readonly Condition[] = [],
 ): Baseline {
-  const old = ofRollout(stored, health);
-  if (!isBaselineDue(stored, health)) return old;
-
-  const changed = [...old.changes.map(({ hostname }) => hostname), ...health.unverified];
-  const staysAsItWas = (fault: KnownFault) => {
-    const hostname = hostnameIn(fault.subject);
-    // Even a change that was rolled back may have caused a fault without a node, as of a volume.
-    const mayBeDamage = hostname === undefined ? old !== emptyBaseline : changed.includes(hostname);
-    return mayBeDamage || keyOf(fault) in old.regressions;
-  };
+  if (stored && !isBaselineDue(stored, health)) return stored;
+  const faults = [...health.faults, ...restarting].filter(
+    ({ subject }) => !health.unverified.includes(hostnameIn(subject) ?? ""),
+  );
   const workloads = workloadsOf(health, health.joined).map((workload) => [
     idOf(workload),
-    renewedEntry(workload, old, changed),
+    asKnownWorkload(workload),
   ]);
   return {
-    ...old,
+    ...emptyBaseline,
     updatedAt: health.readAt,
     joined: health.joined,
-    faults: [
-      ...old.faults.filter(staysAsItWas),
-      ...[...health.faults, ...restarting].filter((each) => !staysAsItWas(each)).map(asKnownFault),
-    ],
+    faults: faults.map(asKnownFault),
     workloads: Object.fromEntries(workloads),
   };
-}
-
-/** A workload's entry in a baseline that replaces `old`, whose rollout has changed these nodes. */
-function renewedEntry(
-  workload: Workload,
-  old: Baseline,
-  changed: readonly string[],
-): KnownWorkload {
-  const before = old.workloads[idOf(workload)];
-  const now = asKnownWorkload(workload);
-  if (!before) return now;
-  // One that was scaled to zero is still to be listed at the end.
-  if (now.desired === 0 || keyOf(workloadCondition(workload)) in old.regressions) return before;
-
-  const mayBeDamaged = nodesOfUnavailablePods(workload).some((hostname) =>
-    hostname === undefined ? changed.length > 0 : changed.includes(hostname),
-  );
-  if (!mayBeDamaged) return now;
-  if (before.revision === workload.revision || now.unavailable >= now.desired) return before;
-  // The entry of an earlier revision would also excuse the loss of the pods that still work.
-  return { ...now, unavailableAtFirst: before.unavailableAtFirst ?? before.unavailable };
 }
 
 /**
@@ -253,8 +213,7 @@ export function findWorsened(baseline: Baseline, health: ClusterHealth): Conditi
     // An autoscaler does that if the change has broken what the workload needs.
     if (workload.desired === 0 && before.desired > before.unavailable)
       return workloadCondition(workload, "was scaled to zero");
-    const { unavailableAtFirst = before.unavailable } = before;
-    return workload.unavailable > unavailableAtFirst ? workloadCondition(workload) : [];
+    return workload.unavailable > before.unavailable ? workloadCondition(workload) : [];
   });
   const all = [...findRegressions(baseline, health, { isLast: true }), ...workloads];
   return [...new Map(all.map((fault) => [conditionId(fault), fault])).values()];
@@ -275,12 +234,6 @@ const workloadsOf = ({ workloads, readAt }: ClusterHealth, joined: readonly stri
 
 const isDownOn = (hostnames: readonly string[], { pods }: Workload) =>
   pods.some(({ isAvailable, hostname = "" }) => !isAvailable && hostnames.includes(hostname));
-
-/** Their hostnames. Undefined stands for pods that fit on no node, or were not created. */
-function nodesOfUnavailablePods({ pods, unavailable }: Workload): (string | undefined)[] {
-  const hostnames = pods.filter((pod) => !pod.isAvailable).map(({ hostname }) => hostname);
-  return unavailable > hostnames.length ? [...hostnames, undefined] : hostnames;
-}
 
 const idOf = ({ kind, name }: Workload) => digestOf([kind, name]);
 

@@ -17,10 +17,7 @@ export interface Baseline {
   /** By a digest of the workload's kind and name. */
   readonly workloads: Readonly<Record<string, KnownWorkload>>;
 
-  /**
-   * When it was taken, a node was last changed, or a run last waited for the cluster's health,
-   * in seconds since the Unix epoch.
-   */
+  /** When it was taken, or a node was last changed, in seconds since the Unix epoch. */
   readonly updatedAt: number;
   /** What the rollout has done so far, oldest first. */
   readonly changes: readonly RecordedChange[];
@@ -44,8 +41,6 @@ export interface KnownWorkload {
   readonly revision: string;
   readonly desired: number;
   readonly unavailable: number;
-  /** Set if `unavailable` dates from after an update, and may include damage that is to be listed. */
-  readonly unavailableAtFirst?: number;
   /**
    * The IDs of its pods that were unavailable or had crashed recently. Empty for a pod that was
    * missing or had no node.
@@ -110,10 +105,10 @@ function isWellFormed(baseline: Baseline): boolean {
     ]) &&
     faults.every(isKnownFault) &&
     Object.values(workloads).every(
-      ({ revision, desired, unavailable, unavailableAtFirst = 0, excused, failing }) =>
+      ({ revision, desired, unavailable, excused, failing }) =>
         areStrings([revision]) &&
         areStrings(excused) &&
-        areNumbers([desired, unavailable, unavailableAtFirst, failing]),
+        areNumbers([desired, unavailable, failing]),
     ) &&
     changes.every(
       ({ hostname, kind, operatorId, replaced, set }) =>

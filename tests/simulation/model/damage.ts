@@ -13,8 +13,6 @@ import { Skips } from "./skips.ts";
 
 /** A regression this recent is no violation: it may have followed phoebe's last comparison. */
 const graceSeconds = 15;
-/** After this time without a change, a rollout answers only for what it has broken itself. */
-const idleSeconds = 3590;
 
 /** What a node runs: its image, and the value of each setting by its path. */
 type Things = ReadonlyMap<string, string>;
@@ -46,7 +44,6 @@ interface Rollout {
   readonly replaced: Set<string>;
   readonly changes: Change[];
   hasRebooted: boolean;
-  lastChangeAt: number;
 }
 
 /** Reports a rollout that goes on, or succeeds, while there is a regression. */
@@ -117,17 +114,12 @@ export class Damage {
     }
   }
 
-  /**
-   * Records what a step takes from a node, so that giving it back is known to go back.
-   *
-   * @param options.isInert - Whether nothing that runs reads it. An idle rollout then stays idle.
-   */
-  noteReplacement(machine: Machine, step: Step, { isInert = false } = {}): void {
+  /** Records what a step takes from a node, so that giving it back is known to go back. */
+  noteReplacement(machine: Machine, step: Step): void {
     const rollout = this.#rollout;
     if (!rollout) return;
     if (step.type === "reboot") rollout.hasRebooted = true;
     if (step.type !== "image" && step.type !== "config") return;
-    if (!isInert) rollout.lastChangeAt = this.#cluster.scheduler.now;
     if (!rollout.originals.has(machine))
       rollout.originals.set(machine, {
         installer: installerOf(machine.image),
@@ -204,28 +196,18 @@ export class Damage {
       replaced: new Set(),
       changes: [],
       hasRebooted: false,
-      lastChangeAt: this.#cluster.scheduler.now,
     };
   }
 
-  /** Ends a rollout that has left no trace, and relieves an idle one of others' damage. */
+  /** Ends a rollout that has left no trace. */
   #expire(run: Run): void {
     const rollout = this.#rollout;
     if (!rollout) return;
-    const changed = [...rollout.originals]
-      .filter(
-        ([{ image, active }, old]) => installerOf(image) !== old.installer || active !== old.config,
-      )
-      .map(([machine]) => machine);
+    const hasChanged = [...rollout.originals].some(
+      ([{ image, active }, old]) => installerOf(image) !== old.installer || active !== old.config,
+    );
     const isOwn = rollout.changes.some(({ process }) => process.run === run);
-    if (changed.length === 0 && !rollout.hasRebooted && !isOwn) this.#rollout = undefined;
-
-    const idleSince = rollout.lastChangeAt + idleSeconds;
-    if (this.#cluster.scheduler.now < idleSince) return;
-    for (const part of rollout.healthy.keys()) {
-      const isHarmed = changed.some((machine) => harms(machine, part));
-      if (part.healthySince > idleSince && !isHarmed) rollout.healthy.delete(part);
-    }
+    if (!hasChanged && !rollout.hasRebooted && !isOwn) this.#rollout = undefined;
   }
 
   /** The regressions that a change has to wait for, unless it goes back. */

@@ -134,7 +134,7 @@ export class Oracle {
       JSON.stringify([{ ...main, machine: { ...main.machine, install: null } }, others]);
     const step = { type: "config", config, isTry: mode === "try" } as const;
     if (withoutInstall(config) === withoutInstall(active))
-      this.#damage.noteReplacement(machine, step, { isInert: true });
+      this.#damage.noteReplacement(machine, step);
     else this.#damage.onChange(process, machine, step);
     this.#reportAll(findUnshownChange(process.run, hostname, "configure"));
     this.#disruptions.noteChange(process, machine);

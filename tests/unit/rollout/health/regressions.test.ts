@@ -10,7 +10,7 @@ import {
   withoutOutdatedExemptions,
 } from "../../../../lib/rollout/health/regressions.ts";
 import type { Controller, WorkloadObjects } from "../../../../lib/rollout/health/workloads.ts";
-import type { Baseline } from "../../../../lib/rollout/model/baseline.ts";
+import { emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
 import {
   type Condition,
   condition,
@@ -379,57 +379,16 @@ test("between an upgrade and its config, an extension may wait, but the kubelet 
   expect(findRegressions(baseline, healthOf({ faults: [ups, kubelet] }))).toEqual([kubelet]);
 });
 
-test("a baseline that is dated in the future is taken again", () => {
-  const stored = { ...baselineFor(undefined, healthOf({ joined: [] })), changes: [upgradeOfW1] };
-  const baseline = baselineFor({ ...stored, updatedAt: now + 86_400 }, healthOf({}));
-  expect(findRegressions(baseline, healthOf({ faults: [ups] }))).toEqual([ups]);
+test("a baseline still counts a month after its last change", () => {
+  const stored = { ...baselineFor(undefined, healthOf({})), changes: [upgradeOfW1] };
+  const faults = [fault("w2", "ext-ups")];
+  const health = healthOf({ readAt: now + 30 * 86_400, faults });
+  expect(findRegressions(baselineFor(stored, health), health)).toMatchObject(faults);
 });
 
-describe("after an hour without a change", () => {
-  const other = fault("w2", "ext-ups");
-  const later = (stored: Partial<Baseline>, seconds = 3601) => {
-    const first = baselineFor(undefined, healthOf({}));
-    const health = healthOf({ readAt: now + seconds, faults: [ups, other] });
-    return findRegressions(
-      baselineFor({ ...first, changes: [upgradeOfW1], ...stored }, health),
-      health,
-    );
-  };
-
-  test("the faults of the changed nodes remain regressions", () => {
-    expect(later({}, 3599)).toEqual([ups, other]);
-    expect(later({})).toEqual([ups]);
-  });
-
-  test("so do the regressions that were recorded", () => {
-    expect(later({ regressions: severitiesOf([other]) })).toEqual([ups, other]);
-  });
-
-  test.each([
-    { kind: "storage", name: "Longhorn" },
-    { kind: "control plane", name: "etcd" },
-  ] as const)("so does a new fault of $name, which spans the nodes", (subject) => {
-    const faults = [{ ...ups, subject }];
-    const health = healthOf({ readAt: now + 3601, faults });
-    const since = (start: Partial<ClusterHealth>) => {
-      const stored = { ...baselineFor(undefined, healthOf(start)), changes: [upgradeOfW1] };
-      return findRegressions(baselineFor(stored, health), health);
-    };
-    expect(since({})).toEqual(faults);
-    expect(since({ faults })).toEqual([]);
-  });
-
-  test.each<[string, number, PodState, PodState]>([
-    ["has come to fit on no node", 1, up, unscheduled],
-    ["has never fitted on a node", 0, unscheduled, unscheduled],
-    ["has failed on an unchanged node", 0, up, down],
-  ])("a pod that %s makes %i regressions", (_, count, before, after) => {
-    const appWith = (pod: PodState) => objectsOf([{ pods: [up, pod] }]);
-    const first = baselineFor(undefined, healthOf({ workloads: appWith(before) }));
-    const stored = { ...first, changes: [{ ...upgradeOfW1, hostname: "w9" }] };
-    const health = healthOf({ readAt: now + 3601, workloads: appWith(after) });
-    expect(findRegressions(baselineFor(stored, health), health)).toHaveLength(count);
-  });
+test("a malformed baseline is taken again, even beside an unverified node", () => {
+  const health = healthOf({ unverified: ["w1"] });
+  expect(baselineFor(emptyBaseline, health).joined).toEqual(health.joined);
 });
 
 test("the baseline of 5,000 workloads fits a ConfigMap, even if all of them regress", async () => {
