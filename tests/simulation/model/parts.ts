@@ -125,10 +125,13 @@ function servicesOf({ nodes }: Cluster, machine: Machine): Part[] {
 const isKubeletMisconfigured = ({ damage, reconciledConfig }: Machine) =>
   damage.value === "kubelet" || reconciledConfig.value?.breaks.kubelet;
 
+const kindsWithName = ["Deployment", "StatefulSet", "DaemonSet"];
+const nameOf = ({ kind, name }: App) =>
+  `${kindsWithName.includes(kind) ? kind.toLowerCase() : "controller"}/apps/${name}`;
+
 /** A workload's name allows as many failed pods as it states. */
 const isAllowedFor = (app: App) => (run: Run, regressed: readonly Part[]) =>
-  allowedSizeOf(run, `${app.kind.toLowerCase()}/apps/${app.name}`) >=
-  regressed.filter((part) => part.app === app).length;
+  allowedSizeOf(run, nameOf(app)) >= regressed.filter((part) => part.app === app).length;
 
 function podOf({ workloads }: Cluster, app: App, machine: Machine): Part {
   const name = `the pod of ${app.name} on ${machine.hostname}`;
@@ -136,15 +139,16 @@ function podOf({ workloads }: Cluster, app: App, machine: Machine): Part {
   return new Part({ name, machine, isAllowed: isAllowedFor(app), harm, app }, () =>
     stateOf(
       app.failsOn(machine) ||
+        app.hasDevice?.(machine) === false ||
         workloads.podsOf(app).some((pod) => pod.machine === machine && pod.isBroken),
       machine.runsServices && machine.reportedReady.value && !app.crashedAt.has(machine),
     ),
   );
 }
 
-/** The pods of other controllers are not compared, which is a known limit. */
+/** Nothing restarts a bare pod or a Job's, and a database's instances have a rule of their own. */
 function replicasOf({ workloads }: Cluster, app: App): Part[] {
-  if (!["Deployment", "StatefulSet"].includes(app.kind) || app.working !== Infinity) return [];
+  if (["Pod", "Job", "Cluster"].includes(app.kind) || app.working !== Infinity) return [];
   return Array.from({ length: app.replicas }, (_, index) => {
     const name = `the pod ${index} of ${app.name}`;
     return new Part({ name, isAllowed: isAllowedFor(app), app }, () => {

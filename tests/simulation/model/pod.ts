@@ -1,4 +1,5 @@
 /** One simulated pod, and the workload that it belongs to. */
+import { type CrashPattern, containerStatus, crashingContainer } from "./container.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
 import { timestamp } from "./storage.ts";
@@ -25,12 +26,20 @@ export interface App {
   replicas: number;
   /** Raising it changes the pod template, and so replaces the pods. */
   version: number;
+  /** Whether an update replaces one pod at a time, once all are Ready, and not all pods at once. */
+  rolls?: boolean;
   /** The version whose pods crash-loop on every node. */
   badVersion?: number;
   /** How many of its pods fit on a node. A crash-looping pod is Ready for half of the time. */
   working: number | "crash-looping";
   /** Whether its pod crash-loops on a machine. */
   failsOn: (machine: Machine) => boolean;
+  /** Whether its pod cannot pull its image on a machine. */
+  cannotPullOn?: (machine: Machine) => boolean;
+  /** Whether a machine has the label of the device that its pods select. */
+  hasDevice?: (machine: Machine) => boolean;
+  /** On these machines, its container runs for a while before each crash. */
+  crashes?: CrashPattern & { readonly on: (machine: Machine) => boolean };
   /** When its pod on each machine last crashed. That pod has been running since. */
   readonly crashedAt: Map<Machine, number>;
   /** The seconds from the start of a container until its pod is Ready. */
@@ -98,7 +107,7 @@ export class Pod {
   get isBroken(): boolean {
     const { app, machine, startedAt } = this;
     const isSealed = startedAt !== Infinity && startedAt > (app.unsealedAt ?? Infinity);
-    return !!machine && (isSealed || app.failsOn(machine));
+    return !!machine && (isSealed || app.failsOn(machine) || !!app.cannotPullOn?.(machine));
   }
 
   get labels(): Labels {
@@ -127,9 +136,10 @@ export class Pod {
     if (starts) this.start(now);
 
     const isDown = this.isBroken || !this.#runsAt(now);
+    const workingSince = this.#crashingAt(now)?.workingSince ?? this.startedAt;
     this.#readyAt = isDown
       ? Infinity
-      : Math.max(this.startedAt + app.startSeconds, machine.readySince);
+      : Math.max(workingSince + app.startSeconds, machine.readySince);
     if (this.isReady && this.#readyAt > now) [this.isReady, this.changedAt] = [false, now];
     this.#becomeReady(now);
     return starts;
@@ -143,6 +153,12 @@ export class Pod {
   #runsAt(now: number): boolean {
     const { app, machine } = this;
     return app.working === "crash-looping" ? now % 40 < 20 : !(machine && this.#failsOn(machine));
+  }
+
+  #crashingAt(now: number) {
+    const { app, machine, startedAt } = this;
+    if (!machine || startedAt === Infinity || !app.crashes?.on(machine)) return undefined;
+    return crashingContainer(app.crashes, startedAt, now);
   }
 
   #failsOn(machine: Machine): boolean {
@@ -171,7 +187,7 @@ export class Pod {
           pinnedBy === "nodeSelector" ? { "kubernetes.io/hostname": app.on?.[index] } : undefined,
         tolerations: tolerates?.map((key) => ({ key, operator: "Exists" })),
         volumes: pinnedBy === "volume" ? [claim] : hostVolumesOf(app),
-        restartPolicy: app.restartPolicy ?? "Always",
+        restartPolicy: app.restartPolicy ?? (kind === "Job" ? "Never" : "Always"),
         containers: [],
       },
       status: machine ? this.#statusOn(machine, now) : this.#pendingStatus(),
@@ -195,18 +211,16 @@ export class Pod {
     };
     if (startedAt === Infinity) return { phase: "Pending", conditions: [ready] };
 
+    if (app.cannotPullOn?.(machine)) {
+      const waiting = { reason: "ImagePullBackOff", message: "429 Too Many Requests" };
+      return { phase: "Pending", conditions: [ready], containerStatuses: [{ state: { waiting } }] };
+    }
+
     const isLooping = this.#failsOn(machine) || app.working === "crash-looping";
     const crashedAt = isLooping ? now - (now % 40) - 20 : app.crashedAt.get(machine);
-    const container = containerStatus(this.#runsAt(now), startedAt, crashedAt);
+    const container =
+      this.#crashingAt(now)?.status ??
+      containerStatus({ runs: this.#runsAt(now), startedAt, crashedAt }, now);
     return { phase: "Running", conditions: [ready], containerStatuses: [container] };
   }
-}
-
-function containerStatus(runs: boolean, start: number, crashedAt: number | undefined): Json {
-  const running = { startedAt: timestamp(crashedAt ?? start) };
-  const state = runs ? { running } : { waiting: { reason: "CrashLoopBackOff" } };
-  if (crashedAt === undefined) return { state };
-  const [startedAt, finishedAt] = [crashedAt - 20, crashedAt].map(timestamp);
-  const terminated = { reason: "Error", exitCode: 1, startedAt, finishedAt };
-  return { state, restartCount: 1, lastState: { terminated } };
 }

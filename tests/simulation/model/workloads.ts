@@ -214,6 +214,7 @@ export class Workloads {
     return this.#nodes.filter((machine) => {
       const { unschedulable, taints = [] } = this.#cluster.nodes.get(machine.hostname).spec;
       if (unschedulable || !machine.reportedReady.value || !taints.every(isTolerated)) return false;
+      if (app.hasDevice?.(machine) === false) return false;
       if (app.pinnedBy) return machine.hostname === app.on?.[index];
       return !app.spreads || !this.podsOf(app).some((other) => other.machine === machine);
     });
@@ -237,7 +238,7 @@ export class Workloads {
   #run(pod: Pod): void {
     const { scheduler, reconcile } = this.#cluster;
     // The oracle follows the health of added workloads, and so has to see when a pod is Ready.
-    if (pod.update(scheduler.now) && this.added.includes(pod.app))
+    if (pod.update(scheduler.now) && (this.added.includes(pod.app) || pod.app.rolls))
       scheduler.after(pod.app.startSeconds, reconcile);
   }
 
@@ -250,7 +251,18 @@ export class Workloads {
     }
     if (app.kind === "DaemonSet") this.#addDaemons(app, pods);
     else this.#addReplicas(app, pods);
+    if (app.rolls) this.#roll(app, pods);
     for (const pod of pods) if (!pod.machine) this.#schedule(pod);
+  }
+
+  /** Deletes an outdated pod that is down, or else any outdated pod once all pods are healthy. */
+  #roll(app: App, pods: readonly Pod[]): void {
+    const { scheduler, reconcile } = this.#cluster;
+    const outdated = pods.filter((pod) => pod.version !== app.version && !pod.isTerminating);
+    const next = pods.every(isHealthy) ? outdated[0] : outdated.find((pod) => !pod.isReady);
+    if (!next) return;
+    next.deletedAt = scheduler.now;
+    scheduler.after(app.stopSeconds, reconcile);
   }
 
   #addReplicas(app: App, pods: Pod[]): void {
@@ -273,14 +285,15 @@ export class Workloads {
   #addDaemons(app: App, pods: Pod[]): void {
     if (pods.length === this.#nodes.length) return;
     for (const [index, machine] of this.#nodes.entries()) {
-      const isWanted = app.on?.includes(machine.hostname) ?? true;
-      if (isWanted && !pods.some((pod) => pod.machine === machine))
+      if (wantsDaemonOn(app, machine) && !pods.some((pod) => pod.machine === machine))
         pods.push(Object.assign(this.#newPod(app, index), { machine }));
     }
   }
 
   #isGone({ app, machine, index, version, deletedAt, isTerminating }: Pod): boolean {
-    if (version !== app.version || (machine && !this.#nodes.includes(machine))) return true;
+    if (version !== app.version && !app.rolls) return true;
+    if (machine && !this.#nodes.includes(machine)) return true;
+    if (machine && app.kind === "DaemonSet" && !wantsDaemonOn(app, machine)) return true;
     if (!isTerminating) return app.kind !== "DaemonSet" && index >= app.replicas;
     // Only a kubelet confirms that a pod has ended.
     const hasStopped = this.#cluster.scheduler.now >= deletedAt + app.stopSeconds;
@@ -315,3 +328,6 @@ export class Workloads {
 }
 
 const isHealthy = (pod: Pod) => pod.isReady && !pod.isTerminating;
+
+const wantsDaemonOn = ({ on, hasDevice }: App, machine: Machine) =>
+  on?.includes(machine.hostname) !== false && hasDevice?.(machine) !== false;
