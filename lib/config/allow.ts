@@ -70,6 +70,12 @@ export const nameKinds: readonly NameKind[] = [
   workload("StatefulSet", "vault/vault"),
   workload("DaemonSet", "monitoring/smartctl"),
   {
+    ...workload("Controller", "shop/checkout-7d4b9c"),
+    allows:
+      "That many pods of any other controller, such as the ReplicaSet of an Argo Rollout, may be " +
+      "unavailable. If more are, the rollout halts again",
+  },
+  {
     form: "apiservice/<name>",
     example: "apiservice/v1beta1.metrics.k8s.io",
     pattern: matching(word),

@@ -24,6 +24,9 @@ export const crashMemorySeconds = 600;
 export const hasRecovered = ({ lastRunSeconds, upSeconds }: Crashes) =>
   upSeconds !== undefined && upSeconds >= 2 * lastRunSeconds + 5;
 
-/** Whether a program has had three short runs in a row, and has not recovered. */
+/** Whether a program has had three runs in a row, and has not recovered. */
+export const crashesRepeatedly = (crashes: Crashes) => crashes.runs >= 3 && !hasRecovered(crashes);
+
+/** Whether a program crashes repeatedly, and its last run was shorter than a minute. */
 export const isCrashLoop = (crashes: Crashes) =>
-  crashes.runs >= 3 && crashes.lastRunSeconds < 60 && !hasRecovered(crashes);
+  crashesRepeatedly(crashes) && crashes.lastRunSeconds < 60;

@@ -58,22 +58,12 @@ describe("a pod that restarted eight minutes before the rollout", () => {
     expect(upgradesOf(run)).not.toContain("upgrade w2");
   });
 
-  async function withAnotherCrash() {
+  test("may fail again without halting the rollout", async () => {
     const { sim, csi } = await withRestartOnW3();
     sim.after("upgrade c1", () => {
       csi.failsOn = ({ hostname }) => hostname === "w3";
     });
-    return sim;
-  }
-
-  test("may fail again without halting the rollout", async () => {
-    await converge(await withAnotherCrash());
-  });
-
-  test("is listed at the end if it has failed again", async () => {
-    const sim = await withAnotherCrash();
     await converge(sim);
-    expect(closingOutput(sim)).toContain("apps/csi");
   });
 });
 
@@ -263,16 +253,6 @@ describe("a service that has always been restarting", () => {
     expectNoStop(({ stack }) => Object.assign(stack, { talosVersion: "v1.14.2" })));
 });
 
-test("the broken pods of another controller are named at the end", async () => {
-  const sim = await smallCluster({ workers: 2 });
-  sim.cluster.workloads.add("Rollout", "shop", { replicas: 3 }).failsOn = ({ image }) =>
-    image.talosVersion === "v1.14.2";
-  sim.stack.talosVersion = "v1.14.2";
-  expect((await converge(sim)).log.join("\n")).toContain(
-    "worse than before this rollout: Rollout apps/shop lacks 3 of 3 pods",
-  );
-});
-
 describe("a rollout that is killed, and resumed the next day", () => {
   async function killAndUpdateOvernight(sim: Simulation, call: string, app: App, updates = 1) {
     sim.after(call, () => sim.kill());
@@ -317,7 +297,7 @@ describe("a rollout that is killed, and resumed the next day", () => {
     ["StatefulSet", "drained w1", 1],
     ["StatefulSet", "upgrade w1", 1],
     ["Rollout", "upgrade w1", 0],
-  ])("still lists an excused %s that lacks a pod since %s", async (kind, call, updates) => {
+  ])("halts for a %s that lacks a pod since %s", async (kind, call, updates) => {
     const { sim, workloads } = await beforeUpgrade();
     const app = workloads.add(kind, "shop", {
       replicas: 3,
@@ -326,8 +306,9 @@ describe("a rollout that is killed, and resumed the next day", () => {
       failsOn: (machine) => machine.hostname === "w1" && isUpgraded(machine),
     });
     await killAndUpdateOvernight(sim, call, app, updates);
-    await sim.up();
-    expect(closingOutput(sim)).toContain(`worse than before this rollout: ${kind} apps/shop`);
+    const run = await sim.up();
+    expect(run.error).toContain(`${kind} apps/shop`);
+    expect(upgradesOf(run)).not.toContain("upgrade w2");
   });
 
   test("does not excuse a pod that its first drain has left Pending", async () => {

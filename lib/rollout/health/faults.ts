@@ -6,7 +6,7 @@ import type { Condition, KnownFault } from "../model/conditions.ts";
 import { isEssential, isExtension, unmet } from "../model/conditions.ts";
 import { allowForRun } from "../stop/allow-steps.ts";
 import { maxListed } from "./facts.ts";
-import { digestOf } from "./workloads.ts";
+import { digestOf, isKnownKind } from "./workloads.ts";
 
 /**
  * Identifies a fault. A service that keeps restarting shows another fault at each reading, so all
@@ -42,7 +42,7 @@ export function nameOfFault({ subject: { kind, name, part }, type, count }: Know
     node: ["node", name, part ?? type],
     "etcd member": ["control-plane", "etcd", name],
     "control plane": ["control-plane", name, part],
-    workload: [name.toLowerCase(), part],
+    workload: [isKnownKind(name) ? name.toLowerCase() : "controller", part],
     storage: [name.toLowerCase(), part ?? type],
     "health check": [name],
   }[kind];

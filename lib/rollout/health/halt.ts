@@ -46,23 +46,23 @@ export interface RolloutChange
 }
 
 /** What the regressions mean for a change. */
-export type HaltDecision =
+export type HaltDecision<T> =
   /** The node is unverified, or it is broken. */
   | { readonly type: "repair"; readonly of: "unverified" | "broken" }
   /** The change may go ahead once this list is empty. */
-  | { readonly type: "wait"; readonly regressions: readonly Condition[] };
+  | { readonly type: "wait"; readonly regressions: readonly T[] };
 
 /**
  * Applies the rules at the top of this file.
  *
  * @param regressions - Those of `health`, without the ones that the user accepts.
  */
-export function judgeChange(
+export function judgeChange<T extends Condition>(
   baseline: Baseline,
   health: ClusterHealth,
-  regressions: readonly Condition[],
+  regressions: readonly T[],
   { kind, hostnames, sets, batch }: RolloutChange,
-): HaltDecision {
+): HaltDecision<T> {
   const [hostname = ""] = hostnames;
   if (kind !== "kubernetes") {
     if (health.unverified.includes(hostname)) return { type: "repair", of: "unverified" };

@@ -1,21 +1,35 @@
 /**
- * Takes a baseline, and compares the cluster with it. A regression is a condition that is not True,
- * and that is not in the baseline or is worse than there. An exemption is as small as its reason.
+ * Says what a regression is, and which advice a halt gives first.
+ *
+ * A reading of the cluster is compared with the baseline, which was taken before the rollout
+ * (take-baseline.ts). Other things happen meanwhile, such as Flux's updates. So the nodes that the
+ * rollout has changed are also compared with the unchanged nodes, as in a canary analysis.
+ *
+ * A fault of a node, the control plane or storage is a regression if the baseline does not have it,
+ * or has it at a smaller size.
+ *
+ * A workload is a regression if it is worse than in the baseline (`isWorse`), and either:
+ *
+ * 1. its revision is the same, and it had a working pod, or
+ * 2. whatever its revision, it fails on a changed node, and it works on an unchanged node or was a
+ *    regression at the last comparison.
+ *
+ * So an updated workload that works on no unchanged node only gets a warning (`findWorsened`). On a
+ * changed node, a pod that keeps crashing has failed even if it runs for minutes (workloads.ts). A
+ * DaemonSet that has left a node whose Talos was upgraded lacks that pod.
+ *
+ * The first advice is to go back if the evidence points at the rollout: a workload has the same
+ * revision, fails on changed nodes only, and not for want of an image, or another fault is not on an
+ * unchanged node. Otherwise the first advice is to wait or repair, because going back costs reboots
+ * and may not help.
  */
 
 import type { Baseline, KnownWorkload } from "../model/baseline.ts";
-import { emptyBaseline } from "../model/baseline.ts";
-import type { Condition, KnownFault } from "../model/conditions.ts";
-import {
-  asKnownFault,
-  condition,
-  conditionId,
-  hostnameIn,
-  isEssential,
-} from "../model/conditions.ts";
+import type { Condition } from "../model/conditions.ts";
+import { condition, conditionId, hostnameIn, isEssential } from "../model/conditions.ts";
 import { keyOf, mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
-import type { Workload, WorkloadObjects } from "./workloads.ts";
-import { digestOf, workloadsIn } from "./workloads.ts";
+import type { Workload, WorkloadObjects, WorkloadPod } from "./workloads.ts";
+import { digestOf, hasFailed, isAvailable, workloadsIn } from "./workloads.ts";
 
 /** One reading of a cluster. */
 export interface ClusterHealth {
@@ -34,105 +48,23 @@ export interface ClusterHealth {
   readonly unknownStorage: readonly string[];
 }
 
-/** Whether a rollout has changed a node, even if it then rolled the node back. */
-export const hasBegun = ({ changes, hasDisrupted }: Baseline) => hasDisrupted || changes.length > 0;
-
-/**
- * Whether the baseline has to be taken. A baseline lasts until a run succeeds, but a run that
- * stopped before it touched any node cannot have caused anything.
- */
-export function isBaselineDue(stored: Baseline | undefined, health: ClusterHealth): boolean {
-  if (!stored || stored.updatedAt === emptyBaseline.updatedAt) return true;
-  return !hasBegun(stored) && health.unverified.length === 0;
-}
-
-/**
- * Returns the stored baseline, or takes one from the reading if that is due. A new baseline excuses
- * no fault of an unverified node, because that node has been changed already.
- *
- * @param restarting - The services that restart by themselves. A new baseline counts them as faults.
- */
-export function baselineFor(
-  stored: Baseline | undefined,
-  health: ClusterHealth,
-  restarting: readonly Condition[] = [],
-): Baseline {
-  if (stored && !isBaselineDue(stored, health)) return stored;
-  const faults = [...health.faults, ...restarting].filter(
-    ({ subject }) => !health.unverified.includes(hostnameIn(subject) ?? ""),
-  );
-  const workloads = workloadsOf(health, health.joined).map((workload) => [
-    idOf(workload),
-    asKnownWorkload(workload),
-  ]);
-  return {
-    ...emptyBaseline,
-    updatedAt: health.readAt,
-    joined: health.joined,
-    faults: faults.map(asKnownFault),
-    workloads: Object.fromEntries(workloads),
-  };
-}
-
-/**
- * Ends the exemptions whose reason has gone: that of an essential fault that has cleared, of a
- * request that is answered again, of storage that has healed, and of a workload that has improved.
- */
-export function withoutOutdatedExemptions(baseline: Baseline, health: ClusterHealth): Baseline {
-  // A service that runs between two crashes has not recovered, nor has a node that does not answer.
-  const current = health.faults.filter(isEssential);
-  const mayRemain = ({ subject: { name, part } }: KnownFault) =>
-    current.some(
-      ({ subject, type }) =>
-        subject.name === name && (subject.part === part || type === "Reachable"),
-    );
-  const present = severitiesOf(health.faults);
-  const isGone = (fault: KnownFault) => !(keyOf(fault) in present);
-  // Otherwise a later failure of that request would hide whatever it was to read.
-  const isAnswered = (fault: KnownFault) => fault.type === "Reachable" && isGone(fault);
-  const hasHealed = (fault: KnownFault) =>
-    fault.subject.kind === "storage" && isGone(fault) && !mayBeHidden(fault, health);
-  const improved = workloadsOf(health, comparedNodes(baseline, health))
-    .filter((workload) => hasImproved(baseline.workloads[idOf(workload)], workload))
-    .map((workload) => [idOf(workload), asKnownWorkload(workload)]);
-  return {
-    ...baseline,
-    faults: baseline.faults.filter((fault) =>
-      isEssential(fault) ? mayRemain(fault) : !isAnswered(fault) && !hasHealed(fault),
-    ),
-    workloads: { ...baseline.workloads, ...Object.fromEntries(improved) },
-  };
-}
-
-/** Whether a fault of storage may remain, although this reading does not show it. */
-const mayBeHidden = ({ subject: { part = "" } }: KnownFault, health: ClusterHealth) =>
-  health.faults.some(({ subject, type }) => subject.kind === "storage" && type === "Reachable") ||
-  health.unknownStorage.some((unknown) => `${part}/`.startsWith(`${unknown}/`));
-
-/**
- * Whether a new or updated workload is as healthy as before, or another one has pods that it lacked
- * before.
- */
-function hasImproved(before: KnownWorkload | undefined, workload: Workload): boolean {
-  const now = asKnownWorkload(workload);
-  if (workload.isUpdating || now.desired === 0) return false;
-  if (before?.revision !== now.revision || before.desired === 0)
-    return now.unavailable <= (before?.unavailable ?? 0);
-  // A pod that was failing may only be between two failures, or have been replaced a moment ago.
-  return (
-    now.unavailable < before.unavailable &&
-    now.desired >= before.desired &&
-    now.failing >= before.failing &&
-    !hasRegressed(before, workload)
-  );
-}
+/** What a halt can advise first. The other of the two follows. */
+export type FirstAdvice = "go back" | "wait or repair";
 
 /** A condition that is worse than in the baseline. */
-export type Regression = Condition &
-  Pick<Workload, "startingSince"> & {
-    /** For a workload: the nodes on which its pods are unavailable. */
-    readonly hostnames?: readonly string[];
-  };
+export interface Regression extends Condition {
+  readonly firstAdvice: FirstAdvice;
+  /** For a workload: the nodes on which its pods are unavailable. */
+  readonly hostnames?: readonly string[];
+  /** For a workload: how many of the pods that it lacks are not Ready. Becoming Ready is progress. */
+  readonly remaining?: number;
+  /** For a workload whose unavailable pods are all starting: since when the first pod has been. */
+  readonly startingSince?: number;
+}
+
+/** The first advice of a halt. One regression that points at the rollout is enough to go back. */
+export const firstAdviceFor = (regressions: readonly Regression[]): FirstAdvice =>
+  regressions.some(({ firstAdvice }) => firstAdvice === "go back") ? "go back" : "wait or repair";
 
 /**
  * Compares a reading with the baseline.
@@ -145,37 +77,100 @@ export function findRegressions(
   health: ClusterHealth,
   options: { readonly allow?: readonly string[]; readonly isLast?: boolean } = {},
 ): Regression[] {
-  const joined = comparedNodes(baseline, health);
+  const faults = findNewFaults(baseline, health, options);
+  const workloads = findRegressedWorkloads(baseline, health).map((workload) =>
+    asRegression(baseline, workload),
+  );
+  return withoutAllowed([...faults, ...workloads], options.allow);
+}
+
+/** The regressions of the nodes, the control plane and storage. */
+function findNewFaults(
+  baseline: Baseline,
+  health: ClusterHealth,
+  { isLast = false },
+): Regression[] {
+  const compared = comparedNodes(baseline, health);
   const awaitsConfig = (hostname: string) =>
-    !options.isLast &&
+    !isLast &&
     baseline.changes.findLast((each) => each.hostname === hostname && each.kind !== "kubernetes")
       ?.awaitsConfig;
   const isCompared = (fault: Condition) => {
     const hostname = hostnameIn(fault.subject);
     if (hostname === undefined) return true;
-    return joined.includes(hostname) && !(awaitsConfig(hostname) && mayAwaitConfig(fault));
+    return compared.includes(hostname) && !(awaitsConfig(hostname) && mayAwaitConfig(fault));
   };
   const faults = worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared));
-  const workloads = findRegressedWorkloads(baseline, health).map((each) => ({
-    ...workloadCondition(each),
-    startingSince: each.startingSince,
-    hostnames: each.pods.flatMap((pod) => (pod.isAvailable ? [] : (pod.hostname ?? []))),
-  }));
-  return withoutAllowed([...faults, ...workloads], options.allow);
+  const touched = [...changedNodes(baseline), ...health.unverified];
+  return faults.map((fault) => {
+    const hostname = hostnameIn(fault.subject);
+    const isOnUnchanged = hostname !== undefined && !touched.includes(hostname);
+    return { ...fault, firstAdvice: isOnUnchanged ? "wait or repair" : "go back" };
+  });
 }
 
+/** Applies the two rules for workloads at the top of this file. */
 function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
-  const changed = baseline.changes.map(({ hostname }) => hostname);
-  return workloadsOf(health, comparedNodes(baseline, health)).filter((workload) => {
-    const before = baseline.workloads[idOf(workload)];
-    // An update excuses no workload that had failed before it, and still fails on a changed node.
-    const keepsFailing =
-      keyOf(workloadCondition(workload)) in baseline.regressions && isDownOn(changed, workload);
-    return hasRegressed(
-      before && keepsFailing ? { ...before, revision: workload.revision } : before,
-      workload,
-    );
+  const changed = changedNodes(baseline);
+  const unchanged = comparedNodes(baseline, health).filter((node) => !changed.includes(node));
+  return comparedWorkloads(baseline, health).filter((workload) => {
+    const before = baseline.workloads[workloadIdOf(workload)];
+    if (!isWorse(before, workload)) return false;
+    if (before?.revision === workload.revision && before.working.length > 0) return true;
+
+    const { pods } = workload;
+    const failsOnChanged = pods.some((pod) => !isAvailable(pod) && isOn(changed, pod));
+    const worksOnUnchanged = pods.some((pod) => pod.state === "working" && isOn(unchanged, pod));
+    const wasRegression = keyOf(workloadCondition(workload)) in baseline.regressions;
+    return failsOnChanged && (worksOnUnchanged || wasRegression);
   });
+}
+
+/**
+ * Whether a workload has lost a pod that worked, or has more unavailable pods on nodes than it
+ * lacked. An autoscaler's new replica that fits on no node is neither.
+ *
+ * @param before - Undefined for a workload that was created since the baseline.
+ */
+export function isWorse(before: KnownWorkload | undefined, workload: Workload): boolean {
+  const { kind, desired, unavailable, pods } = workload;
+  const { working = [], lacking = 0, failing = [] } = before ?? {};
+  if (unavailable === 0) return false;
+  const down = pods.filter((pod) => !isAvailable(pod));
+  // A failing pod that is available for now does not make up for another pod.
+  const flaky = pods.filter((pod) => isAvailable(pod) && failing.includes(pod.id)).length;
+
+  // Only a DaemonSet's pods stay on their nodes. The pods of other workloads are counted.
+  const hasLostPod =
+    kind === "DaemonSet"
+      ? down.some((pod) => isOn(working, pod))
+      : desired - unavailable - flaky < working.length;
+  const downOnNodes = down.filter(({ hostname }) => hostname !== undefined).length;
+  return hasLostPod || Math.min(unavailable, downOnNodes) > lacking - flaky;
+}
+
+/** Adds what the wait and the advice need to know about a workload that has regressed. */
+function asRegression(baseline: Baseline, workload: Workload): Regression {
+  const down = workload.pods.filter((pod) => !isAvailable(pod));
+  const onNodes = down.filter(({ hostname }) => hostname !== undefined);
+  const changed = changedNodes(baseline);
+  // A bad update looks like damage if it reaches a rebooted node first, and so does a rate limit
+  // of a registry if a pod has moved there.
+  const pointsAtRollout =
+    baseline.workloads[workloadIdOf(workload)]?.revision === workload.revision &&
+    onNodes.every((pod) => isOn(changed, pod)) &&
+    onNodes.some(({ state }) => state !== "cannot pull");
+
+  const ready = down.filter(({ state }) => state === "between crashes");
+  const starts = down.flatMap(({ startingSince }) => startingSince ?? []);
+  const areStarting = down.length > 0 && starts.length === down.length;
+  return {
+    ...workloadCondition(workload),
+    firstAdvice: pointsAtRollout ? "go back" : "wait or repair",
+    hostnames: down.flatMap(({ hostname }) => hostname ?? []),
+    remaining: Math.max(0, workload.unavailable - ready.length),
+    startingSince: areStarting ? Math.min(...starts) : undefined,
+  };
 }
 
 /** A workload's regression, and the changed nodes on which its pods have failed. */
@@ -193,85 +188,86 @@ export function findDamage(
   options: { readonly allow: readonly string[]; readonly startSeconds: number },
 ): Damage[] {
   const failing = health.faults.filter(isEssential).map(({ subject }) => hostnameIn(subject));
-  const changed = baseline.changes
-    .map(({ hostname }) => hostname)
-    .filter((hostname) => ![...health.unverified, ...failing].includes(hostname));
+  const changed = changedNodes(baseline).filter(
+    (hostname) => ![...health.unverified, ...failing].includes(hostname),
+  );
+  const isOverdue = ({ startingSince = Infinity }: WorkloadPod) =>
+    health.readAt - startingSince >= options.startSeconds;
   const damage = findRegressedWorkloads(baseline, health).map((workload) => ({
     ...workloadCondition(workload),
     hostnames: workload.pods
-      .filter(({ downSince = Infinity }) => health.readAt - downSince >= options.startSeconds)
-      .flatMap(({ hostname = "" }) => (changed.includes(hostname) ? hostname : [])),
+      .filter((pod) => isOn(changed, pod) && (hasFailed(pod) || isOverdue(pod)))
+      .flatMap(({ hostname }) => hostname ?? []),
   }));
   return withoutAllowed(damage, options.allow).filter(({ hostnames }) => hostnames.length > 0);
 }
 
-/** Lists all that is worse than in the baseline, including what an exemption or the user excuses. */
+/** Lists all that is worse than in the baseline, including what halts no rollout or is allowed. */
 export function findWorsened(baseline: Baseline, health: ClusterHealth): Condition[] {
-  const workloads = workloadsOf(health, comparedNodes(baseline, health)).flatMap((workload) => {
-    const before = baseline.workloads[idOf(workload)];
+  const workloads = comparedWorkloads(baseline, health).flatMap((workload) => {
+    const before = baseline.workloads[workloadIdOf(workload)];
     if (!before) return [];
     // An autoscaler does that if the change has broken what the workload needs.
-    if (workload.desired === 0 && before.desired > before.unavailable)
+    if (workload.desired === 0 && before.working.length > 0)
       return workloadCondition(workload, "was scaled to zero");
-    return workload.unavailable > before.unavailable ? workloadCondition(workload) : [];
+    const lacksMore = workload.unavailable > before.lacking;
+    return lacksMore ? workloadCondition(workload) : [];
   });
   const all = [...findRegressions(baseline, health, { isLast: true }), ...workloads];
   return [...new Map(all.map((fault) => [conditionId(fault), fault])).values()];
 }
 
 /** The workloads that lack replicas, whether or not they did before. */
-export const findWorkloadFaults = (health: ClusterHealth) =>
-  workloadsOf(health, health.joined)
+export const findWorkloadFaults = ({ workloads, joined, readAt }: ClusterHealth) =>
+  workloadsIn(workloads, { compared: joined, changed: [], now: readAt })
     .filter(({ unavailable }) => unavailable > 0)
     .map((workload) => workloadCondition(workload));
+
+/** The states of a reading's workloads, given what the rollout has changed. */
+export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
+  const compared = comparedNodes(baseline, health);
+  const scope = { compared, changed: changedNodes(baseline), now: health.readAt };
+  // Only upgrades count, because a new config may remove a node's label on purpose.
+  const upgraded = compared.filter((node) =>
+    baseline.changes.some(({ hostname, kind }) => hostname === node && kind === "talos"),
+  );
+  return workloadsIn(health.workloads, scope).map((workload) => {
+    if (workload.kind !== "DaemonSet") return workload;
+    const working = baseline.workloads[workloadIdOf(workload)]?.working ?? [];
+    const workedOn = upgraded.filter((node) => working.includes(node));
+    return withVanishedPods(workload, workedOn);
+  });
+}
+
+/**
+ * Gives a DaemonSet a failed pod for each of these nodes that it has left. A DaemonSet shrinks when
+ * a node loses the label of a device, and then seems to lack nothing.
+ */
+function withVanishedPods(daemonSet: Workload, hostnames: readonly string[]): Workload {
+  const left = hostnames.filter((node) => !daemonSet.pods.some((pod) => pod.hostname === node));
+  if (left.length === 0) return daemonSet;
+  const vanished = left.map((hostname) => ({ id: hostname, hostname, state: "failed" }) as const);
+  const pods = [...daemonSet.pods, ...vanished];
+  return {
+    ...daemonSet,
+    pods,
+    desired: pods.length,
+    unavailable: pods.filter((pod) => !isAvailable(pod)).length,
+    cause: `it no longer runs on ${left.join(", ")}`,
+  };
+}
 
 /** A node that has joined since is not expected to be healthy before the `ready` step. */
 const comparedNodes = (baseline: Baseline, { joined }: ClusterHealth) =>
   joined.filter((hostname) => baseline.joined.includes(hostname));
 
-const workloadsOf = ({ workloads, readAt }: ClusterHealth, joined: readonly string[]) =>
-  workloadsIn(workloads, new Set(joined), readAt);
+const changedNodes = ({ changes }: Baseline) => changes.map(({ hostname }) => hostname);
 
-const isDownOn = (hostnames: readonly string[], { pods }: Workload) =>
-  pods.some(({ isAvailable, hostname = "" }) => !isAvailable && hostnames.includes(hostname));
+const isOn = (hostnames: readonly string[], { hostname }: WorkloadPod) =>
+  hostname !== undefined && hostnames.includes(hostname);
 
-const idOf = ({ kind, name }: Workload) => digestOf([kind, name]);
-
-function asKnownWorkload(workload: Workload): KnownWorkload {
-  const { revision, desired, unavailable, pods, isUpdating } = workload;
-  // A pod without a node may take the place of an evicted one, so its excuse is not tied to its name.
-  const placed = pods.filter(({ hostname }) => hostname !== undefined);
-  // A surplus pod, such as that of a stuck update, costs no replica, and so excuses the loss of none.
-  const down = placed.filter((pod) => !pod.isAvailable).slice(0, unavailable);
-  const unsound = [...down, ...placed.filter((pod) => pod.isAvailable && pod.hasCrashedRecently)];
-  const missing = unavailable - down.length;
-  return {
-    revision: isUpdating ? "" : revision,
-    desired,
-    unavailable,
-    excused: [...unsound.map(({ id }) => id), ...Array<string>(missing).fill("")],
-    failing: placed.filter((pod) => pod.hasCrashedRecently || pod.hasStalled).length,
-  };
-}
-
-/** Whether a workload lacks a pod that nothing excuses. */
-function hasRegressed(before: KnownWorkload | undefined, workload: Workload): boolean {
-  const { kind, revision, desired, unavailable, pods } = workload;
-  // It was created or updated since and has not been healthy yet, or it had no pod to lose.
-  if (before?.revision !== revision || before.unavailable >= before.desired) return false;
-
-  const down = pods.filter((pod) => !pod.isAvailable);
-  const stillExcused = down.filter(({ id }) => before.excused.includes(id)).length;
-  // The replacement of an excused pod inherits its excuse. One that was scaled away has none.
-  const gone = before.excused.filter((id) => !pods.some((pod) => pod.id === id)).length;
-  const replaced = Math.max(0, gone - Math.max(0, before.desired - desired));
-  // An autoscaler's new replicas may fit on no node. A DaemonSet's are on new nodes, which are not
-  // compared.
-  const added = kind === "DaemonSet" ? 0 : Math.max(0, desired - before.desired);
-  const placed = down.filter(({ hostname }) => hostname !== undefined).length;
-  const notFitting = Math.min(added, Math.max(0, unavailable - placed));
-  return unavailable > stillExcused + replaced + notFitting;
-}
+/** The key of a workload's entry in the baseline. */
+export const workloadIdOf = ({ kind, name }: Workload) => digestOf([kind, name]);
 
 /** `ReplicasAvailable`, which is False. */
 function workloadCondition(workload: Workload, problem?: string): Condition {

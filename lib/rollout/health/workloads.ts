@@ -6,73 +6,72 @@ import { truncate } from "../../util/redact.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
 import {
+  cannotPullImage,
   containersOf,
   controllerOf,
   hasCrashedRecently,
   isCrashLooping,
   isPodReady,
+  keepsCrashing,
   startingSince,
 } from "../model/pods.ts";
 
-/** The state of a Deployment, StatefulSet, DaemonSet or APIService, or of another owner's pods. */
+/** The state of a Deployment, StatefulSet, DaemonSet or APIService, or of another controller's pods. */
 export interface Workload {
   readonly kind: string;
   /** `<namespace>/<name>`, or the name of an APIService. */
   readonly name: string;
-  /** A digest of its UID and its pod template. It changes when it is recreated or updated. */
+  /** A digest of its UID and its pod template. Empty for another controller, which is not read. */
   readonly revision: string;
   readonly desired: number;
   /** How many replicas are not available, except those that are on nodes outside the rollout. */
   readonly unavailable: number;
   readonly pods: readonly WorkloadPod[];
-  /** Whether a rolling update is making progress, so that its availability varies by itself. */
-  readonly isUpdating: boolean;
   /** What Kubernetes says about a replica that is not available. Empty if it says nothing. */
   readonly cause: string;
-  /** Set if all pods that it lacks are starting: since when the first one has been. */
-  readonly startingSince?: number;
 }
 
-/** One pod of a workload. Those on nodes outside the rollout count as available. */
-interface WorkloadPod {
-  /** Its name. A DaemonSet's pods get new names, so they go by their node. */
+/** One pod of a workload. */
+export interface WorkloadPod {
+  /** A digest of its name. A DaemonSet's pods get new names, so they go by their hostname. */
   readonly id: string;
   /** The hostname of its node. Undefined while it is not scheduled, and may run anywhere. */
   readonly hostname: string | undefined;
-  readonly isAvailable: boolean;
-  readonly hasCrashedRecently: boolean;
-  /** Whether it is unavailable, and is not just starting or terminating. */
-  readonly hasStalled: boolean;
-  /**
-   * Since when it has been starting, or 0 if it has failed. Undefined if it is available, has not
-   * been scheduled, or is terminating.
-   */
-  readonly downSince: number | undefined;
+  readonly state: PodState;
+  /** For a pod that is `starting`: since when, in seconds since the Unix epoch. */
+  readonly startingSince?: number;
 }
+
+type PodState =
+  /** Ready, and has not crashed recently. A pod on a node outside the rollout counts as working. */
+  | "working"
+  /** Ready, but has crashed recently. It is still available. Pods in the states below are not. */
+  | "restarted"
+  /** Ready, but only between two crashes. */
+  | "between crashes"
+  | "starting"
+  | "terminating"
+  | "unscheduled"
+  | "cannot pull"
+  /** It crashes or cannot start for another reason, or its DaemonSet has left its node. */
+  | "failed";
+
+/** Whether a pod counts as one of its workload's replicas. */
+export const isAvailable = ({ state }: WorkloadPod) => state === "working" || state === "restarted";
 
 /** A Deployment, StatefulSet or DaemonSet. */
 export interface Controller {
-  readonly metadata: { name: string; namespace: string; uid: string; generation?: number };
+  readonly metadata: { name: string; namespace: string; uid: string };
   readonly spec: {
     readonly replicas?: number;
     readonly template: {
       readonly metadata?: { readonly annotations?: object };
       readonly spec?: object;
     };
-    readonly paused?: boolean;
-    readonly updateStrategy?: {
-      readonly type?: string;
-      readonly rollingUpdate?: { readonly partition?: number };
-    };
   };
   readonly status?: {
-    readonly observedGeneration?: number;
-    readonly replicas?: number;
-    readonly updatedReplicas?: number;
     readonly desiredNumberScheduled?: number;
-    readonly currentNumberScheduled?: number;
     readonly numberMisscheduled?: number;
-    readonly updatedNumberScheduled?: number;
   };
 }
 
@@ -95,103 +94,110 @@ export interface WorkloadObjects {
   readonly nodes: readonly NodeRef[];
 }
 
-/** After this time, Kubernetes by default reports that a Deployment makes no progress. */
-const progressDeadlineSeconds = 600;
+/** Where and when pods are judged. */
+interface Scope {
+  /** The hostnames of the nodes whose pods have to be available. */
+  readonly compared: readonly string[];
+  /** On these nodes, a pod that keeps crashing is unavailable even if it runs for minutes. */
+  readonly changed: readonly string[];
+  /** Seconds since the Unix epoch. */
+  readonly now: number;
+}
 
 /**
  * Computes the state of each workload. It counts pods instead of reading the controllers' statuses,
  * which do not say where a pod is, and count a crash-looping pod while it runs.
- *
- * @param hostnames - The nodes whose pods have to be available.
- * @param now - Seconds since the Unix epoch.
  */
 export function workloadsIn(
   { controllers, apiServices, pods, nodes }: WorkloadObjects,
-  hostnames: ReadonlySet<string>,
-  now: number,
+  scope: Scope,
 ): Workload[] {
-  const podsByOwner = Map.groupBy(pods, ownerOf);
-  const placeOf = (pod: Pod) => {
+  const hostnameOf = (pod: Pod) => {
     const name = nodeNameIn(pod);
     return name && hostnameOfNode(nodes, name);
   };
-  const isElsewhere = (pod: Pod) => {
-    const hostname = placeOf(pod);
-    return hostname !== undefined && !hostnames.has(hostname);
-  };
-  const isAvailable = (pod: Pod) =>
-    isPodReady(pod) && !pod.metadata.deletionTimestamp && !isCrashLooping(pod, now);
-  const downSince = (pod: Pod) =>
-    isElsewhere(pod) || isAvailable(pod) || !pod.spec.nodeName || pod.metadata.deletionTimestamp
-      ? undefined
-      : (startingSince(pod, now) ?? 0);
-  const hasStalled = (pod: Pod) =>
-    !pod.metadata.deletionTimestamp &&
-    now - (startingSince(pod, now) ?? 0) > progressDeadlineSeconds;
-
-  const workloads = controllers.map(({ kind, object }): Workload => {
-    const { metadata, spec } = object;
-    const name = `${metadata.namespace}/${metadata.name}`;
-    // A Deployment replaces a terminating pod at once. On a node that is down, the old one remains.
-    const own = (podsByOwner.get(`${kind}/${name}`) ?? []).filter(
-      (pod) => !(kind === "Deployment" && pod.metadata.deletionTimestamp && isElsewhere(pod)),
-    );
-    const here = own.filter((pod) => !isElsewhere(pod));
-    // The first one is quoted, and a pod that has failed says more than one that is being moved.
-    const missing = here
-      .filter((pod) => !isAvailable(pod))
-      .sort((a, b) => (downSince(a) ?? now) - (downSince(b) ?? now));
-    const stalled = missing.filter(hasStalled);
-    const stranded = own.filter((pod) => isElsewhere(pod) && !isAvailable(pod));
-    const desired = kind === "DaemonSet" ? daemonCountOf(object, own) : (spec.replicas ?? 0);
-    const starts = missing.map((pod) => startingSince(pod, now));
-    const isStarting = starts.length > 0 && starts.every((time) => time !== undefined);
+  const withPods = (
+    workload: Pick<Workload, "kind" | "name" | "revision" | "desired">,
+    own: readonly Pod[],
+  ): Workload => {
+    const judged = own.map((object) => {
+      const hostname = hostnameOf(object);
+      const id = (workload.kind === "DaemonSet" && hostname) || digestOf(object.metadata.name);
+      return { object, pod: { id, hostname, ...stateOf(object, hostname, scope) } };
+    });
+    const down = judged.filter(({ pod }) => !isAvailable(pod));
+    // A pod that has failed says more than a pod that is being moved.
+    const quoted = down.find(({ pod }) => hasFailed(pod)) ?? down[0];
     return {
-      kind,
-      name,
-      revision: revisionOf(object),
-      desired,
-      unavailable: Math.max(0, desired - (own.length - missing.length)),
-      pods: own.map((pod) => ({
-        id: (kind === "DaemonSet" && placeOf(pod)) || pod.metadata.name,
-        hostname: placeOf(pod),
-        isAvailable: isElsewhere(pod) || isAvailable(pod),
-        hasCrashedRecently: !isElsewhere(pod) && hasCrashedRecently(pod, now),
-        hasStalled: stalled.includes(pod),
-        downSince: downSince(pod),
-      })),
-      isUpdating: isBeingUpdated(object, { stalled, stranded }),
-      cause: missing[0] ? describePod(missing[0]) : "",
-      ...(isStarting && { startingSince: Math.min(...starts) }),
+      ...workload,
+      unavailable: Math.max(0, workload.desired - (own.length - down.length)),
+      pods: judged.map(({ pod }) => pod),
+      cause: quoted ? describePod(quoted.object) : "",
     };
+  };
+
+  const podsByOwner = Map.groupBy(pods, ownerOf);
+  const known = controllers.map(({ kind, object }) => {
+    const name = `${object.metadata.namespace}/${object.metadata.name}`;
+    // A Deployment replaces a terminating pod at once. On a node that is down, the old pod remains.
+    const own = (podsByOwner.get(`${kind}/${name}`) ?? []).filter(
+      (pod) => !(kind === "Deployment" && isTerminating(pod) && isOutside(hostnameOf(pod), scope)),
+    );
+    const desired = kind === "DaemonSet" ? daemonCountOf(object, own) : (object.spec.replicas ?? 0);
+    return withPods({ kind, name, revision: revisionOf(object), desired }, own);
   });
-  // Of any other controller, such as an Argo Rollout's ReplicaSet, only the pods are known. It may
-  // be replacing them on purpose at any time, which excuses it.
-  const others = [...podsByOwner].flatMap(([owner, own]): Workload[] => {
-    const [kind = "", ...path] = owner.split("/");
-    if (!own.some(controllerOf) || [...controllerKinds, "Job", "Node"].includes(kind)) return [];
-    const missing = own.filter((pod) => !isElsewhere(pod) && !isAvailable(pod));
-    const counts = { desired: own.length, unavailable: missing.length };
-    const cause = missing[0] ? describePod(missing[0]) : "";
-    return [
-      {
-        kind,
-        name: path.join("/"),
-        revision: "unknown",
-        isUpdating: true,
-        pods: [],
-        cause,
-        ...counts,
-      },
-    ];
+  // Of any other controller, such as an Argo Rollout's ReplicaSet, only the pods are known.
+  const others = [...Map.groupBy(pods.filter(isOfOtherController), ownerOf)].map(([owner, own]) => {
+    const [kind = "", namespace, ...name] = owner.split("/");
+    const workload = { kind, name: `${namespace}/${name.join("-")}`, revision: "" };
+    return withPods({ ...workload, desired: own.length }, own);
   });
   // An APIService without a Service is a part of the API server itself.
-  return [
-    ...workloads,
-    ...others,
-    ...apiServices.filter(({ spec }) => spec.service).map(asWorkload),
-  ];
+  return [...known, ...others, ...apiServices.filter(({ spec }) => spec.service).map(asWorkload)];
 }
+
+/** Whether a pod is unavailable, and is not just starting, terminating or waiting for a node. */
+export const hasFailed = ({ state }: WorkloadPod) =>
+  state === "failed" || state === "between crashes" || state === "cannot pull";
+
+function stateOf(
+  pod: Pod,
+  hostname: string | undefined,
+  scope: Scope,
+): Pick<WorkloadPod, "state" | "startingSince"> {
+  const { changed, now } = scope;
+  if (isOutside(hostname, scope)) return { state: "working" };
+  if (isTerminating(pod)) return { state: "terminating" };
+  if (!pod.spec.nodeName) return { state: "unscheduled" };
+  if (isPodReady(pod)) {
+    const isOnChanged = changed.includes(hostname ?? "");
+    if (isOnChanged ? keepsCrashing(pod, now) : isCrashLooping(pod, now))
+      return { state: "between crashes" };
+    return { state: hasCrashedRecently(pod, now) ? "restarted" : "working" };
+  }
+  const since = startingSince(pod, now);
+  if (since !== undefined) return { state: "starting", startingSince: since };
+  return { state: cannotPullImage(pod) ? "cannot pull" : "failed" };
+}
+
+const isOutside = (hostname: string | undefined, { compared }: Scope) =>
+  hostname !== undefined && !compared.includes(hostname);
+
+const isTerminating = ({ metadata }: Pod) => metadata.deletionTimestamp !== undefined;
+
+/**
+ * Whether a pod is meant to keep running, and has a controller of a kind that is not read. Static
+ * pods and CloudNativePG's instances are left out, because they have checks of their own.
+ */
+function isOfOtherController(pod: Pod): boolean {
+  const [kind = ""] = ownerOf(pod).split("/");
+  const hasOwnCheck = kind === "Node" || pod.metadata.labels?.["cnpg.io/cluster"] !== undefined;
+  const isLongRunning = pod.spec.restartPolicy === "Always" && !isTerminating(pod);
+  return controllerOf(pod) !== undefined && !isKnownKind(kind) && isLongRunning && !hasOwnCheck;
+}
+
+/** Whether the workloads of a kind are read from the API, and not only inferred from their pods. */
+export const isKnownKind = (kind: string) => [...controllerKinds, "APIService"].includes(kind);
 
 /** `kubectl rollout restart` only sets this annotation. The same pods return, so it is no update. */
 const restartAnnotation = "kubectl.kubernetes.io/restartedAt";
@@ -208,14 +214,14 @@ function revisionOf({ metadata: { uid }, spec: { template } }: Controller): stri
 
 function asWorkload({ metadata, spec, status }: ApiService): Workload {
   const available = status?.conditions?.find(({ type }) => type === "Available");
+  const works = available?.status === "True";
   return {
     kind: "APIService",
     name: metadata.name,
     revision: digestOf([metadata.uid, spec.service]),
     desired: 1,
-    unavailable: available?.status === "True" ? 0 : 1,
-    pods: [],
-    isUpdating: false,
+    unavailable: works ? 0 : 1,
+    pods: [{ id: "", hostname: undefined, state: works ? "working" : "failed" }],
     cause: available?.message ?? "",
   };
 }
@@ -256,35 +262,21 @@ function nodeNameIn({ spec: { nodeName, nodeSelector, affinity } }: Pod): string
  */
 function daemonCountOf({ status }: Controller, pods: readonly Pod[]): number {
   const reported = (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
-  const nodes = new Set(pods.filter((pod) => !pod.metadata.deletionTimestamp).map(nodeNameIn));
+  const nodes = new Set(pods.filter((pod) => !isTerminating(pod)).map(nodeNameIn));
   return Math.max(reported, nodes.size);
-}
-
-/**
- * A workload can stay partly updated for ever, which must not excuse its other pods.
- *
- * @param pods.stalled - A rolling update does not get past these.
- * @param pods.stranded - These are down on nodes outside the rollout, and may never be updated.
- */
-function isBeingUpdated(
-  { metadata, spec: { paused, updateStrategy }, status = {} }: Controller,
-  { stalled, stranded }: Record<"stalled" | "stranded", readonly Pod[]>,
-): boolean {
-  if (paused || updateStrategy?.type === "OnDelete") return false;
-  if ((status.observedGeneration ?? 0) < (metadata.generation ?? 0)) return true;
-  const current = status.replicas ?? status.currentNumberScheduled ?? 0;
-  const updated = status.updatedReplicas ?? status.updatedNumberScheduled ?? 0;
-  const kept = stranded.length + (updateStrategy?.rollingUpdate?.partition ?? 0);
-  return stalled.length === 0 && updated + kept < current;
 }
 
 /** Quotes what keeps a pod from being available. */
 export function describePod(pod: Pod): string {
   const { metadata, spec, status } = pod;
   const causes = [
-    ...containersOf(pod).flatMap(({ state, lastState }) => {
+    ...containersOf(pod).flatMap(({ state, lastState, restartCount }) => {
       const { reason, message } = state?.waiting ?? {};
-      if (state?.terminated?.exitCode) return describeExit(state.terminated);
+      if (state?.terminated?.exitCode) {
+        // A container alternates between `terminated` and `waiting` during one back-off.
+        const exit = describeExit(state.terminated);
+        return restartCount ? `CrashLoopBackOff (${exit})` : exit;
+      }
       if (!reason || reason === "PodInitializing") return [];
       const detail = lastState?.terminated ? describeExit(lastState.terminated) : message;
       return detail ? `${reason} (${detail})` : reason;

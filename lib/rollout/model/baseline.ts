@@ -35,19 +35,15 @@ export interface Baseline {
 /** How bad each of a set of faults is, by a digest of what identifies it. */
 export type Severities = Readonly<Record<string, number>>;
 
-/** What a workload was like before the rollout, or when it has been better since. */
+/** What a workload was like before the rollout, or when its entry was last refreshed. */
 export interface KnownWorkload {
-  /** Empty if it was being updated. */
   readonly revision: string;
-  readonly desired: number;
-  readonly unavailable: number;
-  /**
-   * The IDs of its pods that were unavailable or had crashed recently. Empty for a pod that was
-   * missing or had no node.
-   */
-  readonly excused: readonly string[];
-  /** How many of those had crashed or stalled, and were not just starting. */
-  readonly failing: number;
+  /** The hostname of each pod that worked. */
+  readonly working: readonly string[];
+  /** How many other pods it wanted. */
+  readonly lacking: number;
+  /** The IDs of those that were failing, and not just starting. Empty for a pod without a node. */
+  readonly failing: readonly string[];
 }
 
 /** What a rollout can do to a node. */
@@ -105,10 +101,8 @@ function isWellFormed(baseline: Baseline): boolean {
     ]) &&
     faults.every(isKnownFault) &&
     Object.values(workloads).every(
-      ({ revision, desired, unavailable, excused, failing }) =>
-        areStrings([revision]) &&
-        areStrings(excused) &&
-        areNumbers([desired, unavailable, failing]),
+      ({ revision, working, lacking, failing }) =>
+        [[revision], working, failing].every(areStrings) && areNumbers([lacking]),
     ) &&
     changes.every(
       ({ hostname, kind, operatorId, replaced, set }) =>

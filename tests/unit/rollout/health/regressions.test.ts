@@ -1,14 +1,16 @@
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
+import { isName } from "../../../../lib/config/allow.ts";
 import { writeBaseline } from "../../../../lib/rollout/gates/write-baseline.ts";
-import { allowFaults, severitiesOf } from "../../../../lib/rollout/health/faults.ts";
+import { allowFaults, nameOfFault, severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
-  baselineFor,
   type ClusterHealth,
   findRegressions,
-  withoutOutdatedExemptions,
+  findWorsened,
+  firstAdviceFor,
 } from "../../../../lib/rollout/health/regressions.ts";
+import { baselineFor, refreshBaseline } from "../../../../lib/rollout/health/take-baseline.ts";
 import type { Controller, WorkloadObjects } from "../../../../lib/rollout/health/workloads.ts";
 import { emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
 import {
@@ -31,6 +33,7 @@ interface PodState {
   /** When its readiness last changed. */
   readonly since?: string;
   readonly container?: ContainerStatus;
+  readonly init?: ContainerStatus;
   readonly isTerminating?: boolean;
   /** Replaces `on`, for a pod that is not scheduled. */
   readonly pending?: Partial<Pod["spec"]>;
@@ -40,9 +43,7 @@ interface App {
   readonly name?: string;
   readonly desired?: number;
   readonly template?: Controller["spec"]["template"];
-  readonly generation?: number;
   readonly status?: object;
-  readonly spec?: Partial<Controller["spec"]>;
   readonly pods: readonly PodState[];
 }
 
@@ -56,11 +57,11 @@ function objectsOf(apps: readonly App[]): WorkloadObjects {
   return {
     apiServices: [],
     nodes: [],
-    controllers: complete.map(({ kind, name, desired, template, generation, status, spec }) => ({
+    controllers: complete.map(({ kind, name, desired, template, status }) => ({
       kind,
       object: {
-        metadata: { name, namespace: "apps", uid: name, generation },
-        spec: { replicas: desired, template: template ?? {}, ...spec },
+        metadata: { name, namespace: "apps", uid: name },
+        spec: { replicas: desired, template: template ?? {} },
         status: { desiredNumberScheduled: desired, ...status },
       },
     })),
@@ -74,7 +75,7 @@ function podOf(
   kind: Kind,
   name: string,
   id: number,
-  { on = "w1", ready = true, since, container = {}, isTerminating, pending }: PodState,
+  { on = "w1", ready = true, since, container = {}, init = {}, isTerminating, pending }: PodState,
 ): Pod {
   const owner =
     kind === "Deployment" ? { kind: "ReplicaSet", name: `${name}-7d4b` } : { kind, name };
@@ -89,6 +90,7 @@ function podOf(
     spec: { ...(pending ?? { nodeName: on }), containers: [] },
     status: {
       conditions: [{ type: "Ready", status: ready ? "True" : "False", lastTransitionTime: since }],
+      initContainerStatuses: [init],
       containerStatuses: [container],
     },
   };
@@ -109,6 +111,7 @@ const compare = (before: Partial<ClusterHealth>, after: Partial<ClusterHealth>) 
   findRegressions(baselineFor(undefined, healthOf(before)), healthOf(after));
 
 const [up, down, unscheduled] = [{}, { ready: false }, { ready: false, pending: {} }];
+const completed = { reason: "Completed", exitCode: 0, startedAt: ago(15), finishedAt: ago(14) };
 const annotated = (key: string) => ({ metadata: { annotations: { [key]: "1" } } });
 const exited = (reason: string, ran: number, secondsAgo: number): PodState => ({
   container: {
@@ -152,17 +155,6 @@ test.each<[string, boolean, App, App]>([
     { kind: "DaemonSet", pods: [{ on: "w2" }, down] },
     { kind: "DaemonSet", pods: [{ on: "w2" }, { ...down, id: 2 }] },
   ],
-  [
-    "is only updated when a pod is deleted",
-    true,
-    {
-      kind: "StatefulSet",
-      spec: { updateStrategy: { type: "OnDelete" } },
-      status: { replicas: 2, updatedReplicas: 1 },
-      pods: [up],
-    },
-    { kind: "StatefulSet", pods: [down] },
-  ],
   ["lacks more than before", true, { pods: [up, down] }, { pods: [down, down] }],
   ["was updated", false, { pods: [up] }, { template: { spec: { image: "new" } }, pods: [down] }],
   ["has a new config", false, { pods: [up] }, { template: annotated("checksum"), pods: [down] }],
@@ -173,18 +165,6 @@ test.each<[string, boolean, App, App]>([
     { template: annotated("kubectl.kubernetes.io/restartedAt"), pods: [unscheduled] },
   ],
   ["was created", false, { name: "other", pods: [up] }, { pods: [down] }],
-  [
-    "was being updated",
-    false,
-    { status: { replicas: 2, updatedReplicas: 1 }, pods: [up] },
-    { pods: [down] },
-  ],
-  [
-    "had an update that had not begun",
-    false,
-    { generation: 2, status: { observedGeneration: 1 }, pods: [up] },
-    { pods: [down] },
-  ],
   [
     "has new replicas that do not fit",
     false,
@@ -199,6 +179,12 @@ test.each<[string, boolean, App, App]>([
   ["had restarted with its node", true, { pods: [exited("Unknown", 200, 100)] }, { pods: [down] }],
   ["had crashed once after days", true, { pods: [exited("Error", 90_000, 100)] }, { pods: [down] }],
   ["is Ready between two new crashes", true, { pods: [up] }, { pods: [exited("Error", 15, 10)] }],
+  [
+    "has an init container that completed after several crashes",
+    false,
+    { pods: [up] },
+    { pods: [{ init: { ...exited("Error", 2, 20).container, state: { terminated: completed } } }] },
+  ],
   [
     "has outlived its crashes at startup",
     false,
@@ -256,11 +242,6 @@ describe("beside a node that is paused or joining", () => {
       stranded,
     ],
     ["that is crash-looping", { kind: "DaemonSet" }, { ...exited("Error", 5, 100), ...stranded }],
-    [
-      "that keeps an update from finishing",
-      { kind: "DaemonSet", status: { currentNumberScheduled: 2, updatedNumberScheduled: 1 } },
-      stranded,
-    ],
   ])("a pod there %s hides no failure elsewhere", (_, app, pod) => {
     expect(regresses({ ...app, pods: [up, pod] }, { ...app, pods: [up, pod] })).toBe(false);
     expect(regresses({ ...app, pods: [up, pod] }, { ...app, pods: [down, pod] })).toBe(true);
@@ -344,7 +325,7 @@ describe("a broken kubelet stays in the baseline", () => {
   const healthy = fault("w1", "kubelet", { type: "ServiceHealthy" });
   const unreachable = condition(nodeSubject({ hostname: "w1" }), "Reachable", requestFailed(""));
   const keptAfter = (faults: Condition[]) =>
-    withoutOutdatedExemptions(
+    refreshBaseline(
       baselineFor(undefined, healthOf({ faults: [running, healthy] })),
       healthOf({ faults }),
     ).faults;
@@ -358,7 +339,7 @@ test("storage that could not be read is excused only until it answers", () => {
   const unread = condition({ kind: "storage", name: "storage" }, "Reachable", requestFailed(""));
   const baseline = baselineFor(undefined, healthOf({ faults: [unread] }));
   const keptAfter = (faults: Condition[]) =>
-    withoutOutdatedExemptions(baseline, healthOf({ faults })).faults.length;
+    refreshBaseline(baseline, healthOf({ faults })).faults.length;
   expect([keptAfter([unread]), keptAfter([])]).toEqual([1, 0]);
 });
 
@@ -367,7 +348,7 @@ test("the faults of a node that has joined since are left to the ready step", ()
 });
 
 test("an unverified node's faults do not enter a new baseline", () => {
-  expect(compare({ faults: [ups], unverified: ["w1"] }, { faults: [ups] })).toEqual([ups]);
+  expect(compare({ faults: [ups], unverified: ["w1"] }, { faults: [ups] })).toMatchObject([ups]);
 });
 
 test("between an upgrade and its config, an extension may wait, but the kubelet may not", () => {
@@ -376,7 +357,7 @@ test("between an upgrade and its config, an extension may wait, but the kubelet 
     changes: [{ ...upgradeOfW1, awaitsConfig: true }],
   };
   const kubelet = fault("w1", "kubelet");
-  expect(findRegressions(baseline, healthOf({ faults: [ups, kubelet] }))).toEqual([kubelet]);
+  expect(findRegressions(baseline, healthOf({ faults: [ups, kubelet] }))).toMatchObject([kubelet]);
 });
 
 test("a baseline still counts a month after its last change", () => {
@@ -389,6 +370,137 @@ test("a baseline still counts a month after its last change", () => {
 test("a malformed baseline is taken again, even beside an unverified node", () => {
   const health = healthOf({ unverified: ["w1"] });
   expect(baselineFor(emptyBaseline, health).joined).toEqual(health.joined);
+});
+
+describe("after the upgrade of w1, but not of w2", () => {
+  const [onW2, downOnW2] = [{ on: "w2" }, { on: "w2", ready: false }];
+  const daemons = (...pods: PodState[]): App => ({ kind: "DaemonSet", pods });
+  const updated = (app: App): App => ({ ...app, template: { spec: { image: "new" } } });
+  const readingOf = (...apps: App[]) => healthOf({ workloads: objectsOf(apps) });
+  const baselineOf = (...apps: App[]) => ({
+    ...baselineFor(undefined, readingOf(...apps)),
+    changes: [upgradeOfW1],
+  });
+  const regressionsOf = (before: App, after: App) =>
+    findRegressions(baselineOf(before), readingOf(after));
+  const cannotPull = {
+    ready: false,
+    container: { state: { waiting: { reason: "ImagePullBackOff" } } },
+  };
+  const [goBack, wait] = ["go back", "wait or repair"];
+
+  test.each<[string, string | undefined, App, App]>([
+    ["fails on w1", goBack, daemons(up, onW2), daemons(down, onW2)],
+    ["fails on w2", wait, daemons(up, onW2), daemons(up, downOnW2)],
+    ["fails on both", wait, daemons(up, onW2), daemons(down, downOnW2)],
+    ["cannot pull its image on w1", wait, { pods: [onW2] }, { pods: [cannotPull] }],
+    ["fits on no node", wait, { pods: [up] }, { pods: [unscheduled] }],
+    ["is updated, and fails on w1", wait, daemons(up, onW2), updated(daemons(down, onW2))],
+    ["is updated, and fails on w2", undefined, daemons(up, onW2), updated(daemons(up, downOnW2))],
+    [
+      "is updated, and fails on both",
+      undefined,
+      daemons(up, onW2),
+      updated(daemons(down, downOnW2)),
+    ],
+    [
+      "is updated, and fails on w1 as it did before",
+      undefined,
+      daemons(down, onW2),
+      updated(daemons(down, onW2)),
+    ],
+    [
+      "is updated, fails on w1, and only seems to work on a paused node",
+      undefined,
+      daemons(up, { on: "w9" }),
+      updated(daemons(down, { on: "w9" })),
+    ],
+    ["is new, and fails on w1", wait, { name: "other", pods: [up] }, daemons(down, onW2)],
+    [
+      "crashes every two minutes on w1",
+      goBack,
+      daemons(up, onW2),
+      daemons(exited("OOMKilled", 120, 60), onW2),
+    ],
+    [
+      "crashes every two minutes on w2",
+      undefined,
+      daemons(up, onW2),
+      daemons(up, { ...exited("OOMKilled", 120, 60), ...onW2 }),
+    ],
+    ["has left w1", goBack, daemons(up, onW2), daemons(onW2)],
+    ["has left w2", undefined, daemons(up, onW2), daemons(up)],
+    ["has left w1, where it never worked", undefined, daemons(down, onW2), daemons(onW2)],
+  ])("a workload that %s gets the first advice: %s", (_, advice, before, after) => {
+    expect(regressionsOf(before, after)[0]?.firstAdvice).toBe(advice);
+  });
+
+  test("a DaemonSet may leave a node that only got a new config", () => {
+    const changes = [{ ...upgradeOfW1, kind: "config" } as const];
+    const baseline = { ...baselineOf(daemons(up, onW2)), changes };
+    expect(findRegressions(baseline, readingOf(daemons(onW2)))).toEqual([]);
+  });
+
+  test("an update does not lift a halt while the workload still fails on w1", () => {
+    const regressions = severitiesOf(regressionsOf({ pods: [up] }, { pods: [down] }));
+    const baseline = { ...baselineOf({ pods: [up] }), regressions };
+    expect(findRegressions(baseline, readingOf(updated({ pods: [down] })))).toHaveLength(1);
+  });
+
+  test("an updated workload that works nowhere is listed as worse than before", () => {
+    const after = readingOf(updated({ pods: [down] }));
+    expect(findWorsened(baselineOf({ pods: [up] }), after)).toHaveLength(1);
+  });
+
+  test("a pod that is Ready between two crashes has made progress", () => {
+    const remainingWith = (pod: PodState) =>
+      regressionsOf({ pods: [up] }, { pods: [pod] })[0]?.remaining;
+    expect([down, exited("Error", 270, 30)].map(remainingWith)).toEqual([1, 0]);
+  });
+
+  test("a container that has just crashed for the first time is not starting", () => {
+    const terminated = { reason: "Error", exitCode: 1, startedAt: ago(9), finishedAt: ago(1) };
+    const startOf = (container: ContainerStatus) =>
+      regressionsOf({ pods: [up] }, { pods: [{ ...down, since: ago(10), container }] })[0]
+        ?.startingSince;
+    expect([{}, { state: { terminated } }].map(startOf)).toEqual([now - 10, undefined]);
+  });
+
+  test.each([
+    [["w1"], goBack],
+    [["w2"], wait],
+    [["w1", "w2"], goBack],
+  ])("faults of %j get the first advice: %s", (hostnames, advice) => {
+    const faults = hostnames.map((hostname) => fault(hostname, "kubelet"));
+    expect(firstAdviceFor(findRegressions(baselineOf(), healthOf({ faults })))).toBe(advice);
+  });
+
+  describe("a pod of another controller that fails", () => {
+    function regressionsWith(kind: string, edit: { restartPolicy?: string; labels?: object } = {}) {
+      const { restartPolicy = "Always", labels } = edit;
+      const readingWith = (state: PodState) => {
+        const { metadata, spec, status } = podOf(kind as Kind, "shop", 0, state);
+        const pod = { metadata: { ...metadata, labels }, spec: { ...spec, restartPolicy }, status };
+        return healthOf({ workloads: { ...objectsOf([]), pods: [pod as Pod] } });
+      };
+      return findRegressions(baselineFor(undefined, readingWith(up)), readingWith(down));
+    }
+
+    test("is a regression, and has a name", () => {
+      const names = regressionsWith("ReplicaSet").map(nameOfFault);
+      expect(names).toEqual(["controller/apps/shop=1"]);
+      expect(names.every(isName)).toBe(true);
+    });
+
+    test.each([
+      ["runs to completion", "Workflow", { restartPolicy: "Never" }],
+      ["is a static pod", "Node", {}],
+      ["belongs to CloudNativePG", "Cluster", { labels: { "cnpg.io/cluster": "shop" } }],
+      ["poses as an APIService, and so would have no name", "APIService", {}],
+    ])("is no regression if it %s", (_, kind, edit) => {
+      expect(regressionsWith(kind, edit)).toEqual([]);
+    });
+  });
 });
 
 test("the baseline of 5,000 workloads fits a ConfigMap, even if all of them regress", async () => {
@@ -425,20 +537,4 @@ test("workloads are read in five list requests, however many there are", async (
   await listWorkloads({ get } as KubernetesClient);
   expect(paths).toHaveLength(5);
   expect(paths.at(-1)).toContain("/pods");
-});
-
-test.each<[string, boolean, PodState, App["spec"]]>([
-  ["waits for a pod that is starting", false, { ...down, since: ago(30) }, {}],
-  ["waits for a pod that is terminating", false, { isTerminating: true }, {}],
-  ["is stuck at a pod that crashes", true, exited("Error", 15, 10), {}],
-  ["is stuck at a pod that never gets Ready", true, { ...down, since: ago(3600) }, {}],
-  ["is stuck at a pod that fits on no node", true, unscheduled, {}],
-  ["is paused", true, up, { paused: true }],
-  ["ends at a partition", true, up, { updateStrategy: { rollingUpdate: { partition: 1 } } }],
-])("a workload whose update %s is compared: %s", (_, isCompared, updated, spec) => {
-  const status = { replicas: 2, updatedReplicas: 1 };
-  const beside = (old: PodState) => ({
-    workloads: objectsOf([{ spec, status, pods: [old, updated] }]),
-  });
-  expect(compare(beside(up), beside(down))).toHaveLength(isCompared ? 1 : 0);
 });

@@ -15,7 +15,7 @@ const valid: Baseline = {
   ...emptyBaseline,
   joined: ["w1"],
   faults: [{ subject, type: "NodeReady", status: "False" }],
-  workloads: { a: { revision: "b", desired: 2, unavailable: 1, excused: ["c"], failing: 0 } },
+  workloads: { a: { revision: "b", working: ["w1"], lacking: 1, failing: ["c"] } },
   updatedAt: 1,
   changes: [change],
 };

@@ -1,0 +1,120 @@
+/**
+ * Takes a baseline from a reading of the cluster, and keeps it current during the rollout.
+ * regressions.ts compares later readings with it.
+ */
+
+import type { Baseline, KnownWorkload } from "../model/baseline.ts";
+import { emptyBaseline } from "../model/baseline.ts";
+import type { Condition, KnownFault } from "../model/conditions.ts";
+import { asKnownFault, hostnameIn, isEssential } from "../model/conditions.ts";
+import { keyOf, severitiesOf } from "./faults.ts";
+import { type ClusterHealth, comparedWorkloads, isWorse, workloadIdOf } from "./regressions.ts";
+import type { Workload, WorkloadPod } from "./workloads.ts";
+
+/** Whether a rollout has changed a node, even if it then rolled the node back. */
+export const hasBegun = ({ changes, hasDisrupted }: Baseline) => hasDisrupted || changes.length > 0;
+
+/**
+ * Whether the baseline has to be taken. A baseline lasts until a run succeeds, but a run that
+ * stopped before it touched any node cannot have caused anything.
+ */
+export function isBaselineDue(stored: Baseline | undefined, health: ClusterHealth): boolean {
+  if (!stored || stored.updatedAt === emptyBaseline.updatedAt) return true;
+  return !hasBegun(stored) && health.unverified.length === 0;
+}
+
+/**
+ * Returns the stored baseline, or takes one from the reading if that is due. A new baseline excuses
+ * no fault of an unverified node, because that node has been changed already.
+ *
+ * @param restarting - The services that restart by themselves. A new baseline counts them as faults.
+ */
+export function baselineFor(
+  stored: Baseline | undefined,
+  health: ClusterHealth,
+  restarting: readonly Condition[] = [],
+): Baseline {
+  if (stored && !isBaselineDue(stored, health)) return stored;
+  const faults = [...health.faults, ...restarting].filter(
+    ({ subject }) => !health.unverified.includes(hostnameIn(subject) ?? ""),
+  );
+  const baseline = { ...emptyBaseline, updatedAt: health.readAt, joined: health.joined };
+  return {
+    ...baseline,
+    faults: faults.map(asKnownFault),
+    workloads: entriesOf(comparedWorkloads(baseline, health), health.readAt),
+  };
+}
+
+/**
+ * Returns the baseline without the faults that have cleared for good, so that their return is a
+ * regression: an essential fault of a node, a request that is answered again, and storage that has
+ * healed. It also refreshes the entries of the workloads that have settled.
+ */
+export function refreshBaseline(baseline: Baseline, health: ClusterHealth): Baseline {
+  // A service that runs between two crashes has not recovered, nor has a node that does not answer.
+  const current = health.faults.filter(isEssential);
+  const mayRemain = ({ subject: { name, part } }: KnownFault) =>
+    current.some(
+      ({ subject, type }) =>
+        subject.name === name && (subject.part === part || type === "Reachable"),
+    );
+  const present = severitiesOf(health.faults);
+  const isGone = (fault: KnownFault) => !(keyOf(fault) in present);
+  // Otherwise a later failure of that request would hide whatever it was to read.
+  const isAnswered = (fault: KnownFault) => fault.type === "Reachable" && isGone(fault);
+  const hasHealed = (fault: KnownFault) =>
+    fault.subject.kind === "storage" && isGone(fault) && !mayBeHidden(fault, health);
+  const settled = comparedWorkloads(baseline, health).filter((workload) =>
+    isSettled(baseline.workloads[workloadIdOf(workload)], workload, health.readAt),
+  );
+  return {
+    ...baseline,
+    faults: baseline.faults.filter((fault) =>
+      isEssential(fault) ? mayRemain(fault) : !isAnswered(fault) && !hasHealed(fault),
+    ),
+    workloads: { ...baseline.workloads, ...entriesOf(settled, health.readAt) },
+  };
+}
+
+/** Whether a fault of storage may remain, although this reading does not show it. */
+const mayBeHidden = ({ subject: { part = "" } }: KnownFault, health: ClusterHealth) =>
+  health.faults.some(({ subject, type }) => subject.kind === "storage" && type === "Reachable") ||
+  health.unknownStorage.some((unknown) => `${part}/`.startsWith(`${unknown}/`));
+
+/**
+ * Whether a workload is as well as it can be expected to be. Normally that means that all its pods
+ * work. A revision that had failing pods may only be between two failures, so its entry is refreshed
+ * only while as many pods are failing, and all others work.
+ */
+function isSettled(before: KnownWorkload | undefined, workload: Workload, now: number): boolean {
+  const { lacking, failing } = entryOf(workload, now);
+  const expected = before?.revision === workload.revision ? before.failing.length : 0;
+  const isAsExpected = lacking === expected && failing.length === expected;
+  // A workload that was scaled to zero keeps its entry, so that the end of the run lists it.
+  return workload.desired > 0 && isAsExpected && !isWorse(before, workload);
+}
+
+const entriesOf = (workloads: readonly Workload[], now: number) =>
+  Object.fromEntries(workloads.map((each) => [workloadIdOf(each), entryOf(each, now)]));
+
+/** After this time, Kubernetes by default reports that a Deployment makes no progress. */
+const progressDeadlineSeconds = 600;
+
+function entryOf({ revision, desired, pods }: Workload, now: number): KnownWorkload {
+  const working = pods.filter(({ state }) => state === "working").slice(0, desired);
+  const lacking = desired - working.length;
+  const isInTransit = ({ state, startingSince = -Infinity }: WorkloadPod) =>
+    state === "terminating" || now - startingSince <= progressDeadlineSeconds;
+  // An unscheduled pod may take the place of an evicted pod, so it is counted without its ID.
+  const ids = pods
+    .filter((pod) => pod.state !== "working" && !isInTransit(pod))
+    .map(({ id, hostname }) => (hostname === undefined ? "" : id));
+  return {
+    revision,
+    working: working.map(({ hostname = "" }) => hostname),
+    lacking,
+    // A surplus pod, such as that of a stuck update, costs no replica.
+    failing: ids.slice(0, lacking),
+  };
+}
