@@ -5,10 +5,10 @@
 
 import { describe, expect, test } from "vitest";
 import { declareUpgrade, expectOneRun, ordinaryCluster } from "./everyday.ts";
-import { oneRunNamesIn } from "./generated/advice.ts";
 import { converge, expectStopped } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
 import type { Simulation } from "./simulation.ts";
+import { oneRunNamesOf } from "./stops.ts";
 import type { RunResult } from "./user.ts";
 
 const nodes = ["c1", "c2", "c3"];
@@ -22,11 +22,16 @@ async function expectHalt(sim: Simulation, upgraded: string[], name: string) {
   declareUpgrade(sim);
   const run = await sim.up();
   expect([run.outcome, upgradedIn(sim)]).toEqual(["failed", upgraded]);
-  expect(oneRunNamesIn(run.error)).toEqual([name]);
+  expect(oneRunNamesOf(run)).toEqual([name]);
   return run;
 }
 
-const advisesToWait = ({ error }: RunResult) => /Wait or repair/.test(error);
+/** Whether a stop advises to wait or repair before it advises to go back. */
+function advisesToWait({ nextSteps }: RunResult): boolean {
+  const actions = nextSteps.map(({ action }) => action);
+  expect(actions).toContain("go-back");
+  return actions.slice(0, actions.indexOf("go-back")).join() === "wait,repair";
+}
 
 describe("an upgrade that breaks a driver halts at the first node", () => {
   test("although Flux updates all the driver's pods during that node's drain", async () => {
@@ -122,6 +127,21 @@ describe("a halt first advises to wait or repair", () => {
     await converge(sim);
   });
 
+  test("if a pod that cannot pull its image keeps a budget closed", async () => {
+    const { sim, workloads } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+    const budget = { maxUnavailable: 1 };
+    workloads.add("Deployment", "api", {
+      replicas: 2,
+      on: ["w1", "w1"],
+      budget,
+      cannotPullOn: isUpgraded,
+    });
+    declareUpgrade(sim);
+    const run = await sim.up();
+    expect(run.stops[0]?.code).not.toBe("halted");
+    expect(run.error).toMatch(/another cause.*To go back/s);
+  });
+
   test("if the upgrade only breaks clients on unchanged nodes, and going back still works", async () => {
     const { sim, workloads } = await ordinaryCluster();
     const failsOn = () => upgradedIn(sim).length > 0;
@@ -143,7 +163,7 @@ describe("a halt first advises to wait or repair", () => {
     sim.wait(30 * 86_400);
 
     const run = await sim.up();
-    const names = oneRunNamesIn(run.error);
+    const names = oneRunNamesOf(run);
     expect(names).toEqual(["deployment/apps/on-w1=1", "deployment/apps/on-w2=1"]);
     expect(advisesToWait(run)).toBe(true);
     await converge(sim, { allow: names });
@@ -183,7 +203,7 @@ test("a CloudNativePG instance that does not return needs one name, not two", as
   const failsOn = (machine: Machine) => machine.hostname === "c1" && isUpgraded(machine);
   Object.assign(storage.addDatabase("pg", nodes), { budget: undefined, failsOn });
   const run = await expectHalt(sim, ["c1"], "cloudnativepg/apps/pg=1");
-  await converge(sim, { allow: oneRunNamesIn(run.error) });
+  await converge(sim, { allow: oneRunNamesOf(run) });
 });
 
 // This is a known limit. The oracle knows that the upgrade is the cause, but phoebe cannot.

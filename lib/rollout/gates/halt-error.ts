@@ -3,8 +3,9 @@
 import { describeFault, maxListed } from "../health/facts.ts";
 import { allowFaults } from "../health/faults.ts";
 import { isReverted } from "../health/halt.ts";
-import { findChanged, goBackStepsOf, haltSituationOf } from "../health/halt-stop.ts";
-import { baselineFor, findDamage, type Regression } from "../health/regressions.ts";
+import { findChanged, goBackStepsOf, haltSituationOf, stepsAgainst } from "../health/halt-stop.ts";
+import { type Damage, findDamage, type Regression } from "../health/regressions.ts";
+import { baselineFor } from "../health/take-baseline.ts";
 import type { Baseline } from "../model/baseline.ts";
 import { hostnamesIn } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
@@ -93,10 +94,10 @@ export async function haltError(
       context.clock.now() - startingSince < 2 * context.cluster.nodeTimeoutSeconds,
   );
   const steps: (NextStep | false)[] = [
-    areStarting && { action: "wait", limit: "phoebe:nodeTimeout" },
     // An unverified node is cordoned on purpose.
     ...(unverified.length > 0 ? [] : uncordonSteps(kubeNodes)),
-    ...(hasGoneBack ? [repairAfterRevert] : goBack),
+    ...(hasGoneBack ? [repairAfterRevert] : stepsAgainst(stalled, goBack)),
+    areStarting && { action: "wait", limit: "phoebe:nodeTimeout" },
     affected.length > 0 && { action: "pause", hostnames: affected.map(({ hostname }) => hostname) },
     ...allowFaults(stalled, context.overrides.allow),
   ];
@@ -137,17 +138,19 @@ export async function explainingFailure<T>(
     const damage = isRepair
       ? []
       : ((await orUnknown(reportDamage(context, peers, baseline))) ?? []);
-    const stop: Stop = { ...error.stop, changed, facts: [...damage, ...(error.stop.facts ?? [])] };
-    throw new StopError(withSteps(stop, damage.length > 0 && !isReverted(baseline) ? goBack : []));
+    const facts = [...damage.map(describeDamage), ...(error.stop.facts ?? [])];
+    const stop: Stop = { ...error.stop, changed, facts };
+    const mayGoBack = damage.length > 0 && !isReverted(baseline);
+    throw new StopError(withSteps(stop, mayGoBack ? stepsAgainst(damage, goBack) : []));
   }
 }
 
-/** Reads the cluster once, reports the damaged nodes, and returns the damage as facts. */
+/** Reads the cluster once, reports the damaged nodes, and returns the damage. */
 async function reportDamage(
   context: Context,
   peers: readonly NodeRef[],
   stored: Baseline,
-): Promise<string[]> {
+): Promise<Damage[]> {
   const health = await readClusterHealth(context, await anyApiServer(context), peers);
   const damage = findDamage(baselineFor(stored, health), health, {
     allow: allowedIn(context),
@@ -155,8 +158,8 @@ async function reportDamage(
   });
   for (const hostname of new Set(damage.flatMap(({ hostnames }) => hostnames)))
     context.report({ type: "damaged", hostname });
-  return damage.map(
-    (each) =>
-      `${each.hostnames.join(", ")} became unhealthy during this rollout: ${describeFault(each)}`,
-  );
+  return damage;
 }
+
+const describeDamage = (damage: Damage) =>
+  `${damage.hostnames.join(", ")} became unhealthy during this rollout: ${describeFault(damage)}`;

@@ -9,7 +9,7 @@ import { runbook } from "../stop/catalog.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import type { NodeChanged, Stop } from "../stop/stop.ts";
 import { describeFault } from "./facts.ts";
-import type { Regression } from "./regressions.ts";
+import { firstAdviceFor, type Regression } from "./regressions.ts";
 
 /** What each changed node runs now, by hostname. A node that did not answer is missing. */
 export type RunningSystems = ReadonlyMap<string, SystemState>;
@@ -45,6 +45,16 @@ export function haltSituationOf(
     facts: regressions.map(describeFault),
     changed,
   };
+}
+
+/** Puts waiting and repairing before going back, unless the regressions point at the rollout. */
+export function stepsAgainst(
+  regressions: readonly Regression[],
+  goBack: readonly NextStep[],
+): readonly NextStep[] {
+  if (firstAdviceFor(regressions) === "go back") return goBack;
+  const instruction = "This may have another cause than the rollout. If so, repair that.";
+  return [{ action: "wait" }, { action: "repair", instruction }, ...goBack];
 }
 
 /**

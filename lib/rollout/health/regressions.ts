@@ -174,7 +174,7 @@ function asRegression(baseline: Baseline, workload: Workload): Regression {
 }
 
 /** A workload's regression, and the changed nodes on which its pods have failed. */
-export type Damage = Condition & { readonly hostnames: readonly string[] };
+export type Damage = Regression & { readonly hostnames: readonly string[] };
 
 /**
  * Finds the regressions that one reading can blame on the rollout: those of workloads whose pods
@@ -194,7 +194,7 @@ export function findDamage(
   const isOverdue = ({ startingSince = Infinity }: WorkloadPod) =>
     health.readAt - startingSince >= options.startSeconds;
   const damage = findRegressedWorkloads(baseline, health).map((workload) => ({
-    ...workloadCondition(workload),
+    ...asRegression(baseline, workload),
     hostnames: workload.pods
       .filter((pod) => isOn(changed, pod) && (hasFailed(pod) || isOverdue(pod)))
       .flatMap(({ hostname }) => hostname ?? []),
