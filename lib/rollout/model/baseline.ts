@@ -1,67 +1,78 @@
 /**
  * The baseline: what was already unhealthy when a rollout began, and what the rollout has done
  * since. It is a ConfigMap (observe/baseline.ts), so that it outlasts the run, and every operator
- * sees it. health/regressions.ts compares the cluster with it, and gates/baseline.ts writes it.
+ * sees it. health/take-baseline.ts takes it, health/regressions.ts compares the cluster with it, and
+ * gates/baseline.ts writes it.
  *
  *   absent --- a run is about to change its first node ---> present
  *   present --- the last comparison passes, or a restore ---> absent
  */
 
-import { areStrings, isKnownFault, type KnownFault } from "./conditions.ts";
+import { z } from "zod";
+import { isKnownFault, type KnownFault } from "./conditions.ts";
 
-/** The record of one rollout, which may take several runs. */
-export interface Baseline {
-  /** The hostnames of the nodes that are compared: those that had joined, or were changed. */
-  readonly joined: readonly string[];
-  readonly faults: readonly KnownFault[];
-  /** By a digest of the workload's kind and name. */
-  readonly workloads: Readonly<Record<string, KnownWorkload>>;
+const strings = z.array(z.string()).readonly();
 
-  /** When it was taken, or a node was last changed, in seconds since the Unix epoch. */
-  readonly updatedAt: number;
-  /** What the rollout has done so far, oldest first. */
-  readonly changes: readonly RecordedChange[];
-  /** Whether any change rebooted a node or restarted a service, even if it was rolled back. */
-  readonly hasDisrupted: boolean;
-
-  /** The ID of the last batch before which the comparison found nothing. */
-  readonly passedBatch?: string;
-  /** The regressions of the last comparison. */
-  readonly regressions: Severities;
-  /** The regressions of a run's first comparison, for the last two runs, which may take turns. */
-  readonly atRunStart?: readonly { readonly runId: string; readonly regressions: Severities }[];
-}
-
+const severitiesSchema = z.record(z.string(), z.number()).readonly();
 /** How bad each of a set of faults is, by a digest of what identifies it. */
-export type Severities = Readonly<Record<string, number>>;
+export type Severities = z.infer<typeof severitiesSchema>;
 
-/** What a workload was like before the rollout, or when its entry was last refreshed. */
-export interface KnownWorkload {
-  readonly revision: string;
+const knownWorkloadSchema = z.object({
+  revision: z.string(),
   /** The hostname of each pod that worked. */
-  readonly working: readonly string[];
-  /** How many other pods it wanted. */
-  readonly lacking: number;
-  /** The IDs of those that were failing, and not just starting. Empty for a pod without a node. */
-  readonly failing: readonly string[];
-}
+  working: strings,
+  /** How many other pods the workload wanted. */
+  lacking: z.number(),
+  /** The IDs of the lacking pods that were not just starting. An unscheduled pod's is empty. */
+  failing: strings,
+});
+/** What a workload was like before the rollout, or when its entry was last refreshed. */
+export type KnownWorkload = Readonly<z.infer<typeof knownWorkloadSchema>>;
 
 /** What a rollout can do to a node. */
 const changeKinds = ["talos", "kubernetes", "config", "reboot"] as const;
 
-/** One thing that a rollout has done to a node. */
-export interface RecordedChange {
-  readonly hostname: string;
-  readonly kind: (typeof changeKinds)[number];
+const recordedChangeSchema = z.object({
+  hostname: z.string(),
+  kind: z.enum(changeKinds),
   /** The ID of the process that made it. */
-  readonly operatorId: string;
+  operatorId: z.string(),
   /** The image, the Kubernetes versions, or the digests of the settings' values that it replaced. */
-  readonly replaced: readonly string[];
+  replaced: strings,
   /** What it set instead, in the same form. */
-  readonly set: readonly string[];
+  set: strings,
   /** Whether it is an upgrade that a config change follows. */
-  readonly awaitsConfig?: boolean;
-}
+  awaitsConfig: z.boolean().optional(),
+});
+/** One thing that a rollout has done to a node. */
+export type RecordedChange = Readonly<z.infer<typeof recordedChangeSchema>>;
+
+const baselineSchema = z.object({
+  /** The hostnames of the nodes that are compared: those that had joined, or were changed. */
+  joined: strings,
+  faults: z.array(z.custom<KnownFault>(isKnownFault)).readonly(),
+  /** By a digest of the workload's kind and name. */
+  workloads: z.record(z.string(), knownWorkloadSchema).readonly(),
+
+  /** When it was taken, or a node was last changed, in seconds since the Unix epoch. */
+  updatedAt: z.number(),
+  /** What the rollout has done so far, oldest first. */
+  changes: z.array(recordedChangeSchema).readonly(),
+  /** Whether any change rebooted a node or restarted a service, even if it was rolled back. */
+  hasDisrupted: z.boolean(),
+
+  /** The regressions of the last comparison. */
+  regressions: severitiesSchema,
+  /** The regressions of a run's first comparison, for the last two runs, which may take turns. */
+  atRunStart: z
+    .array(z.object({ runId: z.string(), regressions: severitiesSchema }))
+    .readonly()
+    .optional(),
+  /** The ID of the last batch before which the comparison found nothing. */
+  passedBatch: z.string().optional(),
+});
+/** The record of one rollout, which may take several runs. */
+export type Baseline = Readonly<z.infer<typeof baselineSchema>>;
 
 /** A baseline that excuses nothing, and is due to be taken again. */
 export const emptyBaseline: Baseline = {
@@ -80,33 +91,8 @@ export const emptyBaseline: Baseline = {
  */
 export function parseBaseline(text: string | undefined): Baseline {
   try {
-    const baseline = JSON.parse(text ?? "");
-    return isWellFormed(baseline) ? baseline : emptyBaseline;
+    return baselineSchema.parse(JSON.parse(text ?? ""));
   } catch {
     return emptyBaseline;
   }
-}
-
-/** It may throw a `TypeError` instead of returning false. */
-function isWellFormed(baseline: Baseline): boolean {
-  const { joined, faults, workloads, updatedAt, changes, regressions } = baseline;
-  const { passedBatch = "", atRunStart = [] } = baseline;
-  const areNumbers = (list: readonly unknown[]) => list.every(Number.isFinite);
-  return (
-    areStrings(joined) &&
-    areStrings([passedBatch, ...atRunStart.map(({ runId }) => runId)]) &&
-    areNumbers([
-      updatedAt,
-      ...[regressions, ...atRunStart.map((run) => run.regressions)].flatMap(Object.values),
-    ]) &&
-    faults.every(isKnownFault) &&
-    Object.values(workloads).every(
-      ({ revision, working, lacking, failing }) =>
-        [[revision], working, failing].every(areStrings) && areNumbers([lacking]),
-    ) &&
-    changes.every(
-      ({ hostname, kind, operatorId, replaced, set }) =>
-        changeKinds.includes(kind) && [[hostname, operatorId], replaced, set].every(areStrings),
-    )
-  );
 }
