@@ -51,20 +51,56 @@ describe("Ceph", () => {
     expect(degraded()).toBe(1);
   });
 
-  test("is awaited while it recovers within the allowed size", async () => {
-    const { sim, storage } = await ordinaryCluster({ storage: "ceph", stack: { allow: [pool] } });
-    declareUpgrade(sim);
-    storage.undersized = { ...undersized, objects: 1012 };
-    for (let step = 1; step <= 100; step++)
-      sim.later(10 * step, () => {
-        storage.undersized.objects -= 10;
+  describe("whose placement groups are all undersized", () => {
+    const allUndersized = { objects: 9000, degradedPgs: 33, pgs: 33 };
+    const name = "ceph/storage/rook-ceph/PG_DEGRADED=66";
+
+    async function withAllUndersized(allow: string[]) {
+      const cluster = await ordinaryCluster({ storage: "ceph", stack: { allow } });
+      cluster.storage.undersized = { ...allUndersized };
+      return cluster;
+    }
+
+    test.each([0, 120, 200])("is awaited if its recovery begins after %i s", async (pause) => {
+      const { sim, storage } = await withAllUndersized([name]);
+      storage.rebuildSeconds = 1200;
+      rewriteApi(/cephclusters/, (answer) => {
+        const { details, lastChecked } = answer.items[0].status.ceph;
+        const check = details.PG_DEGRADED;
+        if (check.message.includes("66 pgs undersized")) details.OSD_DOWN = { message: "1 down" };
+        // The same placement groups are affected, so only the number of objects shows a recovery.
+        check.message = check.message.replace(/\d+ pgs/g, "33 pgs");
+        const begunBy = Date.parse(lastChecked) / 1000 - pause;
+        if (storage.degraded.some(({ replicaSynced }) => replicaSynced.followsSince > begunBy))
+          check.message = check.message.replace(/\d+\//, "29000/");
+        return answer;
       });
-    let objectsAtFirstDrain: number | undefined;
-    sim.before("drain", () => {
-      objectsAtFirstDrain = storage.undersized.objects;
+      const degraded = trackDegraded(sim);
+      await expectOneRun(sim);
+      expect(degraded()).toBe(1);
     });
-    await converge(sim);
-    expect(objectsAtFirstDrain).toBe(undersized.objects);
+
+    /** As while a snapshot is being trimmed. */
+    function shrinkPool(sim: Simulation): void {
+      const { scheduler, storage } = sim.cluster;
+      const shrink = () => {
+        storage.undersized.objects--;
+        scheduler.after(30, shrink);
+      };
+      shrink();
+    }
+
+    test("needs one run while the allowed pool shrinks", async () => {
+      const { sim } = await withAllUndersized([name]);
+      shrinkPool(sim);
+      await expectOneRun(sim);
+    });
+
+    test("is named at once while the pool shrinks", async () => {
+      const { sim } = await withAllUndersized([]);
+      shrinkPool(sim);
+      await expectStopAtOnce(sim, name);
+    });
   });
 
   test("stops for a lost OSD, although the pool is allowed", async () => {
@@ -114,6 +150,21 @@ describe.each(["longhorn", "ceph"] as const)("a rebuild of over an hour, with %s
     expect([result.outcome, new Set(steps)]).toEqual(["succeeded", new Set(["wait"])]);
     expect(degraded()).toBe(1);
   });
+});
+
+test("degraded storage is read every ten seconds", async () => {
+  const { sim } = await ordinaryCluster({ storage: "longhorn" });
+  sim.after("reboot c1", () => sim.injectFor(900, "replicaFailed", "c1"));
+  const readAt: number[] = [];
+  rewriteApi(/longhorn.*volumes/, (answer) => {
+    if (sim.history().includes("waiting for healthy storage"))
+      readAt.push(sim.cluster.scheduler.now);
+    return answer;
+  });
+  sim.stack.patch("needsReboot", "c1", "c2");
+  await sim.up();
+  const [first = 0, second = Infinity] = readAt;
+  expect(second - first).toBeLessThan(12);
 });
 
 describe("Longhorn", () => {

@@ -15,10 +15,12 @@ import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import {
   asAwaited,
   awaitedIn,
+  findRecovering,
   findUnrefreshed,
   readStorage,
   type StorageCondition,
   type StorageReport,
+  secondsToRuleOutRecovery,
 } from "../observe/storage/checks.ts";
 import { StopError } from "../stop/error.ts";
 import type { NextStep } from "../stop/next-step.ts";
@@ -27,6 +29,8 @@ type Problems = readonly StorageCondition[];
 
 /** The delay before retrying a failed request, or rereading a status that is about to refresh. */
 const retrySeconds = 2;
+/** The delay before rereading storage that has a problem. */
+const problemSeconds = 10;
 /** How long a periodically updated status may stay the same. Rook refreshes it once a minute. */
 const refreshSeconds = 120;
 
@@ -35,12 +39,12 @@ const refreshSeconds = 120;
  * updated status (such as Ceph's) has been refreshed between them. One reading is not enough,
  * because it may date from before the previous node went down.
  *
- * A problem that the user allows does not count, unless it has become smaller between the readings.
+ * A problem that the user allows does not count, unless it has recovered between the readings.
+ * With degraded objects, the readings are five minutes apart, because a recovery can pause.
  *
  * @throws {StopError} After the storage timeout, or once a problem has stalled.
  */
 export async function waitForHealthyStorage(context: ReadContext, node: NodeRef): Promise<void> {
-  const interval = Math.min(60, context.overrides.storageTimeoutSeconds / 60);
   const assertProgress = trackProgress(context, node);
   let healthyReport: StorageReport | undefined;
 
@@ -54,7 +58,8 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
       continue;
     }
 
-    const problems = [...problemsIn(context, report), ...findRecovering(healthyReport, report)];
+    const recovering = healthyReport ? findRecovering(healthyReport, report) : [];
+    const problems = [...problemsIn(context, report), ...recovering];
     if (problems.length === 0 && healthyReport) {
       const stale = findStale(healthyReport, report);
       // A "waiting" event without `wait` reports that the wait has ended.
@@ -70,8 +75,16 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
       context.log(
         ["storage is healthy; checking once more", ...messagesOf(report.conditions)].join(". "),
       );
-    await sleep(context, interval);
+    await sleep(context, secondsUntilNextReading(context, healthyReport));
   }
+}
+
+/** @param healthy - The last reading, if it showed no problem that counts. */
+function secondsUntilNextReading({ overrides }: ReadContext, healthy: StorageReport | undefined) {
+  const timeout = overrides.storageTimeoutSeconds;
+  const interval = Math.min(60, timeout / 60);
+  if (!healthy) return Math.min(interval, problemSeconds);
+  return Math.max(interval, secondsToRuleOutRecovery(healthy, timeout));
 }
 
 /** Whether a single reading shows healthy storage. An error does not. */
@@ -82,15 +95,6 @@ export async function isStorageHealthy(context: ReadContext): Promise<boolean> {
 
 const problemsIn = (context: ReadContext, report: StorageReport) =>
   withoutAllowed(awaitedIn(report), allowedIn(context));
-
-/** A pool that is always undersized recovers from a reboot without growing beyond its name. */
-const findRecovering = (earlier: StorageReport | undefined, later: StorageReport): Problems =>
-  awaitedIn(later).filter((now) =>
-    earlier?.conditions.some(
-      (before) =>
-        conditionId(before) === conditionId(now) && (now.remaining ?? 0) < (before.remaining ?? 0),
-    ),
-  );
 
 const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
   findUnrefreshed(earlier.refreshedAt, later.refreshedAt).map((stale) => ({

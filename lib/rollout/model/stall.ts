@@ -10,6 +10,19 @@ export interface Awaited {
   readonly count?: number;
   /** The work that is left, in any unit. The default is `count`. */
   readonly remaining?: number;
+  /** How much data there is, in the unit of `remaining`, if deleting data also leaves less work. */
+  readonly total?: number;
+}
+
+type Work = Pick<Awaited, "remaining" | "total">;
+
+/**
+ * Whether work has been done between two readings. Deleting an object that lacks a copy also leaves
+ * less work, but lowers the total by all the object's copies, which are at least twice as many.
+ */
+export function hasProgressed(earlier: Work, later: Work): boolean {
+  const deleted = Math.max(0, (earlier.total ?? 0) - (later.total ?? 0));
+  return (earlier.remaining ?? 0) - (later.remaining ?? 0) > deleted / 2;
 }
 
 /** What the readings so far say about a problem. It is `new` until its first `waitSeconds` end. */
@@ -22,18 +35,18 @@ export type Trend = "new" | "recovering" | "stalled";
  * Its `stallsAt` returns when the first problem will have stalled, unless it makes progress.
  */
 export function trendTracker() {
-  let marks = new Map<string, { at: number; peak: number; remaining: number; trend: Trend }>();
+  let marks = new Map<string, Work & { at: number; peak: number; trend: Trend }>();
   let stallsAt = Infinity;
   const trendsOf = (problems: readonly Awaited[], now: number): ReadonlyMap<string, Trend> => {
-    const next = ({ id, waitSeconds, count = 0, remaining = count }: Awaited) => {
+    const next = ({ id, waitSeconds, count = 0, remaining = count, total }: Awaited) => {
       const last = marks.get(id);
       const mark =
         last && count <= last.peak
           ? last
-          : { at: now, peak: count, remaining, trend: "new" as const };
+          : { at: now, peak: count, remaining, total, trend: "new" as const };
       if (now - mark.at < waitSeconds) return mark;
-      return remaining < mark.remaining
-        ? { ...mark, at: now, remaining, trend: "recovering" as const }
+      return hasProgressed(mark, { remaining, total })
+        ? { ...mark, at: now, remaining, total, trend: "recovering" as const }
         : { ...mark, trend: "stalled" as const };
     };
     marks = new Map(problems.map((problem) => [problem.id, next(problem)]));

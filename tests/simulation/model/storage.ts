@@ -259,11 +259,13 @@ export class Storage {
       // An OSD that is back is in its placement groups again, although it is behind.
       if (time === Infinity) pgs += pgsPerOsd;
     }
-    const share = ((100 * objects) / 180_000).toFixed(3);
+    // Ceph counts copies. Each object of the undersized pool should have three.
+    const total = 180_000 + 3 * this.undersized.objects;
+    const share = ((100 * objects) / total).toFixed(3);
     const countOf = (count: number, state: string) =>
       count > 0 && `${count} ${count === 1 ? "pg" : "pgs"} ${state}`;
     const parts = [
-      objects > 0 && `${objects}/180000 objects degraded (${share}%)`,
+      objects > 0 && `${objects}/${total} objects degraded (${share}%)`,
       countOf(degradedPgs, "degraded"),
       countOf(pgs, "undersized"),
     ].filter(Boolean);

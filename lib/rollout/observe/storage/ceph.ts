@@ -102,14 +102,20 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
 /**
  * Rook publishes Ceph's counts only as a summary, such as `Degraded data redundancy: 12/345 objects
  * degraded (3.478%), 4 pgs degraded, 32 pgs undersized`. The placement groups are added up, so that
- * a recovery counts even beside a pool that is always undersized.
+ * a recovery counts even beside a pool that is always undersized. Both numbers of objects count
+ * copies. Rook does not publish whether Ceph is recovering.
+ *
+ * @see https://github.com/rook/rook/blob/master/pkg/operator/ceph/cluster/cephstatus.go
  */
-function sizeOf(summary: string): Pick<StorageProblem, "count" | "remaining" | "mayBeRecovering"> {
+function sizeOf(
+  summary: string,
+): Pick<StorageProblem, "count" | "remaining" | "total" | "mayBeRecovering"> {
   const groups = [...summary.matchAll(/(\d+) pgs? /g)].reduce((sum, [, n]) => sum + Number(n), 0);
-  const objects = /(\d+)(?:\/\d+)? objects degraded/.exec(summary)?.[1];
+  const [, objects, total] = /(\d+)(?:\/(\d+))? objects degraded/.exec(summary) ?? [];
   return {
     count: groups || undefined,
     remaining: objects ? Number(objects) : undefined,
+    total: total ? Number(total) : undefined,
     // Only an undersized placement group lacks a place for its copy.
     mayBeRecovering: summary.includes("degraded") && !summary.includes("undersized"),
   };

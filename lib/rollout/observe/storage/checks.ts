@@ -10,7 +10,7 @@ import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
 import type { Pod } from "../../../clients/kubernetes/types.ts";
 import { type Condition, condition, conditionId, unmet } from "../../model/conditions.ts";
 import type { ReadContext } from "../../model/context.ts";
-import type { Awaited } from "../../model/stall.ts";
+import { type Awaited, hasProgressed } from "../../model/stall.ts";
 import { listItems } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
@@ -22,7 +22,7 @@ export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNa
 
 /** A condition of a storage system, with how to wait for it. */
 export type StorageCondition = Condition &
-  Pick<StorageProblem, "waitPolicy" | "remaining" | "mayBeRecovering" | "delaySeconds">;
+  Pick<StorageProblem, "waitPolicy" | "remaining" | "total" | "mayBeRecovering" | "delaySeconds">;
 
 /** The combined health of all installed storage systems. */
 export interface StorageReport {
@@ -74,13 +74,14 @@ export async function readStorage(
 }
 
 function storageCondition(system: StorageSystem, problem: StorageProblem): StorageCondition {
-  const { type, part, waitPolicy, remaining, mayBeRecovering, delaySeconds } = problem;
+  const { type, part, waitPolicy, remaining, total, mayBeRecovering, delaySeconds } = problem;
   const fault = { ...problem, message: `${system.name}: ${problem.message}` };
   const subject = { kind: "storage", name: system.name, part } as const;
   return {
     ...condition(subject, type, fault),
     waitPolicy,
     remaining,
+    total,
     mayBeRecovering,
     delaySeconds,
   };
@@ -95,9 +96,29 @@ export const awaitedIn = ({ conditions }: StorageReport) =>
  * storage timeout is under an hour.
  */
 export function asAwaited(problem: StorageCondition, timeoutSeconds: number): Awaited {
-  const { count, remaining, delaySeconds = 0 } = problem;
+  const { count, remaining, total, delaySeconds = 0 } = problem;
   const waitSeconds = Math.min(timeoutSeconds, Math.min(300, timeoutSeconds / 12) + delaySeconds);
-  return { id: conditionId(problem), count, remaining, waitSeconds };
+  return { id: conditionId(problem), count, remaining, total, waitSeconds };
+}
+
+/**
+ * The problems that were recovering between two readings. A pool that is always undersized can
+ * recover from a reboot without growing beyond the size that the user allows.
+ */
+export const findRecovering = (earlier: StorageReport, later: StorageReport) =>
+  awaitedIn(later).filter((now) =>
+    earlier.conditions.some(
+      (before) => conditionId(before) === conditionId(now) && hasProgressed(before, now),
+    ),
+  );
+
+/**
+ * How far apart two readings have to be for `findRecovering` to be trusted. A recovery can pause,
+ * so degraded objects count as lasting only once they would count as stalled. 0 if there are none.
+ */
+export function secondsToRuleOutRecovery(report: StorageReport, timeoutSeconds: number): number {
+  const degraded = awaitedIn(report).filter(({ total }) => total !== undefined);
+  return Math.max(0, ...degraded.map((each) => asAwaited(each, timeoutSeconds).waitSeconds));
 }
 
 /** Lists the reasons why storage would block a node's drain indefinitely. */

@@ -21,6 +21,8 @@ export interface StorageProblem extends Fault {
   readonly part?: string;
   /** The work that is left, if the system reports that. It falls during a recovery. */
   readonly remaining?: number;
+  /** How much data there is, in the unit of `remaining`. */
+  readonly total?: number;
   /** Whether this reading alone suggests that it will clear by itself. */
   readonly mayBeRecovering?: boolean;
   /** `no-wait` is for permanent problems, which are only reported. See model/stall.ts. */
