@@ -305,6 +305,16 @@ describe("the only worker", () => {
   });
 });
 
+test("a paused node that is switched off is no room for the pods of a budget", async () => {
+  const { sim, workloads } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+  workloads.add("Deployment", "coredns", { replicas: 2, on: ["c1", "c1"], budget: single });
+  sim.inject("powerOff", "w1");
+  sim.stack.node("w1").paused = true;
+  declareUpgrade(sim);
+  expect(await previewText(sim)).toMatch(/go down with the node.*coredns/);
+  expect(upgradedIn(await converge(sim))).toEqual(["c1"]);
+});
+
 describe("a node that is cordoned on purpose", () => {
   test("stays cordoned, and keeps the pod that can run nowhere else", async () => {
     const { sim, workloads } = await ordinaryCluster({ workers: 2 });

@@ -80,7 +80,7 @@ export async function prepareDrain(
   const nodes = await listNodes(api);
   const kubeNode = findNode(nodes, node);
   if (!kubeNode) return { type: "needless", reason: "it has no Node" };
-  const plan = await planDrain(api, kubeNode, nodes, before);
+  const plan = await planDrain(api, kubeNode, nodes, before, context.clock.now());
   if (!plan.hasRoom && plan.evicted.length === 0)
     return { type: "needless", reason: "no other node can take its pods" };
 

@@ -15,7 +15,7 @@ import { allowLastingOrForRun } from "../stop/allow-steps.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import type { Stop, StopNode } from "../stop/stop.ts";
 import type { PersistentVolume } from "./placement.ts";
-import { canAcceptPods, canRunOn, matchesLabels } from "./placement.ts";
+import { canAcceptPods, canRunOn, isSwitchedOff, matchesLabels } from "./placement.ts";
 
 /** What becomes of a node's pods, apart from those of DaemonSets, and those that have finished. */
 export interface DrainPlan {
@@ -30,17 +30,22 @@ export interface DrainPlan {
  * Decides which pods a drain evicts. Normally that is all of them, so that every budget is asked. In
  * two cases, it is only those that can move:
  *
- * - No other node takes pods of any kind, as with a cluster's only worker.
+ * - No other node takes pods of any kind, as with a cluster's only worker. A node that is switched
+ *   off takes none.
  * - The user has cordoned the node, so that an evicted pod could not return to it.
+ *
+ * @param now - Seconds since the Unix epoch.
  */
 export async function planDrain(
   api: KubernetesClient,
   kubeNode: KubernetesNode,
   nodes: readonly KubernetesNode[],
   before: "reboot" | "reset",
+  now: number,
 ): Promise<DrainPlan> {
+  const others = nodes.filter((other) => other !== kubeNode && !isSwitchedOff(other, now));
   const pods = (await listPodsOn(api, kubeNode.metadata.name)).filter(isDrained);
-  const hasRoom = before === "reset" || nodes.some((other) => canAcceptPods(other, kubeNode));
+  const hasRoom = before === "reset" || others.some((other) => canAcceptPods(other, kubeNode));
   if (pods.length === 0 || before === "reset" || (hasRoom && !hasManualCordon(kubeNode)))
     return { hasRoom, evicted: pods, staying: [] };
 
@@ -49,8 +54,7 @@ export async function planDrain(
   const mayMove = (pod: Pod) =>
     hasRoom || ["ReplicaSet", "StatefulSet"].includes(controllerOf(pod)?.kind ?? "");
   const evicted = pods.filter(
-    (pod) =>
-      mayMove(pod) && nodes.some((other) => other !== kubeNode && canRunOn(pod, other, volumes)),
+    (pod) => mayMove(pod) && others.some((other) => canRunOn(pod, other, volumes)),
   );
   return { hasRoom, evicted, staying: pods.filter((pod) => !evicted.includes(pod)) };
 }

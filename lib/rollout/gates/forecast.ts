@@ -161,7 +161,8 @@ async function forecastDrain(
   // That a cluster's only node takes all pods down needs no warning.
   if (nodes.length === 1) return { stops: [], warnings: [] };
   const kubeNode = findNode(nodes, node) as KubernetesNode;
-  const { hasRoom, evicted, staying } = await planDrain(api, kubeNode, nodes, "reboot");
+  const now = context.clock.now();
+  const { hasRoom, evicted, staying } = await planDrain(api, kubeNode, nodes, "reboot", now);
   const blockers =
     hasRoom && drain.checksStorage
       ? await findDrainBlockers(api, kubeNode.metadata.name, evicted)

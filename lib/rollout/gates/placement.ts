@@ -49,9 +49,23 @@ const lastingTaintsOf = ({ spec }: KubernetesNode) =>
     ({ key, effect }) => effect !== "PreferNoSchedule" && !key.startsWith("node."),
   );
 
+/** After this time without a word from a Node, Kubernetes by default evicts the Node's own pods. */
+const unreachableSeconds = 300;
+
+/**
+ * Whether a Node has been silent for longer than a reboot explains, as when its machine is switched
+ * off. The `peers` gate stops a rollout beside such a node, unless the node is paused.
+ *
+ * @param now - Seconds since the Unix epoch.
+ */
+export function isSwitchedOff({ status }: KubernetesNode, now: number): boolean {
+  const ready = status.conditions?.find(({ type }) => type === "Ready");
+  const since = Date.parse(ready?.lastTransitionTime ?? "") / 1000;
+  return ready?.status === "Unknown" && now - since > unreachableSeconds;
+}
+
 /** Whether another Node has no taint that a drained one lacks, and so takes any of its pods. */
 export const canAcceptPods = (other: KubernetesNode, drained: KubernetesNode) =>
-  other !== drained &&
   lastingTaintsOf(other).every(({ key }) =>
     lastingTaintsOf(drained).some((own) => own.key === key),
   );
