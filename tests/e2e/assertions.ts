@@ -53,3 +53,6 @@ async function fingerprintCluster(lab: Lab) {
     objects: await list("namespaces,services,deployments,daemonsets,configmaps,crds", identity),
   };
 }
+
+/** Joins an output's lines. The ending of a run wraps its lines, and lists its facts below a colon. */
+export const oneLine = (output: string) => output.replace(/\s+/g, " ").replaceAll(": - ", ": ");

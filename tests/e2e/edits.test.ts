@@ -1,10 +1,12 @@
 /** Edits of settings that a running cluster depends on: subnets, endpoint, secrets and CAs. */
+
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { connectToLab } from "../../lab/connect.ts";
 import { runProbePod } from "../../lib/rollout/actions/probe-pod.ts";
+import { oneLine } from "./assertions.ts";
 import { configDocument } from "./fixtures.ts";
 import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
 import { rotateCas } from "./scenarios/rotation.ts";
@@ -56,7 +58,7 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
       };
       for (const [file, text] of Object.entries(patches)) lab.write(file, text);
       const output = await lab.expectUpFails(10);
-      const [failure] = /edit-c1 .* was rolled back.*/.exec(output) ?? [output];
+      const failure = oneLine(output);
       expect(failure).toMatch(
         /was rolled back.*cannot start a new pod: .*OCI runtime create failed/,
       );

@@ -1,6 +1,6 @@
 /** phoebe manages only the nodes. The user installs the CNI and all apps. */
 import { expect, test } from "vitest";
-import { expectAdoptedAfterStateLoss } from "./assertions.ts";
+import { expectAdoptedAfterStateLoss, oneLine } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
 
@@ -37,8 +37,8 @@ test("a stack without apps comes up, and only its own stack can adopt it", async
     // The second stack has the same secrets, an empty state and a machine on the same network.
     await lab.configure({ nodes: second });
     await lab.deleteState();
-    expect(await lab.expectUpFails()).toMatch(
-      /etcd has members that are not declared here: own-c1/,
+    expect(oneLine(await lab.expectUpFails())).toMatch(
+      /etcd has members that are not declared here.*: own-c1/,
     );
   });
 });

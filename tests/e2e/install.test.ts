@@ -1,6 +1,8 @@
 /** What can go wrong while Talos is installed on a machine. */
+
 import { expect, onTestFinished, test, vi } from "vitest";
 import { nextTalos, publishNextTalosctl } from "../talosctl-release.ts";
+import { oneLine } from "./assertions.ts";
 import { Lab, nodes, step } from "./lab.ts";
 
 test("an installation succeeds after a power cut and a wrong install disk", async () => {
@@ -21,7 +23,7 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
   await step("an interruption is detected, and the suggested command wipes the disk", async () => {
     await lab.fault("new-c1", "interrupt-install");
     const output = await lab.expectUpFails(40);
-    expect(output).toMatch(/The installation of Talos on 127\.128\.0\.11 was interrupted/);
+    expect(oneLine(output)).toMatch(/The installation of Talos on new-c1 .* was interrupted/);
     const [, args = ""] = /talosctl (-n \S+ wipe disk .*? --skip-volume-check)/.exec(output) ?? [];
     await lab.fault("new-c1", "clear");
     await lab.run("talosctl", ...args.split(" "));
@@ -48,7 +50,7 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
   await step("a disk that might have needed a driver is reported by Talos", async () => {
     const driver = { apiVersion: "v1alpha1", kind: "KernelModuleConfig", name: "nvme_tcp" };
     lab.write("patches/global/driver.yaml", JSON.stringify(driver));
-    expect(await lab.expectUpFails(15)).toMatch(
+    expect(oneLine(await lab.expectUpFails(15))).toMatch(
       /new-c1 .*it cannot install Talos: no disk matched the selector/,
     );
     expect((await lab.machine("new-c1")).stage).toBe("booting");

@@ -3,10 +3,12 @@
  * machines have been in other clusters: the lab fault `used@<version>` puts that version of Talos
  * on a machine's disk, without a config.
  */
+
 import { cpSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { exitCodes } from "../../cli/exit-codes.ts";
+import { oneLine } from "./assertions.ts";
 import { Lab, type LabNode, nodes, step, virtualIpPatch } from "./lab.ts";
 
 const [c1, c2, c3, c4, w1] = nodes("node", "10.110.0", { controlPlane: 4, workers: 1 });
@@ -132,8 +134,8 @@ test("used machines become nodes, which are removed and replaced", async () => {
     expect(await lab.expectUpFails(10)).toMatch(/node-c3/);
     expect(await lab.machine("node-c4")).toMatchObject({ configured: false });
     await lab.configure({ nodes: [c1, c2, c4] });
-    expect(await lab.expectUpFails(10)).toMatch(
-      /members that are not declared here: node-c3.*phoebe remove-node node-c3/s,
+    expect(oneLine(await lab.expectUpFails(10))).toMatch(
+      /members that are not declared here.*: node-c3.*phoebe remove-node node-c3/s,
     );
     expect(await lab.machine("node-c4")).toMatchObject({ configured: false });
   });

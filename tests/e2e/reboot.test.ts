@@ -4,7 +4,7 @@
  */
 import { globSync } from "node:fs";
 import { expect, test } from "vitest";
-import { overlappingDowntimes } from "./assertions.ts";
+import { oneLine, overlappingDowntimes } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
@@ -132,7 +132,7 @@ async function upgradeWorkersDespiteFaults(lab: Lab): Promise<void> {
         await lab.power("boot-w1", "off");
         await lab.power("boot-w1", "on");
       }
-      expect(await lab.expectUpFails(nodeTimeoutSeconds)).toMatch(message);
+      expect(oneLine(await lab.expectUpFails(nodeTimeoutSeconds))).toMatch(message);
       expect(await upgraded(), "no further node was touched").toEqual(["boot-w1"]);
       // A node stays cordoned for a fault of its own, but not for a workload's.
       const { all: status } = await lab.spawn("phoebe", ["status"]);
@@ -147,7 +147,7 @@ async function upgradeWorkersDespiteFaults(lab: Lab): Promise<void> {
 
   await step("a failed installer is reported, and the node is uncordoned", async () => {
     await lab.fault("boot-w2", "installer-fails");
-    expect(await lab.expectUpFails(nodeTimeoutSeconds)).toMatch(
+    expect(oneLine(await lab.expectUpFails(nodeTimeoutSeconds))).toMatch(
       /boot-w2 .* did not install .*no space left on device/,
     );
     expect(await lab.nodeStatuses()).toMatchObject({ "boot-w1": "Ready", "boot-w2": "Ready" });
@@ -160,7 +160,7 @@ async function upgradeWorkersDespiteFaults(lab: Lab): Promise<void> {
 
   await step("a failed shutdown reverts the installation", async () => {
     await lab.fault("boot-w2", "busy-volume");
-    expect(await lab.expectUpFails(nodeTimeoutSeconds)).toMatch(
+    expect(oneLine(await lab.expectUpFails(nodeTimeoutSeconds))).toMatch(
       /boot-w2 .* came back with its previous system.*Talos reverted the installation/,
     );
     expect(await upgraded()).toEqual(["boot-w1"]);
@@ -169,7 +169,7 @@ async function upgradeWorkersDespiteFaults(lab: Lab): Promise<void> {
   await step("a hang in the firmware stops the run", async () => {
     await lab.fault("boot-w2", "cold-boot-fails");
     // phoebe allows the firmware three times the node timeout.
-    expect(await lab.expectUpFails(20)).toMatch(
+    expect(oneLine(await lab.expectUpFails(20))).toMatch(
       /boot-w2 .* to come back.*set reboot: kexec in its entry/,
     );
     await lab.fault("boot-w2", "clear");

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { StackStatus } from "../../cli/status/read.ts";
-import { overlappingDowntimes } from "./assertions.ts";
+import { oneLine, overlappingDowntimes } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, nodes, root, step, toLoopback } from "./lab.ts";
 import { killUpAt, waitForOutput } from "./processes.ts";
@@ -53,7 +53,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     await lab.apply(postgres("db", 3));
     await lab.applyCrds(postgresCrd({ fails: true }));
     const output = await expectUpBlocked();
-    expect(output).toMatch(
+    expect(oneLine(output)).toMatch(
       /data-c1 .* storage is degraded: .*\/clusters\S* answers \d+: .*corrupt object/,
     );
     await lab.applyCrds(postgresCrd({ fails: false }));
@@ -76,9 +76,9 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     const preview = await lab.preview();
     expect(preview).toContain(`- ${problem}`);
     const text = await expectUpBlocked();
-    expect(text).toContain(problem);
+    expect(oneLine(text)).toContain(problem);
     for (const output of [preview, text])
-      expect(output).toMatch(/phoebe:allow.*\s+- longhorn\/photos=1/);
+      expect(output).toMatch(/phoebe:allow.*\s+- longhorn\/photos=1/s);
     await lab.configure({ allow: ["longhorn/photos=1"] });
   });
 
@@ -131,7 +131,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
   ] as const) {
     await step(`degraded ${system} blocks remove-node`, async () => {
       await storage.install(system);
-      expect((await removeWorker({ PHOEBE_STORAGE_TIMEOUT: "6" })).all).toMatch(problem);
+      expect(oneLine((await removeWorker({ PHOEBE_STORAGE_TIMEOUT: "6" })).all)).toMatch(problem);
       expect(await lab.nodeStatuses()).toMatchObject({ "data-w3": "Ready" });
     });
   }

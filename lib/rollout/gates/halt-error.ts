@@ -87,7 +87,7 @@ export async function haltError(
 
   const stalled = regressions.filter((regression) => !recovering.includes(regression));
   if (stalled.length === 0)
-    return new StopError(withSteps(stop, [{ action: "wait", limit: "PHOEBE_STORAGE_TIMEOUT" }]));
+    return new StopError({ ...stop, code: "storage-recovering", nodes: [] });
   // A second timeout has passed by the end of the next run, which then no longer says this.
   const areStarting = stalled.every(
     ({ startingSince = -Infinity }) =>

@@ -226,7 +226,7 @@ const gates = {
     topic: "regression",
   }),
   "storage-recovering": ({ node }) => ({
-    headline: `${node} was not touched, because storage is still recovering`,
+    headline: `${node ? `${node} was not touched` : "The rollout has stopped"}, because storage is still recovering`,
     steps: [waitForStorage],
     topic: "storage",
   }),
