@@ -7,13 +7,16 @@ import {
   releaseKeyOf,
 } from "../lib/config/apps/types.ts";
 import type { OpenedStack } from "../lib/config/load.ts";
+import type { ObservedFlux } from "../lib/releases/flux/observe.ts";
 import {
   type ObservedApps,
   objectsAfterRelease,
   prerequisitesOf,
 } from "../lib/releases/observe.ts";
+import type { Corrections } from "../lib/releases/task.ts";
 import { type AppAccess, HelmRelease } from "./helm-release.ts";
 import { manageObjects } from "./kubernetes-objects.ts";
+import { reportFlux } from "./program/flux.ts";
 import { Step } from "./step.ts";
 
 /** The arguments of {@link ClusterApps}. */
@@ -22,6 +25,8 @@ export interface ClusterAppsArgs {
   readonly stack: ChartSettings & Pick<OpenedStack, "namespaces" | "manifests" | "releases">;
   /** The state of the declared releases and objects in the cluster. */
   readonly observed: ObservedApps;
+  /** The state of Flux. Undefined if there is no Kubernetes API yet. */
+  readonly flux?: ObservedFlux;
   /** How steps reach the cluster. */
   readonly access: AppAccess;
   /** The rollout's steps that the CNI's release, and that the other releases, wait for. */
@@ -36,6 +41,8 @@ export class ClusterApps extends pulumi.ComponentResource {
   /** The release that provides the pod network, if the stack declares one. */
   readonly cni: HelmRelease | undefined;
   readonly #args: ClusterAppsArgs;
+  /** The resources that write releases and objects to the cluster. */
+  readonly #writers: pulumi.Resource[] = [];
 
   constructor(name: string, args: ClusterAppsArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:ClusterApps", name, {}, opts);
@@ -72,7 +79,29 @@ export class ClusterApps extends pulumi.ComponentResource {
       releases.set(releaseKeyOf(release), component);
       if (release.cni) this.cni = component;
     }
-    this.registerOutputs();
+    this.registerOutputs(pulumi.runtime.isDryRun() ? {} : this.#reportFluxAtEnd());
+  }
+
+  /** Reports on Flux once all apps are done. Returns no outputs, but Pulumi waits for them. */
+  #reportFluxAtEnd(): pulumi.Output<pulumi.Inputs> {
+    const { stack, access } = this.#args;
+    const hasChanged = this.#writers.some((each) => each instanceof Step && each.hasWork);
+    // A resource gets its URN when its operation has finished.
+    const finished = pulumi.all(this.#writers.map(({ urn }) => urn));
+    const reported = pulumi.all([access.kubeconfig, finished]).apply(async ([kubeconfig]) => {
+      await reportFlux(kubeconfig, stack, hasChanged);
+      return {} as pulumi.Inputs;
+    });
+    return pulumi.unsecret(reported);
+  }
+
+  /** Returns the corrections of these objects or releases, if any of them is outdated. */
+  #correctionsOf(ids: readonly string[]): Corrections | undefined {
+    const { flux } = this.#args;
+    const outdated = ids.filter((id) => flux?.outdated.includes(id));
+    const failing = (flux?.readiness ?? []).filter(({ state }) => state === "failing");
+    if (outdated.length === 0) return undefined;
+    return { outdated, failing: failing.map(({ object }) => object) };
   }
 
   /**
@@ -85,9 +114,10 @@ export class ClusterApps extends pulumi.ComponentResource {
     const observed = this.#args.observed.releases.get(key);
     const component = new HelmRelease(
       key,
-      { release, charts: stack, access, observed },
+      { release, charts: stack, access, observed, corrections: this.#correctionsOf([key]) },
       { parent: this, dependsOn: [...after] },
     );
+    this.#writers.push(component.installer);
 
     const objects = objectsAfterRelease(stack, key);
     if (release.lifecycle === "managed") {
@@ -106,7 +136,12 @@ export class ClusterApps extends pulumi.ComponentResource {
     { wait = false } = {},
   ): pulumi.Resource[] {
     const { kubeconfig } = this.#args.access;
-    return manageObjects({ objects, wait, kubeconfig }, { parent: this, dependsOn: after });
+    const resources = manageObjects(
+      { objects, wait, kubeconfig },
+      { parent: this, dependsOn: after },
+    );
+    this.#writers.push(...resources);
+    return resources;
   }
 
   /**
@@ -121,10 +156,15 @@ export class ClusterApps extends pulumi.ComponentResource {
     after: readonly pulumi.Resource[],
   ): pulumi.Resource[] {
     if (objects.length === 0) return [];
-    const task = { kind: "objects", objects } as const;
+    const corrections = this.#correctionsOf(objects.map(identityOf));
+    const task = { kind: "objects", objects, ...(corrections && { corrections }) } as const;
     const request = { kind: "app", ...this.#args.access, task } as const;
-    const isMissing = missing && objects.some((object) => missing.includes(identityOf(object)));
+    const isMissing =
+      corrections !== undefined ||
+      (missing && objects.some((object) => missing.includes(identityOf(object))));
     const trigger = { when: "new-or-missing", isMissing } as const;
-    return [new Step(name, { request, trigger }, { parent: this, dependsOn: [...after] })];
+    const step = new Step(name, { request, trigger }, { parent: this, dependsOn: [...after] });
+    this.#writers.push(step);
+    return [step];
   }
 }

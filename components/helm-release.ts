@@ -5,6 +5,7 @@ import { type Release as DeclaredRelease, releaseKeyOf } from "../lib/config/app
 import { connectApps } from "../lib/releases/connect.ts";
 import type { ObservedRelease } from "../lib/releases/observe.ts";
 import { prepareManagedRelease } from "../lib/releases/releases.ts";
+import type { Corrections } from "../lib/releases/task.ts";
 import { explainRelease } from "../lib/rollout/observe/pod-errors.ts";
 import type { AppRequest } from "../lib/steps/protocol.ts";
 import { awaitOutput } from "./program/await-output.ts";
@@ -24,6 +25,8 @@ export interface HelmReleaseArgs {
   readonly access: AppAccess;
   /** The release's state in the cluster. Undefined if it could not be read. */
   readonly observed?: ObservedRelease;
+  /** Set if the release's values are to be corrected, because Flux has never synced. */
+  readonly corrections?: Corrections;
 }
 
 /**
@@ -31,14 +34,17 @@ export interface HelmReleaseArgs {
  * nothing from the cluster.
  */
 export class HelmRelease extends pulumi.ComponentResource {
+  /** The resource that installs the release. */
+  readonly installer: Release | Step;
+
   constructor(name: string, args: HelmReleaseArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:HelmRelease", name, {}, opts);
-    if (args.release.lifecycle === "managed") this.#manage(name, args);
-    else this.#installIfAbsent(name, args);
+    const isManaged = args.release.lifecycle === "managed";
+    this.installer = isManaged ? this.#manage(name, args) : this.#installIfAbsent(name, args);
     this.registerOutputs();
   }
 
-  #manage(resourceName: string, args: HelmReleaseArgs): void {
+  #manage(resourceName: string, args: HelmReleaseArgs): Release {
     const { release, charts, observed } = args;
     // An imported release has the timeout 0, which stands for Helm's default.
     const { namespace, name, version, values, timeout = 0 } = release;
@@ -55,7 +61,7 @@ export class HelmRelease extends pulumi.ComponentResource {
       ...(hasStaleValues ? [] : ["resetValues"]),
       ...(failedRevision ? [] : ["description"]),
     ];
-    new Release(
+    return new Release(
       resourceName,
       { namespace, name, chart: chartPath(charts, release), version, values, timeout, ...inputs },
       {
@@ -77,8 +83,8 @@ export class HelmRelease extends pulumi.ComponentResource {
    * upgrades, even with `ignoreChanges`. Registering it only while the release is absent would show
    * a deletion in the second run.
    */
-  #installIfAbsent(resourceName: string, args: HelmReleaseArgs): void {
-    const { charts, access, observed } = args;
+  #installIfAbsent(resourceName: string, args: HelmReleaseArgs): Step {
+    const { charts, access, observed, corrections } = args;
     const { namespace, name, values, storageNamespace, options, timeout = 300 } = args.release;
     const release = {
       namespace,
@@ -89,9 +95,12 @@ export class HelmRelease extends pulumi.ComponentResource {
       options,
       timeoutSeconds: timeout,
     };
-    const task = { kind: args.release.lifecycle === "crds" ? "crds" : "release", release } as const;
-    const isMissing = observed && observed.lifecycle !== "managed" && observed.needsInstall;
-    new Step(
+    const kind = args.release.lifecycle === "crds" ? "crds" : "release";
+    const task = { kind, release, ...(corrections && { corrections }) } as const;
+    const isMissing =
+      corrections !== undefined ||
+      (observed && observed.lifecycle !== "managed" && observed.needsInstall);
+    return new Step(
       resourceName,
       { request: { kind: "app", ...access, task }, trigger: { when: "new-or-missing", isMissing } },
       { parent: this },

@@ -20,7 +20,8 @@ import { type LastRun, lastRunReader } from "./program/last-run.ts";
  *
  * A step has work if the plan has something for it to do, and so gives it an approval
  * (`lib/rollout/plan/steps.ts`). A `new-or-missing` step has work if something that it creates is
- * missing from the cluster, or if `up` could not read that.
+ * missing from the cluster, or if `up` could not read that. While Flux has never synced, a sync
+ * object that differs from its file counts as missing (`lib/releases/flux/takeover.ts`).
  *
  * Pulumi does not record a run that fails. So the step runs again in the next `up` if it is still
  * new or changed, or still has work. `talos-cluster.ts` shows what each step waits for.

@@ -215,6 +215,7 @@ export class TalosCluster extends pulumi.ComponentResource {
         {
           stack,
           observed: planned.apps,
+          flux: planned.flux,
           access: { cluster, kubeconfig: kubeconfig.forStack, secrets: secretsToHide(stack) },
           waitsFor,
         },

@@ -1,5 +1,6 @@
 /** The text of `phoebe status`. */
 import { styleText } from "node:util";
+import { formatReadiness } from "../../lib/releases/flux/readiness.ts";
 import { formatFinding, formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { LeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import { alignColumns } from "../../lib/rollout/progress/format.ts";
@@ -23,6 +24,7 @@ export function formatStatus(status: StackStatus): string[] {
     ...(lease ? [formatLease(lease)] : []),
     ...nodes.flatMap((node) => node.problems.map((problem) => `${node.hostname}: ${problem}`)),
     ...problems,
+    ...status.flux.map(formatReadiness),
     ...appRemovals.map(
       (removal) =>
         "An app that is no longer declared keeps running. " +

@@ -2,6 +2,8 @@
 import type { OpenedStack } from "../../lib/config/load.ts";
 import { connectToObserve, planStack } from "../../lib/operations/plan-stack.ts";
 import { type ClusterStatus, type NodeStatus, readStatus } from "../../lib/operations/status.ts";
+import { verdictOnFlux } from "../../lib/releases/flux/observe.ts";
+import type { Readiness } from "../../lib/releases/flux/readiness.ts";
 import {
   listAppRemovalCommands,
   type RemovalCommands,
@@ -23,6 +25,8 @@ interface RolloutSettings {
 export interface StackStatus extends ClusterStatus, RemovalCommands {
   readonly clusterName: string;
   readonly nodes: readonly (NodeStatus & RolloutSettings)[];
+  /** The state of each object that tells Flux what to sync. */
+  readonly flux: readonly Readiness[];
   readonly snapshot: ReturnType<SnapshotStore["newest"]>;
   /** Undefined if the lease is free, or could not be read. */
   readonly lease: LeaseHolder | undefined;
@@ -45,6 +49,7 @@ export async function readStackStatus(
 
   let { verdict } = status;
   if (verdict === "as declared" && removals.appRemovals.length > 0) verdict = "different";
+  if (verdict === "as declared" && planned.flux) verdict = verdictOnFlux(planned.flux);
   // A release is missing from `planned.apps` if its state could not be read.
   if (api && planned.apps.releases.size < stack.releases.length) verdict = "unknown";
   return {
@@ -58,6 +63,7 @@ export async function readStackStatus(
       canary: node.talosVersion !== stack.talosVersion,
     })),
     ...removals,
+    flux: planned.flux?.readiness ?? [],
     snapshot: context.snapshots.newest(),
     lease,
   };

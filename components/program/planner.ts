@@ -9,6 +9,7 @@ import { declaredTalosVersions } from "../../lib/config/node-versions.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
 import type { Settings } from "../../lib/config/settings.ts";
 import { connectToObserve, type PlannedStack, planStack } from "../../lib/operations/plan-stack.ts";
+import { formatReadiness } from "../../lib/releases/flux/readiness.ts";
 import { pendingInstalls } from "../../lib/releases/observe.ts";
 import { safeMessageOf } from "../../lib/rollout/model/events.ts";
 import { type Limits, limitsOf } from "../../lib/rollout/plan/limits.ts";
@@ -67,6 +68,9 @@ async function planAndReport(stack: OpenedStack, limits: readonly Limits[]): Pro
     await checkNewCluster(planned);
   // A preview without refusals prints its plan later, in `reportPreview`.
   if (mode === "up" || planned.plan.prevented.refusals.length > 0) reportPlan(planned.plan);
+  // An update reports on Flux at its end, in `reportFlux`.
+  const failing = planned.flux?.readiness?.filter(({ state }) => state === "failing") ?? [];
+  if (mode === "preview") for (const each of failing) log("warn", formatReadiness(each));
   // `reportPreview` raises these limits. Should it not run, the update must still have some.
   if (mode === "preview") bindUpdate(stack, limitsOf(planned.plan, new Map()));
   return planned;

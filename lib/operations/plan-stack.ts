@@ -2,6 +2,7 @@
 
 import type { OpenedStack } from "../config/load.ts";
 import { kubernetesCredentials, talosCredentials } from "../config/secrets/certificates.ts";
+import { type ObservedFlux, observeFlux } from "../releases/flux/observe.ts";
 import { absentApps, type ObservedApps, observeApps } from "../releases/observe.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
@@ -17,6 +18,8 @@ export interface PlannedStack extends PlannedRun {
   /** The user's files, with their secrets. */
   readonly stack: OpenedStack;
   readonly apps: ObservedApps;
+  /** Undefined if there is no Kubernetes API to ask. */
+  readonly flux?: ObservedFlux;
   /**
    * Decides whether the releases wait for the nodes. Undefined if no node changes, or if there is
    * no Kubernetes API to ask, as in a new cluster.
@@ -55,12 +58,15 @@ export async function planStack(
   const nodes = await observeRun(context, declare(stack), mode, confirmed);
   const { observed } = nodes;
   const { api } = observed;
-  const apps = isNewCluster(observed)
-    ? absentApps(stack)
-    : await observeApps(api.state === "ready" ? context.kubernetes(api.address) : undefined, stack);
-  const sources = { ...nodes, apps };
+  const client = api.state === "ready" ? context.kubernetes(api.address) : undefined;
+  const [apps, flux] = await Promise.all([
+    isNewCluster(observed) ? absentApps(stack) : observeApps(client, stack),
+    client && observeFlux(client, stack, context.clock.now()),
+  ]);
+  const warnings = [...apps.warnings, ...(flux?.warnings ?? [])];
+  const sources = { ...nodes, apps: { ...apps, warnings } };
   const planned = { ...sources, plan: plan(sources) };
-  return { ...planned, stack, cniState: await readCniState(context, planned) };
+  return { ...planned, stack, flux, cniState: await readCniState(context, planned) };
 }
 
 async function readCniState(

@@ -46,6 +46,7 @@ export function waitForApi<T>(context: WaitContext, what: string, action: () => 
 export interface AppsContext extends ApiContext {
   readonly helm: {
     install(release: HelmInstall): Promise<void>;
+    upgrade(release: HelmInstall): Promise<void>;
     rollBack(release: Pick<HelmInstall, "namespace" | "name">, revision: number): Promise<void>;
     readonly renderChart: typeof renderChart;
     readonly hasCrdFiles: typeof hasCrdFiles;
@@ -54,7 +55,7 @@ export interface AppsContext extends ApiContext {
   fetchChart(chart: ChartRef): Promise<string>;
 }
 
-/** A Helm release that is installed once and never upgraded (`lifecycle: bootstrap` or `crds`). */
+/** A Helm release that is installed once and left to Flux (`lifecycle: bootstrap` or `crds`). */
 export interface BootstrapRelease extends Omit<HelmInstall, "labels" | "chart"> {
   /** It is downloaded only if something has to be installed. */
   readonly chart: ChartRef;

@@ -22,6 +22,7 @@ export function connectApps(
     api: new Kubernetes(hostOf(server), credentials, signal),
     helm: {
       install: (release) => helm.install(release),
+      upgrade: (release) => helm.upgrade(release),
       rollBack: (release, revision) => helm.rollBack(release, revision),
       renderChart: (release) => renderChart(release, signal),
       hasCrdFiles,

@@ -11,6 +11,7 @@ interface Entry {
   readonly manager: string;
   readonly operation?: "Apply" | "Update";
   readonly subresource?: string;
+  readonly time?: string;
   readonly fieldsV1?: Fields;
 }
 

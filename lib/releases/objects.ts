@@ -1,7 +1,8 @@
-/** Objects that Flux will own, which are created but never updated. */
+/** Objects that Flux will own, which are created if they are absent. */
 
 import type { KubernetesObject } from "../config/apps/types.ts";
 import { ApiError, RetryableError } from "../util/errors.ts";
+import { isMapping } from "../util/yaml.ts";
 import { type ApiContext, type ApiReader, type AppsApi, waitForApi } from "./api.ts";
 import { handOverFields, type LiveObject } from "./managed-fields.ts";
 
@@ -17,12 +18,17 @@ export const isCrd = ({ kind }: KubernetesObject) => kind === "CustomResourceDef
 export const objectExists = async (api: ApiReader, object: KubernetesObject) =>
   (await findObject(api, object)) !== undefined;
 
-async function findObject(api: ApiReader, object: KubernetesObject) {
+/** An object as the API server returns it. Its strings may have line breaks. */
+export type LiveManifest = KubernetesObject &
+  LiveObject & { readonly metadata: { generation?: number; creationTimestamp?: string } };
+
+/** Reads an object in any API version. Returns undefined if it does not exist. */
+export async function findObject(api: ApiReader, object: KubernetesObject) {
   const collection =
     (await findCollection(api, object)) ?? (await findCollectionInAnyVersion(api, object));
   if (!collection) return undefined;
   const path = pathIn(collection, object);
-  const live = await api.find<LiveObject>(path, { verbatim: true });
+  const live = await api.find<LiveManifest>(path, { verbatim: true });
   return live && { path, live };
 }
 
@@ -45,7 +51,8 @@ export async function createIfAbsent(
   )) {
     await waitForApi(context, `${object.kind} ${object.metadata.name}`, async () => {
       const existing = await findObject(context.api, object);
-      if (!existing) created += Number(await createObject(context.api, object, manager));
+      // No object has the version 1, so the apply cannot update one. A creation ignores the version.
+      if (!existing) created += Number(await applyObject(context.api, object, manager, "1"));
       // A namespace or a chart's CRD may be declared in `apps/` too, and so stay managed.
       else if (!isPrerequisite(object)) await handOverFields(context.api, existing, manager);
     });
@@ -55,8 +62,28 @@ export async function createIfAbsent(
 
 const isPrerequisite = (object: KubernetesObject) => isCrd(object) || object.kind === "Namespace";
 
-/** Returns false if someone else has created the object in the meantime. */
-async function createObject(api: AppsApi, object: KubernetesObject, manager: string) {
+/**
+ * Moves a Secret's `stringData` to `data`, as Flux does. A key that is applied as `stringData` has no
+ * owner in `data`, so no later apply could remove the key.
+ */
+export function encodeStringData(object: KubernetesObject): KubernetesObject {
+  const { stringData, ...rest } = object;
+  if (object.kind !== "Secret" || !isMapping(stringData)) return object;
+  // The API server rejects a value that is not a string.
+  const encoded = Object.entries(stringData).map(([key, value]) => [
+    key,
+    typeof value === "string" ? Buffer.from(value).toString("base64") : value,
+  ]);
+  return { ...rest, data: { ...(object.data as object), ...Object.fromEntries(encoded) } };
+}
+
+/** Applies an object. Returns false if it exists with another `resourceVersion`. */
+export async function applyObject(
+  api: AppsApi,
+  object: KubernetesObject,
+  manager: string,
+  resourceVersion: string,
+): Promise<boolean> {
   const collection = await findCollection(api, object);
   if (!collection)
     throw new RetryableError(`the cluster does not serve this kind in ${object.apiVersion}`);
@@ -65,8 +92,7 @@ async function createObject(api: AppsApi, object: KubernetesObject, manager: str
     await api.request(`${pathIn(collection, object)}?fieldManager=${manager}`, {
       method: "PATCH",
       patchType: "apply-patch+yaml",
-      // No object has this version, so the apply cannot update one. A creation ignores it.
-      body: { ...object, metadata: { ...object.metadata, resourceVersion: "1" } },
+      body: { ...encodeStringData(object), metadata: { ...object.metadata, resourceVersion } },
     });
     return true;
   } catch (error) {

@@ -125,7 +125,7 @@ export function objectsAfterRelease({ manifests }: DeclaredApps, key: string) {
 
 /**
  * Returns the objects that are applied before the releases. Pulumi keeps the `managed` ones up to
- * date, and never updates the `createOnly` ones.
+ * date, and leaves the `createOnly` ones to Flux.
  */
 export function prerequisitesOf({ manifests }: DeclaredApps) {
   const groups = manifests.filter(({ release }) => !release);

@@ -65,7 +65,7 @@ export async function installIfAbsent(
  * Deletes the pending revisions that a killed run left, because they block every Helm operation.
  * Call it only during an update: the stack's lock then rules out another run.
  */
-async function clearPendingRevisions(api: AppsApi, release: ReleaseRef): Promise<void> {
+export async function clearPendingRevisions(api: AppsApi, release: ReleaseRef): Promise<void> {
   for (const revision of await listRevisions(api, release)) {
     if (isPending(revision) && isPhoebeRevision(revision.metadata))
       await deleteRevision(api, revision);

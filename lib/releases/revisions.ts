@@ -41,15 +41,15 @@ interface SecretList {
   }[];
 }
 
-/** The Helm release label that phoebe sets when it runs `helm install`. */
+/** The Helm release label that phoebe's steps set. In a correction, it has the revision's number. */
 export const installLabel = "installed-by-phoebe";
 
 /**
- * Whether phoebe's `helm install` wrote a revision. The label only proves that for revision 1,
- * because Helm copies labels to later revisions, whoever upgrades the release.
+ * Whether one of phoebe's steps wrote a revision. The label only proves that for revision 1, or for
+ * the revision that it names, because Helm copies labels to later revisions, whoever upgrades.
  */
 export const isInstalledByStep = ({ labels = {} }: Metadata) =>
-  installLabel in labels && labels.version === "1";
+  installLabel in labels && (labels.version === "1" || labels.version === labels[installLabel]);
 
 /** Whether phoebe's `helm install` or Pulumi's provider wrote a revision. */
 export const isPhoebeRevision = (metadata: Metadata) =>

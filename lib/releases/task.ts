@@ -1,22 +1,45 @@
-import type { KubernetesObject } from "../config/apps/types.ts";
+import { identityOf, type KubernetesObject, releaseKeyOf } from "../config/apps/types.ts";
 import type { AppsContext, BootstrapRelease } from "./api.ts";
 import { createCrds } from "./crds.ts";
+import { correctObject, correctRelease, requestRetry } from "./flux/correct.ts";
 import { createIfAbsent } from "./objects.ts";
 import { installIfAbsent } from "./releases.ts";
 
-/** Something to create once and never update: a Helm release, only its CRDs, or plain objects. */
-export type AppTask =
+/** What the plan has found to correct, because Flux has never synced. */
+export interface Corrections {
+  /** Objects by their identity, and releases as `<namespace>/<release>`. */
+  readonly outdated: readonly string[];
+  /** The sync objects that Flux should try again afterwards. */
+  readonly failing: readonly KubernetesObject[];
+}
+
+/** Something to create for Flux to take over: a Helm release, only its CRDs, or plain objects. */
+export type AppTask = { readonly corrections?: Corrections } & (
   | { readonly kind: "release" | "crds"; readonly release: BootstrapRelease }
-  | { readonly kind: "objects"; readonly objects: readonly KubernetesObject[] };
+  | { readonly kind: "objects"; readonly objects: readonly KubernetesObject[] }
+);
 
 /** Runs a task and returns a summary for the log. */
 export async function runAppTask(context: AppsContext, task: AppTask): Promise<string> {
+  const { outdated = [], failing = [] } = task.corrections ?? {};
   if (task.kind === "objects") {
     const created = await createIfAbsent(context, task.objects, "kustomize-controller");
-    return `Created ${created} of ${task.objects.length} objects. Existing ones are unchanged.`;
+    const corrected: string[] = [];
+    for (const object of task.objects.filter((each) => outdated.includes(identityOf(each))))
+      if (await correctObject(context, object)) corrected.push(identityOf(object));
+    const summary = `Created ${created} of ${task.objects.length} objects.`;
+    if (corrected.length === 0) return `${summary} Existing ones are unchanged.`;
+    await requestRetry(context, failing);
+    return `${summary} Corrected ${corrected.join(", ")}.`;
   }
   if (task.kind === "crds")
     return `Created ${await createCrds(context, task.release)} CRDs. Existing ones are unchanged.`;
-  const installed = await installIfAbsent(context, task.release);
-  return installed ? "Installed." : "Already installed. Left unchanged.";
+  if (await installIfAbsent(context, task.release)) return "Installed.";
+  if (
+    !outdated.includes(releaseKeyOf(task.release)) ||
+    !(await correctRelease(context, task.release))
+  )
+    return "Already installed. Left unchanged.";
+  await requestRetry(context, failing);
+  return "Corrected its values.";
 }

@@ -12,6 +12,7 @@ import { parseDocuments } from "../../lib/util/yaml.ts";
 import { project } from "../project.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
 import { importAndRebuild, layouts } from "./scenarios/flux-layouts.ts";
+import { correctFluxSync } from "./scenarios/flux-never-syncs.ts";
 
 const crd = (kind: string, properties = "") => `
 apiVersion: apiextensions.k8s.io/v1
@@ -184,6 +185,8 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
     await lab.run("helm", "install", "watcher", chart, ...flags);
   });
 });
+
+test("a Flux that has never synced is reported and corrected", correctFluxSync);
 
 test.each(layouts)("a repository that uses %s is imported, and rebuilds its cluster", (_, layout) =>
   importAndRebuild(layout),

@@ -44,14 +44,24 @@ export class Helm {
   }
 
   /** Installs a release and waits until it is ready. Helm refuses if the release exists. */
-  async install(release: HelmInstall): Promise<void> {
+  install(release: HelmInstall): Promise<void> {
+    return this.#deploy("install", release);
+  }
+
+  /** Gives a release exactly these values, and waits until it is ready. */
+  upgrade(release: HelmInstall): Promise<void> {
+    return this.#deploy("upgrade", release);
+  }
+
+  async #deploy(command: "install" | "upgrade", release: HelmInstall): Promise<void> {
     const flags = [
+      command === "upgrade" && argv`--reset-values`,
       argv`--timeout=${release.timeoutSeconds}s --values=-`,
       flagsOf(release.options),
       await clientSideFlag(),
       Object.entries(release.labels).map(([key, value]) => argv`--labels=${key}=${value}`),
     ];
-    await this.#run(release.namespace, argv`install ${release.name} ${release.chart} ${flags}`, {
+    await this.#run(release.namespace, argv`${command} ${release.name} ${release.chart} ${flags}`, {
       inputs: [JSON.stringify(release.values)],
       // Helm applies its timeout separately to the hooks before and after the install.
       timeout: 3 * release.timeoutSeconds + 60,

@@ -111,18 +111,18 @@ export function observe(stack: OpenedStack, drifted?: string): Observed {
   return { nodes: new Map(states), api: { state: "ready", address: "10.0.0.1", nodes: [] } };
 }
 
-interface Run extends Partial<Pick<PlannedStack, "observed" | "apps" | "cniState">> {
+interface Run extends Partial<Pick<PlannedStack, "observed" | "apps" | "flux" | "cniState">> {
   /** What the user's program does with the cluster. */
   readonly use?: (cluster: TalosCluster) => unknown;
 }
 
 /** Runs the program until the engine knows all resources. */
 export async function registerCluster(stack: OpenedStack, run: Run): Promise<void> {
-  const { observed = observe(stack), cniState, use } = run;
+  const { observed = observe(stack), flux, cniState, use } = run;
   const { apps = { releases: new Map(), warnings: [], refusals: [] } } = run;
   registrations.clear();
   const sources = sourcesOf(declare(stack), observed);
-  const planned = { ...sources, stack, apps, cniState, plan: plan(sources) };
+  const planned = { ...sources, stack, apps, flux, cniState, plan: plan(sources) };
   const loaded = { ...stack, nodes: [], plan: async () => planned };
   const cluster = new TalosCluster("home", { stack: loaded });
   const { talosconfig } = cluster;

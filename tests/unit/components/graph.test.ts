@@ -347,6 +347,20 @@ test("an install step ignores input changes only while the release is known to e
   expect(registrationOf("web/site").ignoreChanges).toEqual([]);
 });
 
+test("only the step of an outdated object or release runs to correct it", async () => {
+  const installed = { lifecycle: "bootstrap", needsInstall: false, missingObjects: [] } as const;
+  const apps = { ...absentApps(stack), releases: new Map([["web/site", installed]]) };
+  for (const [id, runs, waits] of [
+    ["Secret/s", "web/site-after", "web/site"],
+    ["web/site", "web/site", "web/site-after"],
+  ] as const) {
+    await registerCluster(stack, { apps, flux: { readiness: [], outdated: [id], warnings: [] } });
+    expect(registrationOf(runs).ignoreChanges).toEqual([]);
+    expect(requestOf(runs).task.corrections.outdated).toEqual([id]);
+    expect(registrationOf(waits).ignoreChanges).toEqual(["*"]);
+  }
+});
+
 test("Flux's namespaces, CRDs and Secrets are created in that order, before the CNI", async () => {
   const objects = ["Secret", "Namespace"].map((kind) => ({
     apiVersion: "v1",

@@ -50,6 +50,7 @@ async function statusText(sim: Simulation): Promise<string> {
       possibleAppRemovals: [],
       snapshot: context.snapshots.newest(),
       lease: undefined,
+      flux: [],
     });
   });
   return stripVTControlCharacters(lines.join("\n"));

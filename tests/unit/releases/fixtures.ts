@@ -36,9 +36,16 @@ export const chart = {
 export function revision(
   number: number,
   status: string,
-  { manager = "helm", labels = {}, config = {}, storedIn = "system", namespace = "system" } = {},
+  {
+    manager = "helm",
+    labels = {},
+    config = {},
+    storedIn = "system",
+    namespace = "system",
+    manifest = "",
+  } = {},
 ) {
-  const content = gzipSync(JSON.stringify({ namespace, config, chart }));
+  const content = gzipSync(JSON.stringify({ namespace, config, chart, manifest }));
   return {
     metadata: {
       name: `app.v${number}`,
@@ -99,7 +106,13 @@ export function fakeClients(
   };
   return {
     api: api as typeof api & AppsApi,
-    helm: { install: vi.fn(), rollBack: vi.fn(), renderChart: vi.fn(), hasCrdFiles: vi.fn() },
+    helm: {
+      install: vi.fn(),
+      upgrade: vi.fn(),
+      rollBack: vi.fn(),
+      renderChart: vi.fn(),
+      hasCrdFiles: vi.fn(),
+    },
     fetchChart: vi.fn(async () => "a.tgz"),
     clock: { now: () => now, sleep },
     cluster: { nodeTimeoutSeconds: 60 },

@@ -3,7 +3,9 @@
 # For a private repository, add a Secret to apps/flux-system/manifests/ with op:// references or
 # SOPS values, and name it in the GitRepository's spec.secretRef.
 #
-# These objects are created once. After that, change them through Flux.
+# Until Flux has synced for the first time, pulumi up applies your corrections to this file. After
+# that, it leaves these objects alone: copy them to your repository, and change them there.
+# phoebe status says whether Flux syncs.
 #---
 #apiVersion: source.toolkit.fluxcd.io/v1
 #kind: GitRepository

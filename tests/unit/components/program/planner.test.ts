@@ -8,6 +8,10 @@ import { checkRebuild, type Rebuild } from "../../../../lib/releases/rebuild/che
 import { defaultSettings } from "../../../project.ts";
 import { planWith } from "../../rollout/plan/plans.ts";
 
+vi.mock("../../../../components/program/binding.ts", () => ({
+  bindUpdate: vi.fn(),
+  limitsFrom: () => [],
+}));
 vi.mock("../../../../components/program/progress.ts");
 vi.mock("../../../../lib/config/check-tools.ts", () => ({
   checkTools: vi.fn(),
@@ -35,6 +39,15 @@ test.each(["preview", "up --skip-preview"])(
     await expect(plan()).rejects.toThrow("c1: it keeps its role");
   },
 );
+
+test("a preview warns of a Flux that fails, and succeeds", async () => {
+  await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "phoebe", "test", true);
+  const object = { kind: "GitRepository", metadata: { namespace: "a", name: "b" } };
+  const flux = { readiness: [{ object, state: "failing", condition: "Ready=False" }] };
+  vi.mocked(planStack).mockResolvedValue({ plan: planWith({}), flux } as unknown as PlannedStack);
+  await (await createPlanner(defaultSettings, parseCluster(defaultSettings), [], []))();
+  expect(warned).toContain("Flux's GitRepository a/b is failing: Ready=False");
+});
 
 /** Plans a cluster for which the rebuild check would give a verdict. */
 async function planWithVerdict(
