@@ -177,7 +177,7 @@ describe("an object of a bootstrap release", () => {
   });
 
   test("fails if its kind never appears", async () => {
-    await expect(create(fakeClients(), pool)).rejects.toThrow(/Pool git: .*does not serve/);
+    await expect(create(fakeClients(), pool)).rejects.toThrow(/Pool git:\n- .*does not serve/);
   });
 
   test("is not quoted in an error if it is a Secret", async () => {
