@@ -7,6 +7,7 @@ import { describe, expect, test } from "vitest";
 import { declareUpgrade, expectOneRun, ordinaryCluster } from "./everyday.ts";
 import { converge, expectStopped } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
+import type { App } from "./model/pod.ts";
 import type { Simulation } from "./simulation.ts";
 import { oneRunNamesOf } from "./stops.ts";
 import type { RunResult } from "./user.ts";
@@ -94,7 +95,40 @@ test("a newer tag that does not help lifts no halt", async () => {
   expectStopped(await sim.up(), "apps/plex");
 });
 
+test.each<[string, Partial<App>]>([
+  [
+    "fits on no node",
+    { hasDevice: (machine) => machine.hostname === "c1" && !isUpgraded(machine) },
+  ],
+  ["is on an unchanged node", { on: ["c3"], pinnedBy: "nodeSelector" }],
+])("a newer tag lifts no halt for a pod that %s", async (_, options) => {
+  const { sim, workloads } = await ordinaryCluster();
+  const failsOn = () => upgradedIn(sim).length > 0;
+  const plex = workloads.add("Deployment", "plex", { on: ["c1"], failsOn, ...options });
+  await expectHalt(sim, ["c1"], "deployment/apps/plex=1");
+  plex.version++;
+  sim.wait(300);
+  expectStopped(await sim.up(), "apps/plex");
+});
+
+test("a pod that was failing on an unchanged node already does not put waiting first", async () => {
+  const { sim, workloads } = await ordinaryCluster();
+  const failsOn = (machine: Machine) => machine.hostname === "c3" || isUpgraded(machine);
+  workloads.add("DaemonSet", "csi", { failsOn });
+  expect(advisesToWait(await expectHalt(sim, ["c1"], "daemonset/apps/csi=2"))).toBe(false);
+});
+
 describe("a halt first advises to wait or repair", () => {
+  test("if an unchanged node loses power, which degrades Ceph", async () => {
+    const { sim } = await ordinaryCluster({ workers: 3, storage: "ceph" });
+    sim.wait(7200);
+    sim.stack.patch("sysctl");
+    sim.after("applyConfig c1", () => sim.inject("powerOff", "w3"));
+    const run = await sim.up();
+    expect(run.error).toMatch(/is halted.*Ceph/s);
+    expect(advisesToWait(run)).toBe(true);
+  });
+
   test.each(["DaemonSet", "StatefulSet"])(
     "if a bad update of a %s fails on the changed node",
     async (kind) => {

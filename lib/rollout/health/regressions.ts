@@ -8,26 +8,31 @@
  * A fault of a node, the control plane or storage is a regression if the baseline does not have it,
  * or has it at a smaller size.
  *
- * A workload is a regression if it is worse than in the baseline (`isWorse`), and either:
+ * A workload is a regression if it is worse than in the baseline (`isWorse`), and:
  *
- * 1. its revision is the same, and it had a working pod, or
- * 2. whatever its revision, it fails on a changed node, and it works on an unchanged node or was a
- *    regression at the last comparison.
+ * 1. its revision, which is its pod template, is the same, and it had a working pod, or
+ * 2. it fails on a changed node while it works on an unchanged node, or
+ * 3. it was a regression at the last comparison, so that an update which does not help lifts no halt.
+ *    Once the rollout has been reverted, that holds only while the workload fails on a changed node.
  *
- * So an updated workload that works on no unchanged node only gets a warning (`findWorsened`). On a
- * changed node, a pod that keeps crashing has failed even if it runs for minutes (workloads.ts). A
- * DaemonSet that has left a node whose Talos was upgraded lacks that pod.
+ * Any other workload that is worse only gets a warning (`findWorsened`). On a changed node, a pod
+ * that keeps crashing has failed even if it runs for minutes (workloads.ts).
+ * A DaemonSet that has left a node whose Talos was upgraded lacks that pod.
  *
- * The first advice is to go back if the evidence points at the rollout: a workload has the same
- * revision, fails on changed nodes only, and not for want of an image, or another fault is not on an
- * unchanged node. Otherwise the first advice is to wait or repair, because going back costs reboots
- * and may not help.
+ * The first advice is to go back if at least one regression points at the rollout:
+ *
+ * - A workload has the same revision, newly fails on changed nodes only, and can pull its image.
+ * - A changed node, or its part of the control plane, has a fault.
+ * - Storage or etcd as a whole has a fault, and no unchanged node has broken, which would explain it.
+ *
+ * Otherwise the first advice is to wait or repair, because going back costs reboots and may not help.
  */
 
 import type { Baseline, KnownWorkload } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
 import { condition, conditionId, hostnameIn, isEssential } from "../model/conditions.ts";
 import { keyOf, mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
+import { isReverted } from "./halt.ts";
 import type { Workload, WorkloadObjects, WorkloadPod } from "./workloads.ts";
 import { digestOf, hasFailed, isAvailable, workloadsIn } from "./workloads.ts";
 
@@ -102,14 +107,18 @@ function findNewFaults(
   };
   const faults = worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared));
   const touched = [...changedNodes(baseline), ...health.unverified];
+  const isOnUnchanged = ({ subject }: Condition) => {
+    const hostname = hostnameIn(subject);
+    return hostname !== undefined && !touched.includes(hostname);
+  };
+  const hasUnchangedBroken = faults.some((fault) => isOnUnchanged(fault) && isEssential(fault));
   return faults.map((fault) => {
-    const hostname = hostnameIn(fault.subject);
-    const isOnUnchanged = hostname !== undefined && !touched.includes(hostname);
-    return { ...fault, firstAdvice: isOnUnchanged ? "wait or repair" : "go back" };
+    const hasOtherCause = hostnameIn(fault.subject) ? isOnUnchanged(fault) : hasUnchangedBroken;
+    return { ...fault, firstAdvice: hasOtherCause ? "wait or repair" : "go back" };
   });
 }
 
-/** Applies the two rules for workloads at the top of this file. */
+/** Applies the three rules for workloads at the top of this file. */
 function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
   const changed = changedNodes(baseline);
   const unchanged = comparedNodes(baseline, health).filter((node) => !changed.includes(node));
@@ -122,7 +131,8 @@ function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Work
     const failsOnChanged = pods.some((pod) => !isAvailable(pod) && isOn(changed, pod));
     const worksOnUnchanged = pods.some((pod) => pod.state === "working" && isOn(unchanged, pod));
     const wasRegression = keyOf(workloadCondition(workload)) in baseline.regressions;
-    return failsOnChanged && (worksOnUnchanged || wasRegression);
+    if (failsOnChanged) return worksOnUnchanged || wasRegression;
+    return wasRegression && !isReverted(baseline);
   });
 }
 
@@ -152,14 +162,17 @@ export function isWorse(before: KnownWorkload | undefined, workload: Workload): 
 /** Adds what the wait and the advice need to know about a workload that has regressed. */
 function asRegression(baseline: Baseline, workload: Workload): Regression {
   const down = workload.pods.filter((pod) => !isAvailable(pod));
-  const onNodes = down.filter(({ hostname }) => hostname !== undefined);
+  const before = baseline.workloads[workloadIdOf(workload)];
+  const newlyDown = down.filter(
+    ({ id, hostname }) => hostname !== undefined && !before?.failing.includes(id),
+  );
   const changed = changedNodes(baseline);
   // A bad update looks like damage if it reaches a rebooted node first, and so does a rate limit
   // of a registry if a pod has moved there.
   const pointsAtRollout =
-    baseline.workloads[workloadIdOf(workload)]?.revision === workload.revision &&
-    onNodes.every((pod) => isOn(changed, pod)) &&
-    onNodes.some(({ state }) => state !== "cannot pull");
+    before?.revision === workload.revision &&
+    newlyDown.every((pod) => isOn(changed, pod)) &&
+    newlyDown.some(({ state }) => state !== "cannot pull");
 
   const ready = down.filter(({ state }) => state === "between crashes");
   const starts = down.flatMap(({ startingSince }) => startingSince ?? []);
