@@ -19,7 +19,7 @@ import { findMachine } from "../rollout/observe/observe.ts";
 import type { PinnedNode } from "../rollout/observe/pin.ts";
 import { StopError } from "../rollout/stop/error.ts";
 import { describeAmbiguity } from "../rollout/validation/addresses.ts";
-import { otherClusterMessage } from "../rollout/validation/identity.ts";
+import { otherClusterStop, otherNodeFact } from "../rollout/validation/identity.ts";
 import { RetryableError } from "../util/errors.ts";
 
 /** What the user is asked to agree to. */
@@ -91,8 +91,7 @@ export async function readIdentifiedMachine(
   const { talos } = context;
   const observedNode = await findMachine(context, node);
   if (observedNode.state === "unreachable") throw new RetryableError(observedNode.reason);
-  if (observedNode.state === "foreign")
-    throw new StopError({ code: "wrong-machine", nodes: [node], facts: [otherClusterMessage] });
+  if (observedNode.state === "foreign") throw new StopError(otherClusterStop(node));
   // In maintenance mode too: another machine there is no evidence that the node's data is gone.
   await assertPinnedMachine(context, node, observedNode);
   if (observedNode.state === "maintenance") return undefined;
@@ -108,7 +107,7 @@ export async function readIdentifiedMachine(
   throw new StopError({
     code: "wrong-machine",
     nodes: [node],
-    facts: [`the machine at ${node.address} is the node ${hostname}`],
+    facts: [otherNodeFact(node.address, hostname)],
   });
 }
 

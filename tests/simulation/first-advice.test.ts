@@ -1,7 +1,7 @@
 /** Stops whose obvious advice does harm or leads nowhere, and runs that must not be silent. */
 import { describe, expect, test } from "vitest";
 import { declareUpgrade, ordinaryCluster } from "./everyday.ts";
-import { converge, disruptionsOf, expectSuccess, previewText } from "./helpers.ts";
+import { converge, disruptionsOf, expectSuccess, previewText, rewriteTalos } from "./helpers.ts";
 import { backupCheck } from "./model/addons.ts";
 import { brokenReleases } from "./model/machine-config.ts";
 import { actionsOf, codesOf } from "./stops.ts";
@@ -56,6 +56,19 @@ test("a node that comes back in maintenance mode is power-cycled before it is er
   sim.wait(120);
   await converge(sim);
 });
+
+test.each(["before", "after"])(
+  "another node that answers at an address %s a reboot is not advised to be wiped",
+  async (when) => {
+    const { sim } = await ordinaryCluster();
+    const { boots } = sim.machine("c1");
+    const isSwapped = () => when === "before" || sim.machine("c1").boots > boots;
+    rewriteTalos("hostname", (hostname) => (isSwapped() ? "c3" : hostname));
+    const { error } = await sim.reboot("c1");
+    expect(error).toContain("is the node c3");
+    expect(error).not.toContain("--reset");
+  },
+);
 
 describe("an etcd member with corrupt data", () => {
   const removal = { action: "remove-node", because: "beyond-repair", hostnames: ["c2"] };

@@ -32,7 +32,7 @@ import { checkMembers, holdsEtcdData, isMemberOf, readMembership } from "../obse
 import { readInstallDisks } from "../observe/install-disk.ts";
 import { findMachine, identify } from "../observe/observe.ts";
 import { StopError } from "../stop/error.ts";
-import { otherClusterMessage } from "../validation/identity.ts";
+import { otherClusterFact } from "../validation/identity.ts";
 import { wipeCommand } from "../validation/install-disk.ts";
 import { tryTransition } from "./pending-change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
@@ -138,7 +138,7 @@ async function checkInstalled(context: Context, node: NodeRef): Promise<Conditio
   const probe = await context.talos.probe(node.address);
   const observedNode = probe === "trusted" ? undefined : await findMachine(context, node, probe);
   if (observedNode?.state === "foreign")
-    return installed({ reason: "Foreign", message: otherClusterMessage });
+    return installed({ reason: "Foreign", message: otherClusterFact });
   if (observedNode?.state === "unreachable") return installed(requestFailed(observedNode.reason));
   if (observedNode?.state === "maintenance") {
     await inspectDisks(context, { ...node, address: observedNode.address ?? node.address });

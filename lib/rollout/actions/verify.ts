@@ -29,7 +29,7 @@ import { findInKubernetes, readNodeHealth, readOsSettingConditions } from "../ob
 import { StopError, TimeoutError } from "../stop/error.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import type { Stop } from "../stop/stop.ts";
-import { describeWrongMachine } from "../validation/identity.ts";
+import { otherNodeFact } from "../validation/identity.ts";
 import { applyNodeMetadata, metadataToApply } from "./node-metadata.ts";
 import { assertNotTakenOver } from "./pending-change.ts";
 import { probesAfter, runProbes } from "./probes.ts";
@@ -101,8 +101,7 @@ export async function waitForReboot(
     if (bootId === previousBootId) throw new RetryableError("it has not rebooted yet");
 
     const hostname = await context.talos.hostname(node.address);
-    if (hostname !== node.hostname)
-      throw new RetryableError(describeWrongMachine(node.address, hostname));
+    if (hostname !== node.hostname) throw new RetryableError(otherNodeFact(node.address, hostname));
   };
   context.report({ type: "phase", phase: "rebooting" });
   await waitFor(context, `${nameOf(node)} to come back`, check, {

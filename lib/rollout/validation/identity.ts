@@ -8,17 +8,33 @@ import type { Problem } from "../model/plan.ts";
 import { internalAddressesOf } from "../observe/kubernetes.ts";
 import type { ConfiguredNode, Observed } from "../observe/observe.ts";
 import type { NextStep } from "../stop/next-step.ts";
+import type { Stop } from "../stop/stop.ts";
 import { describeStaleDhcpLease } from "./addresses.ts";
 
-/** The refusal for a machine whose certificate is from another CA. */
-export const otherClusterMessage =
-  "its certificate is from another CA, so the machine belongs to another cluster, or the CA was " +
-  `rotated. Check the address and phoebe:secrets. After a rotation, ${currentSecretsAdvice}. ` +
-  "To reuse another cluster's machine, reset it there";
+/** What is known of a machine whose certificate is from another CA. */
+export const otherClusterFact =
+  "its certificate is from another CA, so the machine belongs to another cluster, or the CA was rotated";
 
-/** The error message for an address at which another node of this cluster was found. */
+const checkSecrets = `Check the address and phoebe:secrets. After a rotation, ${currentSecretsAdvice}.`;
+
+/** A plan's refusal for such a machine. */
+export const otherClusterMessage = `${otherClusterFact}. ${checkSecrets} To reuse another cluster's machine, reset it there`;
+
+/** The stop of an operation that finds such a machine. */
+export const otherClusterStop = (node: NodeRef): Stop => ({
+  code: "wrong-machine",
+  nodes: [node],
+  facts: [otherClusterFact],
+  steps: [{ action: "edit", instruction: checkSecrets }],
+});
+
+/** What is known of an address at which another node of this cluster was found. */
+export const otherNodeFact = (address: string, hostname: string) =>
+  `the machine at ${address} is the node ${hostname}`;
+
+/** A plan's refusal for such an address. The user may have renamed the node in its entry. */
 export const describeWrongMachine = (address: string, hostname: string) =>
-  `the machine at ${address} is the node ${hostname}, and a node keeps its name. Correct the ` +
+  `${otherNodeFact(address, hostname)}, and a node keeps its name. Correct the ` +
   `hostname or the address, or wipe it first: phoebe remove-node ${hostname} --reset`;
 
 /** Refuses a config for another role than the one with which the node runs. */
