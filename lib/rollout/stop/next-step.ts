@@ -118,6 +118,7 @@ export function orderSteps(steps: readonly NextStep[]): NextStep[] {
   };
   const join = (group: readonly NextStep[]): NextStep => {
     const last = group.at(-1) as NextStep;
+    if (last.action === "wait") return group.findLast((step) => "limit" in step) ?? last;
     if (last.action !== "allow") return last;
     const names = group.flatMap((step) => (step.action === "allow" ? step.names : []));
     return { ...last, names: [...new Set(names)] };

@@ -105,6 +105,11 @@ test("a long fact keeps its subject and the cause at its end", () => {
   expect(line.length).toBeLessThanOrEqual(182);
 });
 
+test("a second step to wait keeps the limit of the first", () => {
+  const steps = nextStepsOf({ code: "node-not-back", steps: [{ action: "wait" }] });
+  expect(steps[0]).toEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
+});
+
 test("an error keeps only the name and address of a declared node, which has secrets", () => {
   const node = { hostname: "w1", address: "192.0.2.21", machineConfig: "token: secret" };
   expect(JSON.stringify(new StopError({ code: "no-answer", nodes: [node] }).stop)).not.toContain(
