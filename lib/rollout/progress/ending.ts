@@ -4,25 +4,34 @@
  * have the change, and what to run next.
  */
 
+import { abbreviate } from "../../util/strings.ts";
 import { formatFinding } from "../format/plan.ts";
 import type { Failure } from "../model/events.ts";
 import { describeCordoned, headlineOf } from "../stop/stop-text.ts";
 import { cordonedIn, formatFailure, formatTable } from "./format.ts";
 import { type Progress, type RunProgress, stateOf } from "./state.ts";
 
-/** The ending has to fit a terminal of 24 lines. The log has all facts, in full. */
-const limits = { maxFacts: 3, maxFactLength: 180 };
+/** The ending has to fit a terminal of 24 lines, and the log's path follows it. */
+const maxLines = 23;
+
+/** The log has all facts and all changed nodes, in full. */
+const limits = { maxFactLength: 180, abbreviatesChanged: true };
 
 /** Pulumi indents the block by four columns. */
 const maxColumns = 96;
 
 /** Formats the ending of a `pulumi up` that has finished, failed or been interrupted. */
 export function formatEnding(run: RunProgress, now: number): string[] {
-  return [
+  const withFacts = (maxFacts: number) => [
     ...formatTable(run, now),
-    ...[...formatBlocked(run), ...formatNextSteps(run)].flatMap(wrap),
+    ...[...formatBlocked(run), ...formatNextSteps(run, maxFacts)].flatMap(wrap),
   ];
+  return [3, 2].map(withFacts).find(fitsTerminal) ?? withFacts(1);
 }
+
+/** The terminal wraps the rows and commands that are too long. */
+const fitsTerminal = (lines: readonly string[]) =>
+  lines.reduce((sum, { length }) => sum + Math.ceil(length / maxColumns), 0) <= maxLines;
 
 /**
  * A blocked node is not repaired, and so may be why a step has failed. No run succeeds without the
@@ -38,7 +47,7 @@ function formatBlocked(run: RunProgress): string[] {
   ];
 }
 
-function formatNextSteps(run: RunProgress): string[] {
+function formatNextSteps(run: RunProgress, maxFacts: number): string[] {
   const all: readonly (Progress & { hostname?: string })[] = [...run.nodes, run.cluster];
   const cordoned = cordonedIn(run);
   const cordons = describeCordoned(cordoned);
@@ -46,12 +55,12 @@ function formatNextSteps(run: RunProgress): string[] {
     .flatMap((each) => each.failure ?? [])
     .sort((a, b) => Number(isConsequence(a)) - Number(isConsequence(b)));
   if (failure) {
-    const lines = formatFailure(failure, { ...limits, cordoned, command: run.command });
+    const lines = formatFailure(failure, { ...limits, maxFacts, cordoned, command: run.command });
     const resume =
       typeof failure === "string"
         ? [...cordons, `To resume after that, run ${run.command} again.`]
         : [];
-    return [...lines, ...resume, ...new Set(others.map(mention))];
+    return [...lines, ...resume, ...mentionOthers(failure, others)];
   }
   if (stateOf(run) === "finished") return cordons;
 
@@ -61,7 +70,7 @@ function formatNextSteps(run: RunProgress): string[] {
   const changed = run.nodes.flatMap((node) => (node.changes.length > 0 ? node.hostname : []));
   return [
     ...(active.length > 0 ? [`Interrupted while ${active.join(", ")}. Nothing was undone.`] : []),
-    ...(changed.length > 0 ? [`Changed in this run: ${changed.join(", ")}.`] : []),
+    ...(changed.length > 0 ? [`Changed in this run: ${abbreviate(changed)}.`] : []),
     ...cordons,
     `To resume, run ${run.command} again.`,
   ];
@@ -72,6 +81,13 @@ const on = (hostname: string | undefined) => (hostname ? ` on ${hostname}` : "")
 /** A worker that waits for a failed worker of its batch is not the cause of the run's stop. */
 const isConsequence = (failure: Failure) =>
   typeof failure !== "string" && failure.code === "peer-down";
+
+/** The other workers of a batch often fail in the same way, or stop at the same halt. */
+function mentionOthers(shown: Failure, others: readonly Failure[]): string[] {
+  const lines = [...new Set(others.map(mention))].filter((line) => line !== mention(shown));
+  if (lines.length <= 1) return lines;
+  return [`Also: ${others.length} more steps have failed. The log has their errors.`];
+}
 
 const mention = (failure: Failure) =>
   `Also: ${typeof failure === "string" ? failure.split("\n")[0] : `${headlineOf(failure)}.`}`;

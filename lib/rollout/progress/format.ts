@@ -132,12 +132,16 @@ export const cordonedIn = ({ nodes }: RunProgress) =>
 /** What happened to each node in a run that has ended. */
 export function formatTable(run: RunProgress, now: number): string[] {
   const { nodes, cluster } = run;
-  const rowOf = (name: string, progress: Progress) => {
-    const seconds = progress.outcome === "unchanged" ? 0 : secondsSpent(progress, now);
+  const rowOf = (name: string, progress: Progress, isTimed = progress.outcome !== "unchanged") => {
+    const seconds = isTimed ? secondsSpent(progress, now) : 0;
     const duration = seconds > 0 ? formatDuration(seconds) : "";
     return [`  ${name}`, formatOutcome(progress), duration, formatDetails(progress)];
   };
-  const rows = groupAlike(nodes).map(([name, node]) => rowOf(name, node));
+  const rows = groupAlike(nodes).map((group) => {
+    const first = group[0] as RunProgress["nodes"][number];
+    if (group.length === 1) return rowOf(first.hostname, first);
+    return rowOf(`${first.hostname} and ${group.length - 1} more`, first, false);
+  });
   if (formatDetails(cluster) && !isUntouched(cluster)) rows.push(rowOf("cluster", cluster));
 
   return [
@@ -149,18 +153,11 @@ export function formatTable(run: RunProgress, now: number): string[] {
 /** With more nodes, the table would push the stop out of a small terminal. */
 const maxRows = 6;
 
-/** Gives each node a row. In a long table, the nodes that the run has left alone share rows. */
-function groupAlike(nodes: RunProgress["nodes"]): [name: string, progress: Progress][] {
-  const isIdle = (node: Progress) => node.seconds === 0 && !formatDetails(node) && !node.isDamaged;
+/** Groups the nodes by row. Each has its own, but in a long table those that fared alike share one. */
+function groupAlike(nodes: RunProgress["nodes"]): RunProgress["nodes"][] {
   const keyOf = (node: RunProgress["nodes"][number]) =>
-    nodes.length > maxRows && isIdle(node) ? formatOutcome(node) : node;
-  return [...Map.groupBy(nodes, keyOf).values()].map((group) => {
-    const first = group[0] as RunProgress["nodes"][number];
-    return [
-      group.length > 1 ? `${first.hostname} and ${group.length - 1} more` : first.hostname,
-      first,
-    ];
-  });
+    nodes.length > maxRows ? `${formatOutcome(node)} ${formatDetails(node)}` : node;
+  return [...Map.groupBy(nodes, keyOf).values()];
 }
 
 /** A step that fails at a gate is only where the run stopped. The cause is elsewhere. */

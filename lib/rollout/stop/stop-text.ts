@@ -1,5 +1,7 @@
 /** Puts a stop into words: for an error, the ending of a run, a preview and `status`. */
 
+import { oneLine } from "../../util/lines.ts";
+import { abbreviate } from "../../util/strings.ts";
 import { runbook } from "./catalog.ts";
 import { type NextStep, orderSteps } from "./next-step.ts";
 import { describeStep } from "./step-text.ts";
@@ -12,6 +14,8 @@ export interface StopFormat {
   readonly maxFacts?: number;
   /** In characters. */
   readonly maxFactLength?: number;
+  /** Whether a long list of changed nodes is cut to its first names. */
+  readonly abbreviatesChanged?: boolean;
   /** The nodes that stay cordoned. */
   readonly cordoned?: readonly string[];
 }
@@ -29,14 +33,15 @@ export function formatStop(stop: Stop, format: StopFormat = {}): string[] {
 /** The beginning of `formatStop`, without the steps. */
 export function describeSituation(stop: Stop, format: StopFormat = {}): string[] {
   const { maxFacts = 20, maxFactLength = 600, cordoned = [] } = format;
-  const facts = [...new Set(stop.facts)];
+  // With a run of spaces, a tenant could indent a wrapped line like a command to copy.
+  const facts = [...new Set(stop.facts?.map(oneLine))];
   // The headline of the preflight says that this run has changed no healthy node.
   const lead = stop.code === "preflight" ? "Changed by an earlier run or a repair" : undefined;
   return [
     `${headlineOf(stop)}${facts.length > 0 ? ":" : "."}`,
     ...facts.slice(0, maxFacts).map((fact) => `- ${shorten(fact, maxFactLength)}`),
     ...(facts.length > maxFacts ? [`- and ${facts.length - maxFacts} more`] : []),
-    ...describeChanged(stop.changed ?? [], lead),
+    ...describeChanged(stop.changed ?? [], lead, format.abbreviatesChanged),
     ...describeCordoned(cordoned),
   ];
 }
@@ -88,10 +93,12 @@ const changeNames = {
 export function describeChanged(
   changed: readonly NodeChanged[],
   lead = "Changed so far",
+  abbreviates = false,
 ): string[] {
+  const list = (names: readonly string[]) => (abbreviates ? abbreviate(names) : names.join(", "));
   const parts = Object.entries(changeNames).flatMap(([kind, name]) => {
     const hostnames = changed.filter((each) => each.kind === kind).map(({ hostname }) => hostname);
-    return hostnames.length > 0 ? `${name} on ${[...new Set(hostnames)].join(", ")}` : [];
+    return hostnames.length > 0 ? `${name} on ${list([...new Set(hostnames)])}` : [];
   });
   return parts.length > 0 ? [`${lead}: ${parts.join("; ")}.`] : [];
 }

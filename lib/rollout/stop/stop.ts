@@ -8,6 +8,7 @@
  * 3. A stop whose cause makes progress, or can end by itself, begins with running again.
  */
 
+import { abbreviate } from "../../util/strings.ts";
 import { catalog, type StopCode, type StopKind } from "./catalog.ts";
 import { isBypass, type NextStep, orderSteps } from "./next-step.ts";
 
@@ -47,7 +48,7 @@ export function kindOf({ code, nodes = [], about = "" }: Stop): StopKind {
     address ? `${hostname} (${address})` : hostname,
   );
   return catalog[code]({
-    node: node.join(", "),
+    node: abbreviate(node),
     hostnames: nodes.map(({ hostname }) => hostname),
     about,
   });
