@@ -2,11 +2,10 @@
 
 import { describeFault, maxListed } from "../health/facts.ts";
 import { allowFaults } from "../health/faults.ts";
-import { isReverted } from "../health/halt.ts";
 import { findChanged, goBackStepsOf, haltSituationOf, stepsAgainst } from "../health/halt-stop.ts";
 import { type Damage, findDamage, type Regression } from "../health/regressions.ts";
 import { baselineFor } from "../health/take-baseline.ts";
-import type { Baseline } from "../model/baseline.ts";
+import { type Baseline, isReverted } from "../model/baseline.ts";
 import { hostnamesIn } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";

@@ -95,22 +95,6 @@ export const findUndoneChange = (
     (change) => change.hostname === hostname && change.replaced.some((id) => sets.includes(id)),
   );
 
-/** Whether a rollout has edited nodes, and each of them has got back all that it had before. */
-export function isReverted({ changes }: Baseline): boolean {
-  const edits = changes.filter(({ kind }) => kind !== "reboot");
-  const histories = Map.groupBy(edits, ({ hostname, kind }) => `${hostname} ${kind}`);
-  return edits.length > 0 && [...histories.values()].every(endsAsItBegan);
-}
-
-function endsAsItBegan(changes: readonly RecordedChange[]): boolean {
-  const [missing, added] = [new Set<string>(), new Set<string>()];
-  for (const { replaced, set } of changes) {
-    for (const value of replaced) if (!added.delete(value)) missing.add(value);
-    for (const value of set) if (!missing.delete(value)) added.add(value);
-  }
-  return missing.size === 0;
-}
-
 /**
  * What a config change replaces and sets, as one digest for each setting. The baseline is a ConfigMap, so
  * the digests are keyed with the machine token. It is that of the config which the node has between

@@ -28,11 +28,10 @@
  * Otherwise the first advice is to wait or repair, because going back costs reboots and may not help.
  */
 
-import type { Baseline, KnownWorkload } from "../model/baseline.ts";
+import { type Baseline, isReverted, type KnownWorkload } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
 import { condition, conditionId, hostnameIn, isEssential } from "../model/conditions.ts";
 import { keyOf, mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
-import { isReverted } from "./halt.ts";
 import type { Workload, WorkloadObjects, WorkloadPod } from "./workloads.ts";
 import { digestOf, hasFailed, isAvailable, workloadsIn } from "./workloads.ts";
 

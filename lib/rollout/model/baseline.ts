@@ -96,3 +96,19 @@ export function parseBaseline(text: string | undefined): Baseline {
     return emptyBaseline;
   }
 }
+
+/** Whether a rollout has edited nodes, and each of them has got back all that it had before. */
+export function isReverted({ changes }: Baseline): boolean {
+  const edits = changes.filter(({ kind }) => kind !== "reboot");
+  const histories = Map.groupBy(edits, ({ hostname, kind }) => `${hostname} ${kind}`);
+  return edits.length > 0 && [...histories.values()].every(endsAsItBegan);
+}
+
+function endsAsItBegan(changes: readonly RecordedChange[]): boolean {
+  const [missing, added] = [new Set<string>(), new Set<string>()];
+  for (const { replaced, set } of changes) {
+    for (const value of replaced) if (!added.delete(value)) missing.add(value);
+    for (const value of set) if (!missing.delete(value)) added.add(value);
+  }
+  return missing.size === 0;
+}

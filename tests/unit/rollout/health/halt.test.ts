@@ -1,12 +1,15 @@
 import { describe, expect, test } from "vitest";
 import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
-  isReverted,
   judgeChange,
   type RolloutChange,
   replacedValuesOf,
 } from "../../../../lib/rollout/health/halt.ts";
-import { type Baseline, emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
+import {
+  type Baseline,
+  emptyBaseline,
+  isReverted,
+} from "../../../../lib/rollout/model/baseline.ts";
 import {
   type Condition,
   condition,
