@@ -25,7 +25,6 @@ import {
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
 import { combineStops, StalePlanError, StopError } from "../../rollout/stop/error.ts";
 import type { NextStep } from "../../rollout/stop/next-step.ts";
-import { nextStepsOf } from "../../rollout/stop/stop.ts";
 import { minorOf } from "../../util/versions.ts";
 import {
   type AskConsent,
@@ -148,7 +147,7 @@ async function assertResumable(context: Context, restore: Restore, error: EtcdHa
   const unfinished = await findUnfinished(context, restore);
   if (unfinished === "resumable") return;
   if (!unfinished) throw error;
-  throw new StopError({ code: "restore-expired", steps: nextStepsOf(error.stop) });
+  throw new StopError({ code: "restore-expired" });
 }
 
 /** Reads the members. Unless the cluster is being replaced, quorum is an error. */

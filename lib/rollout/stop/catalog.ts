@@ -428,7 +428,10 @@ const operations = {
   "restore-expired": () => ({
     headline:
       "etcd has quorum. A restore from this file stopped more than an hour ago, and is not resumed",
-    steps: [command("To finish it, reboot the workers that have not rebooted since.")],
+    steps: [
+      command("To finish it, reboot the workers that have not rebooted since."),
+      command("To take the cluster back to the snapshot again, add --replace."),
+    ],
   }),
   "restore-unfinished": () => ({
     headline: "etcd runs from the snapshot, but the nodes have not all been checked and rebooted",
