@@ -8,7 +8,7 @@ import type { NextStep } from "../../../lib/rollout/stop/next-step.ts";
 import type { Stop } from "../../../lib/rollout/stop/stop.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { Machine } from "../model/machine.ts";
-import { harmfulSchematic, type PatchName } from "../model/machine-config.ts";
+import { brokenReleases, harmfulSchematic, type PatchName } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
 import type { Simulation } from "../simulation.ts";
 import { oneRunNamesOf } from "../stops.ts";
@@ -153,7 +153,9 @@ const wasUpgradedByHand = ({ cluster }: Simulation, version: string) =>
 
 const brokenPatches = [...badPatches, ...harmfulPatches];
 
-const runsBadConfig = ({ isBrokenByConfig, harm }: Machine) => isBrokenByConfig || harm;
+/** A config also names the kubelet's version, which may be a broken release. */
+const runsBadConfig = ({ isBrokenByConfig, harm, active }: Machine) =>
+  isBrokenByConfig || harm || active?.kubeletVersion === brokenReleases.kubelet;
 
 const hasBadEdit = ({ stack }: Simulation) =>
   stack.schematicId === harmfulSchematic ||
