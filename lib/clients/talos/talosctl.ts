@@ -228,8 +228,8 @@ export class Talosctl implements TalosClient {
   }
 
   async timeServerError(address: string) {
-    const query = (server?: string) =>
-      this.call(address, argv`time ${server && argv`--check ${server}`}`).then(
+    const query = (server: string) =>
+      this.call(address, argv`time --check ${server}`).then(
         () => undefined,
         (error: Error) => {
           const [reason] = /error (querying|validating) [NP]TP .*/.exec(error.message) ?? [];
@@ -238,11 +238,11 @@ export class Talosctl implements TalosClient {
         },
       );
     // Without `--check`, Talos asks the config's first server or its default, and none from DHCP.
-    const error = await query();
-    if (!error) return undefined;
     const [status] = await this.get<{ timeServers?: string[] }>(address, "timeservers");
-    const errors = await Promise.all((status?.spec.timeServers ?? []).map(query));
-    return errors.includes(undefined) ? undefined : error;
+    const servers = status?.spec.timeServers ?? [];
+    required(servers.length > 0, "time server");
+    const errors = await Promise.all(servers.map(query));
+    return errors.includes(undefined) ? undefined : errors[0];
   }
 
   async platform(address: string) {

@@ -279,6 +279,11 @@ describe("a node's time servers", () => {
     expect(await talos.timeServerError(c1)).toBe(reason);
   });
 
+  test("do not include Talos's default server, which the node does not use", async () => {
+    mockTalosctl({ ...servers, "time --check": silent, time: "time.cloudflare.com" });
+    expect(await talos.timeServerError(c1)).toBe(reason);
+  });
+
   test("are not blamed if the node does not answer", async () => {
     failWith("connection refused");
     await expect(talos.timeServerError(c1)).rejects.toThrow("connection refused");
