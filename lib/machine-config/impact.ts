@@ -58,7 +58,8 @@ export const unknownKindsIn = (changes: readonly SettingChange[]) => [
   ...new Set(changes.filter(isOfUnknownKind).map(({ path }) => path[0] as string)),
 ];
 
-function onlyAdds({ before, after }: SettingChange): boolean {
+/** Whether a change sets what was unset, or only adds items to a list. */
+export function onlyAdds({ before, after }: SettingChange): boolean {
   if (before === undefined) return true;
   if (!Array.isArray(before) || !Array.isArray(after)) return false;
   return before.every((old) => after.some((item) => isDeepStrictEqual(old, item)));
@@ -113,14 +114,20 @@ export function livePartOf(active: string, target: string, talosVersion: string)
     else if (source.hasIn(section)) destination?.setIn(section, source.getIn(section, true));
     else destination?.deleteIn(section);
   }
-  return [...result.values()]
+  return joinDocuments(result);
+}
+
+/** The inverse of `parseByName`. */
+export function joinDocuments(documents: ReadonlyMap<string, Document>): string {
+  return [...documents.values()]
     .map((document) => document.toString({ directives: false, lineWidth: 0 }))
     .join("---\n");
 }
 
 const documentId = (kind: unknown, name: unknown) => [kind, name].filter(Boolean).join(" ");
 
-function parseByName(config: string): Map<string, Document> {
+/** Parses a config for editing. The keys are those of `Documents`. */
+export function parseByName(config: string): Map<string, Document> {
   // The failsafe schema leaves every scalar as it was written, such as the permissions 0o644.
   const documents = parseAllDocuments(config, {
     schema: "failsafe",

@@ -42,6 +42,12 @@ function inlineNamespaces(...names: string[]): string {
   return JSON.stringify({ cluster: { inlineManifests } });
 }
 
+const gatesPatch = "patches/controller/gates.yaml";
+
+/** Returns a patch that gives the API server these feature gates. */
+const apiServerGates = (gates: string) =>
+  JSON.stringify({ cluster: { apiServer: { extraArgs: { "feature-gates": gates } } } });
+
 /** A pod that never starts, with the label and the container of an API server. */
 const apiServerLookalike = [
   { apiVersion: "v1", kind: "Namespace", metadata: { name: "tenant" } },
@@ -74,6 +80,7 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
   };
   const lab = await Lab.start("upgrade", settings, { files: virtualIpPatch("10.121.0.8") });
   lab.write(manifestsPatch, inlineNamespaces("kept", "removed"));
+  lab.write(gatesPatch, apiServerGates("AllAlpha=false,AuthorizeWithSelectors=true"));
   await step("brings up the older versions", () => lab.upWithoutCheck());
   await lab.writeCredentials();
 
@@ -109,10 +116,13 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
     "schematic.yaml",
     "customization: { systemExtensions: { officialExtensions: [siderolabs/iscsi-tools] } }\n",
   );
+  // The newer API server does not start with AuthorizeWithSelectors.
+  lab.write(gatesPatch, apiServerGates("AllAlpha=false"));
   await lab.configure(newer);
   await step("the preview names the manifests that the upgrade applies again", async () => {
     const preview = await lab.preview();
     expect(preview).toContain("Kubernetes 1.36.3 → 1.37.3: API servers one by one");
+    expect(preview).toMatch(/up-c1 +config: .*feature-gates.*Kubernetes 1.36.3 → /s);
     expect(preview).toMatch(/re-applies.*: kept$/im);
   });
   for (const pattern of killPoints) {

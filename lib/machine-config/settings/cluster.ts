@@ -304,6 +304,8 @@ export const clusterRows = {
     manifest: true,
   },
   proxyImage: { legacy: "cluster.proxy.image", document: "KubeProxyConfig.image", public: true },
+  proxyFlags: { legacy: "cluster.proxy.extraArgs", document: "KubeProxyConfig.extraArgs" },
+  proxyConfiguration: { document: "KubeProxyConfig.config" },
   proxyMode: { legacy: "cluster.proxy.mode", document: "KubeProxyConfig.mode" },
   // The two forms of a switch have opposite values.
   proxySwitch: {

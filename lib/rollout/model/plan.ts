@@ -22,7 +22,8 @@ export interface ShownChange {
 
 /**
  * The part of a run in which an action happens. In order: repairs of unhealthy nodes, Talos
- * upgrades of the control plane, and config changes (which include the workers' upgrades).
+ * upgrades of the control plane, and config changes (which include the workers' upgrades). The
+ * phase `talos` also removes the settings that have to go before a minor upgrade of Kubernetes.
  */
 export type Phase = "repair" | "talos" | "config";
 

@@ -14,7 +14,7 @@ import { listRevertible } from "../validation/downgrade.ts";
 import { findUnmatchedNode } from "../validation/identity.ts";
 import { checkAgainstStack, findClusterRefusals, findHolds } from "../validation/refusals.ts";
 import { planKubernetesUpgrade } from "./kubernetes.ts";
-import { type PlannedNode, planNode } from "./node.ts";
+import { configBeforeKubernetesUpgrade, type PlannedNode, planNode } from "./node.ts";
 import { orderActions } from "./order.ts";
 import { generationsIn } from "./recorded.ts";
 import type { PlanSources } from "./sources.ts";
@@ -76,6 +76,12 @@ export function planChanges(sources: PlanSources): Changes {
   const actions = orderActions(unpaused, inputs);
   const kubernetes = planKubernetesUpgrade(declared, observed, allow);
   const kubernetesUpgrade = held.kubernetes ? undefined : kubernetes.upgrade;
+  const awaitsRemovals = ({ node }: PlannedNode) => {
+    const observedNode = running.find((each) => each.node === node)?.observedNode;
+    return (
+      observedNode && configBeforeKubernetesUpgrade(node, observedNode) !== observedNode.active
+    );
+  };
 
   return {
     paused: nodes.filter(({ node }) => node.paused),
@@ -91,6 +97,8 @@ export function planChanges(sources: PlanSources): Changes {
       ...findUnknownNodes(allow, declared).map(aboutCluster),
       ...findClusterRefusals(declared, observed).map(aboutCluster),
       ...groupFindings(unpaused, "refusals"),
+      // The upgrade would reach a blocked node too, with the settings that the edit removes.
+      ...(kubernetesUpgrade ? groupFindings(unpaused.filter(awaitsRemovals), "blocked") : []),
     ],
     blocked: [...reasons, ...groupFindings(unpaused, "blocked")],
     warnings: [...kubernetes.warnings.map(aboutCluster), ...groupFindings(unpaused, "warnings")],

@@ -203,7 +203,15 @@ export function patchConfig(config: MachineConfig, patch: Patch): MachineConfig 
   const content: Json = typeof patch === "string" ? patches[patch] : patch;
   const [main, ...others] = config.documents;
   const isOther = ({ kind, name }: Json) => kind !== content.kind || name !== content.name;
-  const ignored = { cluster: { apiServer: null, etcd: null, serviceAccount: null } };
+  const ignored = {
+    cluster: {
+      apiServer: null,
+      controllerManager: null,
+      scheduler: null,
+      etcd: null,
+      serviceAccount: null,
+    },
+  };
   const result = configOf(
     content.kind
       ? [main, ...others.filter(isOther), content]
@@ -243,6 +251,14 @@ export const brokenReleases = { apiServer: "v1.35.8", kubelet: "v1.35.9" };
 
 const tagOf = (image: string | undefined) => image?.split(":")[1] ?? "";
 
+/** Whether a component has a gate of another minor version. Only 1.35 knows `OnlyIn35`. */
+function hasUnknownGate(component: Json): boolean {
+  const gates: string = component?.extraArgs?.["feature-gates"] ?? "";
+  return [...gates.matchAll(/OnlyIn(\d+)/g)].some(
+    ([, minor]) => !tagOf(component.image).startsWith(`v1.${minor}.`),
+  );
+}
+
 /** A parsed config. Equal configs have equal texts. */
 export class MachineConfig {
   readonly text: string;
@@ -255,7 +271,10 @@ export class MachineConfig {
   readonly controlPlaneVersion: string;
   /** The serialized settings of each part of a node, for detecting which parts an edit affects. */
   readonly specs: Record<"kubelet" | "pods" | "network" | "boot" | "volumes" | "immutable", string>;
-  /** What this config breaks on a node. `access` is phoebe's access to the Talos API. */
+  /**
+   * What this config breaks on a node. `access` is phoebe's access to the Talos API, and `apiServer`
+   * stands for all of the control plane's pods.
+   */
   readonly breaks: Record<"apiServer" | "kubelet" | "etcd" | "boot" | "access", boolean>;
   /** Whether Talos's controller fails to render the control plane's pods from it. */
   readonly cannotRenderPods: boolean;
@@ -271,7 +290,8 @@ export class MachineConfig {
     const { machine, cluster } = this.documents[0];
     const rules = this.ofKind("NetworkRuleConfig");
     const etcd = cluster.etcd ?? this.ofKind("EtcdMemberConfig")[0];
-    const crashes = (component: Json) => component?.extraArgs?.["unknown-flag"] !== undefined;
+    const crashes = (component: Json) =>
+      component?.extraArgs?.["unknown-flag"] !== undefined || hasUnknownGate(component);
 
     this.machine = machine;
     this.role = machine.type;
@@ -287,7 +307,8 @@ export class MachineConfig {
     };
     this.breaks = {
       apiServer:
-        crashes(cluster.apiServer) || this.controlPlaneVersion === brokenReleases.apiServer,
+        [cluster.apiServer, cluster.controllerManager, cluster.scheduler].some(crashes) ||
+        this.controlPlaneVersion === brokenReleases.apiServer,
       kubelet: crashes(machine.kubelet) || this.kubeletVersion === brokenReleases.kubelet,
       etcd: crashes(etcd),
       boot: machine.files?.some(({ path }: Json) => !path.startsWith("/var/")) ?? false,

@@ -1,0 +1,130 @@
+/**
+ * Splits an edit of the Kubernetes components' settings around a minor upgrade. The new version may
+ * reject what the edit removes, and the old version what it adds. phoebe cannot know all such
+ * settings, so in between, a component gets only what both configs have.
+ */
+
+import { type Document, isMap, parseDocument, stringify } from "yaml";
+import { diffTrees } from "../util/diff.ts";
+import { minorOf } from "../util/versions.ts";
+import { joinDocuments, onlyAdds, parseByName } from "./impact.ts";
+import { type Component, versionIn } from "./kubernetes-versions.ts";
+import { isWithin, pathOf } from "./lookup.ts";
+import { changesBetween, documentId, documentsIn, type SettingChange } from "./parse.ts";
+import { readSetting } from "./read.ts";
+import type { SettingName } from "./settings.ts";
+
+/** The rows that a component reads. `section` is written either as legacy keys or as documents. */
+interface ComponentRows {
+  readonly section: SettingName;
+  readonly flags: SettingName;
+  readonly others: readonly SettingName[];
+}
+
+const componentRows: Record<Component, ComponentRows> = {
+  "kube-apiserver": {
+    section: "apiServer",
+    flags: "apiServerFlags",
+    others: ["apiServer", "admissionControl", "auditPolicy", "authorizers", "authentication"],
+  },
+  "kube-controller-manager": {
+    section: "controllerManager",
+    flags: "controllerManagerFlags",
+    others: ["controllerManager"],
+  },
+  "kube-scheduler": { section: "scheduler", flags: "schedulerFlags", others: ["scheduler"] },
+  "kube-proxy": { section: "proxy", flags: "proxyFlags", others: ["proxyConfiguration"] },
+  kubelet: { section: "kubelet", flags: "kubeletFlags", others: ["kubeletConfiguration"] },
+};
+
+/** These belong to the upgrade itself or to the endpoint, and keep their place in a run. */
+const keptSettings = [
+  "apiServerImage",
+  "controllerManagerImage",
+  "schedulerImage",
+  "apiServerPort",
+  "apiServerNames",
+  "tokenIssuer",
+] as const;
+
+/** The flags whose value is a comma-separated list of names that versions add and drop. */
+const listFlags = /^(feature-gates|runtime-config|(en|dis)able-admission-plugins|controllers)$/;
+
+/** Lists the components that have an older minor version in `config` than in `declared`. */
+export function componentsBehind(config: string, declared: string): Component[] {
+  return (Object.keys(componentRows) as Component[]).filter((component) => {
+    const [from, to] = [versionIn(config, component), versionIn(declared, component)];
+    return from && to && minorOf(from) < minorOf(to);
+  });
+}
+
+/**
+ * Returns `config` without those settings of the components that `other` lacks. A setting that has
+ * another value in `other` gets that value. Nothing is added, and no version changes.
+ */
+export function keepCommonSettings(
+  config: string,
+  other: string,
+  components: readonly Component[],
+): string {
+  const changes = components
+    .flatMap((component) => changesOf(componentRows[component], config, other))
+    .filter(({ path }) => !keptSettings.some((name) => isWithin(path, name)))
+    .map((change) => ({ ...change, after: commonValueOf(change) }))
+    .filter(({ before, after }) => before !== after);
+  if (changes.length === 0) return config;
+
+  const documents = parseByName(config);
+  for (const change of changes) applyChange(documents, change);
+  return joinDocuments(documents);
+}
+
+/** The changes of a component's settings, at the paths that they have in `config`. */
+function changesOf(
+  { section, flags, others }: ComponentRows,
+  config: string,
+  other: string,
+): SettingChange[] {
+  const [before, after] = [documentsIn(config), documentsIn(other)];
+  const [form, otherForm] = [before, after].map((documents) =>
+    readSetting(documents, section, "document") === undefined ? "legacy" : "document",
+  );
+  // Only the flags have the same shape in both forms.
+  if (form && form !== otherForm) {
+    const path = pathOf(flags, form).split(".");
+    return diffTrees(readSetting(before, flags), readSetting(after, flags), path);
+  }
+  const changes = changesBetween(config, other).filter(({ path }) =>
+    [flags, ...others].some((name) => isWithin(path, name)),
+  );
+  // A renamed document, such as an authorizer, has to stay until its replacement arrives.
+  const isReplaced = ({ path }: SettingChange) =>
+    path.length === 1 && changes.some((added) => added.path.join() === path[0] && !added.before);
+  return changes.filter((change) => !isReplaced(change));
+}
+
+/** The value that a setting has while it is neither removed nor added. Undefined means unset. */
+function commonValueOf(change: SettingChange): unknown {
+  const { path, before, after } = change;
+  if (onlyAdds(change)) return before;
+  if (after === undefined || !listFlags.test(path.at(-1) ?? "")) return after;
+  const itemsIn = (list: unknown) => String(list).replaceAll(" ", "").split(",");
+  const common = itemsIn(before).filter((item) => itemsIn(after).includes(item));
+  return common.length === itemsIn(before).length ? before : common.join(",") || undefined;
+}
+
+function applyChange(documents: Map<string, Document>, { path, name, after }: SettingChange) {
+  const [kind = "", ...belowKind] = path;
+  const [id, keys] = /^[A-Z]/.test(kind) ? [documentId({ kind, name }), belowKind] : ["", path];
+  const document = documents.get(id) as Document;
+  if (keys.length === 0) documents.delete(id);
+  else if (after === undefined) deleteWithEmptyParents(document, keys);
+  else document.setIn(keys, parseDocument(stringify(after), { schema: "failsafe" }).contents);
+}
+
+function deleteWithEmptyParents(document: Document, keys: readonly string[]): void {
+  document.deleteIn(keys);
+  const parent = document.getIn(keys.slice(0, -1));
+  if (keys.length > 1 && isMap(parent) && parent.items.length === 0)
+    deleteWithEmptyParents(document, keys.slice(0, -1));
+}

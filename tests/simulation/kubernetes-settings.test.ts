@@ -1,0 +1,96 @@
+/** An edit of the components' settings that comes with a minor upgrade of Kubernetes. */
+
+import { expect, test } from "vitest";
+import { converge, previewText } from "./helpers.ts";
+import { Simulation } from "./simulation.ts";
+import { actionsOf } from "./stops.ts";
+
+/** A patch that gives every component these feature gates. Only 1.35 accepts `OnlyIn35`. */
+function gates(list: string) {
+  const component = { extraArgs: { "feature-gates": list } };
+  return {
+    machine: { kubelet: component },
+    cluster: { apiServer: component, controllerManager: component, scheduler: component },
+  };
+}
+const dropped = gates("Kept=true,OnlyIn35=true");
+const replaced = gates("Kept=true,OnlyIn36=true");
+
+/** A cluster on 1.35 that declares 1.36, and still has the gate that 1.36 drops. */
+async function upgradingCluster(controlPlane = 3) {
+  const sim = await Simulation.running({ controlPlane, workers: 1, patches: [dropped] });
+  sim.stack.kubernetesVersion = "v1.36.0";
+  return sim;
+}
+
+/** Collects the nodes that have a config with which a component crashes, during the next run. */
+function watchCrashes(sim: Simulation): Set<string> {
+  const crashed = new Set<string>();
+  sim.onEveryCall(() => {
+    for (const { hostname, active } of sim.cluster.machines)
+      if (active?.breaks.apiServer || active?.breaks.kubelet) crashed.add(hostname);
+  });
+  return crashed;
+}
+
+test.each([1, 3])("a removed gate goes before the version, on %i nodes", async (size) => {
+  const sim = await upgradingCluster(size);
+  sim.stack.revert(dropped);
+  expect(await previewText(sim)).toMatch(/c1 +config: .*feature-gates.*Kubernetes 1.35.1 → 1.36/s);
+  const crashed = watchCrashes(sim);
+  await converge(sim);
+  expect([...crashed]).toEqual([]);
+});
+
+test("an added gate follows the version, and costs no further restart", async () => {
+  const sim = await Simulation.running();
+  sim.stack.kubernetesVersion = "v1.36.0";
+  sim.stack.patch(replaced);
+  expect((await converge(sim)).changes[0]).toMatch(/^upgradeKubernetes/);
+});
+
+test("a gate is replaced by a new one, together with a Talos upgrade", async () => {
+  const sim = await upgradingCluster();
+  sim.stack.talosVersion = "v1.14.2";
+  sim.stack.patch(replaced);
+  const crashed = watchCrashes(sim);
+  await converge(sim);
+  expect([...crashed]).toEqual([]);
+});
+
+test.each([1, 3])(
+  "one run repairs a failed upgrade of %i nodes, and breaks no other",
+  async (size) => {
+    const sim = await upgradingCluster(size);
+    expect(actionsOf(await sim.up())[0]).toBe("fix-config");
+    sim.stack.patch(replaced);
+    const crashed = watchCrashes(sim);
+    await converge(sim);
+    expect([...crashed]).toEqual(["c1"]);
+  },
+);
+
+test("the rerun after a kill gives the old version no new gate", async () => {
+  const sim = await upgradingCluster();
+  sim.stack.patch(replaced);
+  sim.after("applyConfig c2 no-reboot", () => sim.kill());
+  await sim.up();
+  const crashed = watchCrashes(sim);
+  await converge(sim);
+  expect([...crashed]).toEqual([]);
+});
+
+test("a blocked node that would keep the gate stops the run before the upgrade", async () => {
+  const sim = await upgradingCluster();
+  sim.stack.revert(dropped);
+  sim.drift("c2", "needsReboot");
+  expect((await sim.up()).changes).toEqual([]);
+  await converge(sim, { allow: ["drift/c2"] });
+});
+
+test("a patch upgrade applies the whole edit afterwards", async () => {
+  const sim = await upgradingCluster();
+  sim.stack.kubernetesVersion = "v1.35.2";
+  sim.stack.revert(dropped);
+  expect((await converge(sim)).changes[0]).toMatch(/^upgradeKubernetes/);
+});
