@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { ClientError } from "../../lib/util/errors.ts";
 import { converge, recordCalls, smallCluster, throwing } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
+import { defaultTimeouts } from "./stack.ts";
 
 const createPod = "POST /api/v1/namespaces/kube-system/pods";
 const probeCalls = /POST .*\/(pods|jobs)$|timeServerError/;
@@ -146,5 +147,52 @@ describe("a new node", () => {
     sim.cluster.probePods.areRefused = true;
     sim.addNode("w2");
     expect((await converge(sim)).log.join("\n")).toMatch(/warning: w2 .*test pod was refused/);
+  });
+});
+
+describe("with the default timeout of ten minutes", () => {
+  const cluster = () => smallCluster({ stack: defaultTimeouts });
+
+  test.each(["missingRuntime", "deadNameserver", "deadTimeServer"] as const)(
+    "%s is rolled back within 90 seconds",
+    async (patch) => {
+      const sim = await cluster();
+      const w1 = sim.machine("w1");
+      const previous = w1.active;
+      sim.stack.patch(patch, "w1");
+      const times: number[] = [];
+      sim.onEveryCall(() => w1.active !== previous && times.push(sim.cluster.scheduler.now));
+      expect((await sim.up()).stops.map(({ code }) => code)).toEqual(["rolled-back"]);
+      expect(Math.max(...times) - Math.min(...times)).toBeLessThan(90);
+    },
+  );
+
+  test.each([
+    ["kubelet", "applyConfig w1 no-reboot", 60],
+    ["needsReboot", "reboot w1", 170],
+  ] as const)(
+    "the edit %s passes if, after %s, pulls fail for %i s",
+    async (patch, call, seconds) => {
+      const sim = await cluster();
+      sim.stack.patch(patch, "w1");
+      sim.after(
+        (each) => each === call,
+        () => {
+          sim.inject("pullFails", "w1");
+          sim.later(seconds, () => sim.machine("w1").faults.clear());
+        },
+      );
+      await converge(sim);
+    },
+  );
+
+  test("an upgrade, which is not rolled back, waits for the registry", async () => {
+    const sim = await cluster();
+    sim.stack.node("w1").talosVersion = "v1.14.2";
+    sim.after("upgrade w1", () => {
+      sim.inject("pullFails", "w1");
+      sim.later(400, () => sim.machine("w1").faults.clear());
+    });
+    await converge(sim);
   });
 });

@@ -61,6 +61,11 @@ export interface Verification {
   readonly minReadySeconds?: number;
   /** Whether a crash loop ends the wait at once, because no earlier config can be its cause. */
   readonly failsFast?: boolean;
+  /**
+   * How long a probe may keep failing on an otherwise healthy node, before that ends the wait. If
+   * absent, the probe has until the timeout.
+   */
+  readonly probeSeconds?: number;
   /** The labels and taints to give a worker's Node. If absent, they are left alone. */
   readonly metadata?: NodeMetadata;
   /** How long to wait beyond `phoebe:nodeTimeout`. */
@@ -118,7 +123,7 @@ export async function readSystemState(context: Context, node: NodeRef): Promise<
   return (await waitFor(context, nameOf(node), read))[0] as SystemState;
 }
 
-/** How many readings in a row must show a final fault before it ends the wait. */
+/** How many readings in a row must show a final fault, or a failed probe, before the wait ends. */
 const finalReadings = 3;
 
 /**
@@ -133,7 +138,7 @@ export async function verifyNode(
   node: NodeRef,
   verification: Verification,
 ): Promise<void> {
-  const { config, otherConfigs = [], extraSeconds = 0 } = verification;
+  const { config, otherConfigs = [], extraSeconds = 0, probeSeconds = Infinity } = verification;
   const { minReadySeconds = context.cluster.minReadySeconds } = verification;
   const quote = (faults: readonly Condition[]) => [
     ...new Set(faults.map((fault) => quoteFault(fault, [config, ...otherConfigs]))),
@@ -145,12 +150,15 @@ export async function verifyNode(
   let last: Judgement = { faults: [], excused: [] };
   let timesFinal = 0;
   let firstStarts: Judgement["starts"];
+  /** When each of the probe runs began that have failed since the node last had another fault. */
+  let probeFailures: number[] = [];
   const read = async () => {
     last = await readAndJudge(context, node, verification, firstStarts);
     if (last.faults.some(({ type }) => type === "Stable")) firstStarts = undefined;
     timesFinal = last.faults.some(isFinal) ? timesFinal + 1 : 0;
     if (timesFinal >= finalReadings) throw failure(quote(last.faults.filter(isFinal)));
     if (last.faults.length === 0) return;
+    probeFailures = [];
     // A reading takes many requests, to a node that may be starting.
     await sleep(context, 1);
     throw new UnmetError(quote(last.faults));
@@ -166,12 +174,18 @@ export async function verifyNode(
   const probe = async () => {
     const { before } = last;
     const types = probesAfter(before).filter((type) => !probed.some((each) => each.type === type));
+    const startedAt = context.clock.now();
     const conditions = await runProbes(context, node, config, types);
     const allow = allowedIn(context);
     const faults = findFaults(conditions, { before, earlier: "inessential", allow });
     probed.push(...conditions.filter((each) => !faults.includes(each)));
     last = { ...last, faults };
-    if (faults.length > 0) throw new UnmetError(quote(faults));
+    if (faults.length === 0) return;
+    probeFailures = failing(faults).length > 0 ? [...probeFailures, startedAt] : [];
+    const failedSeconds = startedAt - (probeFailures[0] ?? startedAt);
+    if (probeFailures.length >= finalReadings && failedSeconds >= probeSeconds)
+      throw failure(quote(faults));
+    throw new UnmetError(quote(faults));
   };
   let readAgainAt: number | undefined;
   const check = async () => {

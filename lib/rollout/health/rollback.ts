@@ -3,7 +3,8 @@
  * previous config is the better one:
  *
  * - A config is rolled back if a condition of its node that was True in the reading from before the
- *   change is False when verification gives up: at the timeout, or at a new crash loop.
+ *   change is False when verification gives up: at the timeout, at a new crash loop, or when a
+ *   probe keeps failing.
  * - A volume, key, module, sysctl or extension that the change edits counts as having been True.
  * - The only control plane node's API server counts as False if it does not answer.
  * - If the node was broken in that reading, only a new crash loop counts.
