@@ -3,6 +3,7 @@
 import { hash } from "node:crypto";
 import { identityOf, type Release, releaseKeyOf } from "../config/apps/types.ts";
 import type { DeclaredNode, OpenedStack } from "../config/load.ts";
+import { isoUrl } from "../config/machines/boot-images.ts";
 import { talosVersionOf } from "../config/node-versions.ts";
 import { deploysCni } from "../machine-config/addons.ts";
 import { imageTraitsOf } from "../machine-config/image-traits.ts";
@@ -57,6 +58,9 @@ export function declare(stack: OpenedStack): Declared {
       stack.nodes
         .find((node) => node.hostname === hostname)
         ?.patches.find(({ text }) => text.includes(value))?.file,
+    isoUrls: Object.fromEntries(
+      stack.nodes.map((node) => [node.hostname, isoUrl({ ...stack, ...node })]),
+    ),
     maxUnavailableWorkers: stack.maxUnavailableWorkers,
     // Releases need a pod network, so a stack that installs any must get a CNI from somewhere. A
     // `crds` release installs only its CRDs, and runs no pods.

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 import type { MachineFacts } from "../../lib/clients/talos/api.ts";
 import { formatFinding } from "../../lib/rollout/format/plan.ts";
+import { ClientError } from "../../lib/util/errors.ts";
 import { converge, expectStopped, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
 import type { Patch } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
@@ -259,4 +260,32 @@ test.each<[string, Partial<MachineFacts>, Patch[], RegExp]>([
 ])("%s", async (_, facts, patches, expected) => {
   reports(facts);
   expect(await findingsOf(newCluster(...patches))).toMatch(expected);
+});
+
+describe("a machine that has booted an older ISO", () => {
+  const iso = "https://factory.test/v1.14.1.iso";
+  const discovery = document("DiscoveryServiceConfig", "default");
+
+  test.each<[string, string, Patch[], string, string]>([
+    ["a document that it lacks", "v1.13.3", [discovery], "v1.35.1", "refused"],
+    ["a Kubernetes that it does not support", "v1.13.3", [], "v1.37.0", "refused"],
+    ["a config that it may accept", "v1.13.3", [], "v1.35.1", "warned"],
+  ])("is told which ISO to boot, for %s", async (_, talosVersion, patches, kubernetes, verdict) => {
+    reports({ talosVersion });
+    const sim = newCluster(...patches);
+    sim.stack.kubernetesVersion = kubernetes;
+    expect(await findingsOf(sim)).toMatch(new RegExp(`^${verdict} c1: .*v1.13.3.*${iso}`));
+  });
+
+  test("of the same minor version is installed", async () => {
+    reports({ talosVersion: "v1.14.0" });
+    expect(await findingsOf(newCluster(discovery))).toBe("");
+  });
+
+  test("that talosctl cannot read is not taken for one with a wrong certificate", async () => {
+    const sim = await smallCluster();
+    rewriteTalos("maintenanceStage", throwing(new ClientError("unsupported", "not authorized")));
+    sim.addNode("w2");
+    expect(await findingsOf(sim)).toMatch(/w2: .*too old.*Boot it from the ISO/);
+  });
 });

@@ -92,7 +92,13 @@ export class Stack {
       healthChecks: this.healthChecks,
     };
     const apps = { expectsCni: true, apps: [], localApiClients: this.localApiClients };
-    return { cluster, kubernetesVersion, nodes, maxUnavailableWorkers, ...apps };
+    const isoUrls = Object.fromEntries(
+      nodes.map(({ hostname, talosVersion }) => [
+        hostname,
+        `https://factory.test/${talosVersion}.iso`,
+      ]),
+    );
+    return { cluster, kubernetesVersion, nodes, isoUrls, maxUnavailableWorkers, ...apps };
   }
 
   #select(hostnames: readonly string[]): StackNode[] {

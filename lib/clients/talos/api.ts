@@ -174,6 +174,8 @@ export interface MachineFacts {
   readonly addresses: readonly string[];
   /** Whether its firmware enforces SecureBoot. */
   readonly secureBoot: boolean;
+  /** The version that it has booted, such as `v1.14.1`. Empty if it does not say. */
+  readonly talosVersion: string;
   /** Of the image that it has booted, such as `metal`. Empty if it does not say. */
   readonly platform: string;
   /** The YAML of that image's schematic. Empty if it does not say. */
@@ -291,7 +293,8 @@ export interface TalosQueries {
 
   /**
    * Reads the stage of a machine in maintenance mode, without credentials. If the machine already
-   * has a config, this rejects with an `untrusted` error.
+   * has a config, this rejects with an `untrusted` error. If its Talos is too old for talosctl to
+   * read it, the error is `unsupported`.
    */
   maintenanceStage(address: string): Promise<string>;
   /** Reads the links, firmware and image of a machine in maintenance mode. */

@@ -237,6 +237,9 @@ function kindOf(output: string): FailureKind {
   if (/already in progress/.test(output)) return "unavailable";
   // talosctl 1.15 no longer falls back to the image API that Talos had up to 1.12.
   if (output.includes("unknown service machine.ImageService")) return "unsupported";
+  // `talosctl get` first asks for the version, which Talos 1.12 does not tell in maintenance mode.
+  if (/getting server version: .*code = (PermissionDenied|Unimplemented)/.test(output))
+    return "unsupported";
   if (/code = (InvalidArgument|FailedPrecondition)/.test(output)) return "rejected";
   if (/upgrade failed with exit code|error pulling upgrade image/.test(output)) return "rejected";
   if (/unknown (certificate )?authority|certificate required|bad certificate/.test(output))

@@ -421,19 +421,22 @@ export class Talosctl implements TalosClient {
   async machineFacts(address: string): Promise<MachineFacts> {
     const specs = async <T>(type: string) =>
       (await this.getInMaintenance<T>(address, type)).map(({ spec }) => spec);
-    const [links, addresses, [security], [metadata], extensions, memory] = await Promise.all([
-      this.links(address, "maintenance"),
-      specs<{ address: string; scope?: string }>("addresses"),
-      specs<{ secureBoot?: boolean }>("securitystate"),
-      specs<{ platform?: string }>("platformmetadata"),
-      specs<{ metadata: { name: string; extraInfo?: string } }>("extensions"),
-      specs<{ sizeMiB?: number }>("memorymodules"),
-    ]);
+    const [links, addresses, [security], [metadata], extensions, memory, [version]] =
+      await Promise.all([
+        this.links(address, "maintenance"),
+        specs<{ address: string; scope?: string }>("addresses"),
+        specs<{ secureBoot?: boolean }>("securitystate"),
+        specs<{ platform?: string }>("platformmetadata"),
+        specs<{ metadata: { name: string; extraInfo?: string } }>("extensions"),
+        specs<{ sizeMiB?: number }>("memorymodules"),
+        specs<{ version?: string }>("version"),
+      ]);
     const schematic = extensions.find(({ metadata }) => metadata.name === "schematic");
     return {
       links,
       addresses: addresses.filter(({ scope }) => scope === "global").map((each) => each.address),
       secureBoot: security?.secureBoot ?? false,
+      talosVersion: version?.version ?? "",
       platform: metadata?.platform ?? "",
       schematic: schematic?.metadata.extraInfo ?? "",
       memoryMebibytes: memory.reduce((sum, { sizeMiB = 0 }) => sum + sizeMiB, 0),

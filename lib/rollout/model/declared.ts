@@ -76,6 +76,8 @@ export interface Declared {
   readonly localApiClients: readonly { readonly release: string; readonly port: number }[];
   /** Returns the path of the first of a node's patch files that contains `value`, for messages. */
   readonly findPatch?: (hostname: string, value: string) => string | undefined;
+  /** The URL of each node's ISO, by hostname, for messages. */
+  readonly isoUrls?: Readonly<Record<string, string>>;
 }
 
 /** Whether a node has the control plane role. */

@@ -222,10 +222,15 @@ export async function identify(
   if (!(systems instanceof RetryableError))
     return { state: "configured", ...(systems[0] as SystemState) };
   if (failedAs(stage, "untrusted") && failedAs(systems, "untrusted")) return { state: "foreign" };
+  if (failedAs(stage, "unsupported")) return unreachable(tooOldToRead);
 
   const isCertificate = failedAs(systems, "certificate");
   return unreachable(systems.message + (isCertificate ? " (is its clock right?)" : ""));
 }
+
+const tooOldToRead =
+  "it is in maintenance mode, with a Talos that is too old to be read. Boot it from the ISO that " +
+  "phoebe render names above its config";
 
 const unreachable = (reason: string): ObservedNode => ({ state: "unreachable", reason });
 

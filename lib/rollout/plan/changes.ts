@@ -44,6 +44,7 @@ export function planChanges(sources: PlanSources): Changes {
   const { held, reasons } = findHolds(declared, running, outdatedKubernetes, allow);
   const inputs = {
     findPatch: declared.findPatch,
+    isoUrls: declared.isoUrls,
     observed,
     outdatedKubernetes,
     held,

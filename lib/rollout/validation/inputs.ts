@@ -5,7 +5,7 @@ import type { Prevented } from "../model/plan.ts";
 import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 
 /** What a node's plan depends on besides its declaration. */
-export interface PlanInputs extends Pick<Declared, "findPatch"> {
+export interface PlanInputs extends Pick<Declared, "findPatch" | "isoUrls"> {
   readonly observed: Observed;
   /** The control plane's oldest Kubernetes version, unless all of it runs the declared one. */
   readonly outdatedKubernetes: string | undefined;

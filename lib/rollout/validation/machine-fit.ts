@@ -11,8 +11,9 @@ import {
 } from "../../machine-config/cluster-subnets.ts";
 import { imageTraitsOf } from "../../machine-config/image-traits.ts";
 import { bytesOf } from "../../machine-config/install-disk.ts";
+import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { findBondsOfOwnVlan, isPhysical, type LinkUse } from "../../machine-config/links.ts";
-import { isKnownKind } from "../../machine-config/lookup.ts";
+import { isKnownKind, settingsWith } from "../../machine-config/lookup.ts";
 import {
   addressOfCidr,
   endsDefaultDhcp,
@@ -21,7 +22,8 @@ import {
   virtualIpsIn,
 } from "../../machine-config/network.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
-import { kindInKey, readAll } from "../../machine-config/read.ts";
+import { kindInKey, readAll, readByDocument } from "../../machine-config/read.ts";
+import { settings } from "../../machine-config/settings.ts";
 import {
   describeNoRoom,
   fillsDisk,
@@ -31,6 +33,7 @@ import {
 } from "../../machine-config/volume-layout.ts";
 import { volumeKeysIn } from "../../machine-config/volumes.ts";
 import { subnetsOverlap } from "../../util/address.ts";
+import { findIncompatibility, minorOf } from "../../util/versions.ts";
 import { valueAt } from "../../util/yaml.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
@@ -46,13 +49,15 @@ const gibibyte = 2 ** 30;
 export function checkMachineFit(
   node: NodeSpec,
   { facts, disks }: { readonly facts?: ObservedFacts; readonly disks?: InstallDisks },
-  { allow, allowedForRun }: Pick<PlanInputs, "allow" | "allowedForRun">,
+  { allow, allowedForRun, isoUrls }: Pick<PlanInputs, "allow" | "allowedForRun" | "isoUrls">,
 ): Required<Findings> {
   if (!facts) return mergeFindings([]);
   const network = mergeFindings([checkLinks(node, facts), checkAddresses(node, facts)]);
   const { refusals, warnings } = mergeFindings([
     mayGainLinks(node, facts) ? asWarnings(network) : network,
     disks ? checkVolumes(node, facts, disks) : {},
+    // actions/install.ts deals with an older Talos on the disk.
+    disks?.talosOn ? {} : checkBootedVersion(node, facts, isoUrls?.[node.hostname]),
     checkBoot(node, facts, disks),
     checkMemory(node, facts),
   ]);
@@ -222,6 +227,29 @@ function checkSize(path: string, size: number, neededBytes: number): Findings {
     return finding(true, `${has}, and its volumes need ${format(neededBytes)}. ${advice}`);
   }
   return size < minDiskBytes ? finding(false, `${has}, which is below Talos's minimum`) : {};
+}
+
+/**
+ * Checks that the Talos on the boot medium, which validates the first config, can read it. An older
+ * Talos installs the declared one if it can, as it often does with an older `talosContract`.
+ */
+function checkBootedVersion(node: NodeSpec, facts: ObservedFacts, isoUrl?: string): Findings {
+  const booted = facts.talosVersion;
+  if (!booted || minorOf(booted) >= minorOf(node.talosVersion)) return {};
+  const documents = documentsIn(node.machineConfig);
+  const hasNewerDocument = settingsWith("forms").some(
+    (name) =>
+      minorOf(settings[name].forms.since) > minorOf(booted) &&
+      [...readByDocument(documents, name).values()].some((value) => value !== undefined),
+  );
+  const kubernetesVersion = versionIn(node.machineConfig, "kubelet");
+  const isCertain =
+    hasNewerDocument || !!(kubernetesVersion && findIncompatibility(booted, kubernetesVersion));
+  return finding(
+    isCertain,
+    `it has booted Talos ${booted}, which ${isCertain ? "rejects" : "may reject"} its config. ` +
+      `Boot it from the ISO of ${node.talosVersion}${isoUrl ? ` (${isoUrl})` : ""}`,
+  );
 }
 
 /** Checks that the firmware will start the installed image, and that it can unlock its volumes. */

@@ -201,7 +201,9 @@ export function partitionsOf({ hasEtcdPartition }: Machine): Partition[] {
 }
 
 /** What a machine reports in maintenance mode. */
-export function factsOf({ links, dhcpAddress, address }: Machine): MachineFacts {
-  const image = { secureBoot: false, platform: "metal", schematic: "" };
+export function factsOf(machine: Machine): MachineFacts {
+  const { links, dhcpAddress, address } = machine;
+  const { talosVersion } = machine.image;
+  const image = { talosVersion, secureBoot: false, platform: "metal", schematic: "" };
   return { links, addresses: [`${dhcpAddress ?? address}/24`], memoryMebibytes: 8192, ...image };
 }

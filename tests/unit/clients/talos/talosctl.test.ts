@@ -315,3 +315,10 @@ describe("line breaks in a node's answer", () => {
     ]);
   });
 });
+
+test("a Talos that does not tell its version in maintenance mode is unsupported", async () => {
+  failWith(
+    `${c1}: error getting server version: rpc error: code = Unimplemented desc = API is not implemented in maintenance mode`,
+  );
+  await expect(talos.maintenanceStage(c1)).rejects.toMatchObject({ kind: "unsupported" });
+});
