@@ -165,8 +165,9 @@ export const nameKinds: readonly NameKind[] = [
     pattern: matching(word),
     allows:
       "A machine is installed although it seems to lack a link, an address or the disk space " +
-      "that its config needs. If it does, it has to be reset",
-    ends: "When the node is installed",
+      "that its config needs. If it does, it has to be reset. A running node's virtual IP moves " +
+      "to a link that it seems to lack. If all nodes do, the cluster's endpoint goes down",
+    ends: "When the node is installed, or has the link",
     mayLast: true,
   },
   {

@@ -154,7 +154,7 @@ describe("links", () => {
 
   test("an edit that names a missing one gets a warning", async () => {
     const sim = await smallCluster();
-    sim.stack.patch(vip("enp3s0"), "c1");
+    sim.stack.patch(dhcp("enp3s0"), "c1");
     expect(await findingsOf(sim)).toMatch(/^warned.*link enp3s0.*It has eth0/);
   });
 });
@@ -287,5 +287,45 @@ describe("a machine that has booted an older ISO", () => {
     rewriteTalos("maintenanceStage", throwing(new ClientError("unsupported", "not authorized")));
     sim.addNode("w2");
     expect(await findingsOf(sim)).toMatch(/w2: .*too old.*Boot it from the ISO/);
+  });
+});
+
+describe("a running node's virtual IP", () => {
+  const spare = document("DHCPv4Config", "enp3s0");
+  const module = document("KernelModuleConfig", "thunderbolt");
+  const bond = document("BondConfig", "bond0", { links: ["eth0"] });
+
+  test("is not moved to a link that the machines lack, unless that is allowed", async () => {
+    const sim = await Simulation.running();
+    sim.stack.patch("virtualIpOnMissingLink");
+    expectStopped(await sim.up(), /link enp3s0.*It has eth0.*PHOEBE_ALLOW=machine\/c1/);
+    sim.stack.allow = ["machine/c1", "machine/c2", "machine/c3"];
+    expect(await findingsOf(sim)).toMatch(/^warned c1, c2, c3: .*link enp3s0/);
+  });
+
+  test.each<[string, Patch[], Patch[], RegExp]>([
+    ["a missing link that is already named", [spare], [vip("enp3s0")], /^refused.*enp3s0/],
+    ["a link that a new module may add", [], [module, vip("tb0")], /^warned.*tb0/],
+    ["a link that a loaded module has not added", [module], [vip("tb0")], /^refused.*tb0/],
+    ["a new bond", [], [bond, vip("bond0")], nothing],
+  ])("moves to %s", async (_, patches, edit, expected) => {
+    const sim = await smallCluster({ patches });
+    for (const patch of edit) sim.stack.patch(patch, "c1");
+    expect(await findingsOf(sim)).toMatch(expected);
+  });
+
+  test("does not lose its bond", async () => {
+    const sim = await smallCluster({ patches: [bond, vip("bond0")] });
+    sim.machine("c1").links.push({ id: "bond0", type: "ether", kind: "bond" });
+    sim.stack.revert(bond, "c1");
+    expect(await findingsOf(sim)).toMatch(/^refused.*bond0/);
+  });
+
+  test("that already lacks its link does not prevent another edit", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch(vip("enp3s0"), "c1");
+    sim.drift("c1", vip("enp3s0"));
+    sim.stack.patch(document("DHCPv4Config", "eth0"), "c1");
+    expect(await findingsOf(sim)).toBe("");
   });
 });

@@ -7,7 +7,6 @@ import { overlaps } from "../../machine-config/lookup.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { volumeLayoutIn } from "../../machine-config/volume-layout.ts";
 import type { ReadContext } from "../model/context.ts";
-import { orUnknown } from "../model/wait.ts";
 import type { InstallDisks } from "./install-disk.ts";
 
 /** A machine's facts, compared with its config. */
@@ -44,29 +43,33 @@ export async function readMachineFacts(
   return { ...facts, linkUses: await findLinkUses(config, facts.links), volumeDisks };
 }
 
-/** The links of a config that a machine lacks, and those that it has. */
-export interface MissingLinks {
-  readonly uses: readonly LinkUse[];
+/** A running node's links, and what its configs make of them before and after an edit. */
+export interface EditedLinks {
   readonly links: readonly NetworkLink[];
+  readonly before: readonly LinkUse[];
+  readonly after: readonly LinkUse[];
 }
 
-/** Finds the links that an edit names and a running node lacks. It is only for a warning. */
-export async function readMissingLinks(
+/**
+ * Reads a running node's links. Undefined unless the edit is about links or virtual IPs.
+ *
+ * @throws {ClientError} If the request fails.
+ */
+export async function readEditedLinks(
   { talos }: ReadContext,
   address: string,
   active: string,
   declared = active,
-): Promise<MissingLinks | undefined> {
-  const findNew = async (links: readonly NetworkLink[]) => {
-    const known = (await findLinkUses(active, links)).flatMap(({ missing }) => missing);
-    return (await findLinkUses(declared, links)).filter(({ missing }) =>
-      missing.some((name) => !known.includes(name)),
-    );
-  };
+): Promise<EditedLinks | undefined> {
   const editsLinks = changesBetween(active, declared).some(
     ({ path }) => overlaps(path, "links") || overlaps(path, "virtualIps"),
   );
-  const links = editsLinks ? await orUnknown(talos.links(address, "configured")) : undefined;
-  const uses = links ? await findNew(links) : [];
-  return links && uses.length > 0 ? { uses, links } : undefined;
+  if (!editsLinks) return undefined;
+  const links = await talos.links(address, "configured");
+  const before = await findLinkUses(active, links);
+  // The active config's bonds, bridges and VLANs only stay if the declared one creates them too.
+  const isCreated = ({ id, kind = "" }: NetworkLink) =>
+    ["bond", "bridge", "vlan"].includes(kind) && before.some(({ name }) => name === id);
+  const lasting = links.filter((link) => !isCreated(link));
+  return { links, before, after: await findLinkUses(declared, lasting) };
 }

@@ -21,10 +21,10 @@ import { holdsEtcdData, isUp } from "./etcd.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
 import {
-  type MissingLinks,
+  type EditedLinks,
   type ObservedFacts,
+  readEditedLinks,
   readMachineFacts,
-  readMissingLinks,
 } from "./machine-facts.ts";
 import { readPinnedHardware } from "./pin.ts";
 import type { NodeInKubernetes } from "./read-node.ts";
@@ -51,8 +51,8 @@ interface NodeDetails {
   readonly platform?: string;
   /** Whether the declared Kubernetes API endpoint accepts connections. Set only if it changes. */
   readonly newEndpointAnswers?: boolean;
-  /** Set only if the declared config names a link that the node lacks, and the active one does not. */
-  readonly missingLinks?: MissingLinks;
+  /** Set only if the declared config changes a link or a virtual IP. */
+  readonly editedLinks?: EditedLinks;
 }
 
 /** A machine that has a config, and accepts this cluster's credentials. */
@@ -447,7 +447,7 @@ async function readDetails(
     installation,
     ...variant,
     newEndpointAnswers,
-    missingLinks: await readMissingLinks(context, address, observedNode.active, node.machineConfig),
+    editedLinks: await readEditedLinks(context, address, observedNode.active, node.machineConfig),
   };
 }
 

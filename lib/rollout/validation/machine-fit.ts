@@ -1,6 +1,7 @@
 /**
  * Compares what a machine reports in maintenance mode with what its config and its image assume,
- * before its disk is erased. What keeps the node from working is refused, if it is certain.
+ * before its disk is erased. What keeps the node from working is refused, if it is certain. A
+ * running node's links are compared with its edit in the same way.
  */
 
 import { allowSetting } from "../../config/allow.ts";
@@ -10,10 +11,11 @@ import {
   findClusterSubnet,
 } from "../../machine-config/cluster-subnets.ts";
 import { imageTraitsOf } from "../../machine-config/image-traits.ts";
+import { unknownKindsIn } from "../../machine-config/impact.ts";
 import { bytesOf } from "../../machine-config/install-disk.ts";
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { findBondsOfOwnVlan, isPhysical, type LinkUse } from "../../machine-config/links.ts";
-import { isKnownKind, settingsWith } from "../../machine-config/lookup.ts";
+import { isKnownKind, overlaps, settingsWith } from "../../machine-config/lookup.ts";
 import {
   addressOfCidr,
   endsDefaultDhcp,
@@ -21,7 +23,7 @@ import {
   usesKubeSpan,
   virtualIpsIn,
 } from "../../machine-config/network.ts";
-import { documentsIn } from "../../machine-config/parse.ts";
+import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { kindInKey, readAll, readByDocument } from "../../machine-config/read.ts";
 import { settings } from "../../machine-config/settings.ts";
 import {
@@ -37,7 +39,8 @@ import { findIncompatibility, minorOf } from "../../util/versions.ts";
 import { valueAt } from "../../util/yaml.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
-import { type MissingLinks, type ObservedFacts, systemDiskOf } from "../observe/machine-facts.ts";
+import { type ObservedFacts, systemDiskOf } from "../observe/machine-facts.ts";
+import type { ConfiguredNode } from "../observe/observe.ts";
 import { type Findings, mergeFindings } from "./config-edit.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { mayAddDisks } from "./install-disk.ts";
@@ -49,19 +52,27 @@ const gibibyte = 2 ** 30;
 export function checkMachineFit(
   node: NodeSpec,
   { facts, disks }: { readonly facts?: ObservedFacts; readonly disks?: InstallDisks },
-  { allow, allowedForRun, isoUrls }: Pick<PlanInputs, "allow" | "allowedForRun" | "isoUrls">,
+  inputs: Pick<PlanInputs, "allow" | "allowedForRun" | "isoUrls">,
 ): Required<Findings> {
   if (!facts) return mergeFindings([]);
   const network = mergeFindings([checkLinks(node, facts), checkAddresses(node, facts)]);
-  const { refusals, warnings } = mergeFindings([
+  const findings = mergeFindings([
     mayGainLinks(node, facts) ? asWarnings(network) : network,
     disks ? checkVolumes(node, facts, disks) : {},
     // actions/install.ts deals with an older Talos on the disk.
-    disks?.talosOn ? {} : checkBootedVersion(node, facts, isoUrls?.[node.hostname]),
+    disks?.talosOn ? {} : checkBootedVersion(node, facts, inputs.isoUrls?.[node.hostname]),
     checkBoot(node, facts, disks),
     checkMemory(node, facts),
   ]);
+  return unlessAllowed(node, findings, inputs);
+}
 
+/** Turns the refusals into warnings if the user has overruled them, and otherwise says how to. */
+function unlessAllowed(
+  node: NodeSpec,
+  { refusals, warnings }: Required<Findings>,
+  { allow, allowedForRun }: Pick<PlanInputs, "allow" | "allowedForRun">,
+): Required<Findings> {
   const name = `machine/${node.hostname}`;
   if (allow.includes(name)) return asWarnings({ refusals, warnings });
   const consent = `If you know that it will work, set ${allowSetting([name], allowedForRun)}`;
@@ -88,9 +99,52 @@ function mayGainLinks({ machineConfig, imageTraits }: NodeSpec, facts: ObservedF
   );
 }
 
-/** Warns of an edit's missing links. Unlike a first config, an edit is verified and rolled back. */
-export function describeMissingLinks(found: MissingLinks | undefined): string[] {
-  return [...new Set(found?.uses.map((use) => describeMissingLink(use, found.links)))];
+/**
+ * Reports the links that an edit names and a running node lacks. Most only get a warning, because an
+ * edit is verified and rolled back. A virtual IP that loses its link is refused: it answers while any
+ * other node holds it, so verification would only fail on the last one.
+ */
+export function checkEditedLinks(
+  node: NodeSpec,
+  machine: ConfiguredNode,
+  inputs: Pick<PlanInputs, "allow" | "allowedForRun">,
+): Required<Findings> {
+  const { links = [], before = [], after = [] } = machine.details?.editedLinks ?? {};
+  const lost = virtualIpsIn(node.machineConfig).filter(
+    (ip) => hasNoLink(after, ip) && !hasNoLink(before, ip),
+  );
+  const isFatal = ({ addresses }: LinkUse) => addresses.some((each) => lost.includes(each));
+  const known = before.flatMap(({ missing }) => missing);
+  const reported = after.filter(
+    (use) => isFatal(use) || use.missing.some((name) => !known.includes(name)),
+  );
+  const byMessage = Map.groupBy(reported, (use) => describeMissingLink(use, links));
+  const findings = mergeFindings(
+    [...byMessage].map(([message, uses]) => finding(uses.some(isFatal), message)),
+  );
+  return mayEditAddLinks(node, machine)
+    ? asWarnings(findings)
+    : unlessAllowed(node, findings, inputs);
+}
+
+/** Like `mayGainLinks`. A running node already has the links of its present modules and extensions. */
+function mayEditAddLinks(node: NodeSpec, { active, schematicId }: ConfiguredNode): boolean {
+  const changes = changesBetween(active, node.machineConfig);
+  return (
+    node.schematicId !== schematicId ||
+    unknownKindsIn(changes).length > 0 ||
+    changes.some(
+      ({ path }) => overlaps(path, "kernelModules") || overlaps(path, "extensionServices"),
+    )
+  );
+}
+
+const isDead = ({ carriers }: LinkUse) => carriers?.length === 0;
+
+/** Whether a config has an address, and the machine lacks each link that would get it. */
+function hasNoLink(uses: readonly LinkUse[], address: string): boolean {
+  const holders = uses.filter(({ addresses }) => addresses.includes(address));
+  return holders.length > 0 && holders.every(isDead);
 }
 
 function describeMissingLink({ name, missing }: LinkUse, links: ObservedFacts["links"]): string {
@@ -107,14 +161,9 @@ function describeMissingLink({ name, missing }: LinkUse, links: ObservedFacts["l
 /** A patch for several models often names spare links, so only those that matter are refused. */
 function checkLinks({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Findings {
   const { linkUses, links } = facts;
-  const isDead = ({ carriers }: LinkUse) => carriers?.length === 0;
   const needed = [address, ...virtualIpsIn(machineConfig)];
   const hasNeeded = ({ addresses }: LinkUse) =>
-    addresses.some(
-      (each) =>
-        needed.includes(each) &&
-        !linkUses.some((other) => !isDead(other) && other.addresses.includes(each)),
-    );
+    addresses.some((each) => needed.includes(each) && hasNoLink(linkUses, each));
   const hasAddress =
     !endsDefaultDhcp(machineConfig) ||
     linkUses.some((use) => !isDead(use) && (use.usesDhcp || use.addresses.includes(address)));

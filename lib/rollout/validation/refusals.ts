@@ -42,7 +42,7 @@ import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
 import { findUnnamedPartitions } from "./install-data.ts";
 import { checkInstallDisk } from "./install-disk.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
-import { checkMachineFit } from "./machine-fit.ts";
+import { checkEditedLinks, checkMachineFit } from "./machine-fit.ts";
 import { findPinRefusal } from "./pin.ts";
 import { findLostVolumeKeys, findVolumeFormatChanges } from "./removals.ts";
 import {
@@ -142,6 +142,8 @@ function judgeConfigured(
     // config, or changes the platform or SecureBoot.
     ...findUpgradeRefusals(node, machine, inputs.allow),
     ...findConfigRefusals(node, machine, inputs),
+    // A virtual IP moves to a link that the machine lacks.
+    ...checkEditedLinks(node, machine, inputs).refusals,
   );
   if (refusal) return refusal;
 
