@@ -239,6 +239,20 @@ export const mayFailToBoot = (conditions: readonly Condition[], role: Role) =>
   isFailing(conditions, "TalosCheckPassed") ||
   (role === "controlplane" && isFailing(conditions, "ControllerHealthy"));
 
+/** The controllers that turn a config into the control plane's static pods and their files. */
+const staticPodControllers =
+  /^k8s\.(Render\w+StaticPod|ControlPlane(?!\w*Manifests)\w+)Controller$/;
+
+/**
+ * Selects the conditions which show that Talos cannot render the control plane's pods. It keeps the
+ * running pods until the next boot, and then has none.
+ */
+export const renderingFaultsIn = (conditions: readonly Condition[]) =>
+  failing(conditions).filter(
+    ({ type, subject }) =>
+      type === "ControllerHealthy" && staticPodControllers.test(subject.part ?? ""),
+  );
+
 /** The node that a condition is about, if it is about one. */
 export function hostnameIn({ kind, name, part }: Subject): string | undefined {
   if (kind === "node" || kind === "etcd member") return name;

@@ -236,6 +236,11 @@ const gates = {
     steps: [repair("Repair the storage.")],
     topic: "storage",
   }),
+  "pods-not-rendered": ({ node }) => ({
+    headline: `${node} was not rebooted, because it might come back without its control plane pods`,
+    steps: [fixConfig],
+    topic: "unhealthy",
+  }),
   "drain-blocked": ({ node }) => ({
     headline: `${node} cannot be drained`,
     steps: [],

@@ -4,12 +4,15 @@ import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { MachineConfig } from "./machine-config.ts";
 
-const renderer = "k8s.RenderConfigsStaticPodController";
+/** The controller that writes the files of the control plane's pods. */
+export const renderer = "k8s.RenderConfigsStaticPodController";
 
 /** As in Talos, a failed controller does nothing until its restart, which comes later each time. */
 export class Controllers {
   /** The last config from which the control plane's pods could be rendered during this boot. */
   renderedPods: MachineConfig | undefined;
+  /** Since when the renderer fails at the config. `Infinity` while it does not. */
+  cannotRenderSince = Infinity;
   readonly #cluster: Cluster;
   readonly #machine: Machine;
   #log = new Map<string, ControllerFailure>();
@@ -31,17 +34,20 @@ export class Controllers {
     const config = reconciledConfig.value;
     if (!config) {
       this.renderedPods = undefined;
+      this.cannotRenderSince = Infinity;
       if (this.#log.size > 0) [this.#log, this.#waiting] = [new Map(), new Set()];
       return;
     }
 
     const typo = config.cannotRenderPods && 'strict decoding error: unknown field "omitStage"';
+    const { now } = this.#cluster.scheduler;
+    this.cannotRenderSince = typo ? Math.min(this.cannotRenderSince, now) : Infinity;
     if (config.role === "controlplane" && this.#run(renderer, typo)) this.renderedPods = config;
 
     // These two are harmless. Healthy nodes log such errors, for example during an API outage.
     const isOutage = hasKubeletCertificate && !this.#cluster.hasApiServer;
     this.#run("k8s.NodeApplyController", isOutage && "error getting node: connection refused");
-    const hiccups = faults.has("controllerHiccup") && this.#cluster.scheduler.now - faultedAt < 10;
+    const hiccups = faults.has("controllerHiccup") && now - faultedAt < 10;
     this.#run("network.RouteSpecController", hiccups && "netlink receive: file exists");
   }
 

@@ -7,6 +7,7 @@
 import { markPrefix } from "../../../lib/machine-config/node-metadata.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import type { Cluster } from "./cluster.ts";
+import { renderer } from "./controllers.ts";
 import { Damage } from "./damage.ts";
 import { Disruptions } from "./disruptions.ts";
 import { dataPartitionOf } from "./files.ts";
@@ -157,6 +158,7 @@ export class Oracle {
   onReboot(process: Process, machine: Machine): void {
     this.#checkNextBoot(process, machine);
     if (!this.#hasJoined(machine)) return;
+    this.#checkPodsReturn(process, machine);
 
     const next = machine.persisted as MachineConfig;
     const isRollback = this.#disruptions.isRollback(process, machine, next);
@@ -194,6 +196,7 @@ export class Oracle {
   onUpgrade(process: Process, machine: Machine): void {
     this.#checkNextBoot(process, machine);
     if (!this.#hasJoined(machine)) return;
+    this.#checkPodsReturn(process, machine);
     this.#damage.onChange(process, machine, { type: "reboot" });
     this.#disruptions.check(process, machine, "reboot");
     this.#disruptions.checkSnapshot(process, machine);
@@ -409,6 +412,18 @@ export class Oracle {
 
   #checkRemovalRequested({ run }: Process, { hostname }: Machine): void {
     if (run.confirmedRemoval !== hostname) this.report(`consent: ${hostname} is removed unasked`);
+  }
+
+  /**
+   * Reports a reboot that costs a node its working API server, because its pods cannot be rendered.
+   * Talos's log must have shown that before the process began.
+   */
+  #checkPodsReturn({ run, startedAt }: Process, machine: Machine): void {
+    const { hostname, persisted, apiServer, controllers } = machine;
+    const isKnown = controllers.cannotRenderSince < startedAt;
+    const isAllowed = namesIn(run).includes(`node/${hostname}/${renderer}`);
+    if (persisted?.cannotRenderPods && apiServer.value && isKnown && !isAllowed)
+      this.report(`render: ${hostname} reboots although its pods cannot be rendered`);
   }
 
   /** Reports a reboot that would activate a manually staged config. */

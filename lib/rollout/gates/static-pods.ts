@@ -1,0 +1,45 @@
+/** Keeps a control plane node from rebooting into a config from which it gets no pods. */
+
+import { quoteFault } from "../health/facts.ts";
+import { allowFaults, withoutAllowed } from "../health/faults.ts";
+import { renderingFaultsIn, UnmetError } from "../model/conditions.ts";
+import { allowedIn, type Context } from "../model/context.ts";
+import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
+import { waitFor } from "../model/wait.ts";
+import { controllerConditions } from "../observe/controllers.ts";
+
+/** After a fix, Talos can take 90 s to restart a controller that has failed for long. */
+const timeoutSeconds = 120;
+
+/**
+ * Waits until none of the controllers that render a node's static pods is failing. A node whose API
+ * server is already down has nothing to lose, and its reboot may be the repair.
+ *
+ * @param config - The node's active config, whose secrets a controller's error may quote.
+ * @throws {StopError} Quotes the controller.
+ */
+export async function waitForStaticPodRendering(
+  context: Context,
+  node: NodeRef,
+  config: string,
+): Promise<void> {
+  if (!isControlPlane(node)) return;
+  const { talos, clock, overrides } = context;
+  const check = async () => {
+    const failures = await talos.controllerFailures(node.address);
+    const conditions = controllerConditions(node, failures, clock.now());
+    const faults = withoutAllowed(renderingFaultsIn(conditions), allowedIn(context));
+    if (faults.length === 0 || (await talos.apiServerState(node.address)) === "down") return;
+    throw new UnmetError(
+      faults.map((fault) => quoteFault(fault, [config])),
+      faults,
+    );
+  };
+  await waitFor(context, `${nameOf(node)} to render its control plane pods`, check, {
+    code: "pods-not-rendered",
+    nodes: [node],
+    timeoutSeconds,
+    steps: (faults) =>
+      faults.length > 0 ? allowFaults(faults, overrides.allow) : [{ action: "wait" }],
+  });
+}
