@@ -25,7 +25,7 @@ const killPoints = [
   /installing Talos/,
   /draining up-c2/,
   /up-c2 .* to come back/,
-  /up-c3 .* (to be healthy|went from)/,
+  /installing Talos [^\n]* on up-c3.*up-c3 [^\n]* (to be healthy|went from)/s,
   /updating manifest|kube-apiserver/,
   afterKubernetesUpgrade,
   /installing Talos .* on up-w1/,
