@@ -97,7 +97,9 @@ export function goBackStepsOf(
   };
   if (!goBack.isPartial) return [goBack];
 
-  const instruction = `phoebe does not go back a minor version (${runbook.goBack}), so repair the cause by hand.`;
+  const instruction =
+    `phoebe does not go back a minor version (${runbook.goBack}), so correct the cause, in the ` +
+    "patches or by hand.";
   const hasOtherEdit = changes.some(({ kind }) => kind !== "kubernetes");
   return [{ action: "repair", instruction }, ...(hasOtherEdit ? [goBack] : [])];
 }

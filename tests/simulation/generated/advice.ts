@@ -272,7 +272,9 @@ export async function runWithAdvice(
     if (!choice) throw sim.violation(`stop: no step: ${stop.error}`);
 
     sim.cluster.trace(`* the user follows the advice: ${choice.name}`);
-    await choice.take((next) => runWithAdvice(sim, next, [...within, choice.name as Action]));
+    // Only an operation follows a correction up with `pulumi up`, which cannot lead back to it.
+    const started = choice.name === "fix-config" ? within : [...within, choice.name as Action];
+    await choice.take((next) => runWithAdvice(sim, next, started));
     result = await command();
     (choice.name === "wait" ? waitedFor : stops).push(stop);
     if (stops.some((earlier) => repeats(result, earlier)))

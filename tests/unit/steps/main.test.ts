@@ -76,17 +76,22 @@ describe("a step of the rollout", () => {
     const { code, stderr } = await start(waiting, {
       env: { RUN_SETTINGS: JSON.stringify({ ...settings, nodeTimeoutSeconds: 1 }) },
     }).finish();
-    expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*troubleshoot.md#\S+\n$/);
+    expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*troubleshoot.md#\S+\n$/s);
     expect(code).toBe(1);
   });
 
-  test("leaves its waits to the run's journal, so that its output is only its error", async () => {
+  test("leaves its waits and its stop to the run's journal, and only refers to the summary", async () => {
     const cwd = project();
     const run = { command: "up", operator: "", startedAt: 0, nodes: [] };
     const journal = createJournal(cwd, "home", { ...run, cluster: initialProgress("unchanged") });
     shareJournal(cwd, cluster, journal);
     const env = { RUN_SETTINGS: JSON.stringify({ ...settings, nodeTimeoutSeconds: 1 }) };
-    expect((await start(waiting, { cwd, env }).finish()).stderr).toMatch(/^Timed out .*\n$/);
+    expect((await start(waiting, { cwd, env }).finish()).stderr).toMatch(
+      /^Stopped\. .*summary.*\n$/,
+    );
+    expect(openSharedJournal(cwd, cluster)?.read().cluster.failure).toMatchObject({
+      code: "nodes-not-ready",
+    });
     expect(openSharedJournal(cwd, cluster)?.read().waitLog?.[0]?.line).toMatch(/^waiting for /);
   });
 

@@ -1,4 +1,4 @@
-import { readdirSync } from "node:fs";
+import { readdirSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import type { EngineEvent } from "@pulumi/pulumi/automation/index.js";
 import { execa } from "execa";
@@ -67,7 +67,9 @@ test("the lab uses its substitute plugins until the official ones are downloaded
 
 test("the first run announces what it will build and how long that takes", async () => {
   // Without Go and without a download server, the first build fails at once.
-  const env = { LAB_TOOLS: project(), LAB_PUBLISHERS: "http://127.0.0.1:1", PATH: "" };
+  const onlyGit = project();
+  symlinkSync((await execa("sh", ["-c", "command -v git"])).stdout, join(onlyGit, "git"));
+  const env = { LAB_TOOLS: project(), LAB_PUBLISHERS: "http://127.0.0.1:1", PATH: onlyGit };
   const { stderr } = await execa(process.execPath, ["cli/main.ts", "lab", "build"], {
     env,
     reject: false,

@@ -280,13 +280,15 @@ describe("a configured node", () => {
   test("its static pods have the versions of their configs and secrets", async () => {
     replay(recorded("get-staticpods"));
     const versions = { "talos.dev/config-version": "1", "talos.dev/secrets-version": "1" };
+    const namespace = "kube-system";
     expect(await talos.staticPods(c3)).toEqual([
       {
+        namespace,
         name: "kube-apiserver",
         versions: { ...versions, "talos.dev/config-file-version": "1111" },
       },
-      { name: "kube-controller-manager", versions },
-      { name: "kube-scheduler", versions },
+      { namespace, name: "kube-controller-manager", versions },
+      { namespace, name: "kube-scheduler", versions },
     ]);
   });
 
