@@ -5,13 +5,14 @@
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { parseDocument } from "yaml";
-import { helmCli, pulumi, talosctl } from "../lab/tools.ts";
+import { helmCli, kubernetesVersions, pulumi, talosctl } from "../lab/tools.ts";
 import { readStackFile, stackFiles } from "../lib/config/settings.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { writeAtomically } from "../lib/util/files.ts";
 import { locateInRepository } from "../lib/util/git.ts";
 import { packageRoot, projectRoot } from "../lib/util/paths.ts";
 import { readText } from "../lib/util/reader.ts";
+import { sortVersions, versionPattern } from "../lib/util/versions.ts";
 import { newestTalosVersion } from "./ci/command.ts";
 import type { StackOptions } from "./command.ts";
 import type { Integration } from "./integrations.ts";
@@ -93,12 +94,21 @@ function generateRenovateRules(): GeneratedFile {
   return { path: join(projectRoot, "renovate-preset.json"), text, nextStep };
 }
 
+/** kubectl works with Kubernetes of its own minor version, and of the two next to it. */
+function newestKubernetesVersion(): string {
+  const declared = [...stackFiles(projectRoot).values()]
+    .map((file) => String(readStackFile(projectRoot, file).kubernetesVersion))
+    .filter((version) => versionPattern.test(version));
+  return sortVersions(declared.length > 0 ? declared : kubernetesVersions()).at(-1) as string;
+}
+
 function generateMisePins(): GeneratedFile {
   const versions = {
     node: process.version,
     pulumi: pulumi().version,
     talosctl: talosctl(newestTalosVersion(projectRoot)).version,
-    helm: helmCli().version,
+    kubectl: newestKubernetesVersion(),
+    helm: helmCli(4).version,
   };
   const pins = Object.entries(versions).map(([tool, version]) => `${tool} = "${version.slice(1)}"`);
   const lines = ["[tools]", ...pins, "", "[env]", '_.path = ["./node_modules/.bin"]', ""];

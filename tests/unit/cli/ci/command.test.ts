@@ -172,6 +172,13 @@ describe("phoebe integrate", () => {
     expect(stackWith("v1.14.3").match(pattern)?.groups?.currentValue).toBe("v1.14.3");
   });
 
+  test("pins Helm 4, and kubectl in the stacks' newest Kubernetes version", async () => {
+    const { read } = await integrate({
+      "talos/Pulumi.other.yaml": "config:\n  phoebe:kubernetesVersion: v1.38.2\n",
+    });
+    expect(read("talos/mise.toml")).toMatch(/^kubectl = "1\.38\.2"\nhelm = "4\./m);
+  });
+
   test.each([".renovaterc.json5", ".github/renovate.json5", "renovate.json"])(
     "keeps existing files, and writes a preset for %s",
     async (config) => {
