@@ -5,6 +5,9 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 const fastTests = "tests/{unit,simulation}/**/*.test.ts";
 
+/** The lab needs Linux, and so do the tests of its parts. */
+const unsupportedTests = process.platform === "linux" ? [] : ["tests/unit/{lab,cli/lab}/**"];
+
 /** The files that replace modules or configure Pulumi's runtime, which would affect other files. */
 const isolatedTests = globSync(fastTests, { cwd: import.meta.dirname }).filter((file) =>
   /vi\.(mock|resetModules)\(|setMocks\(/.test(readFileSync(new URL(file, import.meta.url), "utf8")),
@@ -66,13 +69,21 @@ export default defineConfig({
         test: {
           name: "unit",
           include: [fastTests],
-          exclude: isolatedTests,
+          exclude: [...isolatedTests, ...unsupportedTests],
           isolate: false,
           setupFiles: ["tests/reset-filter.ts"],
           ...fastTimeouts,
         },
       },
-      { extends: true, test: { name: "unit-isolated", include: isolatedTests, ...fastTimeouts } },
+      {
+        extends: true,
+        test: {
+          name: "unit-isolated",
+          include: isolatedTests,
+          exclude: unsupportedTests,
+          ...fastTimeouts,
+        },
+      },
       {
         // Labs run in parallel, each in its own loopback subnet.
         extends: true,

@@ -61,7 +61,7 @@ export async function downloadInto(folder: string, download: Download): Promise<
     await saveVerified(download, file);
     if (name.endsWith(".tar.gz"))
       await promisify(execFile)("tar", ["-xzf", file, "--strip-components=1", "-C", folder]);
-    else renameSync(file, join(folder, name.replace(/-(linux|v\d).*/, "")));
+    else renameSync(file, join(folder, name.replace(/-(linux|darwin|v\d).*/, "")));
   } finally {
     rmSync(file, { force: true });
   }

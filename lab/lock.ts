@@ -1,4 +1,7 @@
+import { closeSync, constants, openSync } from "node:fs";
 import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { sha256 } from "../lib/util/strings.ts";
 import { log } from "./log.ts";
@@ -9,14 +12,29 @@ import { log } from "./log.ts";
  *
  * @returns A function that releases the lock, or undefined if it is already held.
  */
-export function tryLock(name: string): Promise<(() => void) | undefined> {
+export async function tryLock(name: string): Promise<(() => void) | undefined> {
+  const id = `lab-${sha256(name).slice(0, 40)}`;
+  if (process.platform === "darwin") return tryFileLock(join(tmpdir(), id));
   const server = createServer().unref();
   return new Promise((resolve, reject) => {
     server.once("error", (error: NodeJS.ErrnoException) =>
       error.code === "EADDRINUSE" ? resolve(undefined) : reject(error),
     );
-    server.listen(`\0lab-${sha256(name).slice(0, 40)}`, () => resolve(() => server.close()));
+    server.listen(`\0${id}`, () => resolve(() => server.close()));
   });
+}
+
+/** macOS has no abstract sockets, but locks a file that is opened with this flag. See open(2). */
+const exclusiveLockFlag = 0x20;
+
+function tryFileLock(path: string): (() => void) | undefined {
+  try {
+    const descriptor = openSync(path, constants.O_CREAT | constants.O_NONBLOCK | exclusiveLockFlag);
+    return () => closeSync(descriptor);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EAGAIN") return undefined;
+    throw error;
+  }
 }
 
 /**

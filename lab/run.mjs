@@ -62,11 +62,12 @@ function runScript(script, args) {
   });
 }
 
-if (process.platform !== "linux")
-  fail("The lab and the tests need Linux. Run them in a Linux container or virtual machine.");
+const [script, ...args] = process.argv.slice(2);
+const needsLab = script !== "tests/run.ts" || !["fast", "coverage", "quotes"].includes(args[0]);
+if (process.platform !== "linux" && (needsLab || process.platform !== "darwin"))
+  fail("The lab needs Linux, and npm test Linux or macOS. Use a container or virtual machine.");
 if (Number.parseInt(process.versions.node, 10) < 20)
   fail(`Node.js ${process.versions.node} is too old. Install version 24 from https://nodejs.org`);
 
 if (!arePackagesInstalled()) installPackages();
-const [script, ...args] = process.argv.slice(2);
 runScript(script, args);

@@ -24,6 +24,9 @@ export const toolCache = resolve(
 /** This computer's architecture, as Go names it. */
 export const arch = process.arch === "x64" ? "amd64" : process.arch;
 
+/** This computer's operating system. `npm test` also gets its tools on macOS. */
+const os = process.platform;
+
 /** How to build a tool with Go. */
 export interface GoSource {
   /** The module's folder, relative to `lab/`. */
@@ -92,7 +95,7 @@ export function talosctl(requested?: string): Tool {
     downloads: gitHubDownloads(
       "siderolabs/talos",
       version,
-      `talosctl-linux-${arch}`,
+      `talosctl-${os}-${arch}`,
       "sha256sum.txt",
     ),
     source: version === pinned ? { module, packages } : undefined,
@@ -154,7 +157,7 @@ function kubernetesTool(tool: string, version: string, programs: readonly string
     name: tool,
     version,
     downloads: programs.map((name) => {
-      const url = `https://dl.k8s.io/${version}/bin/linux/${arch}/${name}`;
+      const url = `https://dl.k8s.io/${version}/bin/${os}/${arch}/${name}`;
       return { url, checksumsUrl: `${url}.sha256` };
     }),
     source: kubernetesVersions().includes(version) ? source : undefined,
@@ -207,7 +210,7 @@ export function helmCli(major: 3 | 4 = 3): Tool {
   const module = major === 3 ? "tools/helm" : "tools/helm-4";
   const helm = `helm.sh/helm/v${major}`;
   const version = pinnedVersion(module, helm);
-  const url = `https://get.helm.sh/helm-${version}-linux-${arch}.tar.gz`;
+  const url = `https://get.helm.sh/helm-${version}-${os}-${arch}.tar.gz`;
   return {
     name: "helm-cli",
     version,

@@ -51,3 +51,24 @@ jobs:
       - run: npm run test:plugins
         env:
           GITHUB_TOKEN: ${{ github.token }}
+
+  # The lab needs Linux, so this job runs only the fast tests.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
+        with:
+          node-version: 24
+          cache: npm
+      - name: Add the loopback addresses that the tests use
+        run: |
+          for address in 127.77.0.{1..9} 127.201.0.1; do sudo ifconfig lo0 alias "$address"; done
+      - run: npm ci
+      - run: npm test
+        env:
+          # The default folder is behind a symbolic link, and tests compare paths.
+          TMPDIR: ${{ runner.temp }}

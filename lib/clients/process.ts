@@ -6,12 +6,15 @@ import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { RetryableError, UserError } from "../util/errors.ts";
 import type { Arguments } from "./arguments.ts";
+import { withNamedPipe } from "./named-pipe.ts";
 import { notInstalled } from "./tools.ts";
 
 /** The options of `runProgram`. */
 export interface ProgramOptions {
   /** What the program reads as /dev/stdin, /dev/fd/3, /dev/fd/4 and so on. They may be secret. */
   readonly inputs?: readonly string[];
+  /** Whether the program may open /dev/fd/3 more than once, as `talosctl upgrade` does. */
+  readonly reopensInput?: boolean;
   /** Seconds until the program is killed. The default is 60. */
   readonly timeout?: number;
   readonly signal?: AbortSignal;
@@ -42,6 +45,18 @@ export function runProgram(
   args: Arguments,
   options: ProgramOptions = {},
 ): Promise<string> {
+  const input = options.inputs?.[1];
+  if (process.platform === "linux" || !options.reopensInput || input === undefined)
+    return run(program, args, options);
+
+  // On macOS, opening /dev/fd/3 duplicates the descriptor, so a second reader starts at the end.
+  return withNamedPipe(input, (path) => {
+    const redirected = args.map((arg) => arg.replace(/(?<=^|=)\/dev\/fd\/3$/, () => path));
+    return run(program, redirected, options);
+  });
+}
+
+function run(program: string, args: readonly string[], options: ProgramOptions): Promise<string> {
   const { timeout = 60, signal, onLine } = options;
   // The `timeout` option of spawn would keep this process alive after a failed start.
   const deadline = AbortSignal.timeout(timeout * 1000);
@@ -70,7 +85,7 @@ export function runProgram(
   });
 }
 
-function start(program: string, args: Arguments, options: ProgramOptions): ChildProcess {
+function start(program: string, args: readonly string[], options: ProgramOptions): ChildProcess {
   const { inputs = [], env = process.env, signal } = options;
   const descriptors = inputs.map(openUnlinkedFile);
   const [stdin = "ignore", ...extra] = descriptors;

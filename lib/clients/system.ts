@@ -32,14 +32,23 @@ export function currentProcess(scope = readPidScope() ?? randomUUID()) {
   };
 }
 
-/** Identifies this boot and PID namespace. Undefined on other systems than Linux. */
+/** Identifies this boot and PID namespace. Undefined if the system does not tell. */
 export function readPidScope(): string | undefined {
   try {
+    // macOS has no PID namespaces.
+    if (process.platform === "darwin")
+      return askSystem("sysctl", "-n", "kern.bootsessionuuid") || undefined;
     const bootId = readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
     return `${bootId}:${readlinkSync("/proc/self/ns/pid")}`;
   } catch {
     return undefined;
   }
+}
+
+/** Returns the output of one of the system's programs, whose folder may be missing from PATH. */
+function askSystem(program: string, ...args: string[]): string {
+  const env = { PATH: `${process.env.PATH}:/bin:/usr/sbin` };
+  return execFileSync(program, args, { encoding: "utf8", env, stdio: "pipe" }).trim();
 }
 
 function userName(): string {
@@ -85,8 +94,14 @@ export function abortWhenOrphaned(): AbortSignal {
   const controller = new AbortController();
   const parent = process.ppid;
   const grandparent = parentOf(parent);
+  // A signal also reaches a process that has exited and was not yet reaped, so /proc is better.
+  // Without /proc, reading the parent again would start `ps` each time.
+  const hasGrandparent = () =>
+    process.platform === "linux"
+      ? parentOf(parent) === grandparent
+      : grandparent === undefined || isRunning(Number(grandparent));
   setInterval(() => {
-    if (process.ppid === parent && parentOf(parent) === grandparent) return;
+    if (process.ppid === parent && hasGrandparent()) return;
     controller.abort(new UserError("Pulumi has exited. Run pulumi up again to resume."));
   }, 500).unref();
   return controller.signal;
@@ -94,8 +109,7 @@ export function abortWhenOrphaned(): AbortSignal {
 
 function parentOf(pid: number): string | undefined {
   try {
-    if (process.platform !== "linux")
-      return execFileSync("ps", ["-o", "ppid=", "-p", String(pid)], { encoding: "utf8" }).trim();
+    if (process.platform !== "linux") return askSystem("ps", "-o", "ppid=", "-p", String(pid));
     // "<pid> (<name>) <state> <parent> …"
     return readFileSync(`/proc/${pid}/stat`, "utf8").split(") ").at(-1)?.split(" ")[1];
   } catch {

@@ -4,6 +4,14 @@ import { existsSync } from "node:fs";
 import module from "node:module";
 import { fileURLToPath } from "node:url";
 
+if (process.platform === "win32") {
+  process.stderr.write(
+    "phoebe runs on Linux and macOS. On Windows, install it and its tools in WSL: " +
+      "https://learn.microsoft.com/windows/wsl/install\n",
+  );
+  process.exit(1);
+}
+
 const nodeModules = fileURLToPath(new URL("../../node_modules", import.meta.url));
 
 // Keep this in sync with `engines` in package.json. These versions run TypeScript without a flag.

@@ -132,6 +132,7 @@ export class Kubernetes implements KubernetesClient {
       signal: this.#signal,
       // Standard input, and /dev/fd/3.
       inputs: ["", kubeconfig],
+      reopensInput: true,
     };
     await runProgram("kubectl", argv`drain ${nodeName} ${flags}`, options).catch((error) => {
       throw error instanceof ProgramError ? drainError(error.message) : error;

@@ -118,6 +118,7 @@ export class Talosctl implements TalosClient {
         onLine,
         signal: this.#signal,
         inputs: [input, ...files],
+        reopensInput: true,
       });
     } catch (error) {
       throw error instanceof ProgramError ? toClientError(error.message) : error;
