@@ -148,7 +148,9 @@ export const nameKinds: readonly NameKind[] = [
     form: "drift/<node>",
     example: "drift/w2",
     pattern: matching(word),
-    allows: "A manual change to this node's image or protected settings may be reverted",
+    allows:
+      "A manual change to this node's image or protected settings may be reverted, and a custom " +
+      "image may be replaced",
     mayLast: false,
   },
   {

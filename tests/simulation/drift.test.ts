@@ -3,6 +3,7 @@
  * Kubernetes v1.35.1. `smallCluster` has the control plane node c1 and the worker w1.
  */
 import { describe, expect, test } from "vitest";
+import { plainSchematic } from "../../lib/clients/talos/api.ts";
 import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
 import { kubeletImage, type Patch } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
@@ -181,6 +182,29 @@ describe("drift", () => {
     expect((await converge(sim)).changes).toEqual([]);
     expect(sim.isCordoned("w1")).toBe(false);
   });
+});
+
+test.each([
+  ["has no schematic", { schematicId: "" }, {}],
+  ["has a version of its own", { talosVersion: "v1.14.1-zfs" }, {}],
+  [
+    "only its config names",
+    { schematicId: plainSchematic },
+    { machine: { install: { image: "registry.example/talos:v1.14.1" } } },
+  ],
+])("an upgrade replaces a custom image that %s only with consent", async (_, image, patch) => {
+  const sim = await smallCluster();
+  const machine = sim.machine("w1");
+  machine.installed = { ...machine.image, ...image };
+  machine.reboot();
+  sim.wait(120);
+  sim.drift("w1", patch);
+  sim.stack.talosVersion = "v1.14.2";
+  const before = machine.image;
+  expect(await previewText(sim)).toContain("it runs a custom Talos image");
+  await sim.up();
+  expect(machine.image).toEqual(before);
+  await converge(sim, { allow: ["drift/w1"] });
 });
 
 test("consent to overwrite drift does not downgrade a node", async () => {

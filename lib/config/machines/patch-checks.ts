@@ -7,6 +7,7 @@ import {
   type Usage,
   valueInDocument,
 } from "../../machine-config/forms.ts";
+import { customInstallerAdvice, isCustomInstaller } from "../../machine-config/installer.ts";
 import { pathOf, pathsOf, settingsWith } from "../../machine-config/lookup.ts";
 import { type SettingName, settings } from "../../machine-config/settings.ts";
 import type { Problem } from "../../util/config-error.ts";
@@ -122,6 +123,8 @@ export function installerWarnings(file: string, text: string): Problem[] {
   const documents = parseDocuments(file, text).map(({ content }) => content);
   const image = findLastValue([{ file, documents }], pathsOf("installerImage"))?.value;
   if (typeof image !== "string") return [];
+  if (isCustomInstaller(image))
+    return [{ path: file, detail: `sets a custom installer image. ${customInstallerAdvice}` }];
   const detail =
     "sets the installer image, so a new or reinstalled node ignores talosVersion and its " +
     "schematic. Remove it from the patch";

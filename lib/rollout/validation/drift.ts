@@ -1,7 +1,9 @@
 /** Finds changes that were made outside phoebe, by comparing a node with what its Node records. */
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { plainSchematic } from "../../clients/talos/api.ts";
 import { protectedChanges } from "../../machine-config/impact.ts";
-import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
+import { customInstallerIn, releaseOf } from "../../machine-config/installer.ts";
+import { changedPathsOf, changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { isOlder } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { hasConfigDrifted, haveBootSettingsDrifted, isRecordedImage } from "../model/node-state.ts";
@@ -12,9 +14,38 @@ import { runbook } from "../stop/catalog.ts";
 import type { NextStep } from "../stop/next-step.ts";
 
 /**
+ * Reports an upgrade that would replace a custom image. The node would lose whatever the image adds,
+ * such as the driver of its disks.
+ */
+function findCustomImage(
+  node: NodeSpec,
+  observedNode: ConfiguredNode,
+  allowedForRun: readonly string[],
+): Problem[] {
+  const { talosVersion, schematicId, active } = observedNode;
+  if (!runsOtherImage(node, observedNode)) return [];
+  // A custom image without extensions looks like Sidero Labs' own, so only the config tells.
+  const isCustom =
+    schematicId === "" ||
+    talosVersion !== releaseOf(talosVersion) ||
+    (schematicId === plainSchematic && customInstallerIn(documentsIn(active)) !== undefined);
+  if (!isCustom) return [];
+  const message =
+    "it runs a custom Talos image. phoebe upgrades only to images from Image Factory, so the " +
+    "node would lose whatever its schematic does not name, such as a driver";
+  const instruction = "Add what the image has to the node's schematic, before you give consent.";
+  const steps: NextStep[] = [
+    { action: "edit", instruction },
+    { action: "pause", hostnames: [node.hostname] },
+    ...allowForRun([`drift/${node.hostname}`], allowedForRun),
+  ];
+  return [{ message, steps }];
+}
+
+/**
  * Reports a node that ran the declared Talos image, and no longer does, as after `talosctl
  * rollback`. That may have been an emergency fix, so phoebe needs consent to upgrade it again. A
- * new version in the stack is an explicit request, and needs none.
+ * new version in the stack is an explicit request, and needs none, unless it replaces a custom image.
  */
 export function findImageDrift(
   node: NodeSpec,
@@ -23,13 +54,15 @@ export function findImageDrift(
   allowedForRun: readonly string[],
 ): Problem[] {
   const { talosVersion, schematicId } = observedNode;
+  const custom = findCustomImage(node, observedNode, allowedForRun);
+  if (custom.length > 0) return custom;
   if (!kubeNode || !runsOtherImage(node, observedNode)) return [];
   if (!isRecordedImage(kubeNode, node)) return [];
   // `findNewerVersions` reports a newer version, which needs another kind of consent.
   if (isOlder(node.talosVersion, talosVersion)) return [];
   const message =
     `it was changed outside phoebe to Talos ${talosVersion} with the schematic ` +
-    `${schematicId.slice(0, 12) || "of a custom image"}. Undoing that needs a reboot`;
+    `${schematicId.slice(0, 12)}. Undoing that needs a reboot`;
   return [{ message, steps: driftSteps(node, allowedForRun) }];
 }
 

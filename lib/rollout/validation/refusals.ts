@@ -153,7 +153,7 @@ function judgeConfigured(
   const kubeNode = nodeObjectOf(inputs.observed, node);
   return block(
     ...newerVersions,
-    // Its Talos image was changed outside phoebe.
+    // Its Talos image is a custom one, or was changed outside phoebe.
     ...findImageDrift(node, machine, kubeNode, inputs.allowedForRun),
     // A volume, a key or a setting that needs a reboot was changed outside phoebe.
     ...findProtectedDrift(node, machine, kubeNode, inputs.allowedForRun),

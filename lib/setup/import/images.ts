@@ -3,6 +3,7 @@
 import { plainSchematic } from "../../clients/talos/api.ts";
 import { parseSchematic } from "../../config/machines/schematic.ts";
 import { officialFactory } from "../../config/schema.ts";
+import { customInstallerIn, factoryImage, releaseOf } from "../../machine-config/installer.ts";
 import { type Documents, readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
@@ -12,19 +13,21 @@ import type { SourceNode } from "./read.ts";
 export const installerIn = (documents: Documents) =>
   String(readSetting(documents, "installerImage") ?? "");
 
-/** Matches `<host>/[<path>/][<platform>-]installer[-secureboot]/<schematic ID>`. */
-const factoryImage = /^([^/]+)\/(?:.*\/)?(?:([\w-]+)-)?installer(-secureboot)?\/([0-9a-f]{64})/;
-
 /** Describes a node's Talos image. What the node reports wins over its config, which may be old. */
 export function talosImageOf(node: SourceNode) {
   const image = installerIn(node.documents);
   const [, host, platform, secure, id] = factoryImage.exec(image) ?? [];
+  const version = node.talosVersion ?? /:(v\d+\.\d+\.\d+[^@]*)/.exec(image)?.[1];
+  // A node that runs a custom image reports no schematic.
+  const schematicId = node.schematic?.id || id || plainSchematic;
   return {
     factoryHost: host,
-    talosVersion: node.talosVersion ?? /:(v\d+\.\d+\.\d+[^@]*)/.exec(image)?.[1],
+    /** The config's custom installer, unless the node has since moved to Image Factory. */
+    customInstaller: schematicId === plainSchematic ? customInstallerIn(node.documents) : undefined,
+    talosVersion: version && releaseOf(version),
     platform: node.platform ?? platform ?? "metal",
     secureBoot: node.secureBoot ?? secure !== undefined,
-    schematicId: node.schematic?.id ?? id ?? plainSchematic,
+    schematicId,
   };
 }
 

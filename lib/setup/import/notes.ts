@@ -1,8 +1,8 @@
 /** What the user should know or check after an import. */
-import { plainSchematic } from "../../clients/talos/api.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { seemsToContainSecret } from "../../config/secrets/detection.ts";
 import { deploysKubeProxy } from "../../machine-config/addons.ts";
+import { customInstallerAdvice } from "../../machine-config/installer.ts";
 import { imageSettings, versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
@@ -44,15 +44,16 @@ function* talosNotes(
   declaredImage?: string,
 ): Generator<string> {
   const image = installerIn(node.documents);
-  const { factoryHost, schematicId } = talosImageOf(node);
-  const isCustom = image && !factoryHost && !image.startsWith("ghcr.io/siderolabs/installer:");
-  if (isCustom && schematicId === plainSchematic) {
-    yield `installed from ${image}. Upgrades use Image Factory, so add what that image has to ` +
-      "the schematic";
+  const { customInstaller } = talosImageOf(node);
+  if (customInstaller)
+    yield `a patch keeps the custom installer image ${customInstaller}. ${customInstallerAdvice}`;
+  else if (node.schematic?.id === "") {
+    yield "it runs a custom Talos image, which phoebe replaces only with your consent. Add what " +
+      "the image has to the schematic";
   }
   if (!readSetting(node.documents, "install"))
     yield "a patch deletes the install section, so installDisk has no effect";
-  else if (image !== declaredImage) yield installerNote;
+  else if (image !== declaredImage && !customInstaller) yield installerNote;
 
   if (!readSetting(node.documents, "hostname")) {
     yield "its config does not set the hostname, so a reinstall may change it. To pin it, remove " +

@@ -1,5 +1,5 @@
 /** Splits the documents of each layer into files, one for each topic. */
-import { Document, isScalar, visit } from "yaml";
+import { Document, isPair, isScalar, visit } from "yaml";
 import { type Patch, patchFoldersOf } from "../../config/machines/patches.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { kubernetesVersionPlaceholder } from "../../config/secrets/placeholders.ts";
@@ -12,10 +12,11 @@ import {
   twoFormSettings,
   valueInDocument,
 } from "../../machine-config/forms.ts";
+import { isCustomInstaller } from "../../machine-config/installer.ts";
 import { imageSettings, versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { factAbout, pathOf, pathsOf } from "../../machine-config/lookup.ts";
 import { documentId } from "../../machine-config/parse.ts";
-import { settings } from "../../machine-config/settings.ts";
+import { type SettingName, settings } from "../../machine-config/settings.ts";
 import { valueAt } from "../../util/yaml.ts";
 import type { ComparedNode, Layer } from "./layers.ts";
 
@@ -46,7 +47,7 @@ export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] 
       .sort()
       .map((name) => ({
         file: `${layer.folder}/${name}.yaml`,
-        text: (headers[name] ?? "") + encode(byName[name] ?? []),
+        text: (headers[name] ?? "") + encode(byName[name] ?? [], { explains: !headers[name] }),
       }));
   });
 }
@@ -61,11 +62,12 @@ function byTopic(folder: string, documents: readonly object[]) {
   return isCombined ? { settings: documents } : topics;
 }
 
-/** Removes the installer image from a section that is written as a whole. The stack file sets it. */
+/** Removes the installer image that the stack file sets from a section that is written whole. */
 function withoutInstaller(document: object): object {
   const copy = structuredClone(document);
   for (const path of pathsOf("installerImage")) {
-    if (typeof valueInDocument(copy, path) !== "string") continue;
+    const image = valueInDocument(copy, path);
+    if (typeof image !== "string" || isCustomInstaller(image)) continue;
     const [, section = "", key = ""] = /^(.*)\.(\w+)$/.exec(path) ?? [];
     Reflect.deleteProperty(valueInDocument(copy, section) as object, key);
   }
@@ -138,19 +140,47 @@ function topicOf(document: object): string {
 /**
  * Encodes documents as YAML, sorted by kind so that importing again gives a short diff. Documents
  * of the same kind keep their order, which can matter to Talos.
+ *
+ * @param explains - Whether each deletion gets a comment.
  */
-function encode(documents: readonly object[]): string {
+function encode(documents: readonly object[], { explains = false } = {}): string {
   const kindOf = (document: object) => documentId(document).replace(/ .*/, "");
   return mergeDocuments(documents)
     .sort((a, b) => kindOf(a).localeCompare(kindOf(b), "en"))
-    .map(encodeDocument)
+    .map((document) => encodeDocument(document, explains))
     .join("---\n");
 }
 
-function encodeDocument(content: object): string {
+/** What it means to delete a value that phoebe's base patch sets, by the settings that hold it. */
+const deletionEffects: readonly [readonly SettingName[], string][] = [
+  [["coreDns", "coreDnsSwitch"], "Keeps Talos's CoreDNS on, which phoebe turns off by default."],
+  [["proxy", "proxySwitch"], "Keeps Talos's kube-proxy on, which phoebe turns off by default."],
+  [["cni", "cniName"], "Keeps Talos's Flannel on, which phoebe turns off by default."],
+  [["hostname"], "The imported config sets no hostname, so the stack file's is not applied."],
+  [["install"], "The imported config has no install section, so installDisk has no effect."],
+];
+
+function explainDeletion(path: string): string {
+  const isPath = (name: SettingName) => pathsOf(name).includes(path);
+  const [, effect] = deletionEffects.find(([names]) => names.some(isPath)) ?? [];
+  // Deleting Flannel's document turns Flannel off, unlike deleting its legacy key.
+  if (effect && path !== pathOf("cni", "document")) return effect;
+  return "Talos's defaults or an earlier patch set this, and the imported config does not.";
+}
+
+function encodeDocument(content: object, explains: boolean): string {
   // Go reads some plain scalars as YAML 1.1 does, such as 1_000 and 2026-01-02.
   const document = new Document(content, { aliasDuplicateObjects: false, compat: "yaml-1.1" });
   visit(document, {
+    Map(_, map, ancestors) {
+      if (!explains || map.get("$patch") !== "delete") return;
+      const keys = ancestors.filter(isPair).map(({ key }) => String(key));
+      const path = [...("kind" in content ? [String(content.kind)] : []), ...keys].join(".");
+      const parent = ancestors.at(-1);
+      const comment = explainDeletion(path);
+      if (isPair(parent) && isScalar(parent.key)) parent.key.commentBefore = ` ${comment}`;
+      else map.commentBefore = ` ${comment}`;
+    },
     Pair(_, { key, value }) {
       const isFileMode = isScalar(key) && (key.value === "permissions" || key.value === "mode");
       if (isFileMode && isScalar(value) && typeof value.value === "number") value.format = "OCT";

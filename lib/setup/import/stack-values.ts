@@ -5,6 +5,7 @@
 import { isIP } from "node:net";
 import { controlPlaneTaint, diskExpression } from "../../config/machines/patches.ts";
 import { defaultForm, twoFormSettings } from "../../machine-config/forms.ts";
+import { releaseOf } from "../../machine-config/installer.ts";
 import { versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { enablesDhcp, staticAddressesIn } from "../../machine-config/network.ts";
 import { type Documents, readSetting } from "../../machine-config/read.ts";
@@ -155,8 +156,8 @@ function talosVersionOf(
   kubernetesVersion: string | undefined,
   options: SettingOptions,
 ): string {
-  const known = node.talosVersion ?? options.talosVersion;
-  if (known) return known;
+  if (node.talosVersion) return releaseOf(node.talosVersion);
+  if (options.talosVersion) return options.talosVersion;
 
   const fix = "Add --talos-version <version>";
   const { talosVersion: tag } = talosImageOf(node);

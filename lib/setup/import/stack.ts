@@ -192,9 +192,11 @@ async function createSolver(
 
   const compared: ComparedNode[] = [];
   for (const [index, node] of cluster.nodes.entries()) {
-    const { documents, forms } = nodes[index] as SourceNode;
+    const source = nodes[index] as SourceNode;
+    const { documents, forms } = source;
+    const installer = talosImageOf(source).customInstaller ?? images.get(node.hostname);
     const base = await renderBase(node, forms);
-    const wanted = extractor.extract(withInstaller(documents, images.get(node.hostname)), base);
+    const wanted = extractor.extract(withInstaller(documents, installer), base);
     compared.push({
       ...node,
       base,
@@ -211,7 +213,8 @@ async function createSolver(
 
 /**
  * Replaces an imported config's installer image with the one that the stack generates. The imported
- * image is often stale, and a patch that preserved it would pin the Talos version.
+ * image is often stale, and a patch that preserved it would pin the Talos version. Only a custom
+ * image stays, because nothing else records that an upgrade would replace it.
  */
 function withInstaller(documents: Documents, image: string | undefined): Documents {
   const overrides = bothForms

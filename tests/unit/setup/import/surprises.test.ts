@@ -1,0 +1,36 @@
+/** What an import writes explains whatever would surprise the cluster's owner. */
+import { expect, test } from "vitest";
+import { importFixture, installer, nodeConfig, readImported } from "./helpers.ts";
+
+const installedFrom = (image: string) => ({ machine: { install: { image } } });
+
+test("a deletion that turns one of Talos's add-ons on says so", async () => {
+  const { files } = await importFixture({
+    configs: [await nodeConfig("c1", "v1.13", installedFrom(installer()))],
+  });
+  const text = [...files.values()].join("");
+  expect(text).toMatch(/# Keeps Talos's CoreDNS on.*\n +coreDNS:\n +\$patch: delete/);
+  expect(text).toMatch(/# Keeps Talos's kube-proxy on.*\n +disabled:/);
+  expect(text).toMatch(/# Keeps Talos's Flannel on.*\n +cni:/);
+});
+
+test.each([
+  ["files", {}],
+  ["a node", { talosVersion: "v1.13.9-zfs", schematic: { id: "" } }],
+])("a custom installer from %s is kept, and its tag is not the version", async (_, reported) => {
+  const image = "registry.example/talos:v1.13.9-zfs";
+  const config = { ...(await nodeConfig("c1", "v1.13", installedFrom(image))), ...reported };
+  const { root, notes, missingSchematics } = await importFixture({ configs: [config] });
+  const stack = await readImported(root);
+  expect([stack.talosVersion, missingSchematics]).toEqual(["v1.13.9", []]);
+  expect(stack.configs.get("c1")).toContain(image);
+  for (const messages of [notes, stack.warnings])
+    expect(messages.join()).toContain("only to images from Image Factory");
+});
+
+test("a mirror of the official installer is no custom image", async () => {
+  const image = "mirror.example/ghcr/siderolabs/installer:v1.13.9";
+  const configs = [await nodeConfig("c1", "v1.13", installedFrom(image))];
+  const { files } = await importFixture({ configs });
+  expect([...files.values()].join()).not.toContain(image);
+});
