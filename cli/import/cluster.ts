@@ -18,10 +18,10 @@ import { cniName } from "../../lib/setup/discover-flux.ts";
 import type { RunningRelease } from "../../lib/setup/import/apps.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import { assertOneControlPlane, type FoundConfig } from "../../lib/setup/import/read.ts";
+import { tupprAdvice } from "../../lib/setup/tuppr.ts";
 import { normalizeAddress } from "../../lib/util/address.ts";
 import { ErrorCollector, type Problem } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
-import { docLink } from "../../lib/util/paths.ts";
 import { quoteIfUnusual } from "../../lib/util/yaml.ts";
 
 /** What a node reports about itself. */
@@ -227,13 +227,10 @@ async function findTuppr(kubernetes: KubernetesReader): Promise<Problem[]> {
   );
   if (!group) return [];
 
-  const detail =
-    "tuppr upgrades this cluster too. Decide which of the two does it from now on: " +
-    docLink("guides/migrate.md#from-tuppr");
   const lists = ["TalosUpgrade", "KubernetesUpgrade"].map(async (kind) => {
     const path = `/apis/${group.preferredVersion.groupVersion}/${kind.toLowerCase()}s`;
     const { items = [] } = (await kubernetes.find<ObjectList>(path)) ?? {};
-    return items.map(({ metadata }) => ({ path: `${kind} ${metadata.name}`, detail }));
+    return items.map(({ metadata }) => ({ path: `${kind} ${metadata.name}`, detail: tupprAdvice }));
   });
   return (await Promise.all(lists)).flat();
 }

@@ -11,6 +11,7 @@ import { patchSecretsFile, privateValuesOf } from "../../lib/config/secrets/bund
 import { readStackFile } from "../../lib/config/settings.ts";
 import { pathOf } from "../../lib/machine-config/lookup.ts";
 import { importApps } from "../../lib/setup/import/apps.ts";
+import { findEncryptedSecrets } from "../../lib/setup/import/encrypted-secrets.ts";
 import { groupsIn } from "../../lib/setup/import/groups.ts";
 import {
   clusterNameOf,
@@ -21,7 +22,7 @@ import {
 import { type ImportedStack, importStack } from "../../lib/setup/import/stack.ts";
 import { inspectTarget } from "../../lib/setup/import/target.ts";
 import { writeStack } from "../../lib/setup/import/write.ts";
-import { proposeHealthChecks } from "../../lib/setup/tuppr.ts";
+import { findTupprFiles, proposeHealthChecks } from "../../lib/setup/tuppr.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { explainFailure, readArgument } from "../../lib/util/files.ts";
 import { docLink, projectRoot } from "../../lib/util/paths.ts";
@@ -87,8 +88,10 @@ export async function importCluster(sources: string[], options: Options): Promis
   writeStack(projectRoot, name, { ...imported, stack, files }, target);
 
   const verified = await verifyStack(name, imported, target);
-  const backup = isNew ? [backupNote(name, imported)] : [];
-  const notes = [...verified.notes, ...backup, ...findings.notes, ...added.notes];
+  const backup = isNew ? backupNotes(name, imported, "secrets" in added.settings) : [];
+  // Only the cluster knows whether tuppr runs. If it was not asked, the repository is the evidence.
+  const tuppr = areFiles || options.only ? findTupprFiles(projectRoot, name) : [];
+  const notes = [...verified.notes, ...backup, ...findings.notes, ...tuppr, ...added.notes];
   // Apps that failed verification have their own note.
   if (verified.rebuild.verdict === "nodes-only" && verified.notes.length === 0)
     notes.push(...explainUnusedFlux(projectRoot, isNew));
@@ -97,7 +100,7 @@ export async function importCluster(sources: string[], options: Options): Promis
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }
 
-/** Returns what only a new stack gets: apps and health checks, which the user maintains. */
+/** Returns what only a new stack gets, and the user maintains: apps, health checks, SOPS. */
 async function proposeAdditions(
   name: string,
   source: ImportSource,
@@ -112,19 +115,31 @@ async function proposeAdditions(
     secrets: [...secrets, ...privateValuesOf(source.bundle)],
   });
   const { healthChecks, notes } = await proposeHealthChecks(projectRoot, name);
+  const encrypted = await findEncryptedSecrets(projectRoot, source.bundle);
   return {
-    settings: healthChecks.length > 0 ? { healthChecks } : {},
+    settings: {
+      ...(healthChecks.length > 0 && { healthChecks }),
+      ...(encrypted.file && { secrets: encrypted.file }),
+    },
     files: apps.files,
-    notes: [...notes, ...apps.notes, ...findManualSteps(projectRoot, findings.runsArgoCd)],
+    notes: [
+      ...encrypted.notes,
+      ...notes,
+      ...apps.notes,
+      ...findManualSteps(projectRoot, findings.runsArgoCd),
+    ],
   };
 }
 
-const backupNote = (name: string, { stack, values }: ImportedStack) => ({
-  path: [stack.secrets, ...(values.size > 0 ? [`stacks/${name}/${patchSecretsFile}`] : [])].join(
-    " and ",
-  ),
-  detail: `is not in git, and a rebuild needs it. Back it up: ${docLink("guides/secrets.md")}`,
-});
+/** Names the files that hold secrets in plain text. */
+function backupNotes(name: string, { stack, values }: ImportedStack, isBundleInGit: boolean) {
+  const files = [
+    ...(isBundleInGit ? [] : [stack.secrets]),
+    ...(values.size > 0 ? [`stacks/${name}/${patchSecretsFile}`] : []),
+  ];
+  const detail = `is not in git, and a rebuild needs it. Back it up: ${docLink("guides/secrets.md")}`;
+  return files.map((path) => ({ path: String(path), detail }));
+}
 
 const fileImportNote = {
   path: "assumed",

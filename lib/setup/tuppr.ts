@@ -1,4 +1,4 @@
-/** Proposes `phoebe:healthChecks` from the tuppr objects in the project's repository. */
+/** Finds the tuppr objects in the project's repository, and proposes their health checks. */
 
 import { relative } from "node:path";
 import { kindOf } from "../config/apps/documents.ts";
@@ -10,6 +10,29 @@ import { docLink } from "../util/paths.ts";
 import { pluralize } from "../util/strings.ts";
 import { valueAt } from "../util/yaml.ts";
 
+/** What the user has to do about an upgrade object of tuppr. */
+export const tupprAdvice =
+  "tuppr upgrades this cluster too. Decide which of the two does it from now on: " +
+  docLink("guides/migrate.md#from-tuppr");
+
+/** Returns tuppr's upgrade objects. Those in a folder with the cluster's name exclude the others. */
+function findUpgrades(root: string, clusterName: string) {
+  const repository = new Repository(root);
+  const all = repository
+    .search("tuppr.home-operations.com/")
+    .filter((document) => /^(Talos|Kubernetes)Upgrade$/.test(kindOf(document) ?? ""));
+  const own = all.filter(({ path }) =>
+    relative(repository.gitRoot, path).split("/").includes(clusterName),
+  );
+  return own.length > 0 ? own : all;
+}
+
+/** Returns a note that names the repository's files with upgrade objects of tuppr, if any. */
+export function findTupprFiles(root: string, clusterName: string): Problem[] {
+  const files = new Set(findUpgrades(root, clusterName).map(({ path }) => relative(root, path)));
+  return files.size > 0 ? [{ path: [...files].join(", "), detail: tupprAdvice }] : [];
+}
+
 /**
  * Reads the checks of all `TalosUpgrade` and `KubernetesUpgrade` objects, without duplicates. Those
  * that phoebe cannot run are left out, with a note.
@@ -20,18 +43,10 @@ export async function proposeHealthChecks(
   root: string,
   clusterName: string,
 ): Promise<{ healthChecks: HealthCheck[]; notes: Problem[] }> {
-  const repository = new Repository(root);
-  const all = repository
-    .search("tuppr.home-operations.com/", "healthChecks")
-    .filter((document) => /^(Talos|Kubernetes)Upgrade$/.test(kindOf(document) ?? ""));
-  const own = all.filter(({ path }) =>
-    relative(repository.gitRoot, path).split("/").includes(clusterName),
-  );
-
   const checks = new Map<string, HealthCheck>();
   const files = new Set<string>();
   const notes: Problem[] = [];
-  for (const { path, content } of own.length > 0 ? own : all) {
+  for (const { path, content } of findUpgrades(root, clusterName)) {
     const file = relative(root, path);
     for (const entry of [valueAt(content, "spec", "healthChecks") ?? []].flat()) {
       try {

@@ -87,7 +87,7 @@ function secretFiles(
 
   const files = new Map<string, string>();
   // Do not write plaintext again if the user has moved the secrets, for example to 1Password.
-  if ((declaredSource ?? stack.secrets) === stack.secrets && !isVerifiedReference)
+  if ((declaredSource ?? stack.secrets) === `${folder}/${secretsFile}` && !isVerifiedReference)
     files.set(secretsFile, stringify(bundle));
   if (patchSecrets.size > 0)
     files.set(
