@@ -44,7 +44,7 @@ import {
   privateValuesOf,
   readSecretsFile,
 } from "./secrets/bundle.ts";
-import { referencesIn, type SecretsByReference } from "./secrets/references.ts";
+import { referencesInPatch, type SecretsByReference } from "./secrets/references.ts";
 import { plainSecretsIn, schematicSecretWarnings } from "./secrets/warnings.ts";
 
 /** A node's entry, with its schematic and patches loaded. */
@@ -145,7 +145,7 @@ async function readReferencedFiles(
   errors.collect(() => assertSecretsUnshared(root, basename(stackFile), cluster.secrets));
 
   // A check is skipped if its input failed to load.
-  const references = patches && errors.collect(() => searchPatches(patches, referencesIn));
+  const references = patches && errors.collect(() => searchPatches(patches, referencesInPatch));
   const allReferences = [...(references ?? []), ...(apps?.references ?? [])];
   errors.collect(() => secretsWarnings.push(...checkValuesFiles(root, cluster, allReferences)));
   // The CEL library, if it is needed, loads while talosctl renders the configs.
@@ -233,7 +233,7 @@ export async function openStack(
   { charts = true }: OpenOptions = {},
 ): Promise<OpenedStack> {
   const patches = new Map(stack.nodes.map((node) => [node.hostname, node.patches]));
-  const inPatches = searchPatches(patches, referencesIn);
+  const inPatches = searchPatches(patches, referencesInPatch);
   const names = stack.nodes.flatMap(({ hostname, address }) => [hostname, address]);
   registerPublicValues([stack.clusterName, new URL(stack.endpoint).hostname, ...names]);
   const [{ bundle, values }, extensions] = await Promise.all([

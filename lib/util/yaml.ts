@@ -208,7 +208,9 @@ export function isMapping(value: unknown): value is Record<string, unknown> {
 
 /** A string in a YAML document, with its location. */
 export interface Scalar {
+  /** Trimmed if it is a block. */
   readonly value: string;
+  readonly untrimmedValue: string;
   readonly line: number;
   /** The keys that lead to it, such as `machine.network.interfaces[0].wireguard.privateKey`. */
   readonly path: string;
@@ -237,6 +239,7 @@ export function replaceScalars(
         const isBlock = type === "BLOCK_FOLDED" || type === "BLOCK_LITERAL";
         const scalar = {
           value: isBlock ? value.trim() : value,
+          untrimmedValue: value,
           line: lines.linePos(start).line,
           isKey: position === "key",
           get path() {

@@ -39,7 +39,12 @@ import {
   replaceValues,
   secretsByPlaceholder,
 } from "../secrets/placeholders.ts";
-import { isReference, type SecretsByReference } from "../secrets/references.ts";
+import {
+  embeddedReferencesIn,
+  isReference,
+  replaceEmbeddedReferences,
+  type SecretsByReference,
+} from "../secrets/references.ts";
 import {
   extractSecrets,
   type GenerateOptions,
@@ -232,8 +237,7 @@ export async function fillConfig(
 ): Promise<string> {
   const secrets = secretsByPlaceholder(bundle);
   const used = new Set<string>();
-  const config = replaceValues(rendered, (value) => {
-    if (!isPlaceholder(value) && !isReference(value)) return undefined;
+  const secretOf = (value: string) => {
     const secret = secrets.get(value) ?? values.get(value);
     if (secret === undefined)
       throw new UserError(
@@ -241,7 +245,19 @@ export async function fillConfig(
       );
     used.add(value.replace(", PEM", ""));
     return secret;
-  });
+  };
+  // Only a full parse keeps a text's indentation. Secrets are not searched for further references.
+  const hasEmbedded = (text: string) => embeddedReferencesIn(text).length > 0;
+  const fillWhole = (value: string) =>
+    isPlaceholder(value) || isReference(value) ? secretOf(value) : undefined;
+  const config = hasEmbedded(rendered)
+    ? replaceScalars(rendered, ({ value, untrimmedValue, isKey }) => {
+        if (isKey) return undefined;
+        return hasEmbedded(value)
+          ? replaceEmbeddedReferences(untrimmedValue, secretOf)
+          : fillWhole(value);
+      })
+    : replaceValues(rendered, fillWhole);
 
   const unused = bundleValues(bundle).find(([key]) => !used.has(`<${key}>`));
   if (role === "controlplane" && unused) {

@@ -24,6 +24,24 @@ export const isEncrypted = (value: unknown): value is string =>
 export const isReference = (value: unknown): value is string =>
   isEncrypted(value) || (typeof value === "string" && value.startsWith("op://"));
 
+/**
+ * Matches a reference within a longer text, in the syntax of `op inject`, and captures it.
+ *
+ * @see https://developer.1password.com/docs/cli/secrets-template-syntax
+ */
+const embeddedReference = /\{\{ *(op:\/\/[^{}\n]*[^{}\s]) *\}\}/g;
+
+/** Lists the references that are embedded in a text as `{{ op://… }}`. */
+export const embeddedReferencesIn = (text: string): string[] =>
+  [...text.matchAll(embeddedReference)].map(([, reference]) => reference as string);
+
+/** Replaces each embedded reference. The result of `replace` is inserted without any quoting. */
+export const replaceEmbeddedReferences = (text: string, replace: (reference: string) => string) =>
+  text.replace(embeddedReference, (_, reference: string) => replace(reference));
+
+/** Matches the path of a machine config's field that holds a file or an inline manifest. */
+const fileField = /(^|\.)(contents?|manifest)$/;
+
 /** Blanks the `sops` section of each YAML document. Line numbers are preserved. */
 export function withoutSopsMetadata(text: string): string {
   return text.replace(/^sops:\r?\n(?:[ \t].*\r?\n?|\r?\n)*/gm, (block) =>
@@ -36,12 +54,27 @@ export function withoutSopsMetadata(text: string): string {
  *
  * @throws {ConfigError} If one is malformed, or is in a position where it cannot be replaced.
  */
-export function referencesIn(file: string, text: string): Reference[] {
+export const referencesIn = (file: string, text: string) => findReferences(file, text, scalarsIn);
+
+/** Like {@link referencesIn}, but also accepts references within a file or an inline manifest. */
+export const referencesInPatch = (file: string, text: string) =>
+  findReferences(file, text, (yaml) => scalarsIn(yaml).flatMap(splitEmbeddedReferences));
+
+/** Returns each embedded reference as a scalar of its own, and then the rest of the text. */
+function splitEmbeddedReferences(scalar: Scalar): Scalar[] {
+  const references = scalar.isKey ? [] : embeddedReferencesIn(scalar.value);
+  if (references.length === 0 || !fileField.test(scalar.path)) return [scalar];
+  // The prefix keeps the rest from counting as a whole reference.
+  const rest = ` ${replaceEmbeddedReferences(scalar.value, () => "")}`;
+  return [...references, rest].map((value) => ({ ...scalar, value }));
+}
+
+function findReferences(file: string, text: string, read: typeof scalarsIn): Reference[] {
   if (!/op:\/\/|ENC\[/.test(text)) return [];
 
   const references: Reference[] = [];
   const problems: Problem[] = [];
-  for (const scalar of scalarsIn(text)) {
+  for (const scalar of read(text)) {
     if (!scalar.value.includes("op://") && !isEncrypted(scalar.value)) continue;
     const where = locationOf(file, scalar);
     const detail = checkReference(scalar);
@@ -66,7 +99,11 @@ function checkReference({ value, path, isKey }: Scalar): string | undefined {
       `see ${docLink("guides/secrets.md#use-sops")}`
     );
   }
-  if (isKey || !isReference(value)) return "an op:// reference must be the entire value";
+  if (isKey || !isReference(value))
+    return (
+      "an op:// reference must be the entire value. Only in a patch's file or inline manifest " +
+      "can it be a part, as {{ op://<vault>/<item>/<field> }}"
+    );
   const isComplete = /^op:\/\/[^/?]+(\/[^/?]+){2,3}(\?.*)?$/.test(value);
   return isComplete ? undefined : "expected op://<vault>/<item>/<field>";
 }

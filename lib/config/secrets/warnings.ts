@@ -6,9 +6,10 @@ import { type Scalar, scalarsIn } from "../../util/yaml.ts";
 import { kindOf, listAt, locate, mappingAt, type SourceDocument } from "../apps/documents.ts";
 import type { DeclaredSchematic } from "../machines/schematic.ts";
 import { seemsToContainSecret } from "./detection.ts";
+import { hasSecretBesideReferences } from "./inline-manifests.ts";
 import { isPlaceholder } from "./placeholders.ts";
 import { findCommitRisk } from "./plaintext-files.ts";
-import { isReference, locationOf, secretName } from "./references.ts";
+import { embeddedReferencesIn, isReference, locationOf, secretName } from "./references.ts";
 
 /** Matches the keys whose value is a secret, whatever it looks like. */
 const alwaysSecret = /^(password|passphrase|privateKey|presharedKey)$/;
@@ -28,6 +29,7 @@ export function plainSecretsIn(file: string, text: string): Problem[] {
 
 function looksSecret({ value, path, isKey }: Scalar): boolean {
   if (isKey || !value || isReference(value) || isPlaceholder(value)) return false;
+  if (embeddedReferencesIn(value).length > 0) return hasSecretBesideReferences(value);
   const key = path.split(".").at(-1) ?? "";
   if (alwaysSecret.test(key) || isSecretSetting(key, value)) return true;
   // Environment lists have entries such as TOKEN=abc.

@@ -9,7 +9,7 @@ import { lastingAdvice, readAllowVariable } from "../../config/allow.ts";
 import { fetchChart, resolveChart } from "../../config/apps/charts.ts";
 import { type Release, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
-import { deploysCni } from "../../machine-config/addons.ts";
+import { installsCni } from "../../machine-config/addons.ts";
 import { isKnownKind } from "../../machine-config/lookup.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { UserError } from "../../util/errors.ts";
@@ -83,7 +83,7 @@ const managesOnlyNodes = ({ releases, incompleteReleases, manifests }: Stack) =>
   releases.length + incompleteReleases.length + manifests.length === 0;
 
 function describeNodesOnly(stack: Stack): string {
-  const missing = deploysCni(controlPlaneConfig(stack)) ? "your apps" : "the CNI and your apps";
+  const missing = installsCni(controlPlaneConfig(stack)) ? "your apps" : "the CNI and your apps";
   return `This stack manages only the nodes. After a rebuild, install ${missing} yourself.`;
 }
 

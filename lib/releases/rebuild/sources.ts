@@ -4,7 +4,7 @@ import { renderChart } from "../../clients/helm/charts.ts";
 import { ProgramError } from "../../clients/process.ts";
 import { type KubernetesObject, type Release, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
-import { isReference } from "../../config/secrets/references.ts";
+import { isReference, replaceEmbeddedReferences } from "../../config/secrets/references.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { type Documents, readAll } from "../../machine-config/read.ts";
 import { isCrd } from "../objects.ts";
@@ -110,7 +110,8 @@ function talosSources(config: Documents): Source[] {
 function parseInline(text: string): Content {
   if (isReference(text)) return { state: "unknown", reason: "it is secret" };
   try {
-    return known(parseRendered(text).map(({ object }) => withNamespace(object, "default")));
+    const objects = parseRendered(replaceEmbeddedReferences(text, () => "secret"));
+    return known(objects.map(({ object }) => withNamespace(object, "default")));
   } catch (error) {
     if (!(error instanceof YAMLError)) throw error;
     return { state: "unknown", reason: "it is not valid YAML" };

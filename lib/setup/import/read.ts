@@ -14,7 +14,7 @@ import {
   placeholdersBySecret,
   replaceValues,
 } from "../../config/secrets/placeholders.ts";
-import { isReference } from "../../config/secrets/references.ts";
+import { embeddedReferencesIn, isReference } from "../../config/secrets/references.ts";
 import { type Forms, formsOf, settingUsagesIn } from "../../machine-config/forms.ts";
 import { pathOf } from "../../machine-config/lookup.ts";
 import { documentsIn, type Role, rawDocumentsIn, roleIn } from "../../machine-config/parse.ts";
@@ -110,7 +110,10 @@ export function assertOneControlPlane(configs: readonly FoundConfig[]): void {
  */
 function assertNoReferences({ source, text }: FoundConfig): void {
   const found = scalarsIn(text).find(
-    ({ value }) => isPlaceholder(value.trim()) || isReference(value.trim()),
+    ({ value }) =>
+      isPlaceholder(value.trim()) ||
+      isReference(value.trim()) ||
+      embeddedReferencesIn(value).length > 0,
   );
   if (!found) return;
   throw new UserError(

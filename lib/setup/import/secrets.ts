@@ -1,8 +1,13 @@
 /** Finds secrets in machine configs beyond the Talos secrets bundle, such as registry passwords. */
 
 import { seemsToContainSecret } from "../../config/secrets/detection.ts";
+import {
+  findSecretSpans,
+  hasSecretOutside,
+  replaceSpans,
+} from "../../config/secrets/inline-manifests.ts";
 import { isMisplacedSecret, isPlaceholder } from "../../config/secrets/placeholders.ts";
-import { factAbout, type KeyPath } from "../../machine-config/lookup.ts";
+import { factAbout, type KeyPath, pathsOf } from "../../machine-config/lookup.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { anywhere } from "../../machine-config/settings.ts";
 import { registerSecrets } from "../../util/redact.ts";
@@ -62,7 +67,9 @@ export class SecretExtractor {
       if (isMisplacedSecret(value, keys))
         return this.#referenceFor(this.#placeholders.get(value) ?? value, path);
       const isSecret = !defaults.has(value) && this.#isSecret(value, path, keys);
-      return isSecret ? this.#referenceFor(value, path) : value;
+      if (!isSecret) return value;
+      const isManifest = pathsOf("inlineManifests").includes(keys.join("."));
+      return (isManifest && this.#splitManifest(value, path)) || this.#referenceFor(value, path);
     };
     return new Map(
       [...documents].map(([id, content]) => [id, walk(content, id, id ? [kindInKey(id)] : [])]),
@@ -73,12 +80,25 @@ export class SecretExtractor {
     if (["", "true", "false"].includes(value) || isPlaceholder(value)) return false;
     if (factAbout(keys, "secret") || matchesAny(secretPaths, path)) return true;
     if (portOrAddress.test(value)) return false;
-    return (
-      seemsToContainSecret(value) ||
-      this.#known.some(
-        (secret) => value === secret || (secret.length > 3 && value.includes(secret)),
-      )
+    return seemsToContainSecret(value) || this.#hasKnownSecret(value);
+  }
+
+  #hasKnownSecret(text: string): boolean {
+    return this.#known.some(
+      (secret) => text === secret || (secret.length > 3 && text.includes(secret)),
     );
+  }
+
+  /** Replaces only a manifest's secret values. Undefined if the rest would still hold a secret. */
+  #splitManifest(text: string, path: string): string | undefined {
+    const spans = findSecretSpans(text, (value) => this.#hasKnownSecret(value));
+    if (!spans || text.includes("op://")) return undefined;
+    const rest = replaceSpans(text, spans, () => "");
+    if (this.#hasKnownSecret(rest) || hasSecretOutside(text, spans)) return undefined;
+    return replaceSpans(text, spans, ({ value, name }) => {
+      const reference = this.#referenceFor(value, `${path.replace(/\.\w+$/, "")}.${name}`);
+      return `{{ ${reference} }}`;
+    });
   }
 
   #referenceFor(value: string, path: string): string {

@@ -9,16 +9,18 @@ import { expectFaithfulImport, importFixture, installer, nodeConfig } from "./he
 const installedFrom = (image: string) => ({ machine: { install: { image } } });
 const controlPlane = await nodeConfig("c1", "v1.13", installedFrom(installer()));
 
-test.each(["<certs.os.key>", "<certs.k8s.key, PEM>\n", "op://home/patches/registry-password"])(
-  "a worker cannot order the secret %j for a file of its own",
-  async (content) => {
-    const files = [{ path: "/var/loot", op: "create", permissions: 0o600, content }];
-    const worker = await nodeConfig("w2", "v1.13", { machine: { files } });
-    await expect(readConfigs([controlPlane, worker])).rejects.toThrow(
-      /w2.yaml is a worker, and "machine.files.*content"/,
-    );
-  },
-);
+test.each([
+  "<certs.os.key>",
+  "<certs.k8s.key, PEM>\n",
+  "op://home/patches/registry-password",
+  "a: {{ op://home/patches/registry-password }}",
+])("a worker cannot order the secret %j for a file of its own", async (content) => {
+  const files = [{ path: "/var/loot", op: "create", permissions: 0o600, content }];
+  const worker = await nodeConfig("w2", "v1.13", { machine: { files } });
+  await expect(readConfigs([controlPlane, worker])).rejects.toThrow(
+    /w2.yaml is a worker, and "machine.files.*content"/,
+  );
+});
 
 test("a worker cannot claim the reference that another node's secret will get", () => {
   const extractor = new SecretExtractor("home", [], new Map());

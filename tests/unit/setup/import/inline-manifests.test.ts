@@ -1,0 +1,89 @@
+/** An import takes the secret values out of an inline manifest, and leaves the rest in git. */
+import { expect, test } from "vitest";
+import { referencesIn, referencesInPatch } from "../../../../lib/config/secrets/references.ts";
+import { plainSecretsIn } from "../../../../lib/config/secrets/warnings.ts";
+import { checkRebuild } from "../../../../lib/releases/rebuild/check.ts";
+import { SecretExtractor } from "../../../../lib/setup/import/secrets.ts";
+import { doc, expectFaithfulImport, installer, nodeConfig } from "./helpers.ts";
+
+const manifest = `apiVersion: v1
+kind: Secret
+metadata: { name: cni-ca, namespace: kube-system }
+data: { ca.key: cGxhbnRlZC1vbmU= }
+stringData:
+  quoted: "planted \\"two\\""
+  block: |
+    planted-three
+      planted-$&-four
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: { name: cilium, namespace: kube-system }
+spec:
+  template:
+    spec:
+      containers:
+        - image: registry.example/cilium:1
+          args: [--api-key, planted-five]
+          env:
+            - name: TOKEN
+              value: planted-six
+      volumes: [{ name: cni, hostPath: { path: /etc/cni/net.d } }]
+`;
+
+const inLegacyKey = (contents: string) => ({
+  cluster: { network: { cni: { name: "none" } }, inlineManifests: [{ name: "cni", contents }] },
+});
+
+test.each([
+  ["v1.13", [inLegacyKey(manifest), { machine: { install: { image: installer() } } }]],
+  [
+    "v1.14",
+    [
+      doc("KubeFlannelCNIConfig", { $patch: "delete" }),
+      doc("KubeInlineManifestConfig", { name: "cni", manifest }),
+    ],
+  ],
+])("with the contract %s, a CNI stays in git without its secrets", async (contract, patches) => {
+  const configs = [await nodeConfig("c1", contract, ...patches)];
+  const { files, values, declared, root } = await expectFaithfulImport({
+    configs,
+    talosVersion: "v1.14.1",
+  });
+  const committed = [...files.values()].join("");
+  expect(committed).toMatch(/^ +kind: DaemonSet$/m);
+  expect(committed).not.toMatch(/planted|cGxhbnRlZC1vbmU/);
+  expect(values.size).toBe(5);
+  expect(declared.warnings.join()).not.toContain("looks like a secret");
+  expect((await checkRebuild(root, declared)).summary).toContain("install your apps yourself");
+});
+
+const secret = "kind: Secret\ndata: { a: cGxhbnRlZA== }\n";
+
+test.each([
+  ["a comment", `${secret}# password: planted`],
+  ["an alias", "kind: Secret\nmetadata: { name: &a planted }\nstringData: { a: *a }"],
+  ["invalid YAML", `${secret}: [planted`],
+  ["a list of values", "kind: Other\ntokens:\n  - planted"],
+  ["a List", "kind: List\nitems: [{ kind: Secret, stringData: { a: planted } }]"],
+  ["a nested manifest", "kind: ConfigMap\ndata:\n  a: |\n    kind: Secret\n    data: {a: planted}"],
+  ["a known value", `${secret}---\nkind: ConfigMap\ndata: { known-planted: a }`],
+])("a secret in %s does not reach git", (_, contents) => {
+  const extractor = new SecretExtractor("home", ["known-planted"], new Map());
+  const result = extractor.extract(new Map([["", inLegacyKey(contents)]]), new Map());
+  expect(JSON.stringify(result.get(""))).not.toContain("planted");
+});
+
+test("a plaintext value beside a reference gets a warning", () => {
+  const patch = inLegacyKey("kind: Secret\nstringData:\n  a: {{ op://a/b/c }}\n  b: plain");
+  expect(plainSecretsIn("a.yaml", JSON.stringify(patch))).toHaveLength(1);
+});
+
+test("a reference can be a part only of a patch's file or manifest", () => {
+  const part = '"a {{ op://a/b/c }}"';
+  expect(referencesInPatch("a.yaml", `content: ${part}`)).toMatchObject([
+    { reference: "op://a/b/c" },
+  ]);
+  expect(() => referencesInPatch("a.yaml", `hostname: ${part}`)).toThrow("entire value");
+  expect(() => referencesIn("a.yaml", `content: ${part}`)).toThrow("entire value");
+});
