@@ -3,6 +3,7 @@
 import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import pMap from "p-map";
+import { installsCni } from "../machine-config/addons.ts";
 import { pathOf } from "../machine-config/lookup.ts";
 import { documentsIn } from "../machine-config/parse.ts";
 import { readSetting } from "../machine-config/read.ts";
@@ -19,6 +20,7 @@ import { identityOf } from "./apps/types.ts";
 import { clusterWarnings, parseCluster } from "./cluster.ts";
 import { assertChecksCompile } from "./health-checks.ts";
 import { checkTalosApps } from "./machines/addon-checks.ts";
+import { checkCreatedFiles, contradictionWarnings } from "./machines/boot-checks.ts";
 import { checkLayouts } from "./machines/layout-checks.ts";
 import { installerWarnings } from "./machines/patch-checks.ts";
 import { type Patch, patchWarnings, readPatches } from "./machines/patches.ts";
@@ -78,6 +80,12 @@ const noAppsWarning: Problem = {
     "installed another way",
 };
 
+/** Whether Talos installs a CNI: its own, or the one in an inline manifest. */
+function hasTalosCni({ nodes }: Cluster, configs: ReadonlyMap<string, string>): boolean {
+  const node = nodes.find(({ role }) => role === "controlplane");
+  return installsCni(documentsIn(configs.get(node?.hostname ?? "") ?? ""));
+}
+
 /**
  * Reads and validates a stack, and renders its machine configs. It needs no network or secrets.
  *
@@ -107,11 +115,12 @@ export async function readStack(
   const problems = [
     ...clusterWarnings(cluster),
     ...nodeVersionWarnings(cluster),
-    ...(values.apps === undefined ? [noAppsWarning] : []),
+    ...(values.apps === undefined && !hasTalosCni(cluster, configs) ? [noAppsWarning] : []),
     ...patchWarnings(root, cluster),
     ...searchPatches(patches, plainSecretsIn),
     ...searchPatches(patches, installerWarnings),
     ...schematicSecretWarnings(schematics.values()),
+    ...contradictionWarnings(cluster, configs, schematics),
     ...kernelArgumentWarnings(cluster, configs),
     ...outdatedSettingWarnings(cluster, configs),
     ...versionWarnings(cluster.kubernetesVersion),
@@ -154,6 +163,7 @@ async function readReferencedFiles(
   await compiling;
   if (configs)
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
+  if (configs) errors.collect(() => checkCreatedFiles(configs, patches));
   if (configs && apps)
     errors.collect(() => checkTalosApps(cluster.nodes, configs, patches, apps.releases));
   const layoutWarnings = (configs && errors.collect(() => checkLayouts(cluster, configs))) ?? [];

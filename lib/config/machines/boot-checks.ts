@@ -1,0 +1,87 @@
+/** Finds configs that Talos accepts, but that cannot boot or that contradict the stack's files. */
+import { dirname } from "node:path/posix";
+import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
+import { pathOf } from "../../machine-config/lookup.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { readAll } from "../../machine-config/read.ts";
+import { ConfigError, type Problem } from "../../util/config-error.ts";
+import { valueAt } from "../../util/yaml.ts";
+import type { Cluster } from "../schema.ts";
+import type { Patch } from "./patches.ts";
+import type { DeclaredSchematic } from "./schematic.ts";
+
+/**
+ * Whether Talos creates a file at this path. At any other path, its boot sequence fails.
+ *
+ * @see WriteUserFiles in Talos's internal/app/machined/pkg/runtime/v1alpha1
+ */
+const canCreate = (path: string) =>
+  /^\/*var(\/|$)/.test(path) ||
+  dirname(path) === "/etc/kubernetes/manifests" ||
+  path === "/etc/cri/conf.d/20-customization.part";
+
+/**
+ * Checks the files that each node creates. Both maps are by hostname.
+ *
+ * @throws {ConfigError} Names each patch that creates a file where Talos cannot.
+ */
+export function checkCreatedFiles(
+  configs: ReadonlyMap<string, string>,
+  patches: ReadonlyMap<string, readonly Patch[]>,
+): void {
+  const problems = new Map<string, Problem>();
+  for (const [hostname, config] of configs) {
+    for (const file of readAll(documentsIn(config), "files")) {
+      const target = String(valueAt(file, "path"));
+      if (valueAt(file, "op") !== "create" || canCreate(target)) continue;
+      const path = patches.get(hostname)?.findLast(({ text }) => text.includes(target))?.file;
+      const detail =
+        `${pathOf("files", "legacy")} creates ${target}, and Talos does not finish booting if it ` +
+        "has to create a file outside /var. Move the file, or use op: overwrite if it exists";
+      problems.set(`${path} ${target}`, { path: path ?? hostname, detail });
+    }
+  }
+  if (problems.size > 0) throw new ConfigError("patches", [...problems.values()]);
+}
+
+/**
+ * Kernel modules that only a system extension provides. The extension's name contains the module's.
+ *
+ * @see https://github.com/siderolabs/extensions
+ */
+const extensionModules = ["zfs", "drbd", "btrfs", "nvidia", "gasket"];
+
+/** Warns of what a node's config assumes, and its schematic or the stack file contradicts. */
+export function contradictionWarnings(
+  { nodes, kubernetesVersion }: Cluster,
+  configs: ReadonlyMap<string, string>,
+  schematics: ReadonlyMap<string, DeclaredSchematic>,
+): Problem[] {
+  const found = nodes.flatMap(({ hostname, role }) => {
+    const config = configs.get(hostname) ?? "";
+    const pins = controlPlaneVersionsIn(role === "controlplane" ? [config] : [])
+      .filter((version) => version !== kubernetesVersion)
+      .map(
+        (version) =>
+          `a patch pins a control plane image to ${version}, but kubernetesVersion is ` +
+          `${kubernetesVersion}. pulumi up refuses that. Use <kubernetesVersion> as the image's tag`,
+      );
+    const modules = describeMissingModules(config, schematics.get(hostname) as DeclaredSchematic);
+    return [...new Set([...pins, ...modules])].map((detail) => ({ hostname, detail }));
+  });
+  return [...Map.groupBy(found, ({ detail }) => detail)].map(([detail, group]) => ({
+    path: group.map(({ hostname }) => hostname).join(", "),
+    detail,
+  }));
+}
+
+function describeMissingModules(config: string, { file, text }: DeclaredSchematic): string[] {
+  const declared = text.replace(/#.*/g, "");
+  return readAll(documentsIn(config), "kernelModuleNames").flatMap((name) => {
+    if (!extensionModules.includes(String(name)) || declared.includes(String(name))) return [];
+    return (
+      `a patch loads the kernel module ${name}, but no extension in ${file} provides it. ` +
+      "Add the extension, or remove the module"
+    );
+  });
+}

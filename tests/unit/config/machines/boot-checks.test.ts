@@ -1,0 +1,54 @@
+import { expect, test } from "vitest";
+import { readStack } from "../../../../lib/config/load.ts";
+import { defaultSettings, project } from "../../../project.ts";
+
+function read(patch: string, settings: object = {}, files = {}) {
+  const root = project({ "patches/controller/a.yaml": patch, ...files });
+  const values = { ...defaultSettings, talosContract: "v1.13", ...settings };
+  return readStack(root, "Pulumi.home.yaml", values);
+}
+const warningsOf = async (...args: Parameters<typeof read>) =>
+  (await read(...args)).warnings.join("\n");
+
+const file = (op: string, path: string) =>
+  `machine: { files: [{ op: ${op}, path: ${path}, content: a }] }`;
+
+test.each(["/etc/motd", "/variable/a", "/etc/cri/conf.d/30-other.part"])(
+  "creating %s is refused, because the node would not boot",
+  async (path) => {
+    await expect(read(file("create", path))).rejects.toThrow(/controller\/a.yaml.*outside \/var/s);
+  },
+);
+
+test.each([
+  ["create", "/var/a"],
+  ["create", "/etc/cri/conf.d/20-customization.part"],
+  ["create", "/etc/kubernetes/manifests/a.yaml"],
+  ["overwrite", "/etc/nfsmount.conf"],
+])("%s %s is accepted", async (op, path) => {
+  await expect(read(file(op, path))).resolves.toBeDefined();
+});
+
+test("a module gets a warning until the schematic has its extension", async () => {
+  const patch = "machine: { kernel: { modules: [{ name: zfs }, { name: nbd }] } }";
+  expect((await warningsOf(patch)).match(/kernel module \w+/g)).toEqual(["kernel module zfs"]);
+  const schematic = "customization: { systemExtensions: { officialExtensions: [siderolabs/zfs] } }";
+  expect(
+    await warningsOf(patch, { schematic: "zfs.yaml" }, { "zfs.yaml": schematic }),
+  ).not.toContain("kernel module");
+});
+
+test("a control plane image that contradicts kubernetesVersion gets a warning", async () => {
+  const patch = "cluster: { apiServer: { image: registry.k8s.io/kube-apiserver:v1.36.0 } }";
+  expect(await warningsOf(patch)).toContain("pins a control plane image to v1.36.0");
+});
+
+test.each([
+  ["flannel", false],
+  ["none", true],
+])("without apps, the CNI %s gets a warning: %s", async (name, isWarned) => {
+  const warnings = await warningsOf(`cluster: { network: { cni: { name: ${name} } } }`, {
+    apps: undefined,
+  });
+  expect(warnings.includes("installs no CNI")).toBe(isWarned);
+});
