@@ -23,4 +23,4 @@ export const releaseOf = (version: string) =>
 /** What the import and `phoebe validate` say about a custom installer image. */
 export const customInstallerAdvice =
   "phoebe upgrades only to images from Image Factory, and asks for consent before it replaces " +
-  "this image. Add what the image has to the schematic, then remove the image from the patch";
+  "a custom image. Add what the image has to the schematic, then remove the image from the patch";

@@ -123,11 +123,10 @@ export function installerWarnings(file: string, text: string): Problem[] {
   const documents = parseDocuments(file, text).map(({ content }) => content);
   const image = findLastValue([{ file, documents }], pathsOf("installerImage"))?.value;
   if (typeof image !== "string") return [];
-  if (isCustomInstaller(image))
-    return [{ path: file, detail: `sets a custom installer image. ${customInstallerAdvice}` }];
+  const advice = isCustomInstaller(image) ? customInstallerAdvice : "Remove it from the patch";
   const detail =
     "sets the installer image, so a new or reinstalled node ignores talosVersion and its " +
-    "schematic. Remove it from the patch";
+    `schematic. ${advice}`;
   return [{ path: file, detail }];
 }
 
