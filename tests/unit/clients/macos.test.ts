@@ -11,6 +11,8 @@ import { findTool } from "../../../lib/clients/tools.ts";
 import { packageScript } from "../../../lib/util/paths.ts";
 import { project } from "../../project.ts";
 
+const realTalosctl = findTool("talosctl") ?? "talosctl";
+
 const pretend = (platform: string) => `
   import fs from "node:fs";
   import { syncBuiltinESMExports } from "node:module";
@@ -45,7 +47,8 @@ function computer(programs: Record<string, string[]> = {}, platform = "darwin") 
 /** Starts a Talos API that reports a version, and accepts any other request. */
 async function startTalos(address: string, version: string) {
   const cwd = project();
-  const generate = (command: string) => execa("talosctl", ["gen", ...command.split(" ")], { cwd });
+  const generate = (command: string) =>
+    execa(realTalosctl, ["gen", ...command.split(" ")], { cwd });
   await generate(`keypair --organization node --ip ${address}`);
   await generate("secrets --talos-version v1.6");
   await generate("config home https://home:6443 --with-secrets secrets.yaml -t talosconfig");
@@ -81,7 +84,7 @@ describe("credentials", () => {
     const address = "127.77.0.5";
     const { methods, credentials } = await startTalos(address, "v1.12.6");
     // Like a file on macOS, a pipe is empty when it is opened again.
-    const talosctl = [`cat <&3 | exec "${findTool("talosctl")}" "$@" 3<&0 </dev/null`];
+    const talosctl = [`cat <&3 | exec "${realTalosctl}" "$@" 3<&0 </dev/null`];
     const { run, temporaryFiles } = computer({ talosctl });
     const { stderr } = await run(`
       const { Talosctl } = ${load("lib/clients/talos/talosctl.ts")};
