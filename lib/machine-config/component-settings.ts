@@ -1,7 +1,8 @@
 /**
  * Splits an edit of the Kubernetes components' settings around a minor upgrade. The new version may
  * reject what the edit removes, and the old version what it adds. phoebe cannot know all such
- * settings, so in between, a component gets only what both configs have.
+ * settings, so in between, a component gets only what both configs have. Settings that only work
+ * together are the exception, and are never split.
  */
 
 import { type Document, isMap, parseDocument, stringify } from "yaml";
@@ -21,11 +22,16 @@ interface ComponentRows {
   readonly others: readonly SettingName[];
 }
 
+/** The API server's rows and flags that decide who may do what, and what is audited. */
+const accessRows = ["admissionControl", "auditPolicy", "authorizers", "authentication"] as const;
+const accessFlags =
+  /^(anonymous-auth|token-auth-file|(oidc|authentication|authorization|requestheader|audit|admission-control)-.*)$/;
+
 const componentRows: Record<Component, ComponentRows> = {
   "kube-apiserver": {
     section: "apiServer",
     flags: "apiServerFlags",
-    others: ["apiServer", "admissionControl", "auditPolicy", "authorizers", "authentication"],
+    others: ["apiServer", ...accessRows],
   },
   "kube-controller-manager": {
     section: "controllerManager",
@@ -60,7 +66,8 @@ export function componentsBehind(config: string, declared: string): Component[] 
 
 /**
  * Returns `config` without those settings of the components that `other` lacks. A setting that has
- * another value in `other` gets that value. Nothing is added, and no version changes.
+ * another value in `other` gets that value. Nothing is added, and no version changes. Settings that
+ * may depend on an addition stay as they are.
  */
 export function keepCommonSettings(
   config: string,
@@ -70,6 +77,8 @@ export function keepCommonSettings(
   const changes = components
     .flatMap((component) => changesOf(componentRows[component], config, other))
     .filter(({ path }) => !keptSettings.some((name) => isWithin(path, name)))
+    // Without its encryption config, an API server cannot read the Secrets.
+    .filter(({ path }) => !path.at(-1)?.startsWith("encryption-provider-config"))
     .map((change) => ({ ...change, after: commonValueOf(change) }))
     .filter(({ before, after }) => before !== after);
   if (changes.length === 0) return config;
@@ -79,7 +88,7 @@ export function keepCommonSettings(
   return joinDocuments(documents);
 }
 
-/** The changes of a component's settings, at the paths that they have in `config`. */
+/** The changes of a component's settings that may come first, at their paths in `config`. */
 function changesOf(
   { section, flags, others }: ComponentRows,
   config: string,
@@ -92,15 +101,30 @@ function changesOf(
   // Only the flags have the same shape in both forms.
   if (form && form !== otherForm) {
     const path = pathOf(flags, form).split(".");
-    return diffTrees(readSetting(before, flags), readSetting(after, flags), path);
+    const changes = diffTrees(readSetting(before, flags), readSetting(after, flags), path);
+    // The other form may replace a flag with a document.
+    return changes.filter((change) => !isInterdependent(change));
   }
   const changes = changesBetween(config, other).filter(({ path }) =>
     [flags, ...others].some((name) => isWithin(path, name)),
   );
-  // A renamed document, such as an authorizer, has to stay until its replacement arrives.
-  const isReplaced = ({ path }: SettingChange) =>
-    path.length === 1 && changes.some((added) => added.path.join() === path[0] && !added.before);
-  return changes.filter((change) => !isReplaced(change));
+  const awaitsAddition = changes.filter(isInterdependent).some(onlyAdds);
+  return awaitsAddition ? changes.filter((change) => !isInterdependent(change)) : changes;
+}
+
+/**
+ * Whether a change may be unsafe without the rest of its edit. Another OIDC issuer without its added
+ * `oidc-required-claim` admits strangers, and a file without its added volume does not exist.
+ */
+function isInterdependent({ path, after }: SettingChange): boolean {
+  const key = path.at(-1) ?? "";
+  const namesFile = typeof after === "string" && after.startsWith("/");
+  return (
+    namesFile ||
+    key === "extraVolumes" ||
+    accessFlags.test(key) ||
+    accessRows.some((name) => isWithin(path, name))
+  );
 }
 
 /** The value that a setting has while it is neither removed nor added. Undefined means unset. */

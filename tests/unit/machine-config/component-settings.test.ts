@@ -14,6 +14,10 @@ const scheduler = (config: object) => configOf({}, { kind: "KubeSchedulerConfig"
 const named = (kind: string, ...names: string[]) =>
   configOf({}, ...names.map((name) => ({ kind, name })));
 const gates = (list: string) => ({ "feature-gates": list });
+const withVolumes = (extraArgs: object, ...paths: string[]) =>
+  configOf({ apiServer: { extraArgs, extraVolumes: paths.map((mountPath) => ({ mountPath })) } });
+const podSecurity = (configuration: object) =>
+  configOf({}, { kind: "KubeAdmissionControlConfig", name: "PodSecurity", configuration });
 const components = ["kube-apiserver", "kube-scheduler", "kube-proxy"] as const;
 
 test.each<[string, active: string, declared: string, common: string]>([
@@ -49,6 +53,18 @@ test.each<[string, active: string, declared: string, common: string]>([
     named("KubeAdmissionControlConfig", "B"),
     named("KubeAdmissionControlConfig", "B"),
   ],
+  [
+    "a removed login, which nothing replaces",
+    legacy({ "oidc-issuer-url": "a" }),
+    legacy({ new: "1" }),
+    legacy(),
+  ],
+  [
+    "a dropped flag beside a replaced login",
+    legacy({ "cloud-config": "/a", "oidc-issuer-url": "a" }),
+    legacy({ "authentication-config": "/b" }),
+    legacy({ "oidc-issuer-url": "a" }),
+  ],
 ])("the common settings with %s", (_, active, declared, common) => {
   expect(changesBetween(keepCommonSettings(active, declared, components), common)).toEqual([]);
 });
@@ -58,6 +74,32 @@ test.each<[string, active: string, declared: string]>([
   ["a new image", legacy(), configOf({ apiServer: { image: "api:v1.36.0" } })],
   ["another token issuer", legacy({ "service-account-issuer": "https://a" }), legacy()],
   ["a renamed authorizer", named("KubeAuthorizerConfig", "a"), named("KubeAuthorizerConfig", "b")],
+  [
+    "another OIDC issuer with an added restriction",
+    legacy({ "oidc-issuer-url": "private" }),
+    legacy({ "oidc-issuer-url": "public", "oidc-required-claim": "owner=me" }),
+  ],
+  [
+    "another file in an added volume",
+    withVolumes({ "tracing-config-file": "/a/f" }, "/a"),
+    withVolumes({ "tracing-config-file": "/b/f" }, "/a", "/b"),
+  ],
+  [
+    "a login that is replaced with its volume",
+    withVolumes({ "oidc-ca-file": "/a/f" }, "/a"),
+    withVolumes({ "authentication-config": "/b/f" }, "/b"),
+  ],
+  [
+    "a stricter admission policy with an added exemption",
+    podSecurity({ defaults: { enforce: "baseline" } }),
+    podSecurity({ defaults: { enforce: "restricted" }, exemptions: { namespaces: ["a"] } }),
+  ],
+  [
+    "an authorizer that moves from flags to a document",
+    legacy({ "authorization-mode": "Node,Webhook,RBAC" }),
+    inDocument(),
+  ],
+  ["a removed encryption config", legacy({ "encryption-provider-config": "/a" }), legacy()],
   ["a removed flag of etcd", configOf({ etcd: { extraArgs: { a: "1" } } }), configOf({})],
 ])("%s leaves the config as it is", (_, active, declared) => {
   expect(keepCommonSettings(active, declared, components)).toBe(active);
