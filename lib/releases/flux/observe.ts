@@ -34,7 +34,7 @@ export interface ObservedFlux {
   readonly warnings: readonly string[];
 }
 
-/** Whether Flux works as declared. An object that is in progress does not count against it. */
+/** Whether Flux works as declared. An object may also be in progress or suspended. */
 export function verdictOnFlux({ readiness, outdated }: ObservedFlux) {
   if (!readiness) return "unknown";
   const isBroken = readiness.some(({ state }) => state === "failing" || state === "missing");

@@ -9,7 +9,7 @@ import { referenceTo, type SyncObject } from "./sync-objects.ts";
 /** The state of one sync object. It holds no secrets. */
 export interface Readiness {
   readonly object: KubernetesObject;
-  readonly state: "ready" | "in progress" | "failing" | "missing";
+  readonly state: "ready" | "in progress" | "suspended" | "failing" | "missing";
   /** The `Ready` condition, on one line. Absent if Flux has not reported on the current spec. */
   readonly condition?: string;
 }
@@ -34,6 +34,8 @@ const maxWaitSeconds = 600;
 export function readinessOf({ object: declared, live }: SyncObject, now: number): Readiness {
   const object = referenceTo(declared);
   if (!live) return { object, state: "missing" };
+  // Flux does not update a suspended object's conditions.
+  if (fieldAt(live, "spec.suspend") === true) return { object, state: "suspended" };
   const waitingSince = (...times: (string | undefined)[]) =>
     times.some((time) => now - Date.parse(time ?? "") / 1000 < maxWaitSeconds)
       ? "in progress"
@@ -63,7 +65,7 @@ function currentReadyCondition(live: LiveManifest): Condition | undefined {
   const ready = conditions.find(({ type }) => type === "Ready");
   const { generation = 0 } = live.metadata;
   const isStale = (ready?.observedGeneration ?? generation) < generation;
-  return isStale && fieldAt(live, "spec.suspend") !== true ? undefined : ready;
+  return isStale ? undefined : ready;
 }
 
 /** Flux's errors repeat a source's URL, whose user, password or query may be a credential. */
@@ -78,7 +80,7 @@ function quote(text: string): string {
 export function formatReadiness({ object, state, condition }: Readiness): string {
   const { namespace, name } = object.metadata;
   const subject = oneLine(`Flux's ${object.kind} ${namespace}/${name} is ${state}`);
-  if (state === "missing") return `${subject}.`;
+  if (state === "missing" || state === "suspended") return `${subject}.`;
   const advice = state === "failing" ? ". Check that Flux's pods run" : " yet";
   return `${subject}: ${condition ?? `no controller has reported on it${advice}.`}`;
 }

@@ -64,7 +64,7 @@ export async function readSyncObjects(
   const declared = manifests.flatMap(({ objects }) => objects).filter(isSyncObject);
   // Such as flux-instance and flux2-sync. The records of other charts are large, and are not read.
   const charts = releases.filter(
-    ({ lifecycle, chart, name }) => lifecycle !== "crds" && `${chart} ${name}`.includes("flux"),
+    ({ lifecycle, chart, name }) => lifecycle !== "crds" && /\bflux/.test(`${chart} ${name}`),
   );
   const found = [...declared.map((object) => read(object)), ...charts.map(readChart)];
   return (await Promise.all(found)).flat();

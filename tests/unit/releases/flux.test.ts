@@ -109,6 +109,7 @@ describe("the Ready condition", () => {
     reason: "ArtifactFailed",
     message: "Source artifact not found",
   };
+  const suspended = { ...source, spec: { ...source.spec, suspend: true } };
   const quote = async (message: string) => {
     const { readiness } = await observe(cluster([live(source, { ...failed, message })]), source);
     return readiness?.map(formatReadiness).join();
@@ -135,6 +136,15 @@ describe("the Ready condition", () => {
     ["has no object", "different", live(root, ready)],
   ])("that %s gives the verdict %s", async (_, verdict, object) => {
     expect(verdictOnFlux(await observe(cluster([object]), source))).toBe(verdict);
+  });
+
+  test.each([
+    ["was never set", undefined],
+    ["is left over", waiting],
+  ])("that %s does not count against a suspended object", async (_, condition) => {
+    const observed = await observe(cluster([live(suspended, condition)]), suspended);
+    expect(observed.readiness?.map(formatReadiness).join()).toMatch(/ is suspended\.$/);
+    expect(verdictOnFlux(observed)).toBe("as declared");
   });
 
   test("that cannot be read gives the verdict unknown", async () => {
@@ -304,6 +314,11 @@ describe("a FluxInstance from a chart", () => {
       "GitRepository failing",
       "Kustomization failing",
     ]);
+  });
+
+  test("is not looked for in the records of InfluxDB, which a tenant may write", async () => {
+    const observed = await observeRelease(cluster(objects, {}, [first]), { chart: "influxdb2" });
+    expect(observed).toEqual({ readiness: [], outdated: [], warnings: [] });
   });
 
   test.each([
