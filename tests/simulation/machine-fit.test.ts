@@ -321,6 +321,15 @@ describe("a running node's virtual IP", () => {
     expect(await findingsOf(sim)).toMatch(/^refused.*bond0/);
   });
 
+  test("keeps a bond that the kernel arguments or the platform create", async () => {
+    const sim = await smallCluster();
+    sim.machine("c1").links.push({ id: "bond0", type: "ether", kind: "bond" });
+    sim.stack.patch(vip("bond0"), "c1");
+    sim.drift("c1", vip("bond0"));
+    sim.stack.patch(document("DHCPv4Config", "eth0"), "c1");
+    expect(await findingsOf(sim)).toBe("");
+  });
+
   test("that already lacks its link does not prevent another edit", async () => {
     const sim = await smallCluster();
     sim.stack.patch(vip("enp3s0"), "c1");

@@ -68,8 +68,13 @@ export async function readEditedLinks(
   const links = await talos.links(address, "configured");
   const before = await findLinkUses(active, links);
   // The active config's bonds, bridges and VLANs only stay if the declared one creates them too.
-  const isCreated = ({ id, kind = "" }: NetworkLink) =>
-    ["bond", "bridge", "vlan"].includes(kind) && before.some(({ name }) => name === id);
+  // A link that the config merely uses comes from the kernel arguments or the platform, and stays.
+  const isLogical = ({ kind = "" }: NetworkLink) => ["bond", "bridge", "vlan"].includes(kind);
+  const otherLinks = links.filter((link) => !isLogical(link));
+  const usesWithoutLogical = await findLinkUses(active, otherLinks);
+  const isCreated = (link: NetworkLink) =>
+    isLogical(link) &&
+    usesWithoutLogical.some(({ name, missing }) => name === link.id && !missing.includes(name));
   const lasting = links.filter((link) => !isCreated(link));
   return { links, before, after: await findLinkUses(declared, lasting) };
 }
