@@ -2,6 +2,7 @@
 
 import { seemsToContainSecret } from "../../config/secrets/detection.ts";
 import {
+  copyableValuesOf,
   findSecretSpans,
   hasSecretOutside,
   replaceSpans,
@@ -91,10 +92,13 @@ export class SecretExtractor {
 
   /** Replaces only a manifest's secret values. Undefined if the rest would still hold a secret. */
   #splitManifest(text: string, path: string): string | undefined {
-    const spans = findSecretSpans(text, (value) => this.#hasKnownSecret(value));
+    const copyable = copyableValuesOf(findSecretSpans(text, () => false) ?? []);
+    const hasSecret = (part: string) =>
+      this.#hasKnownSecret(part) || copyable.some((value) => part.includes(value));
+    const spans = findSecretSpans(text, hasSecret);
     if (!spans || text.includes("op://")) return undefined;
     const rest = replaceSpans(text, spans, () => "");
-    if (this.#hasKnownSecret(rest) || hasSecretOutside(text, spans)) return undefined;
+    if (hasSecret(rest) || hasSecretOutside(text, spans)) return undefined;
     return replaceSpans(text, spans, ({ value, name }) => {
       const reference = this.#referenceFor(value, `${path.replace(/\.\w+$/, "")}.${name}`);
       return `{{ ${reference} }}`;

@@ -67,6 +67,12 @@ test.each([
   ["a list of values", "kind: Other\ntokens:\n  - planted"],
   ["a List", "kind: List\nitems: [{ kind: Secret, stringData: { a: planted } }]"],
   ["a nested manifest", "kind: ConfigMap\ndata:\n  a: |\n    kind: Secret\n    data: {a: planted}"],
+  ["a registry's credentials", '{ "kind": "Other", "auths": { "a": { "auth": "planted" } } }'],
+  [
+    "a copy of a Secret's value",
+    `kind: Secret\ndata: { a: ${btoa("planted-in-both")} }\n---\nkind: Job\nrun: -pplanted-in-both`,
+  ],
+  ["a Secret's commented-out entry", "kind: Secret\nstringData:\n  # old: planted\n  a: b"],
   ["a known value", `${secret}---\nkind: ConfigMap\ndata: { known-planted: a }`],
 ])("a secret in %s does not reach git", (_, contents) => {
   const extractor = new SecretExtractor("home", ["known-planted"], new Map());
@@ -77,6 +83,11 @@ test.each([
 test("a plaintext value beside a reference gets a warning", () => {
   const patch = inLegacyKey("kind: Secret\nstringData:\n  a: {{ op://a/b/c }}\n  b: plain");
   expect(plainSecretsIn("a.yaml", JSON.stringify(patch))).toHaveLength(1);
+});
+
+test("a Secret in JSON that has only references gets no warning", () => {
+  const patch = inLegacyKey('{ "kind": "Secret", "stringData": { "a": "{{ op://a/b/c }}" } }');
+  expect(plainSecretsIn("a.yaml", JSON.stringify(patch))).toEqual([]);
 });
 
 test("a reference can be a part only of a patch's file or manifest", () => {
