@@ -88,6 +88,19 @@ export function keepCommonSettings(
   return joinDocuments(documents);
 }
 
+/** Lists the components' flags that `config` has and `other` lacks, such as `oidc-client-id`. */
+export function flagsMissingIn(
+  other: string,
+  config: string,
+  components: readonly Component[],
+): string[] {
+  const flagsOf = (text: string, component: Component) =>
+    Object.keys(readSetting(documentsIn(text), componentRows[component].flags) ?? {});
+  return components.flatMap((component) =>
+    flagsOf(config, component).filter((flag) => !flagsOf(other, component).includes(flag)),
+  );
+}
+
 /** The changes of a component's settings that may come first, at their paths in `config`. */
 function changesOf(
   { section, flags, others }: ComponentRows,

@@ -1,7 +1,7 @@
 /** An edit of the components' settings that comes with a minor upgrade of Kubernetes. */
 
 import { expect, test } from "vitest";
-import { converge, previewText } from "./helpers.ts";
+import { converge, expectStopped, previewText } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
 import { actionsOf } from "./stops.ts";
 
@@ -93,4 +93,19 @@ test("a patch upgrade applies the whole edit afterwards", async () => {
   sim.stack.kubernetesVersion = "v1.35.2";
   sim.stack.revert(dropped);
   expect((await converge(sim)).changes[0]).toMatch(/^upgradeKubernetes/);
+});
+
+test("a removed flag that cannot go first is refused, and works in a run of its own", async () => {
+  const flags = (extraArgs: object) => ({ cluster: { apiServer: { extraArgs } } });
+  const oidc = flags({ "oidc-issuer-url": "https://id.example" });
+  const sim = await Simulation.running({ patches: [oidc] });
+  sim.stack.revert(oidc);
+  sim.stack.patch(flags({ "authentication-config": "/etc/authentication.yaml" }));
+  sim.stack.kubernetesVersion = "v1.36.0";
+  expectStopped(await sim.up(), /removes oidc-issuer-url.*in separate runs/);
+
+  sim.stack.kubernetesVersion = "v1.35.1";
+  await converge(sim);
+  sim.stack.kubernetesVersion = "v1.36.0";
+  await converge(sim);
 });
