@@ -1,8 +1,10 @@
 /**
  * The baseline: what was already unhealthy when a rollout began, and what the rollout has done
- * since. It is a ConfigMap (observe/baseline.ts), so that it outlasts the run, and every operator
- * sees it. health/take-baseline.ts takes it, health/regressions.ts compares the cluster with it, and
- * gates/baseline.ts writes it.
+ * since. A rollout lasts from the first change of a node until a run succeeds.
+ *
+ * The baseline is stored in a ConfigMap (observe/baseline.ts), so that it outlasts the run and
+ * every operator sees it. health/take-baseline.ts creates the baseline, health/regressions.ts
+ * compares the cluster with it, and gates/baseline.ts stores it. The ConfigMap's life cycle is:
  *
  *   absent --- a run is about to change its first node ---> present
  *   present --- the last comparison passes, or a restore ---> absent
@@ -14,16 +16,16 @@ import { isKnownFault, type KnownFault } from "./conditions.ts";
 const strings = z.array(z.string()).readonly();
 
 const severitiesSchema = z.record(z.string(), z.number()).readonly();
-/** How bad each of a set of faults is, by a digest of what identifies it. */
+/** The severity of each fault, keyed by the fault's digest (`keyOf`). Higher is worse. */
 export type Severities = z.infer<typeof severitiesSchema>;
 
 const knownWorkloadSchema = z.object({
   revision: z.string(),
   /** The hostname of each pod that worked. */
   working: strings,
-  /** How many other pods the workload wanted. */
+  /** How many of the workload's desired pods were missing or did not work. */
   lacking: z.number(),
-  /** The IDs of the lacking pods that were not just starting. An unscheduled pod's is empty. */
+  /** The IDs of those pods, unless starting or terminating. An unscheduled pod's ID is empty. */
   failing: strings,
 });
 /** What a workload was like before the rollout, or when its entry was last refreshed. */
@@ -35,46 +37,49 @@ const changeKinds = ["talos", "kubernetes", "config", "reboot"] as const;
 const recordedChangeSchema = z.object({
   hostname: z.string(),
   kind: z.enum(changeKinds),
-  /** The ID of the process that made it. */
+  /** The ID of the process that made the change. */
   operatorId: z.string(),
-  /** The image, the Kubernetes versions, or the digests of the settings' values that it replaced. */
+  /** What the change replaced: an image ID, Kubernetes versions, or digests of config values. */
   replaced: strings,
-  /** What it set instead, in the same form. */
+  /** What the change set instead, in the same form as `replaced`. */
   set: strings,
-  /** Whether it is an upgrade that a config change follows. */
+  /** True for a Talos upgrade that will be followed by a config change on the same node. */
   awaitsConfig: z.boolean().optional(),
 });
 /** One thing that a rollout has done to a node. */
 export type RecordedChange = Readonly<z.infer<typeof recordedChangeSchema>>;
 
 const baselineSchema = z.object({
-  /** The hostnames of the nodes that are compared: those that had joined, or were changed. */
+  /** The hostnames of the nodes to compare: those that had joined at the start, or were changed. */
   joined: strings,
   faults: z.array(z.custom<KnownFault>(isKnownFault)).readonly(),
-  /** By a digest of the workload's kind and name. */
+  /** Keyed by a digest of the workload's kind and name. */
   workloads: z.record(z.string(), knownWorkloadSchema).readonly(),
 
-  /** When it was taken, or a node was last changed, in seconds since the Unix epoch. */
+  /** When the baseline was taken, or a node was last changed, in seconds since the Unix epoch. */
   updatedAt: z.number(),
   /** What the rollout has done so far, oldest first. */
   changes: z.array(recordedChangeSchema).readonly(),
   /** Whether any change rebooted a node or restarted a service, even if it was rolled back. */
   hasDisrupted: z.boolean(),
 
-  /** The regressions of the last comparison. */
+  /** The regressions (new or worse faults) that the last comparison with the cluster found. */
   regressions: severitiesSchema,
-  /** The regressions of a run's first comparison, for the last two runs, which may take turns. */
+  /**
+   * The regressions that each run found in its first comparison. The last two runs are kept,
+   * because two concurrent runs may take turns.
+   */
   atRunStart: z
     .array(z.object({ runId: z.string(), regressions: severitiesSchema }))
     .readonly()
     .optional(),
-  /** The ID of the last batch before which the comparison found nothing. */
+  /** The ID of the last batch of changes whose comparison found no regression. */
   passedBatch: z.string().optional(),
 });
 /** The record of one rollout, which may take several runs. */
 export type Baseline = Readonly<z.infer<typeof baselineSchema>>;
 
-/** A baseline that excuses nothing, and is due to be taken again. */
+/** A baseline without any known faults. `isBaselineDue` treats it as one to be replaced. */
 export const emptyBaseline: Baseline = {
   joined: [],
   faults: [],
@@ -86,8 +91,8 @@ export const emptyBaseline: Baseline = {
 };
 
 /**
- * Parses a stored baseline. One that is malformed counts as empty: whoever damaged it could have
- * deleted it as well.
+ * Parses a stored baseline. A malformed baseline counts as empty, because whoever damaged the
+ * ConfigMap could have deleted it as well.
  */
 export function parseBaseline(text: string | undefined): Baseline {
   try {
@@ -97,7 +102,7 @@ export function parseBaseline(text: string | undefined): Baseline {
   }
 }
 
-/** Whether a rollout has edited nodes, and each of them has got back all that it had before. */
+/** Whether the rollout has edited nodes, and has since restored every value that it replaced. */
 export function isReverted({ changes }: Baseline): boolean {
   const edits = changes.filter(({ kind }) => kind !== "reboot");
   const histories = Map.groupBy(edits, ({ hostname, kind }) => `${hostname} ${kind}`);

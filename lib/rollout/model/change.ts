@@ -4,7 +4,7 @@ import type { ConfigMode } from "../../machine-config/impact.ts";
 import { livePartOf } from "../../machine-config/impact.ts";
 import type { Stop } from "../stop/stop.ts";
 
-/** What is done to a running node. */
+/** A change to a running node. */
 export type NodeChange =
   /** Installs the declared image, and reboots. */
   | { readonly type: "upgrade" }
@@ -49,7 +49,7 @@ export function configsOf(change: NodeChange): string[] {
   return delivery.method === "try-then-reboot" ? [delivery.livePart, config] : [config];
 }
 
-/** The outcome of a request that certainly had no effect, so the node can be uncordoned. */
+/** The result of a request that certainly had no effect, so the node can be uncordoned. */
 export interface NotApplied {
   readonly stop: Stop;
 }

@@ -2,8 +2,8 @@
  * What "healthy" means. Health is a list of conditions, each of them True, False or Unknown.
  * Decisions read a condition's subject, type, status and reason, and never its message.
  *
- * observe/read-node.ts reads a node's conditions, for the plan, the gates, verification and
- * `phoebe status` alike:
+ * observe/read-node.ts reads a node's conditions. The plan, the gates (the safety checks before a
+ * change), verification (the checks after a change) and `phoebe status` all use the same ones:
  *
  * | A node             | True if                                                              |
  * |--------------------|----------------------------------------------------------------------|
@@ -19,8 +19,8 @@
  * | NodeRegistered     | it has a Node                                                        |
  * | NodeReady          | its Node is Ready. Waived without a CNI                              |
  *
- * A node that is being changed is read in depth. Its Node and its pods must then be those of the
- * current boot and config, and it also has:
+ * A node that is being changed gets more checks. Its Node and its pods must then reflect the
+ * current boot and config, and it also has these conditions:
  *
  * | KubeletCurrent     | the kubelet has the config's version                                 |
  * | OsSettingEffective | a volume, kernel module or sysctl took effect                        |
@@ -29,7 +29,8 @@
  * | ConfigActive       | the expected config is the active one                                |
  * | Stable             | it has not restarted                                                 |
  *
- * Before and after a change that is not harmless, it is also probed (actions/probes.ts):
+ * Before and after a change that may affect a service, the node is also tested actively
+ * (actions/probes.ts):
  *
  * | PodStarts          | a new pod starts                                                     |
  * | ImagePulls         | that pod's image can be pulled again                                 |
@@ -53,11 +54,13 @@
  * | InstancesReady     | all instances of a CloudNativePG cluster are ready                   |
  *
  * A workload has `ReplicasAvailable`, and each of `phoebe:healthChecks` has `CheckPassed`. The
- * gates and installations also ask whether a machine is `Configured` and `Installed`, and `phoebe
- * status` adds `Schedulable`, `EtcdMemberListed` and `Declared`. Where the parts are not known in
- * advance, a list holds only the conditions that are not True.
+ * gates and installations also ask whether a machine is `Configured` and `Installed`, and
+ * `phoebe status` adds `Schedulable`, `EtcdMemberListed` and `Declared`. Where the parts (such as
+ * controllers or volumes) are not known in advance, only the conditions that are not True are
+ * listed.
  *
- * The folder health/ decides what conditions mean for a change.
+ * A condition that is not True is called a fault. The folder health/ decides what faults mean for a
+ * change.
  */
 
 import type { Role } from "../../machine-config/parse.ts";
@@ -68,7 +71,7 @@ export interface Subject {
   readonly kind: "node" | "etcd member" | "control plane" | "workload" | "storage" | "health check";
   /** A hostname, a control plane component or pod, a workload's kind, or a storage system. */
   readonly name: string;
-  /** One of its services, pods, settings or volumes, or the workload's name. */
+  /** A service, pod, setting or volume of the subject. For a workload, the workload's name. */
   readonly part?: string;
 }
 
@@ -121,24 +124,26 @@ export type ConditionType =
 export interface Condition {
   readonly subject: Subject;
   readonly type: ConditionType;
-  /** Unknown means that there is no answer. It proves neither health nor a fault. */
+  /** Unknown means that there was no answer, which proves neither health nor a failure. */
   readonly status: "True" | "False" | "Unknown";
-  /** Why it is not True: an identifier, or the reason that Talos gives. Otherwise empty. */
+  /** Why the status is not True: an identifier, or Talos's own reason. Empty if it is True. */
   readonly reason: string;
-  /** The same for a person. In a node's conditions, "it" is the node. */
+  /** The reason as readable text. In a node's conditions, "it" refers to the node. */
   readonly message: string;
   /** How many replicas or volumes are affected, if there can be several. More is worse. */
   readonly count?: number;
   /** Set if waiting does not help, as in a crash loop. */
   readonly isFinal?: true;
-  /** The component's own words, which may quote a secret. Apply `hideQuotedValues` first. */
+  /**
+   * The component's own error message, which may quote a secret. Show it via `hideQuotedValues`.
+   */
   readonly error?: string;
 }
 
-/** A condition that is not True, without its texts, so that it can be stored in the cluster. */
+/** A condition that is not True, without its messages, so that it can be stored in the cluster. */
 export type KnownFault = Pick<Condition, "subject" | "type" | "status" | "count">;
 
-/** Drops a condition's texts. */
+/** Reduces a condition to the fields that are stored, leaving out its reason and messages. */
 export const asKnownFault = ({ subject, type, status, count }: Condition): KnownFault => ({
   subject,
   type,
@@ -177,7 +182,7 @@ export function condition(subject: Subject, type: ConditionType, fault?: Fault |
   return { subject, type, status, reason, message, ...optional };
 }
 
-/** The fault that stands for a request without a usable answer. */
+/** Builds the fault, with the status Unknown, for a request that got no usable answer. */
 export const requestFailed = (message: string): Fault => ({
   status: "Unknown",
   reason: "RequestFailed",
@@ -195,7 +200,7 @@ export const nodeSubject = ({ hostname }: { hostname: string }, part?: string): 
 export const unmet = <T extends Condition>(conditions: readonly T[]) =>
   conditions.filter(({ status }) => status !== "True");
 
-/** The conditions that are False. Only these are evidence of a fault. */
+/** The conditions that are False. Unlike Unknown ones, they are evidence of a failure. */
 export const failing = <T extends KnownFault>(conditions: readonly T[]) =>
   conditions.filter(({ status }) => status === "False");
 
@@ -205,10 +210,10 @@ export const isFailing = (conditions: readonly Condition[], type: ConditionType,
     (found) => found.type === type && (part === undefined || found.subject.part === part),
   );
 
-/** Whether a service is that of a system extension. */
+/** Whether a service belongs to a system extension. */
 export const isExtension = (service = "") => service.startsWith("ext-");
 
-/** Whether a node cannot do its job without this condition. */
+/** Whether this is a condition that a node needs in order to do its job. */
 export function isEssential({ subject, type }: KnownFault): boolean {
   if (subject.kind !== "node") return false;
   // Talos stays in the stage `booting` until every service is up, even an inessential one.
@@ -217,8 +222,9 @@ export function isEssential({ subject, type }: KnownFault): boolean {
 }
 
 /**
- * Whether one reading of a condition proves a fault. Unknown does not, and neither does one lost
- * request to an API server: Talos itself reports an API server that is down.
+ * Whether a single observation of this condition proves a failure. An Unknown status does not.
+ * Neither does `ApiServerReady`, which one lost request makes False: if the API server is really
+ * down, Talos's own conditions report that.
  */
 export const provesFault = ({ status, type }: KnownFault) =>
   status === "False" && type !== "ApiServerReady";
@@ -232,8 +238,9 @@ export const isBroken = (conditions: readonly KnownFault[]) =>
 
 /**
  * Whether a node might not come back from a reboot with its present config, although it works now.
- * A control plane node's controllers render the static pods, which a boot needs again. Unlike being
- * broken, this only decides the order of a node's changes, and passes no gate.
+ * On a control plane node, that includes a failing Talos controller, because controllers render the
+ * static pods again at each boot. The result only decides the order of a node's changes. Unlike a
+ * broken node, such a node is exempt from no safety check.
  */
 export const mayFailToBoot = (conditions: readonly Condition[], role: Role) =>
   isFailing(conditions, "TalosCheckPassed") ||
@@ -244,8 +251,8 @@ const staticPodControllers =
   /^k8s\.(Render\w+StaticPod|ControlPlane(?!\w*Manifests)\w+)Controller$/;
 
 /**
- * Selects the conditions which show that Talos cannot render the control plane's pods. It keeps the
- * running pods until the next boot, and then has none.
+ * Selects the conditions which show that Talos cannot render the control plane's static pods. In
+ * that state the running pods stay until the next boot, after which the node has none.
  */
 export const renderingFaultsIn = (conditions: readonly Condition[]) =>
   failing(conditions).filter(
@@ -253,13 +260,13 @@ export const renderingFaultsIn = (conditions: readonly Condition[]) =>
       type === "ControllerHealthy" && staticPodControllers.test(subject.part ?? ""),
   );
 
-/** The node that a condition is about, if it is about one. */
+/** The hostname of the node that a condition is about. Undefined if it is not about a node. */
 export function hostnameIn({ kind, name, part }: Subject): string | undefined {
   if (kind === "node" || kind === "etcd member") return name;
   return kind === "control plane" ? part : undefined;
 }
 
-/** A string that is the same for two readings of one condition. */
+/** Identifies a condition across observations, by its subject and type. */
 export const conditionId = ({
   subject: { kind, name, part },
   type,
@@ -270,15 +277,15 @@ export const messagesOf = (conditions: readonly Condition[]) => [
   ...new Set(unmet(conditions).map(({ message }) => message)),
 ];
 
-/** The nodes that these conditions are about, each once. */
+/** The hostnames of the nodes that these conditions are about, without duplicates. */
 export const hostnamesIn = (conditions: readonly Condition[]) => [
   ...new Set(conditions.flatMap(({ subject }) => hostnameIn(subject) ?? [])),
 ];
 
-/** A check has found problems. If its wait times out, the stop quotes each as a fact. */
+/** Thrown by a check that found problems. If the wait times out, its error lists each problem. */
 export class UnmetError extends RetryableError {
   readonly problems: readonly string[];
-  /** The conditions behind the problems, if there are any. They name the stop's nodes. */
+  /** The conditions behind the problems, if any. The timeout's error names their nodes. */
   readonly conditions: readonly Condition[];
 
   constructor(problems: readonly string[], conditions: readonly Condition[] = []) {
@@ -288,7 +295,10 @@ export class UnmetError extends RetryableError {
   }
 }
 
-/** `Reachable`, which is Unknown, for a node that gave no usable answer. Its message names the node. */
+/**
+ * Builds an Unknown `Reachable` condition for a node that gave no usable answer. The message names
+ * the node.
+ */
 export const unansweredBy = (node: { hostname: string; address: string }, reason: string) =>
   condition(
     nodeSubject(node),

@@ -50,7 +50,7 @@ export interface Overrides {
   readonly probeSubnet?: string;
 }
 
-/** The names of all that the user allows (config/allow.ts), in the stack file and for this run. */
+/** All overrides (config/allow.ts) that apply: those in `phoebe:allow` and in `PHOEBE_ALLOW`. */
 export const allowedIn = ({ cluster, overrides }: Pick<ReadContext, "cluster" | "overrides">) => [
   ...cluster.allow,
   ...overrides.allow,
@@ -61,7 +61,7 @@ export interface ReadContext {
   readonly cluster: ClusterSettings;
   readonly overrides: Overrides;
   readonly talos: TalosQueries;
-  /** The API server of the control plane node at an address. */
+  /** Returns a client for the API server of the control plane node at this address. */
   kubernetes(address: string): KubernetesClient;
   /** Whether something accepts connections at a URL such as `https://10.0.0.8:6443`. */
   canConnect(url: string): Promise<boolean>;

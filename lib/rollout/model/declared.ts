@@ -25,7 +25,7 @@ export interface NodeImage extends NodeRef {
   readonly kexec: boolean;
   /** Whether the user has excluded the node from all changes. */
   readonly paused: boolean;
-  /** The identifiers that its machine has to report. */
+  /** The identifiers (MAC address, serial number or UUID) that the machine has to report. */
   readonly pin?: Pin;
 }
 
@@ -37,9 +37,12 @@ export interface NodeSpec extends NodeImage {
   readonly eraseData?: readonly string[];
   /** A device, a CEL expression, or a legacy selector as JSON. */
   readonly installDisk: string;
-  /** Present if its platform or its schematic can configure the network, besides its config. */
+  /** Present if the node's platform or schematic can configure the network, as its config can. */
   readonly hasImageNetwork?: true;
-  /** From `imageTraitsOf`, to compare its image with the one that a new machine has booted. */
+  /**
+   * The properties of the declared image that decide which network links Talos finds
+   * (`imageTraitsOf`). They are compared with those of the image that a new machine has booted.
+   */
   readonly imageTraits?: readonly string[];
   /** YAML, with secrets. */
   readonly machineConfig: string;
@@ -48,7 +51,7 @@ export interface NodeSpec extends NodeImage {
 /** Settings that apply to the whole cluster. */
 export interface ClusterSettings {
   readonly name: string;
-  /** Eight hexadecimal digits that identify the cluster. Unlike the name, no other stack has them. */
+  /** Eight hexadecimal digits that identify the cluster. Unlike `name`, they are unique to it. */
   readonly id: string;
   /** Sorted by hostname. */
   readonly controlPlane: readonly NodeRef[];
@@ -83,7 +86,10 @@ export interface Declared {
 /** Whether a node has the control plane role. */
 export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "controlplane";
 
-/** A worker's declared labels and taints. Undefined for a control plane node, which sets its own. */
+/**
+ * A worker's declared labels and taints. Undefined for a control plane node, which is allowed to
+ * set them on itself.
+ */
 export const declaredMetadataOf = (node: NodeSpec): NodeMetadata | undefined =>
   isControlPlane(node) ? undefined : metadataIn(node.machineConfig);
 

@@ -25,7 +25,7 @@ export type ProgressPhase =
 export interface Wait {
   /** Completes "waiting for …", for example `healthy storage`. */
   readonly condition: string;
-  /** Why it does not hold, for example `Longhorn: 1 volume is rebuilding`. */
+  /** Why the condition does not hold, for example `Longhorn: 1 volume is rebuilding`. */
   readonly reason: string;
   /** The troubleshooting topic, such as `storage` or `etcd`. */
   readonly topic?: string;
@@ -49,7 +49,7 @@ export type CompletedChange =
         | "restore";
     };
 
-/** A stop, or the message of any other error. */
+/** The `Stop` of a `StopError`, or the message of any other error. */
 export type Failure = Stop | string;
 
 /** An event without a hostname is about the whole cluster. */
@@ -63,14 +63,14 @@ export type ProgressEvent = { readonly hostname?: string } & (
    * remaining cordon even if the process is killed.
    */
   | { readonly type: "cordon"; readonly cordoned: boolean }
-  /** The rollout has stopped at a regression on a node that it had changed. */
+  /** The rollout has stopped, because this node became unhealthy after the rollout changed it. */
   | { readonly type: "damaged" }
   /** A step's log line about a wait, for the program to display. */
   | { readonly type: "logged"; readonly line: string }
   | { readonly type: "skipped" }
   /**
    * `step` is the kind of step that ended, such as `talos` or `config`. The node may have work left
-   * in a later one.
+   * in a later step.
    */
   | { readonly type: "finished"; readonly step?: StepInput["kind"] }
   | { readonly type: "failed"; readonly failure: Failure; readonly step?: StepInput["kind"] }
@@ -82,7 +82,8 @@ interface Reporting {
 }
 
 /**
- * Reports the start and the end of `work`, and attributes the events of its context to a node.
+ * Runs `work`, and reports its start and its end. Events that `work` reports get this hostname,
+ * unless they have their own.
  *
  * @param hostname - Undefined for work on the whole cluster.
  */

@@ -1,19 +1,20 @@
 /**
- * Defines which gates must pass before each kind of disruption. `gates/select.ts` reads this
- * table, and `gates/gates.ts` runs the gates. They need a working cluster, so `phoebe restore` and
- * `phoebe reset` use separate checks, in `lib/operations/`, before they wipe a node.
+ * Defines which gates (safety checks) must pass before each kind of disruption. `gates/select.ts`
+ * reads this table, and `gates/gates.ts` runs the gates. The gates need a working cluster, so
+ * `phoebe restore` and `phoebe reset` use separate checks, in `lib/operations/`, before they wipe a
+ * node.
  */
 
 /**
  * The gates, in the order of the table's columns.
  *
- * - `lease`: this run holds the lease.
+ * - `lease`: this run holds the Lease that serves as a cluster-wide lock.
  * - `baseline`: nothing that was healthy when the rollout began is unhealthy.
  * - `peers`: no other node is down, or still unhealthy after its last change.
  * - `etcd`: all other etcd members are healthy.
  * - `storage`: replicated storage is healthy.
  * - `checks`: the user's health checks pass. A new cluster has none.
- * - `data`: a wipe destroys no data that the user has not named.
+ * - `data`: a wipe destroys only data that the user has agreed to erase.
  * - `drain`: the node's pods have been evicted.
  * - `snapshot`: there is a recent etcd snapshot.
  */
@@ -36,7 +37,8 @@ export type Gate = (typeof gates)[number];
  *
  * - `cp`: to control plane nodes.
  * - `shared`: to control plane nodes, and to workers if the cluster has replicated storage or
- *   health checks. Otherwise two workers could both find them healthy, and go down together.
+ *   health checks. Without the lease, two workers could both find storage and the checks healthy,
+ *   and go down together.
  * - `ready`: unless Kubernetes reports the node as NotReady. An unreachable API does not count.
  * - `version`: if the version of the kubelet or of etcd changes.
  */
@@ -67,8 +69,8 @@ export const gateTable = {
   rollback:   row("-",      "-",      "-",      "cp",     "-",     "-",     "-",      "-",      "-"),
   // A control plane config change or downgrade while Talos reports every API server as down.
   outage:     row("-",      "-",      "-",      "cp",     "-",     "-",     "-",      "-",      "version"),
-  // Finishing the health checks of an interrupted change. That uncordons the node, which must not
-  // happen while another run is draining it.
+  // Finishing the verification of an interrupted change. Verification uncordons the node, which
+  // must not happen while another run is draining the node.
   verify:     row("shared", "-",      "-",      "-",      "-",     "-",     "-",      "-",      "-"),
 };
 

@@ -1,6 +1,7 @@
 /**
- * Says which Kubernetes Node belongs to which node. Only the Node's name decides that, and the stack
- * declares the name. A Node's addresses and labels are no evidence, because its kubelet writes them.
+ * Matches declared nodes with their Kubernetes Node objects. Only the Node's name is used, which
+ * the stack declares. A Node's addresses and labels are not trusted, because its kubelet writes
+ * them.
  */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
@@ -8,12 +9,12 @@ import type { NodeRef } from "./declared.ts";
 
 type NamedNode = Pick<NodeRef, "hostname" | "nodeName">;
 
-/** The name of a node's Node, unless its kubelet adds a domain to the hostname. */
+/** The expected name of a declared node's Node object. The kubelet may append a domain to it. */
 export const nodeNameOf = ({ hostname, nodeName }: NamedNode) => nodeName ?? hostname;
 
 const withoutDomain = (nodeName: string) => nodeName.split(".")[0] as string;
 
-/** Finds a node's Node. Undefined if it has none. */
+/** Finds the Node object of a declared node. Undefined if there is none. */
 export function findNode(kubeNodes: readonly KubernetesNode[], node: NamedNode) {
   return (
     kubeNodes.find(({ metadata }) => metadata.name === nodeNameOf(node)) ??
@@ -21,7 +22,7 @@ export function findNode(kubeNodes: readonly KubernetesNode[], node: NamedNode) 
   );
 }
 
-/** Selects the Nodes that belong to none of these nodes. */
+/** Selects the Node objects that belong to none of the declared nodes. */
 export function findUndeclaredNodes(
   kubeNodes: readonly KubernetesNode[],
   nodes: readonly NamedNode[],
@@ -30,6 +31,6 @@ export function findUndeclaredNodes(
   return kubeNodes.filter((kubeNode) => !declared.has(kubeNode));
 }
 
-/** Translates the name of a Node, as a pod or a volume has it, into the hostname of its node. */
+/** Translates a Node's name, as found in a pod or a volume, into the declared node's hostname. */
 export const hostnameOfNode = (nodes: readonly NamedNode[], name: string) =>
   nodes.find(({ nodeName }) => nodeName === name)?.hostname ?? withoutDomain(name);

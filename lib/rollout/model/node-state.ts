@@ -9,8 +9,8 @@
  *   unreachable   It does not answer, for example while it reboots.
  *   foreign       It belongs to another cluster.
  *
- * The state of phoebe's work on it is recorded, in the annotations of its Kubernetes Node
- * (`NodeState`, below). Only this file knows their keys and values.
+ * The state of phoebe's work on the node is recorded in the annotations of its Kubernetes Node
+ * (`NodeState`, below). Only this file knows the annotations' keys and values.
  *
  *   unrecorded    It has no Node, or is new, or is being adopted. Nothing counts as drift.
  *   settled       Its config is recorded, and no change is pending. It need not be healthy.
@@ -30,19 +30,23 @@
  * - `cancelChange` returns to the state before the change, which may be `failed`.
  * - `completeChange` also ends `draining`.
  * - `recordReinstall` leads from any state to `failed`. So does `failUnrecordedChange`, except that
- *   a node which another run is `changing` stays so.
+ *   a node stays `changing` if another run is changing it.
  * - `discardRestoredChange` ends a drain or a change that an etcd snapshot has brought back.
  * - `recordOutageRepair`, like `recordRunning`, ends `unrecorded`.
  * - The other transitions update the record, and keep the state.
  *
- * `draining`, `changing` and `failed` are "unverified": the next run repairs such a node first, and
- * disrupts no healthy node while it is unhealthy. "Paused" is not a state but a setting, and
- * "blocked" is a finding of the plan (validation/refusals.ts).
+ * `draining`, `changing` and `failed` are together called "unverified". The next run repairs an
+ * unverified node first, and disrupts no healthy node while the unverified node is unhealthy.
+ * "Paused" is not a state but a setting, and "blocked" is a result of planning
+ * (validation/refusals.ts).
  *
- * The two states are independent, because a Node outlives its machine. A `changing` node is
- * `unreachable` during its reboot. A machine in `maintenance` that has a Node has lost its disk.
+ * The machine's state and the recorded state are independent, because a Node outlives its machine.
+ * A `changing` node is `unreachable` during its reboot. A machine in `maintenance` that has a Node
+ * has lost its disk.
+ *
  * Unlike Pulumi's state, annotations are written before a change, so a killed run is not mistaken
- * for drift. They are also visible to every operator, and survive the loss of that state.
+ * for drift. Annotations are also visible to every operator, and survive the loss of Pulumi's
+ * state.
  */
 import { type KubernetesClient, patchNode } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
@@ -52,27 +56,28 @@ import { areStrings } from "./conditions.ts";
 import type { NodeReading } from "./reading.ts";
 import { isNodeReading, newNodeReading } from "./reading.ts";
 
-/** The state of phoebe's work on a node, with what it has recorded about the node. */
+/** The state of phoebe's work on a node, together with what phoebe has recorded about the node. */
 export type NodeState = NodeRecord &
   (
     | { readonly state: "unrecorded" | "settled" | "draining" }
     | { readonly state: "changing" | "failed"; readonly change: PendingChange }
   );
 
-/** What a Node may hold in any state. */
+/** The recorded values that a Node may have in any state. */
 interface NodeRecord {
   /** The hashes of the configs that phoebe applied. Empty until the first is recorded. */
   readonly configHashes: readonly string[];
-  /** The image that it ran when it last matched its declaration. Undefined if that is unknown. */
+  /** The image that the node ran when it last matched its declaration. Undefined if unknown. */
   readonly imageId: string | undefined;
   /** The node's `generation` when it was last installed or recorded. Defaults to 1. */
   readonly generation: number;
   /**
-   * When phoebe cordoned it, in RFC 3339 format. A manual cordon has no time, and is never removed.
-   * By the time, a run can tell that its cordon was removed and another one was set.
+   * When phoebe cordoned the node, in RFC 3339 format. A manual cordon has no time, and phoebe
+   * never removes it. The time lets a run notice that its own cordon was removed and another was
+   * set.
    */
   readonly cordonTime: string | undefined;
-  /** Whether it has rebooted since its pending change began. */
+  /** Whether the node has rebooted since its pending change began. */
   readonly hasRebooted: boolean;
 }
 
@@ -83,7 +88,10 @@ export interface PendingChange {
   readonly operatorId: string;
   /** The ID of the `pulumi up` or the command that is making the change. Absent once `failed`. */
   readonly runId?: string;
-  /** Absent after a reinstall: nothing that the old machine lacked is excused. */
+  /**
+   * The node's health before the change. Absent after a reinstall, so that the new machine is not
+   * compared with the old one.
+   */
   readonly reading?: NodeReading;
 }
 
@@ -134,7 +142,7 @@ function parseChange(text: string | undefined): PendingChange | undefined {
   }
 }
 
-/** A kubelet can write the annotations of its own Node, so they are input like any other. */
+/** Validates a parsed change. A kubelet can write its Node's annotations, so they are untrusted. */
 const isWellFormed = ({ kind, operatorId, runId = "", reading }: PendingChange) =>
   ["upgrade", "config"].includes(kind) &&
   areStrings([operatorId, runId]) &&
@@ -153,7 +161,7 @@ export const isUnverified = (node: KubernetesNode | undefined) =>
 /** The change of a `changing` or `failed` node. */
 export const pendingChangeOf = (node: KubernetesNode | undefined) => changeIn(nodeStateOf(node));
 
-/** Whether this run is changing a node, and has not failed at it. */
+/** Whether this run has begun a change of the node, and that change has not failed. */
 export function isChangingInRun(node: KubernetesNode | undefined, runId: string): boolean {
   const current = nodeStateOf(node);
   return current.state === "changing" && current.change.runId === runId;
@@ -170,7 +178,10 @@ export const hasRebooted = (node: KubernetesNode | undefined) => nodeStateOf(nod
 export const hasRecordedConfig = (node: KubernetesNode | undefined) =>
   nodeStateOf(node).configHashes.length > 0;
 
-/** Whether configs are recorded for a node, and `active` has the protected settings of none. */
+/**
+ * Whether a node's active config was changed outside phoebe: configs are recorded, and none has the
+ * same protected settings (volumes, keys, CAs, and whatever needs a reboot) as `active`.
+ */
 export function hasConfigDrifted(node: KubernetesNode | undefined, active: string): boolean {
   const { configHashes } = nodeStateOf(node);
   return configHashes.length > 0 && !isAmong(configHashes, active);
@@ -193,8 +204,8 @@ export const isRecordedImage = (node: KubernetesNode | undefined, image: TalosIm
   nodeStateOf(node).imageId === imageIdOf(image);
 
 /**
- * The ID of the image that phoebe may have installed since this boot began, and that the next boot
- * would start. It is independent of the states above, and ends with any reboot.
+ * Returns the ID of an image that phoebe may have installed during the current boot, and that the
+ * next boot would start. This record is independent of the states above, and any reboot voids it.
  */
 export function pendingInstallationOf(
   node: KubernetesNode | undefined,
@@ -204,7 +215,10 @@ export function pendingInstallationOf(
   return recordedBootId === bootId ? imageId : undefined;
 }
 
-/** The reading that a Node's pending change is verified against. Undefined if there is no change. */
+/**
+ * Returns the node's health from before its pending change, which verification compares with.
+ * Undefined if no change is pending.
+ */
 export function pendingReadingOf(node: KubernetesNode | undefined): NodeReading | undefined {
   const change = pendingChangeOf(node);
   return change && (change.reading ?? newNodeReading);
@@ -226,23 +240,26 @@ export interface OwnChange extends Pick<PendingChange, "kind" | "operatorId" | "
   readonly configs: readonly string[];
 }
 
-/** Before a drain. It also makes the Node unschedulable. */
+/** Records phoebe's cordon before a drain. `applyTransition` also makes the Node unschedulable. */
 export function cordon(time: string): Transition {
   return () => ({ cordoned: time });
 }
 
-/** Removes phoebe's cordon, but never a manual one. A pending change remains. */
+/** Removes phoebe's cordon, but never a manual cordon. A pending change remains. */
 export const uncordon: Transition = () => ({ cordoned: null });
 
-/** Before a change's first disruptive request. */
+/** Records a change as pending. Apply it before the change's first disruptive request. */
 export function beginChange(change: OwnChange, runId: string | undefined): Transition {
   const { kind, operatorId, reading } = change;
   return (node) => markPending(node, { kind, operatorId, runId, reading }, change);
 }
 
-/** After verification with `config`, whichever run began the change. */
+/**
+ * Clears the pending change and phoebe's cordon, once the node has passed verification with
+ * `config`. It does not matter which run began the change.
+ */
 export function completeChange(config: string): Transition {
-  // A config is never added here: if it is missing, it was changed outside phoebe.
+  // Never record a new config here: if its hash is missing, it was applied outside phoebe.
   return ({ configHashes }) => ({
     unverified: null,
     cordoned: null,
@@ -251,8 +268,8 @@ export function completeChange(config: string): Transition {
 }
 
 /**
- * After a failure that may have changed the node. The workers that the same run changes in parallel
- * then stop too.
+ * Marks this process's pending change as failed, after an error that may have changed the node. The
+ * workers that the same run is changing in parallel then stop too.
  */
 export function failChange(operatorId: string): Transition {
   return (node) => {
@@ -263,9 +280,9 @@ export function failChange(operatorId: string): Transition {
 }
 
 /**
- * Like `failChange`, for a change that began without the Kubernetes API or without a Node. Both may
- * be there now, and the next run would otherwise treat the node as verified. If another process's
- * change is pending, this one is added to it.
+ * Like `failChange`, for a change that was not recorded because the Kubernetes API was down or the
+ * node had no Node. If both are available now, this keeps the next run from treating the node as
+ * verified. If another process's change is pending, the failed change is merged into it.
  */
 export function failUnrecordedChange(change: OwnChange): Transition {
   const { kind, operatorId, reading } = change;
@@ -274,12 +291,12 @@ export function failUnrecordedChange(change: OwnChange): Transition {
 }
 
 /**
- * After a failure that left the node untouched. Undoes `cordon` and `beginChange`.
+ * Undoes `cordon` and `beginChange`, after a failure that left the node untouched.
  *
  * @param attempt.wasRecorded - Whether `beginChange` is known to have been written.
  * @param attempt.inherited - The pending change that `beginChange` replaced.
- * @param attempt.drains - Whether such a change drains its node. Any other may lack the lease, and
- *   would remove the cordon of the run that holds it.
+ * @param attempt.drains - Whether this kind of change drains its node. If not, the cordon is left
+ *   alone: this run may not hold the lease, and the cordon may belong to the run that does.
  */
 export function cancelChange(
   operator: { readonly id: string; hasExited(operatorId: string): boolean },
@@ -317,19 +334,19 @@ export function recordRunning(running: {
   readonly generation: number;
 }): Transition {
   return ({ state, configHashes, generation }) => ({
-    // Another run may be in the middle of changing the node, and needs its hashes.
+    // Keep the old hashes unless the node is settled: another run may be changing the node.
     configHashes: withHashesOf([running.config], state === "settled" ? [] : configHashes),
     image: running.image && imageIdOf(running.image),
     generation: String(Math.max(running.generation, generation)),
   });
 }
 
-/** After a config change during an outage, for which `beginChange` could not be written. */
+/** Records the config that was applied during an API outage, when `beginChange` could not be. */
 export function recordOutageRepair(config: string): Transition {
   return () => ({ configHashes: withHashesOf([config], []) });
 }
 
-/** Before an upgrade's installation. Without an image, it records that none is pending. */
+/** Records the image that an upgrade is about to install. Without an image, clears the record. */
 export function recordInstallation(
   bootId: string | undefined,
   imageId: string | undefined,
@@ -337,20 +354,25 @@ export function recordInstallation(
   return () => ({ installed: imageId ? `${bootId} ${imageId}` : null });
 }
 
-/** After an upgrade has passed verification. */
+/** Records a node's image, once its upgrade has passed verification. */
 export function recordImage(image: TalosImage): Transition {
   return () => ({ image: imageIdOf(image), installed: null });
 }
 
-/** Before a reinstall. The machine may boot another Talos from its disk, which is not drift. */
+/**
+ * Clears the recorded image before a reinstall. The machine may boot another Talos version from its
+ * disk, which must not count as drift.
+ */
 export const forgetImage: Transition = () => ({ image: null });
 
 /**
- * After a reinstall has begun. It replaces any pending change, so that verification does not expect
- * the old hardware. The new change belongs to no run, so it halts others until it is verified.
- * Recording the generation prevents a second reinstall.
+ * Records that a reinstall has begun. This replaces any pending change, so that verification does
+ * not expect the old hardware. The new change belongs to no run, so the node is `failed` until it
+ * is verified, and holds up the changes of other nodes while it is unhealthy. Recording the
+ * generation prevents a second reinstall.
  *
- * @param reinstall.firstConfig - What was sent. For an older Talos, that is less than is declared.
+ * @param reinstall.firstConfig - The config that was sent. For an older Talos on the disk, that is
+ *   a minimal config instead of the declared one.
  */
 export function recordReinstall(reinstall: {
   readonly operatorId: string;
@@ -366,11 +388,11 @@ export function recordReinstall(reinstall: {
 }
 
 /**
- * After an etcd restore. A snapshot that was taken during a rollout brings back its cordon and its
- * change, although that rollout is over.
+ * Clears the cordon, the image and the pending change after an etcd restore. A snapshot that was
+ * taken during a rollout brings them back, although that rollout is over.
  *
- * @param bootId - The node's boot ID before the restore. A change with this ID is a reboot that an
- *   interrupted run of this restore began, and is kept.
+ * @param bootId - The node's boot ID before the restore. A pending change with this boot ID is
+ *   kept, because it is a reboot that an interrupted run of this same restore began.
  */
 export function discardRestoredChange(bootId: string | undefined): Transition {
   return (node) => ({
@@ -404,7 +426,7 @@ const withHashesOf = (configs: readonly string[], hashes: readonly string[]) =>
  * Writes a transition to a Node, unless it changes nothing. Setting or removing phoebe's cordon
  * also sets `spec.unschedulable`, in the same request.
  *
- * @returns Whether that removed phoebe's cordon.
+ * @returns Whether the transition removed phoebe's cordon.
  */
 export async function applyTransition(
   api: KubernetesClient,

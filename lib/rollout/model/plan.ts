@@ -16,14 +16,14 @@ export interface ShownChange {
   readonly path: string;
   readonly before?: string;
   readonly after?: string;
-  /** When it takes effect. `version` marks an image reference that only reflects an upgrade. */
+  /** When the change takes effect. `version` marks an image reference that follows an upgrade. */
   readonly effect: "now" | "version" | "next-install" | "next-kubernetes-upgrade";
 }
 
 /**
  * The part of a run in which an action happens. In order: repairs of unhealthy nodes, Talos
  * upgrades of the control plane, and config changes (which include the workers' upgrades). The
- * phase `talos` also removes the settings that have to go before a minor upgrade of Kubernetes.
+ * phase `talos` also removes the settings that must be gone before a minor upgrade of Kubernetes.
  */
 export type Phase = "repair" | "talos" | "config";
 
@@ -34,7 +34,7 @@ export type Operation =
       readonly type: "install";
       readonly disk: string;
       readonly reinstall: boolean;
-      /** The names of the data on the disk that may be erased. */
+      /** The IDs of the data on the disk that the user allows to be erased. */
       readonly erases?: readonly string[];
       /** Where the machine is now, if not at its declared address. */
       readonly maintenanceAddress?: string;
@@ -56,7 +56,7 @@ export type Operation =
   | {
       readonly type: "configure";
       readonly mode: ConfigMode;
-      /** Whether it can cut the connection, and is applied in try mode first. */
+      /** Whether the config can cut the connection, and so is applied in try mode first. */
       readonly tryFirst: boolean;
       readonly changes: readonly ShownChange[];
     }
@@ -89,19 +89,22 @@ export interface NodePulls {
   readonly images: readonly PlannedPull[];
 }
 
-/** An image, and what it means if its node cannot pull it in advance. */
+/** An image to pull in advance, and what happens if the node cannot pull it. */
 export interface PlannedPull extends Image {
   /**
-   * - `warn`: the run may yet enable the node to pull it, for example with a new registry mirror.
-   * - `config-first`: the node's new config may, but the image is needed before that.
+   * - `stop`: the run fails.
+   * - `warn`: the run goes on, because it may yet make the pull work, for example by configuring a
+   *   new registry mirror.
+   * - `config-first`: the run fails. The node's new config may make the pull work, but the image is
+   *   needed before that config is applied.
    */
   readonly onFailure: "stop" | "warn" | "config-first";
 }
 
-/** The changes whose stops are looked for in advance (gates/forecast.ts). */
+/** The planned changes that are checked in advance for obstacles (gates/forecast.ts). */
 export interface PreflightScope {
   readonly reboots: readonly NodeRef[];
-  /** Present if one of only two etcd members reboots. It says how their number is known. */
+  /** Present if etcd has only two members and one reboots. Says how the members were counted. */
   readonly twoMembers?: EtcdMembers["source"];
   /** The nodes that did not answer, and without which the run cannot succeed. */
   readonly absent: readonly NodeRef[];
@@ -109,18 +112,18 @@ export interface PreflightScope {
   readonly upgradesKubernetes?: true;
 }
 
-/** Something that would stop a planned change now. */
+/** A problem that would stop a planned change if the change began now. */
 export interface ForeseenStop extends Awaited {
   readonly stop: Stop;
-  /** The name that allows it (config/allow.ts), if it has one. */
+  /** The `PHOEBE_ALLOW` name that overrides the problem (config/allow.ts), if there is one. */
   readonly name?: string;
   readonly mayBeRecovering?: boolean;
 }
 
-/** What the gates would say about a plan's changes now. */
+/** What the safety checks would report if the plan's changes began now. */
 export interface Forecast {
   readonly stops: readonly ForeseenStop[];
-  /** Sentences about what may go wrong, or is unusual, and stops nothing in advance. */
+  /** Sentences about what may go wrong or is unusual. They do not keep the run from starting. */
   readonly warnings: readonly string[];
 }
 
@@ -128,7 +131,7 @@ export interface Forecast {
 export interface EtcdMembers {
   /** The hostname of each member's node, or the address of a member that has never started. */
   readonly names: readonly string[];
-  /** `inference` if etcd was not asked or did not answer, so the nodes' states had to tell. */
+  /** `inference` if etcd was not asked or did not answer, so the nodes' states were used. */
   readonly source: "etcd" | "inference";
 }
 
@@ -142,9 +145,9 @@ export interface ApiInterruption {
     | "node-address"
     /** The endpoint is a virtual IP, which can stay on a node while its API server restarts. */
     | "virtual-ip"
-    /** The same, if the endpoint's DNS name stands for a virtual IP, which is unknown. */
+    /** Like `virtual-ip`, but the endpoint is a DNS name that may resolve to a virtual IP. */
     | "name-of-virtual-ip";
-  /** The nodes whose reboot or restart causes it. */
+  /** The nodes whose reboot or restart causes the interruption. */
   readonly hostnames: readonly string[];
 }
 
@@ -166,7 +169,7 @@ export interface PlannedKubernetesUpgrade {
   readonly onlyKubeProxy?: boolean;
 }
 
-/** What runs. plan/steps.ts divides it among the steps. */
+/** The work that a run does. plan/steps.ts divides the work among the steps. */
 export interface Work {
   /** Every machine is in maintenance mode. */
   readonly isNewCluster: boolean;
@@ -178,16 +181,22 @@ export interface Work {
   readonly workerBatchSize: number;
   /** Pulled after the repairs, and before all other actions. */
   readonly pulls: readonly NodePulls[];
-  /** Absent if nothing that can be seen in advance would stop the actions after the repairs. */
+  /** What to check before the actions that follow the repairs. Absent if there is nothing. */
   readonly preflight?: PreflightScope;
   /** Whether the `bootstrap` step has to look for etcd's data, and wait for an API server. */
   readonly needsBootstrap: boolean;
-  /** The hostname of the node on which a new, empty cluster starts. Without it, none does. */
+  /** The hostname of the node on which a new, empty cluster starts. Absent if none is started. */
   readonly bootstrapsOn?: string;
   readonly needsReadinessCheck: boolean;
-  /** Whether the run ends with a comparison: it changes a running node, or an earlier run did. */
+  /**
+   * Whether the run ends by comparing the cluster's health with that before the rollout. True if
+   * this run changes a running node, or an unfinished earlier run did.
+   */
   readonly needsComparison: boolean;
-  /** The workers without an action whose labels and taints cannot be compared yet. */
+  /**
+   * The workers that have no action, and whose labels and taints cannot be compared yet. The
+   * `ready` step sets their labels and taints.
+   */
   readonly labeledLater: readonly string[];
 }
 
@@ -195,13 +204,13 @@ export interface Work {
 export interface Prevented {
   /** Unsafe or invalid changes. Any of them stops the run before it changes anything. */
   readonly refusals: readonly Finding[];
-  /** These need the user's decision. The run does everything else, and then fails. */
+  /** Problems that need the user's decision. The run does everything else, and then fails. */
   readonly blocked: readonly Finding[];
   /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */
   readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
 }
 
-/** What is only shown to the user. No step reads it. */
+/** The parts of a plan that are only shown to the user. No step reads them. */
 interface Shown {
   /** What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. */
   readonly comparedWith: "cluster" | "record";
@@ -216,7 +225,7 @@ interface Shown {
   /** Nodes and apps that are no longer declared. They keep running. */
   readonly unmanaged: readonly string[];
   readonly warnings: readonly Finding[];
-  /** What is unhealthy now, and what would stop the run, as text. Only a preview with work has it. */
+  /** What is unhealthy now, and what would stop the run, as text. Only for a preview with work. */
   readonly forecast: readonly string[];
 }
 
@@ -228,7 +237,9 @@ export interface PausedNode {
   readonly notes?: readonly Problem[];
 }
 
-/** An unpaused node that a preview could not read, with the most that may happen to it. */
+/**
+ * An unpaused node that a preview could not read, with the highest impact the run may have on it.
+ */
 export interface UnreadNode {
   readonly hostname: string;
   readonly impact: Impact;
@@ -289,7 +300,7 @@ export const aboutCluster = (problem: string | Problem): Finding => ({
   ...(typeof problem === "string" ? { message: problem } : problem),
 });
 
-/** The stop of a run whose plan has these blocked findings. */
+/** Builds the `Stop` for a run whose plan has these blocked findings. */
 export const blockedStopOf = (blocked: readonly Finding[]): Stop => ({
   code: "blocked",
   facts: blocked.map(({ hostnames, message }) => `${hostnames.join(", ")}: ${message}`),

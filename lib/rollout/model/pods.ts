@@ -12,13 +12,13 @@ import {
 export const isPodReady = (pod: Pod) =>
   pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;
 
-/** The object that would replace a pod, if there is one. */
+/** The owner reference of the controller that would replace a pod. Undefined if there is none. */
 export const controllerOf = ({ metadata }: Pod) =>
   metadata.ownerReferences?.find(({ controller }) => controller);
 
 /**
- * Since when a pod has been starting, in seconds since the Unix epoch. Undefined unless it is on a
- * node, is not Ready, and shows no sign of a failure.
+ * Returns the time at which a pod began starting, in seconds since the Unix epoch. Undefined unless
+ * the pod is on a node, is not Ready, and shows no sign of a failure.
  */
 export function startingSince(pod: Pod, now: number): number | undefined {
   const ready = pod.status.conditions?.find(({ type }) => type === "Ready");
@@ -45,10 +45,10 @@ export const cannotPullImage = (pod: Pod) =>
 /** Whether one of a pod's containers has crashed soon after its start, in the last ten minutes. */
 export const hasCrashedRecently = (pod: Pod, now: number) => crashesIn(pod, now).length > 0;
 
-/** Whether a pod is in a crash loop. A pod without probes is Ready whenever it runs. */
+/** Whether a pod is in a crash loop, even if it is Ready, as a running pod without probes is. */
 export const isCrashLooping = (pod: Pod, now: number) => crashesIn(pod, now).some(isCrashLoop);
 
-/** Like `isCrashLooping`, but each run may last up to ten minutes, as before an OOM kill. */
+/** Like `isCrashLooping`, but a container may run up to ten minutes between crashes (OOM kills). */
 export const keepsCrashing = (pod: Pod, now: number) => crashesIn(pod, now).some(crashesRepeatedly);
 
 /** Whether a container is in a crash loop, even if it happens to be running. */
@@ -57,14 +57,17 @@ export function isContainerCrashLooping(container: ContainerStatus, now: number)
   return crashes !== undefined && isCrashLoop(crashes);
 }
 
-/** The recent crashes of a pod's containers. An init container that has completed is past them. */
+/** The recent crashes of a pod's containers. Init containers that have completed are ignored. */
 function crashesIn({ status }: Pod, now: number): Crashes[] {
   const { initContainerStatuses = [], containerStatuses = [] } = status;
   const unfinished = initContainerStatuses.filter(({ state }) => state?.terminated?.exitCode !== 0);
   return [...unfinished, ...containerStatuses].flatMap((each) => recentCrashesOf(each, now) ?? []);
 }
 
-/** A reboot also ends a container, but after a long run, and with the reason `Unknown`. */
+/**
+ * Returns a container's recent crashes, or undefined if it has none. An exit caused by a reboot is
+ * not a crash: it follows a long run, or has the reason `Unknown`.
+ */
 function recentCrashesOf(container: ContainerStatus, now: number): Crashes | undefined {
   const { restartCount = 0, state, lastState } = container;
   // For a part of each back-off, the container's state is `terminated`, and has the newest exit.

@@ -2,10 +2,10 @@ import { subnetContains } from "../../util/address.ts";
 import type { ReadContext } from "./context.ts";
 
 /**
- * Whether `PHOEBE_PROBE_SUBNET` allows contacting a host other than a declared node. It keeps a
- * copy of a cluster away from the original, whose addresses remain in patches and snapshots.
- * Inferring a lab from loopback addresses would also skip these checks for a real cluster behind a
- * tunnel.
+ * Whether `PHOEBE_PROBE_SUBNET` allows contacting a host other than a declared node. The variable
+ * keeps a copy of a cluster away from the original, whose addresses remain in patches and
+ * snapshots. A lab is not inferred from loopback addresses instead, because that would also skip
+ * these checks for a real cluster behind a tunnel.
  */
 export function mayProbe(
   { overrides: { probeSubnet }, log }: Pick<ReadContext, "overrides" | "log">,

@@ -1,48 +1,52 @@
 /**
- * What a node was like right before a change. It decides whether the change passes verification
- * (health/verification.ts), and whether it is rolled back (health/rollback.ts). It is kept in the
- * Node's pending change, or in memory if there is no Kubernetes API.
+ * A "reading" records a node's health right before a change. Comparing with the reading decides
+ * whether the change passes verification (health/verification.ts), and whether it is rolled back
+ * (health/rollback.ts). The reading is stored in the Node's annotation for the pending change, or
+ * kept in memory if the Kubernetes API is unavailable.
  */
 
 import { areStrings, type ConditionType, isKnownFault, type KnownFault } from "./conditions.ts";
 
-/** One reading of a node. It holds no secrets. */
+/** A node's health right before a change. It holds no secrets. */
 export interface NodeReading {
   readonly bootId: string;
   /** Identifies the config that was active (`stateIdOf`). Empty once the node has another image. */
   readonly configId: string;
   readonly faults: readonly KnownFault[];
-  /** The parts of the node that the change edits, such as a volume. No old fault excuses them. */
+  /**
+   * The parts of the node that the change edits, such as a volume. They have to work after the
+   * change, even if they were failing before.
+   */
   readonly edited?: readonly string[];
   readonly isNew?: true;
   /** What must be back after the reboot. Only read before a Ready node reboots. */
   readonly hardware?: Hardware;
-  /** Absent if the change cannot affect the network. */
+  /** The connections between etcd's members. Absent if the change cannot affect the network. */
   readonly etcdLinks?: readonly EtcdLink[];
-  /** The probes that passed (actions/probes.ts). Absent if the change is harmless. */
+  /** The probes that passed (actions/probes.ts). Absent if the change cannot affect a service. */
   readonly probes?: readonly ConditionType[];
 }
 
 /** The parts of a machine that a reboot can lose. */
 export interface Hardware {
-  /** Descriptions by WWID or serial number. */
+  /** A description of each disk, keyed by its WWID or serial number. */
   readonly disks: Readonly<Record<string, string>>;
   /** The names in the Node's `allocatable`: GPUs, hugepages and so on. */
   readonly resources: readonly string[];
 }
 
-/** One direction between two control plane nodes, by hostname. */
+/** The etcd connection from one control plane node to another, by hostname. */
 export interface EtcdLink {
   readonly from: string;
   readonly to: string;
   /**
-   * `unknown` is the state if etcd does not listen on the address of the Node, for example, and
-   * `untested` if the API server could not be asked.
+   * `unknown` means that the test was inconclusive, for example because etcd does not listen on the
+   * Node's address. `untested` means that the API server could not be asked to run the test.
    */
   readonly state: "open" | "blocked" | "unknown" | "untested";
 }
 
-/** Stands for the reading of a node that was just installed. */
+/** Used as the reading of a node that was just installed, and so has no earlier state. */
 export const newNodeReading: NodeReading = {
   isNew: true,
   bootId: "",
@@ -51,7 +55,7 @@ export const newNodeReading: NodeReading = {
   etcdLinks: [],
 };
 
-/** Whether a stored value has the shape of a reading. It may throw a `TypeError` instead. */
+/** Whether a stored value has the shape of a reading. A malformed one may throw a `TypeError`. */
 export function isNodeReading(reading: NodeReading) {
   const { bootId, configId, faults, hardware, edited = [], etcdLinks = [], probes = [] } = reading;
   return (

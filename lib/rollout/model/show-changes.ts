@@ -1,7 +1,8 @@
 /**
- * Hides the secrets that the output filter cannot know. A config that is read from a node may hold
- * some that the stack has never seen, so its values are hidden unless they are known to be safe. A
- * patch may hold a literal password, which is recognized by its path or its form.
+ * Formats config changes for display, hiding the secrets that the output filter does not know. A
+ * config that is read from a node may hold secrets that the stack has never seen, so its values are
+ * hidden unless they are known to be safe. A patch may hold a literal password, which is recognized
+ * by its path or its form.
  */
 
 import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
@@ -54,7 +55,7 @@ export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
       canShowNewValue(text, at) &&
       (declaredTexts.includes(text) || (!holdsSecret && isPublic(text, at)));
 
-    // Otherwise the diff of a list would show a replaced secret as an unchanged line.
+    // Mark new secrets in a list. Otherwise a replaced secret would look like an unchanged line.
     const isEditedList = typeof change.after === "object" && change.before !== undefined;
     const oldTexts = stringsIn(change.before);
     const hideNewValue = (text: string) =>
@@ -69,7 +70,10 @@ export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
   });
 }
 
-/** A removed document's name is an old value like any other, so it is shown with those. */
+/**
+ * Formats a change's path. A removed document's name is left out, because it may be secret like any
+ * old value. It is shown, or hidden, with the document's other old values.
+ */
 function showPath({ path: [kind, ...keys], name, after }: SettingChange): string {
   const isRemoved = keys.length === 0 && after === undefined;
   const suffix = !name || isRemoved ? "" : `/${containsSecret(name) ? redacted : name}`;
@@ -78,14 +82,15 @@ function showPath({ path: [kind, ...keys], name, after }: SettingChange): string
 
 /**
  * Hides the text values that an operation replaces or removes. Any of them may have come from a
- * 1Password or SOPS reference that is no longer declared. Only Pulumi's state records which did.
+ * 1Password or SOPS reference that is no longer declared, and only Pulumi's state records which
+ * values did.
  */
 export const hideOldValues = (operation: Operation): Operation =>
   operation.type === "configure"
     ? { ...operation, changes: operation.changes.map(hideOldValue) }
     : operation;
 
-/** The paths of a document's type. Talos accepts only those that it knows. */
+/** Matches a document's `apiVersion` and `kind`. They are safe: Talos accepts only known values. */
 const documentType = /^[A-Z]\w+\.(apiVersion|kind)$/;
 
 function hideOldValue(change: ShownChange): ShownChange {
@@ -124,7 +129,10 @@ function effectOf(change: SettingChange): ShownChange["effect"] {
   return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";
 }
 
-/** Removes what may be secret from an error of Talos or of a component that has these configs. */
+/**
+ * Removes possible secrets from an error message of Talos or a component, which may quote these
+ * configs.
+ */
 export function hideQuotedValues(message: string, configs: readonly string[]): string {
   const suspectedSecrets: string[] = [];
   const collect = (text: string, path: string) => {

@@ -1,6 +1,7 @@
 /**
- * The `skip/` names of `PHOEBE_ALLOW`. Each names one gate and one node, and ends by itself, because
- * a variable may stay exported long after the problem that it was set for.
+ * Parses and matches the `skip/` entries of `PHOEBE_ALLOW`. Each entry skips one gate (safety
+ * check) for one node. An entry stops applying by itself, because a variable may stay exported long
+ * after the problem that it was set for. An entry applies:
  *
  *   skip/drain/w1           While w1 needs a repair, or is being removed or restored.
  *   skip/drain/w1@3f2a9c    While w1 is in that state: until it reboots or gets another config.
@@ -13,7 +14,7 @@ import { skippableGates } from "../../config/allow.ts";
 import { allowForRun } from "../stop/allow-steps.ts";
 import type { Gate } from "./gate-table.ts";
 
-/** A `skip/` name, in its parts. */
+/** A parsed `skip/<gate>/<hostname>[@<stateId>]` entry. */
 export interface Skip {
   readonly name: string;
   readonly gate: Gate;
@@ -21,16 +22,19 @@ export interface Skip {
   readonly stateId?: string;
 }
 
-/** What decides which skips cover a change to a node. */
+/** The facts about a change that decide which skips apply to it. */
 export interface SkipScope {
   readonly hostname: string;
   /** Whether the node is unhealthy, or the change removes or restores it. */
   readonly isRepair: boolean;
-  /** From `stateIdOf`, as the node was when the change was planned. */
+  /** Identifies the node's config and boot at the time of planning (`stateIdOf`). */
   readonly stateId?: string;
 }
 
-/** The scope for a node that is being removed, reset or restored, or whose repair is verified. */
+/**
+ * The scope for a node that is being removed, reset or restored, or whose interrupted change is
+ * being verified.
+ */
 export const repairScopeOf = ({ hostname }: { readonly hostname: string }): SkipScope => ({
   hostname,
   isRepair: true,
@@ -44,7 +48,7 @@ export const stateIdOf = (activeConfig: string, bootId = "") =>
 export const isSkippable = (gate: string | undefined): gate is Gate =>
   skippableGates.some((each) => each === gate);
 
-/** The skips among the allowed names. */
+/** Parses the `skip/` entries of an allow list, and ignores the other entries. */
 export const skipsIn = (allow: readonly string[]): Skip[] =>
   allow.flatMap((name) => {
     const [kind, gate, hostname = "", stateId] = name.split(/[/@]/);
@@ -60,11 +64,14 @@ export const covers = ({ hostname, stateId }: Skip, scope: SkipScope) =>
 export const skippedGates = (allow: readonly string[], scope: SkipScope): Gate[] =>
   skipsIn(allow).flatMap((skip) => (covers(skip, scope) ? skip.gate : []));
 
-/** The name that skips a gate for a change. */
+/** Builds the `PHOEBE_ALLOW` entry that skips a gate for a change. */
 export const skipFor = (gate: Gate, { hostname, isRepair, stateId }: SkipScope) =>
   `skip/${gate}/${hostname}${isRepair ? "" : `@${stateId}`}`;
 
-/** The step that also skips these gates for a change. It drops the node's skips that have ended. */
+/**
+ * Builds the advice to add skips for these gates to `PHOEBE_ALLOW`. The advised value leaves out
+ * the node's skips that no longer apply.
+ */
 export function skipSteps(allow: readonly string[], scope: SkipScope, gates: readonly Gate[]) {
   const ended = skipsIn(allow).filter(
     (skip) => skip.hostname === scope.hostname && !covers(skip, scope),

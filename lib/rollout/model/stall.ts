@@ -1,38 +1,47 @@
-/** Tells the problems that make progress from those that do not. A changed message is no progress. */
+/**
+ * Tracks whether the problems in a wait are making progress. Only the amount of remaining work
+ * counts: a changed message is not progress.
+ */
 
 /** A problem that is being waited for. */
 export interface Awaited {
-  /** The same in every reading. */
+  /** Identifies the problem across observations. */
   readonly id: string;
-  /** How long it may go without progress. */
+  /** How long the problem may go without progress. */
   readonly waitSeconds: number;
-  /** How many replicas or placement groups are affected. A new maximum is a new problem. */
+  /** How many replicas or placement groups are affected. A new maximum restarts the tracking. */
   readonly count?: number;
   /** The work that is left, in any unit. The default is `count`. */
   readonly remaining?: number;
-  /** How much data there is, in the unit of `remaining`, if deleting data also leaves less work. */
+  /** The total amount of data, in the unit of `remaining`. Set if deletions lower `remaining`. */
   readonly total?: number;
 }
 
 type Work = Pick<Awaited, "remaining" | "total">;
 
 /**
- * Whether work has been done between two readings. Deleting an object that lacks a copy also leaves
- * less work, but lowers the total by all the object's copies, which are at least twice as many.
+ * Whether work has been done between two observations. Deleting an object that lacks a copy also
+ * lowers `remaining`, but is not progress. Such a deletion lowers `total` by all of the object's
+ * copies, which is at least twice as much, so half of the drop in `total` is discounted.
  */
 export function hasProgressed(earlier: Work, later: Work): boolean {
   const deleted = Math.max(0, (earlier.total ?? 0) - (later.total ?? 0));
   return (earlier.remaining ?? 0) - (later.remaining ?? 0) > deleted / 2;
 }
 
-/** What the readings so far say about a problem. It is `new` until its first `waitSeconds` end. */
+/**
+ * Whether a problem makes progress. A problem is `new` until its first `waitSeconds` have passed.
+ */
 export type Trend = "new" | "recovering" | "stalled";
 
 /**
- * Returns a function that takes each reading's problems, and returns their trends by ID. A problem
- * has stalled if no less work is left than `waitSeconds` ago. Successive readings are not compared,
- * because the work that is left also varies with what the cluster's users write and delete.
- * Its `stallsAt` returns when the first problem will have stalled, unless it makes progress.
+ * Returns a function that takes the problems of each observation, and returns their trends by ID. A
+ * problem has stalled if no less work is left than `waitSeconds` ago. Successive observations are
+ * not compared, because the remaining work also varies with what the cluster's users write and
+ * delete.
+ *
+ * The function's `stallsAt` method returns the time at which the first problem will have stalled,
+ * unless it makes progress.
  */
 export function trendTracker() {
   let marks = new Map<string, Work & { at: number; peak: number; trend: Trend }>();

@@ -9,21 +9,22 @@ import { kindOf, type Stop, type StopNode } from "../stop/stop.ts";
 import { type Condition, hostnamesIn, UnmetError } from "./conditions.ts";
 import type { Clock, ReadContext } from "./context.ts";
 
-/** The timeout of a wait, and the stop that follows it. */
+/** The timeout of a wait, and how to build the error if the wait times out. */
 export interface WaitOptions {
   /** The default is the stack's `nodeTimeout`. */
   readonly timeoutSeconds?: number;
-  /** For a check that gives up by itself: when it will, in seconds since the Unix epoch. */
+  /** For a check with its own time limit: when it gives up, in seconds since the Unix epoch. */
   readonly endsAt?: () => number;
-  /** The default is `no-answer`. */
+  /** The error's code (stop/catalog.ts). The default is `no-answer`. */
   readonly code?: StopCode;
-  /** The default is the nodes of the conditions that the check has last found unmet. */
+  /** The nodes that the error names. The default is those of the last unmet conditions. */
   readonly nodes?: readonly StopNode[];
-  /** Returns the steps besides those of the code, given the conditions that were last unmet. */
+  /** Returns advice to add to the code's standard advice, given the last unmet conditions. */
   readonly steps?: (unmet: readonly Condition[]) => readonly NextStep[];
   /**
-   * Quotes the components that may be the cause, to put them before the check's own message. That
-   * takes several calls, so it only runs every 15 seconds, and at the timeout.
+   * Returns the errors of the components that may be the cause. They are shown before the check's
+   * own message. Reading them takes several calls, so it happens only every 15 seconds, and at the
+   * timeout.
    */
   readonly explain?: () => Promise<readonly string[]>;
 }
