@@ -1,4 +1,4 @@
-/** Turns conditions into the facts that a stop, a wait or a warning quotes. */
+/** Formats conditions as the lines that an error, a wait or a warning shows. */
 
 import { oneLine } from "../../util/lines.ts";
 import type { Condition } from "../model/conditions.ts";
@@ -7,14 +7,14 @@ import { hideQuotedValues } from "../model/show-changes.ts";
 /** How many conditions a message lists. */
 export const maxListed = 20;
 
-/** Describes a condition outside the context of its node. */
+/** Returns a condition's message. A node's condition is prefixed with the node's hostname. */
 export const describeFault = ({ subject, message }: Condition) =>
   subject.kind === "node" ? `${subject.name}: ${message}` : message;
 
 /**
- * A condition's message, followed by the component's own words.
+ * Returns a condition's message, followed by the component's own error without secrets.
  *
- * @param configs - The configs whose secrets those words may quote.
+ * @param configs - The configs whose secrets the component's error may quote.
  */
 export function quoteFault({ message, error }: Condition, configs: readonly string[]): string {
   if (!error) return message;

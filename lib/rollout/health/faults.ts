@@ -1,4 +1,4 @@
-/** Compares faults with earlier ones, and with those that the user allows. */
+/** Compares faults (conditions that are not True) with earlier faults, and with the allow list. */
 
 import { isAllowed } from "../../config/allow.ts";
 import type { Severities } from "../model/baseline.ts";
@@ -9,8 +9,9 @@ import { maxListed } from "./facts.ts";
 import { digestOf, isKnownKind } from "./workloads.ts";
 
 /**
- * Identifies a fault. A service that keeps restarting shows another fault at each reading, so all
- * conditions of an inessential part of a node share one key.
+ * Returns the key under which a fault is compared with earlier faults. All conditions of an
+ * inessential part of a node share one key, because a service that keeps restarting fails a
+ * different condition each time it is observed.
  */
 export function keyOf(fault: KnownFault): string {
   const { kind, name, part } = fault.subject;
@@ -21,7 +22,7 @@ export function keyOf(fault: KnownFault): string {
 const severityOf = ({ status, count = 1 }: KnownFault) =>
   ({ True: 0, Unknown: 0.5, False: count })[status];
 
-/** Reduces faults to what `worseThan` needs. */
+/** Maps each fault's key to its highest severity, for `worseThan`. */
 export const severitiesOf = (faults: readonly KnownFault[]): Severities =>
   Object.fromEntries(
     faults
@@ -29,12 +30,13 @@ export const severitiesOf = (faults: readonly KnownFault[]): Severities =>
       .map((fault) => [keyOf(fault), severityOf(fault)]),
   );
 
-/** The conditions that are not True, and are not among the known ones or are worse than there. */
+/** Selects the conditions that are not True, and are missing from `known` or more severe now. */
 export const worseThan = <T extends Condition>(known: Severities, conditions: readonly T[]) =>
   unmet(conditions).filter((current) => severityOf(current) > (known[keyOf(current)] ?? 0));
 
 /**
- * The name that allows a fault (config/allow.ts), such as `node/w1/kubelet`,
+ * Returns the `PHOEBE_ALLOW` name that accepts a fault (config/allow.ts), such as
+ * `node/w1/kubelet`,
  * `deployment/media/plex=1` or `ceph/rook-ceph/rook-ceph/PG_DEGRADED=32`.
  */
 export function nameOfFault({ subject: { kind, name, part }, type, count }: KnownFault): string {
@@ -52,7 +54,7 @@ export function nameOfFault({ subject: { kind, name, part }, type, count }: Know
 }
 
 /**
- * The step that goes on despite these faults. Empty if none has a name.
+ * Builds the advice to accept these faults with `PHOEBE_ALLOW`. Empty if none can be accepted.
  *
  * @param kept - The names in `PHOEBE_ALLOW`.
  */
@@ -66,9 +68,9 @@ export const withoutAllowed = <T extends Condition>(
 ) => conditions.filter((fault) => allow.length === 0 || !isAllowed(allow, nameOfFault(fault)));
 
 /**
- * Whether a condition may fail between a node's upgrade and its config change. A new extension's
- * service waits for its config, and a controller may fail at a kernel module that the new config no
- * longer loads.
+ * Whether a condition is expected to fail between a node's upgrade and its config change. A new
+ * extension's service waits for its config, and a Talos controller may fail to load a kernel module
+ * that the new config no longer lists.
  */
 export const mayAwaitConfig = ({ subject, type }: Condition) =>
   type === "ControllerHealthy" || isExtension(subject.part);

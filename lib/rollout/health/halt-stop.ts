@@ -1,4 +1,6 @@
-/** Builds the parts of a stop that say what a rollout has done, and how to undo it. */
+/**
+ * Builds the parts of an error that say what a rollout has changed, and how to undo the changes.
+ */
 
 import type { SystemState } from "../../clients/talos/api.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
@@ -15,8 +17,9 @@ import { firstAdviceFor, type Regression } from "./regressions.ts";
 export type RunningSystems = ReadonlyMap<string, SystemState>;
 
 /**
- * Lists the nodes that have changed. An upgrade of Kubernetes is recorded for the whole control
- * plane before it begins, so each node's config has to show that the upgrade has reached it.
+ * Lists the changes that have reached their nodes. A Kubernetes upgrade is recorded for the whole
+ * control plane before it begins, so it is listed only for the nodes whose config has the new
+ * version, or that did not answer.
  */
 export function findChanged(
   changes: readonly RecordedChange[],
@@ -30,7 +33,10 @@ export function findChanged(
   return changes.filter(hasReached).map(({ hostname, kind }) => ({ hostname, kind }));
 }
 
-/** The stop of a halt, without its steps. Its nodes are the changed nodes that have a regression. */
+/**
+ * Builds the `Stop` of a rollout that regressions have halted, without any advice. It names the
+ * changed nodes that have a regression.
+ */
 export function haltSituationOf(
   regressions: readonly Regression[],
   changed: readonly NodeChanged[],
@@ -47,7 +53,10 @@ export function haltSituationOf(
   };
 }
 
-/** Puts waiting and repairing before going back, unless the regressions point at the rollout. */
+/**
+ * Returns the advice for these regressions. If they point at the rollout, the advice is only to
+ * undo the rollout. Otherwise, waiting and repairing come first.
+ */
 export function stepsAgainst(
   regressions: readonly Regression[],
   goBack: readonly NextStep[],
@@ -58,11 +67,11 @@ export function stepsAgainst(
 }
 
 /**
- * Returns the step that undoes a rollout. Empty if no edit has reached a node, because a reboot
- * cannot be undone.
+ * Returns the advice on how to undo a rollout. Empty if the rollout has only rebooted nodes,
+ * because a reboot cannot be undone.
  *
  * @param allow.forRun - The names in `PHOEBE_ALLOW`.
- * @param allow.all - Those, and the names in the stack file.
+ * @param allow.all - The names in `PHOEBE_ALLOW` and in the stack file.
  */
 export function goBackStepsOf(
   changes: readonly RecordedChange[],
@@ -71,7 +80,7 @@ export function goBackStepsOf(
 ): NextStep[] {
   if (changes.every(({ kind }) => kind === "reboot")) return [];
   const upgradesOf = (hostname: string, system: SystemState, kind: "talos" | "kubernetes") => {
-    // A later change may have replaced a version that was broken already.
+    // Use the node's first change: a later one may have replaced a version that was already broken.
     const change = changes.find((each) => each.kind === kind && each.hostname === hostname);
     const running =
       kind === "talos" ? [system.talosVersion] : controlPlaneVersionsIn([system.active]);

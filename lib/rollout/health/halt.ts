@@ -1,21 +1,26 @@
 /**
- * Decides what may change during a halt. While there is a regression, only two changes pass the
- * baseline gate. Every other gate still applies to them.
+ * Decides what may change while a rollout is halted by a regression: a fault that is new or worse
+ * since the rollout began. Only two kinds of change then pass the baseline gate
+ * (gates/baseline.ts). Every other gate still applies to them.
  *
- * 1. The repair of a node that is broken or unverified. One that has lost its Node is broken.
- *    An upgrade of Kubernetes is no repair.
- * 2. A change that goes back: it gives a node at least one thing that this rollout replaced there,
- *    be it the image, the Kubernetes version or a setting's value. It stops if there is a regression
- *    that is new or worse since its run began.
+ * 1. The repair of a node that is broken, or whose last change has not passed verification. A node
+ *    that has lost its Node object is broken. A Kubernetes upgrade never counts as a repair.
+ * 2. A revert: a change that restores at least one thing that this rollout replaced on the node, be
+ *    it the image, the Kubernetes version or a setting's value. A revert is still stopped by a
+ *    regression that is new or worse since the revert's own run began.
  *
- * Anything else, including a fix that is no revert, waits until the regression clears or the user
- * accepts it. The plan puts changes that go back first, and undoes the newest first (plan/node.ts).
+ * Any other change, including a fix that is not a revert, waits until the regression clears or the
+ * user accepts it. The plan puts reverts first, and undoes the newest change first (plan/node.ts).
  *
- * Some work does not come to this gate: that on a machine which has not joined, settings that only
- * the installer reads, discarding a staged config, and a worker's labels and taints if its config
- * already has them. Nor does a change without the Kubernetes API, which holds the baseline. The
- * changes of one batch share a comparison that has found nothing, unless they wait for storage or a
- * health check.
+ * Some work is not checked by this gate:
+ * - work on a machine that has not joined
+ * - settings that only the installer reads
+ * - discarding a staged config
+ * - a worker's labels and taints, if its config already has them
+ * - a change made without the Kubernetes API, because the baseline is stored there
+ *
+ * Once a comparison has found no regression, the other changes of the same batch reuse that result,
+ * unless they wait for storage or a health check.
  */
 
 import { createHmac } from "node:crypto";
@@ -28,26 +33,26 @@ import type { Batch } from "../model/step.ts";
 import { worseThan } from "./faults.ts";
 import type { ClusterHealth } from "./regressions.ts";
 
-/** What a change takes from a node, and what it gives it instead. */
+/** The values that a change replaces on a node, and the values that it sets instead. */
 export interface ReplacedValues {
   readonly replaces: readonly string[];
   readonly sets: readonly string[];
 }
 
-/** A change that waits for the comparison with the baseline. */
+/** A change that has to pass the comparison with the baseline. */
 export interface RolloutChange
   extends ReplacedValues,
     Pick<RecordedChange, "kind" | "awaitsConfig"> {
   /** The nodes that change. Only a Kubernetes upgrade has several. */
   readonly hostnames: readonly string[];
   readonly batch: Batch;
-  /** Whether it reboots a node or may restart a service. */
+  /** Whether the change reboots a node or may restart a service. */
   readonly disrupts: boolean;
 }
 
 /** What the regressions mean for a change. */
 export type HaltDecision<T> =
-  /** The node is unverified, or it is broken. */
+  /** The change may go ahead, because it repairs an unverified or a broken node. */
   | { readonly type: "repair"; readonly of: "unverified" | "broken" }
   /** The change may go ahead once this list is empty. */
   | { readonly type: "wait"; readonly regressions: readonly T[] };
@@ -55,7 +60,7 @@ export type HaltDecision<T> =
 /**
  * Applies the rules at the top of this file.
  *
- * @param regressions - Those of `health`, without the ones that the user accepts.
+ * @param regressions - The regressions in `health`, except those that the user accepts.
  */
 export function judgeChange<T extends Condition>(
   baseline: Baseline,
@@ -75,7 +80,10 @@ export function judgeChange<T extends Condition>(
   return { type: "wait", regressions: worseThan(excused ?? {}, regressions) };
 }
 
-/** A reading leaves out the nodes without a Node, so all that is known of them is that one fault. */
+/**
+ * Returns a node's faults. `health` leaves out a node that has no Node object, so the missing Node
+ * is returned as that node's only fault.
+ */
 function faultsOfNode({ joined, faults }: ClusterHealth, hostname: string): KnownFault[] {
   if (joined.includes(hostname)) return faults.filter(({ subject }) => subject.name === hostname);
   return [{ subject: nodeSubject({ hostname }), type: "NodeRegistered", status: "False" }];
@@ -84,7 +92,7 @@ function faultsOfNode({ joined, faults }: ClusterHealth, hostname: string): Know
 /**
  * Finds the newest change of a node that replaced one of these values.
  *
- * @returns Its index in `baseline.changes`, or -1 if setting the values does not go back.
+ * @returns The change's index in `baseline.changes`, or -1 if setting the values reverts nothing.
  */
 export const findUndoneChange = (
   { changes }: Baseline,
@@ -96,9 +104,11 @@ export const findUndoneChange = (
   );
 
 /**
- * What a config change replaces and sets, as one digest for each setting. The baseline is a ConfigMap, so
- * the digests are keyed with the machine token. It is that of the config which the node has between
- * a change and its revert, so that the two agree even if the change rotates the token.
+ * Returns what a config change replaces and sets, as one digest for each setting.
+ *
+ * The digests are stored in a ConfigMap, so they are HMACs keyed with the machine token. `replaces`
+ * uses the new config's token, and `sets` uses the active config's. A change's `replaces` and its
+ * revert's `sets` thus use the same token, and match even if the change rotates the token.
  */
 export function replacedValuesOf(active: string, config: string): ReplacedValues {
   const changes = effectiveChanges(active, config);

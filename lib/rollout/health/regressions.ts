@@ -1,31 +1,35 @@
 /**
- * Says what a regression is, and which advice a halt gives first.
+ * Decides which faults are regressions, which halt a rollout, and what to advise the user first.
  *
- * A reading of the cluster is compared with the baseline, which was taken before the rollout
- * (take-baseline.ts). Other things happen meanwhile, such as Flux's updates. So the nodes that the
- * rollout has changed are also compared with the unchanged nodes, as in a canary analysis.
+ * The cluster's current health is compared with the baseline, which was taken before the rollout
+ * (take-baseline.ts). The rollout is not the only thing that changes the cluster: Flux updates
+ * workloads too. So the nodes that the rollout has changed are also compared with the unchanged
+ * nodes, as in a canary analysis.
  *
- * A fault of a node, the control plane or storage is a regression if the baseline does not have it,
- * or has it at a smaller size.
+ * A fault of a node, the control plane or storage is a regression if the baseline does not have the
+ * fault, or has it with a lower severity, such as fewer affected volumes.
  *
  * A workload is a regression if it is worse than in the baseline (`isWorse`), and:
  *
- * 1. its revision, which is its pod template, is the same, and it had a working pod, or
+ * 1. its revision (its pod template) is unchanged, and it had a working pod, or
  * 2. it fails on a changed node while it works on an unchanged node, or
- * 3. it was a regression at the last comparison, so that an update which does not help lifts no halt.
- *    Once the rollout has been reverted, that holds only while the workload fails on a changed node.
+ * 3. it was a regression at the last comparison. This keeps an update of the workload that does not
+ *    help from ending the halt. Once the rollout has been reverted, this rule applies only while
+ *    the workload fails on a changed node.
  *
  * Any other workload that is worse only gets a warning (`findWorsened`). On a changed node, a pod
- * that keeps crashing has failed even if it runs for minutes (workloads.ts).
- * A DaemonSet that has left a node whose Talos was upgraded lacks that pod.
+ * that keeps crashing counts as failed even if it runs for minutes (workloads.ts). If a DaemonSet
+ * no longer has a pod on a node whose Talos was upgraded, that pod counts as failed too.
  *
- * The first advice is to go back if at least one regression points at the rollout:
+ * The first advice is to undo the rollout ("go back") if at least one regression points at it:
  *
  * - A workload has the same revision, newly fails on changed nodes only, and can pull its image.
  * - A changed node, or its part of the control plane, has a fault.
- * - Storage or etcd as a whole has a fault, and no unchanged node has broken, which would explain it.
+ * - Storage or etcd as a whole has a fault, and no unchanged node has broken. A broken node would
+ *   explain the fault.
  *
- * Otherwise the first advice is to wait or repair, because going back costs reboots and may not help.
+ * Otherwise the first advice is to wait or repair, because undoing the rollout costs reboots and
+ * may not help.
  */
 
 import { type Baseline, isReverted, type KnownWorkload } from "../model/baseline.ts";
@@ -35,24 +39,24 @@ import { keyOf, mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "
 import type { Workload, WorkloadObjects, WorkloadPod } from "./workloads.ts";
 import { digestOf, hasFailed, isAvailable, workloadsIn } from "./workloads.ts";
 
-/** One reading of a cluster. */
+/** The cluster's health at one point in time. */
 export interface ClusterHealth {
   /** Seconds since the Unix epoch. */
   readonly readAt: number;
   /** The hostnames of the nodes that were read. */
   readonly joined: readonly string[];
-  /** Those of them whose last change has not passed verification. */
+  /** The hostnames in `joined` whose last change has not passed verification. */
   readonly unverified: readonly string[];
   /** The conditions of the nodes, the control plane and storage that are not True. */
   readonly faults: readonly Condition[];
   readonly workloads: WorkloadObjects;
   /** When each storage status that is still updated periodically was last refreshed. */
   readonly refreshedAt: Readonly<Record<string, string>>;
-  /** The volumes and clusters whose faults may be missing from this reading. */
+  /** The volumes and storage clusters whose state is unknown, so `faults` may lack their faults. */
   readonly unknownStorage: readonly string[];
 }
 
-/** What a halt can advise first. The other of the two follows. */
+/** What the error of a halted rollout advises first: to undo the rollout, or to wait or repair. */
 export type FirstAdvice = "go back" | "wait or repair";
 
 /** A condition that is worse than in the baseline. */
@@ -60,21 +64,22 @@ export interface Regression extends Condition {
   readonly firstAdvice: FirstAdvice;
   /** For a workload: the nodes on which its pods are unavailable. */
   readonly hostnames?: readonly string[];
-  /** For a workload: how many of the pods that it lacks are not Ready. Becoming Ready is progress. */
+  /** For a workload: how many of its unavailable pods are not Ready. A decrease is progress. */
   readonly remaining?: number;
-  /** For a workload whose unavailable pods are all starting: since when the first pod has been. */
+  /** For a workload whose unavailable pods are all starting: when the first of them began. */
   readonly startingSince?: number;
 }
 
-/** The first advice of a halt. One regression that points at the rollout is enough to go back. */
+/** Selects the first advice. One regression that points at the rollout is enough for "go back". */
 export const firstAdviceFor = (regressions: readonly Regression[]): FirstAdvice =>
   regressions.some(({ firstAdvice }) => firstAdvice === "go back") ? "go back" : "wait or repair";
 
 /**
- * Compares a reading with the baseline.
+ * Compares the cluster's health with the baseline, and returns the regressions.
  *
- * @param options.allow - The names that the user allows.
- * @param options.isLast - Whether the rollout ends, so that no config is still to come.
+ * @param options.allow - The names of the faults that the user accepts.
+ * @param options.isLast - Whether this is the rollout's last comparison, so that no node is still
+ *   waiting for its config.
  */
 export function findRegressions(
   baseline: Baseline,
@@ -136,8 +141,9 @@ function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Work
 }
 
 /**
- * Whether a workload has lost a pod that worked, or has more unavailable pods on nodes than it
- * lacked. An autoscaler's new replica that fits on no node is neither.
+ * Whether a workload has lost a pod that worked, or has more unavailable scheduled pods than it
+ * lacked in the baseline. A replica that an autoscaler adds, and that fits on no node, does not
+ * make the workload worse.
  *
  * @param before - Undefined for a workload that was created since the baseline.
  */
@@ -146,10 +152,10 @@ export function isWorse(before: KnownWorkload | undefined, workload: Workload): 
   const { working = [], lacking = 0, failing = [] } = before ?? {};
   if (unavailable === 0) return false;
   const down = pods.filter((pod) => !isAvailable(pod));
-  // A failing pod that is available for now does not make up for another pod.
+  // A pod that was failing in the baseline and is available for now does not offset a lost pod.
   const flaky = pods.filter((pod) => isAvailable(pod) && failing.includes(pod.id)).length;
 
-  // Only a DaemonSet's pods stay on their nodes. The pods of other workloads are counted.
+  // A DaemonSet's pods stay on their nodes, so compare them by node. Count any other pods.
   const hasLostPod =
     kind === "DaemonSet"
       ? down.some((pod) => isOn(working, pod))
@@ -158,7 +164,7 @@ export function isWorse(before: KnownWorkload | undefined, workload: Workload): 
   return hasLostPod || Math.min(unavailable, downOnNodes) > lacking - flaky;
 }
 
-/** Adds what the wait and the advice need to know about a workload that has regressed. */
+/** Converts a regressed workload into a `Regression`, with its progress and the first advice. */
 function asRegression(baseline: Baseline, workload: Workload): Regression {
   const down = workload.pods.filter((pod) => !isAvailable(pod));
   const before = baseline.workloads[workloadIdOf(workload)];
@@ -166,8 +172,9 @@ function asRegression(baseline: Baseline, workload: Workload): Regression {
     ({ id, hostname }) => hostname !== undefined && !before?.failing.includes(id),
   );
   const changed = changedNodes(baseline);
-  // A bad update looks like damage if it reaches a rebooted node first, and so does a rate limit
-  // of a registry if a pod has moved there.
+  // Do not blame the rollout for a new revision or for a failed pull. A bad update of the workload
+  // may reach a rebooted node first, and a pod that has moved there may hit a registry's rate
+  // limit.
   const pointsAtRollout =
     before?.revision === workload.revision &&
     newlyDown.every((pod) => isOn(changed, pod)) &&
@@ -189,8 +196,9 @@ function asRegression(baseline: Baseline, workload: Workload): Regression {
 export type Damage = Regression & { readonly hostnames: readonly string[] };
 
 /**
- * Finds the regressions that one reading can blame on the rollout: those of workloads whose pods
- * have failed on a changed node. A node that is unverified or broken has faults of its own to show.
+ * Finds the regressions that can be blamed on the rollout without waiting: workloads whose pods
+ * have failed on a changed node. Unverified and broken nodes are left out, because their own faults
+ * are reported instead.
  *
  * @param options.startSeconds - How long a pod may take to start.
  */
@@ -214,12 +222,12 @@ export function findDamage(
   return withoutAllowed(damage, options.allow).filter(({ hostnames }) => hostnames.length > 0);
 }
 
-/** Lists all that is worse than in the baseline, including what halts no rollout or is allowed. */
+/** Lists everything that is worse than in the baseline, even if it is allowed or no regression. */
 export function findWorsened(baseline: Baseline, health: ClusterHealth): Condition[] {
   const workloads = comparedWorkloads(baseline, health).flatMap((workload) => {
     const before = baseline.workloads[workloadIdOf(workload)];
     if (!before) return [];
-    // An autoscaler does that if the change has broken what the workload needs.
+    // An autoscaler may scale a workload to zero if the change has broken what the workload needs.
     if (workload.desired === 0 && before.working.length > 0)
       return workloadCondition(workload, "was scaled to zero");
     const lacksMore = workload.unavailable > before.lacking;
@@ -235,11 +243,11 @@ export const findWorkloadFaults = ({ workloads, joined, readAt }: ClusterHealth)
     .filter(({ unavailable }) => unavailable > 0)
     .map((workload) => workloadCondition(workload));
 
-/** The states of a reading's workloads, given what the rollout has changed. */
+/** Computes the state of each workload, taking into account which nodes the rollout has changed. */
 export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
   const compared = comparedNodes(baseline, health);
   const scope = { compared, changed: changedNodes(baseline), now: health.readAt };
-  // Only upgrades count, because a new config may remove a node's label on purpose.
+  // Look for vanished pods only after upgrades: a new config may remove a node's label on purpose.
   const upgraded = compared.filter((node) =>
     baseline.changes.some(({ hostname, kind }) => hostname === node && kind === "talos"),
   );
@@ -252,8 +260,8 @@ export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Wo
 }
 
 /**
- * Gives a DaemonSet a failed pod for each of these nodes that it has left. A DaemonSet shrinks when
- * a node loses the label of a device, and then seems to lack nothing.
+ * Adds a failed pod to a DaemonSet for each of these nodes on which it no longer has a pod. When a
+ * node loses the label of a device, the DaemonSet shrinks, and would otherwise look complete.
  */
 function withVanishedPods(daemonSet: Workload, hostnames: readonly string[]): Workload {
   const left = hostnames.filter((node) => !daemonSet.pods.some((pod) => pod.hostname === node));
@@ -269,7 +277,10 @@ function withVanishedPods(daemonSet: Workload, hostnames: readonly string[]): Wo
   };
 }
 
-/** A node that has joined since is not expected to be healthy before the `ready` step. */
+/**
+ * The nodes to compare. A node that has joined since the baseline was taken is left out, because it
+ * need not be healthy before the `ready` step.
+ */
 const comparedNodes = (baseline: Baseline, { joined }: ClusterHealth) =>
   joined.filter((hostname) => baseline.joined.includes(hostname));
 
@@ -281,7 +292,7 @@ const isOn = (hostnames: readonly string[], { hostname }: WorkloadPod) =>
 /** The key of a workload's entry in the baseline. */
 export const workloadIdOf = ({ kind, name }: Workload) => digestOf([kind, name]);
 
-/** `ReplicasAvailable`, which is False. */
+/** Builds a False `ReplicasAvailable` condition for a workload. */
 function workloadCondition(workload: Workload, problem?: string): Condition {
   const { kind, name, desired, unavailable, cause } = workload;
   const lack = kind === "APIService" ? "is unavailable" : `lacks ${unavailable} of ${desired} pods`;

@@ -2,15 +2,16 @@
  * Decides when a change that has failed verification is rolled back. That needs evidence that the
  * previous config is the better one:
  *
- * - A config is rolled back if a condition of its node that was True in the reading from before the
- *   change is False when verification gives up: at the timeout, at a new crash loop, or when a
- *   probe keeps failing.
+ * - A config is rolled back if one of its node's conditions was True before the change, and is
+ *   False when verification gives up: at the timeout, at a new crash loop, or when a probe keeps
+ *   failing.
  * - A volume, key, module, sysctl or extension that the change edits counts as having been True.
- * - The only control plane node's API server counts as False if it does not answer.
- * - If the node was broken in that reading, only a new crash loop counts.
+ * - If there is only one control plane node, its API server counts as False if it does not answer.
+ * - If the node was already broken before the change, only a new crash loop counts.
  * - An upgrade, and a change made while every API server is down, are never rolled back.
- * - Neither is a config unless the reading saw the previous one at work. It has not if the node was
- *   outside the cluster, or had an unverified config or image.
+ * - A config is not rolled back unless the node's health was recorded while it ran the previous
+ *   config. There is no such record if the node was outside the cluster, or had an unverified
+ *   config or image.
  * - A node that does not return from its reboot cannot be reached for a rollback.
  *
  * A node that is not rolled back stays unverified, and the run fails. Apart from all this, Talos
@@ -21,7 +22,7 @@ import type { Condition, KnownFault } from "../model/conditions.ts";
 import { hostnameIn, isBroken } from "../model/conditions.ts";
 import type { NodeReading } from "../model/reading.ts";
 
-/** What becomes of a change that has failed verification. */
+/** Whether a change that has failed verification is rolled back, or else why not. */
 export type RollbackDecision =
   | "roll-back"
   /** The change may be a part of the repair of an outage. */
@@ -36,7 +37,7 @@ export type RollbackDecision =
 /** A config change that has failed verification. */
 export interface FailedConfig {
   readonly hostname: string;
-  /** Undefined if the node was not in the cluster. */
+  /** The node's health before the change. Undefined if the node was not in the cluster. */
   readonly before: NodeReading | undefined;
   /** Identifies the config that a rollback would restore (`stateIdOf`). */
   readonly previousConfigId: string;
@@ -65,12 +66,15 @@ export function decideRollback(failed: FailedConfig): RollbackDecision {
 }
 
 /**
- * A pod that was not Ready may have been between two crashes. A service crashes at once, so a
- * reading shows whether it was in a crash loop.
+ * Whether a failed condition was True before the change.
+ *
+ * A new crash loop needs care: a pod that was not Ready may already have been between two crashes,
+ * so any earlier fault of the pod counts. A service crashes at once, so its crash loop would have
+ * been recorded as such.
  */
 function wasTrue({ faults, edited }: NodeReading, { subject, type }: Condition): boolean {
-  // The old fault says nothing about the edited setting, which may be worse: a node whose only disk
-  // key cannot be added does not boot again.
+  // An edited setting counts as True even if it was failing, because the edit may be worse: a node
+  // whose only disk key cannot be added does not boot again.
   if (edited?.includes(subject.part ?? "")) return true;
   const isSame = (earlier: KnownFault) =>
     earlier.type === type || (type === "ComponentsStart" && !earlier.type.startsWith("Service"));

@@ -1,6 +1,6 @@
 /**
- * Takes a baseline from a reading of the cluster, and keeps it current during the rollout.
- * regressions.ts compares later readings with it.
+ * Creates the baseline, which records the cluster's health before a rollout, and keeps it current
+ * during the rollout. regressions.ts compares the cluster with the baseline.
  */
 
 import type { Baseline, KnownWorkload } from "../model/baseline.ts";
@@ -15,8 +15,9 @@ import type { Workload, WorkloadPod } from "./workloads.ts";
 export const hasBegun = ({ changes, hasDisrupted }: Baseline) => hasDisrupted || changes.length > 0;
 
 /**
- * Whether the baseline has to be taken. A baseline lasts until a run succeeds, but a run that
- * stopped before it touched any node cannot have caused anything.
+ * Whether a new baseline has to be taken. A baseline normally lasts until a run succeeds. It is
+ * replaced if its run stopped before touching any node, because that run cannot have caused a
+ * fault.
  */
 export function isBaselineDue(stored: Baseline | undefined, health: ClusterHealth): boolean {
   if (!stored || stored.updatedAt === emptyBaseline.updatedAt) return true;
@@ -24,10 +25,11 @@ export function isBaselineDue(stored: Baseline | undefined, health: ClusterHealt
 }
 
 /**
- * Returns the stored baseline, or takes one from the reading if that is due. A new baseline excuses
- * no fault of an unverified node, because that node has been changed already.
+ * Returns the stored baseline, or creates one from `health` if `isBaselineDue`. A new baseline
+ * leaves out the faults of unverified nodes, because an earlier change may have caused those
+ * faults.
  *
- * @param restarting - The services that restart by themselves. A new baseline counts them as faults.
+ * @param restarting - The services that keep restarting. A new baseline records them as faults.
  */
 export function baselineFor(
   stored: Baseline | undefined,
@@ -47,9 +49,9 @@ export function baselineFor(
 }
 
 /**
- * Returns the baseline without the faults that have cleared for good, so that their return is a
- * regression: an essential fault of a node, a request that is answered again, and storage that has
- * healed. It also refreshes the entries of the workloads that have settled.
+ * Returns the baseline without the faults that have cleared for good, so that they count as
+ * regressions if they return. These are a node's essential faults, failed requests that now
+ * succeed, and storage that has healed. Also updates the entries of the workloads that are stable.
  */
 export function refreshBaseline(baseline: Baseline, health: ClusterHealth): Baseline {
   // A service that runs between two crashes has not recovered, nor has a node that does not answer.
@@ -61,7 +63,7 @@ export function refreshBaseline(baseline: Baseline, health: ClusterHealth): Base
     );
   const present = severitiesOf(health.faults);
   const isGone = (fault: KnownFault) => !(keyOf(fault) in present);
-  // Otherwise a later failure of that request would hide whatever it was to read.
+  // If a `Reachable` fault stayed, a later failure of the request would pass and hide other faults.
   const isAnswered = (fault: KnownFault) => fault.type === "Reachable" && isGone(fault);
   const hasHealed = (fault: KnownFault) =>
     fault.subject.kind === "storage" && isGone(fault) && !mayBeHidden(fault, health);
@@ -77,15 +79,15 @@ export function refreshBaseline(baseline: Baseline, health: ClusterHealth): Base
   };
 }
 
-/** Whether a fault of storage may remain, although this reading does not show it. */
+/** Whether a storage fault may still exist although `health` lacks it, because it was not read. */
 const mayBeHidden = ({ subject: { part = "" } }: KnownFault, health: ClusterHealth) =>
   health.faults.some(({ subject, type }) => subject.kind === "storage" && type === "Reachable") ||
   health.unknownStorage.some((unknown) => `${part}/`.startsWith(`${unknown}/`));
 
 /**
- * Whether a workload is as well as it can be expected to be. Normally that means that all its pods
- * work. A revision that had failing pods may only be between two failures, so its entry is refreshed
- * only while as many pods are failing, and all others work.
+ * Whether a workload is stable enough for its entry in the baseline to be updated. Normally that
+ * means that all its pods work. A revision that had failing pods may only be between two failures,
+ * so it counts as stable only while the same number of pods are failing, and all others work.
  */
 function isSettled(before: KnownWorkload | undefined, workload: Workload, now: number): boolean {
   const { lacking, failing } = entryOf(workload, now);
@@ -106,7 +108,7 @@ function entryOf({ revision, desired, pods }: Workload, now: number): KnownWorkl
   const lacking = desired - working.length;
   const isInTransit = ({ state, startingSince = -Infinity }: WorkloadPod) =>
     state === "terminating" || now - startingSince <= progressDeadlineSeconds;
-  // An unscheduled pod may take the place of an evicted pod, so it is counted without its ID.
+  // An unscheduled pod may be replacing an evicted pod, so count it instead of tracking its ID.
   const ids = pods
     .filter((pod) => pod.state !== "working" && !isInTransit(pod))
     .map(({ id, hostname }) => (hostname === undefined ? "" : id));
@@ -114,7 +116,7 @@ function entryOf({ revision, desired, pods }: Workload, now: number): KnownWorkl
     revision,
     working: working.map(({ hostname = "" }) => hostname),
     lacking,
-    // A surplus pod, such as that of a stuck update, costs no replica.
+    // Ignore failing pods beyond the desired number, such as the extra pod of a stuck update.
     failing: ids.slice(0, lacking),
   };
 }

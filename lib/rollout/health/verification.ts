@@ -1,6 +1,6 @@
 /**
- * Decides whether a node passes verification: it must be no worse than in the reading from before
- * its change. actions/verify.ts does the reading and the waiting.
+ * Decides whether a node passes verification: the node must be no less healthy than right before
+ * its change. actions/verify.ts observes the node and does the waiting.
  */
 
 import type { Condition, KnownFault } from "../model/conditions.ts";
@@ -12,17 +12,18 @@ import { stateIdOf } from "../model/skips.ts";
 import { severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
 
 /**
- * Which of the reading's faults may remain.
+ * Which of the faults from before the change may remain after it.
  *
- * - `all`: the change could not have repaired or worsened a service.
- * - `worker`: a worker may stay broken, but not in a crash loop, and not without an answer.
- * - `inessential`: the node has to work.
+ * - `all`: every fault, because the change could not have repaired or worsened a service.
+ * - `worker`: a worker may stay broken, but it has to answer, and must not be in a crash loop.
+ * - `inessential`: only faults that do not keep the node from doing its job.
  */
 export type EarlierFaults = "all" | "worker" | "inessential";
 
 /**
- * An essential fault can hide a new one. So a node must work after a reboot, and a control plane
- * node, on which the whole cluster depends, after any edit that may have affected a service.
+ * Selects which earlier faults may remain. An essential fault can hide a new fault, so every node
+ * must work after a reboot. A control plane node, on which the whole cluster depends, must also
+ * work after any edit that may have affected a service.
  */
 export function selectEarlierFaults(
   node: Pick<NodeRef, "role">,
@@ -36,9 +37,10 @@ export function selectEarlierFaults(
 /**
  * Lists the conditions that fail a node's verification.
  *
- * @param options.before - Undefined if nothing was changed. Only essential faults count then.
- * @param options.active - Its config, if that has been read.
- * @param options.allow - The names that the user allows.
+ * @param options.before - The node's health before the change. Undefined if nothing was changed, in
+ *   which case only essential faults count.
+ * @param options.active - The node's active config, if it has been read.
+ * @param options.allow - The names of the faults that the user accepts.
  */
 export function findFaults(
   conditions: readonly Condition[],
@@ -65,7 +67,7 @@ export function findFaults(
 }
 
 /**
- * Lists the conditions that count against a node between two changes: its essential faults, and
+ * Lists the faults of a node that is not being changed right now: its essential faults, and
  * whatever else would fail the verification of its pending change.
  */
 export const faultsOf = (
@@ -74,12 +76,14 @@ export const faultsOf = (
 ) => findFaults(conditions, { ...options, earlier: "inessential" });
 
 /**
- * A new node has no reading that tells its own faults from those of its surroundings. These are
- * found in clusters that work, so they only warn.
+ * Whether a fault only causes a warning on a new node. A new node has no earlier health record, so
+ * its own faults cannot be told from cluster-wide ones, and these faults also occur in clusters
+ * that work.
  */
 const isOrdinaryWhenNew = ({ subject, type, reason }: Condition) =>
-  // It may wait for a CRD or an approver that Flux installs, or for a discovery service. The one that
-  // renders the control plane's files waits for nothing, and the pods would not start after a reboot.
+  // A Talos controller may wait for a CRD or an approver that Flux installs, or for a discovery
+  // service. The controller that renders the control plane's files is the exception: it waits for
+  // nothing, and if it fails, the static pods would not start after a reboot.
   (type === "ControllerHealthy" && subject.part !== "k8s.RenderConfigsStaticPodController") ||
   // One schematic serves all nodes, and only some of them may configure an extension.
   reason === "Unconfigured" ||

@@ -1,4 +1,4 @@
-/** Computes how many replicas each workload lacks. APIServices count as workloads with one replica. */
+/** Computes how many replicas each workload lacks. An APIService counts as a single replica. */
 
 import { createHash } from "node:crypto";
 import type { ContainerExit, Pod } from "../../clients/kubernetes/types.ts";
@@ -16,15 +16,15 @@ import {
   startingSince,
 } from "../model/pods.ts";
 
-/** The state of a Deployment, StatefulSet, DaemonSet or APIService, or of another controller's pods. */
+/** The state of a Deployment, StatefulSet, DaemonSet, APIService, or another controller's pods. */
 export interface Workload {
   readonly kind: string;
   /** `<namespace>/<name>`, or the name of an APIService. */
   readonly name: string;
-  /** A digest of its UID and its pod template. Empty for another controller, which is not read. */
+  /** A digest of the workload's UID and pod template. Empty for other kinds of controller. */
   readonly revision: string;
   readonly desired: number;
-  /** How many replicas are not available, except those that are on nodes outside the rollout. */
+  /** How many replicas are unavailable. Pods on nodes outside the rollout count as available. */
   readonly unavailable: number;
   readonly pods: readonly WorkloadPod[];
   /** What Kubernetes says about a replica that is not available. Empty if it says nothing. */
@@ -33,19 +33,19 @@ export interface Workload {
 
 /** One pod of a workload. */
 export interface WorkloadPod {
-  /** A digest of its name. A DaemonSet's pods get new names, so they go by their hostname. */
+  /** A digest of the pod's name. For a DaemonSet, whose pods get new names, the node's hostname. */
   readonly id: string;
-  /** The hostname of its node. Undefined while it is not scheduled, and may run anywhere. */
+  /** The hostname of the pod's node. Undefined for an unscheduled pod that may run anywhere. */
   readonly hostname: string | undefined;
   readonly state: PodState;
-  /** For a pod that is `starting`: since when, in seconds since the Unix epoch. */
+  /** For a pod that is `starting`: when it began, in seconds since the Unix epoch. */
   readonly startingSince?: number;
 }
 
 type PodState =
   /** Ready, and has not crashed recently. A pod on a node outside the rollout counts as working. */
   | "working"
-  /** Ready, but has crashed recently. It is still available. Pods in the states below are not. */
+  /** Ready, but has crashed recently. Counts as available, unlike all the states below. */
   | "restarted"
   /** Ready, but only between two crashes. */
   | "between crashes"
@@ -53,7 +53,7 @@ type PodState =
   | "terminating"
   | "unscheduled"
   | "cannot pull"
-  /** It crashes or cannot start for another reason, or its DaemonSet has left its node. */
+  /** Crashing or unable to start for another reason, or a DaemonSet's pod that has vanished. */
   | "failed";
 
 /** Whether a pod counts as one of its workload's replicas. */
@@ -94,7 +94,7 @@ export interface WorkloadObjects {
   readonly nodes: readonly NodeRef[];
 }
 
-/** Where and when pods are judged. */
+/** The nodes and the time for which the pods' states are computed. */
 interface Scope {
   /** The hostnames of the nodes whose pods have to be available. */
   readonly compared: readonly string[];
@@ -105,8 +105,8 @@ interface Scope {
 }
 
 /**
- * Computes the state of each workload. It counts pods instead of reading the controllers' statuses,
- * which do not say where a pod is, and count a crash-looping pod while it runs.
+ * Computes the state of each workload by counting its pods. The controllers' statuses are not used,
+ * because they do not say where a pod is, and count a crash-looping pod as available while it runs.
  */
 export function workloadsIn(
   { controllers, apiServices, pods, nodes }: WorkloadObjects,
@@ -126,7 +126,7 @@ export function workloadsIn(
       return { object, pod: { id, hostname, ...stateOf(object, hostname, scope) } };
     });
     const down = judged.filter(({ pod }) => !isAvailable(pod));
-    // A pod that has failed says more than a pod that is being moved.
+    // Prefer to quote a pod that has failed: it explains more than a pod that is being moved.
     const quoted = down.find(({ pod }) => hasFailed(pod)) ?? down[0];
     return {
       ...workload,
@@ -139,14 +139,15 @@ export function workloadsIn(
   const podsByOwner = Map.groupBy(pods, ownerOf);
   const known = controllers.map(({ kind, object }) => {
     const name = `${object.metadata.namespace}/${object.metadata.name}`;
-    // A Deployment replaces a terminating pod at once. On a node that is down, the old pod remains.
+    // Ignore a Deployment's terminating pods on nodes outside the rollout. Such a pod is replaced
+    // at once, but remains listed while its node is down.
     const own = (podsByOwner.get(`${kind}/${name}`) ?? []).filter(
       (pod) => !(kind === "Deployment" && isTerminating(pod) && isOutside(hostnameOf(pod), scope)),
     );
     const desired = kind === "DaemonSet" ? daemonCountOf(object, own) : (object.spec.replicas ?? 0);
     return withPods({ kind, name, revision: revisionOf(object), desired }, own);
   });
-  // Of any other controller, such as an Argo Rollout's ReplicaSet, only the pods are known.
+  // Other controllers, such as an Argo Rollout's ReplicaSet, are known only through their pods.
   const others = [...Map.groupBy(pods.filter(isOfOtherController), ownerOf)].map(([owner, own]) => {
     const [kind = "", namespace, ...name] = owner.split("/");
     const workload = { kind, name: `${namespace}/${name.join("-")}`, revision: "" };
@@ -199,7 +200,7 @@ function isOfOtherController(pod: Pod): boolean {
 /** Whether the workloads of a kind are read from the API, and not only inferred from their pods. */
 export const isKnownKind = (kind: string) => [...controllerKinds, "APIService"].includes(kind);
 
-/** `kubectl rollout restart` only sets this annotation. The same pods return, so it is no update. */
+/** `kubectl rollout restart` sets only this annotation, which does not count as a new revision. */
 const restartAnnotation = "kubectl.kubernetes.io/restartedAt";
 
 function revisionOf({ metadata: { uid }, spec: { template } }: Controller): string {
@@ -241,8 +242,8 @@ export function ownerOf(pod: Pod): string {
 }
 
 /**
- * The name of a pod's Node. A pending pod has one if it can run nowhere else, like that of a
- * DaemonSet or of a Ceph OSD.
+ * The name of a pod's Node. For a pending pod, the only Node that it can run on, if there is just
+ * one, as for a DaemonSet's pod or a Ceph OSD.
  */
 function nodeNameIn({ spec: { nodeName, nodeSelector, affinity } }: Pod): string | undefined {
   const required = affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution;
@@ -257,8 +258,10 @@ function nodeNameIn({ spec: { nodeName, nodeSelector, affinity } }: Pod): string
 }
 
 /**
- * Kubernetes counts a pod as misscheduled once its node has a taint, such as `not-ready`. The status
- * may not count a joining node's pod yet, which would then make up for a broken one.
+ * Returns how many pods a DaemonSet should have. Misscheduled pods are included, because Kubernetes
+ * counts a pod as misscheduled once its node has a taint such as `not-ready`. The nodes with a pod
+ * are counted too, because the status may not include a joining node yet, whose pod would then hide
+ * a broken pod.
  */
 function daemonCountOf({ status }: Controller, pods: readonly Pod[]): number {
   const reported = (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
@@ -266,7 +269,7 @@ function daemonCountOf({ status }: Controller, pods: readonly Pod[]): number {
   return Math.max(reported, nodes.size);
 }
 
-/** Quotes what keeps a pod from being available. */
+/** Describes why a pod is unavailable, in Kubernetes's own words where there are any. */
 export function describePod(pod: Pod): string {
   const { metadata, spec, status } = pod;
   const causes = [
@@ -289,7 +292,7 @@ export function describePod(pod: Pod): string {
   return `${metadata.name}${spec.nodeName ? ` on ${spec.nodeName}` : ""}: ${causes[0]}`;
 }
 
-/** The message is the runtime's error, or the last line of what the container left. */
+/** Describes a container's exit. `message` is the runtime's error or the termination message. */
 function describeExit({ reason, exitCode, message }: ContainerExit): string {
   const cause = message?.trim();
   return `${reason}, exit code ${exitCode}${cause ? `: ${truncate(cause, 300)}` : ""}`;
