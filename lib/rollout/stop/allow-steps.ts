@@ -1,4 +1,6 @@
-/** Builds the steps that allow a name. */
+/**
+ * Builds the advice to override a check, by adding its name to `PHOEBE_ALLOW` or `phoebe:allow`.
+ */
 
 import { isName, mayLast } from "../../config/allow.ts";
 import type { AllowStep } from "./next-step.ts";

@@ -1,6 +1,7 @@
 /**
- * Every way in which a rollout or an operation can stop, by its code: what has happened, and the
- * steps that always apply. The place that stops adds its facts, and the steps that depend on them.
+ * Lists every way in which a rollout or an operation can stop. Each code has a headline that says
+ * what happened, and the next steps (advice to the user) that always apply. The code that throws
+ * adds the observed facts, and any next steps that depend on those facts.
  */
 
 import { currentSecretsAdvice } from "../../machine-config/immutable.ts";
@@ -29,18 +30,18 @@ export const runbook = {
   goBack: docLink("guides/upgrade.md#go-back"),
 } as const;
 
-/** What the words of a stop are filled in with. */
+/** The values that are inserted into a stop's headline and advice. */
 interface StopSubject {
   /** The stop's nodes as text, such as `c1 (10.0.0.11)`. */
   readonly node: string;
   readonly hostnames: readonly string[];
-  /** What else the stop is about, such as a version. Each entry's use shows what it expects. */
+  /** One more value, such as a version. Its meaning depends on the code. */
   readonly about: string;
 }
 
-/** What a code means. */
+/** The headline, the standard advice and the documentation topic of a stop code. */
 export interface StopKind {
-  /** A sentence without its full stop. A wait's stop has none, and says what it has waited for. */
+  /** A sentence without its full stop. If absent, the headline says which wait has timed out. */
   readonly headline?: string;
   readonly steps: readonly NextStep[];
   readonly topic?: keyof typeof runbook;
@@ -57,17 +58,17 @@ const repair = (instruction: string): NextStep => ({ action: "repair", instructi
 const edit = (instruction: string): NextStep => ({ action: "edit", instruction });
 const command = (instruction: string): NextStep => ({ action: "command", instruction });
 
-/** Returns a step about the stop's nodes, or none if the stop names no node. */
+/** Returns `steps`, or an empty list if the stop names no node. */
 const forNodes = (hostnames: readonly string[], ...steps: NextStep[]) =>
   hostnames.length > 0 ? steps : [];
 
-/** For nodes that do not answer. Talos has no other way in than its API. */
+/** The advice for nodes that do not answer. Without the Talos API, only the console is left. */
 const bringBack = (hostnames: readonly string[]): NextStep[] => [
   repair(`Bring ${hostnames.join(", ") || "the node"} back online.`),
   ...forNodes(hostnames, { action: "reset-at-console", hostnames }),
 ];
 
-/** For members of etcd that do not work. */
+/** The advice for etcd members that do not work. */
 const repairMember = (hostnames: readonly string[]): NextStep[] => [
   repair(
     `Repair the etcd member${hostnames.length > 0 ? ` of ${hostnames.join(", ")}` : ""}, or bring ` +
@@ -182,7 +183,7 @@ const waits = {
   }),
 } satisfies Catalog;
 
-/** The stops of a plan, or of a step that finds more than was planned. */
+/** The stops that planning causes, including those of a step that finds more work than planned. */
 const planning = {
   stale: () => ({ headline: "The cluster has changed since this was planned", steps: [runAgain] }),
   "exceeds-plan": ({ node }) => ({
@@ -218,7 +219,7 @@ const planning = {
   }),
 } satisfies Catalog;
 
-/** The stops of the gates. The node has not been changed. */
+/** The stops of the safety checks before a change. The node has not been changed. */
 const gates = {
   halted: ({ node }) => ({
     headline: `The rollout is halted, because ${node || "the cluster"} became unhealthy during it`,
@@ -231,7 +232,7 @@ const gates = {
     topic: "storage",
   }),
   "storage-degraded": ({ node }) => ({
-    // A forecast has no node, and its facts name the storage system.
+    // A check in advance (gates/forecast.ts) names no node. Its facts name the storage system.
     headline: node && `${node} was not touched, because storage is degraded`,
     steps: [repair("Repair the storage.")],
     topic: "storage",

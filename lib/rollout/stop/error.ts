@@ -1,4 +1,4 @@
-/** The errors that carry a stop. */
+/** The errors that carry a `Stop`, which describes why a run has ended early. */
 
 import { UserError } from "../../util/errors.ts";
 import type { StopCode } from "./catalog.ts";
@@ -7,7 +7,7 @@ import { formatStop, headlineOf } from "./stop-text.ts";
 
 /**
  * Ends a rollout or an operation, and is not retried. Code reads `stop`, and never the message. To
- * add to a stop, throw a new error.
+ * add facts or advice, throw a new error with a copy of `stop`.
  */
 export class StopError extends UserError {
   readonly stop: Stop;
@@ -31,10 +31,10 @@ export class StalePlanError extends StopError {
   }
 }
 
-/** A wait has reached its limit. */
+/** A wait has timed out. */
 export class TimeoutError extends StopError {}
 
-/** The facts of a stop, each with its headline, so that another stop can list them. */
+/** Returns a stop's facts, each prefixed with the headline, so that another stop can list them. */
 export function factsOf(stop: Stop): string[] {
   const { facts = [] } = stop;
   const headline = headlineOf(stop);
@@ -42,7 +42,7 @@ export function factsOf(stop: Stop): string[] {
   return facts.map((fact) => (headline ? `${headline}: ${fact}` : fact));
 }
 
-/** Joins stops into one with this code, which has all of their facts and steps. */
+/** Combines stops into a single stop with this code, and with all of their facts and next steps. */
 export const combineStops = (code: StopCode, stops: readonly Stop[]): Stop => ({
   code,
   facts: stops.flatMap((stop) => (stop.code === code ? (stop.facts ?? []) : factsOf(stop))),

@@ -1,13 +1,16 @@
-/** What a user can do after a stop. Steps are plain data, which step-text.ts puts into words. */
+/**
+ * The advice that an error gives the user, as a list of next steps. The steps are plain data, which
+ * step-text.ts puts into words. They are unrelated to the steps of a Pulumi run.
+ */
 
 /** A key of the stack file that holds a version. */
 type VersionKey = "talosVersion" | "kubernetesVersion";
 
 /** What it takes to undo a rollout. */
 export interface Revert {
-  /** The patch versions that the rollout has brought. */
+  /** The patch versions that the rollout has upgraded to. */
   readonly running: readonly string[];
-  /** The versions that those have replaced. */
+  /** The versions from before those upgrades. */
   readonly previous: Readonly<Partial<Record<VersionKey, string>>>;
   /** All names that `PHOEBE_ALLOW` needs for the revert. */
   readonly allow: readonly string[];
@@ -15,7 +18,7 @@ export interface Revert {
   readonly isPartial: boolean;
 }
 
-/** Allows names (config/allow.ts), and so gets past a check. */
+/** The advice to override a check, by adding names to an allow list (config/allow.ts). */
 export interface AllowStep {
   readonly action: "allow";
   readonly names: readonly string[];
@@ -30,7 +33,7 @@ interface OfNodes {
   readonly hostnames: readonly string[];
 }
 
-/** One thing that a user can do. Most steps apply only under a condition, which their text states. */
+/** One thing that a user can do. Most steps apply only in a situation that their text states. */
 export type NextStep =
   /** The cause has passed. */
   | { readonly action: "run-again" }
@@ -64,12 +67,12 @@ export type NextStep =
     }
   | AllowStep;
 
-/** Why a node would be removed. `gone` and `waiting-to-join` need `--lost`, the others `--reset`. */
+/** Why a node would be removed. `gone` and `waiting-to-join` need `--lost`, the rest `--reset`. */
 export type RemovalReason = "gone" | "waiting-to-join" | "beyond-repair" | "undeclared";
 
 /**
- * The actions, from the least risky to the most. The kinds of steps follow each other in this list,
- * except that pausing a node comes after going back: a pause lets the rollout reach the other nodes.
+ * The actions, from the least risky to the most, grouped by kind. `pause` is an edit of the stack
+ * file, but comes after `go-back`, because pausing a node lets the rollout reach the other nodes.
  */
 const actionsByRisk = [
   // Run again.
@@ -110,7 +113,7 @@ const riskRankOf = ({ action }: NextStep) => actionsByRisk.indexOf(action);
 /** Whether a step gets past a check without removing the reason for it. */
 export const isBypass = ({ action }: NextStep) => action === "allow" || action === "erase-data";
 
-/** Puts steps into the order of their risk. It drops duplicates, and joins the names to allow. */
+/** Sorts steps from the safest to the riskiest, drops duplicates, and merges the `allow` steps. */
 export function orderSteps(steps: readonly NextStep[]): NextStep[] {
   const keyOf = (step: NextStep) => {
     if (step.action === "allow") return `allow in ${step.in}`;
@@ -123,7 +126,7 @@ export function orderSteps(steps: readonly NextStep[]): NextStep[] {
     const names = group.flatMap((step) => (step.action === "allow" ? step.names : []));
     return { ...last, names: [...new Set(names)] };
   };
-  // A name for one run is for what must never become a lasting exception, so it is the riskier.
+  // Rank `PHOEBE_ALLOW` after `phoebe:allow`: its names are those too risky to allow permanently.
   const rankOf = (step: NextStep) =>
     riskRankOf(step) + (step.action === "allow" && step.in === "run" ? 0.5 : 0);
   return [...Map.groupBy(steps, keyOf).values()].map(join).sort((a, b) => rankOf(a) - rankOf(b));

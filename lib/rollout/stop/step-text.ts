@@ -9,7 +9,7 @@ export type StepText = readonly [text: string, ...toCopy: string[]];
 /**
  * Describes a step.
  *
- * @param command - What has stopped, such as `pulumi up`. Undefined if that is unknown here.
+ * @param command - The command that has stopped, such as `pulumi up`. Undefined if unknown.
  */
 export function describeStep(step: NextStep, command?: string): StepText {
   const again = command ? `run ${command} again` : "run this again";
@@ -116,7 +116,8 @@ function describeRemoval(hostnames: readonly string[], because: RemovalReason): 
 function describeGoingBack({ running, previous, allow, isPartial }: Revert): StepText {
   const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
   const were = versions.length > 0 ? ` (${versions.join(", ")})` : "";
-  // The name of a downgrade has the version that is left, which would otherwise look like a typo.
+  // Mention the running version. `downgrade/<version>` names the version being left, which would
+  // otherwise look like a typo.
   const from = running.length > 0 ? ` from ${running.join(" and ")}` : "";
   const text = isPartial
     ? `To undo any edit besides the new minor version${were}, revert it and run:`
@@ -132,12 +133,12 @@ function describeAllowing({ names, in: where, kept }: AllowStep, command?: strin
   }
   const lasting = names.every(mayLast) ? " (or use phoebe:allow, for every run)" : "";
   const setting = allowSetting(names, kept);
-  // The command may begin with the setting that this one replaces.
+  // The command may already begin with a `PHOEBE_ALLOW=`, which the new setting replaces.
   const line = command ? `${setting} ${command.replace(/^PHOEBE_ALLOW=\S* /, "")}` : setting;
   return [`To go on anyway, which ${risks}, ${command ? "run" : "set"}${lasting}:`, line];
 }
 
-/** What each name risks. The first pattern that matches applies. */
+/** The risk of allowing each kind of name. The first pattern that matches applies. */
 const risks: readonly (readonly [RegExp, string])[] = [
   [/^(ceph|longhorn|cloudnativepg|skip\/storage)\//, "can lose data"],
   [/^skip\/snapshot\//, "can lose etcd's data"],

@@ -1,4 +1,4 @@
-/** Puts a stop into words: for an error, the ending of a run, a preview and `status`. */
+/** Formats a `Stop` as text, for errors, the summary of a run, previews and `phoebe status`. */
 
 import { oneLine } from "../../util/lines.ts";
 import { abbreviate } from "../../util/strings.ts";
@@ -9,7 +9,7 @@ import { kindOf, type NodeChanged, nextStepsOf, type Stop } from "./stop.ts";
 
 /** How much of a stop is shown, and for which command. */
 export interface StopFormat {
-  /** What has stopped, such as `pulumi up`. */
+  /** The command that has stopped, such as `pulumi up`. */
   readonly command?: string;
   readonly maxFacts?: number;
   /** In characters. */
@@ -30,12 +30,13 @@ export function formatStop(stop: Stop, format: StopFormat = {}): string[] {
   ];
 }
 
-/** The beginning of `formatStop`, without the steps. */
+/** Formats the first part of `formatStop`: what happened, without the advice. */
 export function describeSituation(stop: Stop, format: StopFormat = {}): string[] {
   const { maxFacts = 20, maxFactLength = 600, cordoned = [] } = format;
-  // With a run of spaces, a tenant could indent a wrapped line like a command to copy.
+  // Collapse whitespace. Facts may quote text from any pod, whose owner could use spaces to make a
+  // wrapped line look like a command to copy.
   const facts = [...new Set(stop.facts?.map(oneLine))];
-  // The headline of the preflight says that this run has changed no healthy node.
+  // The `preflight` headline says that the rollout has not started, so explain any changed nodes.
   const lead = stop.code === "preflight" ? "Changed by an earlier run or a repair" : undefined;
   return [
     `${headlineOf(stop)}${facts.length > 0 ? ":" : "."}`,
@@ -46,7 +47,9 @@ export function describeSituation(stop: Stop, format: StopFormat = {}): string[]
   ];
 }
 
-/** One sentence about what has happened, without its full stop. Empty if the facts say it all. */
+/**
+ * One sentence about what has happened, without its full stop. Empty if the stop has only facts.
+ */
 export function headlineOf(stop: Stop): string {
   const { waited } = stop;
   const timeout = waited ? `Timed out after ${waited.seconds} s waiting for ${waited.what}` : "";
@@ -65,13 +68,13 @@ function formatSteps(steps: readonly NextStep[], command: string | undefined): s
   ];
 }
 
-/** Describes steps within a line, as a finding of a plan or a problem in `status` needs them. */
+/** Describes next steps on one line, for a finding of a plan or a problem in `phoebe status`. */
 export const describeStepsInline = (steps: readonly NextStep[]) =>
   orderSteps(steps)
     .flatMap((step) => describeStep(step, "pulumi up"))
     .join(" ");
 
-/** Cuts the middle out of a long fact. A wrapped error has its context first, and its cause last. */
+/** Cuts the middle out of a long fact, because a wrapped error has its cause at the end. */
 function shorten(fact: string, maxLength: number): string {
   if (fact.length <= maxLength) return fact;
   const start = fact
@@ -89,7 +92,7 @@ const changeNames = {
   reboot: "a reboot",
 } satisfies Record<NodeChanged["kind"], string>;
 
-/** Says in one line which nodes have the rollout's changes. Empty if none has. */
+/** Says in one line which nodes the rollout has changed. Empty if there are none. */
 export function describeChanged(
   changed: readonly NodeChanged[],
   lead = "Changed so far",
@@ -103,6 +106,6 @@ export function describeChanged(
   return parts.length > 0 ? [`${lead}: ${parts.join("; ")}.`] : [];
 }
 
-/** Says in one line which nodes stay cordoned. Empty if none does. */
+/** Says in one line which nodes stay cordoned. Empty if there are none. */
 export const describeCordoned = (hostnames: readonly string[]) =>
   hostnames.length > 0 ? [`Still cordoned: ${hostnames.join(", ")}.`] : [];

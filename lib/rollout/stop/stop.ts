@@ -1,11 +1,11 @@
 /**
  * Why a rollout or an operation has stopped, as plain data. stop-text.ts puts a stop into words.
  *
- * `nextStepsOf` enforces three rules:
+ * `nextStepsOf` enforces three rules for the next steps, which are the advice to the user:
  *
- * 1. Steps are ordered by their risk, so a bypass is last.
+ * 1. Steps are ordered by their risk, so a step that bypasses a check is last.
  * 2. A bypass is never the only step. Its text states its risk.
- * 3. A stop whose cause makes progress, or can end by itself, begins with running again.
+ * 3. If the cause is making progress or can end by itself, the first step is to run again.
  */
 
 import { abbreviate } from "../../util/strings.ts";
@@ -24,17 +24,17 @@ export interface NodeChanged {
   readonly kind: "talos" | "kubernetes" | "config" | "reboot";
 }
 
-/** A stop. It holds no secrets, and is written to the run's journal as JSON. */
+/** Why a run has ended early. It holds no secrets, and is written to the run's log as JSON. */
 export interface Stop {
   readonly code: StopCode;
   readonly nodes?: readonly StopNode[];
-  /** What the catalog's headline is about besides the nodes, such as a version. */
+  /** A value for the headline besides the nodes, such as a version. */
   readonly about?: string;
   /** For a wait that has timed out. `what` completes "waiting for …". */
   readonly waited?: { readonly what: string; readonly seconds: number };
-  /** What was observed, with the most telling fact first. A fact holds no advice. */
+  /** What was observed, with the most important fact first. A fact holds no advice. */
   readonly facts?: readonly string[];
-  /** The steps besides those that the catalog has for the code. */
+  /** Next steps in addition to those that the catalog has for the code. */
   readonly steps?: readonly NextStep[];
   /** Whether the cause was making progress, or can end by itself. */
   readonly mayClear?: boolean;
@@ -42,7 +42,7 @@ export interface Stop {
   readonly changed?: readonly NodeChanged[];
 }
 
-/** Looks a stop up in the catalog. */
+/** Returns the catalog's entry for a stop, filled in with the stop's nodes and `about`. */
 export function kindOf({ code, nodes = [], about = "" }: Stop): StopKind {
   const node = nodes.map(({ hostname, address }) =>
     address ? `${hostname} (${address})` : hostname,
@@ -63,7 +63,7 @@ export function nextStepsOf(stop: Stop): NextStep[] {
   return orderSteps(steps);
 }
 
-/** Returns a stop with further steps. */
+/** Returns a copy of a stop with these next steps added. */
 export const withSteps = (stop: Stop, steps: readonly NextStep[]): Stop => ({
   ...stop,
   steps: [...(stop.steps ?? []), ...steps],
