@@ -3,7 +3,8 @@
  *
  * kubectl does the draining. `talosctl upgrade` would drain through the cluster's endpoint, which
  * may be down, and does not report what blocks an eviction. kubectl cannot choose pods by name, so
- * phoebe sends the requests itself for those that the user lets it delete, and if some pods stay.
+ * phoebe sends the requests itself in two cases: to delete the pods that the user allows it to
+ * delete, and to evict pods when others have to stay on the node.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
@@ -44,12 +45,14 @@ import {
 } from "./evictions.ts";
 
 const detachTimeoutSeconds = 60;
-/** A pod whose readiness comes and goes always looks as if it were starting. */
+/**
+ * Limits the retries for starting pods: a pod whose readiness flaps always seems to be starting.
+ */
 const maxDrainAttempts = 12;
 
 /** A completed drain. */
 export interface Drain {
-  /** Identifies the cordon under which the pods were evicted. Undefined for a manual one. */
+  /** Identifies the cordon under which the pods were evicted. Undefined for a manual cordon. */
   readonly cordonTime: string | undefined;
 }
 
@@ -62,7 +65,7 @@ interface DrainOptions {
 /** What a drain will do. */
 export type PreparedDrain =
   | { readonly type: "needless"; readonly reason: string }
-  /** Storage would never let it finish. */
+  /** A storage system would never let the drain finish. */
   | { readonly type: "blocked"; readonly blockers: readonly DrainBlocker[] }
   | { readonly type: "evict"; readonly kubeNode: KubernetesNode; readonly plan: DrainPlan };
 
@@ -120,8 +123,9 @@ export async function drainNode(
     context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
   }
 
-  // Another run can remove our cordon at any time. kubectl drain then sets one without our
-  // annotation, which would look like a manual cordon. So check it before and after each attempt.
+  // Another run can remove our cordon at any time. kubectl drain would then cordon the node without
+  // our annotation, which would look like a manual cordon. So restore our cordon before and after
+  // each attempt.
   context.log(`draining ${kubeNode.metadata.name}`);
   const cordonTime = await withApi(context, async (api) => {
     const time = await keepCordoned(api);
@@ -154,9 +158,9 @@ async function ensureCordoned(
 }
 
 /**
- * phoebe lists a node's disks after the drain, to check that all return after the reboot. A volume
- * that is still attached would end up in that list. DaemonSet volumes never detach, so a timeout is
- * not an error.
+ * Waits for a drained node's volumes to detach. phoebe lists the node's disks after the drain, to
+ * check that all return after the reboot, and an attached volume would end up in that list.
+ * DaemonSet volumes never detach, so a timeout is not an error.
  */
 async function waitForVolumesToDetach(context: Context, node: NodeRef): Promise<void> {
   const check = async () => {
@@ -172,7 +176,7 @@ export function reportUncordoned(context: Context, hostname: string, before: Kub
   if (hasOurCordon(before)) context.report({ type: "cordon", hostname, cordoned: false });
 }
 
-/** A node that has been cordoned, and the name of its Node. */
+/** A cordoned node, the name of its Node object, and the plan for its drain. */
 interface Cordoned {
   readonly node: NodeRef;
   readonly name: string;
@@ -196,15 +200,16 @@ async function evictPods(
   };
 
   let obstacles = await readObstacles();
-  // A budget may also close during the drain, if an evicted pod's replacement does not start.
+  // A budget may also begin to block during the drain, if an evicted pod's replacement fails.
   for (let attempts = 1; ; attempts++) {
     for (const obstacle of obstacles) announce(context, node, obstacle, isAllowedToGo(obstacle));
-    // Overlapping budgets each protect the same pod.
+    // Delete a pod only if the user has overridden every budget that protects it.
     const refused = obstacles.filter((each) => !isAllowedToGo(each));
     const doomed = obstacles
       .flatMap(({ pods }) => pods)
       .filter((pod) => !refused.some(({ pods }) => pods.includes(pod)));
-    // kubectl refuses to evict a pod that nothing replaces. The eviction API does not.
+    // kubectl refuses to evict a pod without a controller. The eviction API does not, so refuse
+    // here.
     const unmanaged = refused.find((each) => staying.length > 0 && each.name.startsWith("pod/"));
     const failure =
       (unmanaged && [unmanaged.message]) ??
@@ -223,7 +228,7 @@ async function evictPods(
   }
 }
 
-/** Builds the stop of a drain that has left pods on the node. `failure` is the drain's own report. */
+/** Builds the `Stop` for a drain that has left pods behind. `failure` is the drain's own error. */
 async function explainFailedDrain(
   context: Context,
   api: KubernetesClient,
@@ -236,12 +241,12 @@ async function explainFailedDrain(
   return {
     ...stop,
     facts: [...(stop.facts ?? []), ...waits, ...failure],
-    // Without an obstacle, a pod is slow to end, or an operator has not opened its budget yet.
+    // With no known obstacle, a pod is slow to end, or an operator has yet to relax its budget.
     mayClear: stop.mayClear || obstacles.length === 0,
   };
 }
 
-/** Says what the pods that remain are waiting for: other pods of their budget, or their own end. */
+/** Describes what a drain waits for: unready pods under the same budgets, and terminating pods. */
 async function describeWaits(
   api: KubernetesClient,
   { name }: Cordoned,
@@ -261,7 +266,10 @@ async function describeWaits(
   return awaited.map((pod) => `it waits for the pod ${pod.metadata.namespace}/${describePod(pod)}`);
 }
 
-/** Whether a budget is closed for a pod that is still starting, for as long as a halt says so. */
+/**
+ * Whether a blocking budget covers a pod that is still starting. A pod may take twice the node
+ * timeout to start, which is also how long `haltError` advises waiting for it.
+ */
 async function awaitsStartingPod(
   { clock, cluster }: Context,
   api: KubernetesClient,
@@ -275,7 +283,7 @@ async function awaitsStartingPod(
   );
 }
 
-/** Returns why pods remain, as facts. Undefined if no pod does. */
+/** Runs `remove`, and returns the reasons why pods remain. Undefined if all pods are gone. */
 const whyPodsRemain = (remove: () => Promise<void>) =>
   remove().catch((error: Error) => {
     if (failedAs(error, "rejected")) return [error.message];
@@ -293,7 +301,7 @@ function announce(context: Context, node: NodeRef, obstacle: EvictionObstacle, i
 }
 
 /**
- * Repeats a request for each of these pods until none is left on the node. An eviction is refused
+ * Deletes or evicts these pods, and retries until none is left on the node. An eviction is refused
  * for as long as a budget forbids it.
  *
  * @throws {TimeoutError} After the drain timeout.
@@ -308,7 +316,7 @@ async function removePods(
   if (pods.length === 0) return;
   const send = ({ metadata: { namespace, name, uid } }: Pod) => {
     const path = `/api/v1/namespaces/${namespace}/pods/${name}`;
-    // A StatefulSet's replacement has the same name.
+    // Require the UID, because a StatefulSet's replacement pod has the same name.
     const deleteOptions = { preconditions: { uid } };
     if (how === "delete") return api.request(path, { method: "DELETE", body: deleteOptions });
     const body = { apiVersion: "policy/v1", kind: "Eviction", metadata: { name }, deleteOptions };

@@ -57,8 +57,8 @@ export async function assertQuorumWithout(
   const { members, talosEndpoint } = await readMembership(context, isRunning ? node : undefined);
   const others = members.filter((member) => !isMemberOf(node, member));
   const conditions = await checkMembers(context, { members: others, talosEndpoint });
-  // Members that are cut off from each other all fail Talos's check, and one has to be fixed first.
-  // That is allowed if its etcd keeps running.
+  // Members that are cut off from each other all fail Talos's health check, and one of them has to
+  // be fixed first. So ignore that check if this member fails it too, and keeps running.
   const mayBeRepair = etcd.failing && !stopsEtcd;
   retryUnlessMet(conditions.filter(({ reason }) => !mayBeRepair || reason !== "CheckFails"));
 

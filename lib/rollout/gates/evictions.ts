@@ -1,5 +1,5 @@
 /**
- * Finds which of a node's pods a drain evicts, and what may keep it from finishing.
+ * Finds which of a node's pods a drain evicts, and what may keep the drain from finishing.
  *
  * @see https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/
  */
@@ -17,21 +17,21 @@ import type { Stop, StopNode } from "../stop/stop.ts";
 import type { PersistentVolume } from "./placement.ts";
 import { canAcceptPods, canRunOn, isSwitchedOff, matchesLabels } from "./placement.ts";
 
-/** What becomes of a node's pods, apart from those of DaemonSets, and those that have finished. */
+/** What a drain does with a node's pods. DaemonSet, mirror and finished pods are left out. */
 export interface DrainPlan {
-  /** Whether another node takes pods of any kind. */
+  /** Whether another node's taints admit every pod that this node's do. Always true for a reset. */
   readonly hasRoom: boolean;
   readonly evicted: readonly Pod[];
-  /** They go down with the node, and start again after its reboot. */
+  /** The pods that are not evicted. They go down with the node, and start after its reboot. */
   readonly staying: readonly Pod[];
 }
 
 /**
- * Decides which pods a drain evicts. Normally that is all of them, so that every budget is asked. In
- * two cases, it is only those that can move:
+ * Decides which pods a drain evicts. Normally it evicts all pods, so that every disruption budget
+ * is respected. In two cases, it evicts only the pods that can run on another node:
  *
- * - No other node takes pods of any kind, as with a cluster's only worker. A node that is switched
- *   off takes none.
+ * - No other node accepts all kinds of pods, as with a cluster's only worker. A node that is
+ *   switched off accepts no pods.
  * - The user has cordoned the node, so that an evicted pod could not return to it.
  *
  * @param now - Seconds since the Unix epoch.
@@ -66,11 +66,11 @@ const isDrained = (pod: Pod) =>
 
 /** A reason why some pods cannot be evicted now. */
 export interface EvictionObstacle {
-  /** The name that allows deleting the pods instead (config/allow.ts). */
+  /** The `PHOEBE_ALLOW` name that allows deleting the pods instead (config/allow.ts). */
   readonly name: string;
-  /** A clause. */
+  /** Describes the obstacle, as a clause without a full stop. */
   readonly message: string;
-  /** When it may clear by itself. */
+  /** When the obstacle may clear by itself. */
   readonly clears:
     | "never"
     | "once its pods are ready"
@@ -92,7 +92,7 @@ export function findEvictionObstacles(
 }
 
 /**
- * The stop of a drain that these obstacles keep from finishing.
+ * Builds the `Stop` for a drain that these obstacles keep from finishing.
  *
  * @param kept - The names in `PHOEBE_ALLOW`.
  */
@@ -119,7 +119,7 @@ export function obstaclesBlockDrain(
   };
 }
 
-/** The stop of a drain that a storage system would never let finish. */
+/** Builds the `Stop` for a drain that a storage system would never let finish. */
 export const storageBlocksDrain = (node: StopNode, blockers: readonly DrainBlocker[]): Stop => ({
   code: "drain-blocked",
   nodes: [node],
@@ -127,7 +127,7 @@ export const storageBlocksDrain = (node: StopNode, blockers: readonly DrainBlock
   steps: blockers.map(({ remedy }) => ({ action: "repair", instruction: remedy })),
 });
 
-/** Lists the pods, on any node, of the budgets that select one of these pods. */
+/** Lists all pods, on any node, that share a disruption budget with one of these pods. */
 export async function listBudgetPeers(api: KubernetesClient, pods: readonly Pod[]): Promise<Pod[]> {
   const budgets = (await listBudgets(api)).filter((each) => pods.some((pod) => covers(each, pod)));
   if (budgets.length === 0) return [];
@@ -141,14 +141,14 @@ function obstaclesOf(pod: Pod, budgets: readonly Budget[]): EvictionObstacle[] {
   const lasting = { clears: "never", pods: [pod] } as const;
   if (!controllerOf(pod)) {
     const message = `the pod ${idOf(pod)} has no controller that would replace it`;
-    // Woodpecker and GitLab run each CI job as such a pod, whose name is gone minutes later.
+    // Woodpecker and GitLab run each CI job as a pod without a controller, which ends in minutes.
     const clears = pod.spec.restartPolicy === "Never" ? "once it has finished" : "never";
     return [{ ...lasting, clears, name: `pod/${idOf(pod)}`, message }];
   }
   if (pod.status.phase === "Pending" || pod.metadata.deletionTimestamp) return [];
 
   const covering = budgets.filter((budget) => covers(budget, pod) && !budget.isOfStorage);
-  // Kubernetes never evicts such a pod.
+  // Kubernetes never evicts a pod that several budgets select.
   if (covering.length > 1) {
     const message = `the disruption budgets ${covering.map(idOf).join(" and ")} select the same pod`;
     return covering.map((budget) => ({ ...lasting, name: `budget/${idOf(budget)}`, message }));
@@ -175,8 +175,9 @@ function closed(budget: Budget, pod: Pod): EvictionObstacle {
 }
 
 /**
- * Whether an operator may open the budget once the node is cordoned: KubeVirt migrates a machine, and Zalando's PostgreSQL operator
- * switches to another primary. The latter does not own its budgets.
+ * Whether a Kubernetes operator manages the budget, and may allow the eviction once the node is
+ * cordoned. KubeVirt migrates a virtual machine, and Zalando's PostgreSQL operator switches to
+ * another primary. Zalando's budgets have no owner, so they are recognized by their selector.
  */
 const isOfOperator = ({ metadata, spec }: Budget) =>
   Boolean(metadata.ownerReferences?.length || spec.selector?.matchLabels?.["spilo-role"]);

@@ -1,6 +1,7 @@
 /**
- * Finds all that would stop a plan's changes now, on all nodes. A preview warns of it, and the
- * `preflight` step fails with it. This is for the user's sake: the gates decide what is safe.
+ * Finds, in advance and on all nodes, everything that would stop a plan's changes. A preview shows
+ * the results as warnings, and the `preflight` step fails with them. This only gives the user early
+ * notice: the gates, which run right before each change, decide what is safe.
  */
 
 import pMap from "p-map";
@@ -34,7 +35,7 @@ import {
 } from "./evictions.ts";
 
 /**
- * Reads the stops, without those that the user allows.
+ * Reads what would stop the planned changes, except the problems that the user allows.
  *
  * @throws {RetryableError} If a request to Kubernetes fails.
  */
@@ -44,7 +45,8 @@ export async function readForecast(
   scope: PreflightScope,
 ): Promise<Forecast> {
   const nodes = await listNodes(api);
-  // A NotReady node reboots without these gates. Whether a skip still holds is left to its gate.
+  // A NotReady node reboots without these gates. Any `skip/` entry counts here, because the gate
+  // itself checks whether the entry still applies.
   const skips = skipsIn(context.overrides.allow);
   const guardedBy = (gate: Gate) =>
     scope.reboots.filter((node) => {
@@ -77,7 +79,7 @@ export async function readForecast(
   };
 }
 
-/** A stop that waiting cannot clear. */
+/** Wraps a stop that waiting cannot clear. */
 const lasting = (stop: Stop, name?: string): ForeseenStop => ({
   id: JSON.stringify(stop),
   stop,
@@ -91,7 +93,10 @@ function quorumStop({ overrides }: ReadContext, source: EtcdMembers["source"]): 
   return lasting({ code: "two-members", about: source, steps }, name);
 }
 
-/** The time that a node has already been away counts towards its timeout. */
+/**
+ * Returns a stop for each required node that is still unreachable. A node whose Node has been
+ * NotReady for a whole node timeout is not waited for again.
+ */
 async function findAbsentNodes(
   context: ReadContext,
   { absent, reboots, upgradesKubernetes }: PreflightScope,
@@ -158,7 +163,7 @@ async function forecastDrain(
 ): Promise<Forecast> {
   const { node, nodes } = drain;
   const { hostname } = node;
-  // That a cluster's only node takes all pods down needs no warning.
+  // On a single-node cluster, it is obvious that all pods go down, so there is no warning.
   if (nodes.length === 1) return { stops: [], warnings: [] };
   const kubeNode = findNode(nodes, node) as KubernetesNode;
   const now = context.clock.now();

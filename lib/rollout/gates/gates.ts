@@ -1,4 +1,4 @@
-/** Runs the gates that must pass before a node is disrupted. */
+/** Runs the gates: the safety checks that must pass before a node is disrupted. */
 
 import type { RolloutChange } from "../health/halt.ts";
 import type { Baseline } from "../model/baseline.ts";
@@ -22,17 +22,17 @@ import {
 } from "./select.ts";
 import { isStorageHealthy, waitForHealthyStorage } from "./storage.ts";
 
-/** A comparison is repeated if the checks that follow it wait longer than this. */
+/** The comparison with the baseline is repeated if the checks after it wait longer than this. */
 const maxComparisonAgeSeconds = 10;
-/** How often the gates start again before the cluster counts as too unsteady for a disruption. */
+/** How often the gates may start over before the cluster counts as too unstable to disrupt. */
 const maxRounds = 10;
 
 /**
  * The gates of one disruption. Each method does nothing unless the gate table requires its gate, so
  * a caller lists them all, in this order. `actions/change.ts` shows the whole sequence.
  *
- * A method throws a `StopError` if its gate does not pass in time, with the setting that skips
- * it, and a `StalePlanError` if the node has changed since it was planned.
+ * A method throws a `StopError` if its gate does not pass in time, with advice on how to skip the
+ * gate. It throws a `StalePlanError` if the node has changed since the change was planned.
  */
 export class Gates {
   readonly #context: Context;
@@ -61,7 +61,7 @@ export class Gates {
     return new Gates(context, request, facts, selectGates(context, request, facts));
   }
 
-  /** For a machine that is not in a cluster. It only has to stay as it was planned. */
+  /** Selects no gates, for a machine outside a cluster. `request.assertUnchanged` still runs. */
   static none(context: Context, request: GateRequest): Gates {
     return new Gates(context, request, noFacts, []);
   }
@@ -71,7 +71,7 @@ export class Gates {
     return this.#baseline;
   }
 
-  /** Call `releaseLease` afterwards, whatever happens. */
+  /** Acquires the cluster-wide lease. Call `releaseLease` afterwards, whatever happens. */
   async takeLease(): Promise<void> {
     if (!this.#required.has("lease")) return;
     await acquireLease(this.#context, this.#request.node.hostname).catch(this.#advise("lease"));
@@ -86,7 +86,8 @@ export class Gates {
   async waitForStorageAndChecks(): Promise<void> {
     if (!this.#waitsForStorageOrChecks) return;
     const [context, request] = [this.#context, this.#request];
-    // Storage cannot recover while a node is down or cordoned, and would hide that cause.
+    // Check the nodes first. Storage cannot recover while a node is down or cordoned, and a storage
+    // error would hide that cause.
     await this.recheck();
     if (this.#required.has("lease")) await removeStaleCordons(context, request.node, request.peers);
     if (this.#waitsForStorage) {
@@ -98,15 +99,16 @@ export class Gates {
   }
 
   /**
-   * Waits until there is no regression, unless the change may pass a halt (health/halt.ts).
+   * Waits until nothing is worse than before the rollout, unless the change is a repair or a revert
+   * (health/halt.ts).
    *
-   * @param change - Undefined for a change that is not a part of a rollout, or is made without the API.
+   * @param change - Undefined for a change outside a rollout, or without the Kubernetes API.
    */
   async compareWithBaseline(change: RolloutChange | undefined): Promise<void> {
     if (!change || !this.#required.has("baseline")) return;
     this.#baseline = await passBaselineGate(this.#context, this.#request.peers, change, {
       followsStorageGate: this.#waitsForStorage,
-      // After a wait, which may have taken an hour, no earlier comparison counts.
+      // A wait may have taken an hour, so do not reuse the batch's earlier comparison after one.
       sharesWithBatch: !this.#waitsForStorageOrChecks && this.#rounds === 0,
     }).catch(this.#advise("baseline"));
   }
@@ -115,7 +117,7 @@ export class Gates {
   async compareBeforeRemoval(): Promise<void> {
     const { node, peers } = this.#request;
     if (!this.#required.has("baseline")) return;
-    // The cordon of a killed rollout costs replicas, which would count as a regression.
+    // A cordon left by a killed rollout makes replicas unavailable, which would be a regression.
     if (this.#required.has("lease")) await removeStaleCordons(this.#context, node, peers);
     this.#baseline = await compareBeforeRemoval(this.#context, peers);
   }
@@ -134,13 +136,14 @@ export class Gates {
   }
 
   /**
-   * Whether the results of the methods above no longer hold, because a later one had to wait.
+   * Whether the methods above have to run again: the comparison with the baseline is too old, or
+   * storage or a health check has become unhealthy.
    *
-   * @throws {StopError} If that has happened too often.
+   * @throws {StopError} If they have had to run again too often.
    */
   async areOutOfDate(): Promise<boolean> {
     const context = this.#context;
-    // One reading is enough. Repeating the whole wait could collide with each next backup.
+    // Check storage once instead of repeating the whole wait, which each new backup could disturb.
     const isCurrent =
       (this.#waitedSeconds <= maxComparisonAgeSeconds || !this.#baseline) &&
       (!this.#waitsForStorage || (await isStorageHealthy(context))) &&
@@ -153,7 +156,10 @@ export class Gates {
     });
   }
 
-  /** Cordons the node and evicts its pods. Nothing is compared after that: it costs replicas. */
+  /**
+   * Cordons the node and evicts its pods. Do not compare with the baseline afterwards, because the
+   * drain itself makes replicas unavailable.
+   */
   async drain(): Promise<void> {
     if (!this.#required.has("drain")) return;
     if (!this.#preparedDrain) throw new Error("A drain must follow checkSnapshotPeersAndEtcd");
@@ -174,7 +180,7 @@ export class Gates {
     return true;
   }
 
-  /** Call it immediately before each disruptive request. */
+  /** Repeats the checks in recheck.ts. Call it immediately before each disruptive request. */
   readonly recheck: RecheckSafety = async () => {
     await passTogether(this.#context, this.#request, this.#checks);
   };
@@ -207,7 +213,7 @@ export class Gates {
   }
 }
 
-/** Runs `act` under the lease, for a disruption that needs no comparison, wait or drain. */
+/** Runs `act` with the gates of a disruption that needs no comparison, storage wait or drain. */
 export async function withGates<T>(
   context: Context,
   request: GateRequest & { readonly disruption: "forget" | "rollback" | "verify" },

@@ -1,4 +1,4 @@
-/** Adds to a stop what the rollout has done so far, what that has broken, and the way back. */
+/** Builds errors that say what a rollout has changed, what has broken, and how to undo it. */
 
 import { describeFault, maxListed } from "../health/facts.ts";
 import { allowFaults } from "../health/faults.ts";
@@ -21,16 +21,17 @@ import type { NextStep } from "../stop/next-step.ts";
 import { type NodeChanged, type Stop, withSteps } from "../stop/stop.ts";
 import { uncordonSteps } from "./storage.ts";
 
-/** What a rollout has changed, and the step that undoes that, if there is one. */
+/** What a rollout has changed, and the advice on how to undo the changes, if they can be undone. */
 interface RolloutSoFar {
   readonly changed: readonly NodeChanged[];
   readonly goBack: readonly NextStep[];
 }
 
 /**
- * Asks the changed nodes what they run now.
+ * Reads what a rollout has changed so far, asking the upgraded nodes which versions they run now.
  *
- * @param known - The baseline, if the caller has it. The damage may have taken the API down.
+ * @param known - The baseline, if the caller has it. The rollout may have taken down the Kubernetes
+ *   API, from which the baseline is otherwise read.
  */
 export async function readRolloutSoFar(
   context: Context,
@@ -53,9 +54,11 @@ export async function readRolloutSoFar(
 }
 
 /**
- * Builds the error of a halt, and reports the changed nodes that the rollout has damaged.
+ * Builds the error for a rollout that regressions have halted, and reports each changed node that
+ * has a regression as `damaged`.
  *
- * @param recovering - The regressions of storage that have not stalled. They are offered no name.
+ * @param recovering - The storage regressions that have not stalled. The error does not offer to
+ *   override them.
  */
 export async function haltError(
   context: Context,
@@ -75,7 +78,7 @@ export async function haltError(
     hostnamesIn(regressions.slice(0, maxListed)).includes(hostname),
   );
   const unverified = peers.filter((node) => isUnverified(findNode(kubeNodes, node)));
-  // An unverified node may not have got what was sent to it.
+  // A revert may not have reached an unverified node.
   const hasGoneBack = baseline !== undefined && isReverted(baseline) && unverified.length === 0;
   const facts = [
     ...(situation.facts ?? []),
@@ -87,7 +90,8 @@ export async function haltError(
   const stalled = regressions.filter((regression) => !recovering.includes(regression));
   if (stalled.length === 0)
     return new StopError({ ...stop, code: "storage-recovering", nodes: [] });
-  // A second timeout has passed by the end of the next run, which then no longer says this.
+  // Advise waiting only for pods that have been starting for less than two node timeouts. By the
+  // end of the next run, that time has passed, so the advice is not repeated.
   const areStarting = stalled.every(
     ({ startingSince = -Infinity }) =>
       context.clock.now() - startingSince < 2 * context.cluster.nodeTimeoutSeconds,
@@ -114,12 +118,14 @@ const repairAfterRevert: NextStep = {
 };
 
 /**
- * Runs a part of a rollout. If it stops, the stop says which nodes were already changed, and begins
- * with what has broken there. That may have closed a disruption budget, or failed a health check,
- * and so have stopped the run before its next comparison.
+ * Runs a part of a rollout. If `work` throws a `StopError`, adds the nodes that were already
+ * changed, and puts the workloads that have failed on those nodes first among the facts. Such a
+ * workload may be the real cause: it can exhaust a disruption budget or fail a health check, and so
+ * stop the run before the next comparison with the baseline.
  *
  * @param options.peers - The declared nodes that are not paused.
- * @param options.isRepair - Whether the work may be the way back already, so that damage is no news.
+ * @param options.isRepair - Whether the work is a repair. Failed workloads are then not added,
+ *   because the repair may be meant to fix them.
  */
 export async function explainingFailure<T>(
   context: Context,
@@ -144,7 +150,9 @@ export async function explainingFailure<T>(
   }
 }
 
-/** Reads the cluster once, reports the damaged nodes, and returns the damage. */
+/**
+ * Returns the workloads that have failed on changed nodes, and reports those nodes as `damaged`.
+ */
 async function reportDamage(
   context: Context,
   peers: readonly NodeRef[],

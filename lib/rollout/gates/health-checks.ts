@@ -21,7 +21,7 @@ export async function waitForHealthChecks(context: ReadContext, node: NodeRef): 
   });
 }
 
-/** Whether all checks pass in a single reading. An error does not pass. */
+/** Runs the health checks once, and returns whether all pass. False if a request fails. */
 export async function doHealthChecksPass(context: ReadContext): Promise<boolean> {
   const conditions = await orUnknown(read(context));
   return conditions !== undefined && unmet(conditions).length === 0;

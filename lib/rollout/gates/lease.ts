@@ -1,6 +1,6 @@
 /**
- * The lease, which is stored in kube-system/phoebe. Without it, two runs could both pass the etcd
- * and storage checks, and each take a node down.
+ * The Lease kube-system/phoebe, which is a cluster-wide lock. Without it, two runs could both pass
+ * the etcd and storage checks, and each take a node down.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
@@ -33,11 +33,11 @@ interface Lease {
 export interface LeaseHolder {
   /** For example `ada@laptop, working on w1`. */
   readonly holder: string;
-  /** Whether the last renewal is older than the lease lasts, if the computers' clocks agree. */
+  /** Whether the lease has expired, assuming that the computers' clocks agree. */
   readonly isOverdue: boolean;
 }
 
-/** Returns undefined if the lease is free. `now` is in seconds since the Unix epoch. */
+/** Reads who holds the lease. Undefined if it is free. `now` is in seconds since the Unix epoch. */
 export async function readLeaseHolder(
   api: KubernetesClient,
   now: number,
@@ -75,7 +75,7 @@ export async function withLeaseIfAvailable<T>(
 /**
  * Keeps renewing the acquired lease. Call `renewLease` right before each disruption.
  *
- * @returns A function that releases it.
+ * @returns A function that releases the lease.
  */
 export function keepLease(context: Context): () => Promise<void> {
   const done = new AbortController();
@@ -96,8 +96,8 @@ function trackExpiry({ clock }: Context): (lease: Lease | undefined) => boolean 
   let seen = { version: "", at: 0, unchangedSeconds: 0 };
   return (lease) => {
     const version = lease?.metadata.resourceVersion ?? "";
-    // A longer gap between two reads is an API outage, during which the holder cannot renew. It may
-    // be rebooting the only API server.
+    // Cap the time between two reads. A longer gap is an API outage, during which the holder cannot
+    // renew. The holder may be rebooting the only API server.
     const elapsed = Math.min(clock.now() - seen.at, renewalIntervalSeconds);
     const unchangedSeconds = version === seen.version ? seen.unchangedSeconds + elapsed : 0;
     seen = { version, at: clock.now(), unchangedSeconds };
@@ -108,7 +108,7 @@ function trackExpiry({ clock }: Context): (lease: Lease | undefined) => boolean 
 /**
  * Waits until the lease is free, and takes it. Call `keepLease` next.
  *
- * @throws {TimeoutError} If another run keeps it, or the API does not answer.
+ * @throws {TimeoutError} If another run keeps the lease, or the API does not answer.
  */
 export async function acquireLease(context: Context, workingOn: string): Promise<void> {
   const { cluster, overrides } = context;
@@ -183,7 +183,9 @@ async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
   });
 }
 
-/** Describes the lease's holder, unless that is this process or one that has exited. */
+/**
+ * Describes the lease's holder. Undefined if there is none, or it is this process or has exited.
+ */
 function otherHolderOf({ thisProcess }: Context, lease: Lease | undefined): string | undefined {
   const holder = lease?.spec.holderIdentity;
   if (!holder || holder === thisProcess.id || thisProcess.hasExited(holder)) return undefined;

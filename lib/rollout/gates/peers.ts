@@ -1,6 +1,7 @@
 /**
- * Blocks further disruptions while a node is down, or is unverified and unhealthy, and reboots
- * while one is NotReady. Unlike the baseline gate, it does not ask how old the fault is, and it is
+ * The `peers` gate, which checks the other nodes. It blocks a disruption while another node is
+ * down, or is still unhealthy after its last change. It also blocks a reboot while another node is
+ * NotReady. Unlike the baseline gate, it also counts faults from before the rollout, and it is
  * checked again right before each request.
  */
 
@@ -48,7 +49,7 @@ interface Scope {
   readonly runId?: string;
   /** Whether the disruption takes the node's pods away. */
   readonly reboots?: boolean;
-  /** Whether an earlier change had left `node` unverified. Its own drain does not count. */
+  /** Whether an earlier change had left `node` unverified. The current drain does not count. */
   readonly wasUnverified?: boolean;
 }
 
@@ -75,7 +76,8 @@ export async function assertPeersAllow(
   const others = peers.filter(
     (peer) => peer.hostname !== node?.hostname && !isParallelWorker(peer),
   );
-  // The repair of an API server may need another Kubernetes version, or storage on a cordoned node.
+  // Do not require the other API servers when upgrading Kubernetes or changing an unverified node.
+  // Their repair may need the new Kubernetes version, or storage on the cordoned node.
   const parts = node && !wasUnverified ? ["kubelet", "kube-apiserver"] : ["kubelet"];
   const byPeer = await Promise.all(
     others.map(async (peer) => {
@@ -89,7 +91,8 @@ export async function assertPeersAllow(
   if (blocking.length === 0) return;
   if (node) {
     const kubeNode = findNode(kubeNodes, node);
-    // A verified node with an inessential fault still runs pods, and has them to lose.
+    // A verified node is exempt only if it is broken. With an inessential fault, it still runs pods
+    // that the disruption would take down.
     const before = wasUnverified ? pendingReadingOf(kubeNode) : undefined;
     const faults = await readNodeFaults(context, node, { api, kubeNode }, before);
     if (isBroken(faults)) return;
@@ -99,8 +102,8 @@ export async function assertPeersAllow(
 }
 
 /**
- * Whether an unverified node has a fault of its own. A controller that cannot reach something may
- * only be missing a peer that is down.
+ * Whether an unverified node has a fault of its own. While another node is down, a Talos
+ * controller's connection error does not count, because the other node may be the cause.
  */
 function failsVerification(faults: readonly Condition[], ofPeers: readonly Condition[]): boolean {
   const isPeerDown = ofPeers.some(({ type }) => type === "Configured");
@@ -110,9 +113,9 @@ function failsVerification(faults: readonly Condition[], ofPeers: readonly Condi
 }
 
 /**
- * Reads the conditions that count against a node (`faultsOf`).
+ * Reads a node's essential faults, and whatever would fail its pending change (`faultsOf`).
  *
- * @param before - The reading of its pending change, if it has one (`pendingReadingOf`).
+ * @param before - The node's health before its pending change, if it has one (`pendingReadingOf`).
  */
 export async function readNodeFaults(
   context: ReadContext,
@@ -125,9 +128,9 @@ export async function readNodeFaults(
 }
 
 /**
- * Reads the conditions that another node has to meet. Their messages name it.
+ * Reads the conditions that another node has to meet. Each message names that node.
  *
- * @param parts - What has to work on a verified control plane node.
+ * @param parts - The services and static pods that have to work on a verified control plane node.
  */
 async function checkPeer(
   context: ReadContext,
@@ -155,7 +158,8 @@ async function checkPeer(
   }
   if (!isControlPlane(peer) || !hasRegistered(kubeNode)) return [];
 
-  // It has no annotation if it was changed while the API was down, or by an upgrade of Kubernetes.
+  // Check a control plane node even if it is not marked as unverified. A change during an API
+  // outage leaves no annotation, and neither does a Kubernetes upgrade.
   const { talos } = context;
   const [services, machines = []] = await Promise.all([
     attempt(talos.services(peer.address)),
@@ -166,7 +170,7 @@ async function checkPeer(
       named(peer, condition(nodeSubject(peer), "Reachable", requestFailed(services.message))),
     ];
   const ofServices = serviceConditions(peer, services);
-  // An API server fails with its etcd member, which is a matter for the etcd gate.
+  // An API server fails whenever its etcd member does. Leave that case to the etcd gate.
   const ofPods = isFailing(ofServices, "ServiceHealthy", "etcd")
     ? []
     : machines.flatMap((machine) => machineConditions(peer, machine));

@@ -4,7 +4,8 @@ import { StopError } from "../stop/error.ts";
 import { findPinRefusal } from "../validation/pin.ts";
 
 /**
- * Reads a machine's identifiers now, and compares them with the node's pin, if it has one.
+ * Reads a machine's identifiers (MAC address, serial number or UUID), and compares them with the
+ * `pin` in the node's entry, if there is one.
  *
  * @throws {StopError} If they differ.
  * @throws {RetryableError} If the machine does not answer.

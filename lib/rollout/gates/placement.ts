@@ -40,21 +40,23 @@ export function matchesLabels(
 }
 
 /**
- * The taints that keep pods off a Node for good. Those that begin with `node.` only report a state,
- * like `node.kubernetes.io/unreachable` and `node.cilium.io/agent-not-ready`. So a Node that is
- * NotReady or cordoned counts too: otherwise the last working one would reboot past its budgets.
+ * Returns the taints that keep pods off a Node permanently. Taints that begin with `node.` are left
+ * out, because they only report a state, like `node.kubernetes.io/unreachable` and
+ * `node.cilium.io/agent-not-ready`. So a NotReady or cordoned Node still counts as a place for
+ * pods. Otherwise the last working node would reboot without regard to its pods' disruption
+ * budgets.
  */
 const lastingTaintsOf = ({ spec }: KubernetesNode) =>
   (spec.taints ?? []).filter(
     ({ key, effect }) => effect !== "PreferNoSchedule" && !key.startsWith("node."),
   );
 
-/** After this time without a word from a Node, Kubernetes by default evicts the Node's own pods. */
+/** After a Node has been unreachable for this long, Kubernetes by default evicts its pods. */
 const unreachableSeconds = 300;
 
 /**
- * Whether a Node has been silent for longer than a reboot explains, as when its machine is switched
- * off. The `peers` gate stops a rollout beside such a node, unless the node is paused.
+ * Whether a Node has been unreachable for longer than a reboot explains, as when its machine is
+ * switched off. The `peers` gate stops a rollout while there is such a node, unless it is paused.
  *
  * @param now - Seconds since the Unix epoch.
  */
@@ -64,7 +66,7 @@ export function isSwitchedOff({ status }: KubernetesNode, now: number): boolean 
   return ready?.status === "Unknown" && now - since > unreachableSeconds;
 }
 
-/** Whether another Node has no taint that a drained one lacks, and so takes any of its pods. */
+/** Whether `other` has no permanent taint that `drained` lacks, and so admits the same pods. */
 export const canAcceptPods = (other: KubernetesNode, drained: KubernetesNode) =>
   lastingTaintsOf(other).every(({ key }) =>
     lastingTaintsOf(drained).some((own) => own.key === key),

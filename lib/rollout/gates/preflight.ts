@@ -1,4 +1,7 @@
-/** Stops a run before its first healthy node changes, with all that the user has to decide. */
+/**
+ * The `preflight` step's checks. They stop a run before it changes its first healthy node, and list
+ * everything that would otherwise stop the run halfway.
+ */
 
 import { RetryableError } from "../../util/errors.ts";
 import { UnmetError } from "../model/conditions.ts";
@@ -16,10 +19,11 @@ import { uncordonSteps } from "./storage.ts";
 const maxFailedReads = 3;
 
 /**
- * Waits until each stop has cleared, makes progress, or has stalled. What may be recovering is left
- * to its gate, and so is everything if Kubernetes does not answer.
+ * Waits until each problem that would stop the run has cleared, makes progress, or has stalled.
+ * Storage that may be recovering is ignored. If Kubernetes does not answer, the whole check passes.
+ * Both are safe, because the gates check again before each change.
  *
- * @throws {StopError} Lists the stops that have stalled, and their names.
+ * @throws {StopError} Lists the problems that have stalled, and how to override them.
  */
 export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
   const trendsOf = trendTracker();

@@ -1,6 +1,6 @@
 /**
- * The checks that pass before a drain, and again right before each disruptive request: the snapshot,
- * the node itself, its data, its peers, the lease and etcd.
+ * The checks that must pass before a drain, and again right before each disruptive request: the
+ * etcd snapshot, the node itself, its data, the other nodes, the lease and etcd.
  */
 
 import pMap from "p-map";
@@ -36,9 +36,9 @@ export interface PassedFacts extends GateFacts {
   readonly peerBootIds?: PeerBootIds;
 }
 
-/** One thing that has to hold. `run` throws a `RetryableError` while it does not. */
+/** One check. `run` throws a `RetryableError` for as long as the check does not pass. */
 export interface Check extends WaitOptions {
-  /** The gate to skip if this check keeps failing. */
+  /** The gate that the error offers to skip if this check keeps failing. */
   readonly gate?: Gate;
   readonly what: string;
   readonly run: () => Promise<void>;
@@ -98,7 +98,7 @@ export function checksFor(
     required.has("etcd") && {
       gate: "etcd",
       what: disruptedNode ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
-      // A removal needs the API.
+      // `etcd-member-unhealthy` advises removing a node, which cannot be done during an API outage.
       code: disruption === "outage" ? "etcd-unavailable" : "etcd-member-unhealthy",
       run: () => assertEtcdAllows(context, request),
     },
@@ -106,7 +106,7 @@ export function checksFor(
   return checks.filter((check) => check !== false);
 }
 
-/** What to do about the peers that keep a node from being disrupted. */
+/** Returns the advice for the other nodes whose faults keep a node from being disrupted. */
 function stepsForPeers(
   { disruption, peers }: GateRequest,
   unmet: readonly Condition[],
@@ -177,8 +177,9 @@ async function assertFactsUnchanged(
 
 /** Checks that every API server is still down, which is what allows skipping most gates. */
 async function assertOutage(context: Context, { address }: NodeRef): Promise<void> {
-  // The API server of an undeclared node may be serving. Only a running etcd can list such nodes,
-  // but without one, this node is already down and cannot be disrupted further.
+  // An undeclared node's API server may be serving, so look for undeclared etcd members. Only a
+  // running etcd can list them. If this node's etcd is not running, the node is already down and
+  // cannot be disrupted further.
   const etcd = etcdServiceIn(await context.talos.services(address));
   if (etcdSatisfies(etcd, "is running")) {
     const members = await context.talos.etcdMembers(address);
@@ -188,7 +189,7 @@ async function assertOutage(context: Context, { address }: NodeRef): Promise<voi
     throw new StalePlanError("An API server is running again");
 }
 
-/** Undefined stands for a node that does not answer. */
+/** Reads the boot IDs of the other nodes. The ID is undefined for a node that does not answer. */
 export async function readPeerBootIds(
   { talos }: Context,
   { node, peers }: GateRequest,

@@ -1,4 +1,4 @@
-/** Selects the gates of a disruption from the gate table, and from what the user skips. */
+/** Selects the gates (safety checks) for a disruption: the gate table's, minus the user's skips. */
 
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
@@ -26,11 +26,11 @@ export interface GateRequest {
   readonly newVersion?: string;
   /** Whether the node reboots, which stops its etcd member temporarily. */
   readonly reboots?: boolean;
-  /** Whether the node was unverified before this change, which marks it as such too. */
+  /** Whether the node was already unverified before this change marked it as unverified. */
   readonly wasUnverified?: boolean;
   /** Throws a `StalePlanError` if the node has changed since it was planned. */
   readonly assertUnchanged?: () => Promise<void>;
-  /** For a wipe: throws if it would destroy data that the user has not named. */
+  /** For a wipe: throws if the wipe would destroy data that the user has not agreed to erase. */
   readonly assertNoDataLost?: () => Promise<void>;
 }
 
@@ -40,7 +40,7 @@ export interface GateFacts {
   readonly isReportedNotReady: boolean;
 }
 
-/** The facts of a selection that depends on none. */
+/** The default facts, for a disruption whose gates do not depend on the cluster's state. */
 export const noFacts: GateFacts = { hasReplicatedStorage: false, isReportedNotReady: false };
 
 /** The gates of a disruption that cannot pass without the Kubernetes API. */
@@ -52,7 +52,7 @@ export function gatesThatNeedApi({ disruption }: Pick<GateRequest, "disruption">
   );
 }
 
-/** Returns a handler that rethrows these gates' failure with the step that skips them. */
+/** Returns an error handler that rethrows a `StopError` with the advice to skip these gates. */
 export function adviseSkipping(
   { overrides }: Context,
   { skipScope }: Pick<GateRequest, "skipScope">,
@@ -61,8 +61,9 @@ export function adviseSkipping(
   const skips = skipSteps(overrides.allow, skipScope, failed.filter(isSkippable));
   return (error: unknown): never => {
     if (!(error instanceof StopError) || error instanceof StalePlanError) throw error;
-    // A name for one fault is a better way out than skipping a whole gate. A halt always has one,
-    // unless storage is recovering, which only needs time.
+    // Allowing one fault is safer than skipping a whole gate, so offer no skip if the error already
+    // offers an override. A halted rollout always does, unless storage is recovering, which only
+    // needs time.
     const { code } = error.stop;
     const hasBetterWay =
       nextStepsOf(error.stop).some(isBypass) || code === "halted" || code === "storage-recovering";
@@ -70,7 +71,7 @@ export function adviseSkipping(
   };
 }
 
-/** Reads what the rules of this disruption depend on. That may wait for the Kubernetes API. */
+/** Reads the facts that this disruption's rules depend on. May wait for the Kubernetes API. */
 export async function readFacts(context: Context, request: GateRequest): Promise<GateFacts> {
   const { disruption, node } = request;
   const rules = gates
@@ -98,8 +99,8 @@ export const isSkipped = ({ overrides }: Context, { skipScope }: GateRequest, ga
 export function selectGates(context: Context, request: GateRequest, facts: GateFacts): Gate[] {
   const { disruption, node, newVersion } = request;
   const hasChecks = Boolean(context.cluster.healthChecks?.length);
-  // A new cluster has no peers, and none of the objects that the checks are about. A node that is
-  // being removed has none either, if the others are paused.
+  // A new cluster has none of the objects that the health checks are about, and is recognized by
+  // its empty `peers`. During a removal, `peers` is also empty if all other nodes are paused.
   const isNewCluster = request.peers.length === 0 && disruption !== "reset";
   const isIdle = (gate: Gate) => gate === "checks" && (!hasChecks || isNewCluster);
   const ruleApplies: Record<Rule, boolean> = {

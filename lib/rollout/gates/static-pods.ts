@@ -1,4 +1,4 @@
-/** Keeps a control plane node from rebooting into a config from which it gets no pods. */
+/** Keeps a control plane node from rebooting while Talos cannot render its static pods. */
 
 import { quoteFault } from "../health/facts.ts";
 import { allowFaults, withoutAllowed } from "../health/faults.ts";
@@ -8,7 +8,7 @@ import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import { waitFor } from "../model/wait.ts";
 import { controllerConditions } from "../observe/controllers.ts";
 
-/** After a fix, Talos can take 90 s to restart a controller that has failed for long. */
+/** After a fix, Talos can take 90 s to restart a controller that has been failing for a while. */
 const timeoutSeconds = 120;
 
 /**

@@ -35,12 +35,13 @@ const problemSeconds = 10;
 const refreshSeconds = 120;
 
 /**
- * Waits until two readings, by default a minute apart, show healthy storage, and every periodically
- * updated status (such as Ceph's) has been refreshed between them. One reading is not enough,
- * because it may date from before the previous node went down.
+ * Waits until storage is healthy in two observations, by default a minute apart, and every
+ * periodically updated status (such as Ceph's) has been refreshed between them. One observation is
+ * not enough, because its status may date from before the previous node went down.
  *
- * A problem that the user allows does not count, unless it has recovered between the readings.
- * With degraded objects, the readings are five minutes apart, because a recovery can pause.
+ * A problem that the user allows does not count, unless it has improved between the observations,
+ * which shows that a recovery is under way. With degraded objects, the observations are five
+ * minutes apart, because a recovery can pause.
  *
  * @throws {StopError} After the storage timeout, or once a problem has stalled.
  */
@@ -79,7 +80,11 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
   }
 }
 
-/** @param healthy - The last reading, if it showed no problem that counts. */
+/**
+ * Returns how long to wait before reading storage again.
+ *
+ * @param healthy - The last report, if it showed no problem that counts.
+ */
 function secondsUntilNextReading({ overrides }: ReadContext, healthy: StorageReport | undefined) {
   const timeout = overrides.storageTimeoutSeconds;
   const interval = Math.min(60, timeout / 60);
@@ -87,7 +92,7 @@ function secondsUntilNextReading({ overrides }: ReadContext, healthy: StorageRep
   return Math.max(interval, secondsToRuleOutRecovery(healthy, timeout));
 }
 
-/** Whether a single reading shows healthy storage. An error does not. */
+/** Reads storage once, and returns whether it is healthy. False if a request fails. */
 export async function isStorageHealthy(context: ReadContext): Promise<boolean> {
   const report = await orUnknown(anyApiServer(context).then((api) => readStorage(context, api)));
   return report !== undefined && problemsIn(context, report).length === 0;
@@ -133,7 +138,7 @@ function trackProgress(context: ReadContext, node: NodeRef) {
   };
 }
 
-/** Only a problem that has stalled is offered a name. */
+/** Builds the error for unhealthy storage. It offers an override only for stalled problems. */
 async function degradedError(
   context: ReadContext,
   node: NodeRef,
@@ -148,7 +153,7 @@ async function degradedError(
   return new StopError({ code: "storage-degraded", ...situation, steps });
 }
 
-/** The step that uncordons the cordoned Nodes, whose replicas are often the ones that are missing. */
+/** Builds the advice to uncordon the cordoned Nodes, which often hold the missing replicas. */
 export function uncordonSteps(kubeNodes: readonly KubernetesNode[]): NextStep[] {
   const cordoned = kubeNodes.filter(({ spec }) => spec.unschedulable);
   const hostnames = cordoned.map(({ metadata }) => metadata.name);

@@ -10,7 +10,7 @@ const path = `${collection}/${name}`;
 /**
  * Replaces `stored` with `next`, unless they are equal.
  *
- * @throws {ApiError} With the status 409 if another process has written it since it was read.
+ * @throws {ApiError} With status 409 if another process has written the ConfigMap since the read.
  */
 export async function writeBaseline(
   api: KubernetesClient,
@@ -30,9 +30,9 @@ export async function writeBaseline(
 }
 
 /**
- * Ends the rollout.
+ * Deletes the ConfigMap, which ends the rollout.
  *
- * @throws {ApiError} With the status 409 if another process has written it since it was read.
+ * @throws {ApiError} With status 409 if another process has written the ConfigMap since the read.
  */
 export async function deleteBaseline(api: KubernetesClient, { resourceVersion }: StoredBaseline) {
   await api.request(path, { method: "DELETE", body: { preconditions: { resourceVersion } } });
