@@ -49,10 +49,11 @@ import { applyNodeMetadata, metadataToApply } from "./node-metadata.ts";
 import { readSystemState, resumeVerification, verifyNode } from "./verify.ts";
 
 /**
- * Waits until every unpaused node is Ready. Then verifies the new nodes, and the unverified ones.
+ * Waits until every unpaused node is Ready. Then verifies the new nodes, and the nodes whose last
+ * change has not passed verification.
  *
  * @param expectsCni - If false and no CNI is installed, the nodes only have to join.
- * @param workerMetadata - By hostname, the labels and taints of the workers that may get theirs.
+ * @param workerMetadata - The labels and taints to set, by hostname. Other workers are left alone.
  * @throws {StopError} Names the nodes that are not Ready in time, or that fail verification.
  */
 export async function awaitReadyNodes(
@@ -98,7 +99,10 @@ export async function awaitReadyNodes(
   );
 }
 
-/** Only a kubelet that reports NotReady points at the CNI. An API server fails with its etcd member. */
+/**
+ * Returns the advice for nodes that do not become ready. An API server that is not ready suggests a
+ * broken etcd member. The CNI is suspected only if a kubelet itself reports NotReady.
+ */
 function stepsForUnready(unmet: readonly Condition[]): NextStep[] {
   const hostnames = hostnamesIn(unmet.filter(({ type }) => type === "ApiServerReady"));
   if (hostnames.length > 0) return [{ action: "remove-node", because: "beyond-repair", hostnames }];
@@ -108,7 +112,9 @@ function stepsForUnready(unmet: readonly Condition[]): NextStep[] {
     : [];
 }
 
-/** The nodes that can keep the cluster from being ready: the control plane, and those NotReady. */
+/**
+ * Selects the nodes that may keep the cluster from being ready: control plane and NotReady nodes.
+ */
 async function findPossibleCauses(
   context: Context,
   nodes: readonly NodeEntry[],
@@ -158,7 +164,10 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
   return { kubeNodes, canBeReady };
 }
 
-/** A config without a hostname leaves it to DHCP or the platform, which may choose another. */
+/**
+ * Checks that a node has its declared hostname. If the config sets no hostname, DHCP or the
+ * platform may choose a different one.
+ */
 async function assertHostname({ talos }: Context, node: NodeEntry): Promise<void> {
   const hostname = await talos.hostname(node.address);
   if (hostname === node.hostname) return;
@@ -186,7 +195,7 @@ async function verifyNewNode(
   });
 }
 
-/** Sets a worker's labels and taints, which a plan cannot compare while the API is down. */
+/** Sets a worker's labels and taints, which the plan could not compare if the API was down. */
 async function completeNodeMetadata(
   context: Context,
   node: NodeEntry,

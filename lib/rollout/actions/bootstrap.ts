@@ -93,8 +93,8 @@ function findNodeWithEtcdData(
 }
 
 /**
- * Names the workers that have joined a cluster. One that does not answer is left out: it may be
- * installing Talos, and a new cluster does not wait for its workers.
+ * Lists the hostnames of the workers that have joined a cluster. A worker that does not answer is
+ * left out: it may be installing Talos, and a new cluster does not wait for its workers.
  */
 async function findJoinedWorkers(context: Context, peers: readonly NodeRef[]): Promise<string[]> {
   const { talos } = context;
@@ -152,7 +152,7 @@ export async function findUndeclaredControlPlane(
             hostname === peer.hostname.toLowerCase() || peer.addresses.includes(address),
         ),
     );
-  // Any of a node's addresses may be the virtual IP, which is the wrong one to declare.
+  // List all addresses, because any of them may be the virtual IP, which must not be declared.
   const names = undeclared.map(
     ({ hostname, addresses }) => `${hostname} (${addresses.join(", ")})`,
   );
@@ -171,7 +171,7 @@ export async function startEtcd(
   context.report({ type: "phase", phase: snapshot ? "restoring" : "bootstrapping" });
   context.log(`starting etcd on ${nameOf(node)}${snapshot ? ` from ${snapshot.path}` : ""}`);
   const explain = () => explainNode(context, node);
-  // Retried only if it certainly had no effect: a second request stops an etcd that is starting.
+  // Retry only if Talos rejected the request: a second bootstrap stops an etcd that is starting.
   const send = async () => {
     const error = await attempt(context.talos.bootstrap(node.address, snapshot));
     if (failedAs(error, "rejected")) throw error;

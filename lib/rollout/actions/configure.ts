@@ -108,7 +108,7 @@ export async function applyConfig(
   }
 }
 
-/** Undoes a config change. A reboot passes the gates of the row `rollback`. */
+/** Undoes a config change. If that needs a reboot, the gate table's row `rollback` applies. */
 export async function restorePreviousConfig(
   context: Context,
   { node, observedNode, peers }: ChangeTarget,
@@ -122,7 +122,7 @@ export async function restorePreviousConfig(
     return sleep(context, settleSeconds);
   }
 
-  // A rollback is a repair, and keeps the skips of the change that it undoes.
+  // A rollback counts as a repair, and the gates that were skipped for the change stay skipped.
   const scope = skipScopeOf(node, observedNode);
   const holdsLease =
     isControlPlane(node) && !skippedGates(context.overrides.allow, scope).includes("lease");

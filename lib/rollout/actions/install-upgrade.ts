@@ -2,9 +2,10 @@
  * Installs another Talos on a running node, and reboots it. These are two requests, because an
  * installation takes a minute or more, and the gates must hold at the reboot.
  *
- * Talos does not say whether an installation awaits its reboot, and a second one overwrites the
- * system that the node could fall back to. So each is recorded on the Node before it begins, and
- * one that may have finished is never repeated: the reboot shows whether it had.
+ * Talos does not say whether an installation is waiting for its reboot, and a second installation
+ * overwrites the system that the node could fall back to. So each installation is recorded on the
+ * Node before it begins. An installation that may have finished is never repeated: the reboot shows
+ * whether it did finish.
  */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
@@ -30,7 +31,7 @@ import { isRebooting, persistActiveConfig, sendReboot } from "./send-config.ts";
 /** What is known about an installation. Unless it was `refused`, the node is rebooting. */
 export type Installation =
   | { readonly outcome: "finished" }
-  /** An earlier run began it, and may have been killed before it had finished. */
+  /** An earlier run began the installation, and may have been killed before it finished. */
   | { readonly outcome: "inherited" }
   /** `refused` certainly installed nothing. `unanswered` may have. */
   | { readonly outcome: "refused" | "unanswered"; readonly cause: string };
@@ -41,7 +42,8 @@ const installerSeconds = 60;
 /**
  * Installs the node's declared image, checks the gates again, and asks for the reboot.
  *
- * @throws {StopError} If a gate does not pass. It says if the next boot starts the new image.
+ * @throws {StopError} If a gate does not pass. The error says whether the next boot would start the
+ *   new image.
  */
 export async function installAndReboot(
   context: Context,
@@ -54,7 +56,8 @@ export async function installAndReboot(
   const earlier = await recheckAndRecord(context, target, recheckSafety);
   context.report({ type: "phase", phase: "upgrading" });
 
-  // A revert is always installed: a reboot alone could start the image that it replaces.
+  // Going back to the running image always needs an installation: a reboot alone could start the
+  // image that an earlier run has installed.
   const isInherited = earlier === imageIdOf(node) && runsOtherImage(node, observedNode);
   const installation = isInherited
     ? ({ outcome: "inherited" } as const)
@@ -68,7 +71,7 @@ export async function installAndReboot(
   try {
     await persistActiveConfig(context, node);
     // Unlike a config change, an upgrade reboots through the firmware by default. Otherwise a
-    // version that boots only by kexec would be found at the next power failure, on all nodes.
+    // version that boots only by kexec would go unnoticed until a power failure hits all nodes.
     await sendReboot(context, node, bootId, recheckSafety, { kexec: node.kexec });
   } catch (error) {
     if (!(error instanceof StopError) || error instanceof StalePlanError) throw error;
@@ -82,10 +85,10 @@ export async function installAndReboot(
 }
 
 /**
- * Checks the gates, and records the installation if there is a Node to hold it. A retry does both
- * again, because the record is void if the node has rebooted meanwhile.
+ * Checks the gates again, and records the installation on the Node, if there is one. A retry
+ * repeats both, because the record is void if the node has rebooted meanwhile.
  *
- * @returns The image ID of the record that it has replaced.
+ * @returns The ID of the image that was recorded as installed before, if any.
  */
 function recheckAndRecord(context: Context, target: ChangeTarget, recheckSafety: RecheckSafety) {
   const { node, observedNode } = target;
@@ -95,7 +98,8 @@ function recheckAndRecord(context: Context, target: ChangeTarget, recheckSafety:
     await recheckSafety();
     if (!canRecord(target)) return undefined;
     const api = await anyApiServer(context);
-    // A second read could show this very record, if only the answer to its write was lost.
+    // Read the Node only once. If the write succeeded but its answer was lost, a second read would
+    // mistake our own record for an earlier run's.
     kubeNode ??= await getNode(api, node);
     if (kubeNode) await applyTransition(api, kubeNode, recordInstallation(bootId, imageIdOf(node)));
     return pendingInstallationOf(kubeNode, bootId);

@@ -37,7 +37,7 @@ import { wipeCommand } from "../validation/install-disk.ts";
 import { tryTransition } from "./pending-change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
 
-/** The oldest Talos that can be upgraded to the current one in a single step. */
+/** The oldest Talos that can be upgraded to the current version in a single step. */
 const oldestUpgradableTalos = "v1.12";
 
 /**
@@ -45,8 +45,8 @@ const oldestUpgradableTalos = "v1.12";
  *
  * @returns `installing` if Talos is being installed, or `started` if an existing installation was
  *   booted, which may still need an upgrade.
- * @throws {StopError} If the machine is not the pinned one, its disk cannot be reused, or etcd
- *   cannot accept another member.
+ * @throws {StopError} If the machine does not match the node's `pin`, its disk cannot be reused, or
+ *   etcd cannot accept another member.
  */
 export async function installNode(
   context: Context,
@@ -71,8 +71,8 @@ export async function installNode(
       isRejoining: isReinstall || etcd === "knows-node",
     });
 
-  // An older Talos cannot read the current config. Until its upgrade it gets a minimal one, with
-  // which it does not join etcd.
+  // An older Talos cannot read the current config. Until its upgrade, it gets a minimal config,
+  // with which it does not join etcd.
   const isOlder = existing && minorOf(existing.talosVersion) < minorOf(node.talosVersion);
   const firstConfig = isOlder ? await context.renderForOlderTalos(node, config) : config;
   context.log(
@@ -156,7 +156,8 @@ async function checkInstalled(context: Context, node: NodeRef): Promise<Conditio
 /**
  * Asks control plane nodes whether they have etcd's data.
  *
- * @returns The first node that has it, if any, and why each node that did not say could not.
+ * @returns The first node that has the data, if any, and a condition for each node that could not
+ *   answer, with the reason.
  */
 export async function askForEtcdData(
   context: Context,
@@ -211,7 +212,7 @@ async function checkEtcdCanGrow(
   const check = async () => {
     const membership = await readMembership(context, member);
     assertMembersDeclared(context, membership);
-    // Talos removes the node's former member when it joins again.
+    // When the node joins again, Talos removes its former etcd member.
     const others = membership.members.filter((other) => !isMemberOf(node, other));
     retryUnlessMet(await checkMembers(context, { ...membership, members: others }));
     return others.length < membership.members.length ? "knows-node" : "running";
@@ -231,8 +232,8 @@ async function findRunningMember(
   hasTalosOnDisk: boolean,
 ): Promise<NodeRef | undefined> {
   const others = context.cluster.controlPlane.filter(({ hostname }) => hostname !== node.hostname);
-  // An empty machine need not wait for peers that are being installed. With Talos on the disk,
-  // whether the machine can be reused depends on whether etcd exists.
+  // A machine with an empty disk need not wait for other nodes that are being installed. With Talos
+  // on the disk, it must: whether that installation can be reused depends on whether etcd exists.
   const listening = await Promise.all(
     others.map(({ address }) => context.canConnect(apiServerUrl(address))),
   );
@@ -318,7 +319,10 @@ function sendFirstConfig(
   });
 }
 
-/** Checks the install disk again, because disks can get other names at each boot. */
+/**
+ * Checks that the install disk holds only data that the plan erases. The plan has checked this too,
+ * but disks can get other names at each boot.
+ */
 async function assertErasesOnly(
   context: Context,
   node: NodeSpec,

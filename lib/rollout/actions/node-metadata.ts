@@ -10,13 +10,14 @@ import {
 } from "../../machine-config/node-metadata.ts";
 
 /**
- * Returns a worker's declared labels and taints if its config has the same, and otherwise undefined.
- * They are never taken from that config, because a worker can report any config as its own.
+ * Returns a worker's declared labels and taints if its config has the same ones, and otherwise
+ * undefined. The values are never taken from the config, because a compromised worker can report
+ * any config as its own.
  */
 export const metadataToApply = (declared: NodeMetadata | undefined, config: string) =>
   isDeepStrictEqual(declared, metadataIn(config)) ? declared : undefined;
 
-/** Gives a Node these labels and taints. Without any, it leaves the Node alone. */
+/** Sets these labels and taints on a Node. Does nothing if `metadata` is undefined. */
 export async function applyNodeMetadata(
   api: KubernetesClient,
   kubeNode: KubernetesNode,

@@ -1,6 +1,7 @@
 /**
- * Records a change on its Node, so that a later run can tell that it failed or was interrupted, and
- * can verify it against the same reading.
+ * Records a change on its Node, together with the node's health before the change (its "reading").
+ * A later run can then tell that the change failed or was interrupted, and can verify the node
+ * against the same reading.
  */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
@@ -55,7 +56,7 @@ export interface ChangeTarget {
   readonly wasUnverified: boolean;
   /** Present if the run upgrades the node, and then changes its config. */
   readonly configAfterUpgrade?: ConfigAfterUpgrade;
-  /** What the `preflight` step was to pull on the node. */
+  /** The images that the `preflight` step was to pull on the node. */
   readonly pulls?: NodePulls;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
@@ -65,11 +66,11 @@ export interface ChangeTarget {
   readonly batch: Batch | undefined;
 }
 
-/** How far a change has got, which decides what it checks, and what its failure leaves behind. */
+/** The progress of a change. It decides what is rechecked, and what is recorded after a failure. */
 export interface Attempt {
   readonly target: ChangeTarget;
   readonly change: NodeChange;
-  /** Undefined until the node has been read, and for a machine outside the cluster. */
+  /** The node's health before the change. Undefined until it is read, and outside a cluster. */
   before?: NodeReading;
   /** A worker's labels and taints before the change, which a rollback restores. */
   metadataBefore?: NodeMetadata;
@@ -90,12 +91,13 @@ export const isHarmless = ({ target, change }: Attempt) =>
   change.type === "config" &&
   leavesServicesAlone(changesBetween(target.observedNode.active, change.config));
 
-/** How long a doubtful reading is retried. Talos checks etcd every 20 s. */
+/** How long to retry incomplete or possibly flaky health results. Talos checks etcd every 20 s. */
 const readingSeconds = 25;
 
 /**
- * Takes the reading that the change is verified against. If an earlier change is pending, its
- * reading stays: a new one would excuse that change's damage.
+ * Reads the node's health, which verification later compares with, into `attempt.before`. If an
+ * earlier change is pending, its reading is kept, because a new reading would make the faults that
+ * the earlier change caused look pre-existing.
  */
 export async function readBeforeChange(context: Context, attempt: Attempt): Promise<void> {
   const { target, change } = attempt;
@@ -126,7 +128,7 @@ export async function readBeforeChange(context: Context, attempt: Attempt): Prom
   if (reading.hardware && mayRemoveResources(attempt))
     reading = { ...reading, hardware: { ...reading.hardware, resources: [] } };
   const edited = configsOf(change).flatMap((each) => editedParts(observedNode.active, each));
-  // The reading says nothing about how the config works with another image.
+  // After an upgrade, the reading no longer shows that this config works: the image is different.
   const configId = change.type === "upgrade" ? "" : reading.configId;
   attempt.before = {
     ...reading,
@@ -135,7 +137,7 @@ export async function readBeforeChange(context: Context, attempt: Attempt): Prom
   };
 }
 
-/** The volumes, keys, kernel modules, sysctls and extensions' services that an edit is about. */
+/** Lists the volumes, keys, kernel modules, sysctls and extension services that an edit changes. */
 const editedParts = (active: string, config: string) => [
   ...changedOsSettings(active, config),
   ...changesBetween(active, config)
@@ -152,7 +154,7 @@ async function takeReading(context: Context, target: ChangeTarget): Promise<Node
     const kubernetes = await findInKubernetes(context, node);
     faults = unmet((await readNodeHealth(context, node, kubernetes, {})).conditions);
     faults.push(...(await readRestartingServices(context, node)));
-    // Health checks flap under load, and one bad sample would rule a rollback out.
+    // Health checks flap under load, and a node that wrongly looks broken would not be rolled back.
     const mayFlap = (fault: Condition) =>
       !isObservedBroken(observedNode) && fault.status === "False" && isEssential(fault);
     retryUnlessMet(faults.filter((fault) => isUnread(fault) || mayFlap(fault)));
@@ -164,7 +166,10 @@ async function takeReading(context: Context, target: ChangeTarget): Promise<Node
   };
 }
 
-/** A brief API outage must not hide that the links were open. */
+/**
+ * Tests the connections between etcd's members before a change. It retries if none could be tested,
+ * so that a brief API outage does not hide that they were open.
+ */
 async function readLinksBefore(context: Context, { node, api }: ChangeTarget) {
   let links: EtcdLink[] = [];
   await waitUpTo(context, readingSeconds, "the connections between etcd's members", async () => {
@@ -198,7 +203,9 @@ export async function recordOnNode(context: Context, attempt: Attempt): Promise<
   });
 }
 
-/** Leaves the node `failed` if it may have changed, and otherwise as it was before. */
+/**
+ * Marks the node as `failed` if it may have changed. Otherwise restores its earlier annotations.
+ */
 export async function recordFailure(context: Context, attempt: Attempt): Promise<void> {
   const { target, hasBegun } = attempt;
   const drains = disruptedBy(attempt.change) === "reboot";
@@ -223,7 +230,7 @@ const ownChangeOf = ({ thisProcess }: Context, { target, change, before }: Attem
  */
 export const apiIsBack = () => new StalePlanError("The Kubernetes API is available again");
 
-/** Checks that the machine, its Node and the Kubernetes API are as they were planned. */
+/** Checks that the machine, its Node and the Kubernetes API are as they were during planning. */
 export async function assertAsPlanned(context: Context, attempt: Attempt): Promise<void> {
   const { target, change, hasBegun, wasRecorded } = attempt;
   const { node } = target;
@@ -263,7 +270,10 @@ async function assertMachineUnchanged(
   if (!isSame) throw new StalePlanError(`${nameOf(node)} has changed since it was planned`);
 }
 
-/** Workers may be changed without the lease, so another run may have begun its own change. */
+/**
+ * Throws if another run has begun its own change of the node. That can happen because workers may
+ * be changed without the lease.
+ */
 export function assertNotTakenOver(
   { thisProcess }: Context,
   node: NodeRef,
@@ -276,7 +286,9 @@ export function assertNotTakenOver(
 const takenOverError = (node: NodeRef) =>
   new StopError({ code: "other-run", nodes: [node], facts: [`it is working on ${nameOf(node)}`] });
 
-/** Writes a transition, ignoring API failures. Use it only for those that the next run repeats. */
+/**
+ * Writes a transition, ignoring API failures. Use it only if the next run would repair the loss.
+ */
 export async function tryTransition(context: Context, node: NodeRef, transition: Transition) {
   const send = async () => {
     const api = await anyApiServer(context);

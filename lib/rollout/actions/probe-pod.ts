@@ -9,7 +9,7 @@ import type { Context } from "../model/context.ts";
 import { attempt, orUnknown, sleep } from "../model/wait.ts";
 import { listItems } from "../observe/kubernetes.ts";
 
-/** What the pod has shown. A missing fault means that it worked. */
+/** The result of a test pod. An absent field means that the start, or the pull, has worked. */
 export interface PodOutcome {
   readonly start?: Fault;
   readonly pull?: Fault;
@@ -18,7 +18,7 @@ export interface PodOutcome {
 /** Where the pod runs. */
 export interface ProbeTarget {
   readonly nodeName: string;
-  /** As the node's Talos reports it. The Node's list of images also has those that tenants pull. */
+  /** The sandbox image that Talos reports. The Node's image list also has any that pods pull. */
   readonly sandboxImage: string | undefined;
 }
 
@@ -27,15 +27,15 @@ const jobs = "/apis/batch/v1/namespaces/kube-system/jobs";
 const events = "/api/v1/namespaces/kube-system/events";
 
 const pollSeconds = 0.25;
-/** A sandbox's failure shows only in the events. They are not read while a pod is on time. */
+/** Events, which alone show a sandbox's failure, are read only once a pod is slower than this. */
 const usualStartSeconds = 3;
 
 /**
  * Runs the pod, and deletes it.
  *
- * The pod is created directly, because a controller manager needs a while after its own restart. It
- * belongs to an empty Job, which completes at once and expires. If this process is killed,
- * Kubernetes therefore deletes both.
+ * The pod is created directly, because the controller manager needs a while after its own restart.
+ * The pod's owner is a Job with no completions, which finishes at once and then expires. If this
+ * process is killed, Kubernetes therefore deletes both the Job and the pod.
  *
  * @param timeoutSeconds - How long the pod may take to start.
  * @throws {ClientError} If the pod cannot be created or read.
@@ -86,7 +86,7 @@ export function outcomeOfError(error: Error): PodOutcome {
 
 /** A pod that the `restricted` Pod Security Standard admits, and that runs on a cordoned node. */
 function podSpecFor({ nodeName, sandboxImage }: ProbeTarget, timeoutSeconds: number) {
-  // The node's own sandbox image is also in a mirror that holds only what Talos needs.
+  // Prefer the node's own sandbox image: even a mirror with only Talos's images has it.
   const isPause = sandboxImage?.startsWith("registry.k8s.io/pause:");
   const image = isPause ? sandboxImage : "registry.k8s.io/pause:3.10.1";
   return {
@@ -107,7 +107,7 @@ function podSpecFor({ nodeName, sandboxImage }: ProbeTarget, timeoutSeconds: num
         name: "probe",
         image,
         imagePullPolicy: "Always",
-        // It prints its version, and exits.
+        // `pause -v` prints its version, and exits.
         args: ["-v"],
         securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ["ALL"] } },
       },

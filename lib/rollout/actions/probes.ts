@@ -1,9 +1,11 @@
 /**
- * Verifies a node by using it. Some edits break nothing that runs, but only what comes next: the
- * next pod, the next pull, the next boot, or the next client of the cluster's endpoint.
+ * Probes: active tests of a node, such as starting a pod. Some edits break nothing that is running,
+ * but only what comes next: the next pod, the next pull, the next boot, or the next client of the
+ * cluster's endpoint.
  *
- * A probe creates a pod, so only a change runs them, and no plan. One that did not pass before the
- * change, as in an air gap or under an admission policy, is not run after it.
+ * A probe creates a pod, so probes run only during a change, and never during planning. A probe
+ * that did not pass before the change, as in an air-gapped cluster or under an admission policy, is
+ * not run after the change.
  */
 
 import { RetryableError } from "../../util/errors.ts";
@@ -19,10 +21,10 @@ import { readEndpoint } from "../observe/endpoint.ts";
 import { anyApiServer, getNode, isNodeReady, listNodes } from "../observe/kubernetes.ts";
 import { outcomeOfError, runProbePod } from "./probe-pod.ts";
 
-/** How long the pod may take. It gets longer afterwards, so that a slow node does not fail. */
+/** How long the test pod may take. It gets longer after a change, so that a slow node passes. */
 const podSeconds = { before: 15, after: 45 };
 
-/** Runs all probes before a change, and returns those that pass. It logs the others. */
+/** Runs all probes before a change. Returns the probes that pass, and logs the others. */
 export async function findPassingProbes(
   context: Context,
   node: NodeRef,
@@ -48,13 +50,14 @@ export async function findPassingProbes(
 }
 
 /**
- * The probes that a node has to pass after its change. A new node has already pulled its images and
- * set its clock, so it gets the other two.
+ * The probes that a node has to pass after its change: those that passed before. A new node has
+ * already pulled its images and set its clock, so it only has to start a pod and pass the endpoint
+ * probe.
  */
 export const probesAfter = (before: NodeReading | undefined): readonly ConditionType[] =>
   before?.isNew ? ["PodStarts", "EndpointAnswers"] : (before?.probes ?? []);
 
-/** Reads the conditions of these types, at the same time. One that does not apply is left out. */
+/** Runs these probes in parallel. A probe that does not apply to the node returns no condition. */
 export async function runProbes(
   context: Context,
   node: NodeRef,
@@ -96,7 +99,7 @@ async function probePod(context: Context, node: NodeRef, timeoutSeconds: number)
   ];
 }
 
-/** At boot, Talos starts neither etcd nor the kubelet until it has the time. */
+/** Tests the time server. At boot, Talos starts neither etcd nor the kubelet without the time. */
 async function probeTimeServer({ talos }: Context, node: NodeRef): Promise<Condition> {
   const error = await attempt(talos.timeServerError(node.address));
   const message = "it reaches no time server, which it would wait for at its next boot";

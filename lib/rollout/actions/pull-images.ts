@@ -1,4 +1,4 @@
-/** Pulls images before they are needed, so that a missing one is found while nothing is disrupted. */
+/** Pulls images in advance, so that a missing image is found before anything is disrupted. */
 
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
@@ -8,16 +8,16 @@ import { hideQuotedValues } from "../model/show-changes.ts";
 import { attempt, orUnknown, sleep, waitFor } from "../model/wait.ts";
 import { StopError } from "../stop/error.ts";
 
-/** A registry that says this has answered, and would say it again. */
+/** Matches the registry errors that a retry would not fix. */
 const finalAnswers = /not found|unauthorized|forbidden|denied|manifest unknown/i;
 
 type Machine = Pick<NodePulls, "hostname" | "address">;
 
 /**
- * Pulls a node's installer, where the `preflight` step has not vouched for it: in a repair, on a
- * machine that this run has configured, and where a failure there was only a warning.
+ * Pulls a node's installer image. This is needed if the `preflight` step has not ensured the pull:
+ * in a repair, on a machine that this run has configured, or if a failed pull was only a warning.
  *
- * @throws {StopError} If the node cannot pull it.
+ * @throws {StopError} If the node cannot pull the image.
  */
 export async function pullInstaller(context: Context, node: NodeImage): Promise<void> {
   const { hostname, address, installerImage: reference } = node;
@@ -58,9 +58,11 @@ export async function pullImages(context: Context, node: NodePulls): Promise<voi
 }
 
 /**
- * Returns the image and the reason if it cannot be pulled. Talos's API makes one attempt, and
- * registries fail or throttle now and then. So this tries three times, and goes on for a fifth of
- * the node timeout if a failure would stop the run and may be temporary.
+ * Pulls an image. Returns undefined on success, and otherwise the image and the reason.
+ *
+ * Talos's API makes one attempt, and registries fail or throttle now and then. So this tries three
+ * times, and keeps trying for a fifth of the node timeout if a failure would stop the run and may
+ * be temporary.
  */
 async function pull(
   context: Context,
@@ -89,11 +91,11 @@ async function pull(
     error = await tryOnce();
   }
   if (!error) return undefined;
-  // Each layer of the error names the image again.
+  // Keep only the innermost cause, because each wrapping of the error names the image again.
   return `${reference} (${error.message.split(`${reference}: `).at(-1)?.trim()})`;
 }
 
-/** A pull also fails while the node is away or booting, which says nothing about the image. */
+/** Waits for the node's container runtime. Without it, a pull fails whatever the image is. */
 function waitForRuntime(context: Context, node: Machine): Promise<void> {
   return waitFor(context, nameOf(node), async () => {
     const services = await context.talos.services(node.address);

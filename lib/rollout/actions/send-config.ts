@@ -1,6 +1,6 @@
 /**
- * The ways to send a config to a node. The caller must already have passed the gates. The
- * `recheckSafety` callbacks repeat them just before a disruptive request.
+ * The ways to send a config to a node. The caller must already have passed the gates (the safety
+ * checks). The `recheckSafety` callbacks repeat the gates just before a disruptive request.
  */
 
 import type { ApplyOptions } from "../../clients/talos/api.ts";
@@ -45,7 +45,7 @@ async function offerConfig(
   }
 }
 
-/** Turns `NotApplied` into a `StopError`, for a caller that has no other use for it. */
+/** Throws a `StopError` if a config was not applied. */
 export function assertApplied(notApplied: NotApplied | undefined): void {
   if (notApplied) throw new StopError(notApplied.stop);
 }
@@ -139,7 +139,7 @@ export async function applyWithTry(
   });
   if (rejection) return rejection;
 
-  // Never sent twice: a second try would revert to the first one's config.
+  // Never send this twice: a second try would revert to the config of the first try.
   const sendError = await attempt(
     offerConfig(context, node, config, { mode: "try", timeoutSeconds }),
   );

@@ -60,9 +60,9 @@ const notInstalled = (node: NodeSpec, cause: string): Stop => ({
 });
 
 /**
- * Records the node's new image.
+ * Checks that a node has booted the declared image, and records the image on its Node.
  *
- * @throws {StopError} If it has booted its previous one.
+ * @throws {StopError} If the node has booted its previous image.
  */
 export async function assertUpgraded(
   context: Context,

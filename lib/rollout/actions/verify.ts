@@ -41,21 +41,21 @@ export interface Verification {
   readonly config: string;
   /** The other configs whose secrets a component's error may quote. */
   readonly otherConfigs?: readonly string[];
-  /** Undefined if nothing was changed, so that only essential faults count. */
+  /** The node's health before the change. If undefined, only essential faults count. */
   readonly before: NodeReading | undefined;
   /**
    * Whose change is pending on the Node, if any.
    *
-   * - `own`: this process's. Verification stops if another run begins one.
-   * - `earlier`: an earlier run's, whose reading then replaces `before`.
-   * - `ignored`: one that this verification says nothing about.
+   * - `own`: this process's change. Verification stops if another run begins a change.
+   * - `earlier`: an earlier run's change. The health recorded with that change replaces `before`.
+   * - `ignored`: any pending change is ignored, and stays pending.
    */
   readonly pending: "own" | "earlier" | "ignored";
-  /** Whether `before` is the reading of an earlier run. */
+  /** Whether `before` was recorded by an earlier run. */
   readonly isResumed?: boolean;
   /** Whether the change can neither have repaired nor have broken a service. */
   readonly isHarmless?: boolean;
-  /** The config change that follows an upgrade, and that some conditions may wait for. */
+  /** The config change that follows an upgrade. Faults that it may fix are ignored until then. */
   readonly awaitedConfig?: ConfigAfterUpgrade;
   /** How much later the node has to pass again. The default is `phoebe:minReadySeconds`. */
   readonly minReadySeconds?: number;
@@ -123,13 +123,15 @@ export async function readSystemState(context: Context, node: NodeRef): Promise<
   return (await waitFor(context, nameOf(node), read))[0] as SystemState;
 }
 
-/** How many readings in a row must show a final fault, or a failed probe, before the wait ends. */
+/**
+ * How many checks in a row must show an unrecoverable fault, or a failed probe, to end the wait.
+ */
 const finalReadings = 3;
 
 /**
- * Waits until a node passes, and until it passes again `minReadySeconds` later, without a
- * restart in between. It need not pass all that time, because real health checks flap under load.
- * The probes run meanwhile, each until it has passed once.
+ * Waits until a node is healthy, and is healthy again `minReadySeconds` later, without a restart in
+ * between. The node need not be healthy all that time, because real health checks flap under load.
+ * The probes (probes.ts) run in between, each until it has passed once.
  *
  * @throws {VerificationError} Quotes the failing component.
  */
@@ -150,7 +152,7 @@ export async function verifyNode(
   let last: Judgement = { faults: [], excused: [] };
   let timesFinal = 0;
   let firstStarts: Judgement["starts"];
-  /** When each of the probe runs began that have failed since the node last had another fault. */
+  /** The start times of the consecutive failed probe runs. Any other fault resets the list. */
   let probeFailures: number[] = [];
   const read = async () => {
     last = await readAndJudge(context, node, verification, firstStarts);
@@ -159,7 +161,7 @@ export async function verifyNode(
     if (timesFinal >= finalReadings) throw failure(quote(last.faults.filter(isFinal)));
     if (last.faults.length === 0) return;
     probeFailures = [];
-    // A reading takes many requests, to a node that may be starting.
+    // Slow down: each check sends many requests, to a node that may be starting.
     await sleep(context, 1);
     throw new UnmetError(quote(last.faults));
   };
@@ -214,7 +216,7 @@ export async function verifyNode(
   warnOf(context, `${node.hostname} has ${kind}`, excused, [config, ...otherConfigs]);
 }
 
-/** The steps that depend on which conditions have failed. An essential fault cannot be allowed. */
+/** Returns the advice for these faults. No override is offered if any fault is essential. */
 function stepsForFaults(
   { overrides }: Context,
   { hostname }: NodeRef,
@@ -227,18 +229,22 @@ function stepsForFaults(
     : [];
 }
 
-/** What one reading means for a verification. */
+/** The result of checking a node once. */
 interface Judgement {
   readonly faults: readonly Condition[];
-  /** The conditions that are False, and do not fail it. */
+  /** The conditions that are False, but do not fail verification. */
   readonly excused: readonly Condition[];
-  /** Present if there are no faults. */
+  /** Identifies the current run of each service and static pod. Absent if they were not read. */
   readonly starts?: Readonly<Record<string, string>>;
-  /** The reading that the node was compared with. */
+  /** The earlier health that the node was compared with. */
   readonly before?: NodeReading;
 }
 
-/** @param firstStarts - From the first reading that passed. Nothing may have restarted since. */
+/**
+ * Reads a node's conditions once, and decides which of them fail verification.
+ *
+ * @param firstStarts - The `starts` of the first check that passed. Any restart since is a fault.
+ */
 async function readAndJudge(
   context: Context,
   node: NodeRef,
@@ -250,7 +256,7 @@ async function readAndJudge(
   const { api, kubeNode } = kubernetes;
   if (pending === "own") assertNotTakenOver(context, node, kubeNode);
   const before = (pending === "earlier" && pendingReadingOf(kubeNode)) || verification.before;
-  // A worker's own controller fails for as long as its taints are not set.
+  // Set a worker's taints first, because a Talos controller on it fails until they are set.
   if (api && kubeNode) await applyNodeMetadata(api, kubeNode, verification.metadata);
 
   const isAwaited = (fault: Condition) =>
@@ -271,7 +277,7 @@ async function readAndJudge(
   });
   if (!inDepth) {
     const faults = faultsIn(conditions, false);
-    // Even a request whose failure the user accepts leaves the config unverified.
+    // The config was not read, so the node cannot pass, even if the user allows the failed request.
     return { faults: faults.length > 0 ? faults : unmet(conditions), excused: [] };
   }
   const { active, bootId, starts } = inDepth;
@@ -284,7 +290,7 @@ async function readAndJudge(
   return { faults, excused: failing(all).filter((each) => !faults.includes(each)), starts, before };
 }
 
-/** Logs faults that the current change has not caused, and that do not fail it. */
+/** Logs warnings for faults that the current change has not caused, and that do not fail it. */
 function warnOf(
   context: Context,
   heading: string,
@@ -312,8 +318,8 @@ export function markVerified(
 }
 
 /**
- * Waits until a config is active, and some of its volumes, kernel modules and sysctls have taken
- * effect. It warns of the others. Unlike `verifyNode`, this needs no cluster.
+ * Waits until a config is active, and the required volumes, kernel modules and sysctls have taken
+ * effect. Other such settings only cause warnings. Unlike `verifyNode`, this needs no cluster.
  *
  * @param required - The IDs of the settings that have to take effect.
  */
@@ -345,7 +351,7 @@ export function verifyConfig(
 
 /**
  * Fails if a component cannot start with the node's config. A change made during an API outage
- * leaves no annotation, so after an interruption nothing else would verify it.
+ * leaves no annotation, so if its run is interrupted, nothing else would verify that change.
  */
 export async function assertComponentsStart(context: Context, node: NodeSpec): Promise<void> {
   const [failure] = await waitFor(context, nameOf(node), () =>
@@ -365,8 +371,8 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
  * node against its active config, which may differ from the declared one.
  *
  * @param options.metadata - A worker's declared labels and taints.
- * @param options.persists - Whether to make the active config permanent first. One that is still in
- *   try mode would revert during its verification.
+ * @param options.persists - Whether to make the active config permanent first. A config that is
+ *   still in try mode would otherwise revert during its verification.
  */
 export function resumeVerification(
   context: Context,
