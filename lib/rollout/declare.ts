@@ -76,7 +76,7 @@ export function declare(stack: OpenedStack): Declared {
   };
 }
 
-/** Reads the values with which Cilium's chart names the Kubernetes API. */
+/** Returns the release if it reaches the Kubernetes API at localhost, going by Cilium's values. */
 function asLocalApiClient(release: Release): Declared["localApiClients"] {
   const { k8sServiceHost: host, k8sServicePort: port } = release.values;
   const isLocal = host === "localhost" || host === "127.0.0.1";
@@ -103,7 +103,10 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
   };
 }
 
-/** On `metal`, that takes the kernel argument `ip=`, or values in the META partition. */
+/**
+ * Whether a node's image can configure the network. Any platform but `metal` can. On `metal`, it
+ * takes the kernel argument `ip=`, or values in the META partition.
+ */
 const hasImageNetwork = (
   stack: OpenedStack,
   { platform = stack.platform, schematic }: DeclaredNode,

@@ -20,9 +20,11 @@ import { preflightScopeOf } from "./plan/preflight.ts";
 import type { PlanSources, WorkFacts } from "./plan/sources.ts";
 
 /**
- * Reads everything that the nodes' plan is made from, in two rounds. Pass the result to `plan`.
+ * Reads everything that the nodes' plan is made from: first the nodes, and then what only matters
+ * if there is work to do. Pass the result to `plan`.
  *
- * @param confirmed - The limits of the previews that bind this run, oldest first.
+ * @param confirmed - The most disruptive changes that this run's previews showed, oldest first. The
+ *   run may not exceed them.
  */
 export async function observeRun(
   context: ReadContext,
@@ -48,8 +50,9 @@ function snapshotStateOf(context: ReadContext): PlanSources["snapshot"] {
 }
 
 /**
- * The second round of observation, which is skipped if there is no work. If a request fails, the
- * plan has no such fact: it then assumes the worse case, or lacks a warning.
+ * Reads etcd's members, the storage drivers and, for a preview, the cluster's health and what would
+ * stop the run. Skipped if there is no work. If a request fails, the plan assumes the worse case,
+ * or lacks a warning.
  */
 async function readWorkFacts(
   context: ReadContext,
@@ -79,7 +82,7 @@ async function readWorkFacts(
   };
 }
 
-/** Asks only the nodes that have answered, because each other node would cost a timeout. */
+/** Reads etcd's members. Asks only nodes that have answered, as each other would cost a timeout. */
 async function readEtcdMembers(context: ReadContext, { api, nodes }: Observed) {
   const { cluster } = context;
   const controlPlane = cluster.controlPlane.filter(({ hostname }) =>
@@ -91,8 +94,8 @@ async function readEtcdMembers(context: ReadContext, { api, nodes }: Observed) {
 }
 
 /**
- * Repeats the first round of observation while nodes are likely to be booting. No work can be
- * planned for an unreachable node, and unplanned work is refused later in the run.
+ * Reads the nodes, and reads them again while some are likely to be booting. No work can be planned
+ * for an unreachable node, and unplanned work is refused later in the run.
  */
 async function awaitBootingNodes(
   context: ReadContext,
@@ -128,8 +131,9 @@ async function awaitBootingNodes(
 /**
  * Lists the reasons to observe again before planning.
  *
- * @param inGracePeriod - Whether to wait for any node, rather than only for those that have no known
- *   Node object or are unverified, and whether to wait for the API, which starts after its node.
+ * @param inGracePeriod - `nodes`: whether to wait for every unreachable node, rather than only for
+ *   those that are unverified or have no known Node object. `api`: whether to wait for the
+ *   Kubernetes API, which starts after its node.
  */
 function findReasonsToWait(
   { declared, observed }: PlanSources,

@@ -7,8 +7,9 @@ import type { ClusterSettings } from "./model/declared.ts";
 const timestamp = () => new Date().toISOString().replace(/[-:]|\.\d+/g, "");
 
 /**
- * Keeps snapshots as `<folder>/<name>-<ID>-<UTC time>-<label>.db`, and never deletes one. They are
- * found by the cluster's ID alone, because two stacks may have the same name, and a name may change.
+ * Stores etcd snapshots as `<folder>/<name>-<ID>-<UTC time>-<label>.db`, and never deletes any.
+ * Snapshots are found by the cluster's ID alone, because two stacks may have the same name, and a
+ * name may change.
  */
 export function snapshotsIn(
   folder: string,
