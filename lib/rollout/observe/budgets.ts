@@ -19,13 +19,17 @@ export interface Budget {
     readonly desiredHealthy: number;
     readonly expectedPods?: number;
   };
-  /** Not a Kubernetes field: whether a storage system opens the budget once the node is cordoned. */
+  /**
+   * True if the budget belongs to a storage system, which relaxes the budget once the node is
+   * cordoned. This is not a Kubernetes field.
+   */
   readonly isOfStorage?: boolean;
 }
 
 /**
- * Lists the budgets of all namespaces. A tenant can copy a storage system's selector, so a budget
- * is that system's only in a namespace in which the system has its own objects.
+ * Lists the budgets of all namespaces, and marks the budgets of storage systems. Any user of the
+ * cluster can copy a storage system's selector, so a budget is only marked if its namespace also
+ * holds that system's own objects.
  *
  * @throws {ClientError} If a request fails.
  */

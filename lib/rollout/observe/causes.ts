@@ -1,4 +1,4 @@
-/** Quotes the components of a node that do not work, so that a failure names its cause. */
+/** Quotes the errors of a node's failing components, so that a failure names its cause. */
 
 import pMap from "p-map";
 import { blamesDependency } from "../../clients/talos/logs.ts";
@@ -15,11 +15,11 @@ const maxErrorLength = 500;
 
 /**
  * Returns one line, such as `kubelet: unknown flag: --x`, for each service, control plane pod and
- * controller that is failing, without secrets. A node that does not answer has none. It takes
- * several calls, and its text is for people only.
+ * controller that is failing, without secrets. The list is empty if the node does not answer. This
+ * takes several requests, and the lines are for display only.
  *
- * @param otherConfigs - Configs besides the active one whose secrets an error may quote.
- * @param quoted - Faults whose errors the caller shows itself.
+ * @param otherConfigs - Further machine configs, whose secrets are also hidden in the errors.
+ * @param quoted - Faults whose errors the caller already shows. Their components are left out.
  */
 export async function explainNode(
   { talos, clock }: ReadContext,

@@ -1,4 +1,6 @@
-/** Reads the health of a whole cluster, for the comparison with the baseline. */
+/**
+ * Reads the health of a whole cluster, to compare it with the health at the start of the rollout.
+ */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { RetryableError } from "../../util/errors.ts";
@@ -24,7 +26,7 @@ import { readStorage } from "./storage/checks.ts";
 import { listWorkloads } from "./workloads.ts";
 
 /**
- * Reads those of the nodes that have joined, the control plane, storage and the workloads. The
+ * Reads the health of the nodes that have joined, the control plane, storage and the workloads. The
  * number of requests to Kubernetes does not depend on the number of workers or workloads.
  *
  * @param nodes - The declared nodes that are not paused.
@@ -40,7 +42,7 @@ export async function readClusterHealth(
   const joined = nodes.filter((node) => hasRegistered(findNode(kubeNodes, node)));
   const controlPlane = joined.filter(isControlPlane);
 
-  // All at once, so that the Talos client can ask several nodes in one call.
+  // Read all nodes concurrently, so that the Talos client can combine their requests in one call.
   const readNode = async (node: NodeRef) =>
     (await readNodeHealth(context, node, { api, kubeNode: findNode(kubeNodes, node) })).conditions;
   const [workloads, storage, ...conditions] = await Promise.all([
@@ -64,7 +66,8 @@ export async function readClusterHealth(
         }
       : storage;
 
-  // A volume that becomes faulted is a regression, although no reboot waits for one that already is.
+  // Keep the storage problems that a reboot waits for, and also faulted volumes. No reboot waits
+  // for a faulted volume, but a volume that becomes faulted during the rollout is a regression.
   const ofStorage = report.conditions.filter(
     (each) =>
       each.type === "VolumesAvailable" || !("waitPolicy" in each) || each.waitPolicy !== "no-wait",
@@ -79,7 +82,7 @@ export async function readClusterHealth(
     readAt: context.clock.now(),
     joined: hostnamesOf(joined),
     unverified: hostnamesOf(joined.filter((node) => isUnverified(findNode(kubeNodes, node)))),
-    // Every API server reports the same leaders.
+    // Remove duplicates: every API server reports the same leader election faults.
     faults: [...new Map(faults.map((fault) => [conditionId(fault), fault])).values()],
     workloads: { ...workloads, nodes },
     unknownStorage: report.unknown,

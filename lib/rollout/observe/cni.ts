@@ -16,8 +16,9 @@ const mountsCniConfig = ({ spec }: Pick<Pod, "spec">) =>
   spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni"));
 
 /**
- * Lists the DaemonSets that mount the CNI's directory. A tenant can create such a DaemonSet too,
- * because Pod Security only refuses its pods. So outside kube-system, a pod has to have the mount.
+ * Lists the DaemonSets that mount the CNI's config directory. Outside kube-system, a DaemonSet only
+ * counts if one of its pods exists and has that mount. An unprivileged user can create such a
+ * DaemonSet, but Pod Security refuses its pods.
  */
 async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
   const daemonSets = await listItems<DaemonSet>(api, "/apis/apps/v1/daemonsets");
@@ -54,7 +55,9 @@ export async function isCniHealthy(
   return daemonSets.length > 0 && daemonSets.every(isReady);
 }
 
-/** Whether a Node that is NotReady has a fault. Without a CNI, none can be Ready. */
+/**
+ * Whether Nodes can be expected to be Ready. Without a CNI no Node can, so NotReady is no fault.
+ */
 export const canNodesBeReady = async (api: KubernetesClient, nodes: readonly KubernetesNode[]) =>
   nodes.some(isNodeReady) || hasCni(api);
 

@@ -1,4 +1,6 @@
-/** The control plane's conditions: faults that a node's own miss, because only new pods fail. */
+/**
+ * Checks for control plane failures that per-node checks miss, because they affect only new pods.
+ */
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { type Condition, condition, type Subject } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
@@ -74,7 +76,7 @@ const componentSubject = (name: string, part?: string): Subject => ({
 });
 
 /**
- * `LeaderElected`.
+ * Builds the condition `LeaderElected`: whether the component's leader Lease was renewed recently.
  *
  * @param heartbeats - The kubelets' Leases. They are renewed every ten seconds, and so give the
  *   cluster's time if the local clock is ahead.
@@ -99,7 +101,8 @@ export function leaderCondition(
 }
 
 /**
- * `CertificateValid`.
+ * Builds the condition `CertificateValid`: whether the API server's certificate includes the
+ * address at which pods reach the API.
  *
  * @param address - The address of the Service `kubernetes`, if that exists yet.
  * @param names - The names and addresses in the API server's certificate.
@@ -122,7 +125,7 @@ export function certificateCondition(
   );
 }
 
-/** `TokensAccepted`. */
+/** Builds the condition `TokensAccepted`: whether the API server accepts service account tokens. */
 export const tokensCondition = (node: NodeRef, { authenticated, error }: TokenReview) =>
   condition(
     componentSubject("kube-apiserver", node.hostname),

@@ -1,7 +1,7 @@
 /**
  * Decides which of Talos's controllers keep failing. Talos accepts some settings that it cannot
  * carry out, stays "ready", and says so only in the controllers' log. Healthy nodes log errors
- * there too, for example during an API outage, so a single one means nothing.
+ * there too, for example during an API outage, so a single error means nothing.
  */
 
 import type { ControllerFailure } from "../../clients/talos/logs.ts";
@@ -10,14 +10,17 @@ import { hasRecovered, isCrashLoop } from "../../util/crash-loop.ts";
 import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 
-/** Talos's delay between a controller's runs grows, so that this many failures take about 25 s. */
+/**
+ * After this many failures, a controller is not expected to recover. Talos backs off between a
+ * controller's runs, so the failures take about 25 s.
+ */
 const finalCount = 9;
 
 /**
- * `ControllerHealthy`, which is False, for each controller that has failed and not recovered yet.
- * The reason is `KeepsFailing` for one in a crash loop, and otherwise `Failed`.
+ * Returns a False `ControllerHealthy` condition for each controller that has failed and not
+ * recovered yet. The reason is `KeepsFailing` for a crash loop, and otherwise `Failed`.
  *
- * @param localNow - Seconds since the Unix epoch. The log corrects a clock that is behind.
+ * @param localNow - Seconds since the Unix epoch. If the log has a later time, that time is used.
  */
 export function controllerConditions(
   node: NodeRef,
@@ -28,7 +31,7 @@ export function controllerConditions(
   return failures.flatMap(({ controller, error, count, runSeconds, restartedAt }) => {
     const upSeconds = restartedAt === undefined ? undefined : now - restartedAt;
     const crashes = { runs: count, lastRunSeconds: runSeconds, upSeconds };
-    // Talos logs no success.
+    // Talos does not log a success, so recovery is inferred from the time since the restart.
     if (hasRecovered(crashes)) return [];
     const isLooping = isCrashLoop(crashes);
     return condition(nodeSubject(node, controller), "ControllerHealthy", {
@@ -40,5 +43,5 @@ export function controllerConditions(
   });
 }
 
-/** Whether a result of `controllerConditions` is more than a passing error. */
+/** Whether a result of `controllerConditions` is a crash loop, and not a transient error. */
 export const keepsFailing = ({ reason }: Condition) => reason === "KeepsFailing";

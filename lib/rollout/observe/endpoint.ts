@@ -1,4 +1,7 @@
-/** Connects to the cluster's endpoint, which every kubeconfig names, and phoebe does not use. */
+/**
+ * Checks that the cluster's endpoint answers. Users' kubeconfigs point to the endpoint, but phoebe
+ * connects to the nodes directly, and would not otherwise notice an outage.
+ */
 
 import { virtualIpsIn } from "../../machine-config/network.ts";
 import { endpointIn } from "../../machine-config/parse.ts";
@@ -9,7 +12,7 @@ import { mayProbe } from "../model/probe-subnet.ts";
 
 /**
  * Reads `EndpointAnswers` for the endpoint in a control plane node's config. The list is empty if
- * that may not be contacted.
+ * the config has no endpoint, or phoebe may not contact its host.
  *
  * Only `VirtualIpDown` is certainly a fault of the config. Any other endpoint may need a router, a
  * DNS record or something that Flux installs.

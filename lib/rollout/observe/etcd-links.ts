@@ -1,9 +1,10 @@
 /**
  * Tests whether etcd's members can open new connections to each other.
  *
- * A member that accepts none passes every health check: its old connections last, and it can work
- * through those that it opens itself. etcd only breaks when a second member is like that (observed
- * on Talos 1.14). So each node's API server, which is on the host's network, is asked to connect.
+ * A member that accepts no new connections passes every health check: its old connections stay
+ * open, and it can still connect to the other members. etcd only breaks when a second member has
+ * the same fault (observed on Talos 1.14). To test a link, the source node's API server, which is
+ * on the host's network, is asked to proxy a request to the target's peer port.
  *
  * @see https://kubernetes.io/docs/concepts/cluster-administration/proxies/
  */
@@ -22,7 +23,7 @@ const controlPlaneLabel = "node-role.kubernetes.io/control-plane";
 const peerPort = 2380;
 const connectTimeoutMs = 5000;
 
-/** Tests both directions between a node and each other control plane node. A worker has none. */
+/** Tests both directions between a node and each other control plane node. Empty for a worker. */
 export async function readEtcdLinks(context: ReadContext, node: NodeRef): Promise<EtcdLink[]> {
   if (!isControlPlane(node)) return [];
 
@@ -38,7 +39,10 @@ export async function readEtcdLinks(context: ReadContext, node: NodeRef): Promis
   return Promise.all(peers.flatMap((peer) => [test(peer, node), test(node, peer)]));
 }
 
-/** It includes undeclared nodes, which are members of etcd until `phoebe remove-node` has run. */
+/**
+ * Lists the control plane nodes. Undeclared nodes are included, because they stay members of etcd
+ * until `phoebe remove-node` has run.
+ */
 function controlPlaneOf({ cluster }: ReadContext, kubeNodes: readonly KubernetesNode[]): NodeRef[] {
   const undeclared = findUndeclaredNodes(kubeNodes, cluster.controlPlane).flatMap(
     (kubeNode): NodeRef[] => {
@@ -69,15 +73,15 @@ async function connect(
     // etcd rejects the API server's certificate, so a later error proves that it was reached.
     if (!reason.startsWith("dial tcp")) return "open";
   }
-  // Dropped packets only show as a timeout. That is about the link if both nodes answer otherwise.
+  // Dropped packets only show as a timeout. Blame the link only if both nodes' API servers answer.
   await Promise.all([from, to].map(({ address }) => readyApiServer(context, address)));
   return "blocked";
 }
 
 /**
- * `EtcdLinkOpen`, for the links of a changed node that have to be open and are not: those that were
- * open before. Where that is not known, a link to the node counts if it is blocked while the other
- * direction is open.
+ * Returns an unmet `EtcdLinkOpen` condition for each link of a changed node that was open before
+ * the change and is not open now. If a link's earlier state is unknown, the link is reported only
+ * if it leads to the node, and is blocked while the opposite direction is open.
  */
 export function etcdLinkConditions(
   node: NodeRef,

@@ -1,6 +1,6 @@
 /**
- * What the state of a node's etcd service allows. The rules accept different states on purpose,
- * because a wrong "yes" costs something else in each. Do not merge them.
+ * The states of a node's etcd service that satisfy each rule. The rules accept different states on
+ * purpose, because a wrong "yes" has a different cost for each rule. Do not merge them.
  *
  * A state that a rule does not list, such as `Waiting` or a service that does not exist yet, never
  * satisfies it. Verification and the order of repairs use `ServiceRunning` instead (health.ts).
@@ -12,24 +12,26 @@ const statesByRule = {
   /**
    * An empty data directory proves that the node has no data. Asked before a bootstrap, and to tell
    * whether a node has joined. A wrong "yes" starts a second cluster, so this is the strictest
-   * rule: only while etcd waits for a cluster is its disk certain to be mounted.
+   * rule: etcd's disk is only certain to be mounted while etcd waits for a cluster.
    */
   "empty means no data": ["Preparing"],
   /**
-   * An empty data directory means that `reset` has nothing to copy. Unlike the rule above, it
-   * accepts an etcd that has ended: that never returns to `Preparing`, and a broken node must be
-   * resettable. A wrong "yes" only costs a copy of data that the user has agreed to erase.
+   * An empty data directory means that `reset` has nothing to copy. Unlike the rule above, this
+   * rule accepts an etcd that has exited: such an etcd never returns to `Preparing`, and a broken
+   * node must be resettable. A wrong "yes" only costs a copy of data that the user has agreed to
+   * erase.
    */
   "empty means nothing to save": ["Preparing", "Failed", "Finished"],
   /**
-   * `restore` may take etcd as ended, and wipe its data. Unlike the rule above, it excludes
-   * `Preparing`: with data, that etcd is about to start, and may regain quorum.
+   * `restore` may assume that etcd will not start, and wipe its data. Unlike the rule above, this
+   * rule excludes `Preparing`: an etcd with data in that state is about to start, and may regain
+   * quorum.
    */
   "has ended": ["Failed", "Finished"],
   /**
-   * The member adds nothing to the quorum, so the etcd gate lets its node be repaired whatever the
-   * others' health. Unlike the rule above, it accepts `Skipped`, since no data is at stake. It is
-   * not the opposite of "is running": an etcd that is starting may be what the quorum needs.
+   * The member adds nothing to the quorum, so its node may be repaired even if other members are
+   * unhealthy. Unlike the rule above, this rule accepts `Skipped`, since no data is at stake. This
+   * is not the opposite of "is running": the quorum may need an etcd that is still starting.
    */
   "is out of the quorum": ["Failed", "Finished", "Skipped"],
   /**

@@ -13,7 +13,8 @@ export const memberName = ({ hostname, address }: EtcdMember) =>
   `${hostname || "an unnamed member"} (${address})`;
 
 /**
- * Whether a member belongs to a node. One that never started has no name, and matches by address.
+ * Whether a member belongs to a node. A member that never started has no name, and is matched by
+ * address.
  */
 export const isMemberOf = (node: NodeRef, { hostname, address }: EtcdMember) =>
   hostname ? hostname.toLowerCase() === node.hostname : address === node.address;
@@ -54,7 +55,7 @@ export async function holdsEtcdData(
   { talos }: ReadContext,
   { address }: NodeRef,
 ): Promise<boolean> {
-  // Read the state first: it says whether the disk was mounted when the directory is listed.
+  // Read the service's state before the directory: the state shows whether the disk is mounted.
   const etcd = etcdServiceIn(await talos.services(address));
   if (await talos.hasEtcdData(address)) return true;
   if (etcdSatisfies(etcd, "empty means no data")) return false;
@@ -131,7 +132,7 @@ function findMemberFault(
   return undefined;
 }
 
-/** Talos's check is a quorum read. Its result is a part of the machine's status. */
+/** Whether Talos's health check of etcd, which is a quorum read, fails in the machine's status. */
 const failsTalosCheck = ({ unmetConditions }: MachineStatus) =>
   unmetConditions.some(
     ({ name, reason }) => name === "services" && reason.split(", ").includes("etcd not healthy"),

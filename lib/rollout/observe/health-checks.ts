@@ -1,4 +1,7 @@
-/** Evaluates `phoebe:healthChecks`. They are gates before a drain, and never regressions. */
+/**
+ * Evaluates `phoebe:healthChecks`. A drain waits until these checks pass, but a failing check is
+ * never blamed on the rollout as a regression.
+ */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { compileCheck, type HealthCheck } from "../../config/health-checks.ts";
@@ -58,7 +61,7 @@ async function readObjects(api: KubernetesClient, check: HealthCheck): Promise<C
   const path = `${prefix}${scope}/${resource.name}`;
   if (!name) {
     const query = labelSelector ? `?labelSelector=${encodeSelector(labelSelector)}` : "";
-    // The items of a built-in kind's list lack these two fields.
+    // The items of a built-in kind's list lack `apiVersion` and `kind`, so they are added below.
     const options = { verbatim: true, timeout: 30_000 };
     const { items } = await api.request<{ items: CheckedObject[] }>(path + query, options);
     return items.map((item) => ({ apiVersion, kind, ...item }));

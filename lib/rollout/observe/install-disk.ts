@@ -10,13 +10,18 @@ import type { ReadContext } from "../model/context.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { orUnknown } from "../model/wait.ts";
 
-/** A machine's disks, compared with its declaration. Disks are named by path, such as `/dev/sda`. */
+/**
+ * A machine's disks, compared with its declaration. Disks are named by path, such as `/dev/sda`.
+ */
 export interface InstallDisks {
   readonly all: readonly Disk[];
   readonly volumes: readonly DiskContent[];
-  /** Those that the config selects, in Talos's order. Undefined if that cannot be evaluated. */
+  /**
+   * The disks that the config selects, in Talos's order. Undefined if its selector cannot be
+   * evaluated.
+   */
   readonly selected: readonly string[] | undefined;
-  /** The same for `installDisk`, which a patch may override. */
+  /** The disks that `installDisk` selects. They differ from `selected` if a patch overrides it. */
   readonly declared: readonly string[] | undefined;
   /** The disk that has Talos already. Talos then installs nothing, whatever the config says. */
   readonly talosOn: string | undefined;
@@ -25,7 +30,7 @@ export interface InstallDisks {
 /**
  * Reads a machine's disks. Undefined if the config has no install section.
  *
- * @param installDisk - As `NodeSpec` has it: a legacy selector is JSON.
+ * @param installDisk - The value in `NodeSpec`, where a legacy selector is a JSON string.
  * @param state - `configured` if the machine has a config, and has not managed to install Talos.
  * @throws {ClientError} If a request fails.
  */
@@ -38,7 +43,8 @@ export async function readInstallDisks(
 ): Promise<InstallDisks | undefined> {
   const selector = diskSelectorIn(machineConfig);
   if (!selector) return undefined;
-  // This fails until Talos has discovered the disks, so the list comes second.
+  // This request fails until Talos has discovered the disks, so it precedes the listing of the
+  // disks.
   const existing = state === "maintenance" ? await talos.existingInstallation(address) : undefined;
   const [all, volumes] = await Promise.all([
     talos.blockDevices(address, state),
@@ -59,7 +65,10 @@ export async function readInstallDisks(
 const selectorOf = (installDisk: string): DiskSelector =>
   installDisk.startsWith("{") ? JSON.parse(installDisk) : installDisk;
 
-/** Returns the path of a running node's system disk, if `installDisk` certainly is another. */
+/**
+ * Returns the path of a running node's system disk, if `installDisk` certainly selects another
+ * disk.
+ */
 export async function findUndeclaredSystemDisk(
   { talos }: ReadContext,
   { address, installDisk }: NodeSpec,

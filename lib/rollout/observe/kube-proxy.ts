@@ -14,8 +14,8 @@ import { attempt } from "../model/wait.ts";
 import { mayHaveJoined, type Observed } from "./observe.ts";
 
 /**
- * Returns kube-proxy's image, or undefined if Talos does not deploy it. A leftover DaemonSet would
- * never be upgraded.
+ * Returns kube-proxy's image, or undefined if Talos does not deploy it. A leftover DaemonSet is
+ * then ignored, because no upgrade would update it.
  *
  * @param config - The active machine config of a control plane node.
  */

@@ -77,7 +77,7 @@ export const internalAddressesOf = ({ status }: KubernetesNode) =>
 
 /**
  * The versions that a Node's kubelet has reported, such as `v1.35.1`. The API server accepts any
- * text there, so one that is no version is undefined.
+ * text there, so a value that is not a version is returned as undefined.
  */
 export function reportedVersionsOf(node: KubernetesNode | undefined) {
   const { kubeletVersion = "", osImage = "" } = node?.status.nodeInfo ?? {};

@@ -1,4 +1,7 @@
-/** Reads what a machine in maintenance mode has, and evaluates its config's selectors against it. */
+/**
+ * Reads the hardware of a machine in maintenance mode, and evaluates its config's selectors against
+ * it.
+ */
 
 import type { MachineFacts, NetworkLink } from "../../clients/talos/api.ts";
 import { selectDisks } from "../../machine-config/install-disk.ts";
@@ -43,7 +46,7 @@ export async function readMachineFacts(
   return { ...facts, linkUses: await findLinkUses(config, facts.links), volumeDisks };
 }
 
-/** A running node's links, and what its configs make of them before and after an edit. */
+/** A running node's links, and how its config uses them before and after an edit. */
 export interface EditedLinks {
   readonly links: readonly NetworkLink[];
   readonly before: readonly LinkUse[];

@@ -23,9 +23,10 @@ import type { Hardware } from "../model/reading.ts";
 import { isNodeReady } from "./kubernetes.ts";
 
 /**
- * `MachineRunning`, and Talos's own unmet conditions. Talos sums up all services in one of them,
- * and all static pods in another. Each gets a condition of its own, so that an old fault of one
- * does not hide a new fault of another. Readiness is read from Kubernetes instead.
+ * Builds `MachineRunning`, and a condition for each of Talos's own unmet conditions. Talos reports
+ * all static pods in one condition, which is split by pod here, so that one pod's old fault does
+ * not hide another pod's new fault. Talos's conditions for services and Node readiness are left
+ * out: `serviceConditions` and `readyCondition` cover them.
  *
  * An extension that waits for its config keeps Talos in the stage `booting`, although the node runs
  * its pods as usual. That is a fault of the extension alone.
@@ -54,7 +55,9 @@ export function machineConditions(
   return [condition(nodeSubject(node), "MachineRunning", fault), ...unmetChecks];
 }
 
-/** `kube-apiserver` in "kube-system/kube-apiserver-c1 not ready". */
+/**
+ * Extracts a pod's name, such as `kube-apiserver` from "kube-system/kube-apiserver-c1 not ready".
+ */
 const podNameIn = (problem: string, node: NodeRef) =>
   problem
     .split(" ")[0]
@@ -63,8 +66,8 @@ const podNameIn = (problem: string, node: NodeRef) =>
     ?.split(`-${nodeNameOf(node)}`)[0];
 
 /**
- * `ServiceRunning` and `ServiceHealthy` for each service. Only the kubelet and etcd must exist.
- * Another service may finish, or have no health check.
+ * Builds `ServiceRunning` and `ServiceHealthy` for each service. Only the kubelet and etcd must
+ * exist. Another service may finish, or have no health check.
  */
 export function serviceConditions(
   node: NodeRef,
@@ -96,7 +99,8 @@ export function serviceConditions(
 }
 
 /**
- * Talos ends its boot once every service has started, and reboots if that takes 70 minutes.
+ * Describes an unhealthy service. An extension that is still waiting blocks the boot: Talos only
+ * finishes booting once every service has started, and reboots if that takes 70 minutes.
  *
  * @see `StartAllServices` and `BootTimeout` in Talos's v1alpha1_sequencer_tasks.go
  */
@@ -115,12 +119,13 @@ function serviceFault({ name, state, lastEvent = "" }: Service, isBooting: boole
 
 const hasEnded = (state: string) => state === "Finished" || state === "Skipped";
 
-/** Services that start within this time of the first one have started with the boot. */
+/** Services that start within this time of the first service count as started by the boot. */
 const bootSeconds = 60;
 
 /**
- * `Stable`, which is False, for each inessential service that has restarted in the last ten minutes,
- * or is between two runs. The kubelet is left out, because many edits restart it.
+ * Returns a False `Stable` condition for each service that has restarted in the last ten minutes,
+ * or is between two runs. Essential services (`isEssential`) are left out. The kubelet, for
+ * example, is restarted by many config edits.
  *
  * @param starts - When each running service started, in RFC 3339 format.
  * @param now - Seconds since the Unix epoch.
@@ -141,7 +146,7 @@ export function restartingServiceConditions(
     .filter((fault) => !isEssential(fault));
 }
 
-/** `ComponentsStart`, which is False. */
+/** Builds a False `ComponentsStart` condition for a component that cannot start. */
 export const componentCondition = (node: NodeRef, { component, error }: ComponentError) =>
   condition(nodeSubject(node, component), "ComponentsStart", {
     reason: "CannotStart",
@@ -150,7 +155,10 @@ export const componentCondition = (node: NodeRef, { component, error }: Componen
     error,
   });
 
-/** `NodeRegistered`. After a reboot, a Node keeps the previous boot's status for a while. */
+/**
+ * Builds `NodeRegistered`: whether the node has a Node that has reported during this boot. After a
+ * reboot, a Node keeps the previous boot's status for a while.
+ */
 export function registrationCondition(
   node: NodeRef,
   kubeNode: KubernetesNode | undefined,
@@ -166,8 +174,8 @@ export function registrationCondition(
 }
 
 /**
- * `NodeReady`. It is Unknown without a Node. Kubernetes's own status Unknown counts as False: it is
- * a report that the kubelet has gone silent.
+ * Builds `NodeReady`, which is Unknown without a Node. If Kubernetes itself reports the status
+ * Unknown, the condition is False, because that status means that the kubelet stopped reporting.
  */
 export function readyCondition(node: NodeRef, kubeNode: KubernetesNode | undefined): Condition {
   const subject = nodeSubject(node);
@@ -186,7 +194,10 @@ export function readyCondition(node: NodeRef, kubeNode: KubernetesNode | undefin
   );
 }
 
-/** `StaticPodReady`. Talos's own check passes if it could not render any pod. */
+/**
+ * Builds a `StaticPodReady` condition that is False if Talos lists no static pods. Talos's own
+ * check passes if Talos could not render any pod.
+ */
 export const podsListedCondition = (node: NodeRef, pods: readonly StaticPod[]) =>
   condition(
     nodeSubject(node),
@@ -195,7 +206,7 @@ export const podsListedCondition = (node: NodeRef, pods: readonly StaticPod[]) =
   );
 
 /**
- * `StaticPodReady` for each pod that Talos has rendered.
+ * Builds `StaticPodReady` for each pod that Talos has rendered.
  *
  * @param pods - The pods on the node.
  * @param now - Seconds since the Unix epoch.
@@ -224,7 +235,7 @@ export function staticPodConditions(
   );
 }
 
-/** Finds a static pod among its node's pods. A tenant's pod can have the same name, elsewhere. */
+/** Finds a static pod's mirror pod. A user's pod in another namespace can have the same name. */
 export const findMirrorPod = (
   { namespace, name }: Pick<StaticPod, "namespace" | "name">,
   kubeNode: KubernetesNode,
@@ -241,7 +252,10 @@ export const resourcesOf = ({ status }: KubernetesNode) =>
     amount === "0" ? [] : [name],
   );
 
-/** `HardwarePresent`, which is False, for each part that a node had before its reboot and lacks. */
+/**
+ * Returns a False `HardwarePresent` condition for each disk or resource, such as a GPU, that a node
+ * had before its reboot and now lacks.
+ */
 export function hardwareConditions(node: NodeRef, before: Hardware, now: Hardware): Condition[] {
   const missing = (part: string, what: string) =>
     condition(nodeSubject(node, part), "HardwarePresent", {
@@ -258,7 +272,7 @@ export function hardwareConditions(node: NodeRef, before: Hardware, now: Hardwar
   ];
 }
 
-/** `OsSettingEffective`, which is False. */
+/** Builds a False `OsSettingEffective` condition for a setting that Talos has not carried out. */
 export const osSettingCondition = (node: NodeRef, { id, error, final }: IneffectiveSetting) =>
   condition(nodeSubject(node, id), "OsSettingEffective", {
     reason: "Ineffective",
@@ -268,9 +282,10 @@ export const osSettingCondition = (node: NodeRef, { id, error, final }: Ineffect
   });
 
 /**
- * `Stable`, which is False, for each part that has restarted between two readings.
+ * Returns a False `Stable` condition for each service, static pod or machine that has restarted
+ * between `before` and `after`.
  *
- * @param before - What identifies each part's run, by its name. The machine's name is empty.
+ * @param before - By name, a value that changes with each restart. The key "" is the machine.
  */
 export const restartConditions = (
   node: NodeRef,
@@ -287,7 +302,9 @@ const restartCondition = (node: NodeRef, part: string) =>
     message: part ? `its ${part} keeps restarting` : "it keeps rebooting",
   });
 
-/** `KubeletCurrent`. It is True for a config that names no version. */
+/**
+ * Builds `KubeletCurrent`: whether the kubelet runs the config's version, if the config has one.
+ */
 export function kubeletVersionCondition(node: NodeRef, kubeNode: KubernetesNode, config: string) {
   const { kubeletVersion } = kubeNode.status.nodeInfo;
   const [running] = kubeletVersion.split("+");
@@ -301,7 +318,7 @@ export function kubeletVersionCondition(node: NodeRef, kubeNode: KubernetesNode,
   );
 }
 
-/** `ConfigActive`. Formatting is ignored. */
+/** Builds `ConfigActive`: whether the expected config is active. Formatting is ignored. */
 export function configCondition(node: NodeRef, active: string, expected: string): Condition {
   const differences = changesBetween(active, expected);
   return condition(

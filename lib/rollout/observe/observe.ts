@@ -60,7 +60,7 @@ export interface ConfiguredNode extends SystemState {
   readonly state: "configured";
   /** Not read for a Ready node that runs what is declared. */
   readonly details?: NodeDetails;
-  /** Only read for a node with a pin. */
+  /** Only read for a node whose entry has a `pin`, which names its hardware. */
   readonly hardware?: HardwareIds;
 }
 
@@ -73,9 +73,9 @@ interface MaintenanceNode {
   readonly isAmbiguous?: boolean;
   /** Only read for a node whose config is known. */
   readonly disks?: InstallDisks;
-  /** Likewise. */
+  /** Only read for a node whose config is known. */
   readonly facts?: ObservedFacts;
-  /** Only read for a node with a pin. */
+  /** Only read for a node whose entry has a `pin`, which names its hardware. */
   readonly hardware?: HardwareIds;
 }
 
@@ -320,7 +320,10 @@ async function addDetails(
   return { nodes: states, api: isDown ? { ...api, state: "down" } : api };
 }
 
-/** A machine that cannot be compared with its pin counts as unreachable, so it gets no work. */
+/**
+ * Adds the hardware identifiers that are compared with the node's `pin`. If they cannot be read,
+ * the machine counts as unreachable, so it is not changed.
+ */
 async function addHardware(
   context: ReadContext,
   node: NodeToObserve,
@@ -333,7 +336,10 @@ async function addHardware(
     : { ...found, hardware };
 }
 
-/** Likewise, a machine whose disks or links cannot be read is not installed. */
+/**
+ * Adds the disks and other hardware of a machine in maintenance mode. If they cannot be read, the
+ * machine counts as unreachable, so Talos is not installed on it.
+ */
 async function addDisks(
   context: ReadContext,
   { address, machineConfig, installDisk }: NodeToObserve,
@@ -370,10 +376,16 @@ export function inKubernetes(
   return { api: context.kubernetes(api.address), kubeNode: nodeObjectOf(observed, node) };
 }
 
-/** The baseline of an unfinished rollout; undefined if there is none, or the API did not answer. */
+/**
+ * The cluster's health as saved at the start of an unfinished rollout. Undefined if no rollout is
+ * unfinished, or the API did not answer.
+ */
 export const baselineIn = ({ api }: Observed) => (api.state === "ready" ? api.baseline : undefined);
 
-/** Whether a node was observed to be broken. The opposite is not "healthy": it may be unread. */
+/**
+ * Whether a node was observed to be broken. False does not mean healthy: the node's conditions may
+ * not have been read.
+ */
 export const isObservedBroken = ({ details }: ConfiguredNode) =>
   isBroken(details?.conditions ?? []);
 
@@ -395,7 +407,10 @@ export const runsOtherImage = (node: NodeToObserve, observedNode: SystemState) =
   (node.talosVersion !== observedNode.talosVersion ||
     node.schematicId !== observedNode.schematicId);
 
-/** Whether a node or its API server is not ready, or the node is unverified or not as declared. */
+/**
+ * Whether a node may need work: the node or its API server is not ready, its last change has not
+ * passed the health checks, or it differs from its declaration.
+ */
 function needsDetails(node: NodeToObserve, observedNode: SystemState, basics: Observed): boolean {
   const { api } = basics;
   if (node.inDetail || (api.state === "ready" && api.unready?.includes(node.hostname))) return true;
@@ -429,8 +444,8 @@ async function readDetails(
   ]);
   if (!machine || !isUp(machine.stage)) throw new RetryableError(`it is ${machine?.stage}`);
 
-  // A reinstalled machine still has the Node of its predecessor, so only the boot ID proves that
-  // it has joined.
+  // A reinstalled machine still has the Node of its previous installation, so only a matching boot
+  // ID proves that the machine has joined.
   const hasReported = kubeNode?.status.nodeInfo.bootID === bootId;
   const installation = hasReported ? undefined : await readInstallation(context, node);
   const joined =

@@ -1,4 +1,7 @@
-/** Reads the identifiers that validation/pin.ts compares with a node's pin. */
+/**
+ * Reads a machine's hardware identifiers, such as its serial number. validation/pin.ts compares
+ * them with the `pin` in the node's entry.
+ */
 import type { HardwareIds } from "../../clients/talos/api.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeImage, NodeRef } from "../model/declared.ts";

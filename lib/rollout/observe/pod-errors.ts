@@ -1,6 +1,6 @@
 /**
- * Quotes why the pods of a release or of the CNI do not start. It reads their statuses and events,
- * and no log: that could quote an app's secrets, which the output filter may not know.
+ * Quotes why the pods of a release or of the CNI do not start, from their statuses and events. Logs
+ * are not read, because they could contain app secrets that phoebe does not know to redact.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
@@ -38,7 +38,7 @@ export async function explainWorkloads(
     .flat()
     .filter((pod) => owners.includes(ownerOf(pod)))
     .filter((pod) => !isPodReady(pod) && pod.status.phase !== "Succeeded")
-    // A pod that only waits is more likely a consequence.
+    // Failed pods come first. A pod that only waits is more likely a consequence than the cause.
     .toSorted((a, b) => Number(hasFailed(b)) - Number(hasFailed(a)));
   const examples = [...Map.groupBy(failing, ownerOf).values()].flatMap((all) => all.slice(0, 1));
   return Promise.all(examples.slice(0, maxPods).map((pod) => explainPod(api, pod)));
@@ -52,7 +52,7 @@ export async function explainRelease(
   const kinds = ["DaemonSet", "Deployment", "StatefulSet", "Job"].map(async (kind) => {
     const group = kind === "Job" ? "batch" : "apps";
     const path = `/apis/${group}/v1/namespaces/${namespace}/${kind.toLowerCase()}s`;
-    // Helm does not record which release a hook belongs to.
+    // Include all hooks in the namespace, because Helm does not record a hook's release.
     return (await listOrNone<{ metadata: Metadata }>(api, path))
       .map(({ metadata }) => ({ kind, metadata }))
       .filter(

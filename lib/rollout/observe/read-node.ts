@@ -1,6 +1,6 @@
 /**
- * Reads a node's conditions, for the plan, the gates, verification and `phoebe status`. It changes
- * nothing. model/conditions.ts lists the conditions.
+ * Reads a node's conditions, for the plan, the checks before and after a change, and
+ * `phoebe status`. It changes nothing. model/conditions.ts lists the conditions.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
@@ -61,26 +61,28 @@ export type NodeInKubernetes =
 export interface NodeHealth {
   /** A failed request adds `Reachable` as Unknown. A missing condition then proves nothing. */
   readonly conditions: readonly Condition[];
-  /** Present if the node was read in depth. */
+  /** Present if the caller passed `InDepthOptions`, and the additional requests were made. */
   readonly inDepth?: {
     readonly bootId: string;
     /** The active config, with secrets. */
     readonly active: string;
-    /** What identifies the current run of each service and static pod, for `restartConditions`. */
+    /**
+     * For each service and static pod, a value that changes when it restarts (`restartConditions`).
+     */
     readonly starts: Readonly<Record<string, string>>;
   };
 }
 
-/** Asks for the conditions that only a node which is being changed needs. */
+/** Requests the additional conditions that are only needed for a node that is being changed. */
 export interface InDepthOptions {
-  /** The reading that the node's hardware and etcd's links are compared with. */
+  /** The node's state before the change, with which its hardware and etcd links are compared. */
   readonly before?: NodeReading;
   /**
-   * Whether an earlier run took that reading. A link that cannot be tested is then no fault: its
-   * peer may have gone down since, and be waiting for this node's repair.
+   * Whether `before` comes from an earlier run. An etcd link that cannot be tested is then not a
+   * fault: the other member may have gone down since, and be waiting for this node's repair.
    */
   readonly isResumed?: boolean;
-  /** Saves the further requests if the first conditions have already decided. */
+  /** Skips the additional requests if this returns true for the basic conditions. */
   readonly unless?: (conditions: readonly Condition[]) => boolean;
 }
 
@@ -131,7 +133,8 @@ export async function readNodeHealth(
     ...ofNode,
   );
 
-  // Telling a crash loop from a slow start takes several requests.
+  // Only look for components that cannot start if something important fails, because telling a
+  // crash loop from a slow start takes several requests.
   if (
     machine &&
     (failing(conditions).some(isEssential) || isFailing(conditions, "StaticPodReady"))
@@ -149,7 +152,10 @@ export async function readNodeHealth(
   return { conditions, inDepth: more.inDepth };
 }
 
-/** An API server that only this computer may be unable to reach is Unknown. */
+/**
+ * Reads `ApiServerReady`. The condition is Unknown, not False, if the cause may be only that this
+ * computer cannot reach the API server.
+ */
 async function readApiServerCondition(
   context: ReadContext,
   node: NodeRef,
@@ -180,7 +186,10 @@ async function readKubeNodeConditions(
   return isWaived ? [] : [readyCondition(node, kubeNode)];
 }
 
-/** `MachineStatus` is not enough: it is "ready" with the Node and the pods of the previous boot. */
+/**
+ * Reads the additional conditions of a node that is being changed. Talos's `MachineStatus` is not
+ * enough, because it can report "ready" based on the Node and the pods of the previous boot.
+ */
 async function readInDepth(
   context: ReadContext,
   node: NodeRef,
@@ -232,7 +241,7 @@ async function readInDepth(
 /** Whether a config declares static pods of the user's own. */
 const hasStaticPods = (config: string) => readAll(documentsIn(config), "staticPods").length > 0;
 
-/** Lists the volumes, kernel modules and sysctls that Talos allow, but has not carried out. */
+/** Lists the volumes, kernel modules and sysctls that Talos has accepted, but not carried out. */
 export async function readOsSettingConditions(
   { talos }: ReadContext,
   node: NodeRef,
@@ -254,8 +263,8 @@ export async function readHardware(
 }
 
 /**
- * Lists the services that restart by themselves, even if they happen to run. They are faults only of
- * a baseline or a reading: after a change, a restart is expected.
+ * Lists the services that keep restarting, even if they are running at this moment. Call this only
+ * to record the faults that exist before a change: after a change, restarts are expected.
  */
 export async function readRestartingServices(
   { talos, clock }: ReadContext,
@@ -269,9 +278,10 @@ export async function readRestartingServices(
 }
 
 /**
- * Reads a node's conditions, and reads them in depth if the node has a pending change.
+ * Reads a node's conditions. If the node's last change has not been verified yet, this includes the
+ * additional conditions of `InDepthOptions`.
  *
- * @param before - The reading of that change (`pendingReadingOf`).
+ * @param before - The node's state before that change (`pendingReadingOf`).
  */
 export const readHealthSince = (
   context: ReadContext,

@@ -44,9 +44,9 @@ export function runningKubernetesVersions(nodes: readonly NodeRef[], observed: O
 }
 
 /**
- * The control plane's oldest version, unless all of it runs the declared one. A new node gets it,
- * because no kubelet may be newer than an API server. Halfway through a downgrade, it is the
- * declared version.
+ * Returns the oldest Kubernetes version on the control plane, or undefined if the whole control
+ * plane runs the declared version. A new node gets the returned version, because no kubelet may be
+ * newer than an API server. Halfway through a downgrade, the oldest version is the declared one.
  */
 export function findOutdatedKubernetes(
   nodes: readonly NodeRef[],

@@ -20,7 +20,7 @@ export async function listWorkloads(
       return objects.map((object) => ({ kind, object }));
     }),
   ]);
-  // Last, so that the pods of an old revision never make a new one look healthy.
+  // List the pods last, so that an old revision's pods never make a new revision look healthy.
   const pods = await listActivePods(api);
   return { pods, apiServices, controllers: controllers.flat() };
 }

@@ -1,5 +1,5 @@
 /**
- * The paths that a wipe may erase without asking, because a node gets them back by itself. Anything
+ * The paths that a wipe may erase without asking, because a node recreates their content. Anything
  * else is data. A `*` stands for any characters within one name.
  */
 import { posix } from "node:path";
@@ -8,8 +8,9 @@ import { readAll } from "../../../machine-config/read.ts";
 import { valueAt } from "../../../util/yaml.ts";
 
 const disposable = [
-  // Talos, images and logs. /var/system has the writable layer of /opt, which is listed there.
-  // See system_volumes.go in Talos's internal/app/machined/pkg/controllers/block.
+  // Talos, images and logs. /var/system has the writable layer of /opt, whose files are checked
+  // under /opt instead. See system_volumes.go in Talos's
+  // internal/app/machined/pkg/controllers/block.
   "/var/cache",
   "/var/lib/containerd",
   "/var/lib/etcd.snapshot",
@@ -68,7 +69,10 @@ export function disposablePathsOf(config: string): string[] {
   return [...disposable, ...files.map((path) => (path.startsWith("/var/") ? path : `/var${path}`))];
 }
 
-/** How an absolute path lies to a pattern, or to another path. */
+/**
+ * Says where an absolute path is relative to a pattern or another path. `above` means that the path
+ * is a parent directory of the pattern, and `apart` that neither contains the other.
+ */
 export function relate(path: string, pattern: string): "same" | "inside" | "above" | "apart" {
   const names = path.split("/");
   const wanted = pattern.split("/");

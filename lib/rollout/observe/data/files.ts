@@ -6,19 +6,22 @@ import { isWithin, relate } from "./disposable.ts";
 
 /** What is known about a node's directories, as absolute paths or patterns. */
 export interface Layout {
-  /** Neither entered nor reported, except for the `volumes` in them. */
+  /** The paths that are neither searched nor reported, except for any `volumes` inside them. */
   readonly ignored: readonly string[];
-  /** Reported one by one, rather than as a part of the directory that contains them. */
+  /**
+   * The paths that are reported one by one, rather than as a part of the directory that contains
+   * them.
+   */
   readonly volumes: readonly string[];
 }
 
-/** The directories that can be searched for a first file, before they are assumed to have one. */
+/** How many directories `hasContent` lists before it gives up and assumes that there is data. */
 const maxListings = 20;
 
 /**
  * Lists the files and directories that have content and are not ignored. A directory is entered
- * only to reach a path of the layout, so an unknown one is reported as a whole. Empty directories,
- * which pods leave behind, do not count, nor do empty files, links and sockets.
+ * only to reach a path of the layout, so an unknown directory is reported as a whole. Empty
+ * directories, which pods leave behind, do not count, nor do empty files, links and sockets.
  *
  * @throws {RetryableError} If a request fails, or /var is not mounted.
  */
@@ -71,8 +74,8 @@ function selectAction(
 /**
  * Whether a directory has, or may have, a file that is not empty.
  *
- * @param wasListed - Whether it is known to exist. Not finding it then proves nothing, because
- *   talosctl changes the names that it cannot print.
+ * @param wasListed - Whether `root` appeared in its parent's listing. If `root` is then not found,
+ *   it is assumed to have content, because talosctl alters file names that it cannot print.
  */
 export async function hasContent(
   talos: TalosQueries,

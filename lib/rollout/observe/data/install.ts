@@ -4,12 +4,13 @@ import type { DataLoss } from "./loss.ts";
 
 /** The labels of the partitions that Talos only creates on its system disk. */
 const systemDiskLabels = ["EFI", "BIOS", "BOOT", "META", "STATE"];
-/** These can be on any disk, and hold no data. */
+/** The labels of the partitions that can be on any disk, and hold no user data. */
 const disposableLabels = ["CRI", "KUBELET", "LOG", "IMAGECACHE"];
 
 /**
- * Returns the labels of the partitions on a disk that a node's `generation` is the consent to erase.
- * EPHEMERAL or ETCD on a second disk outlives the system disk, with all its data.
+ * Returns the labels of the partitions that an installation may erase from this disk with no
+ * further consent than the node's `generation`. EPHEMERAL and ETCD are included only on a system
+ * disk: on a second disk, they keep their data when the system disk is lost.
  */
 function coveredLabelsOn(disk: string, { volumes }: InstallDisks): string[] {
   const isSystemDisk = volumes.some(
@@ -19,12 +20,13 @@ function coveredLabelsOn(disk: string, { volumes }: InstallDisks): string[] {
 }
 
 /**
- * Lists the other partitions on the install disk, or the disk itself if it is formatted as a whole.
- * Each is named by its UUID, because consent by device name would pass to the next disk that gets
- * that name. If the install disk is unknown, any writable disk may be it.
+ * Lists the partitions on the install disk that need consent to be erased, or the disk itself if it
+ * is formatted as a whole. Each partition is named by its UUID, because consent by device name
+ * would also apply to the next disk that gets that name. If the install disk is unknown, all
+ * writable disks are checked.
  */
 export function findInstallLosses(hostname: string, disks: InstallDisks | undefined): DataLoss[] {
-  // Talos starts an existing installation, and erases nothing.
+  // If Talos is already installed, it starts that installation and erases nothing.
   if (!disks || disks.talosOn) return [];
   const erased = disks.all.filter(({ dev_path, readonly, cdrom }) =>
     disks.selected ? dev_path === disks.selected[0] : !readonly && !cdrom,

@@ -1,10 +1,10 @@
 /**
- * Lists the data that a command would destroy. Every command that erases a disk uses this, and
- * the plan uses its part for installations (install.ts).
+ * Lists the data that a command would destroy. Every command that erases a disk uses this module.
+ * The plan uses only install.ts, which covers installations.
  *
  * Everything on a disk is data, unless it is known to be disposable (disposable.ts) or is known to
- * have a healthy copy on a disk that the command leaves alone (volumes.ts). The Kubernetes API only
- * adds to that knowledge, so the list is longer without it.
+ * have a healthy copy on a disk that the command leaves alone (volumes.ts). The Kubernetes API can
+ * only show that more data is safe to erase, so the list is longer if the API does not answer.
  */
 import pMap from "p-map";
 import type { KubernetesNode } from "../../../clients/kubernetes/types.ts";
@@ -42,8 +42,9 @@ export interface WipeCommand {
   /** The machines on which Talos is installed, with their addresses in maintenance mode. */
   readonly installs?: readonly NodeSpec[];
   /**
-   * Set if the nodes leave a cluster that goes on, with these declared nodes. A last replica is
-   * then lost to the cluster even on a disk that is not erased, so the Kubernetes API has to answer.
+   * The declared nodes that stay in the cluster. Set only if the wiped nodes leave a cluster that
+   * keeps running. A volume's last replica then counts as lost even if its disk is not erased, and
+   * only the Kubernetes API knows the replicas, so the API has to answer.
    */
   readonly remainingNodes?: readonly NodeRef[];
 }
@@ -57,10 +58,11 @@ interface Inventory extends WipeCommand, KnownData {
 const etcdDirectory = "/var/lib/etcd";
 
 /**
- * Lists what a command would destroy. A node whose files cannot be read loses "/var".
+ * Lists what a command would destroy. If a node's files cannot be listed, all of its /var is
+ * reported as lost.
  *
  * @throws {TimeoutError} If a machine that is to be installed does not answer, or if
- *   `remainingNodes` is set, and they or the Kubernetes API do not.
+ *   `remainingNodes` is set, and the remaining nodes or the Kubernetes API do not answer.
  */
 export async function findDataLosses(
   context: ReadContext,
@@ -123,8 +125,8 @@ async function readCluster(context: ReadContext, { wipes, remainingNodes }: Wipe
 }
 
 /**
- * The partitions that are not erased, but cannot be opened again: each of their keys is derived from
- * a salt on STATE. See `LockToSTATE` in Talos's internal/pkg/encryption/keys/keys.go.
+ * Lists the partitions that are not erased, but cannot be opened again: each of their keys is
+ * derived from a salt on STATE. See `LockToSTATE` in Talos's internal/pkg/encryption/keys/keys.go.
  */
 function lockedPartitionsOf({ machine, erased }: PartitionWipe): Partition[] {
   const isErased = (label: string) => erased.some((partition) => partition.label === label);
@@ -157,7 +159,7 @@ async function findErasedContent(inventory: Inventory, wipe: PartitionWipe): Pro
   const isDestroyed = (path: string) => fateOf(wipe, path) !== "kept";
   const losesEtcd = !wipe.etcdHasCopy && (await hasContent(context.talos, address, etcdDirectory));
   const etcd = losesEtcd ? [etcdDirectory] : [];
-  // Only the ETCD partition is erased.
+  // If /var is kept, only the ETCD partition is erased.
   if (!isDestroyed("/var")) return etcd;
 
   const mounts = wipe.machine.partitions.flatMap(({ mountPath }) => mountPath ?? []);
@@ -175,7 +177,10 @@ async function findErasedContent(inventory: Inventory, wipe: PartitionWipe): Pro
   return [...etcd, ...paths.filter(isDestroyed)];
 }
 
-/** Names the content at `paths`, and the node's other data, unless it has a copy. */
+/**
+ * Lists a wipe's losses, leaving out data that has enough healthy copies elsewhere: the content at
+ * `paths`, the replicas that leave the cluster with the node, and partitions that lose their key.
+ */
 async function judge(
   inventory: Inventory,
   wipe: PartitionWipe,
@@ -223,7 +228,7 @@ async function hasCopy(inventory: Inventory, { replication }: Volume): Promise<b
   return false;
 }
 
-/** Whether a copy is on a Ready node, is still on its disk, and is left alone by the command. */
+/** Whether a replica is on a Ready node, is still on its disk, and is left alone by the command. */
 async function survives(inventory: Inventory, { hostname, path }: Copy): Promise<boolean> {
   const { context, wipes, kubeNodes, remainingNodes } = inventory;
   const wipe = wipes.find(({ node }) => node.hostname === hostname);
@@ -233,7 +238,7 @@ async function survives(inventory: Inventory, { hostname, path }: Copy): Promise
   if (!kubeNode || !isNodeReady(kubeNode)) return false;
   if (!path) return true;
 
-  // A status can be older than a reinstall, so look at the disk.
+  // Check the disk itself, because the storage system's status may predate a reinstall of the node.
   const declared = remainingNodes?.find((node) => node.hostname === hostname);
   if (declared) return hasContent(context.talos, declared.address, path);
   const address = wipe?.node.address ?? internalAddressesOf(kubeNode)[0];

@@ -1,6 +1,6 @@
 /** Data that a command would destroy, and how it is shown. */
 
-/** Data without a copy. Only consent that names it lets a command destroy it. */
+/** Data without a copy. A command may destroy such data only if the user has named it. */
 export interface DataLoss {
   readonly hostname: string;
   /** Unique on its node: a path, or the name of a volume or partition. */

@@ -30,18 +30,18 @@ export interface Volume {
   readonly claim?: string;
   /** Set if a storage system replicates it. */
   readonly replication?: {
-    /** They may include this one. */
+    /** The healthy copies, which may include this volume itself. */
     readonly copies: readonly Copy[];
-    /** How many must remain. */
+    /** How many healthy copies must remain. */
     readonly needed: number;
   };
 }
 
 /** What the Kubernetes API says about the nodes' disks. */
 export interface KnownData {
-  /** The first that has a path describes it. */
+  /** If several entries have the same path, the first entry describes the data there. */
   readonly volumes: readonly Volume[];
-  /** The paths that storage systems fill again by themselves. */
+  /** The paths that storage systems recreate by themselves. */
   readonly disposable: readonly string[];
 }
 
@@ -175,8 +175,9 @@ async function readLonghorn({ list, hostnameOf }: Source): Promise<KnownData> {
       conditions.some(({ type, status }) => type === "Ready" && status === "True"),
     )
     .flatMap(({ diskUUID }) => diskUUID ?? []);
-  // Longhorn sets `failedAt` only while a volume is attached, so the replica of a detached one
-  // looks healthy even after its disk was wiped. That gives the disk another UUID.
+  // Check the replica's disk too. Longhorn sets `failedAt` only while a volume is attached, so a
+  // detached volume's replica looks healthy even after its disk was wiped. A wiped disk gets
+  // another UUID, and so is not in `readyDisks`.
   const isHealthy = ({ metadata, spec }: LonghornReplica) =>
     spec.healthyAt &&
     !spec.failedAt &&
@@ -288,10 +289,11 @@ async function readCloudNativePg({
   const clusterOf = ({ metadata }: Claim | Pod) =>
     `${metadata.namespace}/${metadata.labels?.[clusterLabel]}`;
 
-  // Claims outlive their pods, as when the node is drained or the cluster hibernates.
+  // Start from the claims, because they outlive their pods, as when the node is drained or the
+  // cluster hibernates.
   const volumes = claims.flatMap((claim) => {
     const volume = persistentVolumes.find(({ name }) => name === claim.spec.volumeName);
-    // A tenant's claim can name any volume. Only the volume says which claim it is bound to.
+    // Any user's claim can name any volume, so check that the volume is bound to this claim.
     if (volume?.claim !== `${claim.metadata.namespace}/${claim.metadata.name}`) return [];
     const copies = readyCopiesOf(
       instances.filter((pod) => clusterOf(pod) === clusterOf(claim)),

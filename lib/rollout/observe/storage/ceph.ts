@@ -26,7 +26,7 @@ const staleAfterSeconds = 300;
  * @see https://docs.ceph.com/en/latest/rados/operations/health-checks/
  */
 const blockingChecks = ["PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN", "error"];
-/** The checks that are waited for in another way. */
+/** Overrides how a drain waits for particular Ceph health checks. */
 const waits: Readonly<Record<string, Partial<StorageProblem>>> = {
   // Rook replaces a lost monitor after ten minutes.
   MON_DOWN: { delaySeconds: 900 },
@@ -62,7 +62,11 @@ async function listLocalClusters(list: ListResources): Promise<CephCluster[]> {
   return (await list<CephCluster>("cephclusters")).filter(({ spec }) => !spec.external?.enable);
 }
 
-/** Rook's error replaces all checks, and `findProblems` renames one while an OSD is down. */
+/**
+ * Names the parts of a Ceph cluster whose problems this status may hide. If Rook cannot query Ceph,
+ * its error replaces all checks. While an OSD is down, `findProblems` reports PG_DEGRADED under the
+ * name OSD_DOWN.
+ */
 function findUnknown(cluster: CephCluster): string[] {
   const { lastChecked, details = {} } = cluster.status?.ceph ?? {};
   if (!lastChecked || details.error) return [qualifiedName(cluster)];
@@ -81,7 +85,8 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
     .map(
       ([check, { message }]): StorageProblem => ({
         ...common,
-        // With an OSD down, degraded data is no lasting fact about a pool, and has another name.
+        // While an OSD is down, report degraded data under another name, so that it is not mistaken
+        // for a pool that is permanently degraded.
         part: `${part}/${check === "PG_DEGRADED" && details.OSD_DOWN ? "OSD_DOWN" : check}`,
         reason: check,
         message,
@@ -91,7 +96,8 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
     );
   if (health === "HEALTH_ERR" && problems.length === 0)
     problems.push({ ...common, reason: "HEALTH_ERR", message: "its health is HEALTH_ERR" });
-  // This only warns, because two clocks are compared. The gate waits until the status changes.
+  // An old status only causes a warning, because its age depends on two computers' clocks. The
+  // storage check before a drain separately waits until the status changes.
   if (now - Date.parse(lastChecked) / 1000 > staleAfterSeconds) {
     const message = `Rook has not checked it since ${lastChecked}, or this computer's clock is ahead`;
     problems.push({ ...stale, message, waitPolicy: "no-wait" });
@@ -100,10 +106,10 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
 }
 
 /**
- * Rook publishes Ceph's counts only as a summary, such as `Degraded data redundancy: 12/345 objects
- * degraded (3.478%), 4 pgs degraded, 32 pgs undersized`. The placement groups are added up, so that
- * a recovery counts even beside a pool that is always undersized. Both numbers of objects count
- * copies. Rook does not publish whether Ceph is recovering.
+ * Parses the size of a problem. Rook publishes Ceph's counts only as a summary, such as `Degraded
+ * data redundancy: 12/345 objects degraded (3.478%), 4 pgs degraded, 32 pgs undersized`. The
+ * placement groups are added up, so that a recovery lowers the sum even if another pool is always
+ * undersized. Both object numbers count replicas. Rook does not publish whether Ceph is recovering.
  *
  * @see https://github.com/rook/rook/blob/master/pkg/operator/ceph/cluster/cephstatus.go
  */
@@ -116,7 +122,8 @@ function sizeOf(
     count: groups || undefined,
     remaining: objects ? Number(objects) : undefined,
     total: total ? Number(total) : undefined,
-    // Only an undersized placement group lacks a place for its copy.
+    // Degraded data may recover by itself, unless a placement group is undersized, which means that
+    // Ceph has no OSD for the missing replica.
     mayBeRecovering: summary.includes("degraded") && !summary.includes("undersized"),
   };
 }

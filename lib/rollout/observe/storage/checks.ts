@@ -2,8 +2,8 @@
  * Runs the health and drain checks of all installed storage systems.
  *
  * Each system has its own check, because there is no generic signal. The disruption budgets of
- * Longhorn and CloudNativePG can be closed on a healthy cluster, and Ceph's Deployments are ready
- * while it rebuilds.
+ * Longhorn and CloudNativePG can forbid all evictions on a healthy cluster, and Ceph's Deployments
+ * are ready while it rebuilds.
  */
 
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
@@ -92,8 +92,9 @@ export const awaitedIn = ({ conditions }: StorageReport) =>
   unmet(conditions).filter(({ waitPolicy }) => waitPolicy !== "no-wait");
 
 /**
- * A problem may go without progress for five minutes after its `delaySeconds`, or for less if the
- * storage timeout is under an hour.
+ * Converts a storage problem into the input of the stall detection (model/stall.ts). The problem
+ * may go without progress for its `delaySeconds` plus five minutes, or for less if the storage
+ * timeout is under an hour.
  */
 export function asAwaited(problem: StorageCondition, timeoutSeconds: number): Awaited {
   const { count, remaining, total, delaySeconds = 0 } = problem;
@@ -102,8 +103,9 @@ export function asAwaited(problem: StorageCondition, timeoutSeconds: number): Aw
 }
 
 /**
- * The problems that were recovering between two readings. A pool that is always undersized can
- * recover from a reboot without growing beyond the size that the user allows.
+ * Lists the problems that have improved between two reports. The size that the user allows cannot
+ * show this: a pool that is always undersized can be recovering from a reboot and still be within
+ * that size.
  */
 export const findRecovering = (earlier: StorageReport, later: StorageReport) =>
   awaitedIn(later).filter((now) =>
@@ -113,8 +115,9 @@ export const findRecovering = (earlier: StorageReport, later: StorageReport) =>
   );
 
 /**
- * How far apart two readings have to be for `findRecovering` to be trusted. A recovery can pause,
- * so degraded objects count as lasting only once they would count as stalled. 0 if there are none.
+ * Returns how many seconds apart two reports must be for `findRecovering` to rule out a recovery. A
+ * recovery can pause, so this is the time after which degraded objects would count as stalled.
+ * Returns 0 if no objects are degraded.
  */
 export function secondsToRuleOutRecovery(report: StorageReport, timeoutSeconds: number): number {
   const degraded = awaitedIn(report).filter(({ total }) => total !== undefined);
@@ -137,7 +140,10 @@ export async function findDrainBlockers(
   return (await Promise.all(answers)).flat();
 }
 
-/** `StatusCurrent`, which is Unknown, for each status that is the same in two readings. */
+/**
+ * Returns an Unknown `StatusCurrent` condition for each status that was not refreshed between two
+ * reports.
+ */
 export const findUnrefreshed = (
   earlier: StorageReport["refreshedAt"],
   later: StorageReport["refreshedAt"],

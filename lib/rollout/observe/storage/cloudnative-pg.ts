@@ -46,7 +46,7 @@ export const cloudNativePg: StorageSystem = {
 const isHibernated = ({ metadata }: Cluster) =>
   metadata.annotations?.["cnpg.io/hibernation"] === "on";
 
-/** A connection pooler's pods have the cluster's label too. */
+/** Selects a cluster's database pods, without its connection poolers, which have the same label. */
 const podsOf = (cluster: Cluster, pods: readonly Pod[]) =>
   pods.filter(
     ({ metadata }) =>
@@ -69,7 +69,8 @@ function findProblems(object: Cluster): StorageProblem[] {
       message,
       count: object.spec.instances - ready,
       waitPolicy: "until-stalled",
-      // An instance shows no progress while it replays its log. A fenced one never becomes ready.
+      // An instance shows no progress while it replays its log. A fenced instance never becomes
+      // ready.
       delaySeconds: annotations["cnpg.io/fencedInstances"] ? 0 : 900,
     },
   ];

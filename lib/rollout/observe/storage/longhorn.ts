@@ -56,7 +56,8 @@ export const longhorn: StorageSystem = {
         message: `no healthy replica of ${abbreviate(faulted.map(volumeName))}`,
         waitPolicy: "no-wait",
       });
-    // A detached volume reports no health, and rebuilding or faulted ones are only counted.
+    // List every volume that is not healthy as unknown: a detached volume reports no health, and
+    // rebuilding or faulted volumes are only counted above, not reported individually.
     const unknown = volumes.filter(({ status }) => status?.robustness !== "healthy");
     return { problems, unknown: unknown.map(volumeName) };
   },
@@ -152,7 +153,7 @@ function describeDegraded(
       message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`,
       remaining: bytes,
       waitPolicy: "until-stalled",
-      // Longhorn reports whole percents, and one of a large volume takes a while.
+      // Longhorn reports whole percents, and one percent of a large volume takes a while.
       delaySeconds: 1500,
       mayBeRecovering: true,
     },
@@ -163,14 +164,16 @@ function describeDegraded(
 const schedulingFailureOf = (volume: Volume) =>
   volume.status?.conditions?.find(({ type, status }) => type === "Scheduled" && status === "False");
 
-/** Its rebuild is running or may yet start, which the health check waits for. */
+/**
+ * Whether a volume's rebuild is running or may still start. The health check waits for rebuilds.
+ */
 const mayGainReplica = (volume: Volume) =>
   volume.status?.robustness === "degraded" && !schedulingFailureOf(volume);
 
 const engineOf = ({ metadata }: Volume, engines: readonly Engine[]) =>
   engines.find(({ spec }) => spec.volumeName === metadata.name);
 
-/** A degraded volume lacks at least one. */
+/** Counts the replicas that a degraded volume lacks, which is at least one. */
 function missingReplicas(volume: Volume, engines: readonly Engine[]): number {
   const modes = Object.values(engineOf(volume, engines)?.status?.replicaModeMap ?? {});
   const working = modes.filter((mode) => mode === "RW").length;
@@ -189,7 +192,7 @@ function bytesLeft(volume: Volume, engines: readonly Engine[]): number {
 
 /**
  * The volumes that have data on this node and no healthy replica elsewhere. A failed replica counts
- * as data: Longhorn marks those of a NotReady node as failed, and can salvage them.
+ * as data: Longhorn marks the replicas on a NotReady node as failed, and can salvage them.
  */
 async function findVolumesOnlyOn(list: ListResources, nodeName: string): Promise<Volume[]> {
   const [volumes, replicas] = await Promise.all([

@@ -23,7 +23,7 @@ export interface StorageProblem extends Fault {
   readonly remaining?: number;
   /** How much data there is, in the unit of `remaining`. */
   readonly total?: number;
-  /** Whether this reading alone suggests that it will clear by itself. */
+  /** Whether the current status alone suggests that the problem will clear by itself. */
   readonly mayBeRecovering?: boolean;
   /** `no-wait` is for permanent problems, which are only reported. See model/stall.ts. */
   readonly waitPolicy: "until-stalled" | "no-wait";
@@ -41,7 +41,7 @@ export interface DrainBlocker {
 /** The health of one storage system. */
 interface StorageHealth {
   readonly problems: readonly StorageProblem[];
-  /** The parts whose problems may be missing from this reading. `a/b` also covers `a/b/c`. */
+  /** The parts whose problems may be missing from `problems`. `a/b` also covers `a/b/c`. */
   readonly unknown?: readonly string[];
   /** For statuses that are polled: when each was last refreshed, by object name. */
   readonly refreshedAt?: Readonly<Record<string, string>>;
