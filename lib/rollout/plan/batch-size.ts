@@ -7,7 +7,10 @@ import type { DriverUse } from "../observe/storage/drivers.ts";
 import { runbook } from "../stop/catalog.ts";
 import type { PlanSources } from "./sources.ts";
 
-/** The drivers that need no check from the user. Any other may replicate data between nodes. */
+/**
+ * The storage drivers that need no entry in `phoebe:healthChecks`. Any other driver may replicate
+ * data between nodes.
+ */
 const exemptDrivers = [
   // phoebe checks these. A Ceph that Rook does not manage runs outside a Talos cluster.
   /^driver\.longhorn\.io$/,

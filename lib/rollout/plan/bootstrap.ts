@@ -21,7 +21,8 @@ const showsCluster = ({ api, nodes }: Observed) =>
  * Plans the bootstrap, unless something shows that the cluster exists or has existed. A lost
  * cluster is only a warning, so that the run still configures the nodes.
  *
- * @param answered - What the cluster has answered, even if `observed` is built from the record.
+ * @param answered - The cluster's real answers. They differ from `observed` if no node answered,
+ *   because `observed` is then built from Pulumi's state.
  */
 export function planBootstrap(
   { declared, observed, snapshot, record, confirmed }: PlanSources,
@@ -30,7 +31,8 @@ export function planBootstrap(
   const { cluster, nodes } = declared;
   const existedBefore =
     snapshot !== "none" || Boolean(record?.some(({ input }) => input.kind === "bootstrap"));
-  // A preview that showed no bootstrap may know from Pulumi's state that the cluster has existed.
+  // Bootstrap only if every confirmed preview showed it. Unlike an update, a preview can read
+  // Pulumi's state, and so may know that the cluster has existed.
   const isConfirmed = confirmed.every(({ bootstraps }) => bootstraps);
   const bootstrapsOn = isConfirmed ? cluster.controlPlane[0]?.hostname : undefined;
   const joined = nodes.filter(({ hostname }) => isKnownToHaveJoined(observed.nodes.get(hostname)));
@@ -59,6 +61,9 @@ export function planBootstrap(
   return { warnings: [warning] };
 }
 
-/** A worker's kubelet only gets its certificate from a running cluster. */
+/**
+ * Words the evidence that a cluster has existed: a kubelet only gets its certificate from a running
+ * cluster.
+ */
 export const describeJoinedWorkers = (hostnames: readonly string[]) =>
   `${hostnames.join(", ")} joined this cluster before`;

@@ -1,6 +1,6 @@
 /**
- * Finds what has to change on the nodes and in Kubernetes. This part of planning needs only the
- * first round of observation, so its result also says what the second round has to read.
+ * Finds what has to change on the nodes and in Kubernetes. This needs only the basic observation of
+ * the cluster. The result decides which costly facts (`WorkFacts`) are read next.
  */
 
 import type { Action, Finding, PlannedKubernetesUpgrade, Prevented } from "../model/plan.ts";
@@ -26,7 +26,10 @@ export interface Changes extends Prevented {
   /** The tasks of the unpaused nodes, in the order of the run. */
   readonly actions: readonly Action[];
   readonly kubernetesUpgrade: PlannedKubernetesUpgrade | undefined;
-  /** Whether the run ends with a comparison: it changes a running node, or an earlier run did. */
+  /**
+   * Whether the run ends by comparing the cluster's health with that at the start of the rollout.
+   * True if this run changes a running node, or an earlier run left a rollout unfinished.
+   */
   readonly needsComparison: boolean;
   readonly warnings: readonly Finding[];
 }
@@ -66,7 +69,8 @@ export function planChanges(sources: PlanSources): Changes {
       // A refusal of the machine itself, such as for another hostname, already explains this.
       { refusals: own.refusals.length > 0 ? [] : findUnmatchedNode(node, declared, observed) },
     ]);
-    // The output filter learns a node's former secrets from Pulumi's state.
+    // Show a change's old values only if Pulumi's state has the node. Without that state, the
+    // node's former secrets are unknown and could not be redacted.
     const areFormerSecretsKnown = record !== undefined && recordedGeneration !== undefined;
     const tasks = own.tasks.map((task) =>
       areFormerSecretsKnown ? task : { ...task, operation: hideOldValues(task.operation) },
@@ -98,7 +102,8 @@ export function planChanges(sources: PlanSources): Changes {
       ...findUnknownNodes(allow, declared).map(aboutCluster),
       ...findClusterRefusals(declared, observed).map(aboutCluster),
       ...groupFindings(unpaused, "refusals"),
-      // The upgrade would reach a blocked node too, with the settings that the edit removes.
+      // Refuse the Kubernetes upgrade if a blocked node still has settings that must be removed
+      // first, because the upgrade would reach that node too.
       ...(kubernetesUpgrade ? groupFindings(unpaused.filter(awaitsRemovals), "blocked") : []),
     ],
     blocked: [...reasons, ...groupFindings(unpaused, "blocked")],

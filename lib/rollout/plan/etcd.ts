@@ -7,8 +7,9 @@ import { mayHaveJoined, nodeObjectOf, type Observed } from "../observe/observe.t
 import { runbook } from "../stop/catalog.ts";
 
 /**
- * Returns the members that etcd has listed. Without that list, each control plane node counts that
- * has joined or has a Node: a machine stays a member when it is switched off or loses its disk.
+ * Returns the members that etcd has listed. Without that list, assumes that every control plane
+ * node that has joined or has a Node is a member: a machine stays a member when it is switched off
+ * or loses its disk.
  */
 export function findEtcdMembers(
   { nodes }: Declared,
@@ -43,7 +44,10 @@ const isReinstalled = (hostname: string, actions: readonly Action[]) =>
       action.hostname === hostname && action.phase === "repair" && action.type === "install",
   );
 
-/** Warns, if a member reboots, of members that are down, and of a list that is only inferred. */
+/**
+ * If the run reboots an etcd member, warns about members that are down, and warns if the member
+ * list is only inferred.
+ */
 export function findEtcdWarnings(
   observed: Observed,
   { names, source }: EtcdMembers,

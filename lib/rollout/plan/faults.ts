@@ -1,4 +1,4 @@
-/** Finds the faults of nodes in the first round of observation. */
+/** Finds the faults of nodes in an observation of the cluster, without further requests. */
 
 import { faultsOf } from "../health/verification.ts";
 import { type Condition, failing, isBroken, messagesOf } from "../model/conditions.ts";
@@ -21,8 +21,8 @@ export function observedFaultsOf(
 }
 
 /**
- * Warns of each of these nodes that is broken. Otherwise a run without work
- * would succeed in silence beside a dead etcd member.
+ * Returns a warning for each of these nodes that is broken. Otherwise a run without work would
+ * succeed silently although, for example, an etcd member is dead.
  */
 export function findBrokenNodes(
   nodes: readonly NodeRef[],
@@ -43,7 +43,7 @@ export function findBrokenNodes(
         instruction: "If that lasts, repair it: phoebe status quotes the cause.",
       },
     ];
-    // Removing a member needs the quorum of the others, which a working API shows.
+    // Removing a member needs the other members to have quorum, which a working API proves.
     if (faults.some(({ subject }) => subject.part === "etcd") && observed.api.state === "ready")
       steps.push({ action: "remove-node", because: "beyond-repair", hostnames });
     return { hostnames, message: `it is broken: ${messagesOf(faults).join("; ")}`, steps };

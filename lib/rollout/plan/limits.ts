@@ -1,6 +1,6 @@
 /**
- * Holds an update to its preview. `pulumi up` evaluates the program twice, and the user confirms
- * only the first plan.
+ * Keeps an update from doing more than its preview showed. `pulumi up` evaluates the program twice,
+ * and the user confirms only the first plan.
  */
 
 import { docLink } from "../../util/paths.ts";
@@ -19,7 +19,7 @@ import {
   type Work,
 } from "../model/plan.ts";
 
-/** The most that a preview has shown. It is plain data without secrets. */
+/** The most disruptive work that a preview has shown. This is plain data without secrets. */
 export interface Limits {
   /** By hostname. A node that is absent may only get operations whose impact is `none`. */
   readonly nodes: Readonly<Record<string, Impact>>;

@@ -20,7 +20,8 @@ export function orderActions(planned: readonly PlannedNode[], inputs: PlanInputs
       return {
         action,
         rank: actionOrder.indexOf(category),
-        // Reverts undo the most recent change first, because the others' gates may depend on it.
+        // Reverts undo the most recent change first, because the safety checks before the other
+        // reverts may only pass after that.
         recency:
           category === "other repair"
             ? changes.findLastIndex(({ hostname }) => hostname === node.hostname)
@@ -34,7 +35,7 @@ export function orderActions(planned: readonly PlannedNode[], inputs: PlanInputs
     .map(({ action }) => action);
 }
 
-/** The order of a run's actions. Each repair precedes those that depend on its success. */
+/** The order of a run's actions. Each repair precedes the repairs that depend on its success. */
 const actionOrder = [
   // Verifying a healthy node needs nothing else, and removes its cordon.
   "verify healthy",
@@ -42,8 +43,8 @@ const actionOrder = [
   "repair etcd and cordoned",
   "repair etcd",
   "reinstall",
-  // The others wait for a node with a fault if it is unverified, or its kubelet does not work. See
-  // gates/peers.ts.
+  // Other nodes wait for a faulty node if its last change is unverified, or its kubelet does not
+  // work. See gates/peers.ts.
   "repair unhealthy and cordoned",
   "repair awaited",
   "repair cordoned",

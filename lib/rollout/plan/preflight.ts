@@ -1,4 +1,7 @@
-/** Selects the changes whose stops are looked for in advance (gates/forecast.ts). */
+/**
+ * Selects the changes to check in advance for anything that would stop the rollout halfway
+ * (gates/forecast.ts).
+ */
 
 import { refOf } from "../model/declared.ts";
 import type { Action, EtcdMembers, PreflightScope } from "../model/plan.ts";
@@ -9,9 +12,11 @@ import { membersAfterRepairs } from "./etcd.ts";
 import type { PlanSources } from "./sources.ts";
 
 /**
- * Returns the changes to check, or undefined if nothing that can be seen in advance would stop them.
+ * Returns the changes to check, or undefined if nothing that can be seen in advance would stop
+ * them.
  *
- * @param purpose - A preview's `forecast` covers the repairs too. The `step` runs after them.
+ * @param purpose - `forecast` is for a preview, and includes the repairs. `step` is for the
+ *   `preflight` step, which runs after the repairs and so leaves them out.
  */
 export function preflightScopeOf(
   sources: PlanSources,
@@ -41,7 +46,7 @@ export function preflightScopeOf(
 /**
  * Lists the unreachable nodes without which the run cannot succeed. No node is disrupted while
  * another node is away. A run without disruptions only needs the nodes whose declaration has
- * changed, which its preview has read from Pulumi's state.
+ * changed, as the preview has found from Pulumi's state.
  */
 function findAbsent(
   { declared, observed, confirmed }: PlanSources,

@@ -19,8 +19,8 @@ import type { RunningNode } from "../observe/running.ts";
 import type { PlannedNode } from "./node.ts";
 
 /**
- * Lists the images that are new to each configured node, apart from those of its repair, which
- * comes before the `preflight` step.
+ * Lists the images that each configured node does not run yet. The images for a repair are left
+ * out, because repairs come before the `preflight` step.
  *
  * @param planned - The nodes that are not paused.
  * @param members - The running control plane nodes.
@@ -111,7 +111,7 @@ const changesPullSettings = (before: string, after: string) =>
 
 /** Whether a pull that fails now would also fail later, as long as the node's config stays. */
 function isFailureConclusive(machine: ConfiguredNode, final: string, image: Image): boolean {
-  // This run may be what gives it a working container runtime.
+  // This run may be what gives the node a working container runtime.
   if (!mayHaveJoined(machine) || isObservedBroken(machine)) return false;
   // The kubelet pulls a pod's image with credentials that Talos's own pull does not have.
   const hasProviders = readSetting(documentsIn(final), "credentialProviders") !== undefined;

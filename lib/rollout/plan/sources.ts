@@ -15,13 +15,13 @@ export interface PlanSources {
   readonly declared: Declared;
   /** The names in `PHOEBE_ALLOW`. */
   readonly allowedForRun: readonly string[];
-  /** The limits of the previews that bind this run, oldest first. */
+  /** What each preview that the user has confirmed allows this run to do, oldest first. */
   readonly confirmed: readonly Limits[];
-  /** The cluster's newest etcd snapshot. An upgrade takes no other if it is `recent`. */
+  /** The age of the newest etcd snapshot. If it is `recent`, an upgrade takes no new snapshot. */
   readonly snapshot: "none" | "old" | "recent";
-  /** The first round of observation. */
+  /** The state of the nodes and of the Kubernetes API. */
   readonly observed: Observed;
-  /** The second round, which is skipped if the first shows that there is no work. */
+  /** Further facts, which are only read if `observed` shows that there is work. */
   readonly workFacts?: WorkFacts;
   /** What was found about the Helm releases. */
   readonly apps?: Readonly<Record<"refusals" | "warnings", readonly string[]>>;

@@ -1,4 +1,4 @@
-/** Finds the most that may happen to the nodes that a preview could not read. */
+/** Finds the most disruptive work that may be done on the nodes that a preview could not read. */
 
 import { isControlPlane } from "../model/declared.ts";
 import { nodeStateOf } from "../model/node-state.ts";
@@ -30,14 +30,16 @@ export function planUnread(
   const unread = nodes.map((node): UnreadNode => {
     const { hostname } = node;
     const kubeNode = nodeObjectOf(observed, node);
-    // Only its Node shows that it was installed, and that does not say what it runs.
+    // The node has a Node but is not in Pulumi's state. What it runs is unknown, so assume an
+    // upgrade.
     const isUnknown = kubeNode && !recorded.has(hostname);
     if (isUnknown && node.generation <= nodeStateOf(kubeNode).generation)
       return { hostname, impact: "upgrade", actions: [] };
     const actions = assumed.actions.filter((action) => action.hostname === hostname);
     return { hostname, impact: mostDisruptive(actions.map(impactOf)), actions };
   });
-  // An unread member, or kube-proxy, may still run the old Kubernetes, although the others do not.
+  // An unreachable control plane node, or kube-proxy, may still run the old Kubernetes version,
+  // even if the reachable nodes do not.
   const mayBeOutdated = (lacksApi || nodes.some(isControlPlane)) && !held.kubernetes;
   const isKnown = kubernetesUpgrade && !kubernetesUpgrade.onlyKubeProxy;
   const assumedUpgrade = mayBeOutdated && !isKnown ? assumed.kubernetesUpgrade : undefined;
