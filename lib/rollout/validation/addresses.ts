@@ -22,7 +22,7 @@ export const moveGuide = docLink("guides/networking.md#move-a-running-node");
 
 /**
  * Explains how to change an address manually. phoebe cannot do it, because try mode, rollback and
- * the gates assume that a node keeps one address.
+ * the safety checks assume that a node keeps one address.
  */
 export const describeMove = (from: string, to: string) =>
   `pulumi up does not move a running node from ${from} to ${to}. One node at a time: replace ` +
@@ -92,7 +92,8 @@ export function checkAddressSource({ node, active, config }: ConfigEdit): Findin
   const fix =
     "Add a DHCPv4Config for the node's link, or a static address. " +
     `See ${docLink("guides/networking.md#use-static-addresses")}`;
-  // A node that answers with such a config has another source, such as its platform.
+  // Report only what the edit introduces. A node that already answers with such a config gets its
+  // address from another source, such as its platform.
   const becomes = (test: (text: string) => boolean) => test(config) && !(active && test(active));
 
   if (becomes((text) => endsDefaultDhcp(text) && !providesAddress(text))) {
@@ -101,7 +102,7 @@ export function checkAddressSource({ node, active, config }: ConfigEdit): Findin
     const hasOtherSource = node.hasImageNetwork || isIP(address) === 6;
     return hasOtherSource ? { warnings: [message] } : { refusals: [message] };
   }
-  // checkFirstAddress says this of a first config.
+  // For a first config, `checkFirstAddress` reports this case instead.
   if (active && becomes((text) => endsDefaultDhcp(text) && !enablesDhcp(text)))
     return { warnings: [`its link documents turn off DHCP, and none assigns ${address}. ${fix}`] };
   if (!becomes((text) => configuresLegacyLink(text) && !providesAddress(text))) return {};

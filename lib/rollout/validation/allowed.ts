@@ -1,4 +1,7 @@
-/** Compares the allowed names with the nodes, and describes them for the plan. */
+/**
+ * Checks the entries of `phoebe:allow` and `PHOEBE_ALLOW` against the nodes, and describes the
+ * entries for the plan.
+ */
 
 import { didYouMean } from "../../util/config-error.ts";
 import type { Declared, NodeRef } from "../model/declared.ts";
@@ -6,7 +9,10 @@ import { aboutCluster, type Finding } from "../model/plan.ts";
 import { covers, type Skip, type SkipScope, skipFor, skipsIn, stateIdOf } from "../model/skips.ts";
 import { type ConfiguredNode, isObservedBroken, type Observed } from "../observe/observe.ts";
 
-/** The scope of a change to a running node. An API that merely does not answer is no repair. */
+/**
+ * Describes a change to a running node, for matching against `skip/` entries. The change counts as
+ * a repair only if the node is known to be broken, and not if the API merely does not answer.
+ */
 export function skipScopeOf(node: NodeRef, observedNode: ConfiguredNode): SkipScope {
   return {
     hostname: node.hostname,
@@ -15,25 +21,29 @@ export function skipScopeOf(node: NodeRef, observedNode: ConfiguredNode): SkipSc
   };
 }
 
-/** The scope of a Kubernetes upgrade, which is named by the member that it is sent to. */
+/**
+ * Describes a Kubernetes upgrade, for matching against `skip/` entries. The entry has to name the
+ * control plane node that the upgrade is sent to.
+ */
 export const kubernetesSkipScopeOf = ({ hostname }: NodeRef, activeConfig: string): SkipScope => ({
   hostname,
   isRepair: false,
   stateId: stateIdOf(activeConfig),
 });
 
-/** Refuses the names that are about a node which is not declared. */
+/** Refuses the allow entries that name an undeclared node. */
 export function findUnknownNodes(allow: readonly string[], { nodes }: Declared): string[] {
   const hostnames = nodes.map(({ hostname }) => hostname);
   return allow.flatMap((name) => {
     const [kind = "", hostname = ""] = name.split("/");
-    // A skip may be for `phoebe remove-node`, whose node is no longer declared.
+    // `skip/` entries are not checked: they may be for `phoebe remove-node`, whose node is
+    // undeclared.
     if (!["drift", "machine", "node"].includes(kind) || hostnames.includes(hostname)) return [];
     return `${name} names no declared node${didYouMean(hostname, hostnames, ". Remove it")}`;
   });
 }
 
-/** Warns of what `PHOEBE_ALLOW` names, so that an exported variable is not forgotten. */
+/** Warns about the entries of `PHOEBE_ALLOW`, so that an exported variable is not forgotten. */
 export function describeAllowed(
   allowedForRun: readonly string[],
   { nodes }: Declared,

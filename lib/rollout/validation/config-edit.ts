@@ -15,11 +15,11 @@ export interface NodeConfigs {
   readonly node: NodeSpec;
   /** Undefined unless the machine is configured and answers. */
   readonly active: string | undefined;
-  /** The config that it has after the run, which is the active one if it is paused. */
+  /** The node's config after the run. A paused node keeps its active config. */
   readonly config: string;
-  /** Whether it is, or may be, part of the cluster already. */
+  /** Whether the node is, or may be, part of the cluster already. */
   readonly isMember: boolean;
-  /** Those that the stack file and Kubernetes name. It may have others. */
+  /** The node's addresses in the stack file and in Kubernetes. The node may have others. */
   readonly addresses: readonly string[];
 }
 
@@ -29,7 +29,10 @@ export interface ConfigEdit extends NodeConfigs {
   readonly peers: readonly NodeConfigs[];
 }
 
-/** Undefined for a member that keeps its config, and for a machine that could not be read. */
+/**
+ * Describes a node's config change, with the other nodes' configs. Undefined for a cluster member
+ * that keeps its config, and for a machine that could not be read.
+ */
 export function configEditOf(
   node: NodeSpec,
   declared: Declared,

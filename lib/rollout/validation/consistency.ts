@@ -24,8 +24,9 @@ export function findControlPlanePins({ nodes, kubernetesVersion }: Declared): st
 }
 
 /**
- * A patch may keep a kubelet at the version that it runs, as after an import. It may not change the
- * version, because that would bypass the checks of a Kubernetes upgrade.
+ * Refuses a patch that pins the kubelet to another version than `kubernetesVersion`, because that
+ * would bypass the checks of a Kubernetes upgrade. A patch may keep the version that the kubelet
+ * already runs, as after an import, or give a new node a version within the supported skew.
  */
 export function findKubeletPin(
   { machineConfig }: NodeSpec,
@@ -58,7 +59,8 @@ export function findUnversionedImages({ machineConfig }: NodeSpec, active: strin
 
 /**
  * Refuses a joining control plane node whose cluster-wide settings, such as the service account
- * key, differ from the members'. Once it had joined, correcting them would be refused too.
+ * key, differ from the members'. Once the node had joined, correcting those settings would be
+ * refused too.
  */
 export function findJoinRefusals(node: NodeSpec, declared: Declared, observed: Observed): string[] {
   if (!isControlPlane(node)) return [];
@@ -67,7 +69,7 @@ export function findJoinRefusals(node: NodeSpec, declared: Declared, observed: O
     mayHaveJoined(observed.nodes.get(hostname)),
   );
 
-  // A paused member does not get what is declared, and nothing refuses that for it.
+  // Use a paused member's active config, because the run does not apply its declared config.
   const configOf = ({ hostname, paused, machineConfig }: NodeSpec) => {
     const machine = observed.nodes.get(hostname);
     return paused && machine?.state === "configured" ? machine.active : machineConfig;

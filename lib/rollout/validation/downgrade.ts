@@ -31,14 +31,14 @@ function listNewerVersions(node: NodeSpec, machine: ConfiguredNode): NewerVersio
   return versions.filter(({ running, declared }) => isOlder(declared, running));
 }
 
-/** Whether this is a patch downgrade that one of the names allows. */
+/** Whether this is a patch downgrade that an entry in `allow` permits. */
 export const mayDowngrade = (running: string, declared: string, allow: readonly string[]) =>
   isPatchDowngrade(running, declared) && allow.includes(`downgrade/${running}`);
 
 /**
- * The step that consents to a downgrade from all of these versions.
+ * Returns the advice that tells the user how to allow a downgrade from all of these versions.
  *
- * @param kept - The names in `PHOEBE_ALLOW`.
+ * @param kept - The current entries of `PHOEBE_ALLOW`, which the suggested command repeats.
  */
 export const allowDowngrade = (versions: readonly string[], kept: readonly string[]) =>
   allowForRun(
@@ -62,7 +62,8 @@ export function findNewerVersions(
     .filter(({ running, declared }) => !mayDowngrade(running, declared, allow))
     .map(({ product, running, declared }): Problem => {
       const fact = `it runs ${product} ${running}, which is newer than the declared ${declared}`;
-      // This node holds back the change of the control plane that declaring its version would need.
+      // The node is ahead of the control plane. Declaring its version would not help, because the
+      // node holds back the control plane's upgrade in the meantime.
       const isAhead =
         product === "Kubernetes" &&
         outdatedKubernetes &&
@@ -85,7 +86,7 @@ export function findNewerVersions(
     });
 }
 
-/** Lists the versions of a node that `downgrade/` names can take back. */
+/** Lists the node's running versions from which a `downgrade/` entry can allow a downgrade. */
 export const listRevertible = (node: NodeSpec, machine: ConfiguredNode) =>
   listNewerVersions(node, machine)
     .filter(({ running, declared }) => isPatchDowngrade(running, declared))

@@ -14,8 +14,8 @@ import { runbook } from "../stop/catalog.ts";
 import type { NextStep } from "../stop/next-step.ts";
 
 /**
- * Reports an upgrade that would replace a custom image. The node would lose whatever the image adds,
- * such as the driver of its disks.
+ * Reports an upgrade that would replace a custom image. The node would lose whatever the image
+ * adds, such as the driver of its disks.
  */
 function findCustomImage(
   node: NodeSpec,
@@ -24,7 +24,8 @@ function findCustomImage(
 ): Problem[] {
   const { talosVersion, schematicId, active } = observedNode;
   if (!runsOtherImage(node, observedNode)) return [];
-  // A custom image without extensions looks like Sidero Labs' own, so only the config tells.
+  // A custom image without extensions looks like Sidero Labs' own, so only the config's installer
+  // image reveals it.
   const isCustom =
     schematicId === "" ||
     talosVersion !== releaseOf(talosVersion) ||
@@ -43,9 +44,10 @@ function findCustomImage(
 }
 
 /**
- * Reports a node that ran the declared Talos image, and no longer does, as after `talosctl
- * rollback`. That may have been an emergency fix, so phoebe needs consent to upgrade it again. A
- * new version in the stack is an explicit request, and needs none, unless it replaces a custom image.
+ * Reports a node that ran the declared Talos image, and no longer does, as after
+ * `talosctl rollback`. That may have been an emergency fix, so phoebe needs consent to upgrade it
+ * again. A new version in the stack is an explicit request, and needs no consent, unless that
+ * version replaces a custom image.
  */
 export function findImageDrift(
   node: NodeSpec,
@@ -71,7 +73,10 @@ const driftSteps = ({ hostname }: NodeSpec, allowedForRun: readonly string[]): N
   ...allowForRun([`drift/${hostname}`], allowedForRun),
 ];
 
-/** Reports drift in protected settings that needs consent to undo. */
+/**
+ * Reports manual changes that need consent to undo, because undoing them needs a reboot or touches
+ * a volume or a key.
+ */
 export function findProtectedDrift(
   node: NodeSpec,
   observedNode: ConfiguredNode,

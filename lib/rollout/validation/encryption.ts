@@ -1,6 +1,6 @@
 /**
- * Checks that the API servers can read what each other writes. `findImmutableChanges` checks that
- * each can read what it has written itself.
+ * Checks that each API server can decrypt what the other API servers write to etcd.
+ * `findImmutableChanges` checks that a server can still decrypt what it wrote itself.
  */
 
 import {
@@ -28,7 +28,8 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
   const declared = node.machineConfig;
   const others = peers.filter((peer) => isControlPlane(peer.node));
   const before = isMember ? active : undefined;
-  // Nodes that disagree already, as after an import, are not the fault of another edit.
+  // Skip an edit that leaves the keys alone, even if the nodes already disagree, as after an
+  // import.
   const changesKeys = ({ path }: SettingChange) => isWithin(path, "secretEncryption");
   if (before && !changesBetween(before, declared).some(changesKeys)) return {};
 
@@ -47,7 +48,8 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
   const early = others.flatMap((peer) =>
     peer.isMember && peer.active ? unreadable(declared, peer.active) : [],
   );
-  // Talos's generated document has no `identity`, and no Secret of a Talos cluster needs it.
+  // Do not warn about removing `identity` for Secrets. Talos's generated document lacks that
+  // provider, and no Secret of a Talos cluster needs it.
   const dropped = (before ? missing(before, declared) : []).filter(
     ({ isPrimary, resource, key }) =>
       !isPrimary && !(resource === "secrets" && key.provider === "identity"),

@@ -18,11 +18,14 @@ type Nodes = "controlplane" | "worker" | "all";
 /** Connections from one node to another. */
 interface Need {
   readonly purpose: string;
-  /** Any one of them is enough. */
+  /** The connection works if any one of these ports is open. */
   readonly ports: readonly Port[];
   readonly from: Nodes;
   readonly to: Nodes;
-  /** When the cluster breaks without it: always, when the source joins, or if no target has it. */
+  /**
+   * When closing the ports breaks the cluster: `always`, only if a source still has to join
+   * (`to-join`), or only if every target closes them (`somewhere`). If unset, closing only warns.
+   */
   readonly vital?: "always" | "to-join" | "somewhere";
 }
 
@@ -69,7 +72,10 @@ const kubeSpanNeeds: readonly Need[] = [
   { purpose: "KubeSpan", ports: [udp(51820)], from: "all", to: "all" },
 ];
 
-/** Reports what a node's new firewall blocks, and what the others' block of a node that joins. */
+/**
+ * Reports the connections that a node's new firewall blocks. For a joining node, also reports the
+ * connections from that node that the other nodes' firewalls block.
+ */
 export function checkFirewall(edit: ConfigEdit): Findings {
   const own = checkOwnAccess(edit);
   const all = [edit, ...edit.peers];
@@ -90,7 +96,7 @@ export function checkFirewall(edit: ConfigEdit): Findings {
   const describe = ({ need, owner, sources, isClosed, blocksAll }: (typeof blocked)[number]) => {
     const ports = `${formatPorts(need.ports)} (${need.purpose})`;
     if (isClosed) return `${owner} closes ${ports} to the other nodes. ${advice}`;
-    // The same words for each node make it one warning.
+    // Name no node here, so that the identical warnings of several nodes are merged.
     if (blocksAll) return `${owner} admits no other node's address to ${ports}. ${advice}`;
     const names = sources.map(({ node }) => `${node.hostname} (${node.address})`).join(", ");
     return `${owner} does not admit ${names} to ${ports}. ${advice}`;
@@ -106,7 +112,10 @@ const advice = "Allow that in a NetworkRuleConfig";
 const formatPorts = (ports: readonly Port[]) =>
   `${ports[0]?.protocol.toUpperCase()} port ${ports.map(({ number }) => number).join(" or ")}`;
 
-/** phoebe connects to each node directly, from an address that NAT or a proxy may hide. */
+/**
+ * Checks that a node's firewall admits phoebe itself. phoebe connects to each node directly, from
+ * an address that is unknown, because of NAT or a proxy.
+ */
 function checkOwnAccess({ node, active, config }: ConfigEdit): Findings {
   const isClosed = (text: string | undefined, port: Port) =>
     text !== undefined && accessTo(text, port).from === "nowhere";
@@ -116,7 +125,7 @@ function checkOwnAccess({ node, active, config }: ConfigEdit): Findings {
       (port) => `its firewall closes ${formatPorts([port])}, at which phoebe connects. ${advice}`,
     );
 
-  // Try mode reverts a later config that locks phoebe out.
+  // Warn only for a first config. Try mode reverts any later config that locks phoebe out.
   const access = accessTo(config, talosApi);
   const everywhere = isIPv6(node.address) ? "::/0" : "0.0.0.0/0";
   if (active || access.from !== "subnets" || access.subnets.includes(everywhere))
@@ -129,7 +138,7 @@ function checkOwnAccess({ node, active, config }: ConfigEdit): Findings {
 
 const isAmong = (nodes: Nodes, { node }: NodeConfigs) => nodes === "all" || nodes === node.role;
 
-/** Lists the needs that a target's firewall keeps from some sources, and has not kept so far. */
+/** Lists the required connections from `candidates` that the target's firewall newly blocks. */
 function findBlocked(
   target: NodeConfigs,
   candidates: readonly NodeConfigs[],
@@ -141,7 +150,7 @@ function findBlocked(
       need.ports.every((port) => accessTo(config, port).from === "nowhere");
     const isClosed = isClosedBy(target.config);
     const before = target.isMember && target.active;
-    // A cluster that runs with a connection blocked evidently has another way.
+    // Ignore a connection that was already blocked: the cluster evidently works without it.
     const wasBlocked = (source: NodeConfigs) =>
       before &&
       source.isMember &&

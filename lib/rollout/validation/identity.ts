@@ -11,16 +11,16 @@ import type { NextStep } from "../stop/next-step.ts";
 import type { Stop } from "../stop/stop.ts";
 import { describeStaleDhcpLease } from "./addresses.ts";
 
-/** What is known of a machine whose certificate is from another CA. */
+/** Describes a machine whose certificate is from another CA. */
 export const otherClusterFact =
   "its certificate is from another CA, so the machine belongs to another cluster, or the CA was rotated";
 
 const checkSecrets = `Check the address and phoebe:secrets. After a rotation, ${currentSecretsAdvice}.`;
 
-/** A plan's refusal for such a machine. */
+/** The plan's refusal for a machine whose certificate is from another CA. */
 export const otherClusterMessage = `${otherClusterFact}. ${checkSecrets} To reuse another cluster's machine, reset it there`;
 
-/** The stop of an operation that finds such a machine. */
+/** The error of a command that finds a machine whose certificate is from another CA. */
 export const otherClusterStop = (node: NodeRef): Stop => ({
   code: "wrong-machine",
   nodes: [node],
@@ -28,11 +28,14 @@ export const otherClusterStop = (node: NodeRef): Stop => ({
   steps: [{ action: "edit", instruction: checkSecrets }],
 });
 
-/** What is known of an address at which another node of this cluster was found. */
+/** Says that another node of this cluster was found at an address. */
 export const otherNodeFact = (address: string, hostname: string) =>
   `the machine at ${address} is the node ${hostname}`;
 
-/** A plan's refusal for such an address. The user may have renamed the node in its entry. */
+/**
+ * The plan's refusal for an address at which another node was found. The user may have renamed the
+ * node in its entry.
+ */
 export const describeWrongMachine = (address: string, hostname: string) =>
   `${otherNodeFact(address, hostname)}, and a node keeps its name. Correct the ` +
   `hostname or the address, or wipe it first: phoebe remove-node ${hostname} --reset`;
@@ -43,7 +46,9 @@ export function findRoleChange(node: NodeSpec, { active }: ConfiguredNode): stri
   return role === node.role ? [] : [`it runs with the role ${role}, and ${roleChangeRefusal}`];
 }
 
-/** Refuses a config that gives a member's Node another name. Its pods would stay on the old Node. */
+/**
+ * Refuses a config that gives a member's Node another name. Its pods would stay on the old Node.
+ */
 export function findNodeRename(node: NodeRef, { active }: ConfiguredNode): string[] {
   const running = nodeNameIn(active, node.hostname) ?? node.hostname;
   if (running === nodeNameOf(node)) return [];

@@ -74,7 +74,10 @@ function checkComponent(
     : { warnings: [`${pinned}, while kubernetesVersion is ${version}. ${fix}`] };
 }
 
-/** An upgrade names its image itself, but an installation uses the one in the config. */
+/**
+ * Checks a new node's installer image. An installation uses the image in the config, whereas an
+ * upgrade is given its image directly.
+ */
 function checkInstaller({ node, config, active }: ConfigEdit): Findings {
   const image = readSetting(documentsIn(config), "installerImage");
   if (active || typeof image !== "string" || image === node.installerImage) return {};

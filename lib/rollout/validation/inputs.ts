@@ -1,4 +1,4 @@
-/** What the plan of one node is made from. */
+/** The inputs for planning one node. */
 import type { Declared, NodeRef } from "../model/declared.ts";
 import { nodeStateOf } from "../model/node-state.ts";
 import type { Prevented } from "../model/plan.ts";
@@ -7,14 +7,14 @@ import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 /** What a node's plan depends on besides its declaration. */
 export interface PlanInputs extends Pick<Declared, "findPatch" | "isoUrls"> {
   readonly observed: Observed;
-  /** The control plane's oldest Kubernetes version, unless all of it runs the declared one. */
+  /** The control plane's oldest Kubernetes version. Undefined if every component is as declared. */
   readonly outdatedKubernetes: string | undefined;
   readonly held: Prevented["held"];
-  /** All that the user allows (config/allow.ts). */
+  /** The entries of `phoebe:allow` and `PHOEBE_ALLOW` (config/allow.ts). */
   readonly allow: readonly string[];
-  /** Those of them that `PHOEBE_ALLOW` names, which advice has to keep. */
+  /** The entries of `PHOEBE_ALLOW` alone. A suggested command has to repeat them. */
   readonly allowedForRun: readonly string[];
-  /** The versions that a downgrade of all nodes has to name, so that each message lists them all. */
+  /** The versions, on any node, that need a `downgrade/` entry. Each message lists them all. */
   readonly revertible?: readonly string[];
   /** The node's generation, as Pulumi last recorded it. */
   readonly recordedGeneration?: number;

@@ -1,11 +1,11 @@
-/** Finds the ways to the Kubernetes API that the edits of all nodes together would close. */
+/** Finds the routes to the Kubernetes API that the edits of all nodes together would remove. */
 import { type Declared, isControlPlane } from "../model/declared.ts";
 import type { RunningNode } from "../observe/running.ts";
 import { checkKubePrism, checkVirtualIps } from "./removals.ts";
 
 /** Reports the virtual IPs that no control plane node would hold any more. */
 export function checkRemovedVirtualIps({ nodes }: Declared, running: readonly RunningNode[]) {
-  // Workers hold no virtual IP, but a paused one may still use it as its endpoint.
+  // Workers hold no virtual IP, but a paused worker may still use it as its endpoint.
   return checkVirtualIps(
     running.map(({ observedNode }) => observedNode.active),
     nodes.filter(isControlPlane).map(({ machineConfig }) => machineConfig),

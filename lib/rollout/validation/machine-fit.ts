@@ -1,7 +1,7 @@
 /**
  * Compares what a machine reports in maintenance mode with what its config and its image assume,
- * before its disk is erased. What keeps the node from working is refused, if it is certain. A
- * running node's links are compared with its edit in the same way.
+ * before its disk is erased. A mismatch is refused if it would certainly keep the node from
+ * working. A running node's links are compared with its edit in the same way.
  */
 
 import { allowSetting } from "../../config/allow.ts";
@@ -67,7 +67,10 @@ export function checkMachineFit(
   return unlessAllowed(node, findings, inputs);
 }
 
-/** Turns the refusals into warnings if the user has overruled them, and otherwise says how to. */
+/**
+ * Turns the refusals into warnings if the user allows `machine/<hostname>`. Otherwise adds to each
+ * refusal how to allow it.
+ */
 function unlessAllowed(
   node: NodeSpec,
   { refusals, warnings }: Required<Findings>,
@@ -100,9 +103,9 @@ function mayGainLinks({ machineConfig, imageTraits }: NodeSpec, facts: ObservedF
 }
 
 /**
- * Reports the links that an edit names and a running node lacks. Most only get a warning, because an
- * edit is verified and rolled back. A virtual IP that loses its link is refused: it answers while any
- * other node holds it, so verification would only fail on the last one.
+ * Reports the links that an edit names and a running node lacks. Most missing links only cause a
+ * warning, because a failed edit is rolled back. A missing link for a virtual IP is refused: the IP
+ * answers while any other node holds it, so the health checks would only fail on the last node.
  */
 export function checkEditedLinks(
   node: NodeSpec,
@@ -127,7 +130,10 @@ export function checkEditedLinks(
     : unlessAllowed(node, findings, inputs);
 }
 
-/** Like `mayGainLinks`. A running node already has the links of its present modules and extensions. */
+/**
+ * Whether an edit may give a running node new links, like `mayGainLinks` for a new machine. A
+ * running node already has the links of its present modules and extensions.
+ */
 function mayEditAddLinks(node: NodeSpec, { active, schematicId }: ConfiguredNode): boolean {
   const changes = changesBetween(active, node.machineConfig);
   return (
@@ -158,7 +164,11 @@ function describeMissingLink({ name, missing }: LinkUse, links: ObservedFacts["l
   );
 }
 
-/** A patch for several models often names spare links, so only those that matter are refused. */
+/**
+ * Checks that a new machine has the links that its config names. A patch for several hardware
+ * models often names spare links, so a missing link is only refused if the node would lack its
+ * address or a virtual IP.
+ */
 function checkLinks({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Findings {
   const { linkUses, links } = facts;
   const needed = [address, ...virtualIpsIn(machineConfig)];
@@ -231,7 +241,7 @@ const minDiskBytes = 10e9;
 function checkVolumes(node: NodeSpec, facts: ObservedFacts, disks: InstallDisks): Findings {
   const systemDisk = systemDiskOf(disks);
   const { ephemeral, others } = volumeLayoutIn(node.machineConfig);
-  // Talos finds a volume by its label. An installation erases only the system disk's.
+  // Talos finds a volume by its label. An installation erases only the system disk's volumes.
   const exists = ({ id }: WantedVolume) =>
     disks.volumes.some(
       ({ label, parent }) => label === id && (disks.talosOn || parent !== systemDisk),
@@ -257,7 +267,7 @@ function checkVolumes(node: NodeSpec, facts: ObservedFacts, disks: InstallDisks)
     return mergeFindings([...unmatched, ...homeless]);
   }
 
-  // EPHEMERAL takes its maximum before the others get any.
+  // EPHEMERAL takes its maximum size before the other volumes get any space.
   const maximum = neighbors.length > 0 ? bytesOf(ephemeral.maxSize ?? "") : undefined;
   const neededBytes = neighbors.reduce(
     (sum, { minBytes }) => sum + minBytes,
@@ -279,8 +289,9 @@ function checkSize(path: string, size: number, neededBytes: number): Findings {
 }
 
 /**
- * Checks that the Talos on the boot medium, which validates the first config, can read it. An older
- * Talos installs the declared one if it can, as it often does with an older `talosContract`.
+ * Checks that the Talos on the boot medium can read the first config, which that Talos validates.
+ * An older Talos can install the declared version if it accepts the config, as it often does with
+ * an older `talosContract`.
  */
 function checkBootedVersion(node: NodeSpec, facts: ObservedFacts, isoUrl?: string): Findings {
   const booted = facts.talosVersion;

@@ -128,7 +128,7 @@ function judgeConfigured(
   inputs: PlanInputs,
 ): RefusedOrBlocked | undefined {
   const hostname = machine.details?.hostname ?? node.hostname;
-  // It is another node of this cluster, or the edit renames it.
+  // The machine is another node of this cluster, or the edit renames it.
   if (hostname !== node.hostname) return refuse(describeWrongMachine(node.address, hostname));
   // A machine that is still installing Talos has only its disks to protect.
   const installation = machine.details?.installation;
@@ -175,7 +175,8 @@ function findConfigRefusals(
   if (!mayHaveJoined(machine)) return [];
 
   return [
-    // A setting that cannot change does, such as a CA, a subnet or the key that encrypts Secrets.
+    // The edit changes an immutable setting, such as a CA, a subnet or the key that encrypts
+    // Secrets.
     ...findImmutableChanges(active, declared, {
       fileWith: (value) => findPatch?.(node.hostname, value),
       allow,
@@ -214,11 +215,11 @@ export function checkAgainstStack(
   ];
   return mergeFindings([
     { refusals },
-    // A digest or a patch would make it run another version than the declared one.
+    // A digest or a patch would make the node run another version than the declared one.
     checkImageVersions(edit, kubernetesVersion, outdatedKubernetes !== undefined),
-    // It cannot read the Secrets that another API server writes, or the reverse.
+    // The node cannot read the Secrets that another API server writes, or the reverse.
     checkEncryption(edit),
-    // It turns off DHCP without getting an address instead.
+    // The node turns off DHCP without getting an address instead.
     checkAddressSource(edit),
     // A firewall closes a port that the cluster or phoebe needs.
     checkFirewall(edit),
@@ -226,9 +227,9 @@ export function checkAgainstStack(
 }
 
 /**
- * Decides which version upgrades are held. A node that is newer than declared, and may not be
- * downgraded, holds Talos and Kubernetes upgrades. A paused control plane node holds the
- * Kubernetes upgrade.
+ * Decides which version upgrades are postponed ("held"). A node that is newer than declared, and
+ * may not be downgraded, postpones Talos and Kubernetes upgrades. A paused control plane node
+ * postpones the Kubernetes upgrade.
  */
 export function findHolds(
   declared: Declared,

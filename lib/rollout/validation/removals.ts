@@ -1,4 +1,4 @@
-/** Finds edits that take away an address, a port, a subnet or a volume that the cluster relies on. */
+/** Finds edits that remove an address, a port, a subnet or a volume that the cluster relies on. */
 
 import { isDeepStrictEqual } from "node:util";
 import { pathsOf } from "../../machine-config/lookup.ts";
@@ -58,8 +58,8 @@ function changedVolumes(active: string, declared: string, name: SettingName, uns
 }
 
 /**
- * Returns a refusal for each volume whose filesystem or encryption would change. Talos accepts that,
- * and then cannot open the volume at the next boot. See format.go and encrypt.go in Talos's
+ * Returns a refusal for each volume whose filesystem or encryption would change. Talos accepts
+ * that, and then cannot open the volume at the next boot. See format.go and encrypt.go in Talos's
  * internal/app/machined/pkg/controllers/block/internal/volumes.
  */
 export function findVolumeFormatChanges(active: string, declared: string): string[] {

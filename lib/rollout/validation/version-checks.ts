@@ -55,8 +55,8 @@ export function findUpgradeRefusals(
     );
   }
 
-  // An offline preview knows no platform. Pulumi's state records the declared one, so comparing
-  // with that would refuse a correction.
+  // Skip the platform check in an offline preview. Pulumi's state has only the previously declared
+  // platform, so comparing with that value would refuse a correction.
   const { secureBoot, platform } = observedNode.details ?? {};
   if (platform !== undefined && !node.installerImage.includes(`/${platform}-installer`)) {
     refusals.push(
@@ -170,8 +170,9 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
 }
 
 /**
- * Refuses to turn on a worker's check of trustd's certificate while a control plane node stays on a
- * Talos that fails it. The worker could not renew the certificate of its own Talos API there.
+ * Refuses to make a worker check trustd's certificate while a control plane node stays on a Talos
+ * version whose certificate fails that check. The worker could not renew its own Talos API
+ * certificate through that node.
  */
 export function findTrustdRefusals(nodes: readonly NodeSpec[], observed: Observed): string[] {
   const turnsOn = ({ hostname, paused, machineConfig }: NodeSpec) => {
