@@ -1,7 +1,7 @@
 /**
- * The block that ends `pulumi up`. A failed step's own error only refers to it, because Pulumi
- * prints the two in no fixed order. So the block says everything: what happened, on which node, which nodes
- * have the change, and what to run next.
+ * Formats the summary that ends `pulumi up`. A failed step's own error only refers to the summary,
+ * because Pulumi prints the two in no fixed order. So the summary says everything: what happened,
+ * on which node, which nodes have the change, and what to run next.
  */
 
 import { abbreviate } from "../../util/strings.ts";
@@ -14,7 +14,7 @@ import { type Progress, type RunProgress, stateOf } from "./state.ts";
 /** The ending has to fit a terminal of 24 lines, and the log's path follows it. */
 const maxLines = 23;
 
-/** The log has all facts and all changed nodes, in full. */
+/** Shortens the summary. The log has all facts and all changed nodes, in full. */
 const limits = { maxFactLength: 180, abbreviatesChanged: true };
 
 /** Pulumi indents the block by four columns. */
@@ -29,13 +29,14 @@ export function formatEnding(run: RunProgress, now: number): string[] {
   return [3, 2].map(withFacts).find(fitsTerminal) ?? withFacts(1);
 }
 
-/** The terminal wraps the rows and commands that are too long. */
+/** Whether the lines fit the terminal, counting the extra rows of lines that the terminal wraps. */
 const fitsTerminal = (lines: readonly string[]) =>
   lines.reduce((sum, { length }) => sum + Math.ceil(length / maxColumns), 0) <= maxLines;
 
 /**
- * A blocked node is not repaired, and so may be why a step has failed. No run succeeds without the
- * user's decision anyway, so that comes first. The error of the `ready` step already says it.
+ * Lists the blocked nodes of a failed run. They come before the failure, because a blocked node is
+ * not repaired and so may be the cause, and no run succeeds until the user has decided about that
+ * node. Empty if the `ready` step failed, because its error already lists the blocked nodes.
  */
 function formatBlocked(run: RunProgress): string[] {
   const { blocked = [], cluster } = run;
@@ -78,11 +79,14 @@ function formatNextSteps(run: RunProgress, maxFacts: number): string[] {
 
 const on = (hostname: string | undefined) => (hostname ? ` on ${hostname}` : "");
 
-/** A worker that waits for a failed worker of its batch is not the cause of the run's stop. */
+/** Whether a step failed only because another node is down, such as a worker of the same batch. */
 const isConsequence = (failure: Failure) =>
   typeof failure !== "string" && failure.code === "peer-down";
 
-/** The other workers of a batch often fail in the same way, or stop at the same halt. */
+/**
+ * Mentions the other failures in at most one line. The workers of a batch often fail in the same
+ * way, so repetitions of the shown failure are left out.
+ */
 function mentionOthers(shown: Failure, others: readonly Failure[]): string[] {
   const lines = [...new Set(others.map(mention))].filter((line) => line !== mention(shown));
   if (lines.length <= 1) return lines;

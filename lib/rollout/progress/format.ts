@@ -60,7 +60,7 @@ export function formatActivity({ phase, waitingFor }: Activity, now: number): st
   if (!waitingFor) return phase;
   const { topic, endsAt } = waitingFor;
   const label = topic && labelByWaitTopic[topic];
-  // In other phases, the phase itself says better why the node does not answer.
+  // Outside the `checking` phase, the phase's name explains better why the node does not answer.
   const isOwnWait = topic === "unreachable" && phase !== "checking";
   const what = label && !isOwnWait ? `awaits ${label}` : phase;
   if (endsAt === undefined) return what;
@@ -87,7 +87,7 @@ function formatChange(change: CompletedChange): string {
 }
 
 /**
- * Returns an event's log line, if it has one. Waits and skips have none, because the code that
+ * Returns an event's log line, if it has one. Waits and skips have no line, because the code that
  * reports them already logs them.
  */
 export function formatEvent(event: ProgressEvent): string | undefined {
@@ -109,7 +109,7 @@ export function formatEvent(event: ProgressEvent): string | undefined {
 /** The log has room for every fact, in full. */
 const forLog: StopFormat = { maxFacts: Infinity, maxFactLength: Infinity };
 
-/** Formats a stop, or splits the message of another error into lines. */
+/** Formats a failure as lines. A failure is a structured `Stop`, or another error's message. */
 export const formatFailure = (failure: Failure, format: StopFormat) =>
   typeof failure === "string" ? failure.split("\n") : formatStop(failure, format);
 
@@ -150,17 +150,23 @@ export function formatTable(run: RunProgress, now: number): string[] {
   ];
 }
 
-/** With more nodes, the table would push the stop out of a small terminal. */
+/** With more rows, the table would push the error out of a small terminal. */
 const maxRows = 6;
 
-/** Groups the nodes by row. Each has its own, but in a long table those that fared alike share one. */
+/**
+ * Groups the nodes into table rows. Each node has its own row, but in a long table, nodes with the
+ * same outcome and details share a row.
+ */
 function groupAlike(nodes: RunProgress["nodes"]): RunProgress["nodes"][] {
   const keyOf = (node: RunProgress["nodes"][number]) =>
     nodes.length > maxRows ? `${formatOutcome(node)} ${formatDetails(node)}` : node;
   return [...Map.groupBy(nodes, keyOf).values()];
 }
 
-/** A step that fails at a gate is only where the run stopped. The cause is elsewhere. */
+/**
+ * Whether a step failed in its safety checks, before it changed anything. The cause of such a
+ * failure is usually elsewhere, so the node is not shown as failed.
+ */
 const isUntouched = ({ failedIn, changes, cordoned }: Progress) =>
   failedIn === "checking" && changes.length === 0 && !cordoned;
 

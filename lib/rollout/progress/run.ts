@@ -32,7 +32,7 @@ export async function withProgress<C extends Context, T>(
     command,
     operator: context.thisProcess.name,
     startedAt: context.clock.now(),
-    // Until the command gets past its checks, it prints no summary.
+    // No summary is printed if the command ends during its initial checks.
     isTentative: true,
     nodes: hostnames.map((hostname) => ({ hostname, ...initialProgress("pending") })),
     cluster: initialProgress("unchanged"),

@@ -31,7 +31,9 @@ export interface Progress {
   readonly failedIn?: ProgressPhase;
   readonly failedStep?: StepInput["kind"];
   readonly failure?: Failure;
-  /** Whether the run has halted at a regression on this node, whatever became of its own steps. */
+  /**
+   * Whether the run stopped because this node's health got worse, even if its own steps succeeded.
+   */
   readonly isDamaged?: boolean;
   /** Whether phoebe has cordoned the node, in this run or an earlier one. */
   readonly cordoned?: boolean;
