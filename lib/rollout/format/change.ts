@@ -18,7 +18,7 @@ const effectNotes = {
 };
 
 /**
- * Formats a config change as lines. A single value takes one, such as
+ * Formats a config change as lines. A single value takes one line, such as
  * `machine.sysctls.vm.swappiness: "60" → "10"`. A document or a list is shown as a YAML diff.
  */
 export function formatChange({ path, before, after, effect }: ShownChange): string[] {
@@ -46,7 +46,7 @@ function diffAsYaml(before: string | undefined, after: string | undefined): stri
 const abbreviateValue = (value = "(unset)") =>
   value.replace(/([0-9a-f]{8})[0-9a-f]{56}/g, "$1…").replaceAll('"(redacted)"', "(redacted)");
 
-/** Cuts a long value down to the part where it first differs from the other. */
+/** Shortens a long `text` to the part around its first difference from `other`. */
 function excerpt(text: string, other: string): string {
   if (text.length <= maxValueLength) return text;
   const difference = text.split("").findIndex((character, index) => character !== other[index]);

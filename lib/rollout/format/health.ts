@@ -14,9 +14,10 @@ import type { NodeChanged } from "../stop/stop.ts";
 import { describeChanged, describeSituation } from "../stop/stop-text.ts";
 
 /**
- * A preview's warnings about what is unhealthy now, and what that means for the rollout.
+ * Returns a preview's warnings about what is unhealthy now, and what that means for the rollout.
  *
- * @param rollout - The stored baseline, and what its rollout has changed.
+ * @param rollout - `stored` is the baseline: the cluster's health as saved at the start of an
+ *   unfinished rollout. `changed` lists the nodes that this rollout has changed.
  */
 export function describeHealth(
   rollout: { readonly stored: Baseline | undefined; readonly changed: readonly NodeChanged[] },
@@ -32,7 +33,7 @@ export function describeHealth(
     ...health.faults,
     ...findWorkloadFaults(health),
   ])
-    // What reboots wait for has its own warning.
+    // Leave out degraded storage if it delays the reboots, because that has its own warning.
     .filter(({ subject }) => subject.kind !== "storage" || !awaitsStorage);
 
   const messages = [

@@ -19,7 +19,9 @@ import { formatSummary } from "./summary.ts";
 
 /** Something in a plan that needs the user's attention. */
 export interface WarningOrStop {
-  /** A `warning` is labelled as one where it is printed. The text of a `stop` says what it is. */
+  /**
+   * A `warning` is printed with a label. A `stop` gets no label, because its text explains itself.
+   */
   readonly type: "warning" | "stop";
   readonly text: string;
 }
@@ -162,7 +164,10 @@ function formatSteps(plan: Plan): string[] {
   ];
 }
 
-/** Leaves out what is part of the same node's upgrade. */
+/**
+ * Selects the actions that get their own line. A config change that only updates the installer
+ * image is covered by the line of the node's upgrade.
+ */
 function withOwnLine(actions: readonly Action[]): Action[] {
   const ofNode = ({ hostname }: Action) => actions.filter((other) => other.hostname === hostname);
   return actions.filter((action) => !onlyFollowsUpgrade(action, ofNode(action)));

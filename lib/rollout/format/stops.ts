@@ -6,8 +6,11 @@ import type { NextStep } from "../stop/next-step.ts";
 import { formatStop } from "../stop/stop-text.ts";
 
 /**
- * Returns one warning, or none. A single reading cannot show progress, so it offers names only for
- * lasting facts, and none for what may be recovering.
+ * Returns one warning that lists everything that would stop the run, or an empty list.
+ *
+ * The warning suggests only `phoebe:allow` entries for the stack file, never `PHOEBE_ALLOW`. It
+ * suggests no entry for a problem that may be recovering, because a preview reads the cluster once
+ * and cannot see progress.
  */
 export function describeStops(foreseen: readonly ForeseenStop[]): string[] {
   if (foreseen.length === 0) return [];

@@ -40,7 +40,7 @@ function listDisks(actions: readonly Action[]): string {
     .join("; ");
 }
 
-/** Returns nothing for a cluster that has no API yet. */
+/** Says whether the Kubernetes API stays up. Undefined for a cluster that has no API yet. */
 function describeApi({ work: { actions }, shown }: Plan): string | undefined {
   const { apiInterruption, unread } = shown;
   const etcdMembers = shown.etcdMembers.names;
