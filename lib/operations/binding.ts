@@ -1,4 +1,7 @@
-/** What a preview leaves for its update: digests of the declared inputs, and the plan's limits. */
+/**
+ * Ties an update to its preview. The preview saves digests of the declared inputs, and limits on
+ * the work that the update may do.
+ */
 
 import { createHmac } from "node:crypto";
 import { z } from "zod";
@@ -11,7 +14,7 @@ import { type Limits, previewAgain } from "../rollout/plan/limits.ts";
 import { UserError } from "../util/errors.ts";
 import { readArgument } from "../util/files.ts";
 
-/** The part of a saved plan that binds a later run. It holds no secret. */
+/** The part of a saved plan that restricts a later run. It holds no secret. */
 export interface Binding {
   /** The name of the Pulumi stack. */
   readonly stack: string;
@@ -47,9 +50,10 @@ export interface SavedPlan {
 const maxNamed = 6;
 
 /**
- * Returns a digest of each part of a stack, by a name such as `node c1`. They cover the resolved
- * secrets, so they are keyed with the Talos CA's private key: without it, a weak password cannot be
- * found by trying. A chart is covered by its reference, and not by its archive.
+ * Returns a digest of each part of a stack, by a name such as `node c1`. The parts include resolved
+ * secrets, so the digests are keyed with the Talos CA's private key, which keeps others from
+ * guessing a weak password from a digest. A chart is covered by its reference, and not by its
+ * archive.
  */
 export function digestInputs(stack: OpenedStack): Binding["inputs"] {
   const { nodes, apps: _apps, localApiClients: _clients, ...settings } = declare(stack);
@@ -68,7 +72,10 @@ export function digestInputs(stack: OpenedStack): Binding["inputs"] {
 const digest = ({ certs }: Bundle, text: string) =>
   createHmac("sha256", certs.os.key).update(text).digest("hex");
 
-/** The prefix keeps the digest of an input, which is JSON, from passing as a signature. */
+/**
+ * Signs a saved plan. The prefix keeps the digest of an input, which is JSON, from passing as a
+ * signature.
+ */
 const signatureOf = (content: object, bundle: Bundle) =>
   digest(bundle, `saved plan\n${JSON.stringify(content)}`);
 

@@ -47,7 +47,8 @@ export function connectToObserve(stack: OpenedStack, options: Options = {}): Rea
 /**
  * Plans nodes and apps, without changing them. The caller must stop if the plan has `refusals`.
  *
- * @param confirmed - The limits of the previews that bind this run, oldest first.
+ * @param confirmed - What each preview that the user has confirmed allows this run to do, oldest
+ *   first.
  */
 export async function planStack(
   context: RealContext,
@@ -75,7 +76,7 @@ async function readCniState(
 ): Promise<PlannedStack["cniState"]> {
   if (api.state !== "ready" || (work.actions.length === 0 && !work.kubernetesUpgrade))
     return undefined;
-  // Without an answer, the releases wait.
+  // If the CNI cannot be read, assume that it is healthy, so that the releases wait for the nodes.
   const isHealthy = await orUnknown(isCniHealthy(context.kubernetes(api.address), api.nodes));
   return isHealthy === false ? "missing-or-unhealthy" : "healthy";
 }

@@ -1,6 +1,7 @@
 /**
- * The private file in which the preview of a `pulumi up` waits for its update. The two are separate
- * processes, whose only link is the `pulumi` process that starts both.
+ * The private file through which the preview of a `pulumi up` passes its limits to the update. The
+ * preview and the update are separate processes, linked only by the `pulumi` process that starts
+ * both.
  */
 
 import { createHash } from "node:crypto";
@@ -15,7 +16,7 @@ import { readSavedPlan, type SavedPlan } from "./binding.ts";
 
 /** Relative to the project. */
 export const previewFolder = ".phoebe/previews";
-/** How long a file is kept whose process cannot be looked up, as in another container. */
+/** How long a file is kept if its process cannot be looked up, as in another container. */
 const maxAgeMs = 7 * 86_400_000;
 
 type Preview = Pick<SavedPlan, "binding" | "warned">;

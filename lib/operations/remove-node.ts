@@ -131,7 +131,7 @@ const wipeOf = (node: NodeRef, machine: IdentifiedMachine, peers: readonly NodeR
 });
 
 /**
- * Whether other nodes reach the Kubernetes API only through this one.
+ * Whether other nodes reach the Kubernetes API only through this node.
  *
  * @param config - The node's active config. Empty if it is unknown.
  */
@@ -166,7 +166,8 @@ async function findKubeNode(context: Context, node: Pick<NodeRef, "hostname" | "
 
 /**
  * Adds the Node's name from the machine's own config, because the stack no longer declares it. A
- * worker could name any Node there, so that Node has to report the machine's address too.
+ * compromised worker could name any Node in its config, so that Node has to report the machine's
+ * address too.
  */
 async function withNodeName(context: Context, node: NodeRef, config: string): Promise<NodeRef> {
   const named = { ...node, nodeName: nodeNameIn(config, node.hostname) };
@@ -344,7 +345,7 @@ async function isMemberHealthy(
 async function removeMember(context: Context, node: NodeRef): Promise<void> {
   if (!(await findMember(context, node.hostname)).member) return;
 
-  // For "forget", the gates only take the lease and an etcd snapshot.
+  // For "forget", `withGates` only takes the Lease that excludes other runs, and an etcd snapshot.
   const skipScope = repairScopeOf(node);
   await withGates(
     context,

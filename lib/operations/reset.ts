@@ -40,7 +40,7 @@ import {
 export interface ResetRequest {
   /** All declared nodes. */
   readonly nodes: readonly NodeSpec[];
-  /** etcd's members in the newest snapshot. They stand in for a list that etcd cannot give. */
+  /** etcd's members in the newest snapshot. They are used if etcd cannot list its members. */
   readonly lastMembers: VerifiedSnapshot["members"];
   readonly askConsent: AskConsent;
   /** Removes the cluster from Pulumi's state. Calling it twice has to be harmless. */
@@ -62,8 +62,8 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
   // Destroying the data is this command's purpose, so confirming the list is consent.
   await request.askConsent(plan);
 
-  // Never queue for the lease. A rollout releases it between nodes, so a waiting reset would wipe
-  // the cluster in the middle of someone else's run.
+  // Never wait for the Lease that excludes other runs. A rollout releases the Lease between nodes,
+  // so a waiting reset would wipe the cluster in the middle of someone else's run.
   if (targets.length > 0)
     await withLeaseIfAvailable(context, "a reset", (recheckLease) =>
       saveAndWipe(context, targets, recheckLease),
@@ -144,10 +144,11 @@ async function findTargets(context: Context, nodes: readonly NodeSpec[]): Promis
 }
 
 /**
- * Checks that the reset leaves no etcd member running, even if the declared ones are empty already.
+ * Checks that the reset leaves no etcd member running, even if the declared members are empty
+ * already.
  *
  * @param formerMembers - The undeclared members in the newest snapshot.
- * @returns Warnings about those that do not answer.
+ * @returns Warnings about the former members that do not answer.
  */
 async function checkControlPlaneDeclared(
   context: Context,

@@ -71,7 +71,7 @@ interface CheckedNode extends Omit<NodeStatus, "problems"> {
   readonly conditions: readonly Condition[];
   /** The failing components' own errors. */
   readonly causes?: readonly string[];
-  /** What `pulumi up` cannot change, and so does not affect the verdict. */
+  /** Differences that `pulumi up` cannot change, and that therefore do not affect the verdict. */
   readonly notes?: readonly string[];
 }
 
@@ -88,7 +88,8 @@ export async function readStatus(
   const membership = reachable && (await orUnknown(readMembership(context, reachable)));
   const check = (node: NodeSpec) => readNodeStatus(context, node, observed, membership);
   const nodes = await pMap(declared.nodes, check, { concurrency: 8 });
-  // An outage explains what could not be read, so the cluster's state is known.
+  // During a known outage the verdict is not "unknown", because the outage explains the failed
+  // reads.
   const isOutage =
     observed.api.state !== "ready" &&
     members.length > 0 &&
@@ -114,7 +115,8 @@ export async function readStatus(
     plan.prevented.refusals,
     plan.prevented.blocked,
     unmet(clusterConditions),
-    // `pulumi up` can repair no other endpoint, and this computer may have no route to it.
+    // Only an endpoint that is a virtual IP affects the verdict. `pulumi up` cannot repair any
+    // other endpoint, and this computer may have no route to it.
     endpoint.filter(({ reason }) => reason === "VirtualIpDown"),
     ...unpaused.map(({ conditions }) => unmet(conditions)),
   ];
@@ -127,7 +129,7 @@ export async function readStatus(
       kubernetes: isOutage ? "no API" : node.kubernetes,
       problems: [...new Set([...messagesOf(conditions), ...causes, ...notes])],
     })),
-    // Each API server reports the problems that they share.
+    // Remove duplicates: every API server reports the cluster-wide problems.
     problems: [...new Set(messagesOf([...clusterConditions, ...endpoint]))],
     plan,
   };
@@ -184,7 +186,7 @@ async function readNodeStatus(
     config: changesBetween(observedNode.active, node.machineConfig).length > 0 ? "differs" : "same",
     etcd: etcd?.state,
     conditions: [
-      // The column `kubernetes` shows if the API does not answer.
+      // Leave out the other Unknown conditions. The column `kubernetes` shows if the API is silent.
       ...own.filter(({ type, status }) => type === "Reachable" || status === "False"),
       ...(kubeNode ? [schedulableCondition(node, kubeNode)] : []),
       ...(etcd?.conditions ?? []),
@@ -271,7 +273,7 @@ async function checkApiServers(
   return (await Promise.all(answers)).flat();
 }
 
-/** Checks the endpoint that the cluster has now. In an outage, it would only repeat that. */
+/** Checks the cluster's current endpoint. Skipped if the API is down, which is already reported. */
 async function checkEndpoint(
   context: ReadContext,
   members: readonly NodeSpec[],
@@ -282,7 +284,7 @@ async function checkEndpoint(
   return readEndpoint(context, member.active, { kind: "control plane", name: "endpoint" });
 }
 
-/** Talos reports such a pod as ready whenever it runs. */
+/** The condition for a crash-looping control plane pod, which Talos calls ready between crashes. */
 const crashLoopCondition = ({ hostname }: NodeSpec, name: string) =>
   condition({ kind: "control plane", name, part: hostname }, "Stable", {
     reason: "CrashLoop",

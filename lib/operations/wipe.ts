@@ -48,8 +48,8 @@ export async function listLosses(context: Context, command: WipeCommand): Promis
 /**
  * Stops a command that would destroy data which the user has not named.
  *
- * @param eraseData - The values of `--erase-data`. Those that name nothing are ignored, so that an
- *   interrupted command can be repeated.
+ * @param eraseData - The values of `--erase-data`. Values that match no data are ignored, so that
+ *   an interrupted command can be repeated.
  * @throws {StopError} Lists the data, and the options that consent to losing it.
  */
 export function assertLossesNamed(losses: readonly DataLoss[], eraseData: readonly string[]): void {
@@ -92,7 +92,8 @@ export async function readIdentifiedMachine(
   const observedNode = await findMachine(context, node);
   if (observedNode.state === "unreachable") throw new RetryableError(observedNode.reason);
   if (observedNode.state === "foreign") throw new StopError(otherClusterStop(node));
-  // In maintenance mode too: another machine there is no evidence that the node's data is gone.
+  // Check the pin in maintenance mode too: an empty machine at the node's address may be another
+  // machine, and so does not prove that the node's data is gone.
   await assertPinnedMachine(context, node, observedNode);
   if (observedNode.state === "maintenance") return undefined;
 
@@ -136,7 +137,7 @@ export function warnIfOnlyAtMaintenanceAddress(node: NodeRef, address: string): 
   ];
 }
 
-/** Reads from all nodes until all answer in one round. A timeout names the unreachable ones. */
+/** Reads from all nodes until all answer in one round. A timeout names the unreachable nodes. */
 export function readFromAllNodes<Node extends NodeRef, T>(
   context: Context,
   nodes: readonly Node[],

@@ -37,7 +37,7 @@ export const readMembers = (context: Context, nodes: readonly NodeSpec[]) =>
   readFromAllNodes(context, nodes, (node) => readMember(context, node));
 
 /**
- * Like `readMembers`, for a cluster that must not work.
+ * Like `readMembers`, but requires that no member has quorum.
  *
  * @throws {EtcdHasQuorumError} If any member has quorum, even while others do not answer.
  */

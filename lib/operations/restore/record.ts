@@ -1,11 +1,17 @@
-/** The record of an unfinished restore. Without it, one looks like a healthy cluster. */
+/**
+ * The record of an unfinished restore. Without the record, a half-restored cluster looks like a
+ * healthy cluster.
+ */
 
 import type { Context } from "../../rollout/model/context.ts";
 import { type NodeRef, nameOf } from "../../rollout/model/declared.ts";
 import { waitFor } from "../../rollout/model/wait.ts";
 import { identify } from "../../rollout/observe/observe.ts";
 
-/** Written just before the snapshot is sent. It never permits wiping a member that has quorum. */
+/**
+ * The record is written just before the snapshot is sent. A record never permits wiping a member
+ * that has quorum.
+ */
 export interface RestoreRecord {
   readonly snapshotHash: string;
   /** The boot IDs from before the snapshot was sent, by hostname, for the nodes that answered. */
@@ -23,8 +29,9 @@ export interface RecordStore {
 }
 
 /**
- * After this long, the cluster has been in use, and the same command is more likely to be a new
- * restore than the rest of the old one. The user's consent to reboot the workers has lapsed too.
+ * How long an unfinished restore can be resumed. After this time the cluster has been in use, so
+ * the same command more likely means a new restore. The user's consent to reboot the workers has
+ * lapsed too.
  */
 const resumableSeconds = 3600;
 
@@ -43,7 +50,7 @@ export async function findUnfinishedRestore(
   if (record?.snapshotHash !== snapshotHash) return undefined;
   const bootId = await waitFor(context, nameOf(first), () =>
     context.talos.bootId(first.address).catch(async (error) => {
-      // It has lost its disk since, and the snapshot with it.
+      // The node has lost its disk since the restore began, and with it the restored data.
       if ((await identify(context, first)).state === "maintenance") return "";
       throw error;
     }),

@@ -16,7 +16,7 @@ export const hasQuorum = ({ etcd }: Member) => etcd === "has-quorum";
 /**
  * Checks that a working etcd has no member that the restore would leave running.
  *
- * @throws {StopError} If it has an undeclared one.
+ * @throws {StopError} If etcd has an undeclared member.
  */
 export async function assertAllMembersReplaced(context: Context, members: readonly Member[]) {
   const working = members.find(hasQuorum);
@@ -31,14 +31,19 @@ export async function assertAllMembersReplaced(context: Context, members: readon
 /** A member, and what the user has agreed to erase on it. */
 type Target = Member & { readonly partitions: readonly Partition[] };
 
-/** A member only joins again while most others work, so the second round normally is the last. */
+/**
+ * How often the wipes are sent. A wiped member only rejoins while most other members work, so the
+ * second round is normally the last.
+ */
 const maxRounds = 3;
 
 /**
- * Saves the members' data, and wipes all members. One that comes back empty while the
- * others still work joins them again, so the wipes are sent together, and repeated for such a member.
+ * Saves the members' data, and wipes all members. A member that comes back empty while the others
+ * still work would rejoin them. So the wipes are sent together, and repeated for any member that
+ * has rejoined.
  *
- * @param targets - As they are after the prompt, so that the copies have the latest writes.
+ * @param targets - The members as read after the user has confirmed, so that the copies have the
+ *   latest writes.
  * @param awaitReboot - Waits until a member no longer has the boot ID of its `machine`.
  */
 export async function wipeTogether(
@@ -55,7 +60,8 @@ export async function wipeTogether(
     await sendWipes(context, pending);
   };
   const withData = pending.filter((each) => hasQuorum(each) || each.etcd === "failing-with-data");
-  // Like a reset, it never queues for the lease, which a rollout releases between two nodes.
+  // Like a reset, never wait for the Lease that excludes other runs, because a rollout releases the
+  // Lease between two nodes.
   if (pending.some(hasQuorum))
     await withLeaseIfAvailable(context, "a restore", (recheck) => saveAndWipe(withData, recheck));
   else await saveAndWipe(withData);
@@ -70,7 +76,7 @@ export async function wipeTogether(
       .map((target, index) => ({ ...target, ...current[index] }))
       .filter(({ etcd, partitions }) => etcd !== "empty" && partitions.length > 0);
     if (pending.length === 0 || round === maxRounds) return;
-    // A member that has joined again has nothing new, unless the old cluster still works.
+    // A member that has joined again has no new data to save, unless the old cluster still works.
     await saveAndWipe(pending.filter(hasQuorum));
   }
 }

@@ -200,8 +200,9 @@ async function planMembers(context: Context, restore: Restore): Promise<PlannedM
 }
 
 /**
- * A new disk gets the declared config, and the other members keep theirs. API servers may be one
- * minor version apart, and no upgrade closes a wider gap.
+ * Checks that a reinstalled member's Kubernetes version fits that of the other members. A
+ * reinstalled member gets the declared config, and the others keep their configs. API servers may
+ * be one minor version apart, and no upgrade closes a wider gap.
  *
  * @see https://kubernetes.io/releases/version-skew-policy/#kube-apiserver
  */
@@ -219,8 +220,9 @@ function assertVersionsFit(members: readonly Member[]): void {
 }
 
 /**
- * Checks that a new disk gets the other members' cluster-wide immutable settings, which `pulumi up`
- * would refuse to align later. It can finish the rotation of a token, so those may differ.
+ * Checks that a reinstalled member gets the other members' cluster-wide immutable settings, which
+ * `pulumi up` would refuse to align later. Tokens may differ, because `pulumi up` can finish their
+ * rotation.
  */
 function assertSettingsFit(members: readonly Member[]): void {
   for (const { node } of members.filter(({ machine }) => !machine)) {
@@ -244,7 +246,7 @@ function assertSettingsFit(members: readonly Member[]): void {
   }
 }
 
-/** All wipes together, so that no member counts as the copy of another. */
+/** Combines all wipes in one command, so that no wiped member counts as holding another's copy. */
 const wipesOf = (context: Context, members: readonly PlannedMember[]): WipeCommand => ({
   wipes: members.flatMap(({ node, machine, partitions }) =>
     machine

@@ -41,8 +41,9 @@ const readBootId = (context: Context, node: NodeSpec) =>
   waitFor(context, nameOf(node), () => context.talos.bootId(node.address));
 
 /**
- * Makes the restored etcd usable, and takes a snapshot of it. Otherwise the newest snapshot would be
- * one of the replaced cluster, which `status` would name and the snapshot gate could accept.
+ * Makes the restored etcd usable, and takes a snapshot of it. Otherwise the newest snapshot would
+ * be from the replaced cluster, and `status` and the next upgrade could take it for a current
+ * backup.
  */
 export async function finishEtcd(context: Context, node: NodeSpec): Promise<void> {
   await disarmAlarms(context, node);
@@ -52,8 +53,8 @@ export async function finishEtcd(context: Context, node: NodeSpec): Promise<void
 }
 
 /**
- * Disarms the alarms that came with the snapshot, under which etcd rejects writes. They are about
- * the old members: the new ones all start from the same data.
+ * Disarms the alarms that came with the snapshot, under which etcd rejects writes. The alarms are
+ * about the old members: the new members all start from the same data.
  */
 export function disarmAlarms(context: Context, node: NodeRef): Promise<void> {
   const { address } = node;
@@ -93,7 +94,7 @@ export async function resynchronizeNodes(
       if (!isControlPlane(node) && (await readBootId(context, node)) === bootIds[node.hostname])
         // "resync" skips the drain, because the kubelet would not notice the evictions.
         await rebootNode(tracked, node, { peers, batch: undefined, disruption: "resync" });
-      // A restore changes no config, so passing once is enough.
+      // A restore changes no config, so the health checks need to pass only once.
       else await resumeVerification(tracked, node, { minReadySeconds: 0 });
       await recordIfDeclared(tracked, node);
     }).finally(onProgress);

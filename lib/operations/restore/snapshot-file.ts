@@ -25,7 +25,7 @@ export interface VerifiedSnapshot {
   readonly hasChecksum: boolean;
   /** etcd's members when it was taken. */
   readonly members: readonly { readonly hostname: string; readonly address: string }[];
-  /** Why a control plane node with this config cannot use it; undefined if it can. */
+  /** Why a control plane node with this config cannot use the snapshot. Undefined if it can. */
   findKeyProblem(machineConfig: string): string | undefined;
 }
 
