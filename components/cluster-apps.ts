@@ -29,7 +29,9 @@ export interface ClusterAppsArgs {
   readonly flux?: ObservedFlux;
   /** How steps reach the cluster. */
   readonly access: AppAccess;
-  /** The rollout's steps that the CNI's release, and that the other releases, wait for. */
+  /**
+   * The rollout's steps that the CNI's release (`cni`) and the other releases (`others`) wait for.
+   */
   readonly waitsFor: Readonly<Record<"cni" | "others", readonly pulumi.Resource[]>>;
 }
 
@@ -82,7 +84,10 @@ export class ClusterApps extends pulumi.ComponentResource {
     this.registerOutputs(pulumi.runtime.isDryRun() ? {} : this.#reportFluxAtEnd());
   }
 
-  /** Reports on Flux once all apps are done. Returns no outputs, but Pulumi waits for them. */
+  /**
+   * Reports on Flux once all apps are done. Returns an empty set of outputs that resolves after the
+   * report, so that Pulumi waits for the report.
+   */
   #reportFluxAtEnd(): pulumi.Output<pulumi.Inputs> {
     const { stack, access } = this.#args;
     const hasChanged = this.#writers.some((each) => each instanceof Step && each.hasWork);
@@ -95,7 +100,10 @@ export class ClusterApps extends pulumi.ComponentResource {
     return pulumi.unsecret(reported);
   }
 
-  /** Returns the corrections of these objects or releases, if any of them is outdated. */
+  /**
+   * Says which of these objects or releases are outdated, and which Flux objects are failing, for
+   * the step that corrects them. Undefined if none is outdated.
+   */
   #correctionsOf(ids: readonly string[]): Corrections | undefined {
     const { flux } = this.#args;
     const outdated = ids.filter((id) => flux?.outdated.includes(id));
@@ -105,8 +113,8 @@ export class ClusterApps extends pulumi.ComponentResource {
   }
 
   /**
-   * Creates a release, and the objects in its `after/` folder. They are siblings of the release
-   * rather than its children, so that releases that depend on it do not also wait for them.
+   * Creates a release, and the objects in its `after/` folder. The objects are siblings of the
+   * release rather than its children, so that dependent releases do not also wait for the objects.
    */
   #createRelease(release: Release, after: readonly pulumi.Resource[]): HelmRelease {
     const { stack, access } = this.#args;

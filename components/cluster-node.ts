@@ -86,10 +86,10 @@ export function describeNodes(cluster: Cluster, submit: Submit): ClusterNode[] {
 }
 
 /**
- * Returns a function that submits each schematic once. The cluster's own submissions are of no use
- * here, because the cluster waits for the machines.
+ * Returns a function that submits each schematic once. The cluster's own `Schematic` resources
+ * cannot be used, because the cluster waits for the machines, which need the images.
  *
- * @param secrets - What a step must not print.
+ * @param secrets - The secret values that a step must not print.
  */
 export function schematicSubmitter(imageFactoryUrl: string, secrets: readonly string[]): Submit {
   const submitted = new Map<string, Schematic>();
@@ -97,7 +97,7 @@ export function schematicSubmitter(imageFactoryUrl: string, secrets: readonly st
     const component =
       submitted.get(schematic.id) ??
       new Schematic(
-        // A step's hooks are named after it, and must differ from those of the cluster's step.
+        // The prefix keeps this step's hook names apart from those of the cluster's schematic step.
         `boot-${schematic.id.slice(0, 12)}`,
         { schematic, imageFactoryUrl, secrets },
         { providers: pluginProviders(imageFactoryUrl) },

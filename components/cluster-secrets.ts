@@ -20,11 +20,16 @@ export interface ClusterSecretsArgs {
 
 /** The client credentials that are derived from the secrets bundle. All outputs are secret. */
 export class ClusterSecrets extends pulumi.ComponentResource {
-  /** For the stack's resources and steps. They change only with the CA. */
+  /**
+   * The Talos API credentials for the stack's resources and steps. They change only with the CA.
+   */
   readonly talosCredentials: pulumi.Output<Credentials>;
-  /** For a preview that has to read the cluster before a node has issued a certificate. */
+  /**
+   * Kubernetes credentials for a preview that has to read the cluster before a node has issued a
+   * certificate.
+   */
   readonly kubernetesCredentials: pulumi.Output<Credentials>;
-  /** For users. Its certificate is renewed twice a year. */
+  /** The talosconfig for users. Its certificate is renewed twice a year. */
   readonly talosconfig: pulumi.Output<string>;
 
   constructor(name: string, args: ClusterSecretsArgs, opts?: pulumi.ComponentResourceOptions) {

@@ -53,7 +53,8 @@ export class HelmRelease extends pulumi.ComponentResource {
     const inputs = {
       // Otherwise Helm reuses the previous values when none are declared.
       resetValues: true,
-      // A refresh makes Pulumi forget a failure. A changed input makes it try again.
+      // A refresh makes Pulumi forget a failed upgrade, so change an input to make Pulumi try
+      // again.
       description: failedRevision ? `Upgrade after failed revision ${failedRevision}` : undefined,
     };
     // Neither input may cause an upgrade unless it is needed, for example after an import.
@@ -112,10 +113,10 @@ export class HelmRelease extends pulumi.ComponentResource {
  * Returns a hook that refuses an unsafe install or upgrade, deletes the revisions that a killed run
  * left pending, upgrades the CRDs, and undoes a failed upgrade. It does not run in a preview.
  *
- * Hooks are the only code outside a step that writes to the cluster. This has to run exactly when the
- * provider installs or upgrades the release, and only Pulumi's engine knows that: it also depends
- * on a refresh, an import or an earlier failure. A step would have to guess, and a wrong guess
- * would replace the CRDs of a release that stays as it is.
+ * Hooks are the only code outside a step that writes to the cluster. This hook has to run exactly
+ * when the provider installs or upgrades the release. Only Pulumi's engine knows when that is,
+ * because the decision also depends on a refresh, an import or an earlier failure. A step would
+ * have to guess, and a wrong guess would replace the CRDs of a release that stays as it is.
  */
 function preparationHook(
   resourceName: string,
@@ -132,7 +133,10 @@ function preparationHook(
   });
 }
 
-/** Returns a hook that quotes a failed release's pods, which the provider's error does not. */
+/**
+ * Returns a hook that says why a failed release's pods are not ready, which the provider's error
+ * omits.
+ */
 function explanationHook(resourceName: string, { release, access }: HelmReleaseArgs) {
   return new pulumi.ErrorHook(`${resourceName}-on-error`, async () => {
     if (pulumi.runtime.isDryRun()) return false;

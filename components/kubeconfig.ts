@@ -49,7 +49,8 @@ export class Kubeconfig extends pulumi.ComponentResource {
       clientKey: key,
     }));
 
-    // Only a hook can tell that a resource is new. The engine calls it before it returns the URN.
+    // Only a hook can tell that a resource is new. The engine calls the hook before returning the
+    // URN.
     let isNew = false;
     const markNew = () => {
       isNew = true;
@@ -111,7 +112,10 @@ function verifyAnswer(
   throwForPulumi(error);
 }
 
-/** Sorts by hostname, as the etcd bootstrap does, so that every run picks the same node. */
+/**
+ * Selects the control plane node that issues the certificate. Sorts by hostname, as the etcd
+ * bootstrap does, so that every run picks the same node.
+ */
 function selectIssuer(nodes: readonly NodeSpec[]): NodeSpec {
   const controlPlane = sortByHostname(nodes.filter(isControlPlane));
   return (controlPlane.find(({ paused }) => !paused) ?? controlPlane[0]) as NodeSpec;

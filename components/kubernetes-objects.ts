@@ -19,8 +19,9 @@ interface ObjectsArgs {
 /**
  * Creates a resource for each Kubernetes object. Pulumi updates them, but never deletes them.
  *
- * They have no component of their own, and their names leave out the kind, which is in their type.
- * Otherwise a long kind would push Pulumi's Status column out of a terminal with 100 columns.
+ * The resources have no component of their own, and their names leave out the kind, which is in
+ * their type. Otherwise a long kind would push Pulumi's Status column out of a terminal with 100
+ * columns.
  */
 export function manageObjects(
   { objects, wait, kubeconfig }: ObjectsArgs,
@@ -69,7 +70,7 @@ const contentFields = ["spec", "data", "stringData", "binaryData"];
  * what others wrote. For example, `kubectl apply` copies a Secret's values into an annotation.
  *
  * The content that a manifest declares stays readable, except in a Secret: Pulumi's diff takes old
- * values from the outputs. It can only encrypt top-level fields.
+ * values from the outputs. Pulumi can only encrypt top-level fields.
  */
 function secretOutputsOf(object: KubernetesObject): string[] {
   const isReadable = (field: string) => object.kind !== "Secret" && field in object;

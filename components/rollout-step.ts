@@ -11,9 +11,9 @@ import { secretsToHide } from "./step-secrets.ts";
 /** What all steps of one run's rollout share. */
 export interface Rollout {
   readonly cluster: ClusterSettings;
-  /** For the Talos API. */
+  /** The credentials for the Talos API. */
   readonly credentials: pulumi.Input<Credentials>;
-  /** Has the secrets that a step must not print. */
+  /** The source of the secret values that a step must not print. */
   readonly stack: Parameters<typeof secretsToHide>[0];
   /** What the plan allows each step to do, by its name. A step without work has no approval. */
   readonly approvals: ReadonlyMap<string, Approval | undefined>;

@@ -12,7 +12,7 @@ export interface SchematicArgs {
   readonly schematic: DeclaredSchematic;
   /** The Image Factory that the Talos provider is configured with. */
   readonly imageFactoryUrl: string;
-  /** What a step must not print. */
+  /** The secret values that a step must not print. */
   readonly secrets: readonly string[];
 }
 
@@ -40,7 +40,8 @@ export class Schematic extends pulumi.ComponentResource {
       const { stdout } = new Step(name, { request, trigger }, { parent: this });
       this.id = pulumi.unsecret(stdout).apply((json) => (JSON.parse(json) as SchematicResult).id);
     } else {
-      // The URL is a setting of the provider, whose change alone would not submit anything.
+      // Submit the schematic again when the URL changes. The URL is a setting of the provider, so
+      // changing it would not otherwise affect this resource.
       const options = { parent: this, replacementTrigger: imageFactoryUrl };
       this.id = new talos.imagefactory.Schematic(name, { schematic: text }, options).id;
     }

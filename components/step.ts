@@ -18,10 +18,11 @@ import { type LastRun, lastRunReader } from "./program/last-run.ts";
  * | `new-or-missing` | runs | no | runs | CRDs, and what Flux takes over |
  * | `new` | runs | no | never has any | `backup` |
  *
- * A step has work if the plan has something for it to do, and so gives it an approval
- * (`lib/rollout/plan/steps.ts`). A `new-or-missing` step has work if something that it creates is
- * missing from the cluster, or if `up` could not read that. While Flux has never synced, a sync
- * object that differs from its file counts as missing (`lib/releases/flux/takeover.ts`).
+ * A step has work if the plan has something for it to do, and so gives it an `Approval`, which
+ * lists what the step may do (`lib/rollout/plan/steps.ts`). A `new-or-missing` step has work if
+ * something that it creates is missing from the cluster, or if `up` could not read that. While Flux
+ * has never synced, a sync object that differs from its file counts as missing
+ * (`lib/releases/flux/takeover.ts`).
  *
  * Pulumi does not record a run that fails. So the step runs again in the next `up` if it is still
  * new or changed, or still has work. `talos-cluster.ts` shows what each step waits for.
@@ -42,11 +43,12 @@ export interface StepArgs {
   /** What the step does. It is encrypted in Pulumi's state. */
   readonly request: WithInputs<StepRequest>;
   /**
-   * How a step of the rollout does it. A change of these does not run the step. So one that runs
-   * without work has those of its first run, or of its last run with work.
+   * Settings for a rollout step, such as timeouts. Changing them does not run the step. So a step
+   * that runs without planned work uses the settings of its first run, or of its last run with
+   * work.
    */
   readonly settings?: RunSettings;
-  /** When it runs. */
+  /** When the step runs. */
   readonly trigger: Trigger;
 }
 
@@ -65,7 +67,7 @@ const command = isSourceCheckout
  * A `Command` cannot detect drift: Pulumi only runs it when its inputs change. So a step that has
  * work gets a new run token in the variable `RUN`. Without work, changes to `RUN` are ignored, so
  * that dropping the previous token does not run the step. Pulumi then passes the previous token
- * again, so a step of the rollout records which one it has used.
+ * again, so a step of the rollout records which token it has used.
  */
 export class Step extends Command {
   /** Whether the step runs even if its request is unchanged. */
@@ -81,7 +83,7 @@ export class Step extends Command {
     super(
       name,
       {
-        // An update runs this too.
+        // The command plugin also runs `create` for an update.
         create: trigger.when === "planned" ? `[ -z "$RUN" ] || ${command}` : command,
         stdin,
         environment: {
@@ -122,7 +124,8 @@ function runTokenOf(trigger: Trigger): string | undefined {
 
 function inputsIgnoredWithoutWork({ when }: Trigger): string[] {
   if (when === "new-or-changed") return ["environment.RUN", "environment.RUN_SETTINGS"];
-  // Do not list them. For a top-level input that is ignored by name, the command plugin compares the
-  // old input with the old output, and an output that is secret never equals its plain input.
+  // Ignore all inputs with a wildcard, and not by name. For a top-level input that is ignored by
+  // name, the command plugin compares the old input with the old output, and an output that is
+  // secret never equals its plain input.
   return ["*"];
 }

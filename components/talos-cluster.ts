@@ -15,16 +15,18 @@
  * A worker gets its Talos version and its config in one step. In a new cluster, the nodes' steps
  * wait only for the schematics and secrets, except that workers keep to `maxUnavailableWorkers`.
  *
- * No node is Ready without a CNI. So unless it is known to be healthy, `ready` waits for the CNI,
- * and the other releases wait for it and for the nodes' configs. If the CNI of a running cluster is
- * missing or unhealthy, its release may be the repair, and does not even wait for `bootstrap`.
+ * No node is Ready without a CNI. So unless the CNI is known to be healthy, `ready` waits for the
+ * CNI, and the other releases wait for the CNI and for the nodes' configs. If the CNI of a running
+ * cluster is missing or unhealthy, its release may be the repair, and does not even wait for
+ * `bootstrap`.
  *
- * The user's provider takes the place of the other releases. If the stack has no CNI, the user's
- * resources may be one, so it takes the place of the CNI's release.
+ * The user's provider (`cluster.provider`) waits for the same resources as the other releases. If
+ * the stack has no CNI, the user's resources may install a CNI, so the provider waits only for what
+ * the CNI's release would wait for.
  *
  * With `--target`, Pulumi fails with "Duplicate resource URN" if an untargeted resource is
  * registered before one that it depended on in the last update. So a preview must have the same
- * dependencies as an update, and dropping one between runs has that price.
+ * dependencies as an update, and dropping a dependency between runs can cause that error.
  */
 
 import { Provider } from "@pulumi/kubernetes/provider.js";
@@ -108,7 +110,7 @@ export class TalosCluster extends pulumi.ComponentResource {
   #provider: Provider | undefined;
 
   /**
-   * @param name - The resource's name in Pulumi. The cluster's own is `phoebe:clusterName`.
+   * @param name - The resource's name in Pulumi. The cluster's own name is `phoebe:clusterName`.
    * @throws {pulumi.RunError} If the program has already created a `TalosCluster`.
    */
   constructor(name: string, { stack }: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
@@ -116,7 +118,8 @@ export class TalosCluster extends pulumi.ComponentResource {
     const providers = pluginProviders(stack.imageFactoryUrl);
     super("phoebe:index:TalosCluster", name, {}, pulumi.mergeOptions(opts, { providers }));
 
-    // The plan reads the machines. A resource gets its URN once its dependencies exist.
+    // Wait for `dependsOn`, because planning reads the machines. This component gets its URN once
+    // its dependencies exist.
     const machinesExist = opts?.dependsOn ? awaitOutput(this.urn) : Promise.resolve("");
     const created = machinesExist.then(async () => {
       const planned = await stack.plan();
@@ -130,9 +133,10 @@ export class TalosCluster extends pulumi.ComponentResource {
   }
 
   /**
-   * A Kubernetes provider for your own resources, with an administrator's credentials. They wait
-   * for the nodes' changes and the CNI. If the stack has no CNI they may install one, and so do not
-   * wait for Ready nodes. To wait for the other apps too, add `dependsOn: cluster`.
+   * A Kubernetes provider for your own resources, with an administrator's credentials. Those
+   * resources wait for the nodes' changes and the CNI. If the stack has no CNI, they may install a
+   * CNI, and so do not wait for Ready nodes. To wait for the other apps too, add
+   * `dependsOn: cluster`.
    *
    * A new endpoint, certificate or CA updates the provider, and replaces no resource. It connects
    * to a control plane node, and otherwise has Pulumi's default settings. It is created when this
@@ -142,8 +146,9 @@ export class TalosCluster extends pulumi.ComponentResource {
    * new k8s.core.v1.Namespace("web", { metadata: { name: "web" } }, { provider: cluster.provider });
    */
   get provider(): Provider {
-    // Each provider is a process that downloads the API's schema, in every preview. The stack's own
-    // is not shared: it takes over objects that exist, and knows only the stack's charts.
+    // Create the provider only on demand, because each provider is a process that downloads the
+    // API's schema in every preview. The stack's own provider is not shared with users, because it
+    // takes over existing objects, and knows only the stack's charts.
     this.#provider ??= new Provider(
       "provider",
       connectionSettings({

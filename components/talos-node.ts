@@ -10,7 +10,9 @@ export interface TalosNodeArgs {
   readonly node: NodeSpec;
   /** The version that the control plane has to run before the node gets its config. */
   readonly kubernetesVersion: string;
-  /** What a control plane node's upgrade waits for. A worker's is part of its `config` step. */
+  /**
+   * What a control plane node's upgrade waits for. A worker upgrades as part of its `config` step.
+   */
   readonly upgradeAfter?: Dependencies;
   /** What the node's installation, or a change of its config, waits for. */
   readonly configureAfter: Dependencies;

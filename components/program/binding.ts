@@ -1,6 +1,6 @@
 /**
- * Binds an update to the previews that the user has confirmed: that of the same `pulumi up`, and
- * the one that `PHOEBE_PLAN` names.
+ * Keeps an update from doing more than the user has confirmed, in the preview of the same
+ * `pulumi up` and in the saved plan that `PHOEBE_PLAN` names.
  */
 
 import * as pulumi from "@pulumi/pulumi";
@@ -23,17 +23,20 @@ import type { Limits } from "../../lib/rollout/plan/limits.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { log, warned } from "./log.ts";
 
-/** A preview that binds this run. */
+/** A preview that limits what this run may do. */
 export interface ConfirmedPreview {
-  /** For messages. */
+  /** The preview's name in messages. */
   readonly name: string;
   readonly binding: Binding;
-  /** The content of a file that others may have edited. The run's own preview has none. */
+  /**
+   * The content of a saved plan, whose signature is checked because others may have edited the
+   * file. Undefined for the run's own preview.
+   */
   readonly content?: object;
 }
 
 /**
- * Reads the previews that bind this run, oldest first. Call it once, before the first warning.
+ * Reads the previews that limit this run, oldest first. Call it once, before the first warning.
  *
  * @throws {UserError} If a file cannot be read.
  */
@@ -53,7 +56,7 @@ export function readConfirmedPreviews(): ConfirmedPreview[] {
 /**
  * Returns the limits that the previews set.
  *
- * @throws {UserError} If one of them was made from other files or secrets, or was edited.
+ * @throws {UserError} If a preview was made from other files or secrets, or was edited.
  */
 export function limitsFrom(previews: readonly ConfirmedPreview[], stack: OpenedStack): Limits[] {
   return previews.map(({ name, binding, content }) => {
@@ -63,7 +66,7 @@ export function limitsFrom(previews: readonly ConfirmedPreview[], stack: OpenedS
   });
 }
 
-/** Leaves a preview's limits for the update that may follow it, and returns what it has left. */
+/** Saves a preview's limits and input digests for the update that may follow, and returns them. */
 export function bindUpdate(stack: OpenedStack, limits: Limits): Binding {
   const binding = { ...identify(stack), limits };
   const warn = (cause: string) =>

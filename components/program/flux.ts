@@ -13,8 +13,8 @@ const waitSeconds = 30;
  * Quotes the `Ready` conditions of Flux's sync objects at the end of a run. It does not fail the
  * run, because the cause may be in the repository.
  *
- * @param hasChanged - Whether the run has created or corrected an app. It then waits for Flux, and
- *   also reports success.
+ * @param hasChanged - Whether the run has created or corrected an app. If so, this function waits
+ *   for Flux, and also reports success.
  */
 export async function reportFlux(
   kubeconfig: string,

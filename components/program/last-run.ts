@@ -9,7 +9,7 @@ import { awaitOutput } from "./await-output.ts";
 /** A step's last successful run. */
 export interface LastRun {
   readonly request: StepRequest;
-  /** Pulumi only reveals it for a step that is going to run again. */
+  /** The step's output. Pulumi only reveals the output of a step that is going to run again. */
   readonly result?: StepRecord;
 }
 

@@ -64,7 +64,7 @@ export async function loadStack(): Promise<LoadedStack> {
   }
 }
 
-// Only the first call would find the preview that binds this run.
+// Load only once: reading the preview's file deletes it, so a second load would find no limits.
 const loadSelectedStack = oncePerRun(async (): Promise<LoadedStack> => {
   registerCredentials(process.env);
   const previews = readConfirmedPreviews();

@@ -1,4 +1,4 @@
-/** What the program tells the user. It all passes the filter for secrets. */
+/** Prints the program's messages, with secrets redacted. */
 import { writeSync } from "node:fs";
 import { inspect } from "node:util";
 import * as pulumi from "@pulumi/pulumi";
@@ -33,7 +33,10 @@ export function printNow(text: string): void {
   }
 }
 
-/** Rethrows an error for Pulumi to print: a `UserError` without a stack trace, a bug with one. */
+/**
+ * Rethrows an error for Pulumi to print: a `UserError` without a stack trace, any other error with
+ * its stack trace.
+ */
 export function throwForPulumi(error: unknown): never {
   const text = filterText(error instanceof UserError ? error.message : inspect(error));
   // Inside an `apply`, Pulumi prints the stack even of a RunError.

@@ -8,8 +8,8 @@ import { projectRoot } from "../../lib/util/paths.ts";
 /**
  * Whether `setMocks` has been called. No setting or variable can make this true.
  *
- * @throws {UserError} If Pulumi's engine runs the program too. It would see no resources, and
- *   delete those in its state.
+ * @throws {UserError} If Pulumi's engine runs the program too. The engine would see no resources,
+ *   and delete the resources in its state.
  */
 export function isMocked(): boolean {
   // Not `instanceof`: the test may have called another copy of @pulumi/pulumi.

@@ -24,8 +24,9 @@ import { reportPlan } from "./report.ts";
  * Reads the selected stack's files and secrets.
  *
  * @param settings - The stack's configuration values, of which `cluster` is the validated form.
- * @param secureValues - The decrypted values among them, which the steps must not print either.
- * @param previews - The previews that bind this run.
+ * @param secureValues - The decrypted `secure:` values in `settings`, which the steps must not
+ *   print either.
+ * @param previews - The confirmed previews that limit what this run may do.
  * @returns A function that compares the stack with the cluster.
  * @throws {UserError} If a tool is missing, a file is invalid, the secrets cannot be read, or the
  *   inputs differ from those of a preview.
@@ -71,7 +72,8 @@ async function planAndReport(stack: OpenedStack, limits: readonly Limits[]): Pro
   // An update reports on Flux at its end, in `reportFlux`.
   const failing = planned.flux?.readiness?.filter(({ state }) => state === "failing") ?? [];
   if (mode === "preview") for (const each of failing) log("warn", formatReadiness(each));
-  // `reportPreview` raises these limits. Should it not run, the update must still have some.
+  // Save provisional limits, so that the update has limits even if `reportPreview` never runs.
+  // `reportPreview` replaces them with limits that take Pulumi's state into account.
   if (mode === "preview") bindUpdate(stack, limitsOf(planned.plan, new Map()));
   return planned;
 }

@@ -47,7 +47,7 @@ export interface ProgressRows {
 export function followRun(planned: PlannedStack, rows: ProgressRows): void {
   const { declared } = planned;
   const { cluster } = declared;
-  // A run that resumes this one needs the same names.
+  // The command that resumes this run needs the same `PHOEBE_ALLOW` entries.
   const allowed = readAllowVariable(process.env);
   const command = `${allowed.length > 0 ? `${allowSetting(allowed)} ` : ""}pulumi up`;
   const start = { ...describeRun(), command, ...plannedProgress(declared, planned) };
@@ -72,7 +72,7 @@ export function followRun(planned: PlannedStack, rows: ProgressRows): void {
 
 /**
  * Writes the log of a run that stops before its first step. A run whose files are invalid has no
- * log, because the validated stack says where it goes.
+ * log, because the log's location comes from the validated stack.
  */
 export function logRefusedRun({ clusterName, cacheDir }: Stack, reason: string): void {
   // An interactive `pulumi up` stops in its preview, which looks the same as `pulumi preview`.
@@ -104,7 +104,8 @@ function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
 
   let waitsShown = 0;
   return (run) => {
-    // Without a terminal, Pulumi prints each of these. In one, the short status replaces it at once.
+    // Without a terminal, Pulumi prints each wait message. In a terminal, the short status below
+    // replaces the message at once.
     for (const { hostname = "", line } of run.waitLog?.slice(waitsShown) ?? [])
       show(nodeRows.get(hostname) ?? rows.cluster, line);
     waitsShown = run.waitLog?.length ?? 0;

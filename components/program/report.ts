@@ -35,7 +35,7 @@ export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
     ? [...formatWork(plan), ...formatOtherSteps(plan, steps)]
     : [];
   if (work.length > 0) log("info", work.join("\n"));
-  // Pulumi labels each of them as a warning.
+  // No "Warning:" prefix is needed, because Pulumi labels each message as a warning.
   for (const { text } of warningsAndStopsOf(plan)) log("warn", text);
 }
 
