@@ -45,7 +45,9 @@ export async function findPassingProbes(
 
   const faults = conditions.filter(({ status }) => status !== "True");
   for (const text of new Set(faults.map((fault) => quoteFault(fault, [config]))))
-    context.log(`not checked after the change of ${node.hostname}, because already now ${text}`);
+    context.log(
+      `${node.hostname} fails a check before its change, so that check is skipped: ${text}`,
+    );
   return conditions.filter((each) => !faults.includes(each)).map(({ type }) => type);
 }
 
