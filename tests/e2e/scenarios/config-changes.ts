@@ -1,6 +1,8 @@
 /** Config changes on a running cluster. One that breaks a node never reaches the next node. */
+
 import { expect } from "vitest";
 import { exitCodes } from "../../../cli/exit-codes.ts";
+import { oneLine } from "../assertions.ts";
 import { type Lab, step } from "../lab.ts";
 import { killUpAt } from "../processes.ts";
 
@@ -36,7 +38,7 @@ export async function changeConfigs(lab: Lab): Promise<void> {
       "patches/controller/etcd.yaml",
       'cluster: { etcd: { extraArgs: { no-such-argument: "1" } } }\n',
     );
-    const output = await lab.expectUpFails(120);
+    const output = oneLine(await lab.expectUpFails(120));
     expect(output).toMatch(
       /first-c1 .* failed verification with its new config \(cluster\.etcd\.extraArgs/,
     );
@@ -61,7 +63,9 @@ export async function changeConfigs(lab: Lab): Promise<void> {
     );
 
     await killUpAt(lab, /first-c1 .* to be healthy/);
-    expect(await lab.expectUpFails(30)).toMatch(/first-c1 .* to be healthy: .*kube-apiserver/);
+    expect(oneLine(await lab.expectUpFails(30))).toMatch(
+      /first-c1 .* failed verification.*kube-apiserver/,
+    );
     expect(await lab.machineConfig(c2.address)).not.toContain("no-such-argument");
   });
 

@@ -2,7 +2,7 @@
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { overlappingDowntimes } from "../assertions.ts";
+import { oneLine, overlappingDowntimes } from "../assertions.ts";
 import { type Lab, type LabNode, step } from "../lab.ts";
 
 /**
@@ -36,8 +36,8 @@ export async function upgradeDespiteFaults(
 
   await step("a node that cannot pull the installer is not disrupted", async () => {
     await lab.fault(first, "refuse-pull");
-    expect(await lab.expectUpFails()).toMatch(
-      new RegExp(`${first} .* was not touched, because it cannot pull`),
+    expect(oneLine(await lab.expectUpFails())).toMatch(
+      new RegExp(`${first} .* cannot pull`),
     );
     expect(await upgradeCounts()).toEqual([0, 0, 0]);
     await lab.fault(first, "clear");
@@ -47,7 +47,7 @@ export async function upgradeDespiteFaults(
     const backups = join(lab.folder, "backups");
     rmSync(backups, { recursive: true });
     await lab.fault(third, "wipe-on-boot");
-    expect(await lab.expectUpFails(60)).toMatch(
+    expect(oneLine(await lab.expectUpFails(60))).toMatch(
       new RegExp(`${third} .* came back in maintenance mode.*generation`),
     );
     expect(await upgradeCounts()).toEqual([1, 1, 1]);

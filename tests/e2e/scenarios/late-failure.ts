@@ -1,5 +1,7 @@
 /** A worker that breaks shortly after its upgrade stops the rollout. */
+
 import { expect } from "vitest";
+import { oneLine } from "../assertions.ts";
 import { type Lab, type LabNode, step } from "../lab.ts";
 
 /**
@@ -24,7 +26,7 @@ export async function haltAtDyingKubelet(
     );
     await lab.configure({ nodes: upgraded, minReadySeconds: 15 });
     await lab.fault(first, "kubelet-dies@10s");
-    expect(await lab.expectUpFails(20)).toMatch(
+    expect(oneLine(await lab.expectUpFails(20))).toMatch(
       new RegExp(`${first} .*kubelet.*: cgroup controller cpuset is missing`),
     );
     expect(await lab.machine(second), "the next worker is untouched").toMatchObject({ boots });

@@ -1,9 +1,11 @@
 /** Rotating keys after a leak, as in docs/guides/rotate-credentials.md. */
+
 import { randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { stringify } from "yaml";
+import { oneLine } from "../assertions.ts";
 import { type Lab, step } from "../lab.ts";
 
 /** Needs the nodes edit-c1 and edit-w1. */
@@ -83,7 +85,7 @@ export async function rotateEncryptionKey(lab: Lab): Promise<void> {
 
   await step("replacing the encryption key at once is refused", async () => {
     putNewKeyInSecretsFile();
-    expect(await lab.expectUpFails()).toMatch(/that key is no longer declared/);
+    expect(oneLine(await lab.expectUpFails())).toMatch(/that key is no longer declared/);
     writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(newKey, oldKey));
   });
 

@@ -1,5 +1,7 @@
 /** Edits that Talos rejects, accepts without effect, or that would lock the user out. */
+
 import { expect } from "vitest";
+import { oneLine } from "../assertions.ts";
 import { configDocument } from "../fixtures.ts";
 import { type Lab, step } from "../lab.ts";
 import { killUpAt } from "../processes.ts";
@@ -14,14 +16,14 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
 
   await step("an edit that Talos rejects needs no rollback", async () => {
     edit(configDocument("VolumeConfig", { name: "LOG", provisioning: { maxSize: "1GiB" } }));
-    const output = await lab.expectUpFails(60);
+    const output = oneLine(await lab.expectUpFails(60));
     expect(output).toMatch(/rejects the config: .*"LOG" system volume cannot be changed/);
     expect(output).not.toContain("Rolling back");
   });
 
   await step("a misspelled sysctl, which has no effect, is rolled back", async () => {
     edit(configDocument("SysctlConfig", { params: { "vm.swapiness": "10" } }));
-    expect(await lab.expectUpFails(60)).toMatch(/was rolled back.*vm\.swapiness/);
+    expect(oneLine(await lab.expectUpFails(60))).toMatch(/was rolled back.*vm\.swapiness/);
     expect(await workerConfig()).toBe(original);
   });
 
@@ -29,7 +31,9 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
     const portSelector = { ports: [50000], protocol: "tcp" };
     const ingress = [{ subnet: "198.51.100.0/24" }];
     edit(configDocument("NetworkRuleConfig", { name: "apid", portSelector, ingress }));
-    expect(await lab.expectUpFails(20)).toMatch(/plan-w1 .* has reverted to its previous one/);
+    expect(oneLine(await lab.expectUpFails(20))).toMatch(
+      /plan-w1 .* has reverted to its previous config/,
+    );
     expect(await workerConfig()).toBe(original);
   });
 
@@ -68,7 +72,7 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
       "patches/controller/api.yaml",
       configDocument("KubeAuditPolicyConfig", { configuration }),
     );
-    expect(await lab.expectUpFails(600)).toMatch(
+    expect(oneLine(await lab.expectUpFails(600))).toMatch(
       /was rolled back.*RenderConfigsStaticPodController keeps failing: .*unknown field "omitStage"/,
     );
     expect(await lab.machineConfig(controlPlane.address)).toBe(before);
@@ -79,7 +83,7 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
       "patches/controller/api.yaml",
       configDocument("KubeAPIServerConfig", { extraArgs: { "no-such-flag": "1" } }),
     );
-    expect(await lab.expectUpFails(600)).toMatch(
+    expect(oneLine(await lab.expectUpFails(600))).toMatch(
       /was rolled back.*kube-apiserver failed: .*unknown flag: --no-such-flag/,
     );
   });
