@@ -502,14 +502,16 @@ export class Talosctl implements TalosClient {
       return true;
     } catch (error) {
       if ((error as Error).message.includes("unknown flag: --no-reboot")) return false;
-      throw error;
+      throw withoutInstallerLog(error, address);
     }
   }
 
   async upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }) {
     const flags = [!how.kexec && argv`--reboot-mode=powercycle`, how.force && argv`--force`];
     const args = argv`upgrade --image ${image} --drain=false --wait=false ${flags}`;
-    await this.call(address, args, { timeout: hourInSeconds });
+    await this.call(address, args, { timeout: hourInSeconds }).catch((error) => {
+      throw withoutInstallerLog(error, address);
+    });
   }
 
   async reboot(address: string, { kexec } = { kexec: true }) {
@@ -565,6 +567,17 @@ export class Talosctl implements TalosClient {
     };
     await this.call(address, args, { timeout: 4 * hourInSeconds, onLine });
   }
+}
+
+/**
+ * Reduces the error of a failed installer to the installer's last line, which has the cause.
+ * talosctl relays the whole log, each line after the node's address, and then the exit code.
+ */
+function withoutInstallerLog(error: unknown, address: string): unknown {
+  if (!(error instanceof ClientError)) return error;
+  const lines = error.message.split(`${address}: `);
+  const cause = lines[lines.findIndex((line) => /^Exit code: [1-9]/.test(line)) - 1]?.trim();
+  return cause ? new ClientError(error.kind, `the installer failed: ${cause}`) : error;
 }
 
 function imageFlag(component: string, repository: string): Arguments {

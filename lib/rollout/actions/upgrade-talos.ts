@@ -55,7 +55,7 @@ export async function installUpgrade(
 const notInstalled = (node: NodeSpec, cause: string): Stop => ({
   code: "not-installed",
   nodes: [node],
-  about: node.installerImage,
+  about: node.talosVersion,
   facts: [cause],
 });
 

@@ -324,8 +324,8 @@ const changes = {
     headline: `${node} came back with another image (Talos ${version})`,
     steps: [{ action: "up" }],
   }),
-  "not-installed": ({ node, about: image }) => ({
-    headline: `${node} did not install ${image}, and runs its previous system`,
+  "not-installed": ({ node, about: version }) => ({
+    headline: `${node} did not install Talos ${version}, and runs its previous system`,
     steps: [wait, repair("Repair what is quoted above.")],
   }),
   "previous-system": ({ node, about: image }) => ({

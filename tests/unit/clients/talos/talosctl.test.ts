@@ -322,3 +322,12 @@ test("a Talos that does not tell its version in maintenance mode is unsupported"
   );
   await expect(talos.maintenanceStage(c1)).rejects.toMatchObject({ kind: "unsupported" });
 });
+
+test("a failed installer is quoted by its last line, without the rest of its log", async () => {
+  const log = ["running Talos installer", "Error: no space left on device", "Exit code: 1"];
+  failWith(`${log.map((line) => `${c1}: ${line}`).join(" ")} upgrade failed with exit code 1`);
+  const failure = { message: "the installer failed: Error: no space left on device" };
+  await expect(talos.install(c1, "image")).rejects.toMatchObject(failure);
+  const how = { kexec: false, force: false };
+  await expect(talos.upgrade(c1, "image", how)).rejects.toMatchObject(failure);
+});
