@@ -7,26 +7,33 @@
 import { abbreviate } from "../../util/strings.ts";
 import { formatFinding } from "../format/plan.ts";
 import type { Failure } from "../model/events.ts";
-import { describeCordoned, headlineOf } from "../stop/stop-text.ts";
+import { describeCordoned, headlineOf, type StopFormat } from "../stop/stop-text.ts";
 import { cordonedIn, formatFailure, formatTable } from "./format.ts";
 import { type Progress, type RunProgress, stateOf } from "./state.ts";
 
 /** The ending has to fit a terminal of 24 lines, and the log's path follows it. */
 const maxLines = 23;
 
-/** Shortens the summary. The log has all facts and all changed nodes, in full. */
-const limits = { maxFactLength: 180, abbreviatesChanged: true };
+/** How much of a stop's facts to show, in the order of preference. The log has them in full. */
+const generousLimits: readonly FactLimits[] = [
+  { maxFacts: 3, maxFactLength: 320 },
+  { maxFacts: 3, maxFactLength: 180 },
+  { maxFacts: 2, maxFactLength: 180 },
+];
+const tightestLimits: FactLimits = { maxFacts: 1, maxFactLength: 180 };
+
+type FactLimits = Pick<StopFormat, "maxFacts" | "maxFactLength">;
 
 /** Pulumi indents the block by four columns. */
 const maxColumns = 96;
 
 /** Formats the ending of a `pulumi up` that has finished, failed or been interrupted. */
 export function formatEnding(run: RunProgress, now: number): string[] {
-  const withFacts = (maxFacts: number) => [
+  const withFacts = (limits: FactLimits) => [
     ...formatTable(run, now),
-    ...[...formatBlocked(run), ...formatNextSteps(run, maxFacts)].flatMap(wrap),
+    ...[...formatBlocked(run), ...formatNextSteps(run, limits)].flatMap(wrap),
   ];
-  return [3, 2].map(withFacts).find(fitsTerminal) ?? withFacts(1);
+  return generousLimits.map(withFacts).find(fitsTerminal) ?? withFacts(tightestLimits);
 }
 
 /** Whether the lines fit the terminal, counting the extra rows of lines that the terminal wraps. */
@@ -48,7 +55,7 @@ function formatBlocked(run: RunProgress): string[] {
   ];
 }
 
-function formatNextSteps(run: RunProgress, maxFacts: number): string[] {
+function formatNextSteps(run: RunProgress, limits: FactLimits): string[] {
   const all: readonly (Progress & { hostname?: string })[] = [...run.nodes, run.cluster];
   const cordoned = cordonedIn(run);
   const cordons = describeCordoned(cordoned);
@@ -56,7 +63,8 @@ function formatNextSteps(run: RunProgress, maxFacts: number): string[] {
     .flatMap((each) => each.failure ?? [])
     .sort((a, b) => Number(isConsequence(a)) - Number(isConsequence(b)));
   if (failure) {
-    const lines = formatFailure(failure, { ...limits, maxFacts, cordoned, command: run.command });
+    const format = { ...limits, abbreviatesChanged: true, cordoned, command: run.command };
+    const lines = formatFailure(failure, format);
     const resume =
       typeof failure === "string"
         ? [...cordons, `To resume after that, run ${run.command} again.`]

@@ -79,7 +79,7 @@ function shorten(fact: string, maxLength: number): string {
   if (fact.length <= maxLength) return fact;
   const start = fact
     .slice(0, maxLength * 0.4)
-    .replace(/(:| )[^:]*$/, "$1")
+    .replace(/^(.*: |.* ).*$/, "$1")
     .trimEnd();
   const end = fact.slice(-(maxLength - start.length - 3)).replace(/^[^:]{0,40}: |^\S* /, "");
   return `${start} … ${end}`;

@@ -36,9 +36,7 @@ export async function upgradeDespiteFaults(
 
   await step("a node that cannot pull the installer is not disrupted", async () => {
     await lab.fault(first, "refuse-pull");
-    expect(oneLine(await lab.expectUpFails())).toMatch(
-      new RegExp(`${first} .* cannot pull`),
-    );
+    expect(oneLine(await lab.expectUpFails())).toMatch(new RegExp(`${first} .* cannot pull`));
     expect(await upgradeCounts()).toEqual([0, 0, 0]);
     await lab.fault(first, "clear");
   });
