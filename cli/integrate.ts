@@ -1,19 +1,18 @@
 /**
- * `phoebe integrate`. The templates are the workflow and Renovate rules of phoebe's repository.
+ * `phoebe integrate`. The templates are the workflows and Renovate rules of phoebe's repository.
  * There is then only one copy to test.
  */
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
-import { parseDocument } from "yaml";
-import { helmCli, kubernetesVersions, pulumi, talosctl } from "../lab/tools.ts";
+import { type Document, parseDocument } from "yaml";
+import { helmCli, pulumi, talosctl } from "../lab/tools.ts";
 import { readStackFile, stackFiles } from "../lib/config/settings.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { writeAtomically } from "../lib/util/files.ts";
 import { locateInRepository } from "../lib/util/git.ts";
-import { packageRoot, projectRoot } from "../lib/util/paths.ts";
+import { docLink, packageRoot, projectRoot } from "../lib/util/paths.ts";
 import { readText } from "../lib/util/reader.ts";
-import { sortVersions, versionPattern } from "../lib/util/versions.ts";
-import { newestTalosVersion } from "./ci/command.ts";
+import { newestKubernetesVersion, newestTalosVersion } from "./ci/command.ts";
 import type { StackOptions } from "./command.ts";
 import type { Integration } from "./integrations.ts";
 
@@ -25,8 +24,8 @@ interface GeneratedFile {
   readonly nextStep?: string;
 }
 
-const generators: Record<Integration, (stack: string) => GeneratedFile> = {
-  github: generateWorkflow,
+const generators: Record<Integration, (stack: string) => GeneratedFile | GeneratedFile[]> = {
+  github: generateWorkflows,
   renovate: generateRenovateRules,
   mise: generateMisePins,
 };
@@ -41,7 +40,7 @@ export async function integrate(
   // Read the stack file only to check that the stack exists.
   readStackFile(projectRoot, `Pulumi.${stack}.yaml`);
 
-  for (const { path, text, nextStep } of tools.map((tool) => generators[tool](stack))) {
+  for (const { path, text, nextStep } of tools.flatMap((tool) => generators[tool](stack))) {
     if (existsSync(path)) {
       console.log(`Kept ${relative("", path)}. Move it away to generate it again.`);
       continue;
@@ -53,19 +52,28 @@ export async function integrate(
 
 const readTemplate = (path: string) => readFileSync(join(packageRoot, path), "utf8");
 
-function generateWorkflow(stack: string): GeneratedFile {
+function generateWorkflows(stack: string): GeneratedFile[] {
   const { gitRoot, prefix } = locateInRepository(projectRoot);
   const name = ["phoebe", ...prefix.split("/").filter(Boolean)].join("-");
-  const file = `.github/workflows/${name}.yaml`;
+  const fileOf = (workflowName: string) => `.github/workflows/${workflowName}.yaml`;
+  const toFile = (workflowName: string, workflow: Document): GeneratedFile => {
+    workflow.set("name", workflowName);
+    if (prefix) workflow.setIn(["defaults", "run", "working-directory"], prefix);
+    const text = workflow.toString({ lineWidth: 0 });
+    return { path: join(gitRoot, fileOf(workflowName)), text };
+  };
 
-  const workflow = parseDocument(readTemplate(".github/workflows/preview.yaml"));
-  workflow.set("name", name);
-  workflow.setIn(["env", "STACK"], stack);
+  const preview = parseDocument(readTemplate(fileOf("preview")));
+  const upgrade = parseDocument(readTemplate(fileOf("upgrade")));
+  preview.setIn(["env", "STACK"], stack);
+  upgrade.setIn(["env", "PREVIEW_WORKFLOW"], `${name}.yaml`);
   if (prefix) {
-    workflow.set("on", workflow.createNode({ pull_request: { paths: [`${prefix}**`, file] } }));
-    workflow.setIn(["defaults", "run", "working-directory"], prefix);
+    const paths = [`${prefix}**`];
+    preview.set("on", preview.createNode({ pull_request: { paths: [...paths, fileOf(name)] } }));
+    upgrade.setIn(["on", "push", "paths"], paths);
   }
-  return { path: join(gitRoot, file), text: workflow.toString({ lineWidth: 0 }) };
+  const nextStep = `It is off until you follow ${docLink("guides/upgrade-on-merge.md")}`;
+  return [toFile(name, preview), { ...toFile(`${name}-upgrade`, upgrade), nextStep }];
 }
 
 /**
@@ -92,14 +100,6 @@ function generateRenovateRules(): GeneratedFile {
   const preset = `local>OWNER/REPOSITORY${prefix ? `//${prefix}` : ":"}renovate-preset`;
   const nextStep = `Add "${preset}" to "extends" in ${existing}.`;
   return { path: join(projectRoot, "renovate-preset.json"), text, nextStep };
-}
-
-/** kubectl works with Kubernetes of its own minor version, and of the two next to it. */
-function newestKubernetesVersion(): string {
-  const declared = [...stackFiles(projectRoot).values()]
-    .map((file) => String(readStackFile(projectRoot, file).kubernetesVersion))
-    .filter((version) => versionPattern.test(version));
-  return sortVersions(declared.length > 0 ? declared : kubernetesVersions()).at(-1) as string;
 }
 
 function generateMisePins(): GeneratedFile {

@@ -23,7 +23,7 @@ const assets = [
   // `phoebe init` takes its templates and default versions from these.
   "apps",
   "Pulumi.lab.yaml",
-  ".github/{renovate.json,workflows/preview.yaml}",
+  ".github/{renovate.json,workflows/preview.yaml,workflows/upgrade.yaml}",
 ];
 
 function digestOf(paths: readonly string[]): string {

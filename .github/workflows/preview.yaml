@@ -46,7 +46,8 @@ jobs:
   # an unapproved job of the same pull request can write the first two.
   preview:
     if: vars.PREVIEW_STACK && github.event.pull_request.head.repo.full_name == github.repository
-    runs-on: ubuntu-24.04
+    # Its plan binds the upgrade after the merge, so it needs the same route to the nodes.
+    runs-on: ${{ vars.UPGRADE_RUNNER || 'ubuntu-24.04' }}
     timeout-minutes: 30
     environment: preview
     steps:

@@ -1,11 +1,11 @@
-/** `phoebe ci`: the steps of a pull request pipeline. They exchange files in a results folder. */
+/** `phoebe ci`: the steps that check a pull request. They exchange files in a results folder. */
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import pMap from "p-map";
 import semver from "semver";
 import { downloadInto } from "../../lab/download.ts";
-import { helmCli, sops, talosctl } from "../../lab/tools.ts";
+import { helmCli, kubectl, kubernetesVersions, sops, talosctl } from "../../lab/tools.ts";
 import { needsPulumi, resolveSettings } from "../../lib/config/resolve-settings.ts";
 import { readStackConfig, readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
@@ -19,10 +19,12 @@ import {
 import { packageScript, projectRoot } from "../../lib/util/paths.ts";
 import { resolveInRepository } from "../../lib/util/reader.ts";
 import { filterText } from "../../lib/util/redact.ts";
+import { sortVersions, versionPattern } from "../../lib/util/versions.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { locateStack, selectedStack } from "../stack.ts";
-import { formatComment, postComment, type ResultFile, type Status, sections } from "./comment.ts";
+import { formatComment, type ResultFile, type Status, sections } from "./comment.ts";
+import { currentRepository, postComment, runUrl } from "./github.ts";
 
 /**
  * Returns the newest Talos version of any stack or node in a project.
@@ -45,10 +47,23 @@ export function newestTalosVersion(root: string): string | undefined {
   return semver.rsort(versions)[0];
 }
 
+/** kubectl works with Kubernetes of its own minor version, and of the two next to it. */
+export function newestKubernetesVersion(): string {
+  const declared = [...stackFiles(projectRoot).values()]
+    .map((file) => String(readStackFile(projectRoot, file).kubernetesVersion))
+    .filter((version) => versionPattern.test(version));
+  return sortVersions(declared.length > 0 ? declared : kubernetesVersions()).at(-1) as string;
+}
+
 /** Downloads the tools. It bypasses the cache, which an untrusted job could have filled. */
 export async function installTools(folder: string): Promise<void> {
   if (process.platform !== "linux") throw new UserError("phoebe ci tools needs Linux.");
-  const tools = [talosctl(newestTalosVersion(projectRoot)), helmCli(), sops()];
+  const tools = [
+    talosctl(newestTalosVersion(projectRoot)),
+    kubectl(newestKubernetesVersion()),
+    helmCli(),
+    sops(),
+  ];
   assertNoCommittedLinkIn(folder);
   mkdirSync(folder, { recursive: true });
   await pMap(
@@ -119,7 +134,7 @@ function saveStatus(resultsFolder: string, file: ResultFile, status: Status): vo
 }
 
 /** Gives the filter a stack's encrypted settings, because Pulumi's diff may show them. */
-async function registerSecureSettings(name: string | undefined): Promise<void> {
+export async function registerSecureSettings(name: string | undefined): Promise<void> {
   const files = name ? [locateStack(name).file] : [...stackFiles(projectRoot).values()];
   if (!files.some((file) => needsPulumi(readStackConfig(projectRoot, file)))) return;
 
@@ -148,6 +163,17 @@ async function runAndRecord(
   args: readonly string[],
   env?: Record<string, string>,
 ): Promise<number | undefined> {
+  const { output, exitCode } = await runAndShow(program, args, env);
+  writeFileSync(join(resultsFolder, file), `${output}\n`);
+  return exitCode;
+}
+
+/** Runs a program, and shows its output without secrets and without commands for a CI runner. */
+export async function runAndShow(
+  program: string,
+  args: readonly string[],
+  env?: Record<string, string>,
+): Promise<{ output: string; exitCode: number | undefined }> {
   // The output arrives in chunks, which may end within a secret.
   function* redactLine(line: unknown) {
     yield filterText(String(line));
@@ -164,8 +190,7 @@ async function runAndRecord(
   child.all.pipe(process.stdout, { end: false });
   const { all, exitCode, code } = await child;
   if (code === "ENOENT") throw new UserError(`${program} is not installed, or not on the PATH.`);
-  writeFileSync(join(resultsFolder, file), `${all}\n`);
-  return exitCode;
+  return { output: String(all), exitCode };
 }
 
 /** Prints the results as Markdown, or posts them on a GitHub pull request. */
@@ -173,20 +198,15 @@ export async function comment(
   resultsFolder: string,
   options: { pullRequest?: string },
 ): Promise<void> {
-  const { GITHUB_REPOSITORY: repository, GITHUB_RUN_ID: run, GITHUB_TOKEN: token } = process.env;
-  const { GITHUB_SERVER_URL: server, GITHUB_API_URL: api = "https://api.github.com" } = process.env;
   // The comment would publish the file that a link leads to.
   assertNoCommittedLinkIn(resultsFolder);
   const contents = sections
     .flatMap(({ file }) => [file, `${file}.status`])
     .filter((file) => existsSync(join(resultsFolder, file)))
     .map((file) => [file, readFileSync(join(resultsFolder, file), "utf8")]);
-  const runUrl = run && `${server}/${repository}/actions/runs/${run}`;
-  const text = formatComment(Object.fromEntries(contents), runUrl);
+  const text = formatComment(Object.fromEntries(contents), runUrl());
   if (!options.pullRequest) return console.log(text);
 
-  if (!repository || !token)
-    throw new UserError("--pull-request needs the variables GITHUB_REPOSITORY and GITHUB_TOKEN.");
-  const pull = { repositoryUrl: `${api}/repos/${repository}`, number: options.pullRequest, token };
-  await postComment(pull, locateInRepository(projectRoot).prefix, text);
+  const marker = `phoebe: /${locateInRepository(projectRoot).prefix}`;
+  await postComment(currentRepository(), options.pullRequest, { marker, text });
 }

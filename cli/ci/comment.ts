@@ -1,14 +1,11 @@
-/** Formats the results of the pull request checks, and posts them on GitHub. */
+/** Formats the results of the pull request checks. */
 
-import { httpFetch } from "../../lib/clients/net/http.ts";
 import { formatPlan, formatRefusals } from "../../lib/rollout/format/plan.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
-import { UserError } from "../../lib/util/errors.ts";
 import { groupDiff, summarizeDiff } from "./config-diff.ts";
 
 /** The combined length of the results. GitHub allows 65,536 characters, headings included. */
 const maxLength = 60_000;
-const pageSize = 100;
 
 const notice =
   "This pull request's own code produced these results. Approve it, or a job, only after " +
@@ -116,62 +113,10 @@ function describePlan(json: string): { status: Status; text: string } {
   }
 }
 
-function codeBlock(text: string, language: string, limit: number): string {
+/** Quotes untrusted text, so that none of it is read as Markdown. `limit` is in characters. */
+export function codeBlock(text: string, language = "", limit = maxLength): string {
   const shown = text.length > limit ? `${text.slice(0, limit)}\n… truncated, see the log` : text;
   // The text cannot close a fence that is longer than any run of backticks in it.
   const fence = "````";
   return `${fence}${language}\n${shown.replaceAll(/`{4,}/g, "```")}\n${fence}`;
-}
-
-/** A pull request on GitHub. */
-export interface PullRequest {
-  /** The repository's API URL, such as `https://api.github.com/repos/owner/name`. */
-  readonly repositoryUrl: string;
-  readonly number: string;
-  readonly token: string;
-}
-
-interface Comment {
-  readonly id: number;
-  readonly body: string;
-  readonly user?: { readonly type?: string };
-}
-
-/**
- * Updates the project's comment on a pull request, or creates it.
- *
- * @param project - The project's path in the repository. Each project has its own comment.
- */
-export async function postComment(pull: PullRequest, project: string, text: string): Promise<void> {
-  const marker = `<!-- phoebe: /${project} -->`;
-  const body = `${marker}\n${text}`;
-  const existing = await findComment(pull, marker);
-  if (existing) await request(pull, "PATCH", `comments/${existing.id}`, { body });
-  else await request(pull, "POST", `${pull.number}/comments`, { body });
-}
-
-async function findComment(pull: PullRequest, marker: string): Promise<Comment | undefined> {
-  for (let page = 1; ; page++) {
-    const path = `${pull.number}/comments?per_page=${pageSize}&page=${page}`;
-    const comments = (await request(pull, "GET", path)) as Comment[];
-    // Match only a bot's comment, because a person could also post the marker.
-    const found = comments.find(
-      ({ body, user }) => body.startsWith(marker) && user?.type === "Bot",
-    );
-    if (found || comments.length < pageSize) return found;
-  }
-}
-
-async function request(pull: PullRequest, method: string, path: string, content?: object) {
-  const url = `${pull.repositoryUrl}/issues/${path}`;
-  const response = await httpFetch(url, {
-    method,
-    headers: { authorization: `Bearer ${pull.token}`, accept: "application/vnd.github+json" },
-    body: content && JSON.stringify(content),
-  });
-  if (response.ok) return response.json();
-  throw new UserError(
-    `${method} ${url} failed with HTTP ${response.status}. ` +
-      "Check that GITHUB_TOKEN has the permission pull-requests: write.",
-  );
 }

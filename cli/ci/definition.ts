@@ -14,10 +14,11 @@ export const integrationsOption = () =>
 export function defineIntegrate(program: PhoebeCommand): void {
   program
     .command("integrate")
-    .summary("write a GitHub workflow, Renovate rules or mise pins")
+    .summary("write GitHub workflows, Renovate rules or mise pins")
     .description(
-      "Writes a pull request workflow (github), update rules for Talos, Kubernetes and charts " +
-        "(renovate), or tool versions (mise). It never changes an existing file.",
+      "Writes workflows that check a pull request and apply it after its merge (github), update " +
+        "rules for Talos, Kubernetes and charts (renovate), or tool versions (mise). It never " +
+        "changes an existing file.",
     )
     .addArgument(new Argument("<tools...>", "what to configure").choices(integrations))
     .stackOption("the stack that the workflow rehearses (default: the first)")
@@ -26,19 +27,20 @@ export function defineIntegrate(program: PhoebeCommand): void {
 }
 
 const load = () => import("./command.ts");
+const loadUp = () => import("./up.ts");
 const resultsArgument = ["<results>", "the folder of result files"] as const;
 
 /** Adds `ci` and its subcommands to the program. */
 export function defineCi(program: PhoebeCommand): void {
   const ci = program
     .command("ci")
-    .summary("check a pull request in any CI system")
-    .description("Runs the steps of a pull request pipeline. None of them changes the cluster.")
+    .summary("check and apply a pull request in any CI system")
+    .description("Runs the steps of a pipeline. Only ci up changes the cluster.")
     .helpCommand(false)
     .example("phoebe ci check /tmp/results --base main");
 
   ci.command("tools")
-    .description("download and verify talosctl, Helm and SOPS, and print their folder")
+    .description("download and verify talosctl, kubectl, Helm and SOPS, and print their folder")
     .argument("<folder>", "where to put them")
     .example("phoebe ci tools /tmp/tools")
     .runs(async () => (await load()).installTools);
@@ -61,4 +63,26 @@ export function defineCi(program: PhoebeCommand): void {
     .option("--pull-request <number>", "post them on GitHub instead, using GITHUB_TOKEN")
     .example("phoebe ci comment /tmp/results")
     .runs(async () => (await load()).comment);
+  ci.command("merged")
+    .description("find the merged pull request on GitHub, and download its saved plan")
+    .argument(...resultsArgument)
+    .requiredOption("--workflow <file>", "the workflow that has previewed the pull request")
+    .example("phoebe ci merged /tmp/results --workflow phoebe.yaml")
+    .runs(async () => (await loadUp()).merged);
+  ci.command("up")
+    .description("run pulumi up without a prompt, and keep its etcd snapshots")
+    .argument(...resultsArgument)
+    .stackOption()
+    .option(
+      "--snapshots <place>",
+      "required: a folder that outlives the job, or an age public key to encrypt them for",
+    )
+    .example("phoebe ci up /tmp/results --stack home --snapshots /mnt/backups")
+    .runs(async () => (await loadUp()).up);
+  ci.command("report")
+    .description("print how ci up has ended, as Markdown")
+    .argument(...resultsArgument)
+    .option("--pull-request <number>", "post a failure on GitHub instead, using GITHUB_TOKEN")
+    .example("phoebe ci report /tmp/results")
+    .runs(async () => (await loadUp()).report);
 }

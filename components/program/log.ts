@@ -1,5 +1,5 @@
 /** Prints the program's messages, with secrets redacted. */
-import { writeSync } from "node:fs";
+import { writeFileSync, writeSync } from "node:fs";
 import { inspect } from "node:util";
 import * as pulumi from "@pulumi/pulumi";
 import { UserError } from "../../lib/util/errors.ts";
@@ -33,12 +33,33 @@ export function printNow(text: string): void {
   }
 }
 
+/** Whether `phoebe ci up` has started this run. */
+export const isJob = () => Boolean(process.env.PHOEBE_SAVE_ENDING);
+
+const savedEnding = new Set<string>();
+
+/**
+ * Adds a text to the file that `phoebe ci up` publishes. Pulumi's output cannot be published
+ * instead, because only the program knows all the secrets that have to be filtered out.
+ */
+export function saveEnding(text: string): void {
+  const file = process.env.PHOEBE_SAVE_ENDING;
+  if (!file) return;
+  savedEnding.add(filterText(text));
+  try {
+    writeFileSync(file, `${[...savedEnding].join("\n\n")}\n`);
+  } catch {
+    // Pulumi's output has the same text.
+  }
+}
+
 /**
  * Rethrows an error for Pulumi to print: a `UserError` without a stack trace, any other error with
  * its stack trace.
  */
 export function throwForPulumi(error: unknown): never {
   const text = filterText(error instanceof UserError ? error.message : inspect(error));
+  saveEnding(text);
   // Inside an `apply`, Pulumi prints the stack even of a RunError.
   const shown = Object.assign(new pulumi.RunError(text), { stack: text });
   // For each input that awaits the error, Pulumi would prepend "error serializing property".

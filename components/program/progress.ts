@@ -9,7 +9,7 @@ import { allowSetting, readAllowVariable } from "../../lib/config/allow.ts";
 import type { Stack } from "../../lib/config/load.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
-import { formatEnding } from "../../lib/rollout/progress/ending.ts";
+import { formatEnding, formatJobEnding } from "../../lib/rollout/progress/ending.ts";
 import { formatActivity, formatCount, formatOutcome } from "../../lib/rollout/progress/format.ts";
 import {
   createJournal,
@@ -27,7 +27,7 @@ import {
   type RunProgress,
 } from "../../lib/rollout/progress/state.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
-import { log, printNow, showStatus } from "./log.ts";
+import { isJob, log, printNow, saveEnding, showStatus } from "./log.ts";
 
 const refreshIntervalMs = 500;
 
@@ -64,7 +64,9 @@ export function followRun(planned: PlannedStack, rows: ProgressRows): void {
   const display = createDisplay(rows);
   setInterval(() => display(journal.read()), refreshIntervalMs).unref();
   onExit(() => {
-    const summary = endLog(journal, formatEnding(journal.read(), systemClock.now()));
+    const ending = (isJob() ? formatJobEnding : formatEnding)(journal.read(), systemClock.now());
+    const summary = endLog(journal, ending);
+    saveEnding(hasWork(journal.read()) ? ending.join("\n") : "The plan had no work for any node.");
     removeSharedJournal(projectRoot, cluster);
     if (hasWork(journal.read())) printNow(summary);
   });

@@ -13,12 +13,13 @@ import type { StepInput } from "../../lib/rollout/model/step.ts";
 import { limitsOf } from "../../lib/rollout/plan/limits.ts";
 import { plan as planFrom } from "../../lib/rollout/plan/plan.ts";
 import { generationsIn } from "../../lib/rollout/plan/recorded.ts";
+import { adviseForJob } from "../../lib/rollout/stop/allow-steps.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { redactValues } from "../../lib/util/redact.ts";
 import type { RolloutStep } from "../rollout-step.ts";
 import { bindUpdate } from "./binding.ts";
-import { log, throwForPulumi } from "./log.ts";
+import { isJob, log, throwForPulumi } from "./log.ts";
 
 /**
  * Prints a plan, and writes it as JSON to the file that `PHOEBE_SAVE_PLAN` names.
@@ -28,8 +29,9 @@ import { log, throwForPulumi } from "./log.ts";
  */
 export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
   savePlan(redactValues(plan));
-  if (plan.prevented.refusals.length > 0)
-    throw new UserError(formatRefusals(plan.prevented.refusals));
+  const { refusals } = plan.prevented;
+  if (refusals.length > 0)
+    throw new UserError(formatRefusals(isJob() ? refusals.map(adviseForJob) : refusals));
   // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
   const work = pulumi.runtime.isDryRun()
     ? [...formatWork(plan), ...formatOtherSteps(plan, steps)]

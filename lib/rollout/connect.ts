@@ -45,6 +45,8 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
   const controlPlane = cluster.controlPlane.map(({ address }) => address);
   const talos = new Talosctl(connection.talos, signal, controlPlane);
   const issueCredentials = credentialIssuer(talos);
+  // `phoebe ci up` sets the variable, because a job's checkout does not last.
+  const backupDir = resolve(projectRoot, env.PHOEBE_BACKUP_DIR || cluster.backupDir);
 
   return {
     cluster: {
@@ -57,7 +59,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
       new Kubernetes(address, connection.kubernetes ?? (() => issueCredentials(address)), signal),
     canConnect,
     // A command may run in a subfolder of the project.
-    snapshots: snapshotsIn(relative(".", resolve(projectRoot, cluster.backupDir)) || ".", cluster),
+    snapshots: snapshotsIn(relative(".", backupDir) || ".", cluster),
     clock: systemClock,
     thisProcess: currentProcess(),
     log,

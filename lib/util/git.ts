@@ -109,6 +109,27 @@ export function locateInRepository(folder: string): { gitRoot: string; prefix: s
   return { gitRoot, prefix };
 }
 
+/**
+ * Returns the newest commit of the current branch that has changed a folder. For a branch that was
+ * merged, that is the merge commit.
+ *
+ * @throws {UserError} If there is none, or if the clone is too shallow to tell.
+ */
+export function lastCommitIn(folder: string): string {
+  const isComplete = runGit(folder, "rev-parse", "--is-shallow-repository").stdout === "false\n";
+  const commit = runGit(
+    folder,
+    "rev-list",
+    "-1",
+    "--first-parent",
+    "HEAD",
+    "--",
+    ".",
+  ).stdout.trim();
+  if (isComplete && commit) return commit;
+  throw new UserError(`Cannot find the last commit in ${folder}. Clone the whole history.`);
+}
+
 /** Returns the root of the git repository around an absolute path, or else that path. */
 export function findGitRoot(start: string): string {
   for (let folder = start; ; folder = dirname(folder)) {

@@ -14,13 +14,14 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { execa } from "execa";
+import { type ExecaError, execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { stringify } from "yaml";
 import { machinesOf } from "../../lab/control.ts";
 import { simulatorPath } from "../../lab/simulator.ts";
 import { arch, toolCache } from "../../lab/tools.ts";
 import { programExample, unitTestExample } from "../unit/docs/program-examples.ts";
+import { workload } from "./fixtures.ts";
 import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
 import { commit, git } from "./repository.ts";
 
@@ -149,6 +150,87 @@ async function createRepository(repository: string): Promise<Shell> {
   return new Shell(join(repository, "talos"));
 }
 
+/**
+ * Merges three changes, and runs the commands of the workflows for each. Needs a cluster of one node
+ * with Talos v1.14.1, and leaves it with v1.14.2.
+ */
+async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
+  const stackFile = join(lab.cwd, "Pulumi.home.yaml");
+  const [previewed, results] = [join(folder, "previewed"), join(folder, "merged")];
+  const snapshots = join(folder, "snapshots");
+  mkdirSync(snapshots);
+  const expectRunning = async (talosVersion: string) =>
+    expect(await machinesOf(join(lab.cwd, ".lab"))).toMatchObject([{ talosVersion }]);
+
+  const job = new Shell(lab.cwd);
+  job.env = { ...lab.env, PHOEBE_PLAN: join(previewed, "plan.json") };
+  const propose = (version: string) => edit(stackFile, /(?<=talosVersion: )\S+/, version);
+  const preview = () => lab.phoebe("ci", "preview", previewed, "--stack", "home");
+  const merge = async () => {
+    await commit(dirname(lab.cwd));
+    const up = job.phoebe("ci", "up", results, "--stack", "home", "--snapshots", snapshots);
+    const { exitCode, stdout: log } = await up.then(
+      (stdout) => ({ exitCode: 0, stdout }),
+      (error: ExecaError) => error,
+    );
+    return { exitCode, log, report: await job.phoebe("ci", "report", results) };
+  };
+
+  await step("a merge upgrades Talos, and its snapshot is kept outside the checkout", async () => {
+    await lab.run("kubectl", "apply", "--filename", writeDriver(folder));
+    await lab.run("kubectl", "rollout", "status", "daemonset/driver", "--timeout=60s");
+    propose("v1.14.2");
+    expect(await lab.phoebe("render", "--diff", "HEAD")).toMatch(/^-.*v1\.14\.1\n\+.*v1\.14\.2/m);
+    await preview();
+    const { exitCode, log, report } = await merge();
+    expect(exitCode, String(log)).toBe(0);
+    expect(report).toMatch(/^### ✅.*1\.14\.1 → \S*1\.14\.2.*kept to the saved plan/s);
+    await expectRunning("v1.14.2");
+    expect(globSync("*-before-*.db", { cwd: snapshots })).toHaveLength(1);
+  });
+
+  await step("a merge that its plan does not cover changes nothing", async () => {
+    propose("v1.14.4");
+    expect((await merge()).report).toMatch(/^### ❌.*differs from the plan.*by hand/s);
+    await expectRunning("v1.14.2");
+  });
+
+  const [name = ""] = (await machinesOf(join(lab.cwd, ".lab"))).map((machine) => machine.name);
+  const halt = await step("a second merge halts", async () => {
+    await lab.phoebe("lab", "fault", name, "driver-fails");
+    // This change has no plan, like a push to the default branch.
+    job.env = { ...lab.env, PHOEBE_NODE_TIMEOUT: "20" };
+    const { exitCode, report } = await merge();
+    expect(report).toMatch(/^### ❌.*halted.*default\/driver.*To go back/s);
+    expect(report).not.toContain("PHOEBE_ALLOW");
+    expect(exitCode).toBe(1);
+    await expectRunning("v1.14.4");
+    return report;
+  });
+
+  await step("its revert gets out, with the line that the report gives", async () => {
+    // The fault lasts until the next boot.
+    await lab.phoebe("lab", "fault", name, "clear");
+    propose("v1.14.2");
+    const [line] = /phoebe:allow: .*/.exec(halt) ?? [];
+    edit(stackFile, /^config:\n/m, `config:\n  ${line}\n`);
+    await preview();
+    job.env = { ...lab.env, PHOEBE_PLAN: join(previewed, "plan.json") };
+    const { exitCode, log, report } = await merge();
+    expect(exitCode, String(log)).toBe(0);
+    expect(report).toMatch(/^### ✅.*1\.14\.4 → \S*1\.14\.2/s);
+    await expectRunning("v1.14.2");
+  });
+}
+
+/** Writes the manifest of a DaemonSet, which the fault `driver-fails` breaks. Returns its path. */
+function writeDriver(folder: string): string {
+  const path = join(folder, "driver.yaml");
+  const driver = workload("DaemonSet", "driver", { tolerations: [{ operator: "Exists" }] });
+  writeFileSync(path, stringify(driver));
+  return path;
+}
+
 test("the package runs a cluster from a subfolder of a Flux repository", async () => {
   const folder = mkdtempSync(join(tmpdir(), "package-"));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
@@ -215,12 +297,7 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
   expect(await helm("list")).toContain("cilium-1.20.71");
   expect(await helm("get", "values", "cilium")).toContain("only-in-helmrelease");
 
-  await step("pulumi up upgrades Talos", async () => {
-    setTalosVersion("v1.14.2");
-    expect(await shell.phoebe("render", "--diff", "HEAD")).toMatch(/^-.*v1\.14\.1\n\+.*v1\.14\.2/m);
-    await lab.run("pulumi", "up", "--yes", "--skip-preview");
-    expect(await machinesOf(join(shell.cwd, ".lab"))).toMatchObject([{ talosVersion: "v1.14.2" }]);
-  });
+  await upgradeOnMerge(lab, folder);
 
   await step("a new endpoint replaces only a provider without the cluster's ID", async () => {
     const query = ["--server=https://127.185.0.11:6443", "--output=jsonpath={.metadata.uid}"];

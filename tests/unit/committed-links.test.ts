@@ -147,6 +147,7 @@ test.each([
   ["integrate github", ".github", "folder"],
   ["integrate mise", "mise.toml", "missing"],
   ["ci check out --base HEAD", "out/validation.txt.status", "file"],
+  ["ci up out", "out/up.json", "file"],
   ["render --out out", "out", "folder"],
   ["validate", ".lab", "folder"],
   ["lab reset --dir .lab/nested", ".lab/nested", "folder"],
@@ -158,12 +159,15 @@ test.each([
   expect(read()).toEqual(before);
 });
 
-test("ci comment does not publish the file that a result leads to", async () => {
+test.each([
+  ["comment", "out/preview.txt"],
+  ["report", "out/up.txt"],
+])("ci %s does not publish the file that a result leads to", async (command, result) => {
   const { root, run } = cliProject();
-  commitLink(root, "out/preview.txt", "file");
-  expect(await run("ci", "comment", "out")).toMatchObject({
+  commitLink(root, result, "file");
+  expect(await run("ci", command, "out")).toMatchObject({
     stdout: "",
-    stderr: expect.stringContaining("out/preview.txt is a symbolic link that git tracks"),
+    stderr: expect.stringContaining(`${result} is a symbolic link that git tracks`),
   });
 });
 

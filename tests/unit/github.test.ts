@@ -13,6 +13,7 @@ interface Step {
 interface Job {
   if?: string;
   environment?: string;
+  concurrency?: Record<string, unknown>;
   permissions?: Record<string, string>;
   steps: Step[];
 }
@@ -20,6 +21,7 @@ interface Job {
 const workflows = globSync(".github/workflows/*.yaml").map((file) => ({
   file,
   ...(parse(readFileSync(file, "utf8")) as Pick<Job, "permissions"> & {
+    on: object | string;
     jobs: Record<string, Job>;
   }),
 }));
@@ -41,10 +43,12 @@ test.each(steps.flatMap(({ run }) => run ?? []))("bash parses: %s", async (run) 
 describe("a job that holds credentials", () => {
   const jobsWithSecrets = jobs.filter((job) => JSON.stringify(job).includes("secrets."));
 
-  test("runs in the protected preview environment, with a read-only token", () => {
+  test("runs in a protected environment, with a read-only token", () => {
     expect(jobsWithSecrets.length).toBeGreaterThan(0);
-    for (const { environment, permissions } of jobsWithSecrets)
-      expect([environment, permissions]).toEqual(["preview", { contents: "read" }]);
+    for (const { environment, permissions = {} } of jobsWithSecrets) {
+      expect(["preview", "upgrade"]).toContain(environment);
+      expect(new Set(Object.values(permissions))).toEqual(new Set(["read"]));
+    }
   });
 
   test("restores no cache or artifact", () => {
@@ -60,8 +64,8 @@ describe("a job that holds credentials", () => {
     }
   });
 
-  test("lets a stack fetch secrets only with the command in a repository variable", () => {
-    const step = steps.find(({ env }) => env?.OP_SERVICE_ACCOUNT_TOKEN);
+  test("lets a pull request's stack fetch secrets only with the command in a repository variable", () => {
+    const step = steps.find(({ run }) => run?.includes("phoebe ci preview"));
     expect(step?.env?.PHOEBE_ALLOWED_SECRETS_COMMAND).toContain("vars.PREVIEW_SECRETS_COMMAND");
   });
 
@@ -84,8 +88,41 @@ describe("a job that holds credentials", () => {
 test("only the base branch's code can write comments", () => {
   const writers = jobs.filter(({ permissions }) => permissions?.["pull-requests"] === "write");
   expect(writers).not.toEqual([]);
-  for (const { steps } of writers) {
+  for (const { name, steps } of writers) {
     const [checkout] = steps;
-    expect(checkout?.with?.ref).toContain("pull_request.base.sha");
+    const base = name.includes("upgrade.yaml") ? "github.ref" : "pull_request.base.sha";
+    expect(checkout?.with?.ref).toContain(base);
   }
+});
+
+describe("the upgrade after a merge", () => {
+  const workflow = workflows.find(({ file }) => file.endsWith("upgrade.yaml"));
+  const job = workflow?.jobs.upgrade;
+
+  test("starts on no event that a fork can cause", () => {
+    expect(Object.keys(workflow?.on ?? {})).toEqual(["push", "workflow_dispatch"]);
+  });
+
+  test("is off without its variable, and on other branches than the default", () => {
+    expect(job?.if).toMatch(/^vars\.UPGRADE_STACK && github\.ref == [^|]*default_branch\)$/);
+  });
+
+  test("waits for the stack's running job instead of cancelling it", () => {
+    expect(workflow).not.toHaveProperty("concurrency");
+    expect(job?.concurrency).toEqual({
+      group: expect.stringMatching(/^\S+ github.workflow \S+ vars.UPGRADE_STACK \S+$/),
+      "cancel-in-progress": false,
+    });
+  });
+
+  test("puts no expression into a script", () => {
+    const all = Object.values(workflow?.jobs ?? {}).flatMap(({ steps }) => steps);
+    expect(all.filter(({ run }) => run?.includes("${{"))).toEqual([]);
+  });
+
+  test("uploads only the ending and encrypted snapshots", () => {
+    const uploads = job?.steps.filter(({ uses }) => uses?.includes("upload-artifact")) ?? [];
+    const paths = uploads.map((step) => String(step.with?.path).split("/results/")[1]);
+    expect(paths).toEqual(["snapshots/*.sops", "up.*"]);
+  });
 });

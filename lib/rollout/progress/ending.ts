@@ -7,6 +7,7 @@
 import { abbreviate } from "../../util/strings.ts";
 import { formatFinding } from "../format/plan.ts";
 import type { Failure } from "../model/events.ts";
+import { adviseForJob } from "../stop/allow-steps.ts";
 import { describeCordoned, headlineOf, type StopFormat } from "../stop/stop-text.ts";
 import { cordonedIn, formatFailure, formatTable } from "./format.ts";
 import { type Progress, type RunProgress, stateOf } from "./state.ts";
@@ -29,12 +30,29 @@ const maxColumns = 96;
 
 /** Formats the ending of a `pulumi up` that has finished, failed or been interrupted. */
 export function formatEnding(run: RunProgress, now: number): string[] {
-  const withFacts = (limits: FactLimits) => [
-    ...formatTable(run, now),
-    ...[...formatBlocked(run), ...formatNextSteps(run, limits)].flatMap(wrap),
-  ];
+  const withFacts = (limits: FactLimits) => formatBlock(run, now, limits);
   return generousLimits.map(withFacts).find(fitsTerminal) ?? withFacts(tightestLimits);
 }
+
+/**
+ * Like {@link formatEnding}, with the steps that the user of a CI job can take. It shows more facts,
+ * because the run's log is lost with the job.
+ */
+export function formatJobEnding(run: RunProgress, now: number): string[] {
+  const adapt = <T extends Progress>(progress: T): T =>
+    typeof progress.failure === "object"
+      ? { ...progress, failure: adviseForJob(progress.failure) }
+      : progress;
+  const [nodes, cluster] = [run.nodes.map(adapt), adapt(run.cluster)];
+  const blocked = run.blocked?.map(adviseForJob);
+  const limits = { maxFacts: 20, maxFactLength: 600 };
+  return formatBlock({ ...run, command: "the job", nodes, cluster, blocked }, now, limits);
+}
+
+const formatBlock = (run: RunProgress, now: number, limits: FactLimits) => [
+  ...formatTable(run, now),
+  ...[...formatBlocked(run), ...formatNextSteps(run, limits)].flatMap(wrap),
+];
 
 /** Whether the lines fit the terminal, counting the extra rows of lines that the terminal wraps. */
 const fitsTerminal = (lines: readonly string[]) =>
@@ -106,8 +124,9 @@ const mention = (failure: Failure) =>
 
 /** Breaks a line between words. A command stays on one line, so that it can be copied. */
 function wrap(line: string): string[] {
-  const unbreakable = line.replace(/(PHOEBE_ALLOW=\S+ )?pulumi up/g, ({ length }) =>
-    "_".repeat(length),
+  const unbreakable = line.replace(
+    /(PHOEBE_ALLOW=\S+ )?pulumi up|phoebe:allow: \[.*?\]/g,
+    ({ length }) => "_".repeat(length),
   );
   const end = unbreakable.lastIndexOf(" ", maxColumns);
   const indent = /^\d\. |^ {3}/.test(line) ? "   " : "  ";

@@ -16,14 +16,21 @@ export interface Revert {
   readonly allow: readonly string[];
   /** Whether the rollout includes a new minor version, which cannot be undone. */
   readonly isPartial: boolean;
+  /** Whether the revert is a commit that a CI job applies. `allow` then goes into the stack file. */
+  readonly isCommit?: boolean;
 }
 
 /** The advice to override a check, by adding names to an allow list (config/allow.ts). */
 export interface AllowStep {
   readonly action: "allow";
   readonly names: readonly string[];
-  /** `run` is `PHOEBE_ALLOW`, and `stack file` is `phoebe:allow`. */
-  readonly in: "run" | "stack file";
+  /**
+   * - `run`: in `PHOEBE_ALLOW`.
+   * - `stack file`: in `phoebe:allow`, for a lasting fact.
+   * - `commit`: in `phoebe:allow`, until a CI job has succeeded.
+   * - `terminal`: in `PHOEBE_ALLOW`, for a run outside of the CI job that has stopped.
+   */
+  readonly in: "run" | "stack file" | "commit" | "terminal";
   /** The names in `PHOEBE_ALLOW` that have to stay, or an earlier stop would come back. */
   readonly kept: readonly string[];
 }
@@ -128,6 +135,6 @@ export function orderSteps(steps: readonly NextStep[]): NextStep[] {
   };
   // Rank `PHOEBE_ALLOW` after `phoebe:allow`: its names are those too risky to allow permanently.
   const rankOf = (step: NextStep) =>
-    riskRankOf(step) + (step.action === "allow" && step.in === "run" ? 0.5 : 0);
+    riskRankOf(step) + (step.action === "allow" && step.in !== "stack file" ? 0.5 : 0);
   return [...Map.groupBy(steps, keyOf).values()].map(join).sort((a, b) => rankOf(a) - rankOf(b));
 }

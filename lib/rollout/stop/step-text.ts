@@ -113,23 +113,37 @@ function describeRemoval(hostnames: readonly string[], because: RemovalReason): 
   }
 }
 
-function describeGoingBack({ running, previous, allow, isPartial }: Revert): StepText {
+function describeGoingBack({ running, previous, allow, isPartial, isCommit }: Revert): StepText {
   const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
   const were = versions.length > 0 ? ` (${versions.join(", ")})` : "";
   // Mention the running version. `downgrade/<version>` names the version being left, which would
   // otherwise look like a typo.
   const from = running.length > 0 ? ` from ${running.join(" and ")}` : "";
-  const text = isPartial
-    ? `To undo any edit besides the new minor version${were}, revert it and run:`
-    : `To go back${from}, undo your edit${were}, and run:`;
-  return [text, `${allow.length > 0 ? `${allowSetting(allow)} ` : ""}pulumi up`];
+  const undo = isPartial
+    ? `To undo any edit besides the new minor version${were}, revert it`
+    : `To go back${from}, undo your edit${were},`;
+  if (!isCommit)
+    return [`${undo} and run:`, `${allow.length > 0 ? `${allowSetting(allow)} ` : ""}pulumi up`];
+  if (allow.length === 0) return [`${undo} and merge that.`];
+  return [`${undo} and merge that with this in the stack file:`, stackFileLine(allow)];
 }
+
+/** One line of YAML, so that it can also be copied from within a sentence. */
+const stackFileLine = (names: readonly string[]) => `phoebe:allow: [${names.join(", ")}]`;
 
 function describeAllowing({ names, in: where, kept }: AllowStep, command?: string): StepText {
   const risks = [...new Set(names.map(riskOf))].join(" and ");
   if (where === "stack file") {
     const text = `Only if it is always like this, add to phoebe:allow in the stack file. That ${risks}:`;
     return [text, ...names.map((name) => `- ${name}`)];
+  }
+  if (where === "commit") {
+    const text = `To go on anyway, which ${risks}, merge this into the stack file, and remove it afterwards:`;
+    return [text, stackFileLine(names)];
+  }
+  if (where === "terminal") {
+    const text = `The stack file cannot allow this. To go on anyway, which ${risks}, run on your computer:`;
+    return [text, `${allowSetting(names, kept)} pulumi up`];
   }
   const lasting = names.every(mayLast) ? " (or use phoebe:allow, for every run)" : "";
   const setting = allowSetting(names, kept);

@@ -11,10 +11,12 @@ import { project, stackFile } from "../../project.ts";
  * Creates a project with the stack `home`. Its PATH has only talosctl, git and the fake tools.
  *
  * @param fakeTools - Shell scripts by tool name.
+ * @param env - Further environment variables.
  */
 export function cliProject(
   files: Record<string, string | undefined> = {},
   fakeTools: Partial<Record<ToolName, string>> = {},
+  env: Record<string, string> = {},
 ) {
   const root = project({
     "Pulumi.yaml": "name: infra\nruntime: nodejs\n",
@@ -30,7 +32,7 @@ export function cliProject(
   const runIn = (cwd: string, ...args: string[]) =>
     execa(process.execPath, [join(packageRoot, "cli/phoebe.mjs"), ...args], {
       cwd,
-      env: { PATH: bin, HOME: bin },
+      env: { PATH: bin, HOME: bin, ...env },
       extendEnv: false,
       reject: false,
     });

@@ -93,7 +93,7 @@ test("phoebe ci tools installs each tool under its plain name, outside the cache
   const { installTools } = await import("../../../cli/ci/command.ts");
   const folder = join(project(), "tools");
   await installTools(folder);
-  for (const name of ["talosctl", "helm", "sops"])
+  for (const name of ["talosctl", "kubectl", "helm", "sops"])
     expect(existsSync(join(folder, name))).toBe(true);
   expect(existsSync(toolCache)).toBe(false);
 });

@@ -5,7 +5,8 @@ import { execa } from "execa";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { newestTalosVersion } from "../../../../cli/ci/command.ts";
-import { formatComment, postComment } from "../../../../cli/ci/comment.ts";
+import { formatComment } from "../../../../cli/ci/comment.ts";
+import { postComment } from "../../../../cli/ci/github.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
 import { project, stackFile } from "../../../project.ts";
 import { listen } from "../../../proxies.ts";
@@ -139,8 +140,8 @@ describe("the pull request comment", () => {
       );
     });
 
-    const repositoryUrl = `http://127.0.0.1:${await listen(server)}`;
-    await postComment({ repositoryUrl, number: "7", token: "token" }, "talos/", "text");
+    const url = `http://127.0.0.1:${await listen(server)}`;
+    await postComment({ url, token: "token" }, "7", { marker: "phoebe: /talos/", text: "text" });
     expect(requests.at(-1)).toBe(expected);
   });
 });
@@ -164,6 +165,12 @@ describe("phoebe integrate", () => {
     expect(parse(read(workflow))).toMatchObject({
       on: { pull_request: { paths: ["talos/**", workflow] } },
       env: { STACK: "home" },
+      defaults: { run: { "working-directory": "talos/" } },
+    });
+    expect(parse(read(".github/workflows/phoebe-talos-upgrade.yaml"))).toMatchObject({
+      name: "phoebe-talos-upgrade",
+      on: { push: { paths: ["talos/**"] } },
+      env: { PREVIEW_WORKFLOW: "phoebe-talos.yaml" },
       defaults: { run: { "working-directory": "talos/" } },
     });
     expect(read("talos/mise.toml")).toContain('talosctl = "1.14.3"');

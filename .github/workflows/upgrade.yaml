@@ -1,0 +1,91 @@
+# Runs pulumi up after a merge. It is off until the repository variable UPGRADE_STACK is set.
+# Setup and risks: docs/guides/upgrade-on-merge.md in phoebe's repository.
+name: Upgrade
+# Add no pull request event: a fork could then start the job that has the cluster's keys.
+on:
+  push:
+    branches: ["**"]
+  workflow_dispatch: # Runs without a saved plan.
+
+permissions:
+  contents: read
+
+env:
+  PREVIEW_WORKFLOW: preview.yaml
+
+defaults:
+  run:
+    working-directory: .
+
+jobs:
+  # Reads the cluster's secrets. Do not add caches or install scripts to it, and unpack no artifact.
+  upgrade:
+    if: vars.UPGRADE_STACK && github.ref == format('refs/heads/{0}', github.event.repository.default_branch)
+    runs-on: ${{ vars.UPGRADE_RUNNER || 'ubuntu-24.04' }}
+    timeout-minutes: 360
+    environment: upgrade
+    permissions: { contents: read, actions: read, pull-requests: read }
+    concurrency:
+      group: ${{ github.workflow }}-${{ vars.UPGRADE_STACK }}
+      cancel-in-progress: false
+    outputs:
+      pull-request: ${{ steps.merged.outputs.pull-request }}
+      ending: ending-${{ github.run_attempt }}
+    steps:
+      # The branch's newest commit, so that a job that runs late or again applies no outdated files.
+      - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
+        with: { ref: "${{ github.ref }}", fetch-depth: 0, persist-credentials: false }
+      - &node
+        uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
+        with: { node-version: 24, package-manager-cache: false }
+      - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
+      - run: npm ci --ignore-scripts
+      - run: npx --offline phoebe ci tools "$RUNNER_TEMP/tools" >> "$GITHUB_PATH"
+      - id: merged
+        if: github.event_name == 'push'
+        run: npx --offline phoebe ci merged "$RUNNER_TEMP/results" --workflow "$PREVIEW_WORKFLOW" >> "$GITHUB_OUTPUT"
+        env:
+          GITHUB_TOKEN: ${{ github.token }}
+      - run: npx --offline phoebe ci up "$RUNNER_TEMP/results" --stack "$STACK" --snapshots "$SNAPSHOTS"
+        env:
+          STACK: ${{ vars.UPGRADE_STACK }}
+          SNAPSHOTS: ${{ vars.UPGRADE_SNAPSHOTS }}
+          PHOEBE_PLAN: ${{ vars.PREVIEW_STACK == vars.UPGRADE_STACK && steps.merged.outputs.plan || '' }}
+          PULUMI_BACKEND_URL: ${{ vars.PULUMI_BACKEND_URL }}
+          PULUMI_ACCESS_TOKEN: ${{ secrets.PULUMI_ACCESS_TOKEN }}
+          PULUMI_CONFIG_PASSPHRASE: ${{ secrets.PULUMI_CONFIG_PASSPHRASE }}
+          OP_SERVICE_ACCOUNT_TOKEN: ${{ secrets.OP_SERVICE_ACCOUNT_TOKEN }}
+          SOPS_AGE_KEY: ${{ secrets.SOPS_AGE_KEY }}
+      # Only encrypted snapshots are among the results.
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
+        if: always()
+        with:
+          name: snapshots-${{ github.run_attempt }}
+          path: ${{ runner.temp }}/results/snapshots/*.sops
+          if-no-files-found: ignore
+      - run: npx --offline phoebe ci report "$RUNNER_TEMP/results" >> "$GITHUB_STEP_SUMMARY"
+        if: always()
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
+        if: always()
+        with:
+          name: ending-${{ github.run_attempt }}
+          path: ${{ runner.temp }}/results/up.*
+
+  # Has the token that can write, and none of the cluster's secrets.
+  comment:
+    needs: upgrade
+    if: always() && needs.upgrade.outputs.pull-request
+    runs-on: ubuntu-24.04
+    permissions: { contents: read, pull-requests: write }
+    steps:
+      - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
+        with: { ref: "${{ github.ref }}", persist-credentials: false }
+      - *node
+      - run: npm ci --ignore-scripts
+      # A pattern may match nothing, as after a job that stopped before pulumi up.
+      - uses: actions/download-artifact@018cc2cf5baa6db3ef3c5f8a56943fffe632ef53 # v6.0.0
+        with: { pattern: "${{ needs.upgrade.outputs.ending }}", path: /tmp/results, merge-multiple: true }
+      - run: npx --offline phoebe ci report /tmp/results --pull-request "$NUMBER"
+        env:
+          NUMBER: ${{ needs.upgrade.outputs.pull-request }}
+          GITHUB_TOKEN: ${{ github.token }}

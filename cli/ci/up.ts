@@ -1,0 +1,127 @@
+/** `phoebe ci`: the steps that apply a merged pull request. */
+
+import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { UserError } from "../../lib/util/errors.ts";
+import { readIfPresent } from "../../lib/util/files.ts";
+import { assertNoCommittedLinkIn, lastCommitIn, locateInRepository } from "../../lib/util/git.ts";
+import { docLink, projectRoot } from "../../lib/util/paths.ts";
+import { filterText } from "../../lib/util/redact.ts";
+import type { StackOptions } from "../command.ts";
+import { exitCodes } from "../exit-codes.ts";
+import { registerSecureSettings, runAndShow } from "./command.ts";
+import { codeBlock } from "./comment.ts";
+import {
+  currentRepository,
+  downloadPlan,
+  findMergedPullRequest,
+  postComment,
+  runUrl,
+} from "./github.ts";
+import { keepSnapshots } from "./snapshots.ts";
+
+/** The run's ending, or the error that has stopped the run. It may quote the cluster. */
+const endingFile = "up.txt";
+/** An `Outcome`. */
+const outcomeFile = "up.json";
+
+/** How `ci up` has ended. */
+interface Outcome {
+  readonly status?: "passed" | "failed";
+  /** Whether a saved plan has bound the run. */
+  readonly hadPlan?: boolean;
+}
+
+/**
+ * Finds the pull request that last changed the project, and downloads its saved plan. It prints
+ * `pull-request=<number>` and `plan=<file>` for `$GITHUB_OUTPUT`, each only if there is one.
+ */
+export async function merged(resultsFolder: string, options: { workflow: string }): Promise<void> {
+  const repository = currentRepository();
+  const pull = await findMergedPullRequest(repository, lastCommitIn(projectRoot));
+  if (!pull) return;
+  console.log(`pull-request=${pull.number}`);
+
+  const plan = await downloadPlan(repository, pull, options.workflow);
+  if (!plan) return;
+  const file = resolve(resultsFolder, "plan.json");
+  prepare(resultsFolder);
+  writeFileSync(file, plan);
+  console.log(`plan=${file}`);
+}
+
+function prepare(resultsFolder: string): void {
+  assertNoCommittedLinkIn(resultsFolder);
+  mkdirSync(resultsFolder, { recursive: true });
+}
+
+/** Runs `pulumi up`, bound to `PHOEBE_PLAN` if that is set, and saves how the run has ended. */
+export async function up(
+  resultsFolder: string,
+  { stack, snapshots }: StackOptions & { snapshots?: string },
+): Promise<number> {
+  const ending = resolve(resultsFolder, endingFile);
+  const hadPlan = Boolean(process.env.PHOEBE_PLAN);
+  const saveOutcome = (status: Outcome["status"]) =>
+    writeFileSync(join(resultsFolder, outcomeFile), JSON.stringify({ status, hadPlan }));
+  // Replace an earlier result, so that a job that dies does not look as if it had passed.
+  prepare(resultsFolder);
+  rmSync(ending, { force: true });
+  saveOutcome(undefined);
+
+  // The preview stays, because only a preview can read the nodes' generations in Pulumi's state.
+  const args = ["up", "--yes", "--non-interactive", "--color=never", "--suppress-outputs"];
+  if (stack) args.push(`--stack=${stack}`);
+  try {
+    const { exitCode } = await keepSnapshots(snapshots, resultsFolder, async (backupDir) => {
+      await registerSecureSettings(stack);
+      const env = { PHOEBE_SAVE_ENDING: ending, PHOEBE_BACKUP_DIR: backupDir };
+      return runAndShow("pulumi", args, env);
+    });
+    saveOutcome(exitCode === 0 ? "passed" : "failed");
+    return exitCode === 0 ? exitCodes.success : exitCodes.error;
+  } catch (error) {
+    if (error instanceof UserError) appendFileSync(ending, `${filterText(error.message)}\n`);
+    saveOutcome("failed");
+    throw error;
+  }
+}
+
+/**
+ * Prints the result of `ci up` as Markdown, or posts it on a GitHub pull request. A success is
+ * posted only to replace the comment of an earlier failure.
+ */
+export async function report(
+  resultsFolder: string,
+  { pullRequest }: { pullRequest?: string },
+): Promise<void> {
+  // The report would publish the file that a link leads to.
+  assertNoCommittedLinkIn(resultsFolder);
+  const outcome: Outcome = JSON.parse(readIfPresent(join(resultsFolder, outcomeFile)) || "{}");
+  const text = formatReport(outcome, readIfPresent(join(resultsFolder, endingFile))?.trimEnd());
+  if (!pullRequest) return console.log(text);
+
+  const marker = `phoebe up: /${locateInRepository(projectRoot).prefix}`;
+  const onlyReplaces = outcome.status === "passed";
+  await postComment(currentRepository(), pullRequest, { marker, text, onlyReplaces });
+}
+
+/** Returns Markdown. The ending is untrusted, so it appears only inside a code block. */
+function formatReport({ status, hadPlan }: Outcome, ending: string | undefined): string {
+  const url = runUrl();
+  const log = url ? `[log](${url})` : "log";
+  const quoted = ending ? [codeBlock(ending)] : [];
+  if (status === "passed") {
+    const plan = hadPlan ? "The run kept to the saved plan." : "No saved plan bound the run.";
+    return ["### ✅ Applied", ...quoted, `<sub>${plan} See the ${log}.</sub>`].join("\n\n");
+  }
+
+  const advice = [
+    `The ${log} has Pulumi's own errors.`,
+    "To run `pulumi up`, merge a change, or run the job again.",
+    ...(hadPlan ? ["A saved plan bound this run. To run without it, start the job by hand."] : []),
+    `See ${docLink("guides/upgrade-on-merge.md#get-out-of-a-halt")}.`,
+  ];
+  const title = status === "failed" ? "pulumi up has stopped" : "The job did not finish";
+  return [`### ❌ ${title}`, ...quoted, advice.join(" ")].join("\n\n");
+}

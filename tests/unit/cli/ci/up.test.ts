@@ -1,0 +1,245 @@
+/** The commands that apply a merged pull request, with stand-ins for Pulumi, SOPS and GitHub. */
+import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { deflateRawSync } from "node:zlib";
+import { describe, expect, test } from "vitest";
+import { readFromZip } from "../../../../cli/ci/zip.ts";
+import { git, project } from "../../../project.ts";
+import { listen } from "../../../proxies.ts";
+import { cliProject } from "../phoebe.ts";
+
+const takesSnapshot = 'echo "$PHOEBE_BACKUP_DIR" > ran; echo etcd > "$PHOEBE_BACKUP_DIR/a.db"';
+/** Writes `encrypted` to the file that follows `--output`. */
+const sops = 'while [ "$1" != --output ]; do shift; done; echo encrypted > "$2"';
+
+describe("the snapshots of ci up", () => {
+  test.each<[string, (root: string) => string, Record<string, string>?]>([
+    ["no place is named", () => ""],
+    ["no path and no public key", () => "AGE-SECRET-KEY-1ABC"],
+    ["not a folder that the job can write to", () => join(project(), "unmounted")],
+    ["is in the checkout", (root) => join(root, "bin")],
+    ["GitHub deletes", () => project(), { RUNNER_ENVIRONMENT: "github-hosted" }],
+    ["SOPS cannot encrypt", () => "age1mistyped"],
+  ])("Pulumi does not run, and the report says: %s", async (message, placeIn, env) => {
+    const { root, run } = cliProject({}, { pulumi: takesSnapshot, sops: "exit 1" }, env);
+    expect((await run("ci", "up", "out", "--snapshots", placeIn(root))).exitCode).toBe(1);
+    expect(existsSync(join(root, "ran"))).toBe(false);
+    const { stdout } = await run("ci", "report", "out");
+    expect(stdout).toMatch(new RegExp(`^### ❌.*Nothing was changed.*${message}`, "s"));
+    expect(stdout).not.toContain("SECRET-KEY");
+  });
+
+  test("cannot go among the results", async () => {
+    const [{ run }, results] = [cliProject(), project()];
+    const { stderr } = await run("ci", "up", results, "--snapshots", results);
+    expect(stderr).toContain("among the results");
+  });
+
+  test("go straight into a folder", async () => {
+    const [{ root, run }, folder] = [cliProject({}, { pulumi: takesSnapshot }), project()];
+    expect((await run("ci", "up", "out", "--snapshots", folder)).exitCode).toBe(0);
+    expect(existsSync(join(folder, "a.db"))).toBe(true);
+    expect(globSync("out/**/*.*", { cwd: root })).toEqual(["out/up.json"]);
+  });
+
+  test.each([
+    ["after a failure", "exit 1"],
+    ["while Pulumi runs", "until [ -s out/snapshots/a.db.sops ]; do /bin/sleep 0.1; done"],
+  ])("are encrypted for a key %s, and no plaintext stays", async (_, then) => {
+    const { root, run } = cliProject({}, { pulumi: `${takesSnapshot}; ${then}`, sops });
+    await run("ci", "up", "out", "--snapshots", "age1key");
+    expect(globSync("out/snapshots/*", { cwd: root })).toEqual(["out/snapshots/a.db.sops"]);
+    expect(readFileSync(join(root, "out/snapshots/a.db.sops"), "utf8")).toBe("encrypted\n");
+    expect(existsSync(readFileSync(join(root, "ran"), "utf8").trim())).toBe(false);
+  });
+
+  test("fail the job if they cannot be encrypted", async () => {
+    const tools = { pulumi: takesSnapshot, sops: `[ -e ran ] && exit 1; ${sops}` };
+    const { run } = cliProject({}, tools);
+    expect((await run("ci", "up", "out", "--snapshots", "age1key")).exitCode).toBe(1);
+    expect((await run("ci", "report", "out")).stdout).toContain("snapshot of this run is lost");
+  });
+});
+
+describe("the report of ci up", () => {
+  async function reportOn(pulumi: string) {
+    const { run } = cliProject({}, { pulumi });
+    const { stdout: log } = await run("ci", "up", "out", "--snapshots", project());
+    return { log, report: (await run("ci", "report", "out")).stdout };
+  }
+
+  test("leaves out what Pulumi prints, which no filter for the stack's secrets has seen", async () => {
+    const { log, report } = await reportOn("echo 'provider: hunter2'; exit 1");
+    expect(log).toContain("hunter2");
+    expect(report).toMatch(/^### ❌ pulumi up has stopped/);
+    expect(report).not.toContain("hunter2");
+  });
+
+  test("lets the cluster's text become neither Markdown nor a workflow command", async () => {
+    const print = "printf '`````\\n# heading\\n::error::x\\n'";
+    const { log, report } = await reportOn(`${print}; ${print} > "$PHOEBE_SAVE_ENDING"; exit 1`);
+    expect(report).toContain("\n````\n```\n# heading\n\\u003a:error::x\n````\n");
+    expect(log).not.toContain("::error");
+  });
+
+  test("does not show an earlier success for a job that was killed", async () => {
+    const files = { "out/up.json": '{"status":"passed"}', "out/up.txt": "3 of 3 nodes done" };
+    const { run } = cliProject(files, { pulumi: "kill -9 $PPID" });
+    await run("ci", "up", "out", "--snapshots", project());
+    const { stdout } = await run("ci", "report", "out");
+    expect(stdout).toMatch(/^### ❌ The job did not finish/);
+    expect(stdout).not.toContain("nodes done");
+  });
+});
+
+/** Builds a ZIP archive as GitHub does: as a stream, so only the central directory has sizes. */
+function zipOf(files: Record<string, string>): Buffer {
+  let [content, directory] = [Buffer.alloc(0), Buffer.alloc(0)];
+  for (const [name, data] of Object.entries(files)) {
+    const [header, entry, packed] = [Buffer.alloc(30), Buffer.alloc(46), deflateRawSync(data)];
+    header.writeUInt16LE(name.length, 26);
+    entry.writeUInt16LE(8, 10);
+    entry.writeUInt32LE(packed.length, 20);
+    entry.writeUInt16LE(name.length, 28);
+    entry.writeUInt32LE(content.length, 42);
+    content = Buffer.concat([content, header, Buffer.from(name), packed]);
+    directory = Buffer.concat([directory, entry, Buffer.from(name)]);
+  }
+  const end = Buffer.concat([Buffer.from("PK\x05\x06"), Buffer.alloc(18)]);
+  end.writeUInt32LE(content.length, 16);
+  return Buffer.concat([content, directory, end]);
+}
+
+test.each([
+  ["is no archive", Buffer.from("<html>")],
+  ["is cut off", zipOf({ "plan.json": "{}" }).subarray(0, -10)],
+  ["expands without bounds", zipOf({ "plan.json": " ".repeat(2 ** 25 + 1) })],
+])("an artifact that %s does not count as one without a plan", (_, zip) => {
+  expect(() => readFromZip(zip, "plan.json")).toThrow("Cannot read plan.json");
+});
+
+/**
+ * Creates a repository, and serves its API.
+ *
+ * @param answers - By the path below the repository's URL. `HEAD` stands for the first commit.
+ */
+async function onGitHub(answers: Record<string, unknown>, files: Record<string, string> = {}) {
+  const writes: string[] = [];
+  let head = "";
+  const server = createServer(async (request, response) => {
+    const url = new URL(request.url ?? "", "http://github");
+    const path = url.pathname.replace("/repos/ada/home/", "").replace(head, "HEAD");
+    if (request.method !== "GET") {
+      writes.push(`${request.method} ${path} ${JSON.parse(await text(request)).body}`);
+      return response.end("{}");
+    }
+    const page = url.searchParams.get("page") ?? "1";
+    const answer = answers[page === "1" ? path : `${path} page ${page}`];
+    if (answer === undefined) return response.writeHead(403).end();
+    return response.end(Buffer.isBuffer(answer) ? answer : JSON.stringify(answer));
+  });
+  const env = {
+    GITHUB_API_URL: `http://127.0.0.1:${await listen(server)}`,
+    GITHUB_REPOSITORY: "ada/home",
+    GITHUB_TOKEN: "a-token-for-tests",
+  };
+  const { root, runIn } = cliProject({ "talos/Pulumi.yaml": "name: a\n", ...files }, {}, env);
+  const commit = () => {
+    git(root, "add", ".");
+    git(root, "-c", "user.name=Ada", "-c", "user.email=ada@example.com", "commit", "-m", "Edit");
+  };
+  git(root, "init");
+  commit();
+  head = git(root, "rev-parse", "HEAD").trim();
+  // A later commit outside of the project does not decide which pull request is applied.
+  writeFileSync(join(root, "README.md"), "");
+  commit();
+  return { writes, run: (...args: string[]) => runIn(join(root, "talos"), ...args) };
+}
+
+describe("ci merged", () => {
+  const base = { ref: "main", repo: { id: 1, default_branch: "main" } };
+  const pull = { number: 7, merged_at: "2026-01-01T00:00:00Z", head: { sha: "abc" }, base };
+  const runs = "actions/workflows/phoebe.yaml/runs";
+  const [own, fork] = [10, 11].map((id, index) => ({ id, head_repository: { id: index + 1 } }));
+  const previewed = {
+    "commits/HEAD/pulls": [pull],
+    [runs]: { workflow_runs: [own] },
+    "actions/runs/10/artifacts": { artifacts: [{ id: 20, expired: false }] },
+    "actions/artifacts/20/zip": zipOf({ "preview.txt": "", "plan.json": "the plan" }),
+    "actions/runs/11/artifacts": { artifacts: [{ id: 21, expired: false }] },
+    "actions/artifacts/21/zip": zipOf({ "plan.json": "a fork's plan" }),
+  };
+
+  async function merged(changes: Record<string, unknown>) {
+    const { run } = await onGitHub({ ...previewed, ...changes });
+    const { stdout, stderr, exitCode } = await run("ci", "merged", "o", "--workflow=phoebe.yaml");
+    const outputs = stdout.replace(/(?<=^plan=).*/m, (file) => readFileSync(file, "utf8"));
+    return { outputs, stderr, exitCode };
+  }
+
+  const [withPlan, withoutPlan] = ["pull-request=7\nplan=the plan", "pull-request=7"];
+  test.each<[string, Record<string, unknown>, string]>([
+    ["finds the pull request and its plan", {}, withPlan],
+    ["finds nothing for a direct push", { "commits/HEAD/pulls": [] }, ""],
+    [
+      "ignores pull requests that are open, or were merged elsewhere",
+      {
+        "commits/HEAD/pulls": [
+          { ...pull, number: 9, merged_at: null },
+          { ...pull, number: 8, base: { ...base, ref: "other" } },
+          pull,
+        ],
+      },
+      withPlan,
+    ],
+    ["takes no plan from a fork's run", { [runs]: { workflow_runs: [fork] } }, withoutPlan],
+    [
+      "finds the plan behind a page of a fork's runs",
+      {
+        [runs]: { workflow_runs: Array(100).fill(fork) },
+        [`${runs} page 2`]: { workflow_runs: [own] },
+      },
+      withPlan,
+    ],
+    [
+      "finds no plan if the preview has not run",
+      { "actions/runs/10/artifacts": { artifacts: [] } },
+      withoutPlan,
+    ],
+  ])("%s", async (_, changes, outputs) => {
+    expect(await merged(changes)).toMatchObject({ outputs, exitCode: 0 });
+  });
+
+  test.each([
+    ["has expired", { "actions/runs/10/artifacts": { artifacts: [{ id: 20, expired: true }] } }],
+    ["actions: read", { [runs]: undefined }],
+  ])("fails instead of dropping a plan that it cannot get: %s", async (message, changes) => {
+    const stderr = expect.stringContaining(message);
+    expect(await merged(changes)).toMatchObject({ outputs: withoutPlan, stderr, exitCode: 1 });
+  });
+});
+
+const commentOf = (marker: string) => ({
+  id: 3,
+  body: `<!-- ${marker} -->`,
+  user: { type: "Bot" },
+});
+
+test.each([
+  [
+    "posts a halt beside the preview's comment",
+    "failed",
+    "phoebe: /talos/",
+    [/^POST issues.7.*❌/s],
+  ],
+  ["posts no success", "passed", "phoebe: /talos/", []],
+  ["replaces a halt with a success", "passed", "phoebe up: /talos/", [/^PATCH \S+\/3 .*✅/s]],
+])("ci report %s", async (_, status, marker, expected) => {
+  const files = { "talos/out/up.json": JSON.stringify({ status }) };
+  const { run, writes } = await onGitHub({ "issues/7/comments": [commentOf(marker)] }, files);
+  expect((await run("ci", "report", "out", "--pull-request", "7")).exitCode).toBe(0);
+  expect(writes).toEqual(expected.map((pattern) => expect.stringMatching(pattern)));
+});
