@@ -1,12 +1,44 @@
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import * as pulumi from "@pulumi/pulumi";
 import { serializeProperties } from "@pulumi/pulumi/runtime/rpc.js";
-import { expect, test } from "vitest";
-import { throwForPulumi } from "../../../../components/program/log.ts";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { saveEnding, throwForPulumi } from "../../../../components/program/log.ts";
+import { reportPlan } from "../../../../components/program/report.ts";
+import { allowForRun } from "../../../../lib/rollout/stop/allow-steps.ts";
 import { UserError } from "../../../../lib/util/errors.ts";
+import { registerSecrets } from "../../../../lib/util/redact.ts";
+import { project } from "../../../project.ts";
+import { planWith } from "../../rollout/plan/plans.ts";
 
 test("a refusal keeps its text when it fails a resource's input", async () => {
   const kubeconfig = Promise.reject(new UserError("Refused.")).catch(throwForPulumi);
   const error = await serializeProperties("provider", { kubeconfig }).catch((thrown) => thrown);
   expect(pulumi.RunError.isInstance(error)).toBe(true);
   expect(error.message).toBe("Refused.");
+});
+
+/** Makes this a run of `phoebe ci up`. Returns a function that reads what the job would publish. */
+function startJob(): () => string {
+  const file = join(project(), "up.txt");
+  vi.stubEnv("PHOEBE_SAVE_ENDING", file);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  return () => readFileSync(file, "utf8");
+}
+
+test("a job gets the program's error once, and then the ending, both without secrets", () => {
+  const readEnding = startJob();
+  registerSecrets(["correct-horse-battery"]);
+  const fail = () => throwForPulumi(new UserError("Error: correct-horse-battery"));
+  expect(fail).toThrow();
+  expect(fail).toThrow();
+  saveEnding("Summary: correct-horse-battery");
+  expect(readEnding()).toBe("Error: (redacted)\n\nSummary: (redacted)\n");
+});
+
+test("a refusal in a job gives its name as a setting for the stack file", () => {
+  startJob();
+  const steps = allowForRun(["downgrade/v1.14.2"], []);
+  const plan = planWith({ prevented: { refusals: [{ hostnames: [], message: "Newer", steps }] } });
+  expect(() => reportPlan(plan)).toThrow("phoebe:allow: [downgrade/v1.14.2]");
 });
