@@ -151,7 +151,7 @@ async function createRepository(repository: string): Promise<Shell> {
 }
 
 /**
- * Merges three changes, and runs the commands of the workflows for each. Needs a cluster of one node
+ * Merges three changes, and runs the workflows' commands for each. Needs a cluster of one node
  * with Talos v1.14.1, and leaves it with v1.14.2.
  */
 async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
@@ -166,8 +166,7 @@ async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
   job.env = { ...lab.env, PHOEBE_PLAN: join(previewed, "plan.json") };
   const propose = (version: string) => edit(stackFile, /(?<=talosVersion: )\S+/, version);
   const preview = () => lab.phoebe("ci", "preview", previewed, "--stack", "home");
-  const merge = async () => {
-    await commit(dirname(lab.cwd));
+  const runJob = async () => {
     const up = job.phoebe("ci", "up", results, "--stack", "home", "--snapshots", snapshots);
     const { exitCode, stdout: log } = await up.then(
       (stdout) => ({ exitCode: 0, stdout }),
@@ -175,6 +174,7 @@ async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
     );
     return { exitCode, log, report: await job.phoebe("ci", "report", results) };
   };
+  const merge = () => commit(dirname(lab.cwd)).then(runJob);
 
   await step("a merge upgrades Talos, and its snapshot is kept outside the checkout", async () => {
     await lab.run("kubectl", "apply", "--filename", writeDriver(folder));
@@ -189,18 +189,17 @@ async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
     expect(globSync("*-before-*.db", { cwd: snapshots })).toHaveLength(1);
   });
 
-  await step("a merge that its plan does not cover changes nothing", async () => {
+  await step("a second merge that its plan does not cover changes nothing", async () => {
     propose("v1.14.4");
     expect((await merge()).report).toMatch(/^### ❌.*differs from the plan.*by hand/s);
     await expectRunning("v1.14.2");
   });
 
   const [name = ""] = (await machinesOf(join(lab.cwd, ".lab"))).map((machine) => machine.name);
-  const halt = await step("a second merge halts", async () => {
+  const halt = await step("started by hand, that second merge halts", async () => {
     await lab.phoebe("lab", "fault", name, "driver-fails");
-    // This change has no plan, like a push to the default branch.
     job.env = { ...lab.env, PHOEBE_NODE_TIMEOUT: "20" };
-    const { exitCode, report } = await merge();
+    const { exitCode, report } = await runJob();
     expect(report).toMatch(/^### ❌.*halted.*default\/driver.*To go back/s);
     expect(report).not.toContain("PHOEBE_ALLOW");
     expect(exitCode).toBe(1);
