@@ -31,16 +31,16 @@ jobs:
         uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
         with: { node-version: 24, package-manager-cache: false }
       - run: npm ci --ignore-scripts
-      - run: npx --offline phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
-      - run: npx --offline phoebe ci check /tmp/results --base "$BASE" --rehearse "$STACK"
+      - run: npx --offline phoebe ci tools "$RUNNER_TEMP/tools" >> "$GITHUB_PATH"
+      - run: npx --offline phoebe ci check "$RUNNER_TEMP/results" --base "$BASE" --rehearse "$STACK"
         env:
           GITHUB_TOKEN: ${{ github.token }} # Pulumi downloads the Talos plugin from GitHub's API.
-      - run: npx --offline phoebe ci comment /tmp/results >> "$GITHUB_STEP_SUMMARY"
+      - run: npx --offline phoebe ci comment "$RUNNER_TEMP/results" >> "$GITHUB_STEP_SUMMARY"
         if: ${{ !cancelled() }}
       - &upload
         uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
         if: ${{ !cancelled() }}
-        with: { name: "${{ github.job }}", path: /tmp/results }
+        with: { name: "${{ github.job }}", path: "${{ runner.temp }}/results" }
 
   # Reads the cluster's secrets. Do not add caches, artifacts or install scripts to it:
   # an unapproved job of the same pull request can write the first two.
@@ -55,8 +55,8 @@ jobs:
       - *node
       - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
       - run: npm ci --ignore-scripts
-      - run: npx --offline phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
-      - run: npx --offline phoebe ci preview /tmp/results --stack "$STACK"
+      - run: npx --offline phoebe ci tools "$RUNNER_TEMP/tools" >> "$GITHUB_PATH"
+      - run: npx --offline phoebe ci preview "$RUNNER_TEMP/results" --stack "$STACK"
         env:
           STACK: ${{ vars.PREVIEW_STACK }}
           PHOEBE_ALLOWED_SECRETS_COMMAND: ${{ vars.PREVIEW_SECRETS_COMMAND }}

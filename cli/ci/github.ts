@@ -100,9 +100,9 @@ interface Artifact {
 }
 
 /**
- * Downloads the `plan.json` of the last preview of a pull request's last commit. Undefined if no
- * preview has saved one. The runs of forks are ignored: a fork can open a pull request with the
- * same commit, and upload anything.
+ * Downloads the newest `plan.json` of a pull request's last commit. Undefined if no preview has
+ * saved one, so a later preview that fails does not unbind the run. The runs of forks are ignored:
+ * a fork can open a pull request with the same commit, and upload anything.
  *
  * @param workflow - The file name of the workflow that previews pull requests.
  * @throws {UserError} If the plan has expired, or cannot be downloaded.
@@ -117,15 +117,16 @@ export async function downloadPlan(
   for (const run of newestFirst.filter((each) => each.head_repository?.id === base.repo.id)) {
     const previews = `actions/runs/${run.id}/artifacts?name=preview`;
     const artifacts = await list<Artifact>(repository, previews, "artifacts");
-    const [artifact] = artifacts.toSorted((a, b) => b.id - a.id);
-    if (!artifact) continue;
-    if (artifact.expired) {
-      throw new UserError(
-        `The plan of pull request ${number} has expired. To run without it, start the workflow by hand.`,
-      );
+    for (const artifact of artifacts.toSorted((a, b) => b.id - a.id)) {
+      if (artifact.expired) {
+        throw new UserError(
+          `The plan of pull request ${number} has expired. To run without it, start the workflow by hand.`,
+        );
+      }
+      const response = await request(repository, "GET", `actions/artifacts/${artifact.id}/zip`);
+      const plan = readFromZip(Buffer.from(await response.arrayBuffer()), "plan.json");
+      if (plan) return plan;
     }
-    const response = await request(repository, "GET", `actions/artifacts/${artifact.id}/zip`);
-    return readFromZip(Buffer.from(await response.arrayBuffer()), "plan.json");
   }
   return undefined;
 }

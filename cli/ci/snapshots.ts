@@ -70,7 +70,8 @@ async function encryptDuring<T>(
   recipient: string,
   target: string,
 ): Promise<T> {
-  const backupDir = mkdtempSync(join(tmpdir(), "phoebe-snapshots-"));
+  // A cancelled job is killed before it can delete this folder, but GitHub empties RUNNER_TEMP.
+  const backupDir = mkdtempSync(join(process.env.RUNNER_TEMP || tmpdir(), "phoebe-snapshots-"));
   const encrypt = (name: string, output: string) => {
     // A .sops.yaml could add recipients, or exempt the content from encryption.
     const options = argv`--age ${recipient} --input-type binary --output-type json`;

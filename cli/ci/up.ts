@@ -28,7 +28,7 @@ const outcomeFile = "up.json";
 /** How `ci up` has ended. */
 interface Outcome {
   readonly status?: "passed" | "failed";
-  /** Whether a saved plan has bound the run. */
+  /** Whether a saved plan has bound the run. Undefined if `ci up` has not started. */
   readonly hadPlan?: boolean;
 }
 
@@ -37,15 +37,28 @@ interface Outcome {
  * `pull-request=<number>` and `plan=<file>` for `$GITHUB_OUTPUT`, each only if there is one.
  */
 export async function merged(resultsFolder: string, options: { workflow: string }): Promise<void> {
+  prepare(resultsFolder);
+  try {
+    await findPlan(resultsFolder, options.workflow);
+  } catch (error) {
+    // The job ends here, and its report has to say why.
+    if (error instanceof UserError) {
+      const text = `Nothing was changed, because the saved plan is not available.\n${error.message}`;
+      writeFileSync(join(resultsFolder, endingFile), `${filterText(text)}\n`);
+    }
+    throw error;
+  }
+}
+
+async function findPlan(resultsFolder: string, workflow: string): Promise<void> {
   const repository = currentRepository();
   const pull = await findMergedPullRequest(repository, lastCommitIn(projectRoot));
   if (!pull) return;
   console.log(`pull-request=${pull.number}`);
 
-  const plan = await downloadPlan(repository, pull, options.workflow);
+  const plan = await downloadPlan(repository, pull, workflow);
   if (!plan) return;
   const file = resolve(resultsFolder, "plan.json");
-  prepare(resultsFolder);
   writeFileSync(file, plan);
   console.log(`plan=${file}`);
 }
@@ -106,13 +119,15 @@ export async function report(
   await postComment(currentRepository(), pullRequest, { marker, text, onlyReplaces });
 }
 
+const withoutPlan = "No saved plan bound the run.";
+
 /** Returns Markdown. The ending is untrusted, so it appears only inside a code block. */
 function formatReport({ status, hadPlan }: Outcome, ending: string | undefined): string {
   const url = runUrl();
   const log = url ? `[log](${url})` : "log";
   const quoted = ending ? [codeBlock(ending)] : [];
   if (status === "passed") {
-    const plan = hadPlan ? "The run kept to the saved plan." : "No saved plan bound the run.";
+    const plan = hadPlan ? "The run kept to the saved plan." : withoutPlan;
     return ["### ✅ Applied", ...quoted, `<sub>${plan} See the ${log}.</sub>`].join("\n\n");
   }
 
@@ -120,6 +135,7 @@ function formatReport({ status, hadPlan }: Outcome, ending: string | undefined):
     `The ${log} has Pulumi's own errors.`,
     "To run `pulumi up`, merge a change, or run the job again.",
     ...(hadPlan ? ["A saved plan bound this run. To run without it, start the job by hand."] : []),
+    ...(hadPlan === false ? [withoutPlan] : []),
     `See ${docLink("guides/upgrade-on-merge.md#get-out-of-a-halt")}.`,
   ];
   const title = status === "failed" ? "pulumi up has stopped" : "The job did not finish";

@@ -66,6 +66,7 @@ export const variables: Record<string, Record<string, string>> = {
     GITHUB_SERVER_URL: "The server in the comment's link to the workflow run",
     GITHUB_RUN_ID: "The workflow run that the comment links to",
     RUNNER_ENVIRONMENT: "With `github-hosted`, `phoebe ci up` keeps no snapshots in a folder",
+    RUNNER_TEMP: "Where `phoebe ci up` holds the snapshots that it encrypts",
   },
   "Internal (do not set)": {
     RUN: "What the plan allows a step to do. A new value makes Pulumi run the step",

@@ -51,6 +51,10 @@ describe("a job that holds credentials", () => {
     }
   });
 
+  test("keeps nothing in /tmp, which a user's runner shares with other jobs", () => {
+    for (const { steps } of jobsWithSecrets) expect(JSON.stringify(steps)).not.toContain("/tmp/");
+  });
+
   test("restores no cache or artifact", () => {
     for (const { steps } of jobsWithSecrets) {
       for (const { uses = "", with: inputs = {} } of steps) {

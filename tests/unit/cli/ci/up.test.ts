@@ -55,6 +55,13 @@ describe("the snapshots of ci up", () => {
     expect(existsSync(readFileSync(join(root, "ran"), "utf8").trim())).toBe(false);
   });
 
+  test("are unencrypted only in the folder that GitHub empties after a killed job", async () => {
+    const [RUNNER_TEMP, pulumi] = [project(), `${takesSnapshot}; kill -9 $PPID`];
+    const { run } = cliProject({}, { pulumi, sops }, { RUNNER_TEMP });
+    await run("ci", "up", "out", "--snapshots", "age1key");
+    expect(globSync("*/a.db", { cwd: RUNNER_TEMP })).toHaveLength(1);
+  });
+
   test("fail the job if they cannot be encrypted", async () => {
     const tools = { pulumi: takesSnapshot, sops: `[ -e ran ] && exit 1; ${sops}` };
     const { run } = cliProject({}, tools);
@@ -75,6 +82,10 @@ describe("the report of ci up", () => {
     expect(log).toContain("hunter2");
     expect(report).toMatch(/^### ❌ pulumi up has stopped/);
     expect(report).not.toContain("hunter2");
+  });
+
+  test.each([0, 1])("says that no plan has bound a run with the exit code %i", async (code) => {
+    expect((await reportOn(`exit ${code}`)).report).toContain("No saved plan bound the run.");
   });
 
   test("lets the cluster's text become neither Markdown nor a workflow command", async () => {
@@ -177,7 +188,7 @@ describe("ci merged", () => {
     const { run } = await onGitHub({ ...previewed, ...changes });
     const { stdout, stderr, exitCode } = await run("ci", "merged", "o", "--workflow=phoebe.yaml");
     const outputs = stdout.replace(/(?<=^plan=).*/m, (file) => readFileSync(file, "utf8"));
-    return { outputs, stderr, exitCode };
+    return { outputs, stderr, exitCode, report: () => run("ci", "report", "o") };
   }
 
   const [withPlan, withoutPlan] = ["pull-request=7\nplan=the plan", "pull-request=7"];
@@ -205,6 +216,22 @@ describe("ci merged", () => {
       withPlan,
     ],
     [
+      "keeps the plan if a later preview of the same commit has saved none",
+      {
+        [runs]: { workflow_runs: [{ ...own, id: 11 }, own] },
+        "actions/artifacts/21/zip": zipOf({ "preview.txt": "" }),
+      },
+      withPlan,
+    ],
+    [
+      "keeps the plan if a later attempt of its run has saved none",
+      {
+        "actions/runs/10/artifacts": { artifacts: [{ id: 20 }, { id: 21 }] },
+        "actions/artifacts/21/zip": zipOf({ "preview.txt": "" }),
+      },
+      withPlan,
+    ],
+    [
       "finds no plan if the preview has not run",
       { "actions/runs/10/artifacts": { artifacts: [] } },
       withoutPlan,
@@ -218,7 +245,11 @@ describe("ci merged", () => {
     ["actions: read", { [runs]: undefined }],
   ])("fails instead of dropping a plan that it cannot get: %s", async (message, changes) => {
     const stderr = expect.stringContaining(message);
-    expect(await merged(changes)).toMatchObject({ outputs: withoutPlan, stderr, exitCode: 1 });
+    const result = await merged(changes);
+    expect(result).toMatchObject({ outputs: withoutPlan, stderr, exitCode: 1 });
+    expect((await result.report()).stdout).toMatch(
+      new RegExp(`^### ❌.*Nothing was changed.*${message}`, "s"),
+    );
   });
 });
 
