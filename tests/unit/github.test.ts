@@ -5,6 +5,8 @@ import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 
 interface Step {
+  id?: string;
+  if?: string;
   uses?: string;
   run?: string;
   with?: Record<string, unknown>;
@@ -122,6 +124,20 @@ describe("the upgrade after a merge", () => {
   test("puts no expression into a script", () => {
     const all = Object.values(workflow?.jobs ?? {}).flatMap(({ steps }) => steps);
     expect(all.filter(({ run }) => run?.includes("${{"))).toEqual([]);
+  });
+
+  const stepsOfJob = job?.steps ?? [];
+  const upIndex = stepsOfJob.findIndex(({ run }) => run?.includes("phoebe ci up"));
+
+  test("gives pulumi up the plan that it has downloaded", () => {
+    const download = stepsOfJob.find(({ run }) => run?.includes("phoebe ci merged"));
+    expect(stepsOfJob[upIndex]?.env?.PHOEBE_PLAN).toContain(`steps.${download?.id}.outputs.plan`);
+  });
+
+  test("keeps the snapshots and reports, even if the job has failed or was cancelled", () => {
+    const conditions = stepsOfJob.slice(upIndex + 1).map((step) => step.if);
+    expect(new Set(conditions)).toEqual(new Set(["always()"]));
+    expect(workflow?.jobs.comment?.if).toMatch(/^always\(\)/);
   });
 
   test("uploads only the ending and encrypted snapshots", () => {
