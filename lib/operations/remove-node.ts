@@ -26,7 +26,6 @@ import {
 import { identify } from "../rollout/observe/observe.ts";
 import { runbook } from "../rollout/stop/catalog.ts";
 import { StopError } from "../rollout/stop/error.ts";
-import type { NextStep } from "../rollout/stop/next-step.ts";
 import { providesEndpoint } from "../rollout/validation/removals.ts";
 import { normalizeAddress } from "../util/address.ts";
 import { failedAs, RetryableError } from "../util/errors.ts";
@@ -157,11 +156,8 @@ async function isEndpoint(
 }
 
 async function findKubeNode(context: Context, node: Pick<NodeRef, "hostname" | "nodeName">) {
-  // `pulumi up` may refuse the repair while etcd has a member that is not declared.
-  const steps = (): NextStep[] => [
-    { action: "redeclare", to: "repair-api", hostnames: [node.hostname] },
-  ];
-  return findNode(await withApi(context, listNodes, { steps }), node);
+  const nodes = [{ hostname: node.hostname }];
+  return findNode(await withApi(context, listNodes, { code: "removal-needs-api", nodes }), node);
 }
 
 /**

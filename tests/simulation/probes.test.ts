@@ -87,7 +87,9 @@ describe("a probe that did not pass before decides nothing", () => {
   test("in an air gap, where a pod still has to start", async () => {
     const sim = await smallCluster({ patches: ["deadNameserver"] });
     sim.stack.patch("needsReboot");
-    expect((await converge(sim)).log.join("\n")).toMatch(/not checked .* w1.*cannot pull an image/);
+    expect((await converge(sim)).log.join("\n")).toMatch(
+      /w1 .* that check is skipped: .*cannot pull an image/,
+    );
     sim.stack.patch("missingRuntime");
     expect((await sim.up()).error).toMatch(cannotStart);
   });
@@ -96,7 +98,9 @@ describe("a probe that did not pass before decides nothing", () => {
     const sim = await smallCluster();
     sim.cluster.probePods.areRefused = true;
     sim.stack.patch("needsReboot");
-    expect((await converge(sim)).log.join("\n")).toMatch(/not checked .* w1.*refused.*kyverno/);
+    expect((await converge(sim)).log.join("\n")).toMatch(
+      /w1 .* that check is skipped: .*refused.*kyverno/,
+    );
     expect(sim.cluster.probePods.names).toEqual([]);
   });
 

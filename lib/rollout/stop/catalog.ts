@@ -118,6 +118,11 @@ const waits = {
     topic: "peers",
   }),
   "api-unavailable": () => ({ steps: [wait, fixConfig], topic: "api" }),
+  // `pulumi up` alone may refuse the repair, because etcd has a member that is not declared.
+  "removal-needs-api": ({ hostnames }) => ({
+    steps: [wait, { action: "redeclare", to: "repair-api", hostnames }],
+    topic: "api",
+  }),
   "etcd-unavailable": () => ({ steps: [wait, fixConfig, restore], topic: "etcd" }),
   "etcd-not-starting": () => ({ steps: [wait, fixConfig], topic: "etcd" }),
   "etcd-member-unhealthy": ({ hostnames }) => ({ steps: repairMember(hostnames), topic: "etcd" }),

@@ -268,7 +268,9 @@ export async function runWithAdvice(
   while (result.outcome !== "succeeded" && taken.length < maxSteps) {
     const stop = result;
     const hasWaited = waitedFor.some((earlier) => repeats(stop, earlier));
-    const choice = choose(sim, stop, hasWaited ? [...within, "wait"] : within);
+    // With nothing left to correct, "correct it and run pulumi up" only repeats this command too.
+    const reruns: Action[] = stop.plan && !hasBadEdit(sim) ? ["wait", "fix-config"] : ["wait"];
+    const choice = choose(sim, stop, hasWaited ? [...within, ...reruns] : within);
     if (!choice) throw sim.violation(`stop: no step: ${stop.error}`);
 
     sim.cluster.trace(`* the user follows the advice: ${choice.name}`);
