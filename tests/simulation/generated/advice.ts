@@ -83,6 +83,7 @@ function wayToTake(sim: Simulation, step: NextStep, run: RunResult): Take | fals
       return (followUp) => {
         const removed = hostnames.flatMap((hostname) => stack.removed.get(hostname) ?? []);
         stack.nodes.push(...removed);
+        revertBadEdits(sim);
         if (step.to === "move-endpoint") stack.revert("removeVirtualIp");
         else for (const node of removed) node.paused = true;
         return followUp(() => sim.up());
@@ -268,9 +269,7 @@ export async function runWithAdvice(
   while (result.outcome !== "succeeded" && taken.length < maxSteps) {
     const stop = result;
     const hasWaited = waitedFor.some((earlier) => repeats(stop, earlier));
-    // With nothing left to correct, "correct it and run pulumi up" only repeats this command too.
-    const reruns: Action[] = stop.plan && !hasBadEdit(sim) ? ["wait", "fix-config"] : ["wait"];
-    const choice = choose(sim, stop, hasWaited ? [...within, ...reruns] : within);
+    const choice = choose(sim, stop, hasWaited ? [...within, "wait"] : within);
     if (!choice) throw sim.violation(`stop: no step: ${stop.error}`);
 
     sim.cluster.trace(`* the user follows the advice: ${choice.name}`);
