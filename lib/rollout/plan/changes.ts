@@ -17,7 +17,7 @@ import { planKubernetesUpgrade } from "./kubernetes.ts";
 import { configBeforeKubernetesUpgrade, type PlannedNode, planNode } from "./node.ts";
 import { orderActions } from "./order.ts";
 import { generationsIn } from "./recorded.ts";
-import type { PlanSources } from "./sources.ts";
+import { allowedNamesOf, type PlanSources } from "./sources.ts";
 
 /** The differences between the declared and the observed nodes, and what prevents changing them. */
 export interface Changes extends Prevented {
@@ -37,7 +37,7 @@ export interface Changes extends Prevented {
 /** Compares each node, and the Kubernetes version, with its declaration. */
 export function planChanges(sources: PlanSources): Changes {
   const { declared, observed, allowedForRun, confirmed, record } = sources;
-  const allow = [...declared.cluster.allow, ...allowedForRun];
+  const allow = allowedNamesOf(sources);
   const running = runningNodes(declared, observed);
   const outdatedKubernetes = findOutdatedKubernetes(
     declared.nodes,

@@ -45,3 +45,9 @@ export interface RecordedStep {
   readonly input: StepInput;
   readonly record?: StepRecord;
 }
+
+/** Lists all names that the user allows: those in the stack file, and those in `PHOEBE_ALLOW`. */
+export const allowedNamesOf = ({ declared, allowedForRun }: PlanSources) => [
+  ...declared.cluster.allow,
+  ...allowedForRun,
+];
