@@ -270,12 +270,15 @@ describe("a machine that has booted an older ISO", () => {
     ["a document that it lacks", "v1.13.3", [discovery], "v1.35.1", "refused"],
     ["a Kubernetes that it does not support", "v1.13.3", [], "v1.37.0", "refused"],
     ["a config that it may accept", "v1.13.3", [], "v1.35.1", "warned"],
-  ])("is told which ISO to boot, for %s", async (_, talosVersion, patches, kubernetes, verdict) => {
-    reports({ talosVersion });
-    const sim = newCluster(...patches);
-    sim.stack.kubernetesVersion = kubernetes;
-    expect(await findingsOf(sim)).toMatch(new RegExp(`^${verdict} c1: .*v1.13.3.*${iso}`));
-  });
+  ])(
+    "gets a message that names the ISO to boot, for %s",
+    async (_, talosVersion, patches, kubernetes, verdict) => {
+      reports({ talosVersion });
+      const sim = newCluster(...patches);
+      sim.stack.kubernetesVersion = kubernetes;
+      expect(await findingsOf(sim)).toMatch(new RegExp(`^${verdict} c1: .*v1.13.3.*${iso}`));
+    },
+  );
 
   test("of the same minor version is installed", async () => {
     reports({ talosVersion: "v1.14.0" });

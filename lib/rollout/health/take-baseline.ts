@@ -49,7 +49,7 @@ export function baselineFor(
 }
 
 /**
- * Returns the baseline without the faults that have cleared for good, so that they count as
+ * Returns the baseline without the faults that are resolved, so that they count as
  * regressions if they return. These are a node's essential faults, failed requests that now
  * succeed, and storage that has healed. Also updates the entries of the workloads that are stable.
  */

@@ -152,7 +152,7 @@ describe("processes", () => {
   });
 });
 
-test("native Windows is told to use WSL", async () => {
+test("the error on native Windows recommends WSL", async () => {
   const { exitCode, stderr } = await computer({}, "win32").run(load("lib/util/check-nodejs.mjs"));
   expect([exitCode, stderr]).toEqual([1, expect.stringContaining("in WSL")]);
 });
