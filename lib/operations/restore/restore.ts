@@ -7,6 +7,7 @@
 import type { Partition } from "../../clients/talos/api.ts";
 import { findClusterMismatches, rotatableSecrets } from "../../machine-config/immutable.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
+import { waitForReboot } from "../../rollout/actions/await-reboot.ts";
 import { startEtcd } from "../../rollout/actions/bootstrap.ts";
 import {
   assertEmptyAndInstallable,
@@ -14,7 +15,6 @@ import {
   installNode,
 } from "../../rollout/actions/install.ts";
 import { persistActiveConfig } from "../../rollout/actions/send-config.ts";
-import { waitForReboot } from "../../rollout/actions/verify.ts";
 import type { Context } from "../../rollout/model/context.ts";
 import {
   isControlPlane,

@@ -3,7 +3,8 @@
 import pMap from "p-map";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { recordConfig } from "../../rollout/actions/await-ready.ts";
-import { readSystemState, resumeVerification } from "../../rollout/actions/verify.ts";
+import { readSystemState } from "../../rollout/actions/await-reboot.ts";
+import { resumeVerification } from "../../rollout/actions/verify.ts";
 import { discardBaseline } from "../../rollout/gates/baseline.ts";
 import { takeSnapshot } from "../../rollout/gates/snapshot.ts";
 import type { Context } from "../../rollout/model/context.ts";

@@ -44,9 +44,10 @@ import {
 import { readyCondition } from "../observe/node-conditions.ts";
 import { StopError } from "../stop/error.ts";
 import type { NextStep } from "../stop/next-step.ts";
+import { readSystemState } from "./await-reboot.ts";
 import { assertInstalled } from "./install.ts";
 import { applyNodeMetadata, metadataToApply } from "./node-metadata.ts";
-import { readSystemState, resumeVerification, verifyNode } from "./verify.ts";
+import { resumeVerification, verifyNode } from "./verify.ts";
 
 /**
  * Waits until every unpaused node is Ready. Then verifies the new nodes, and the nodes whose last

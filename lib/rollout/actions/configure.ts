@@ -14,6 +14,7 @@ import { skippedGates } from "../model/skips.ts";
 import { sleep, waitFor } from "../model/wait.ts";
 import { StalePlanError } from "../stop/error.ts";
 import { skipScopeOf } from "../validation/allowed.ts";
+import { waitForReboot } from "./await-reboot.ts";
 import type { ChangeTarget } from "./pending-change.ts";
 import {
   applyLive,
@@ -25,7 +26,6 @@ import {
   stageAndReboot,
   tryUnstage,
 } from "./send-config.ts";
-import { waitForReboot } from "./verify.ts";
 
 /** Lists the paths in which two configs differ, without their values. */
 export const describePaths = (active: string, config: string) =>

@@ -12,11 +12,11 @@ import { readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { StalePlanError, StopError } from "../stop/error.ts";
 import type { Stop } from "../stop/stop.ts";
+import { readSystemState, waitForReboot } from "./await-reboot.ts";
 import { type Installation, installAndReboot } from "./install-upgrade.ts";
 import type { ChangeTarget } from "./pending-change.ts";
 import { tryTransition } from "./pending-change.ts";
 import { pullInstaller } from "./pull-images.ts";
-import { readSystemState, waitForReboot } from "./verify.ts";
 
 /** Checks that etcd has no undeclared member, and that the node has the installer's image. */
 export async function prepareUpgrade(context: Context, target: ChangeTarget): Promise<void> {

@@ -1,0 +1,122 @@
+/** Checks a changed node once. verify.ts repeats this check until the node passes. */
+
+import type { NodeMetadata } from "../../machine-config/node-metadata.ts";
+import { quoteFault } from "../health/facts.ts";
+import { mayAwaitConfig } from "../health/faults.ts";
+import { findFaults, selectEarlierFaults } from "../health/verification.ts";
+import type { Condition } from "../model/conditions.ts";
+import { failing, isEssential, unmet } from "../model/conditions.ts";
+import type { Context } from "../model/context.ts";
+import { allowedIn } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { pendingReadingOf } from "../model/node-state.ts";
+import type { NodeReading } from "../model/reading.ts";
+import type { ConfigAfterUpgrade } from "../model/step.ts";
+import { configCondition, restartConditions } from "../observe/node-conditions.ts";
+import { findInKubernetes, readNodeHealth } from "../observe/read-node.ts";
+import { applyNodeMetadata } from "./node-metadata.ts";
+import { assertNotTakenOver } from "./pending-change.ts";
+
+/** What a node has to satisfy after a change. */
+export interface Expectation {
+  /** The config that has to be active. */
+  readonly config: string;
+  /** The other configs whose secrets a component's error may quote. */
+  readonly otherConfigs?: readonly string[];
+  /** The node's health before the change. If undefined, only essential faults count. */
+  readonly before: NodeReading | undefined;
+  /**
+   * Whose change is pending on the Node, if any.
+   *
+   * - `own`: this process's change. Verification stops if another run begins a change.
+   * - `earlier`: an earlier run's change. The health recorded with that change replaces `before`.
+   * - `ignored`: any pending change is ignored, and stays pending.
+   */
+  readonly pending: "own" | "earlier" | "ignored";
+  /** Whether `before` was recorded by an earlier run. */
+  readonly isResumed?: boolean;
+  /** Whether the change can neither have repaired nor have broken a service. */
+  readonly isHarmless?: boolean;
+  /** The config change that follows an upgrade. Faults that it may fix are ignored until then. */
+  readonly awaitedConfig?: ConfigAfterUpgrade;
+  /** The labels and taints to give a worker's Node. If absent, they are left alone. */
+  readonly metadata?: NodeMetadata;
+}
+
+/** The result of checking a node once. */
+export interface NodeCheck {
+  readonly faults: readonly Condition[];
+  /** The conditions that are False, but do not fail verification. */
+  readonly tolerated: readonly Condition[];
+  /** Identifies the current run of each service and static pod. Absent if they were not read. */
+  readonly starts?: Readonly<Record<string, string>>;
+  /** The earlier health that the node was compared with. */
+  readonly before?: NodeReading;
+}
+
+/**
+ * Reads a node's conditions once, and decides which of them fail verification. A worker's Node
+ * first gets its expected labels and taints.
+ *
+ * @param firstStarts - The `starts` of the first check that passed. Any restart since is a fault.
+ */
+export async function checkNode(
+  context: Context,
+  node: NodeRef,
+  expected: Expectation,
+  firstStarts: NodeCheck["starts"],
+): Promise<NodeCheck> {
+  const { config, pending, isHarmless = false, awaitedConfig } = expected;
+  const kubernetes = await findInKubernetes(context, node);
+  const { api, kubeNode } = kubernetes;
+  if (pending === "own") assertNotTakenOver(context, node, kubeNode);
+  const before = (pending === "earlier" && pendingReadingOf(kubeNode)) || expected.before;
+  // Set a worker's taints first, because a Talos controller on it fails until they are set.
+  if (api && kubeNode) await applyNodeMetadata(api, kubeNode, expected.metadata);
+
+  const isAwaited = (fault: Condition) =>
+    awaitedConfig &&
+    (mayAwaitConfig(fault) || awaitedConfig.replacedOsSettings.includes(fault.subject.part ?? ""));
+  const faultsIn = (conditions: readonly Condition[], hasRebooted: boolean, active?: string) =>
+    findFaults(conditions, {
+      before,
+      active,
+      earlier: selectEarlierFaults(node, { hasRebooted, isHarmless }),
+      allow: allowedIn(context),
+    }).filter((fault) => !isAwaited(fault));
+
+  const { conditions, inDepth } = await readNodeHealth(context, node, kubernetes, {
+    before,
+    isResumed: expected.isResumed || pending === "earlier",
+    unless: (first) => faultsIn(first, false).some(isEssential),
+  });
+  if (!inDepth) {
+    const faults = faultsIn(conditions, false);
+    // The config was not read, so the node cannot pass, even if the user allows the failed request.
+    return { faults: faults.length > 0 ? faults : unmet(conditions), tolerated: [] };
+  }
+  const { active, bootId, starts } = inDepth;
+  const all = [
+    ...conditions,
+    configCondition(node, active, config),
+    ...restartConditions(node, firstStarts ?? {}, starts),
+  ];
+  const faults = faultsIn(all, bootId !== before?.bootId, active);
+  return {
+    faults,
+    tolerated: failing(all).filter((each) => !faults.includes(each)),
+    starts,
+    before,
+  };
+}
+
+/** Logs warnings for faults that the current change has not caused, and that do not fail it. */
+export function warnOfFaults(
+  context: Context,
+  heading: string,
+  faults: readonly Condition[],
+  configs: readonly string[],
+): void {
+  for (const message of new Set(faults.map((fault) => quoteFault(fault, configs))))
+    context.log(`warning: ${heading}: ${message}`);
+}

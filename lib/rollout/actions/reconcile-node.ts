@@ -1,0 +1,102 @@
+/** Brings one node to its declared state, as far as one step is responsible for that. */
+
+import { osSettingKindsIn } from "../../machine-config/os-settings.ts";
+import type { Context } from "../model/context.ts";
+import { isControlPlane } from "../model/declared.ts";
+import { hasRecordedConfig } from "../model/node-state.ts";
+import { nodeObjectOf } from "../observe/observe.ts";
+import { StopError } from "../stop/error.ts";
+import { recordConfig } from "./await-ready.ts";
+import {
+  approvedImpactOf,
+  mayProceed,
+  type NodeStep,
+  planRound,
+  type Round,
+} from "./replan-node.ts";
+import { runTask } from "./run-task.ts";
+import { assertComponentsStart, verifyConfig } from "./verify-config.ts";
+
+/**
+ * Limits a step's plan-and-apply rounds. It allows for all of a node's tasks and some replanning.
+ */
+const maxRounds = 10;
+
+/**
+ * Plans a node and runs its first task, until the step has no task left for the node.
+ *
+ * @param wasInstalled - Whether this step has already installed the node, with `installOnly`.
+ * @returns `skipped` if the node is paused, or waits for a decision by the user.
+ */
+export async function reconcileNode(
+  context: Context,
+  step: NodeStep,
+  wasInstalled = false,
+): Promise<"done" | "skipped"> {
+  if (step.node.paused) {
+    context.log(`${step.node.hostname} is paused`);
+    return "skipped";
+  }
+
+  let hasInstalled = wasInstalled;
+  for (let count = 0; count < maxRounds; count++) {
+    const round = await planRound(context, step);
+    if (!mayProceed(context, step, round)) return "skipped";
+    const [task] = round.tasks;
+    if (!task) return finishUnchanged(context, step, round);
+
+    // A planned installation permits erasing the disk only once.
+    if (hasInstalled && task.operation.type === "install")
+      throw new StopError({ code: "back-in-maintenance", nodes: [step.node] });
+    hasInstalled ||= task.operation.type === "install";
+
+    const outcome = await runTask(context, step, round, task);
+    if (outcome === "installing") return "done";
+    if (outcome === "done" && round.tasks.length === 1)
+      return recordFinalConfig(context, step, round, task.config);
+  }
+  throw new StopError({ code: "keeps-changing", nodes: [step.node] });
+}
+
+/** Installs a node if it needs that, and leaves its other tasks. Returns whether it needed that. */
+export async function installOnly(context: Context, step: NodeStep): Promise<boolean> {
+  const round = await planRound(context, step);
+  const [task] = round.tasks;
+  if (!mayProceed(context, step, round) || task?.operation.type !== "install") return false;
+  await runTask(context, step, round, task);
+  return true;
+}
+
+/** Checks and records the config of a node that has no task left. */
+async function finishUnchanged(context: Context, step: NodeStep, round: Round): Promise<"done"> {
+  const { node, observed } = round;
+  if (step.kind === "config" && isControlPlane(node) && nodeObjectOf(observed, node))
+    await assertComponentsStart(context, node);
+  // Record the active config. While the Kubernetes upgrade is suspended, it has older versions.
+  const observedNode = observed.nodes.get(node.hostname);
+  const config = observedNode?.state === "configured" ? observedNode.active : node.machineConfig;
+  return recordFinalConfig(context, step, round, config);
+}
+
+/** Records on the Node which config phoebe has applied, so that later runs can detect drift. */
+async function recordFinalConfig(
+  context: Context,
+  step: NodeStep,
+  { node, observed, tasks }: Round,
+  config: string,
+): Promise<"done"> {
+  const kubeNode = nodeObjectOf(observed, node);
+  if (step.kind !== "config" || !kubeNode) return "done";
+
+  // The `ready` step verifies a new node, unless its config has been recorded.
+  if (approvedImpactOf(step) === "install" && !hasRecordedConfig(kubeNode)) return "done";
+  // A node that already had this config may have got it manually, or from an interrupted run during
+  // an API outage. Check its OS settings, but only warn of those that have not taken effect.
+  const isUnchecked = tasks.length === 0 || !hasRecordedConfig(kubeNode);
+  if (isUnchecked && osSettingKindsIn(config).length > 0)
+    await verifyConfig(context, node, config, []);
+  // While Talos upgrades are suspended, the node does not run the declared image.
+  const image = step.approval?.held.talos ? undefined : node;
+  await recordConfig(context, node, config, image);
+  return "done";
+}

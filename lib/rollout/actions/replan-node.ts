@@ -1,0 +1,187 @@
+/**
+ * Plans one node again inside a step, because minutes may have passed since `pulumi up` made its
+ * plan, and checks that the new plan is no more disruptive than the approved plan.
+ */
+
+import { RetryableError } from "../../util/errors.ts";
+import { describeOperation, describeProblem } from "../format/plan.ts";
+import { allowedIn, type Context } from "../model/context.ts";
+import { type NodeSpec, nameOf } from "../model/declared.ts";
+import { blockedStopOf, exceeds, impactOf, type Phase } from "../model/plan.ts";
+import type { Approval } from "../model/step.ts";
+import { waitFor } from "../model/wait.ts";
+import { type ConfiguredNode, type Observed, observe } from "../observe/observe.ts";
+import { findOutdatedKubernetes } from "../observe/running.ts";
+import { type NodePlan, planNode, type Task } from "../plan/node.ts";
+import { StopError } from "../stop/error.ts";
+
+/** The work of one step on one node. */
+export interface NodeStep {
+  readonly kind: Phase;
+  readonly node: NodeSpec;
+  readonly kubernetesVersion?: string;
+  readonly approval: Approval | undefined;
+  /** The node's generation when this step last succeeded. */
+  readonly recordedGeneration?: number;
+}
+
+/** One observation of a node, and the tasks in its plan that belong to this step. */
+export interface Round extends NodePlan {
+  readonly node: NodeSpec;
+  readonly observed: Observed;
+  readonly awaitsKubernetesUpgrade: boolean;
+}
+
+/** The most disruptive kind of change, such as `reboot`, that the plan allows on this node. */
+export const approvedImpactOf = ({ approval, node }: NodeStep) =>
+  approval?.limits.find(({ hostname }) => hostname === node.hostname)?.impact;
+
+/** Observes the node, waiting until the answers are complete, and plans its remaining tasks. */
+export async function planRound(context: Context, step: NodeStep): Promise<Round> {
+  const { hostname } = step.node;
+  // The rest of the control plane is only needed for its Kubernetes version and its API servers.
+  const needsPeers = step.kind !== "talos" && Boolean(step.approval?.peers.length);
+  const peers = needsPeers
+    ? context.cluster.controlPlane.filter((peer) => peer.hostname !== hostname)
+    : [];
+  let answeredAt: number | undefined;
+
+  return waitFor(
+    context,
+    nameOf(step.node),
+    async () => {
+      const observed = await observe(context, [step.node, ...peers]);
+      const observedNode = observed.nodes.get(hostname);
+      if (observedNode?.state === "unreachable") {
+        answeredAt = undefined;
+        throw new RetryableError(observedNode.reason);
+      }
+      answeredAt ??= context.clock.now();
+
+      const round = planFrom(context, step, observed);
+      if (observedNode?.state === "maintenance" && mayHaveBeenInstalled(context, step, round))
+        throw new RetryableError(
+          "only Kubernetes can tell whether it was installed before, and no API server is ready",
+        );
+      // A booting machine gives incomplete answers for a few seconds, so retry briefly. After that,
+      // assume that it has joined, and let the safety checks decide whether the task needs the API.
+      const inGracePeriod =
+        context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
+      if (inGracePeriod && observedNode?.state === "configured")
+        assertObservationComplete(observedNode, round);
+      return round;
+    },
+    { code: "node-absent", nodes: [step.node] },
+  );
+}
+
+function assertObservationComplete(
+  { details }: ConfiguredNode,
+  { tasks, refusals, observed }: Round,
+): void {
+  if (!details || tasks.length + refusals.length === 0) return;
+  if (details.joined === undefined) throw new RetryableError("it is unknown whether it has joined");
+  // The API server is briefly down after a boot, which must not be treated as an outage.
+  if (details.joined && observed.api.state !== "ready")
+    throw new RetryableError("no API server is ready");
+}
+
+/**
+ * Whether a machine in maintenance mode may be a former cluster member rather than a new one. Its
+ * Node object would show that, but cannot be read while the Kubernetes API is unavailable.
+ */
+function mayHaveBeenInstalled(
+  context: Context,
+  step: NodeStep,
+  { node, observed, tasks }: Round,
+): boolean {
+  if (tasks.length === 0 || step.recordedGeneration || observed.api.state === "ready") return false;
+  // An unreachable control plane node may belong to an existing cluster. When installing a worker,
+  // always assume so. When installing a control plane node, assume so only if there is an etcd
+  // snapshot, or a new cluster's nodes would wait for each other.
+  const unreachableMayBeMember = node.role === "worker" || context.snapshots.newest() !== undefined;
+  return [...observed.nodes.values()].some((peer) =>
+    peer.state === "configured"
+      ? peer.details?.joined
+      : peer.state === "unreachable" && unreachableMayBeMember,
+  );
+}
+
+function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
+  const observedNode = observed.nodes.get(step.node.hostname);
+  const { node, kubernetesVersion, recordedGeneration } = step;
+  const held = step.approval?.held ?? { talos: false, kubernetes: false };
+  const outdatedKubernetes =
+    kubernetesVersion &&
+    findOutdatedKubernetes(context.cluster.controlPlane, observed, kubernetesVersion);
+  const plan = planNode(node, {
+    observed,
+    held,
+    outdatedKubernetes,
+    recordedGeneration,
+    allow: allowedIn(context),
+    allowedForRun: context.overrides.allow,
+  });
+
+  const tasks = plan.tasks.filter((task) => isTaskOfStep(step, task));
+  // The config step handles machines in maintenance mode.
+  const blocked =
+    step.kind === "talos" && observedNode?.state === "maintenance" && !approvedImpactOf(step)
+      ? []
+      : plan.blocked;
+  return {
+    ...plan,
+    tasks,
+    blocked,
+    node,
+    observed,
+    awaitsKubernetesUpgrade: Boolean(outdatedKubernetes) && !held.kubernetes,
+  };
+}
+
+function isTaskOfStep(step: NodeStep, { operation, phase }: Task): boolean {
+  if (step.kind === "talos") return operation.type === "upgrade" || phase === "talos";
+  // If the run's plan could not read the Node, it approved no `label` task. The labels are then set
+  // by whichever step records the node's config.
+  if (operation.type === "label" && !approvedImpactOf(step)) return false;
+  return step.kind === "config" || phase === "repair";
+}
+
+/**
+ * Decides whether the step may change its node. Returns false if the original plan already found
+ * the node blocked. The `ready` step fails the run for such nodes later.
+ *
+ * @throws {StopError} If the edit is refused, or the node is newly blocked or needs unplanned
+ *   work.
+ */
+export function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
+  const limit = approvedImpactOf(step);
+  const nodes = [step.node];
+  if (round.refusals.length > 0)
+    throw new StopError({ code: "refused", nodes, facts: round.refusals });
+  if (round.blocked.length > 0) {
+    const hostnames = [step.node.hostname];
+    if (!step.approval?.blocked.length)
+      throw new StopError(
+        blockedStopOf(round.blocked.map((problem) => ({ ...problem, hostnames }))),
+      );
+    context.report({ type: "skipped" });
+    context.log(`skipping ${step.node.hostname}: ${round.blocked.map(describeProblem).join(" ")}`);
+    return false;
+  }
+
+  const unplanned = round.tasks.find(
+    ({ operation }) => !limit || exceeds(impactOf(operation), limit),
+  );
+  if (unplanned)
+    throw new StopError({
+      code: "exceeds-plan",
+      nodes,
+      facts: [describeOperation(unplanned.operation)],
+    });
+  if (round.awaitsKubernetesUpgrade && round.tasks.some(({ phase }) => phase === "config")) {
+    const fact = `the control plane does not run Kubernetes ${step.kubernetesVersion} yet`;
+    throw new StopError({ code: "exceeds-plan", nodes, facts: [fact] });
+  }
+  return true;
+}

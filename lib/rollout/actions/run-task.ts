@@ -1,0 +1,128 @@
+/** Carries out one task of a node's plan, such as an installation, an upgrade or a new config. */
+
+import { effectiveChanges } from "../../machine-config/impact.ts";
+import { readRolloutSoFar } from "../gates/halt-error.ts";
+import { configChangeOf } from "../model/change.ts";
+import type { Context } from "../model/context.ts";
+import { declaredMetadataOf, nameOf } from "../model/declared.ts";
+import { isUnverified } from "../model/node-state.ts";
+import type { Operation } from "../model/plan.ts";
+import { waitFor } from "../model/wait.ts";
+import { type ConfiguredNode, nodeObjectOf } from "../observe/observe.ts";
+import type { Task } from "../plan/node.ts";
+import { StalePlanError, StopError } from "../stop/error.ts";
+import { withSteps } from "../stop/stop.ts";
+import { recordConfig } from "./await-ready.ts";
+import { changeNode } from "./change.ts";
+import { applyInstallSettings, describePaths } from "./configure.ts";
+import { assertInstalled, finishInstall, installNode } from "./install.ts";
+import type { ChangeTarget } from "./pending-change.ts";
+import type { NodeStep, Round } from "./replan-node.ts";
+import { persistActiveConfig } from "./send-config.ts";
+import { resumeVerification, VerificationError } from "./verify.ts";
+
+/**
+ * - `done`: the task is complete.
+ * - `replan`: only a new observation of the node can show what remains to be done.
+ * - `installing`: a new machine is installing Talos. A later step waits for the machine.
+ */
+type TaskOutcome = "done" | "replan" | "installing";
+
+/** Runs a task. Returns `replan` if the node has changed since the task was planned. */
+export async function runTask(
+  context: Context,
+  step: NodeStep,
+  round: Round,
+  task: Task,
+): Promise<TaskOutcome> {
+  try {
+    return await runOperation(context, step, round, task);
+  } catch (error) {
+    if (!(error instanceof StalePlanError)) throw error;
+    context.log(`${step.node.hostname} changed meanwhile; planning again`);
+    return "replan";
+  }
+}
+
+async function runOperation(
+  context: Context,
+  step: NodeStep,
+  round: Round,
+  { operation, config, phase }: Task,
+): Promise<TaskOutcome> {
+  const { node } = round;
+  switch (operation.type) {
+    case "install":
+      if ((await installNode(context, node, config, operation)) === "installing") {
+        // A reinstalled cluster member must be running before another node is changed.
+        if (phase !== "repair") return "installing";
+        await waitFor(context, `${nameOf(node)} to install Talos`, () =>
+          assertInstalled(context, node),
+        );
+      }
+      return "replan";
+    case "finish-install":
+      context.report({ type: "phase", phase: "installing" });
+      await finishInstall(context, node, config);
+      return "replan";
+    case "upgrade":
+      await changeNode(context, targetOf(step, round), { type: "upgrade" });
+      context.report({
+        type: "changed",
+        change: { type: "talos", from: operation.from, to: operation.to },
+      });
+      context.log(`${nameOf(node)} went from Talos ${operation.from} to ${operation.to}`);
+      return "done";
+    case "configure":
+      await configureNode(context, targetOf(step, round), config, operation);
+      // A new installer image only follows an upgrade, so it is not reported as a config change.
+      if (operation.changes.some(({ effect }) => effect !== "version"))
+        context.report({ type: "changed", change: { type: "config" } });
+      context.log(`${nameOf(node)} has its new config`);
+      return "done";
+    case "verify":
+      await resumeVerification(context, node, {
+        metadata: declaredMetadataOf(node),
+        persists: true,
+      }).catch(async (error) => {
+        if (!(error instanceof VerificationError)) throw error;
+        const { goBack } = await readRolloutSoFar(context, step.approval?.peers ?? []);
+        throw new StopError(withSteps(error.stop, goBack));
+      });
+      context.report({ type: "changed", change: { type: "verify" } });
+      return "replan";
+    case "persist":
+      await persistActiveConfig(context, node);
+      return "replan";
+    case "label":
+      await recordConfig(context, node, config);
+      return "done";
+  }
+}
+
+async function configureNode(
+  context: Context,
+  target: ChangeTarget,
+  config: string,
+  operation: Extract<Operation, { type: "configure" }>,
+): Promise<void> {
+  const { node, observedNode } = target;
+  context.log(`changing ${describePaths(observedNode.active, config)} on ${node.hostname}`);
+  if (effectiveChanges(observedNode.active, config).length === 0)
+    return applyInstallSettings(context, target, config);
+  return changeNode(context, target, configChangeOf(operation, observedNode, config));
+}
+
+function targetOf({ approval }: NodeStep, { node, observed }: Round): ChangeTarget {
+  return {
+    node,
+    observedNode: observed.nodes.get(node.hostname) as ConfiguredNode,
+    api: observed.api.state,
+    wasUnverified: isUnverified(nodeObjectOf(observed, node)),
+    configAfterUpgrade: approval?.configsAfterUpgrade[node.hostname],
+    pulls: approval?.pulls.find(({ hostname }) => hostname === node.hostname),
+    peers: approval?.peers ?? [],
+    runId: approval?.runId,
+    batch: approval?.peers.length ? approval.batch : undefined,
+  };
+}
