@@ -208,6 +208,7 @@ function defineRender(program: PhoebeCommand): void {
     .addOption(
       new Option("--diff <commit>", "print the differences from a git commit").conflicts("out"),
     )
+    .option("--save-diff <file>", "with --diff, also write the differences as JSON")
     .example("phoebe render --stack home")
     .example("phoebe render --diff main")
     .runs(async () => (await import("./render.ts")).render);

@@ -1,5 +1,5 @@
 /** `phoebe render --diff`: compares machine configs with those of another commit. */
-import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { styleText } from "node:util";
@@ -10,10 +10,12 @@ import { stackFiles } from "../lib/config/settings.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { removeWorktree } from "../lib/util/git.ts";
 import { packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
+import { filterText } from "../lib/util/redact.ts";
+import { findEdits, type NodeDiff } from "./config-edits.ts";
 import { exitCodes } from "./exit-codes.ts";
 
 /**
- * Returns a unified diff, which is empty if nothing differs.
+ * Returns the differences as a unified diff, and as data. Both are empty if nothing differs.
  *
  * @param stack - The value of `--stack`.
  * @param writeCurrent - Writes the working tree's configs into a folder.
@@ -22,7 +24,7 @@ export async function diffAgainst(
   commit: string,
   stack: string | undefined,
   writeCurrent: (folder: string) => void,
-): Promise<string> {
+): Promise<{ patch: string; nodes: NodeDiff[] }> {
   const cancelSignal = abortOnSignals();
   const run = execa({ cwd: projectRoot, cancelSignal });
   const folder = mkdtempSync(join(tmpdir(), "phoebe-render-"));
@@ -38,7 +40,7 @@ export async function diffAgainst(
       await run(process.execPath, [prepareCliScript(project), ...args], { cwd: project });
     }
     writeCurrent(join(folder, "after"));
-    return await diffFolders(folder);
+    return { patch: await formatPatch(folder), nodes: await compareNodes(folder) };
   } catch (error) {
     cancelSignal.throwIfAborted();
     if (!(error instanceof ExecaError)) throw error;
@@ -68,13 +70,34 @@ function prepareCliScript(project: string): string {
   return program;
 }
 
-async function diffFolders(cwd: string): Promise<string> {
-  const flags = ["--no-index", "--no-ext-diff", "--no-prefix", "--unified=5", "--no-color"];
+/** Runs `git diff` on the folders `before` and `after`. */
+async function diffFolders(cwd: string, ...format: string[]): Promise<string> {
+  const flags = ["--no-index", "--no-ext-diff", "--no-color", "--find-renames", ...format];
   const result = await execa("git", ["diff", ...flags, "before", "after"], { cwd, reject: false });
   // Exit code 1 means that there are differences.
   if (result.failed && result.exitCode !== 1) throw result;
+  return result.stdout;
+}
+
+/** Compares each node's configs. git pairs the files, because it recognizes a renamed node. */
+async function compareNodes(folder: string): Promise<NodeDiff[]> {
+  const read = (side: string, name: string | undefined) =>
+    name ? filterText(readFileSync(join(folder, side, `${name}.yaml`), "utf8")) : "";
+  // Each entry is `<status>\t<path>`, with a second path if the file was renamed.
+  const entries = (await diffFolders(folder, "--name-status")).split("\n").filter(Boolean);
+  return entries.map((entry) => {
+    const [status, ...paths] = entry.split("\t");
+    const names = paths.map((path) => path.replace(/^\w+\/|\.yaml$/g, ""));
+    const before = status === "A" ? undefined : names[0];
+    const after = status === "D" ? undefined : names.at(-1);
+    return { before, after, edits: findEdits(read("before", before), read("after", after)) };
+  });
+}
+
+async function formatPatch(folder: string): Promise<string> {
+  const patch = await diffFolders(folder, "--no-prefix", "--unified=5");
   // git's own colors are configurable, and the output filter would print them as text.
-  return result.stdout.replace(/^[-+].*/gm, (line) =>
+  return patch.replace(/^[-+].*/gm, (line) =>
     styleText(line.startsWith("+") ? "green" : "red", line),
   );
 }

@@ -1,8 +1,9 @@
+import { basename, dirname } from "node:path";
 import { checkTools } from "../lib/config/check-tools.ts";
 import type { DeclaredNode, Stack } from "../lib/config/load.ts";
 import { isoUrl, pxeUrl } from "../lib/config/machines/boot-images.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
-import { UncheckedError } from "../lib/util/errors.ts";
+import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { writeFiles } from "../lib/util/files.ts";
 import { redact } from "../lib/util/redact.ts";
 import type { StackOptions } from "./command.ts";
@@ -12,6 +13,7 @@ import { namedOrAllStacks, readStackOffline } from "./stack.ts";
 interface RenderOptions extends StackOptions {
   readonly out?: string;
   readonly diff?: string;
+  readonly saveDiff?: string;
 }
 
 interface RenderedConfig {
@@ -34,7 +36,8 @@ export async function render(options: RenderOptions): Promise<number> {
   }
 }
 
-async function renderStacks({ stack, out, diff }: RenderOptions): Promise<void> {
+async function renderStacks({ stack, out, diff, saveDiff }: RenderOptions): Promise<void> {
+  if (saveDiff && !diff) throw new UserError("--save-diff needs --diff <commit>.");
   const refs = namedOrAllStacks(stack);
   await checkTools(diff ? ["talosctl", "git"] : ["talosctl"]);
   const configs: RenderedConfig[] = [];
@@ -42,7 +45,10 @@ async function renderStacks({ stack, out, diff }: RenderOptions): Promise<void> 
 
   if (diff) {
     const { diffAgainst } = await import("./render-diff.ts");
-    const patch = await diffAgainst(diff, stack, (folder) => writeConfigs(folder, configs));
+    const { patch, nodes } = await diffAgainst(diff, stack, (folder) =>
+      writeConfigs(folder, configs),
+    );
+    if (saveDiff) writeFiles(dirname(saveDiff), [[basename(saveDiff), JSON.stringify(nodes)]]);
     console.log(patch || `No machine config differs from ${diff}.`);
   } else if (out) {
     writeConfigs(out, configs);

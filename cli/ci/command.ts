@@ -23,7 +23,7 @@ import { sortVersions, versionPattern } from "../../lib/util/versions.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { locateStack, selectedStack } from "../stack.ts";
-import { formatComment, type ResultFile, type Status, sections } from "./comment.ts";
+import { diffFile, formatComment, type ResultFile, type Status, sections } from "./comment.ts";
 import { currentRepository, postComment, runUrl } from "./github.ts";
 
 /**
@@ -78,15 +78,17 @@ export async function check(
   resultsFolder: string,
   { base, rehearse: stack }: { base: string; rehearse?: string },
 ): Promise<number> {
+  const diffPath = resolve(resultsFolder, diffFile);
   const checks: [ResultFile, string[]][] = [
     ["validation.txt", ["validate"]],
-    ["rendered.diff", ["render", "--diff", base]],
+    ["render.txt", ["render", "--diff", base, "--save-diff", diffPath]],
     ["rebuild.txt", ["check-rebuild"]],
   ];
   if (stack)
     checks.push(["rehearsal.txt", ["rehearse", "--stack", stack, "--no-data", "--from", base]]);
 
   for (const [file] of checks) startResult(resultsFolder, file);
+  rmSync(diffPath, { force: true });
   for (const [file, args] of checks) {
     const exitCode = await runAndRecord(resultsFolder, file, process.execPath, [
       packageScript("cli/main.ts"),
@@ -163,8 +165,9 @@ async function runAndRecord(
   args: readonly string[],
   env?: Record<string, string>,
 ): Promise<number | undefined> {
-  const { output, exitCode } = await runAndShow(program, args, env);
-  writeFileSync(join(resultsFolder, file), `${output}\n`);
+  const { output, errors, exitCode } = await runAndShow(program, args, env);
+  // The diff that `render` prints is only for the log. The comment is made from the saved data.
+  writeFileSync(join(resultsFolder, file), `${file === "render.txt" ? errors : output}\n`);
   return exitCode;
 }
 
@@ -173,7 +176,7 @@ export async function runAndShow(
   program: string,
   args: readonly string[],
   env?: Record<string, string>,
-): Promise<{ output: string; exitCode: number | undefined }> {
+): Promise<{ output: string; errors: string; exitCode: number | undefined }> {
   // The output arrives in chunks, which may end within a secret.
   function* redactLine(line: unknown) {
     yield filterText(String(line));
@@ -188,9 +191,9 @@ export async function runAndShow(
     stderr: redactLine,
   });
   child.all.pipe(process.stdout, { end: false });
-  const { all, exitCode, code } = await child;
+  const { all, stderr, exitCode, code } = await child;
   if (code === "ENOENT") throw new UserError(`${program} is not installed, or not on the PATH.`);
-  return { output: String(all), exitCode };
+  return { output: String(all), errors: String(stderr), exitCode };
 }
 
 /** Prints the results as Markdown, or posts them on a GitHub pull request. */
@@ -202,6 +205,7 @@ export async function comment(
   assertNoCommittedLinkIn(resultsFolder);
   const contents = sections
     .flatMap(({ file }) => [file, `${file}.status`])
+    .concat(diffFile)
     .filter((file) => existsSync(join(resultsFolder, file)))
     .map((file) => [file, readFileSync(join(resultsFolder, file), "utf8")]);
   const text = formatComment(Object.fromEntries(contents), runUrl());

@@ -2,6 +2,7 @@
 
 import { formatPlan, formatRefusals } from "../../lib/rollout/format/plan.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
+import { type NodeDiff, nodeDiffsSchema } from "../config-edits.ts";
 import { groupDiff, summarizeDiff } from "./config-diff.ts";
 
 /** The combined length of the results. GitHub allows 65,536 characters, headings included. */
@@ -14,7 +15,7 @@ const notice =
 /** The files of a results folder, in the order of the comment. */
 export const sections = [
   { file: "plan.json", title: "Plan", language: "" },
-  { file: "rendered.diff", title: "Machine configs", language: "diff" },
+  { file: "render.txt", title: "Machine configs", language: "diff" },
   { file: "validation.txt", title: "Validation", language: "" },
   { file: "rebuild.txt", title: "Rebuild", language: "" },
   { file: "rehearsal.txt", title: "Rehearsal", language: "" },
@@ -24,16 +25,21 @@ export const sections = [
 /** The name of a file in a results folder. */
 export type ResultFile = (typeof sections)[number]["file"];
 
+/** The differences of the machine configs. `render.txt` has only the warnings and errors. */
+export const diffFile = "config-diff.json";
+
 const icons = { failed: "❌", "did not finish": "❌", unchecked: "⚠️", passed: "✅" };
 
 /** How a check ended. It is saved beside the check's output, in `<file>.status`. */
 export type Status = keyof typeof icons;
 
 /** The contents of a results folder, by file name. */
-export type Results = Partial<Record<ResultFile | `${ResultFile}.status`, string>>;
+export type Results = Partial<
+  Record<ResultFile | `${ResultFile}.status` | typeof diffFile, string>
+>;
 
 /** Every pull request gets these checks, so the lack of one is not a pass. */
-const required: readonly ResultFile[] = ["rendered.diff", "validation.txt", "rebuild.txt"];
+const required: readonly ResultFile[] = ["render.txt", "validation.txt", "rebuild.txt"];
 
 type Section = (typeof sections)[number] & { readonly status: Status; readonly text?: string };
 
@@ -58,8 +64,25 @@ function readSection(section: (typeof sections)[number], results: Results): Sect
   if (file === "plan.json") return { ...section, ...describePlan(output ?? "") };
 
   const status = saved && Object.hasOwn(icons, saved) ? (saved as Status) : "did not finish";
-  const condense = { "rendered.diff": groupDiff, "preview.txt": String }[file as string] ?? wrap;
-  return { ...section, status, text: output && condense(output) };
+  const text = output && (file === "preview.txt" ? output : wrap(output));
+  if (file !== "render.txt" || status !== "passed") return { ...section, status, text };
+
+  const nodes = readDiff(results);
+  const diff = nodes ? groupDiff(nodes) : "The differences cannot be read. See the log.";
+  return {
+    ...section,
+    status: nodes ? status : "unchecked",
+    text: text ? `${text}\n\n${diff}` : diff,
+  };
+}
+
+/** Returns the differences of the machine configs, or undefined if they are missing or malformed. */
+function readDiff(results: Results): NodeDiff[] | undefined {
+  try {
+    return nodeDiffsSchema.parse(JSON.parse(results[diffFile] ?? ""));
+  } catch {
+    return undefined;
+  }
 }
 
 /** Breaks long lines at spaces, because a code block would scroll instead. */
@@ -67,10 +90,8 @@ const wrap = (text: string) =>
   text.replace(/^.{101,}$/gm, (line) => line.replace(/(?=.{93})(.{40,92}) /g, "$1\n    "));
 
 function formatVerdict(all: readonly Section[], results: Results): string {
-  const diff = results["rendered.diff"] ?? "";
-  const changes = /^No machine config differs/m.test(diff)
-    ? ["No machine config changes"]
-    : summarizeDiff(diff);
+  const nodes = readDiff(results);
+  const changes = nodes ? summarizeDiff(nodes) : [];
   const worst = (Object.keys(icons) as Status[]).find((status) =>
     all.some((section) => section.status === status),
   ) as Status;
@@ -87,7 +108,7 @@ function formatVerdict(all: readonly Section[], results: Results): string {
 
 /** What changes and what failed is open. The rest is folded. */
 function formatSection({ file, title, language, status, text = "" }: Section, limit: number) {
-  const isChange = file === "plan.json" || file === "rendered.diff";
+  const isChange = file === "plan.json" || file === "render.txt";
   const open = isChange || status === "failed" ? " open" : "";
   const warnings = /^ *warning:/im.test(text) ? ", with warnings" : "";
   const summary =

@@ -35,7 +35,7 @@ test("without internet access, a pull request passes, and every check says why i
   expect(exitCode, all).toBe(0);
   const read = (file: string) => readFileSync(join(results, file), "utf8");
   expect(read("validation.txt")).toMatch(/home.yaml: unchecked.*talosctl \S+ is too old/s);
-  expect(read("rendered.diff")).toMatch(/were not rendered.*talosctl \S+ is too old/s);
+  expect(read("render.txt")).toMatch(/were not rendered.*talosctl \S+ is too old/s);
   expect(read("rebuild.txt")).toMatch(/home.yaml: unchecked.*talosctl \S+ is too old/s);
   expect(read("rehearsal.txt").trim().split("\n").at(-1)).toContain(
     `Not rehearsed: talosctl ${nextTalos} could not be downloaded`,

@@ -34,7 +34,7 @@ test("ci check saves an invalid stack's errors, and fails", async () => {
   const root = project({ "Pulumi.a.yaml": stackWith("v1.14.1") });
   expect((await phoebe(root, ["ci", "check", "out", "--base", "HEAD"])).exitCode).toBe(1);
   expect(readFileSync(join(root, "out/validation.txt"), "utf8")).toContain("endpoint");
-  expect(existsSync(join(root, "out/rendered.diff"))).toBe(false);
+  expect(existsSync(join(root, "out/render.txt"))).toBe(false);
   expect((await phoebe(root, ["ci", "comment", "out"])).stdout).toMatch(
     /^### ❌ Validation failed\n\n<details open>.*endpoint/s,
   );
