@@ -26,19 +26,16 @@ export function up(revision: Revision, interrupt: AbortSignal): Promise<EngineRe
 
 async function runPulumi(
   operation: "preview" | "up",
-  { project, stack, cluster }: Revision,
+  { project, stack }: Revision,
   signal: AbortSignal,
 ): Promise<EngineResult> {
   const firstError = new AbortController();
-  // No storage system runs in a lab, so its gate could never pass. The plan still says what a real
-  // run would wait for.
-  const skips = cluster.nodes.map(({ hostname }) => `skip/storage/${hostname}@always`);
   // A skip for the real cluster does not fit the lab.
   const allowed = readAllowVariable(process.env).filter((name) => !name.startsWith("skip/"));
   const result = await runEngine(rehearsalFolder, stack, operation, {
     cwd: project,
     env: {
-      PHOEBE_ALLOW: [...allowed, ...(operation === "up" ? skips : [])].join(),
+      PHOEBE_ALLOW: allowed.join(),
       PHOEBE_SAVE_PLAN: planFile,
       // A plan for the real cluster does not fit the lab.
       PHOEBE_PLAN: undefined,

@@ -32,6 +32,7 @@ import {
   readRevisions,
   rehearsalMirror,
 } from "./revision.ts";
+import { removeStorageObjects } from "./storage.ts";
 import { keepLogs, rehearsalFolder, withWorkspace } from "./workspace.ts";
 
 /** Where the rehearsed cluster gets its data. */
@@ -113,7 +114,8 @@ async function rehearse(options: RehearsalOptions, observations: Observations): 
     hasSimulatedCni,
     standInPlugins: lab.standInPlugins,
   };
-  observations.warnings = await collectWarnings(await connectToLab(lab, signal), target);
+  const connection = await connectToLab(lab, signal);
+  observations.warnings = await collectWarnings(connection, target);
   const before = await machinesOf(rehearsalFolder);
 
   // The lab is already running, so this only updates its stack file and machines.
@@ -122,6 +124,8 @@ async function rehearse(options: RehearsalOptions, observations: Observations): 
     preview(target, signal),
   );
   observations.plan = plan;
+  // This follows the preview, so that the plan says what a real run would wait for.
+  await removeStorageObjects(connection);
   const { changes } = await withStatus("Applying the change", "Applied the change", () =>
     up(target, signal),
   );

@@ -184,7 +184,7 @@ export const nameKinds: readonly NameKind[] = [
   {
     form: "skip/<gate>/<node>@<state>",
     example: "skip/drain/w1@3f2a9c",
-    pattern: matching(`${word}/${word}(@([0-9a-f]{6}|always))?`),
+    pattern: matching(`${word}/${word}(@[0-9a-f]{6})?`),
     choices: skippableGates,
     allows: "A whole safety check is left out for one node. This is the last resort",
     ends:
@@ -246,9 +246,7 @@ export const isName = (text: string) => findNameProblem(text, "run") === undefin
 export function readAllowVariable(env: NodeJS.ProcessEnv): string[] {
   const names = (env.PHOEBE_ALLOW ?? "").split(/[\s,]+/).filter(Boolean);
   const problems = names.flatMap((name) => {
-    // Only a lab sets the subnet. Its storage and health checks can never be healthy.
-    const isUnending = name.endsWith("@always") && !env.PHOEBE_PROBE_SUBNET;
-    const problem = isUnending ? "is only for a lab" : findNameProblem(name, "run");
+    const problem = findNameProblem(name, "run");
     return problem ? `PHOEBE_ALLOW: ${name} ${problem}` : [];
   });
   if (problems.length > 0) throw new UserError(problems.join("\n"));

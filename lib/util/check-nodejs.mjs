@@ -2,6 +2,7 @@
 // can still run it and explain the problem.
 import { existsSync } from "node:fs";
 import module from "node:module";
+import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
 
 if (process.platform === "win32") {
@@ -30,15 +31,14 @@ if (!isSupported) {
   process.exit(1);
 }
 
-// The user's Pulumi program may create real machines, so a lab runs another one through the
-// undocumented PULUMI_LANGUAGE_NODEJS_RUN_PATH. Stop if Pulumi has ignored that.
-const isLabLauncher = (path = "") => /\/lab\/run-program\.[jt]s$/.test(path);
-const isLabProgram =
-  process.argv.includes("--monitor") && isLabLauncher(process.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH);
-if (isLabProgram && !isLabLauncher(process.argv[1])) {
+// The undocumented PULUMI_LANGUAGE_NODEJS_RUN_PATH names a script to run in place of the project's
+// program, which may create real machines. Stop if Pulumi has ignored the variable.
+const launcher = process.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH ?? "";
+const expectsLauncher = process.argv.includes("--monitor") && /\.[jt]s$/.test(launcher);
+if (expectsLauncher && basename(process.argv[1]) !== basename(launcher)) {
   process.stderr.write(
-    "This version of Pulumi would run the project's own program in the lab. " +
-      "Use the lab's pulumi, which phoebe lab env puts on the PATH.\n",
+    "This version of Pulumi would run the project's own program, because it ignores " +
+      "PULUMI_LANGUAGE_NODEJS_RUN_PATH. In a lab, use the pulumi that phoebe lab env provides.\n",
   );
   process.exit(1);
 }

@@ -5,7 +5,6 @@
  *
  *   skip/drain/w1           While w1 needs a repair, or is being removed or restored.
  *   skip/drain/w1@3f2a9c    While w1 is in that state: until it reboots or gets another config.
- *   skip/drain/w1@always    Only in a lab, where storage and the user's checks are never healthy.
  *
  * Nothing records that a skip was used, because skips must work without the Kubernetes API.
  */
@@ -57,8 +56,7 @@ export const skipsIn = (allow: readonly string[]): Skip[] =>
 
 /** Whether a skip applies to a change. */
 export const covers = ({ hostname, stateId }: Skip, scope: SkipScope) =>
-  hostname === scope.hostname &&
-  (stateId ? [scope.stateId, "always"].includes(stateId) : scope.isRepair);
+  hostname === scope.hostname && (stateId ? stateId === scope.stateId : scope.isRepair);
 
 /** The gates that are skipped for a change. */
 export const skippedGates = (allow: readonly string[], scope: SkipScope): Gate[] =>

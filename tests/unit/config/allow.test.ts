@@ -17,7 +17,7 @@ test.each([
   ["pdb/home/plex", "did you mean budget/home/plex?"],
   ["skip/drian/w1", "did you mean drain?"],
   ["skip/data/w1", "It takes lease"],
-  ["skip/storage/w1@always", "only for a lab"],
+  ["skip/storage/w1@always", "should be skip/"],
   ["rotate/trustdinfo.tokn", "did you mean trustdinfo.token?"],
   ["rotate/certs.os.key", "cannot name"],
   ["downgrade/1.14.8", "such as downgrade/v1.14.8"],

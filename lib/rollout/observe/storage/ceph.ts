@@ -41,6 +41,7 @@ export const ceph: StorageSystem = {
   version: "v1",
   // The daemons, such as `rook-ceph-osd`, and not the CSI driver.
   pdbSelectorSubstring: "rook-ceph-",
+  healthFrom: "cephclusters",
   pdbNamespacesFrom: "cephclusters",
 
   async readHealth(list, now) {

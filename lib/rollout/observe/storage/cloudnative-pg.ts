@@ -21,6 +21,7 @@ export const cloudNativePg: StorageSystem = {
   group: "postgresql.cnpg.io",
   version: "v1",
   pdbSelectorSubstring: "cnpg.io/",
+  healthFrom: "clusters",
   pdbNamespacesFrom: "clusters",
 
   async readHealth(list) {

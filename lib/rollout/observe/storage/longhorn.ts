@@ -33,6 +33,7 @@ export const longhorn: StorageSystem = {
   version: "v1beta2",
   // Identifies the PodDisruptionBudgets that Longhorn relaxes once the node is cordoned.
   pdbSelectorSubstring: "longhorn.io/",
+  healthFrom: "volumes",
   pdbNamespacesFrom: "settings",
 
   async readHealth(list) {

@@ -52,6 +52,8 @@ export interface StorageSystem {
   readonly name: string;
   readonly group: string;
   readonly version: string;
+  /** The resource whose objects report the health, such as `volumes`. */
+  readonly healthFrom: string;
   /**
    * A substring of the selectors of this system's own PodDisruptionBudgets. They are not reported
    * as blocking a drain, because the system relaxes them once the node is cordoned.
