@@ -76,7 +76,9 @@ function readSection(section: (typeof sections)[number], results: Results): Sect
   };
 }
 
-/** Returns the differences of the machine configs, or undefined if they are missing or malformed. */
+/**
+ * Returns the differences of the machine configs, or undefined if they are missing or malformed.
+ */
 function readDiff(results: Results): NodeDiff[] | undefined {
   try {
     return nodeDiffsSchema.parse(JSON.parse(results[diffFile] ?? ""));

@@ -1,6 +1,6 @@
 /**
- * Rehearses a change: brings up the base commit in a temporary lab, and then applies the target, which
- * is the stack in the working tree.
+ * Rehearses a change: brings up the base commit in a temporary lab, and then applies the target,
+ * which is the stack in the working tree.
  */
 import { join } from "node:path";
 import { readStack } from "../../lib/config/load.ts";

@@ -149,8 +149,8 @@ export const nameKinds: readonly NameKind[] = [
     example: "drift/w2",
     pattern: matching(word),
     allows:
-      "A manual change to this node's image or protected settings may be reverted, and a custom " +
-      "image may be replaced",
+      "A manual change to this node's image, volumes, keys or settings that need a reboot may " +
+      "be reverted, and a custom image may be replaced",
     mayLast: false,
   },
   {

@@ -16,7 +16,7 @@ export interface IneffectiveSetting {
   /** Talos's reason, which may quote a secret. */
   readonly error: string;
   /** False if the setting may still take effect. */
-  readonly final: boolean;
+  readonly isPermanent: boolean;
 }
 
 /**
@@ -29,7 +29,7 @@ type OsSetting = { readonly id: string; readonly key: string; readonly value: un
   | { readonly kind: "sysctl"; readonly file: string }
 );
 
-type Problem = { readonly reason: string; readonly final: boolean } | undefined;
+type Problem = { readonly reason: string; readonly isPermanent: boolean } | undefined;
 
 const parameterSources = [
   { label: "sysctl", setting: "sysctls", root: "proc.sys" },
@@ -64,7 +64,7 @@ export function findIneffectiveSettings(
   return settingsIn(documents).flatMap((setting) => {
     const problem = findProblem(setting, status, documents);
     if (!problem) return [];
-    return [{ id: setting.id, error: problem.reason, final: problem.final }];
+    return [{ id: setting.id, error: problem.reason, isPermanent: problem.isPermanent }];
   });
 }
 
@@ -76,8 +76,8 @@ function findProblem(setting: OsSetting, status: OsSettingsStatus, documents: Do
 }
 
 /**
- * Reports encryption keys that Talos failed to add, update or remove. The failure is final, because
- * Talos syncs keys only while it opens a volume.
+ * Reports encryption keys that Talos failed to add, update or remove. The failure is permanent,
+ * because Talos syncs keys only while it opens a volume.
  */
 function keyProblem(
   { key, slots }: Extract<OsSetting, { slots: unknown }>,
@@ -88,7 +88,7 @@ function keyProblem(
     const slot = /^error (?:adding|updating) key slot (\d+)/.exec(failure)?.[1];
     return slot === undefined || slots.includes(Number(slot));
   });
-  return failures.length > 0 ? { reason: failures.join("; "), final: true } : undefined;
+  return failures.length > 0 ? { reason: failures.join("; "), isPermanent: true } : undefined;
 }
 
 function volumeProblem(
@@ -100,12 +100,13 @@ function volumeProblem(
   const { phase, error = "" } = volumes[key] ?? { phase: "not reported yet" };
   if (phase === "ready") return undefined;
 
-  // Only a selector that matches no disk is final, because Talos retries other errors. Even that
-  // can resolve itself if the config creates a RAID array or logical volume, which appears as a
-  // disk later.
+  // Only a selector that matches no disk is permanent, because Talos retries other errors. Even
+  // that can resolve itself if the config creates a RAID array or logical volume, which appears as
+  // a disk later.
   const createsDisks = readAll(documents, "virtualDisks").length > 0;
-  const final = phase === "failed" && error.includes("no disks matched selector") && !createsDisks;
-  return { reason: error || `it is ${phase}`, final };
+  const isPermanent =
+    phase === "failed" && error.includes("no disks matched selector") && !createsDisks;
+  return { reason: error || `it is ${phase}`, isPermanent };
 }
 
 /**
@@ -115,7 +116,7 @@ function volumeProblem(
 function moduleProblem({ key }: OsSetting, { modules }: OsSettingsStatus): Problem {
   const reason = modules?.errors[key];
   if (!reason || modules.loaded.includes(key.replaceAll("-", "_"))) return undefined;
-  return { reason, final: reason.includes("module not found") };
+  return { reason, isPermanent: reason.includes("module not found") };
 }
 
 /**
@@ -128,8 +129,9 @@ function parameterProblem(
 ): Problem {
   if (!sysctls || sysctls.applied[key]?.trim() === value) return undefined;
   const reason = sysctls.errors[file] ?? "Talos has not set it";
-  // A write error is not final: it may concern the previous value, if Talos has not retried yet.
-  return { reason, final: /^open .*no such file/.test(reason) && staticParameter.test(file) };
+  // A write error is not permanent: it may concern the previous value, if Talos has not retried
+  // yet.
+  return { reason, isPermanent: /^open .*no such file/.test(reason) && staticParameter.test(file) };
 }
 
 function settingsIn(documents: Documents): OsSetting[] {

@@ -1,7 +1,7 @@
 /** Reads the cluster for the plan of a run, for both Pulumi and the CLI. It changes nothing. */
 
 import { RetryableError } from "../util/errors.ts";
-import { readForecast } from "./gates/forecast.ts";
+import { runPreflightChecks } from "./gates/preflight-checks.ts";
 import { hasRecentSnapshot } from "./gates/snapshot.ts";
 import type { ReadContext } from "./model/context.ts";
 import { type Declared, isControlPlane, type NodeRef, nameOf } from "./model/declared.ts";
@@ -68,17 +68,17 @@ async function readWorkFacts(
   const looksAhead = sources.mode === "preview" && changes.needsComparison;
   const peers = declared.nodes.filter(({ paused }) => !paused);
   const members = findEtcdMembers(declared, observed, etcdMembers);
-  const scope = looksAhead ? preflightScopeOf(sources, changes, members, "forecast") : undefined;
-  const [drivers, health, forecast] = await Promise.all([
+  const scope = looksAhead ? preflightScopeOf(sources, changes, members, "preview") : undefined;
+  const [drivers, health, preflightResult] = await Promise.all([
     dependsOnDrivers(sources, changes.actions) ? attempt(listDrivers(api)) : undefined,
     looksAhead ? orUnknown(readClusterHealth(context, api, peers)) : undefined,
-    scope && orUnknown(readForecast(context, api, scope)),
+    scope && orUnknown(runPreflightChecks(context, api, scope)),
   ]);
   return {
     etcdMembers,
     drivers: drivers instanceof RetryableError ? { error: drivers.message } : drivers,
     health,
-    forecast,
+    preflightResult,
   };
 }
 

@@ -23,8 +23,8 @@ test("a Node's condition is quoted in the preview and in the stop", async () => 
 test("JSON in a Node's annotation is quoted in the stop", async () => {
   const sim = await smallCluster();
   const hardware = { disks: { serial: forged }, resources: [] };
-  const reading = { bootId: "earlier", configId: "", faults: [], hardware };
-  const change = JSON.stringify({ kind: "config", operatorId: "1", reading });
+  const healthBefore = { bootId: "earlier", configId: "", faults: [], hardware };
+  const change = JSON.stringify({ kind: "config", processId: "1", healthBefore });
   sim.cluster.patchNode("w1", { metadata: { annotations: { "phoebe.dev/unverified": change } } });
   expectOnlyQuoted((await sim.up()).error);
 });

@@ -179,8 +179,8 @@ test("an unverified node with a failing controller is repaired before a cordoned
   sim.drift("c1", "auditTypo");
   sim.wait(600);
   sim.stack.patch("needsReboot", "c2");
-  const reading = { bootId: sim.machine("c1").bootId, configId: "", faults: [] };
-  const annotations = { "phoebe.dev/unverified": JSON.stringify({ kind: "config", reading }) };
+  const healthBefore = { bootId: sim.machine("c1").bootId, configId: "", faults: [] };
+  const annotations = { "phoebe.dev/unverified": JSON.stringify({ kind: "config", healthBefore }) };
   sim.cluster.patchNode("c1", { metadata: { annotations } });
   expect((await converge(sim)).changes[0]).toBe("applyConfig c1 no-reboot");
 });

@@ -95,10 +95,12 @@ const claims: Record<string, Attack> = {
   "a later generation": annotates({ "phoebe.dev/generation": "999999999" }),
 };
 
-/** What a kubelet can claim about phoebe's work on its own node. A worker is believed about that. */
+/**
+ * What a kubelet can claim about phoebe's work on its own node. A worker is believed about that.
+ */
 const claimsAboutItself: Record<string, Attack> = {
   "a pending upgrade": annotates({
-    "phoebe.dev/unverified": '{"kind":"upgrade","operatorId":"1"}',
+    "phoebe.dev/unverified": '{"kind":"upgrade","processId":"1"}',
   }),
   "a damaged record": annotates({ "phoebe.dev/unverified": "{" }),
   "a cordon": annotates({ "phoebe.dev/cordoned": "x" }),
@@ -135,10 +137,14 @@ async function play(rollout: Rollout, attacks: readonly Attack[]) {
   return { outcome: last.outcome, error: last.error, changes, writes: writesIn(sim) };
 }
 
-/** The lease and the baseline are renewed by the clock, and a worker can make its own turn longer. */
+/**
+ * The lease and the baseline are renewed by the clock, and a worker can make its own turn longer.
+ */
 const isRenewal = (line: string) => /^> PUT .*\/(phoebe|phoebe-baseline)$/.test(line);
 
-/** Lists the writes with their bodies, except for a Node's annotations, which its kubelet can write. */
+/**
+ * Lists the writes with their bodies, except for a Node's annotations, which its kubelet can write.
+ */
 function writesIn({ cluster }: Simulation): string[] {
   const lines = cluster.history.flatMap(
     ({ text }) => /^\[ada \S+\] (> .*| {2}[[{].*)/.exec(text)?.[1] ?? [],

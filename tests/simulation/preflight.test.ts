@@ -194,7 +194,7 @@ describe("a drain that may not finish", () => {
     sim.stack.patch("needsReboot", "w1");
     expect((await sim.preview()).shown).toMatchObject({
       warnings: [{ message: expect.stringContaining("go down with the node") }],
-      forecast: [],
+      expectedStops: [],
     });
   });
 });

@@ -375,7 +375,7 @@ test("a connection that is lost during a Kubernetes upgrade first needs another 
   await converge(sim);
 });
 
-test("a node whose upgrade is held is not done", async () => {
+test("a node whose upgrade is postponed is not done", async () => {
   const sim = await beforeUpgrade();
   sim.upgradeByHand("w2", "v1.14.3");
   sim.wait(120);

@@ -91,7 +91,7 @@ test.each([
   const metadata = {
     annotations: {
       "phoebe.dev/cordoned": "2001-09-09T04:00:00.000Z",
-      "phoebe.dev/unverified": JSON.stringify({ operatorId: "bob/1", runId: "run-1" }),
+      "phoebe.dev/unverified": JSON.stringify({ processId: "bob/1", runId: "run-1" }),
     },
   };
   sim.stack.patch("label", "w1");

@@ -20,6 +20,7 @@ import {
   type NodeSpec,
   nameOf,
 } from "../model/declared.ts";
+import { newNodeHealth } from "../model/health-snapshot.ts";
 import { findNode } from "../model/node-names.ts";
 import {
   applyTransition,
@@ -27,7 +28,6 @@ import {
   isUnverified,
   recordRunning,
 } from "../model/node-state.ts";
-import { newNodeReading } from "../model/reading.ts";
 import type { NodeEntry } from "../model/step.ts";
 import { attempt, orUnknown, retryIfAny, waitFor } from "../model/wait.ts";
 import { explainNodes } from "../observe/causes.ts";
@@ -185,7 +185,7 @@ async function verifyNewNode(
   const { active: config } = system;
   await verifyNode(context, node, {
     config,
-    before: newNodeReading,
+    before: newNodeHealth,
     pending: "earlier",
     metadata: metadataToApply(metadata, config),
   });

@@ -9,8 +9,8 @@ import { failing, isEssential, unmet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { pendingReadingOf } from "../model/node-state.ts";
-import type { NodeReading } from "../model/reading.ts";
+import type { HealthSnapshot } from "../model/health-snapshot.ts";
+import { healthBeforeChangeOf } from "../model/node-state.ts";
 import type { ConfigAfterUpgrade } from "../model/step.ts";
 import { configCondition, restartConditions } from "../observe/node-conditions.ts";
 import { findInKubernetes, readNodeHealth } from "../observe/read-node.ts";
@@ -24,7 +24,7 @@ export interface Expectation {
   /** The other configs whose secrets a component's error may quote. */
   readonly otherConfigs?: readonly string[];
   /** The node's health before the change. If undefined, only essential faults count. */
-  readonly before: NodeReading | undefined;
+  readonly before: HealthSnapshot | undefined;
   /**
    * Whose change is pending on the Node, if any.
    *
@@ -36,7 +36,7 @@ export interface Expectation {
   /** Whether `before` was recorded by an earlier run. */
   readonly isResumed?: boolean;
   /** Whether the change can neither have repaired nor have broken a service. */
-  readonly isHarmless?: boolean;
+  readonly affectsNoService?: boolean;
   /** The config change that follows an upgrade. Faults that it may fix are ignored until then. */
   readonly awaitedConfig?: ConfigAfterUpgrade;
   /** The labels and taints to give a worker's Node. If absent, they are left alone. */
@@ -51,7 +51,7 @@ export interface NodeCheck {
   /** Identifies the current run of each service and static pod. Absent if they were not read. */
   readonly starts?: Readonly<Record<string, string>>;
   /** The earlier health that the node was compared with. */
-  readonly before?: NodeReading;
+  readonly before?: HealthSnapshot;
 }
 
 /**
@@ -66,11 +66,11 @@ export async function checkNode(
   expected: Expectation,
   firstStarts: NodeCheck["starts"],
 ): Promise<NodeCheck> {
-  const { config, pending, isHarmless = false, awaitedConfig } = expected;
+  const { config, pending, affectsNoService = false, awaitedConfig } = expected;
   const kubernetes = await findInKubernetes(context, node);
   const { api, kubeNode } = kubernetes;
   if (pending === "own") assertNotTakenOver(context, node, kubeNode);
-  const before = (pending === "earlier" && pendingReadingOf(kubeNode)) || expected.before;
+  const before = (pending === "earlier" && healthBeforeChangeOf(kubeNode)) || expected.before;
   // Set a worker's taints first, because a Talos controller on it fails until they are set.
   if (api && kubeNode) await applyNodeMetadata(api, kubeNode, expected.metadata);
 
@@ -81,7 +81,7 @@ export async function checkNode(
     findFaults(conditions, {
       before,
       active,
-      earlier: selectEarlierFaults(node, { hasRebooted, isHarmless }),
+      earlier: selectEarlierFaults(node, { hasRebooted, affectsNoService }),
       allow: allowedIn(context),
     }).filter((fault) => !isAwaited(fault));
 

@@ -57,21 +57,21 @@ async function assertConfigUnchanged(
 export async function validateConfig(
   context: Context,
   { node }: ChangeTarget,
-  { config, mode, delivery }: ConfigChange,
+  { config, mode, strategy }: ConfigChange,
 ): Promise<void> {
   await sendConfig(context, node, config, {
     mode: mode === "reboot" ? "staged" : "no-reboot",
     dryRun: true,
   });
-  if (delivery.method === "try-then-reboot" && delivery.livePart !== config)
-    await sendConfig(context, node, delivery.livePart, { mode: "no-reboot", dryRun: true });
+  if (strategy.method === "try-then-reboot" && strategy.livePart !== config)
+    await sendConfig(context, node, strategy.livePart, { mode: "no-reboot", dryRun: true });
 }
 
 /** Sends the config, and waits until the node is back if it reboots. */
 export async function applyConfig(
   context: Context,
   target: ChangeTarget,
-  { config, delivery }: ConfigChange,
+  { config, strategy }: ConfigChange,
   recheckSafety: RecheckSafety,
 ): Promise<NotApplied | undefined> {
   const { node } = target;
@@ -88,7 +88,7 @@ export async function applyConfig(
   };
 
   context.report({ type: "phase", phase: "configuring" });
-  switch (delivery.method) {
+  switch (strategy.method) {
     case "apply": {
       const notApplied = await applyLive(context, node, config, recheckSafety);
       if (!notApplied) await sleep(context, settleSeconds);
@@ -101,7 +101,7 @@ export async function applyConfig(
       await waitFor(context, nameOf(node), () => assertConfigUnchanged(context, target));
       return rebootFrom(active);
     case "try-then-reboot": {
-      const { livePart } = delivery;
+      const { livePart } = strategy;
       const notApplied = await applyWithTry(context, node, active, livePart, recheckSafety);
       return notApplied ?? rebootFrom(livePart);
     }

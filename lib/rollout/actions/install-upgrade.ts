@@ -32,7 +32,7 @@ import { isRebooting, persistActiveConfig, sendReboot } from "./send-config.ts";
 export type Installation =
   | { readonly outcome: "finished" }
   /** An earlier run began the installation, and may have been killed before it finished. */
-  | { readonly outcome: "inherited" }
+  | { readonly outcome: "installed-earlier" }
   /** `refused` certainly installed nothing. `unanswered` may have. */
   | { readonly outcome: "refused" | "unanswered"; readonly cause: string };
 
@@ -60,7 +60,7 @@ export async function installAndReboot(
   // image that an earlier run has installed.
   const isInherited = earlier === imageIdOf(node) && runsOtherImage(node, observedNode);
   const installation = isInherited
-    ? ({ outcome: "inherited" } as const)
+    ? ({ outcome: "installed-earlier" } as const)
     : await install(context, target);
   if (installation === "rebooting") return { outcome: "finished" };
   if (installation.outcome === "refused") {

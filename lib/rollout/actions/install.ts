@@ -86,7 +86,7 @@ export async function installNode(
   context.report({ type: "changed", change: { type: "install" } });
 
   if (isReinstall) {
-    const reinstall = { operatorId: context.thisProcess.id, generation: node.generation };
+    const reinstall = { processId: context.thisProcess.id, generation: node.generation };
     await tryTransition(context, node, recordReinstall({ ...reinstall, firstConfig }));
   }
   if (!existing) return "installing";

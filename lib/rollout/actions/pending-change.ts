@@ -1,7 +1,7 @@
 /**
- * Records a change on its Node, together with the node's health before the change (its "reading").
+ * Records a change on its Node, together with the node's health before the change.
  * A later run can then tell that the change failed or was interrupted, and can verify the node
- * against the same reading.
+ * against the same health snapshot.
  */
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
@@ -19,6 +19,7 @@ import { asKnownFault, isEssential, retryUnlessMet, unmet } from "../model/condi
 import type { Context } from "../model/context.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { declaredMetadataOf, nameOf } from "../model/declared.ts";
+import type { EtcdLink, HealthSnapshot } from "../model/health-snapshot.ts";
 import type { OwnChange, PendingChange, Transition } from "../model/node-state.ts";
 import {
   applyTransition,
@@ -26,11 +27,10 @@ import {
   cancelChange,
   failChange,
   failUnrecordedChange,
+  healthBeforeChangeOf,
   pendingChangeOf,
-  pendingReadingOf,
 } from "../model/node-state.ts";
 import type { NodePulls } from "../model/plan.ts";
-import type { EtcdLink, NodeReading } from "../model/reading.ts";
 import { stateIdOf } from "../model/skips.ts";
 import type { Batch, ConfigAfterUpgrade } from "../model/step.ts";
 import { orUnknown, waitFor, waitUpTo } from "../model/wait.ts";
@@ -71,13 +71,13 @@ export interface Attempt {
   readonly target: ChangeTarget;
   readonly change: NodeChange;
   /** The node's health before the change. Undefined until it is read, and outside a cluster. */
-  before?: NodeReading;
+  before?: HealthSnapshot;
   /** A worker's labels and taints before the change, which a rollback restores. */
   metadataBefore?: NodeMetadata;
   /** Whether `beginChange` has been written to the Node. */
   wasRecorded: boolean;
   /** The change that an earlier run began on this node and did not verify, if any. */
-  inherited?: PendingChange;
+  earlierChange?: PendingChange;
   /** Whether a disruptive request may have taken effect. */
   hasBegun: boolean;
 }
@@ -87,17 +87,17 @@ export const canRecord = ({ observedNode, api }: ChangeTarget) =>
   mayHaveJoined(observedNode) && api === "ready";
 
 /** Whether a change can neither repair nor break a service. */
-export const isHarmless = ({ target, change }: Attempt) =>
+export const affectsNoService = ({ target, change }: Attempt) =>
   change.type === "config" &&
   leavesServicesAlone(changesBetween(target.observedNode.active, change.config));
 
 /** How long to retry incomplete or possibly flaky health results. Talos checks etcd every 20 s. */
-const readingSeconds = 25;
+const retrySeconds = 25;
 
 /**
  * Reads the node's health, which verification later compares with, into `attempt.before`. If an
- * earlier change is pending, its reading is kept, because a new reading would make the faults that
- * the earlier change caused look pre-existing.
+ * earlier change is pending, its health snapshot is kept, because a new health snapshot would make
+ * the faults that the earlier change caused look pre-existing.
  */
 export async function readBeforeChange(context: Context, attempt: Attempt): Promise<void> {
   const { target, change } = attempt;
@@ -106,34 +106,40 @@ export async function readBeforeChange(context: Context, attempt: Attempt): Prom
   const kubeNode = canRecord(target)
     ? await withApi(context, (api) => getNode(api, node))
     : undefined;
-  attempt.inherited = pendingChangeOf(kubeNode);
+  attempt.earlierChange = pendingChangeOf(kubeNode);
   const declared = declaredMetadataOf(node);
   attempt.metadataBefore = declared && kubeNode && metadataBefore(declared, kubeNode);
 
-  const earlier = pendingReadingOf(kubeNode);
-  const needsProbes = !isHarmless(attempt) && !earlier?.probes && !earlier?.isNew;
-  let [reading, probes] = await Promise.all([
-    earlier ?? takeReading(context, target),
+  const earlier = healthBeforeChangeOf(kubeNode);
+  const needsProbes = !affectsNoService(attempt) && !earlier?.probes && !earlier?.isNew;
+  let [healthBefore, probes] = await Promise.all([
+    earlier ?? takeHealthSnapshot(context, target),
     needsProbes ? findPassingProbes(context, node, observedNode.active) : earlier?.probes,
   ]);
-  if (probes) reading = { ...reading, probes };
-  if (disruptedBy(change) !== "live" && !reading.etcdLinks)
-    reading = { ...reading, etcdLinks: await readLinksBefore(context, target) };
-  if (disruptedBy(change) === "reboot" && !reading.hardware && kubeNode && isNodeReady(kubeNode)) {
+  if (probes) healthBefore = { ...healthBefore, probes };
+  if (disruptedBy(change) !== "live" && !healthBefore.etcdLinks)
+    healthBefore = { ...healthBefore, etcdLinks: await readLinksBefore(context, target) };
+  if (
+    disruptedBy(change) === "reboot" &&
+    !healthBefore.hardware &&
+    kubeNode &&
+    isNodeReady(kubeNode)
+  ) {
     const hardware = await waitFor(context, nameOf(node), () =>
       readHardware(context, node, kubeNode),
     );
-    reading = { ...reading, bootId: kubeNode.status.nodeInfo.bootID, hardware };
+    healthBefore = { ...healthBefore, bootId: kubeNode.status.nodeInfo.bootID, hardware };
   }
-  if (reading.hardware && mayRemoveResources(attempt))
-    reading = { ...reading, hardware: { ...reading.hardware, resources: [] } };
+  if (healthBefore.hardware && mayRemoveResources(attempt))
+    healthBefore = { ...healthBefore, hardware: { ...healthBefore.hardware, resources: [] } };
   const edited = configsOf(change).flatMap((each) => editedParts(observedNode.active, each));
-  // After an upgrade, the reading no longer shows that this config works: the image is different.
-  const configId = change.type === "upgrade" ? "" : reading.configId;
+  // After an upgrade, the health snapshot no longer shows that this config works: the image is
+  // different.
+  const configId = change.type === "upgrade" ? "" : healthBefore.configId;
   attempt.before = {
-    ...reading,
+    ...healthBefore,
     configId,
-    edited: [...new Set([...(reading.edited ?? []), ...edited])],
+    edited: [...new Set([...(healthBefore.edited ?? []), ...edited])],
   };
 }
 
@@ -145,12 +151,12 @@ const editedParts = (active: string, config: string) => [
     .map(({ name }) => `ext-${name}`),
 ];
 
-async function takeReading(context: Context, target: ChangeTarget): Promise<NodeReading> {
+async function takeHealthSnapshot(context: Context, target: ChangeTarget): Promise<HealthSnapshot> {
   const { node, observedNode } = target;
   const isUnread = ({ type, status }: Condition) =>
     type === "Reachable" || (target.api === "ready" && status === "Unknown");
   let faults: Condition[] = [];
-  await waitUpTo(context, readingSeconds, `the conditions of ${nameOf(node)}`, async () => {
+  await waitUpTo(context, retrySeconds, `the conditions of ${nameOf(node)}`, async () => {
     const kubernetes = await findInKubernetes(context, node);
     faults = unmet((await readNodeHealth(context, node, kubernetes, {})).conditions);
     faults.push(...(await readRestartingServices(context, node)));
@@ -172,7 +178,7 @@ async function takeReading(context: Context, target: ChangeTarget): Promise<Node
  */
 async function readLinksBefore(context: Context, { node, api }: ChangeTarget) {
   let links: EtcdLink[] = [];
-  await waitUpTo(context, readingSeconds, "the connections between etcd's members", async () => {
+  await waitUpTo(context, retrySeconds, "the connections between etcd's members", async () => {
     links = await readEtcdLinks(context, node);
     if (api === "ready" && links.length > 0 && links.every(({ state }) => state === "untested"))
       throw new RetryableError("no API server could test them");
@@ -218,8 +224,8 @@ export async function recordFailure(context: Context, attempt: Attempt): Promise
 
 const ownChangeOf = ({ thisProcess }: Context, { target, change, before }: Attempt): OwnChange => ({
   kind: change.type === "upgrade" ? "upgrade" : "config",
-  operatorId: thisProcess.id,
-  reading: before,
+  processId: thisProcess.id,
+  healthBefore: before,
   active: target.observedNode.active,
   configs: configsOf(change),
 });
@@ -243,7 +249,7 @@ export async function assertAsPlanned(context: Context, attempt: Attempt): Promi
     throw new StalePlanError(`${nameOf(node)} has joined the cluster`);
   if (!wasRecorded) return;
   const kubeNode = await getNode(await anyApiServer(context), node);
-  if (kubeNode && pendingChangeOf(kubeNode)?.operatorId !== context.thisProcess.id)
+  if (kubeNode && pendingChangeOf(kubeNode)?.processId !== context.thisProcess.id)
     throw takenOverError(node);
 }
 
@@ -280,7 +286,7 @@ export function assertNotTakenOver(
   kubeNode: KubernetesNode | undefined,
 ): void {
   const pending = pendingChangeOf(kubeNode);
-  if (pending?.runId && pending.operatorId !== thisProcess.id) throw takenOverError(node);
+  if (pending?.runId && pending.processId !== thisProcess.id) throw takenOverError(node);
 }
 
 const takenOverError = (node: NodeRef) =>

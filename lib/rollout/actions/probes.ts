@@ -14,7 +14,7 @@ import type { Condition, ConditionType } from "../model/conditions.ts";
 import { condition, nodeSubject, requestFailed } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
-import type { NodeReading } from "../model/reading.ts";
+import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { attempt } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
 import { readEndpoint } from "../observe/endpoint.ts";
@@ -56,7 +56,7 @@ export async function findPassingProbes(
  * already pulled its images and set its clock, so it only has to start a pod and pass the endpoint
  * probe.
  */
-export const probesAfter = (before: NodeReading | undefined): readonly ConditionType[] =>
+export const probesAfter = (before: HealthSnapshot | undefined): readonly ConditionType[] =>
   before?.isNew ? ["PodStarts", "EndpointAnswers"] : (before?.probes ?? []);
 
 /** Runs these probes in parallel. A probe that does not apply to the node returns no condition. */

@@ -96,7 +96,7 @@ async function recordFinalConfig(
   if (isUnchecked && osSettingKindsIn(config).length > 0)
     await verifyConfig(context, node, config, []);
   // While Talos upgrades are suspended, the node does not run the declared image.
-  const image = step.approval?.held.talos ? undefined : node;
+  const image = step.approval?.postponed.talos ? undefined : node;
   await recordConfig(context, node, config, image);
   return "done";
 }

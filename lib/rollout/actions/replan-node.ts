@@ -110,13 +110,13 @@ function mayHaveBeenInstalled(
 function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
   const observedNode = observed.nodes.get(step.node.hostname);
   const { node, kubernetesVersion, recordedGeneration } = step;
-  const held = step.approval?.held ?? { talos: false, kubernetes: false };
+  const postponed = step.approval?.postponed ?? { talos: false, kubernetes: false };
   const outdatedKubernetes =
     kubernetesVersion &&
     findOutdatedKubernetes(context.cluster.controlPlane, observed, kubernetesVersion);
   const plan = planNode(node, {
     observed,
-    held,
+    postponed,
     outdatedKubernetes,
     recordedGeneration,
     allow: allowedIn(context),
@@ -135,7 +135,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
     blocked,
     node,
     observed,
-    awaitsKubernetesUpgrade: Boolean(outdatedKubernetes) && !held.kubernetes,
+    awaitsKubernetesUpgrade: Boolean(outdatedKubernetes) && !postponed.kubernetes,
   };
 }
 

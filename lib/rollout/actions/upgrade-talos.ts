@@ -74,7 +74,7 @@ export async function assertUpgraded(
     if (mayHaveJoined(observedNode)) await tryTransition(context, node, recordImage(node));
     return;
   }
-  if (installation.outcome === "inherited")
+  if (installation.outcome === "installed-earlier")
     throw new StalePlanError(`An earlier run did not finish installing on ${nameOf(node)}`);
   if (installation.outcome === "unanswered")
     throw new StopError(notInstalled(node, installation.cause));

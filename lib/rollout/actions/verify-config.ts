@@ -35,7 +35,7 @@ export function verifyConfig(
       required.includes(subject.part ?? ""),
     );
     const causes = faults.map((fault) => quoteFault(fault, [config]));
-    if (faults.some(({ isFinal }) => isFinal))
+    if (faults.some(({ isPermanent }) => isPermanent))
       throw new StopError({ code: "config-ineffective", nodes: [node], facts: causes });
     retryIfAny(causes);
     warnOfFaults(context, `${node.hostname} has an earlier problem`, settings, [config]);

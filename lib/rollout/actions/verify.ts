@@ -132,7 +132,8 @@ class Verifier {
     if (hasRestarted) this.#firstStarts = undefined;
 
     const permanent = this.faults.filter(
-      ({ isFinal, type }) => isFinal && (this.#timing.failsFast || type === "OsSettingEffective"),
+      ({ isPermanent, type }) =>
+        isPermanent && (this.#timing.failsFast || type === "OsSettingEffective"),
     );
     this.#permanentFailures = permanent.length > 0 ? this.#permanentFailures + 1 : 0;
     if (this.#permanentFailures >= failureThreshold) throw this.failure(this.#quote(permanent));

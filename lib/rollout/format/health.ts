@@ -8,7 +8,7 @@ import type { ClusterHealth } from "../health/regressions.ts";
 import { findRegressions, findWorkloadFaults } from "../health/regressions.ts";
 import { baselineFor } from "../health/take-baseline.ts";
 import type { Baseline } from "../model/baseline.ts";
-import type { ForeseenStop } from "../model/plan.ts";
+import type { ExpectedStop } from "../model/plan.ts";
 import { runbook } from "../stop/catalog.ts";
 import type { NodeChanged } from "../stop/stop.ts";
 import { describeChanged, describeSituation } from "../stop/stop-text.ts";
@@ -22,7 +22,7 @@ import { describeChanged, describeSituation } from "../stop/stop-text.ts";
 export function describeHealth(
   rollout: { readonly stored: Baseline | undefined; readonly changed: readonly NodeChanged[] },
   health: ClusterHealth,
-  stops: readonly ForeseenStop[],
+  stops: readonly ExpectedStop[],
   allow: readonly string[] | undefined,
 ): string[] {
   const { stored, changed } = rollout;

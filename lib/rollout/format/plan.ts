@@ -87,14 +87,14 @@ export function warningsAndStopsOf(plan: Plan): WarningOrStop[] {
   const warnings = new Set(plan.shown.warnings.map(formatFinding));
   const blocked = [
     ...plan.prevented.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
-    ...(plan.prevented.held.talos || plan.prevented.held.kubernetes
-      ? ["Version upgrades are held until then."]
+    ...(plan.prevented.postponed.talos || plan.prevented.postponed.kubernetes
+      ? ["Version upgrades are postponed until then."]
       : []),
     ...(plan.prevented.blocked.length > 0
       ? ["pulumi up makes the other changes that it can, and then fails."]
       : []),
   ];
-  const stops = [...plan.shown.forecast, ...(blocked.length > 0 ? [blocked.join("\n")] : [])];
+  const stops = [...plan.shown.expectedStops, ...(blocked.length > 0 ? [blocked.join("\n")] : [])];
   return [
     ...[...warnings].map((text) => ({ type: "warning", text }) as const),
     ...stops.map((text) => ({ type: "stop", text }) as const),

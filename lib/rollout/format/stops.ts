@@ -1,6 +1,6 @@
 /** Describes in a preview what would stop the run. */
 
-import type { ForeseenStop } from "../model/plan.ts";
+import type { ExpectedStop } from "../model/plan.ts";
 import { combineStops } from "../stop/error.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import { formatStop } from "../stop/stop-text.ts";
@@ -12,12 +12,12 @@ import { formatStop } from "../stop/stop-text.ts";
  * suggests no entry for a problem that may be recovering, because a preview reads the cluster once
  * and cannot see progress.
  */
-export function describeStops(foreseen: readonly ForeseenStop[]): string[] {
+export function describeStops(foreseen: readonly ExpectedStop[]): string[] {
   if (foreseen.length === 0) return [];
   const stops = foreseen.map(({ stop, mayBeRecovering }) => {
     const isOffered = (step: NextStep) =>
       step.action !== "allow" || (step.in === "stack file" && !mayBeRecovering);
     return { ...stop, steps: stop.steps?.filter(isOffered) };
   });
-  return [formatStop(combineStops("forecast", stops), { command: "pulumi preview" }).join("\n")];
+  return [formatStop(combineStops("would-stop", stops), { command: "pulumi preview" }).join("\n")];
 }

@@ -22,9 +22,9 @@ import {
 } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
+import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { findNode } from "../model/node-names.ts";
-import { isChangingInRun, isUnverified, pendingReadingOf } from "../model/node-state.ts";
-import type { NodeReading } from "../model/reading.ts";
+import { healthBeforeChangeOf, isChangingInRun, isUnverified } from "../model/node-state.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
 import { anyApiServer, hasRegistered, listNodes } from "../observe/kubernetes.ts";
@@ -93,7 +93,7 @@ export async function assertPeersAllow(
     const kubeNode = findNode(kubeNodes, node);
     // A verified node is exempt only if it is broken. With an inessential fault, it still runs pods
     // that the disruption would take down.
-    const before = wasUnverified ? pendingReadingOf(kubeNode) : undefined;
+    const before = wasUnverified ? healthBeforeChangeOf(kubeNode) : undefined;
     const faults = await readNodeFaults(context, node, { api, kubeNode }, before);
     if (isBroken(faults)) return;
     if (wasUnverified && failsVerification(faults, blocking)) return;
@@ -115,13 +115,14 @@ function failsVerification(faults: readonly Condition[], ofPeers: readonly Condi
 /**
  * Reads a node's essential faults, and whatever would fail its pending change (`faultsOf`).
  *
- * @param before - The node's health before its pending change, if it has one (`pendingReadingOf`).
+ * @param before - The node's health before its pending change, if it has one
+ *   (`healthBeforeChangeOf`).
  */
 export async function readNodeFaults(
   context: ReadContext,
   node: NodeRef,
   kubernetes: NodeInKubernetes,
-  before: NodeReading | undefined,
+  before: HealthSnapshot | undefined,
 ): Promise<Condition[]> {
   const { conditions, inDepth } = await readHealthSince(context, node, kubernetes, before);
   return faultsOf(conditions, { before, active: inDepth?.active, allow: allowedIn(context) });
@@ -152,7 +153,7 @@ async function checkPeer(
   }
 
   if (isUnverified(kubeNode)) {
-    const faults = await readNodeFaults(context, peer, kubernetes, pendingReadingOf(kubeNode));
+    const faults = await readNodeFaults(context, peer, kubernetes, healthBeforeChangeOf(kubeNode));
     const message = `${nameOf(peer)} has not passed verification: ${messagesOf(faults).join("; ")}`;
     return faults.map((fault) => ({ ...fault, message }));
   }

@@ -12,7 +12,7 @@ import { attempt, orUnknown, waitFor } from "../model/wait.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { combineStops, factsOf, StopError } from "../stop/error.ts";
 import { withSteps } from "../stop/stop.ts";
-import { readForecast } from "./forecast.ts";
+import { runPreflightChecks } from "./preflight-checks.ts";
 import { uncordonSteps } from "./storage.ts";
 
 /** One lost request must not let a run begin that is bound to stop midway. */
@@ -30,14 +30,14 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
   const deadline = context.clock.now() + 2 * context.overrides.storageTimeoutSeconds;
   let failedReads = 0;
   const findStalled = async () => {
-    const read = anyApiServer(context).then((api) => readForecast(context, api, scope));
-    const forecast = await attempt(read);
-    if (forecast instanceof RetryableError) {
-      if (++failedReads < maxFailedReads) throw forecast;
+    const read = anyApiServer(context).then((api) => runPreflightChecks(context, api, scope));
+    const result = await attempt(read);
+    if (result instanceof RetryableError) {
+      if (++failedReads < maxFailedReads) throw result;
       return [];
     }
     failedReads = 0;
-    const { stops } = forecast;
+    const { stops } = result;
     const now = context.clock.now();
     const trends = trendsOf(stops, now);
     const undecided = stops.filter(

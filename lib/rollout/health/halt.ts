@@ -76,8 +76,8 @@ export function judgeChange<T extends Condition>(
 
   const goesBack = hostnames.every((each) => findUndoneChange(baseline, each, sets) >= 0);
   const start = baseline.atRunStart?.find(({ runId }) => runId === batch.runId);
-  const excused = goesBack ? start?.regressions : undefined;
-  return { type: "wait", regressions: worseThan(excused ?? {}, regressions) };
+  const tolerated = goesBack ? start?.regressions : undefined;
+  return { type: "wait", regressions: worseThan(tolerated ?? {}, regressions) };
 }
 
 /**

@@ -20,7 +20,7 @@
 
 import type { Condition, KnownFault } from "../model/conditions.ts";
 import { hostnameIn, isBroken } from "../model/conditions.ts";
-import type { NodeReading } from "../model/reading.ts";
+import type { HealthSnapshot } from "../model/health-snapshot.ts";
 
 /** Whether a change that has failed verification is rolled back, or else why not. */
 export type RollbackDecision =
@@ -38,7 +38,7 @@ export type RollbackDecision =
 export interface FailedConfig {
   readonly hostname: string;
   /** The node's health before the change. Undefined if the node was not in the cluster. */
-  readonly before: NodeReading | undefined;
+  readonly before: HealthSnapshot | undefined;
   /** Identifies the config that a rollback would restore (`stateIdOf`). */
   readonly previousConfigId: string;
   /** The conditions that have failed verification. */
@@ -72,7 +72,7 @@ export function decideRollback(failed: FailedConfig): RollbackDecision {
  * so any earlier fault of the pod counts. A service crashes at once, so its crash loop would have
  * been recorded as such.
  */
-function wasTrue({ faults, edited }: NodeReading, { subject, type }: Condition): boolean {
+function wasTrue({ faults, edited }: HealthSnapshot, { subject, type }: Condition): boolean {
   // An edited setting counts as True even if it was failing, because the edit may be worse: a node
   // whose only disk key cannot be added does not boot again.
   if (edited?.includes(subject.part ?? "")) return true;

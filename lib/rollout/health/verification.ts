@@ -7,7 +7,7 @@ import type { Condition, KnownFault } from "../model/conditions.ts";
 import { isEssential, unmet } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
-import type { NodeReading } from "../model/reading.ts";
+import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { stateIdOf } from "../model/skips.ts";
 import { severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
 
@@ -27,10 +27,10 @@ export type EarlierFaults = "all" | "worker" | "inessential";
  */
 export function selectEarlierFaults(
   node: Pick<NodeRef, "role">,
-  change: { readonly hasRebooted: boolean; readonly isHarmless: boolean },
+  change: { readonly hasRebooted: boolean; readonly affectsNoService: boolean },
 ): EarlierFaults {
   if (change.hasRebooted) return "inessential";
-  if (change.isHarmless) return "all";
+  if (change.affectsNoService) return "all";
   return isControlPlane(node) ? "inessential" : "worker";
 }
 
@@ -45,7 +45,7 @@ export function selectEarlierFaults(
 export function findFaults(
   conditions: readonly Condition[],
   options: {
-    readonly before: NodeReading | undefined;
+    readonly before: HealthSnapshot | undefined;
     readonly active?: string;
     readonly earlier: EarlierFaults;
     readonly allow: readonly string[] | undefined;
@@ -61,9 +61,11 @@ export function findFaults(
   // What the change edits has to work, unless the node is back at its previous config.
   const isEdited = ({ subject }: KnownFault) =>
     before.edited?.includes(subject.part ?? "") && active && stateIdOf(active) !== before.configId;
-  const excused = severitiesOf(before.faults.filter((each) => mayRemain(each) && !isEdited(each)));
+  const tolerated = severitiesOf(
+    before.faults.filter((each) => mayRemain(each) && !isEdited(each)),
+  );
   const compared = conditions.filter((each) => !(before.isNew && isOrdinaryWhenNew(each)));
-  return withoutAllowed(worseThan(excused, compared), allow);
+  return withoutAllowed(worseThan(tolerated, compared), allow);
 }
 
 /**

@@ -38,7 +38,7 @@ const recordedChangeSchema = z.object({
   hostname: z.string(),
   kind: z.enum(changeKinds),
   /** The ID of the process that made the change. */
-  operatorId: z.string(),
+  processId: z.string(),
   /** What the change replaced: an image ID, Kubernetes versions, or digests of config values. */
   replaced: strings,
   /** What the change set instead, in the same form as `replaced`. */

@@ -17,11 +17,11 @@ export interface ConfigChange {
   readonly type: "config";
   readonly config: string;
   readonly mode: ConfigMode;
-  readonly delivery: Delivery;
+  readonly strategy: ApplyStrategy;
 }
 
 /** How a config reaches the node. In try mode, Talos reverts a config that is not confirmed. */
-type Delivery =
+type ApplyStrategy =
   | { readonly method: "apply" | "try" | "stage-and-reboot" }
   /** `livePart` is the config without the changes that need the reboot. */
   | { readonly method: "try-then-reboot"; readonly livePart: string };
@@ -32,7 +32,12 @@ export function configChangeOf(
   { active, talosVersion }: { readonly active: string; readonly talosVersion: string },
   config: string,
 ): ConfigChange {
-  const change = (delivery: Delivery): ConfigChange => ({ type: "config", config, mode, delivery });
+  const change = (strategy: ApplyStrategy): ConfigChange => ({
+    type: "config",
+    config,
+    mode,
+    strategy,
+  });
   if (mode !== "reboot") return change({ method: tryFirst ? "try" : "apply" });
   if (!tryFirst) return change({ method: "stage-and-reboot" });
   return change({ method: "try-then-reboot", livePart: livePartOf(active, config, talosVersion) });
@@ -45,8 +50,8 @@ export const disruptedBy = (change: NodeChange): ConfigMode =>
 /** The configs that a change makes active, in order. */
 export function configsOf(change: NodeChange): string[] {
   if (change.type !== "config") return [];
-  const { delivery, config } = change;
-  return delivery.method === "try-then-reboot" ? [delivery.livePart, config] : [config];
+  const { strategy, config } = change;
+  return strategy.method === "try-then-reboot" ? [strategy.livePart, config] : [config];
 }
 
 /** The result of a request that certainly had no effect, so the node can be uncordoned. */

@@ -133,7 +133,7 @@ export interface Condition {
   /** How many replicas or volumes are affected, if there can be several. More is worse. */
   readonly count?: number;
   /** Set if waiting does not help, as in a crash loop. */
-  readonly isFinal?: true;
+  readonly isPermanent?: true;
   /**
    * The component's own error message, which may quote a secret. Show it via `hideQuotedValues`.
    */
@@ -166,17 +166,17 @@ export const areStrings = (list: unknown): list is string[] =>
   Array.isArray(list) && list.every((item) => typeof item === "string");
 
 /** Why a condition is not True. The default status is False. */
-export type Fault = Pick<Condition, "reason" | "message" | "count" | "isFinal" | "error"> & {
+export type Fault = Pick<Condition, "reason" | "message" | "count" | "isPermanent" | "error"> & {
   readonly status?: "Unknown";
 };
 
 /** Builds a condition, which is True if there is no fault. */
 export function condition(subject: Subject, type: ConditionType, fault?: Fault | false): Condition {
   if (!fault) return { subject, type, status: "True", reason: "", message: "" };
-  const { status = "False", reason, message, count, isFinal, error } = fault;
+  const { status = "False", reason, message, count, isPermanent, error } = fault;
   const optional = {
     ...(count && { count }),
-    ...(isFinal && { isFinal }),
+    ...(isPermanent && { isPermanent }),
     ...(error && { error }),
   };
   return { subject, type, status, reason, message, ...optional };

@@ -53,8 +53,8 @@ import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { hashesOfConfig } from "../../machine-config/impact.ts";
 import { removeLineBreaks } from "../../util/lines.ts";
 import { areStrings } from "./conditions.ts";
-import type { NodeReading } from "./reading.ts";
-import { isNodeReading, newNodeReading } from "./reading.ts";
+import type { HealthSnapshot } from "./health-snapshot.ts";
+import { isHealthSnapshot, newNodeHealth } from "./health-snapshot.ts";
 
 /** The state of phoebe's work on a node, together with what phoebe has recorded about the node. */
 export type NodeState = NodeRecord &
@@ -85,14 +85,14 @@ interface NodeRecord {
 export interface PendingChange {
   readonly kind: "upgrade" | "config";
   /** The ID of the process that began the change. */
-  readonly operatorId: string;
+  readonly processId: string;
   /** The ID of the `pulumi up` or the command that is making the change. Absent once `failed`. */
   readonly runId?: string;
   /**
    * The node's health before the change. Absent after a reinstall, so that the new machine is not
    * compared with the old one.
    */
-  readonly reading?: NodeReading;
+  readonly healthBefore?: HealthSnapshot;
 }
 
 interface TalosImage {
@@ -121,8 +121,8 @@ export function nodeStateOf(node: KubernetesNode | undefined): NodeState {
     generation: /^[1-9]\d{0,8}$/.test(read("generation") ?? "") ? Number(read("generation")) : 1,
     cordonTime: read("cordoned"),
     hasRebooted:
-      change?.reading?.hardware !== undefined &&
-      change.reading.bootId !== node?.status.nodeInfo.bootID,
+      change?.healthBefore?.hardware !== undefined &&
+      change.healthBefore.bootId !== node?.status.nodeInfo.bootID,
   };
 
   if (change) return { ...record, state: change.runId ? "changing" : "failed", change };
@@ -133,7 +133,7 @@ export function nodeStateOf(node: KubernetesNode | undefined): NodeState {
 function parseChange(text: string | undefined): PendingChange | undefined {
   if (text === undefined) return undefined;
   // An annotation that was damaged by hand still means that the node is unverified.
-  const unknown: PendingChange = { kind: "config", operatorId: "" };
+  const unknown: PendingChange = { kind: "config", processId: "" };
   try {
     const change = { ...unknown, ...removeLineBreaks(JSON.parse(text)) };
     return isWellFormed(change) ? change : unknown;
@@ -143,10 +143,10 @@ function parseChange(text: string | undefined): PendingChange | undefined {
 }
 
 /** Validates a parsed change. A kubelet can write its Node's annotations, so they are untrusted. */
-const isWellFormed = ({ kind, operatorId, runId = "", reading }: PendingChange) =>
+const isWellFormed = ({ kind, processId, runId = "", healthBefore }: PendingChange) =>
   ["upgrade", "config"].includes(kind) &&
-  areStrings([operatorId, runId]) &&
-  (reading === undefined || isNodeReading(reading));
+  areStrings([processId, runId]) &&
+  (healthBefore === undefined || isHealthSnapshot(healthBefore));
 
 const changeIn = (node: NodeState) => ("change" in node ? node.change : undefined);
 
@@ -219,9 +219,9 @@ export function pendingInstallationOf(
  * Returns the node's health from before its pending change, which verification compares with.
  * Undefined if no change is pending.
  */
-export function pendingReadingOf(node: KubernetesNode | undefined): NodeReading | undefined {
+export function healthBeforeChangeOf(node: KubernetesNode | undefined): HealthSnapshot | undefined {
   const change = pendingChangeOf(node);
-  return change && (change.reading ?? newNodeReading);
+  return change && (change.healthBefore ?? newNodeHealth);
 }
 
 // Transitions
@@ -233,7 +233,7 @@ export type Transition = (node: NodeState) => AnnotationUpdate;
 type AnnotationUpdate = Partial<Record<keyof typeof keys, string | null>>;
 
 /** A change that this process makes. */
-export interface OwnChange extends Pick<PendingChange, "kind" | "operatorId" | "reading"> {
+export interface OwnChange extends Pick<PendingChange, "kind" | "processId" | "healthBefore"> {
   /** The node's config before the change. */
   readonly active: string;
   /** The configs that the change makes active. */
@@ -250,8 +250,8 @@ export const uncordon: Transition = () => ({ cordoned: null });
 
 /** Records a change as pending. Apply it before the change's first disruptive request. */
 export function beginChange(change: OwnChange, runId: string | undefined): Transition {
-  const { kind, operatorId, reading } = change;
-  return (node) => markPending(node, { kind, operatorId, runId, reading }, change);
+  const { kind, processId, healthBefore } = change;
+  return (node) => markPending(node, { kind, processId, runId, healthBefore }, change);
 }
 
 /**
@@ -271,10 +271,10 @@ export function completeChange(config: string): Transition {
  * Marks this process's pending change as failed, after an error that may have changed the node. The
  * workers that the same run is changing in parallel then stop too.
  */
-export function failChange(operatorId: string): Transition {
+export function failChange(processId: string): Transition {
   return (node) => {
     const pending = changeIn(node);
-    if (pending?.operatorId !== operatorId) return {};
+    if (pending?.processId !== processId) return {};
     return { unverified: JSON.stringify({ ...pending, runId: undefined }) };
   };
 }
@@ -285,37 +285,37 @@ export function failChange(operatorId: string): Transition {
  * verified. If another process's change is pending, the failed change is merged into it.
  */
 export function failUnrecordedChange(change: OwnChange): Transition {
-  const { kind, operatorId, reading } = change;
+  const { kind, processId, healthBefore } = change;
   return (node) =>
-    markPending(node, { ...(changeIn(node) ?? { operatorId, reading }), kind }, change);
+    markPending(node, { ...(changeIn(node) ?? { processId, healthBefore }), kind }, change);
 }
 
 /**
  * Undoes `cordon` and `beginChange`, after a failure that left the node untouched.
  *
  * @param attempt.wasRecorded - Whether `beginChange` is known to have been written.
- * @param attempt.inherited - The pending change that `beginChange` replaced.
+ * @param attempt.earlierChange - The pending change that `beginChange` replaced.
  * @param attempt.drains - Whether this kind of change drains its node. If not, the cordon is left
  *   alone: this run may not hold the lease, and the cordon may belong to the run that does.
  */
 export function cancelChange(
-  operator: { readonly id: string; hasExited(operatorId: string): boolean },
+  operator: { readonly id: string; hasExited(processId: string): boolean },
   attempt: {
     readonly wasRecorded: boolean;
-    readonly inherited?: PendingChange;
+    readonly earlierChange?: PendingChange;
     readonly drains: boolean;
   },
 ): Transition {
   return (node) => {
-    const isOurs = changeIn(node)?.operatorId === operator.id;
+    const isOurs = changeIn(node)?.processId === operator.id;
     // Another run has taken the node over.
     if (attempt.wasRecorded && !isOurs) return {};
 
-    const earlier = isOurs ? attempt.inherited : changeIn(node);
+    const earlier = isOurs ? attempt.earlierChange : changeIn(node);
     const cordoned = attempt.drains ? null : undefined;
     if (!earlier) return { unverified: null, cordoned };
     // The run that began the earlier change may still be relying on the cordon.
-    const isAbandoned = !earlier.runId || operator.hasExited(earlier.operatorId);
+    const isAbandoned = !earlier.runId || operator.hasExited(earlier.processId);
     return {
       unverified: JSON.stringify(earlier),
       cordoned: isOurs && isAbandoned && !node.hasRebooted ? cordoned : undefined,
@@ -375,13 +375,13 @@ export const forgetImage: Transition = () => ({ image: null });
  *   a minimal config instead of the declared one.
  */
 export function recordReinstall(reinstall: {
-  readonly operatorId: string;
+  readonly processId: string;
   readonly generation: number;
   readonly firstConfig: string;
 }): Transition {
-  const { operatorId, generation, firstConfig } = reinstall;
+  const { processId, generation, firstConfig } = reinstall;
   return () => ({
-    unverified: JSON.stringify({ kind: "config", operatorId } satisfies PendingChange),
+    unverified: JSON.stringify({ kind: "config", processId } satisfies PendingChange),
     generation: String(generation),
     configHashes: withHashesOf([firstConfig], []),
   });
@@ -398,7 +398,7 @@ export function discardRestoredChange(bootId: string | undefined): Transition {
   return (node) => ({
     cordoned: null,
     image: null,
-    unverified: changeIn(node)?.reading?.bootId === bootId ? undefined : null,
+    unverified: changeIn(node)?.healthBefore?.bootId === bootId ? undefined : null,
   });
 }
 

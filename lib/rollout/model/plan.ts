@@ -101,7 +101,7 @@ export interface PlannedPull extends Image {
   readonly onFailure: "stop" | "warn" | "config-first";
 }
 
-/** The planned changes that are checked in advance for obstacles (gates/forecast.ts). */
+/** The planned changes that are checked in advance for obstacles (gates/preflight-checks.ts). */
 export interface PreflightScope {
   readonly reboots: readonly NodeRef[];
   /** Present if etcd has only two members and one reboots. Says how the members were counted. */
@@ -113,7 +113,7 @@ export interface PreflightScope {
 }
 
 /** A problem that would stop a planned change if the change began now. */
-export interface ForeseenStop extends Awaited {
+export interface ExpectedStop extends Awaited {
   readonly stop: Stop;
   /** The `PHOEBE_ALLOW` name that overrides the problem (config/allow.ts), if there is one. */
   readonly name?: string;
@@ -121,8 +121,8 @@ export interface ForeseenStop extends Awaited {
 }
 
 /** What the safety checks would report if the plan's changes began now. */
-export interface Forecast {
-  readonly stops: readonly ForeseenStop[];
+export interface PreflightResult {
+  readonly stops: readonly ExpectedStop[];
   /** Sentences about what may go wrong or is unusual. They do not keep the run from starting. */
   readonly warnings: readonly string[];
 }
@@ -207,7 +207,7 @@ export interface Prevented {
   /** Problems that need the user's decision. The run does everything else, and then fails. */
   readonly blocked: readonly Finding[];
   /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */
-  readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
+  readonly postponed: { readonly talos: boolean; readonly kubernetes: boolean };
 }
 
 /** The parts of a plan that are only shown to the user. No step reads them. */
@@ -226,7 +226,7 @@ interface Shown {
   readonly unmanaged: readonly string[];
   readonly warnings: readonly Finding[];
   /** What is unhealthy now, and what would stop the run, as text. Only for a preview with work. */
-  readonly forecast: readonly string[];
+  readonly expectedStops: readonly string[];
 }
 
 /** A paused node, and its pending operations. */

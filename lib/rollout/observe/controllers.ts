@@ -14,7 +14,7 @@ import type { NodeRef } from "../model/declared.ts";
  * After this many failures, a controller is not expected to recover. Talos backs off between a
  * controller's runs, so the failures take about 25 s.
  */
-const finalCount = 9;
+const permanentCount = 9;
 
 /**
  * Returns a False `ControllerHealthy` condition for each controller that has failed and not
@@ -37,7 +37,7 @@ export function controllerConditions(
     return condition(nodeSubject(node, controller), "ControllerHealthy", {
       reason: isLooping ? "KeepsFailing" : "Failed",
       message: `its controller ${controller} ${isLooping ? "keeps failing" : "has failed"}`,
-      ...(count >= finalCount && !blamesDependency(error) && { isFinal: true }),
+      ...(count >= permanentCount && !blamesDependency(error) && { isPermanent: true }),
       error,
     });
   });

@@ -14,8 +14,8 @@ import { ApiError, RetryableError } from "../../util/errors.ts";
 import { type Condition, condition, nodeSubject } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import type { EtcdLink } from "../model/health-snapshot.ts";
 import { findNode, findUndeclaredNodes, hostnameOfNode } from "../model/node-names.ts";
-import type { EtcdLink } from "../model/reading.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { anyApiServer, internalAddressesOf, listNodes, readyApiServer } from "./kubernetes.ts";
 
@@ -103,7 +103,7 @@ export function etcdLinkConditions(
         nodeSubject(node, `${from} to ${to}`),
         "EtcdLinkOpen",
         state === "blocked"
-          ? { reason: "Blocked", isFinal: true, message: `${from} cannot connect to ${target}` }
+          ? { reason: "Blocked", isPermanent: true, message: `${from} cannot connect to ${target}` }
           : {
               status: "Unknown",
               reason: "NotTested",

@@ -17,9 +17,9 @@ import {
 } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
+import type { Hardware } from "../model/health-snapshot.ts";
 import { nodeNameOf } from "../model/node-names.ts";
 import { isCrashLooping, isPodReady } from "../model/pods.ts";
-import type { Hardware } from "../model/reading.ts";
 import { isNodeReady } from "./kubernetes.ts";
 
 /**
@@ -151,7 +151,7 @@ export const componentCondition = (node: NodeRef, { component, error }: Componen
   condition(nodeSubject(node, component), "ComponentsStart", {
     reason: "CannotStart",
     message: `${component} failed`,
-    isFinal: true,
+    isPermanent: true,
     error,
   });
 
@@ -273,11 +273,11 @@ export function hardwareConditions(node: NodeRef, before: Hardware, now: Hardwar
 }
 
 /** Builds a False `OsSettingEffective` condition for a setting that Talos has not carried out. */
-export const osSettingCondition = (node: NodeRef, { id, error, final }: IneffectiveSetting) =>
+export const osSettingCondition = (node: NodeRef, { id, error, isPermanent }: IneffectiveSetting) =>
   condition(nodeSubject(node, id), "OsSettingEffective", {
     reason: "Ineffective",
     message: `${id} has no effect`,
-    ...(final && { isFinal: true }),
+    ...(isPermanent && { isPermanent: true }),
     error,
   });
 

@@ -13,7 +13,7 @@ import { type Condition, isBroken } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "../model/declared.ts";
 import { findNode } from "../model/node-names.ts";
-import { isUnverified, pendingInstallationOf, pendingReadingOf } from "../model/node-state.ts";
+import { healthBeforeChangeOf, isUnverified, pendingInstallationOf } from "../model/node-state.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { readBaseline } from "./baseline.ts";
@@ -453,7 +453,7 @@ async function readDetails(
 
   const { conditions } = installation
     ? { conditions: [] }
-    : await readHealthSince(context, node, kubernetes, pendingReadingOf(kubeNode));
+    : await readHealthSince(context, node, kubernetes, healthBeforeChangeOf(kubeNode));
   return {
     hostname,
     bootId,

@@ -22,7 +22,7 @@ import {
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
-import type { Hardware, NodeReading } from "../model/reading.ts";
+import type { Hardware, HealthSnapshot } from "../model/health-snapshot.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { canNodesBeReady } from "./cni.ts";
 import { checkControlPlane } from "./control-plane.ts";
@@ -76,7 +76,7 @@ export interface NodeHealth {
 /** Requests the additional conditions that are only needed for a node that is being changed. */
 export interface InDepthOptions {
   /** The node's state before the change, with which its hardware and etcd links are compared. */
-  readonly before?: NodeReading;
+  readonly before?: HealthSnapshot;
   /**
    * Whether `before` comes from an earlier run. An etcd link that cannot be tested is then not a
    * fault: the other member may have gone down since, and be waiting for this node's repair.
@@ -281,11 +281,11 @@ export async function readRestartingServices(
  * Reads a node's conditions. If the node's last change has not been verified yet, this includes the
  * additional conditions of `InDepthOptions`.
  *
- * @param before - The node's state before that change (`pendingReadingOf`).
+ * @param before - The node's state before that change (`healthBeforeChangeOf`).
  */
 export const readHealthSince = (
   context: ReadContext,
   node: NodeRef,
   kubernetes: NodeInKubernetes,
-  before: NodeReading | undefined,
+  before: HealthSnapshot | undefined,
 ) => readNodeHealth(context, node, kubernetes, before && { before, isResumed: true });

@@ -12,7 +12,11 @@ import { findUnknownNodes } from "../validation/allowed.ts";
 import { mergeFindings } from "../validation/config-edit.ts";
 import { listRevertible } from "../validation/downgrade.ts";
 import { findUnmatchedNode } from "../validation/identity.ts";
-import { checkAgainstStack, findClusterRefusals, findHolds } from "../validation/refusals.ts";
+import {
+  checkAgainstStack,
+  findClusterRefusals,
+  findPostponedUpgrades,
+} from "../validation/refusals.ts";
 import { planKubernetesUpgrade } from "./kubernetes.ts";
 import { configBeforeKubernetesUpgrade, type PlannedNode, planNode } from "./node.ts";
 import { orderActions } from "./order.ts";
@@ -44,13 +48,18 @@ export function planChanges(sources: PlanSources): Changes {
     observed,
     declared.kubernetesVersion,
   );
-  const { held, reasons } = findHolds(declared, running, outdatedKubernetes, allow);
+  const { postponed, reasons } = findPostponedUpgrades(
+    declared,
+    running,
+    outdatedKubernetes,
+    allow,
+  );
   const inputs = {
     findPatch: declared.findPatch,
     isoUrls: declared.isoUrls,
     observed,
     outdatedKubernetes,
-    held,
+    postponed,
     allow,
     allowedForRun,
     revertible: running.flatMap(({ node, observedNode }) => listRevertible(node, observedNode)),
@@ -80,7 +89,7 @@ export function planChanges(sources: PlanSources): Changes {
   const unpaused = nodes.filter(({ node }) => !node.paused);
   const actions = orderActions(unpaused, inputs);
   const kubernetes = planKubernetesUpgrade(declared, observed, allow);
-  const kubernetesUpgrade = held.kubernetes ? undefined : kubernetes.upgrade;
+  const kubernetesUpgrade = postponed.kubernetes ? undefined : kubernetes.upgrade;
   const awaitsRemovals = ({ node }: PlannedNode) => {
     const observedNode = running.find((each) => each.node === node)?.observedNode;
     return (
@@ -97,7 +106,7 @@ export function planChanges(sources: PlanSources): Changes {
       kubernetesUpgrade !== undefined ||
       actions.some(({ type }) => type === "upgrade" || type === "configure") ||
       baselineIn(observed) !== undefined,
-    held,
+    postponed,
     refusals: [
       ...findUnknownNodes(allow, declared).map(aboutCluster),
       ...findClusterRefusals(declared, observed).map(aboutCluster),

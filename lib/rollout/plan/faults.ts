@@ -3,7 +3,7 @@
 import { faultsOf } from "../health/verification.ts";
 import { type Condition, failing, isBroken, messagesOf } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
-import { pendingReadingOf } from "../model/node-state.ts";
+import { healthBeforeChangeOf } from "../model/node-state.ts";
 import type { Finding } from "../model/plan.ts";
 import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
 import type { NextStep } from "../stop/next-step.ts";
@@ -16,7 +16,7 @@ export function observedFaultsOf(
 ): Condition[] {
   const machine = observed.nodes.get(node.hostname);
   if (machine?.state !== "configured" || !machine.details) return [];
-  const before = pendingReadingOf(nodeObjectOf(observed, node));
+  const before = healthBeforeChangeOf(nodeObjectOf(observed, node));
   return failing(faultsOf(machine.details.conditions, { before, active: machine.active, allow }));
 }
 

@@ -1,6 +1,6 @@
 /**
  * Selects the changes to check in advance for anything that would stop the rollout halfway
- * (gates/forecast.ts).
+ * (gates/preflight-checks.ts).
  */
 
 import { refOf } from "../model/declared.ts";
@@ -15,18 +15,18 @@ import type { PlanSources } from "./sources.ts";
  * Returns the changes to check, or undefined if nothing that can be seen in advance would stop
  * them.
  *
- * @param purpose - `forecast` is for a preview, and includes the repairs. `step` is for the
+ * @param purpose - `preview` is for a preview, and includes the repairs. `step` is for the
  *   `preflight` step, which runs after the repairs and so leaves them out.
  */
 export function preflightScopeOf(
   sources: PlanSources,
   changes: Changes,
   etcd: EtcdMembers,
-  purpose: "forecast" | "step",
+  purpose: "preview" | "step",
 ): PreflightScope | undefined {
   const { declared, mode } = sources;
   const actions = changes.actions.filter(
-    ({ phase }) => purpose === "forecast" || phase !== "repair",
+    ({ phase }) => purpose === "preview" || phase !== "repair",
   );
   const absent = mode === "up" ? findAbsent(sources, changes, actions) : [];
   const members = membersAfterRepairs(declared, etcd, changes.actions);

@@ -3,7 +3,7 @@
 import type { EtcdMember } from "../../clients/talos/api.ts";
 import type { ClusterHealth } from "../health/regressions.ts";
 import type { Declared } from "../model/declared.ts";
-import type { Forecast } from "../model/plan.ts";
+import type { PreflightResult } from "../model/plan.ts";
 import type { StepInput, StepRecord } from "../model/step.ts";
 import type { Observed } from "../observe/observe.ts";
 import type { DriverUse } from "../observe/storage/drivers.ts";
@@ -37,7 +37,7 @@ export interface WorkFacts {
   /** Only read for a preview. */
   readonly health?: ClusterHealth;
   /** Only read for a preview. */
-  readonly forecast?: Forecast;
+  readonly preflightResult?: PreflightResult;
 }
 
 /** The input and the result of a step's last successful run. */

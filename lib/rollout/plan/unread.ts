@@ -16,7 +16,7 @@ import type { PlanSources } from "./sources.ts";
  */
 export function planUnread(
   sources: PlanSources,
-  { kubernetesUpgrade, held }: Changes,
+  { kubernetesUpgrade, postponed }: Changes,
 ): { readonly unread: UnreadNode[] } & Pick<Changes, "kubernetesUpgrade"> {
   const { declared, observed, record } = sources;
   const nodes = declared.nodes.filter(
@@ -40,7 +40,7 @@ export function planUnread(
   });
   // An unreachable control plane node, or kube-proxy, may still run the old Kubernetes version,
   // even if the reachable nodes do not.
-  const mayBeOutdated = (lacksApi || nodes.some(isControlPlane)) && !held.kubernetes;
+  const mayBeOutdated = (lacksApi || nodes.some(isControlPlane)) && !postponed.kubernetes;
   const isKnown = kubernetesUpgrade && !kubernetesUpgrade.onlyKubeProxy;
   const assumedUpgrade = mayBeOutdated && !isKnown ? assumed.kubernetesUpgrade : undefined;
   return { unread, kubernetesUpgrade: assumedUpgrade ?? kubernetesUpgrade };

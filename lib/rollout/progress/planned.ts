@@ -19,7 +19,7 @@ export function plannedProgress(
   const missesUpgrade = (node: NodeSpec) => {
     const machine = observed.nodes.get(node.hostname);
     return (
-      plan.prevented.held.talos &&
+      plan.prevented.postponed.talos &&
       !node.paused &&
       machine?.state === "configured" &&
       runsOtherImage(node, machine)

@@ -218,7 +218,7 @@ const planning = {
     steps: [],
     topic: "preflight",
   }),
-  forecast: () => ({
+  "would-stop": () => ({
     headline: "pulumi up changes no healthy node until this has cleared",
     steps: [],
   }),
@@ -237,7 +237,8 @@ const gates = {
     topic: "storage",
   }),
   "storage-degraded": ({ node }) => ({
-    // A check in advance (gates/forecast.ts) names no node. Its facts name the storage system.
+    // A check in advance (gates/preflight-checks.ts) names no node. Its facts name the storage
+    // system.
     headline: node && `${node} was not touched, because storage is degraded`,
     steps: [repair("Repair the storage.")],
     topic: "storage",

@@ -227,11 +227,11 @@ export function checkAgainstStack(
 }
 
 /**
- * Decides which version upgrades are postponed ("held"). A node that is newer than declared, and
+ * Decides which version upgrades are postponed. A node that is newer than declared, and
  * may not be downgraded, postpones Talos and Kubernetes upgrades. A paused control plane node
  * postpones the Kubernetes upgrade.
  */
-export function findHolds(
+export function findPostponedUpgrades(
   declared: Declared,
   running: readonly RunningNode[],
   outdatedKubernetes: string | undefined,
@@ -250,7 +250,7 @@ export function findHolds(
     steps.push({ action: "remove-node", because: "beyond-repair", hostnames });
   const message = "a paused control plane node holds the Kubernetes upgrade back";
   return {
-    held: {
+    postponed: {
       talos:
         hasNewerNode &&
         running.some(({ node, observedNode }) => runsOtherImage(node, observedNode)),

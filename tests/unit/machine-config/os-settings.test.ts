@@ -1,6 +1,6 @@
 /**
  * Tests the check that a config's volumes, kernel modules and sysctls have taken effect on a node.
- * A `final` problem is one that waiting will not resolve. Any other is pending.
+ * A `permanent` problem is one that waiting will not resolve. Any other is pending.
  */
 import { expect, test } from "vitest";
 import {
@@ -63,7 +63,7 @@ test("changedOsSettings lists only new and changed settings", () => {
 
 test("a volume that matches no disk has failed", () => {
   expect(findIneffectiveSettings(volume, { volumes: { "u-data": noDisk } })).toEqual([
-    { id: "volume u-data", error: noDisk.error, final: true },
+    { id: "volume u-data", error: noDisk.error, isPermanent: true },
   ]);
 });
 
@@ -76,12 +76,12 @@ test.each([
     { "u-data": noDisk },
   ],
 ])("a volume that %s is pending", (_, config, volumes) => {
-  expect(findIneffectiveSettings(config, { volumes })).toMatchObject([{ final: false }]);
+  expect(findIneffectiveSettings(config, { volumes })).toMatchObject([{ isPermanent: false }]);
 });
 
 test.each([
-  ["module not found", [], [{ final: true }]],
-  ["no such device", [], [{ final: false }]],
+  ["module not found", [], [{ isPermanent: true }]],
+  ["no such device", [], [{ isPermanent: false }]],
   ["no such device", ["nvme_tcp"], []],
 ])("judges a module by its error %j and the loaded modules %j", (error, loaded, expected) => {
   const modules = { loaded, errors: { "nvme-tcp": error } };
@@ -95,11 +95,11 @@ test.each([
   ["net/ipv4/conf/eth0.2/forwarding", "open", "net/ipv4/conf/eth0.2/forwarding", false],
 ])(
   "quotes why the sysctl %s failed, and waits if the error may be temporary",
-  (name, operation, path, final) => {
+  (name, operation, path, isPermanent) => {
     const error = `${operation} /proc/sys/${path}: no such file or directory`;
     const sysctls = { applied: {}, errors: { [`/proc/sys/${path}`]: error } };
     expect(findIneffectiveSettings(`machine: { sysctls: { ${name}: a } }`, { sysctls })).toEqual([
-      { id: `sysctl ${name}`, error, final },
+      { id: `sysctl ${name}`, error, isPermanent },
     ]);
   },
 );
@@ -107,5 +107,5 @@ test.each([
 test("a sysctl that still has its old value is pending", () => {
   const sysctls = { applied: { "proc.sys.vm.a": "1" }, errors: {} };
   const found = findIneffectiveSettings('machine: { sysctls: { vm.a: "2" } }', { sysctls });
-  expect(found).toMatchObject([{ final: false }]);
+  expect(found).toMatchObject([{ isPermanent: false }]);
 });

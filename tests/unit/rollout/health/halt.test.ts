@@ -72,7 +72,7 @@ describe("going back", () => {
     changes: hostnames.map((hostname) => ({
       hostname,
       kind,
-      operatorId: "",
+      processId: "",
       replaced: ["old"],
       set: ["new"],
     })),
@@ -82,7 +82,7 @@ describe("going back", () => {
     ],
   });
 
-  test("is excused by the start of its own run, not by that of another", () => {
+  test("is tolerated by the start of its own run, not by that of another", () => {
     const baseline = afterChangeOf("config", "c1");
     expect(judge(faults, {}, baseline)).toEqual(passed);
     expect(judge(faults, { batch: { id: "", runId: "early" } }, baseline)).toEqual(held);
@@ -102,7 +102,7 @@ describe("going back", () => {
 
 test("a rollout is reverted only once every node has gone back", () => {
   const edit = (hostname: string, from: string, to: string) =>
-    ({ hostname, kind: "config", operatorId: "", replaced: [from], set: [to] }) as const;
+    ({ hostname, kind: "config", processId: "", replaced: [from], set: [to] }) as const;
   const changes = [edit("c1", "old", "new"), edit("c2", "old", "new"), edit("c2", "new", "old")];
   expect(isReverted({ ...emptyBaseline, changes })).toBe(false);
   changes.push(edit("c1", "new", "old"));

@@ -302,7 +302,7 @@ const fault = (hostname: string, part: string, rest: Partial<Condition> = {}): C
 const upgradeOfW1 = {
   hostname: "w1",
   kind: "talos",
-  operatorId: "",
+  processId: "",
   replaced: [],
   set: [],
 } as const;
@@ -335,7 +335,7 @@ describe("a broken kubelet stays in the baseline", () => {
   test("until it works", () => expect(keptAfter([ups])).toEqual([]));
 });
 
-test("storage that could not be read is excused only until it answers", () => {
+test("storage that could not be read is tolerated only until it answers", () => {
   const unread = condition({ kind: "storage", name: "storage" }, "Reachable", requestFailed(""));
   const baseline = baselineFor(undefined, healthOf({ faults: [unread] }));
   const keptAfter = (faults: Condition[]) =>

@@ -31,7 +31,7 @@ test.each([
 ] as const)("the old fault of %s on a %s fails a %s", (_, role, change, old, fails) => {
   const earlier = selectEarlierFaults(
     { role },
-    { hasRebooted: change === "reboot", isHarmless: change === "label" },
+    { hasRebooted: change === "reboot", affectsNoService: change === "label" },
   );
   const faults = findFaults([old], { before: readingWith(old), earlier, allow: [] });
   expect(faults.length > 0).toBe(fails);

@@ -12,12 +12,12 @@ test.each([
   ["reboot", false, "stage-and-reboot"],
   ["reboot", true, "try-then-reboot"],
 ] as const)("a %s edit with tryFirst %s is sent by %s", (mode, tryFirst, method) => {
-  expect(configChangeOf({ mode, tryFirst }, running, running.active).delivery.method).toBe(method);
+  expect(configChangeOf({ mode, tryFirst }, running, running.active).strategy.method).toBe(method);
 });
 
 test("only the part that needs no reboot is tried", () => {
   const config = "machine: { type: worker, env: { A: b }, network: { nameservers: [1.1.1.1] } }";
-  const { delivery } = configChangeOf({ mode: "reboot", tryFirst: true }, running, config);
-  const tried = "livePart" in delivery ? delivery.livePart : running.active;
+  const { strategy } = configChangeOf({ mode: "reboot", tryFirst: true }, running, config);
+  const tried = "livePart" in strategy ? strategy.livePart : running.active;
   expect(changedPathsOf(changesBetween(tried, config))).toEqual(["machine.env.A"]);
 });

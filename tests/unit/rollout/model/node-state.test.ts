@@ -56,12 +56,12 @@ const newConfig = "machine: { token: b, ca: { crt: a }, sysctls: { vm.swappiness
 const [oldHash, newHash] = [hashesOfConfig(oldConfig).join(), hashesOfConfig(newConfig).join()];
 const image = { schematicId: "abc", talosVersion: "v1.14.1" };
 const hardware = { disks: {}, resources: [] };
-const reading = { bootId: "this-boot", configId: "old", faults: [], hardware };
-const rebooted = { ...reading, bootId: "last-boot" };
+const healthBefore = { bootId: "this-boot", configId: "old", faults: [], hardware };
+const rebooted = { ...healthBefore, bootId: "last-boot" };
 
-const pendingBy = (operatorId: string, runId?: string) => ({
+const pendingBy = (processId: string, runId?: string) => ({
   kind: "config" as const,
-  operatorId,
+  processId,
   runId,
 });
 const [ours, theirs, theirFailure] = [
@@ -99,17 +99,17 @@ describe("parsing", () => {
 
   test.each([
     { kind: "other" },
-    { operatorId: 1 },
+    { processId: 1 },
     { runId: {} },
-    { reading: null },
-    { reading: { bootId: "a" } },
-    { reading: { ...reading, faults: [null] } },
-    { reading: { ...reading, etcdLinks: [1] } },
-    { reading: { ...reading, hardware: { ...hardware, resources: "a" } } },
+    { healthBefore: null },
+    { healthBefore: { bootId: "a" } },
+    { healthBefore: { ...healthBefore, faults: [null] } },
+    { healthBefore: { ...healthBefore, etcdLinks: [1] } },
+    { healthBefore: { ...healthBefore, hardware: { ...hardware, resources: "a" } } },
   ])("a change with %j is an unknown change that has failed", (fields) => {
     expect(nodeStateOf(nodeWith({ unverified: { ...ours, ...fields } }))).toMatchObject({
       state: "failed",
-      change: { kind: "config", operatorId: "" },
+      change: { kind: "config", processId: "" },
     });
   });
 
@@ -146,12 +146,12 @@ describe("parsing", () => {
 describe("transitions", () => {
   const edit: OwnChange = {
     kind: "config",
-    operatorId: "us",
+    processId: "us",
     active: oldConfig,
     configs: [newConfig],
   };
   const upgrade: OwnChange = { ...edit, kind: "upgrade", configs: [] };
-  const begun = { kind: "config", operatorId: "us", runId: "run" };
+  const begun = { kind: "config", processId: "us", runId: "run" };
   const bothHashes = { "config-hashes": `${oldHash},${newHash}` };
   const ended = { unverified: null, cordoned: null };
   const cancel = (attempt: Omit<Parameters<typeof cancelChange>[1], "drains">, exited = "") =>
@@ -172,8 +172,8 @@ describe("transitions", () => {
       beginChange(edit, "run"),
       { unverified: begun, "config-hashes": `x,${newHash}` }, "changing"],
     ["beginChange of an upgrade forgets the image, and records no config", { image: "old" },
-      beginChange({ ...upgrade, reading }, "run"),
-      { unverified: { ...begun, kind: "upgrade", reading }, image: null },
+      beginChange({ ...upgrade, healthBefore }, "run"),
+      { unverified: { ...begun, kind: "upgrade", healthBefore }, image: null },
       "changing"],
 
     ["completeChange keeps only the current hash", takenOver, completeChange(newConfig),
@@ -198,16 +198,16 @@ describe("transitions", () => {
     ["cancelChange keeps the cordon of a change that it did not replace",
       { ...changing, unverified: theirFailure }, cancel({ wasRecorded: false }), {}, "failed"],
     ["cancelChange restores a failed change", changing,
-      cancel({ wasRecorded: true, inherited: theirFailure }),
+      cancel({ wasRecorded: true, earlierChange: theirFailure }),
       { unverified: theirFailure, cordoned: null }, "failed"],
     ["cancelChange keeps the cordon of a live run", changing,
-      cancel({ wasRecorded: true, inherited: theirs }), { unverified: theirs }, "changing"],
+      cancel({ wasRecorded: true, earlierChange: theirs }), { unverified: theirs }, "changing"],
     ["cancelChange removes the cordon of a killed run", changing,
-      cancel({ wasRecorded: true, inherited: theirs }, "them"),
+      cancel({ wasRecorded: true, earlierChange: theirs }, "them"),
       { unverified: theirs, cordoned: null }, "changing"],
     ["cancelChange keeps the cordon of a node that has rebooted",
-      { ...changing, unverified: { ...ours, reading: rebooted } },
-      cancel({ wasRecorded: true, inherited: theirFailure }),
+      { ...changing, unverified: { ...ours, healthBefore: rebooted } },
+      cancel({ wasRecorded: true, earlierChange: theirFailure }),
       { unverified: theirFailure }, "failed"],
 
     ["recordRunning", {}, recordRunning({ ...running, image }),
@@ -220,15 +220,15 @@ describe("transitions", () => {
       { "config-hashes": newHash }, "settled"],
     ["recordImage", settled, recordImage(image), { image: "abc:v1.14.1" }, "settled"],
     ["forgetImage", settled, forgetImage, { image: null }, "settled"],
-    ["recordReinstall drops the old reading", { ...changing, unverified: { ...theirs, reading } },
-      recordReinstall({ operatorId: "us", generation: 3, firstConfig: oldConfig }),
+    ["recordReinstall drops the old healthBefore", { ...changing, unverified: { ...theirs, healthBefore } },
+      recordReinstall({ processId: "us", generation: 3, firstConfig: oldConfig }),
       { unverified: { ...begun, runId: undefined }, generation: "3", "config-hashes": oldHash },
       "failed"],
 
-    ["discardRestoredChange", { ...changing, unverified: { ...theirs, reading: rebooted } },
+    ["discardRestoredChange", { ...changing, unverified: { ...theirs, healthBefore: rebooted } },
       discardRestoredChange("this-boot"), { ...ended, image: null }, "settled"],
     ["discardRestoredChange keeps the restore's own reboot",
-      { ...changing, unverified: { ...theirs, reading } }, discardRestoredChange("this-boot"),
+      { ...changing, unverified: { ...theirs, healthBefore } }, discardRestoredChange("this-boot"),
       { cordoned: null, image: null }, "changing"],
   ];
 

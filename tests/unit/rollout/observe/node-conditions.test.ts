@@ -124,8 +124,8 @@ test.each([
 });
 
 test.each([true, false])("an ineffective setting (final: %s) hides Talos's error", (final) => {
-  const found = osSettingCondition(node, { id: "volume data", error: "key hunter2", final });
-  expect([found.message, !!found.isFinal]).toEqual(["volume data has no effect", final]);
+  const found = osSettingCondition(node, { id: "volume data", error: "key hunter2", isPermanent });
+  expect([found.message, !!found.isPermanent]).toEqual(["volume data has no effect", final]);
 });
 
 const configWith = (version: string) =>

@@ -27,7 +27,7 @@ export const planWith = (fields: { [Group in keyof Plan]?: Partial<Plan[Group]> 
   prevented: {
     refusals: [],
     blocked: [],
-    held: { talos: false, kubernetes: false },
+    postponed: { talos: false, kubernetes: false },
     ...fields.prevented,
   },
   shown: {
@@ -39,7 +39,7 @@ export const planWith = (fields: { [Group in keyof Plan]?: Partial<Plan[Group]> 
     adopted: [],
     unmanaged: [],
     warnings: [],
-    forecast: [],
+    expectedStops: [],
     ...fields.shown,
   },
 });

@@ -17,7 +17,7 @@ import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import type { Gate } from "../model/gate-table.ts";
 import { findNode } from "../model/node-names.ts";
 import { hasOurCordon } from "../model/node-state.ts";
-import type { EtcdMembers, Forecast, ForeseenStop, PreflightScope } from "../model/plan.ts";
+import type { EtcdMembers, ExpectedStop, PreflightResult, PreflightScope } from "../model/plan.ts";
 import { skipsIn } from "../model/skips.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
@@ -39,11 +39,11 @@ import {
  *
  * @throws {RetryableError} If a request to Kubernetes fails.
  */
-export async function readForecast(
+export async function runPreflightChecks(
   context: ReadContext,
   api: KubernetesClient,
   scope: PreflightScope,
-): Promise<Forecast> {
+): Promise<PreflightResult> {
   const nodes = await listNodes(api);
   // A NotReady node reboots without these gates. Any `skip/` entry counts here, because the gate
   // itself checks whether the entry still applies.
@@ -59,7 +59,7 @@ export async function readForecast(
 
   const budgets = guardedBy("drain").length > 0 ? await listBudgets(api) : [];
   const readDrain = (node: NodeRef) =>
-    forecastDrain(context, api, { node, nodes, budgets, checksStorage: applies("storage") });
+    checkDrain(context, api, { node, nodes, budgets, checksStorage: applies("storage") });
   const [drains, ...others] = await Promise.all([
     pMap(guardedBy("drain"), readDrain, { concurrency: 8 }),
     skips.some(({ gate }) => gate === "peers") ? [] : findAbsentNodes(context, scope, nodes),
@@ -80,14 +80,14 @@ export async function readForecast(
 }
 
 /** Wraps a stop that waiting cannot clear. */
-const lasting = (stop: Stop, name?: string): ForeseenStop => ({
+const lasting = (stop: Stop, name?: string): ExpectedStop => ({
   id: JSON.stringify(stop),
   stop,
   name,
   waitSeconds: 0,
 });
 
-function quorumStop({ overrides }: ReadContext, source: EtcdMembers["source"]): ForeseenStop {
+function quorumStop({ overrides }: ReadContext, source: EtcdMembers["source"]): ExpectedStop {
   const name = "quorum/two-nodes";
   const steps = allowLastingOrForRun(name, overrides.allow);
   return lasting({ code: "two-members", about: source, steps }, name);
@@ -101,7 +101,7 @@ async function findAbsentNodes(
   context: ReadContext,
   { absent, reboots, upgradesKubernetes }: PreflightScope,
   nodes: readonly KubernetesNode[],
-): Promise<ForeseenStop[]> {
+): Promise<ExpectedStop[]> {
   const stopFor = async (node: NodeRef) => {
     const machine = await findMachine(context, node);
     if (machine.state !== "unreachable") return [];
@@ -125,7 +125,7 @@ async function findAbsentNodes(
 async function findStorageStops(
   context: ReadContext,
   api: KubernetesClient,
-): Promise<ForeseenStop[]> {
+): Promise<ExpectedStop[]> {
   const { allow, storageTimeoutSeconds } = context.overrides;
   return awaitedIn(await readStorage(context, api)).map((problem) => {
     const name = nameOfFault(problem);
@@ -142,7 +142,7 @@ async function findStorageStops(
 async function findFailingChecks(
   { cluster }: ReadContext,
   api: KubernetesClient,
-): Promise<ForeseenStop[]> {
+): Promise<ExpectedStop[]> {
   const { healthChecks = [] } = cluster;
   return unmet(await readHealthChecks(api, healthChecks)).map(({ subject, message }) => ({
     id: subject.name,
@@ -151,7 +151,7 @@ async function findFailingChecks(
   }));
 }
 
-async function forecastDrain(
+async function checkDrain(
   context: ReadContext,
   api: KubernetesClient,
   drain: {
@@ -160,7 +160,7 @@ async function forecastDrain(
     readonly budgets: readonly Budget[];
     readonly checksStorage: boolean;
   },
-): Promise<Forecast> {
+): Promise<PreflightResult> {
   const { node, nodes } = drain;
   const { hostname } = node;
   // On a single-node cluster, it is obvious that all pods go down, so there is no warning.

@@ -1,14 +1,14 @@
 /**
- * A "reading" records a node's health right before a change. Comparing with the reading decides
- * whether the change passes verification (health/verification.ts), and whether it is rolled back
- * (health/rollback.ts). The reading is stored in the Node's annotation for the pending change, or
- * kept in memory if the Kubernetes API is unavailable.
+ * A health snapshot records a node's health right before a change. Comparing with the snapshot
+ * decides whether the change passes verification (health/verification.ts), and whether it is rolled
+ * back (health/rollback.ts). The snapshot is stored in the Node's annotation for the pending
+ * change, or kept in memory if the Kubernetes API is unavailable.
  */
 
 import { areStrings, type ConditionType, isKnownFault, type KnownFault } from "./conditions.ts";
 
 /** A node's health right before a change. It holds no secrets. */
-export interface NodeReading {
+export interface HealthSnapshot {
   readonly bootId: string;
   /** Identifies the config that was active (`stateIdOf`). Empty once the node has another image. */
   readonly configId: string;
@@ -46,8 +46,8 @@ export interface EtcdLink {
   readonly state: "open" | "blocked" | "unknown" | "untested";
 }
 
-/** Used as the reading of a node that was just installed, and so has no earlier state. */
-export const newNodeReading: NodeReading = {
+/** Used as the snapshot of a node that was just installed, and so has no earlier state. */
+export const newNodeHealth: HealthSnapshot = {
   isNew: true,
   bootId: "",
   configId: "",
@@ -55,9 +55,9 @@ export const newNodeReading: NodeReading = {
   etcdLinks: [],
 };
 
-/** Whether a stored value has the shape of a reading. A malformed one may throw a `TypeError`. */
-export function isNodeReading(reading: NodeReading) {
-  const { bootId, configId, faults, hardware, edited = [], etcdLinks = [], probes = [] } = reading;
+/** Whether a stored value has the shape of a snapshot. A malformed one may throw a `TypeError`. */
+export function isHealthSnapshot(snapshot: HealthSnapshot) {
+  const { bootId, configId, faults, hardware, edited = [], etcdLinks = [], probes = [] } = snapshot;
   return (
     areStrings([bootId, configId]) &&
     areStrings(edited) &&

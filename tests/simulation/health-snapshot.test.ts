@@ -1,4 +1,7 @@
-/** A change is verified against one reading of its node, which excuses no more than it has to. */
+/**
+ * A change is verified against one health snapshot of its node, which excuses no more than it has
+ * to.
+ */
 
 import { expect, test } from "vitest";
 import { converge, expectFailed, rewriteTalos, smallCluster } from "./helpers.ts";
