@@ -57,7 +57,8 @@ export class HelmRelease extends pulumi.ComponentResource {
       // again.
       description: failedRevision ? `Upgrade after failed revision ${failedRevision}` : undefined,
     };
-    // Neither input may cause an upgrade unless it is needed, for example after an import.
+    // Ignore these inputs unless they are needed. Otherwise they would cause an upgrade, for
+    // example after an import.
     const ignoreChanges = [
       ...(hasStaleValues ? [] : ["resetValues"]),
       ...(failedRevision ? [] : ["description"]),

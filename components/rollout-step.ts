@@ -15,7 +15,9 @@ export interface Rollout {
   readonly credentials: pulumi.Input<Credentials>;
   /** The source of the secret values that a step must not print. */
   readonly stack: Parameters<typeof secretsToHide>[0];
-  /** What the plan allows each step to do, by its name. A step without work has no approval. */
+  /**
+   * What the plan allows each step to do, by the step's name. A step without work has no approval.
+   */
   readonly approvals: ReadonlyMap<string, Approval | undefined>;
 }
 

@@ -160,7 +160,8 @@ export class TalosCluster extends pulumi.ComponentResource {
         dependsOn: this.#created.then<pulumi.Resource[], never>(
           (created) => created.providerWaitsFor,
         ),
-        // Otherwise a program with a protected cluster could not stop using the provider.
+        // Without this, the provider would inherit the cluster's protection, and a program could
+        // never stop using the provider.
         protect: false,
       },
     );

@@ -42,7 +42,7 @@ import {
 /** The arguments of `phoebe remove-node`. */
 export interface Removal {
   readonly hostname: string;
-  /** `reset` wipes the machine. `lost` cleans up after one that is permanently gone. */
+  /** `reset` wipes the machine. `lost` cleans up after a machine that is permanently gone. */
   readonly how: "reset" | "lost";
   /** The machine's IP address. Required if neither etcd nor Kubernetes knows the node. */
   readonly address?: string;

@@ -183,7 +183,7 @@ async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpe
 async function hasDataToSave(context: Context, node: NodeSpec) {
   const { talos } = context;
   const { address } = node;
-  // Return true, so that `saveEtcdData` logs that it is skipped.
+  // If the user skips the snapshot, return true, so that `saveEtcdData` runs and logs the skip.
   if (!savesEtcdData(context, node)) return true;
   const etcd = etcdServiceIn(await talos.services(address));
   if (await talos.hasEtcdData(address)) return true;

@@ -186,7 +186,8 @@ async function readNodeStatus(
     config: changesBetween(observedNode.active, node.machineConfig).length > 0 ? "differs" : "same",
     etcd: etcd?.state,
     conditions: [
-      // Leave out the other Unknown conditions. The column `kubernetes` shows if the API is silent.
+      // Leave out the other Unknown conditions. The column `kubernetes` shows whether the
+      // Kubernetes API has answered.
       ...own.filter(({ type, status }) => type === "Reachable" || status === "False"),
       ...(kubeNode ? [schedulableCondition(node, kubeNode)] : []),
       ...(etcd?.conditions ?? []),

@@ -153,7 +153,7 @@ export function readFromAllNodes<Node extends NodeRef, T>(
     );
     return answers as T[];
   };
-  // A silent node may still have the cluster's data.
+  // A node that does not answer may still have the cluster's data.
   return waitFor(context, "all of the nodes to answer", readOnce, { code: "etcd-data-unknown" });
 }
 

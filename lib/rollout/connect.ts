@@ -45,7 +45,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
   const controlPlane = cluster.controlPlane.map(({ address }) => address);
   const talos = new Talosctl(connection.talos, signal, controlPlane);
   const issueCredentials = credentialIssuer(talos);
-  // `phoebe ci up` sets the variable, because a job's checkout does not last.
+  // `phoebe ci up` sets PHOEBE_BACKUP_DIR, because a CI job's checkout is deleted afterwards.
   const backupDir = resolve(projectRoot, env.PHOEBE_BACKUP_DIR || cluster.backupDir);
 
   return {
@@ -58,7 +58,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     kubernetes: (address) =>
       new Kubernetes(address, connection.kubernetes ?? (() => issueCredentials(address)), signal),
     canConnect,
-    // A command may run in a subfolder of the project.
+    // Print paths relative to the working directory, which may be a subfolder of the project.
     snapshots: snapshotsIn(relative(".", backupDir) || ".", cluster),
     clock: systemClock,
     thisProcess: currentProcess(),

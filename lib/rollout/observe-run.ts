@@ -51,8 +51,8 @@ function snapshotStateOf(context: ReadContext): PlanSources["snapshot"] {
 
 /**
  * Reads etcd's members, the storage drivers and, for a preview, the cluster's health and what would
- * stop the run. Skipped if there is no work. If a request fails, the plan assumes the worse case,
- * or lacks a warning.
+ * stop the run. Skipped if there is no work. If a request fails, the plan makes the more cautious
+ * assumption, or omits a warning.
  */
 async function readWorkFacts(
   context: ReadContext,
@@ -82,7 +82,7 @@ async function readWorkFacts(
   };
 }
 
-/** Reads etcd's members. Asks only nodes that have answered, as each other would cost a timeout. */
+/** Reads etcd's members. Asks only the nodes that have answered, to avoid waiting for timeouts. */
 async function readEtcdMembers(context: ReadContext, { api, nodes }: Observed) {
   const { cluster } = context;
   const controlPlane = cluster.controlPlane.filter(({ hostname }) =>

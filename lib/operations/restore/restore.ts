@@ -246,7 +246,10 @@ function assertSettingsFit(members: readonly Member[]): void {
   }
 }
 
-/** Combines all wipes in one command, so that no wiped member counts as holding another's copy. */
+/**
+ * Describes the wipes of all members together, so that a replica on one wiped member does not count
+ * as a surviving copy of another member's data.
+ */
 const wipesOf = (context: Context, members: readonly PlannedMember[]): WipeCommand => ({
   wipes: members.flatMap(({ node, machine, partitions }) =>
     machine

@@ -196,7 +196,10 @@ async function verifyNewNode(
   });
 }
 
-/** Sets a worker's labels and taints, which the plan could not compare if the API was down. */
+/**
+ * Sets a worker's labels and taints. This is left to the end of the run if the Kubernetes API was
+ * down during planning, because the plan could not tell whether they differ.
+ */
 async function completeNodeMetadata(
   context: Context,
   node: NodeEntry,

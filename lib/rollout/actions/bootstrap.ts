@@ -45,7 +45,8 @@ export async function bootstrapCluster(
     );
   }
 
-  // Every run picks the same node, because an etcd that is still starting has no data to find.
+  // Every run picks the same node. An etcd that an interrupted run has started may have no data
+  // yet, so picking another node could start a second cluster.
   const first = sortByHostname(controlPlane)[0] as NodeEntry;
   const node = member ?? first;
   if (!member) {
@@ -152,7 +153,8 @@ export async function findUndeclaredControlPlane(
             hostname === peer.hostname.toLowerCase() || peer.addresses.includes(address),
         ),
     );
-  // List all addresses, because any of them may be the virtual IP, which must not be declared.
+  // Show all addresses, because any one of them may be the virtual IP, which the user must not
+  // declare as the node's address.
   const names = undeclared.map(
     ({ hostname, addresses }) => `${hostname} (${addresses.join(", ")})`,
   );

@@ -23,7 +23,10 @@ export interface Expectation {
   readonly config: string;
   /** The other configs whose secrets a component's error may quote. */
   readonly otherConfigs?: readonly string[];
-  /** The node's health before the change. If undefined, only essential faults count. */
+  /**
+   * The node's health before the change. If undefined, only the faults that keep the node from
+   * doing its job count.
+   */
   readonly before: HealthSnapshot | undefined;
   /**
    * Whose change is pending on the Node, if any.
@@ -48,7 +51,7 @@ export interface NodeCheck {
   readonly faults: readonly Condition[];
   /** The conditions that are False, but do not fail verification. */
   readonly tolerated: readonly Condition[];
-  /** Identifies the current run of each service and static pod. Absent if they were not read. */
+  /** For each service and static pod, a value that changes when it restarts. Absent if not read. */
   readonly starts?: Readonly<Record<string, string>>;
   /** The earlier health that the node was compared with. */
   readonly before?: HealthSnapshot;

@@ -33,7 +33,7 @@ export type Installation =
   | { readonly outcome: "finished" }
   /** An earlier run began the installation, and may have been killed before it finished. */
   | { readonly outcome: "installed-earlier" }
-  /** `refused` certainly installed nothing. `unanswered` may have. */
+  /** After `refused`, nothing was installed. After `unanswered`, the image may be installed. */
   | { readonly outcome: "refused" | "unanswered"; readonly cause: string };
 
 /** How long an installer may go on after its connection has dropped, at most. */
@@ -58,8 +58,8 @@ export async function installAndReboot(
 
   // Going back to the running image always needs an installation: a reboot alone could start the
   // image that an earlier run has installed.
-  const isInherited = earlier === imageIdOf(node) && runsOtherImage(node, observedNode);
-  const installation = isInherited
+  const wasInstalledEarlier = earlier === imageIdOf(node) && runsOtherImage(node, observedNode);
+  const installation = wasInstalledEarlier
     ? ({ outcome: "installed-earlier" } as const)
     : await install(context, target);
   if (installation === "rebooting") return { outcome: "finished" };

@@ -96,8 +96,8 @@ const retrySeconds = 25;
 
 /**
  * Reads the node's health, which verification later compares with, into `attempt.before`. If an
- * earlier change is pending, its health snapshot is kept, because a new health snapshot would make
- * the faults that the earlier change caused look pre-existing.
+ * earlier change is still unverified, the health from before that change is kept. Otherwise the
+ * faults that the earlier change caused would look pre-existing.
  */
 export async function readBeforeChange(context: Context, attempt: Attempt): Promise<void> {
   const { target, change } = attempt;
@@ -133,8 +133,8 @@ export async function readBeforeChange(context: Context, attempt: Attempt): Prom
   if (healthBefore.hardware && mayRemoveResources(attempt))
     healthBefore = { ...healthBefore, hardware: { ...healthBefore.hardware, resources: [] } };
   const edited = configsOf(change).flatMap((each) => editedParts(observedNode.active, each));
-  // After an upgrade, the health snapshot no longer shows that this config works: the image is
-  // different.
+  // Clear the config's ID for an upgrade. The snapshot shows that the config works with the old
+  // image, which says nothing about the new image.
   const configId = change.type === "upgrade" ? "" : healthBefore.configId;
   attempt.before = {
     ...healthBefore,
@@ -293,7 +293,8 @@ const takenOverError = (node: NodeRef) =>
   new StopError({ code: "other-run", nodes: [node], facts: [`it is working on ${nameOf(node)}`] });
 
 /**
- * Writes a transition, ignoring API failures. Use it only if the next run would repair the loss.
+ * Updates the Node's annotations, ignoring API failures. Use it only if the next run would make up
+ * for a lost update.
  */
 export async function tryTransition(context: Context, node: NodeRef, transition: Transition) {
   const send = async () => {

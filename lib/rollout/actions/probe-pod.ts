@@ -18,7 +18,10 @@ export interface PodOutcome {
 /** Where the pod runs. */
 export interface ProbeTarget {
   readonly nodeName: string;
-  /** The sandbox image that Talos reports. The Node's image list also has any that pods pull. */
+  /**
+   * The sandbox image, as Talos reports it. The Node's list of images is not used, because any pod
+   * can add an image to that list.
+   */
   readonly sandboxImage: string | undefined;
 }
 
@@ -27,15 +30,16 @@ const jobs = "/apis/batch/v1/namespaces/kube-system/jobs";
 const events = "/api/v1/namespaces/kube-system/events";
 
 const pollSeconds = 0.25;
-/** Events, which alone show a sandbox's failure, are read only once a pod is slower than this. */
+/** The pod's events are read after this time. Only events show that a sandbox has failed. */
 const usualStartSeconds = 3;
 
 /**
  * Runs the pod, and deletes it.
  *
- * The pod is created directly, because the controller manager needs a while after its own restart.
- * The pod's owner is a Job with no completions, which finishes at once and then expires. If this
- * process is killed, Kubernetes therefore deletes both the Job and the pod.
+ * The pod is created directly, and not by a Job, because a controller manager that has just
+ * restarted takes a while to create pods. The pod's owner is a Job with no completions, which
+ * finishes at once and then expires. If this process is killed, Kubernetes therefore deletes both
+ * the Job and the pod.
  *
  * @param timeoutSeconds - How long the pod may take to start.
  * @throws {ClientError} If the pod cannot be created or read.

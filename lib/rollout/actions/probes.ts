@@ -33,7 +33,8 @@ export async function findPassingProbes(
   const run = (types: readonly ConditionType[]) =>
     runProbes(context, node, config, types, podSeconds.before);
   const first = await run(["PodStarts", "ImagePulls", "TimeServerAnswers", "EndpointAnswers"]);
-  // One lost request must not exempt the change from a probe.
+  // Retry the probes whose request failed. Otherwise one lost request would turn a probe off for
+  // this change.
   const lost = first.filter(
     ({ type, status, reason }) =>
       reason === "RequestFailed" || (type === "EndpointAnswers" && status === "False"),

@@ -18,7 +18,7 @@ import { runTask } from "./run-task.ts";
 import { assertComponentsStart, verifyConfig } from "./verify-config.ts";
 
 /**
- * Limits a step's plan-and-apply rounds. It allows for all of a node's tasks and some replanning.
+ * How often a step may plan its node. This is enough for all of a node's tasks and some replanning.
  */
 const maxRounds = 10;
 
@@ -72,7 +72,8 @@ async function finishUnchanged(context: Context, step: NodeStep, round: Round): 
   const { node, observed } = round;
   if (step.kind === "config" && isControlPlane(node) && nodeObjectOf(observed, node))
     await assertComponentsStart(context, node);
-  // Record the active config. While the Kubernetes upgrade is suspended, it has older versions.
+  // Record the active config. While the Kubernetes upgrade is postponed, the active config has
+  // older versions than the declared config.
   const observedNode = observed.nodes.get(node.hostname);
   const config = observedNode?.state === "configured" ? observedNode.active : node.machineConfig;
   return recordFinalConfig(context, step, round, config);
@@ -88,14 +89,15 @@ async function recordFinalConfig(
   const kubeNode = nodeObjectOf(observed, node);
   if (step.kind !== "config" || !kubeNode) return "done";
 
-  // The `ready` step verifies a new node, unless its config has been recorded.
+  // Record nothing for a new node, because the `ready` step only verifies a new node whose config
+  // is not recorded yet.
   if (approvedImpactOf(step) === "install" && !hasRecordedConfig(kubeNode)) return "done";
   // A node that already had this config may have got it manually, or from an interrupted run during
   // an API outage. Check its OS settings, but only warn of those that have not taken effect.
   const isUnchecked = tasks.length === 0 || !hasRecordedConfig(kubeNode);
   if (isUnchecked && osSettingKindsIn(config).length > 0)
     await verifyConfig(context, node, config, []);
-  // While Talos upgrades are suspended, the node does not run the declared image.
+  // While Talos upgrades are postponed, the node does not run the declared image.
   const image = step.approval?.postponed.talos ? undefined : node;
   await recordConfig(context, node, config, image);
   return "done";

@@ -12,9 +12,9 @@ import { formatStop } from "../stop/stop-text.ts";
  * suggests no entry for a problem that may be recovering, because a preview reads the cluster once
  * and cannot see progress.
  */
-export function describeStops(foreseen: readonly ExpectedStop[]): string[] {
-  if (foreseen.length === 0) return [];
-  const stops = foreseen.map(({ stop, mayBeRecovering }) => {
+export function describeStops(expected: readonly ExpectedStop[]): string[] {
+  if (expected.length === 0) return [];
+  const stops = expected.map(({ stop, mayBeRecovering }) => {
     const isOffered = (step: NextStep) =>
       step.action !== "allow" || (step.in === "stack file" && !mayBeRecovering);
     return { ...stop, steps: stop.steps?.filter(isOffered) };

@@ -46,13 +46,14 @@ import {
 
 const detachTimeoutSeconds = 60;
 /**
- * Limits the retries for starting pods: a pod whose readiness flaps always seems to be starting.
+ * How often a drain is tried while it waits for a starting pod. Without a limit, a pod whose
+ * readiness flaps would always seem to be starting.
  */
 const maxDrainAttempts = 12;
 
 /** A completed drain. */
 export interface Drain {
-  /** Identifies the cordon under which the pods were evicted. Undefined for a manual cordon. */
+  /** When phoebe cordoned the node for this drain. Undefined if the user had cordoned the node. */
   readonly cordonTime: string | undefined;
 }
 
@@ -119,7 +120,7 @@ export async function drainNode(
   if (!isManual) {
     context.report({ type: "cordon", hostname: node.hostname, cordoned: true });
     await withApi(context, keepCordoned);
-    // Log the advice now: if Pulumi kills this process, it shows the output so far.
+    // Log the advice now. If Pulumi kills this process, the user sees only the output so far.
     context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
   }
 
@@ -192,7 +193,7 @@ async function evictPods(
   const { node, name, plan } = cordoned;
   const { drainTimeoutSeconds: timeoutSeconds } = context.cluster;
   const staying = plan.staying.map(idOf);
-  const isAllowedToGo = (obstacle: EvictionObstacle) =>
+  const mayDeletePods = (obstacle: EvictionObstacle) =>
     isAllowed(allowedIn(context), obstacle.name);
   const readObstacles = async () => {
     const pods = (await listPodsOn(api, name)).filter((pod) => !staying.includes(idOf(pod)));
@@ -202,10 +203,11 @@ async function evictPods(
   let obstacles = await readObstacles();
   // A budget may also begin to block during the drain, if an evicted pod's replacement fails.
   for (let attempts = 1; ; attempts++) {
-    for (const obstacle of obstacles) announce(context, node, obstacle, isAllowedToGo(obstacle));
+    for (const obstacle of obstacles)
+      reportObstacle(context, node, obstacle, mayDeletePods(obstacle));
     // Delete a pod only if the user has overridden every budget that protects it.
-    const refused = obstacles.filter((each) => !isAllowedToGo(each));
-    const doomed = obstacles
+    const refused = obstacles.filter((each) => !mayDeletePods(each));
+    const toDelete = obstacles
       .flatMap(({ pods }) => pods)
       .filter((pod) => !refused.some(({ pods }) => pods.includes(pod)));
     // kubectl refuses to evict a pod without a controller. The eviction API does not, so refuse
@@ -214,21 +216,23 @@ async function evictPods(
     const failure =
       (unmanaged && [unmanaged.message]) ??
       (await whyPodsRemain(async () => {
-        await removePods(context, api, name, doomed, "delete");
+        await removePods(context, api, name, toDelete, "delete");
         if (staying.length > 0) await removePods(context, api, name, plan.evicted, "evict");
         else await api.drain(name, timeoutSeconds);
       }));
     if (!failure) return;
 
     obstacles = await readObstacles();
-    if (attempts === 1 && obstacles.some(isAllowedToGo)) continue;
+    if (attempts === 1 && obstacles.some(mayDeletePods)) continue;
     if (attempts < maxDrainAttempts && (await awaitsStartingPod(context, api, obstacles))) continue;
-    const remaining = obstacles.filter((each) => !isAllowedToGo(each));
+    const remaining = obstacles.filter((each) => !mayDeletePods(each));
     throw new StopError(await explainFailedDrain(context, api, cordoned, remaining, failure));
   }
 }
 
-/** Builds the `Stop` for a drain that has left pods behind. `failure` is the drain's own error. */
+/**
+ * Explains why a drain has left pods behind, and what to do. `failure` is the drain's own error.
+ */
 async function explainFailedDrain(
   context: Context,
   api: KubernetesClient,
@@ -241,7 +245,8 @@ async function explainFailedDrain(
   return {
     ...stop,
     facts: [...(stop.facts ?? []), ...waits, ...failure],
-    // With no known obstacle, a pod is slow to end, or an operator has yet to relax its budget.
+    // With no known obstacle, a pod is slow to end, or a Kubernetes operator has yet to relax its
+    // PodDisruptionBudget.
     mayClear: stop.mayClear || obstacles.length === 0,
   };
 }
@@ -268,7 +273,7 @@ async function describeWaits(
 
 /**
  * Whether a blocking budget covers a pod that is still starting. A pod may take twice the node
- * timeout to start, which is also how long `haltError` advises waiting for it.
+ * timeout to start, the same limit as in halt-error.ts.
  */
 async function awaitsStartingPod(
   { clock, cluster }: Context,
@@ -291,7 +296,12 @@ const whyPodsRemain = (remove: () => Promise<void>) =>
     throw error;
   });
 
-function announce(context: Context, node: NodeRef, obstacle: EvictionObstacle, isAllowed: boolean) {
+function reportObstacle(
+  context: Context,
+  node: NodeRef,
+  obstacle: EvictionObstacle,
+  isAllowed: boolean,
+) {
   const { name, message: reason, pods } = obstacle;
   if (isAllowed) return context.log(`deleting ${pods.map(idOf).join(", ")}, as ${name} allows`);
   context.log(`the drain of ${node.hostname} may not finish: ${reason}`);
@@ -343,7 +353,7 @@ async function removePods(
  * only while holding the lease, which rules out a concurrent drain. Nodes other than `node` stay
  * cordoned if they have rebooted and have not passed their health checks since.
  *
- * @param peers - The other nodes that may be changed. A node that is being removed is not one.
+ * @param peers - The other nodes that may be uncordoned. Leave out a node that is being removed.
  */
 export function removeStaleCordons(
   context: Context,

@@ -19,7 +19,10 @@ import { canAcceptPods, canRunOn, isSwitchedOff, matchesLabels } from "./placeme
 
 /** What a drain does with a node's pods. DaemonSet, mirror and finished pods are left out. */
 export interface DrainPlan {
-  /** Whether another node's taints admit every pod that this node's do. Always true for a reset. */
+  /**
+   * Whether another node has no lasting taint that this node lacks, and so can take all of its
+   * pods. Always true for a reset.
+   */
   readonly hasRoom: boolean;
   readonly evicted: readonly Pod[];
   /** The pods that are not evicted. They go down with the node, and start after its reboot. */
@@ -50,7 +53,8 @@ export async function planDrain(
     return { hasRoom, evicted: pods, staying: [] };
 
   const volumes = await listItems<PersistentVolume>(api, "/api/v1/persistentvolumes");
-  // Any other controller may bind its pods to their node, as Longhorn does.
+  // If no node can take all pods, evict only the pods of ReplicaSets and StatefulSets. Any other
+  // controller may bind its pods to their node, as Longhorn does.
   const mayMove = (pod: Pod) =>
     hasRoom || ["ReplicaSet", "StatefulSet"].includes(controllerOf(pod)?.kind ?? "");
   const evicted = pods.filter(
@@ -94,7 +98,7 @@ export function findEvictionObstacles(
 /**
  * Builds the `Stop` for a drain that these obstacles keep from finishing.
  *
- * @param kept - The names in `PHOEBE_ALLOW`.
+ * @param kept - The current entries of `PHOEBE_ALLOW`, which the suggested command repeats.
  */
 export function obstaclesBlockDrain(
   node: StopNode,

@@ -108,7 +108,8 @@ export class Gates {
     if (!change || !this.#required.has("baseline")) return;
     this.#baseline = await passBaselineGate(this.#context, this.#request.peers, change, {
       followsStorageGate: this.#waitsForStorage,
-      // A wait may have taken an hour, so do not reuse the batch's earlier comparison after one.
+      // Do not reuse the batch's earlier comparison after waiting for storage or health checks,
+      // because that wait may have taken an hour.
       sharesWithBatch: !this.#waitsForStorageOrChecks && this.#rounds === 0,
     }).catch(this.#advise("baseline"));
   }

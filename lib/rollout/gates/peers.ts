@@ -1,8 +1,11 @@
 /**
  * The `peers` gate, which checks the other nodes. It blocks a disruption while another node is
  * down, or is still unhealthy after its last change. It also blocks a reboot while another node is
- * NotReady. Unlike the baseline gate, it also counts faults from before the rollout, and it is
- * checked again right before each request.
+ * NotReady. Faults from before the rollout count too, and the gate is checked again right before
+ * each disruptive request.
+ *
+ * A node is "unverified" from the start of a drain or change until it passes its health checks. A
+ * node is "broken" if something essential has failed, such as its kubelet or etcd.
  */
 
 import { blamesDependency } from "../../clients/talos/logs.ts";
@@ -77,22 +80,23 @@ export async function assertPeersAllow(
     (peer) => peer.hostname !== node?.hostname && !isParallelWorker(peer),
   );
   // Do not require the other API servers when upgrading Kubernetes or changing an unverified node.
-  // Their repair may need the new Kubernetes version, or storage on the cordoned node.
+  // A failed API server may need the new Kubernetes version, or its repair may have to wait for the
+  // storage replicas on the unverified node, which is cordoned.
   const parts = node && !wasUnverified ? ["kubelet", "kube-apiserver"] : ["kubelet"];
   const byPeer = await Promise.all(
     others.map(async (peer) => {
       const kubeNode = findNode(kubeNodes, peer);
       const conditions = unmet(await checkPeer(context, peer, { api, kubeNode }, parts));
       if (conditions.length > 0 || !needsReadyPeers || !hasRegistered(kubeNode)) return conditions;
-      return [named(peer, readyCondition(peer, kubeNode))];
+      return [withNodeName(peer, readyCondition(peer, kubeNode))];
     }),
   );
   const blocking = unmet(byPeer.flat());
   if (blocking.length === 0) return;
   if (node) {
     const kubeNode = findNode(kubeNodes, node);
-    // A verified node is exempt only if it is broken. With an inessential fault, it still runs pods
-    // that the disruption would take down.
+    // Let `node` be repaired despite its peers. A verified node qualifies only if it is broken:
+    // with a lesser fault, the node still runs pods that the disruption would take down.
     const before = wasUnverified ? healthBeforeChangeOf(kubeNode) : undefined;
     const faults = await readNodeFaults(context, node, { api, kubeNode }, before);
     if (isBroken(faults)) return;
@@ -107,13 +111,14 @@ export async function assertPeersAllow(
  */
 function failsVerification(faults: readonly Condition[], ofPeers: readonly Condition[]): boolean {
   const isPeerDown = ofPeers.some(({ type }) => type === "Configured");
-  const missesPeer = ({ type, error = "" }: Condition) =>
+  const mayBeCausedByPeer = ({ type, error = "" }: Condition) =>
     isPeerDown && type === "ControllerHealthy" && blamesDependency(error);
-  return faults.some((fault) => provesFault(fault) && !missesPeer(fault));
+  return faults.some((fault) => provesFault(fault) && !mayBeCausedByPeer(fault));
 }
 
 /**
- * Reads a node's essential faults, and whatever would fail its pending change (`faultsOf`).
+ * Reads the faults that keep a node from doing its job. For an unverified node, also reads the
+ * faults that would fail the health checks of its last change.
  *
  * @param before - The node's health before its pending change, if it has one
  *   (`healthBeforeChangeOf`).
@@ -168,7 +173,10 @@ async function checkPeer(
   ]);
   if (services instanceof RetryableError)
     return [
-      named(peer, condition(nodeSubject(peer), "Reachable", requestFailed(services.message))),
+      withNodeName(
+        peer,
+        condition(nodeSubject(peer), "Reachable", requestFailed(services.message)),
+      ),
     ];
   const ofServices = serviceConditions(peer, services);
   // An API server fails whenever its etcd member does. Leave that case to the etcd gate.
@@ -177,10 +185,10 @@ async function checkPeer(
     : machines.flatMap((machine) => machineConditions(peer, machine));
   return [...ofServices, ...ofPods]
     .filter(({ subject }) => parts.includes(subject.part ?? ""))
-    .map((each) => named(peer, each));
+    .map((each) => withNodeName(peer, each));
 }
 
-const named = (peer: NodeRef, each: Condition) => ({
+const withNodeName = (peer: NodeRef, each: Condition) => ({
   ...each,
   message: `${nameOf(peer)}: ${each.message}`,
 });

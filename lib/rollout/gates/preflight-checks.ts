@@ -64,7 +64,8 @@ export async function runPreflightChecks(
     pMap(guardedBy("drain"), readDrain, { concurrency: 8 }),
     skips.some(({ gate }) => gate === "peers") ? [] : findAbsentNodes(context, scope, nodes),
     scope.twoMembers && applies("etcd") ? [quorumStop(context, scope.twoMembers)] : [],
-    // phoebe's own cordon keeps storage degraded, and the gate removes it first.
+    // Skip storage while phoebe has a node cordoned. That cordon keeps storage degraded, and the
+    // run removes the cordon before it checks storage.
     applies("storage") && nodes.length > 1 && !nodes.some(hasOurCordon)
       ? findStorageStops(context, api)
       : [],

@@ -15,7 +15,7 @@ import { withSteps } from "../stop/stop.ts";
 import { runPreflightChecks } from "./preflight-checks.ts";
 import { uncordonSteps } from "./storage.ts";
 
-/** One lost request must not let a run begin that is bound to stop midway. */
+/** How many reads may fail before the checks are skipped. One lost request must not skip them. */
 const maxFailedReads = 3;
 
 /**

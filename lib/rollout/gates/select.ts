@@ -1,4 +1,7 @@
-/** Selects the gates (safety checks) for a disruption: the gate table's, minus the user's skips. */
+/**
+ * Selects the gates (safety checks) that must pass before a node is disrupted: the gates that
+ * model/gate-table.ts requires, except those that `PHOEBE_ALLOW` skips.
+ */
 
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
@@ -16,7 +19,7 @@ export interface GateRequest {
   /** The kind of change, such as `reboot`. `gateTable` has a rule for each kind and gate. */
   readonly disruption: Disruption;
   readonly node: NodeRef;
-  /** Decides which `skip/` names apply. */
+  /** Decides which `skip/` entries of `PHOEBE_ALLOW` apply to this change. */
   readonly skipScope: SkipScope;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
@@ -26,7 +29,7 @@ export interface GateRequest {
   readonly newVersion?: string;
   /** Whether the node reboots, which stops its etcd member temporarily. */
   readonly reboots?: boolean;
-  /** Whether the node was already unverified before this change marked it as unverified. */
+  /** Whether an earlier change of the node has not passed its health checks. */
   readonly wasUnverified?: boolean;
   /** Throws a `StalePlanError` if the node has changed since it was planned. */
   readonly assertUnchanged?: () => Promise<void>;
@@ -43,7 +46,7 @@ export interface GateFacts {
 /** The default facts, for a disruption whose gates do not depend on the cluster's state. */
 export const noFacts: GateFacts = { hasReplicatedStorage: false, isReportedNotReady: false };
 
-/** The gates of a disruption that cannot pass without the Kubernetes API. */
+/** Lists a disruption's skippable gates that need the Kubernetes API. */
 export function gatesThatNeedApi({ disruption }: Pick<GateRequest, "disruption">): Gate[] {
   const needsOnlyTalos: readonly Gate[] = ["etcd", "snapshot"];
   return gates.filter(
@@ -62,12 +65,12 @@ export function adviseSkipping(
   return (error: unknown): never => {
     if (!(error instanceof StopError) || error instanceof StalePlanError) throw error;
     // Allowing one fault is safer than skipping a whole gate, so offer no skip if the error already
-    // offers an override. A halted rollout always does, unless storage is recovering, which only
-    // needs time.
+    // offers an override. Offer none for a halted rollout either, whose faults can be allowed one
+    // by one, or for recovering storage, which only needs time.
     const { code } = error.stop;
-    const hasBetterWay =
+    const hasSaferAdvice =
       nextStepsOf(error.stop).some(isBypass) || code === "halted" || code === "storage-recovering";
-    throw hasBetterWay ? error : new StopError(withSteps(error.stop, skips));
+    throw hasSaferAdvice ? error : new StopError(withSteps(error.stop, skips));
   };
 }
 
@@ -99,10 +102,10 @@ export const isSkipped = ({ overrides }: Context, { skipScope }: GateRequest, ga
 export function selectGates(context: Context, request: GateRequest, facts: GateFacts): Gate[] {
   const { disruption, node, newVersion } = request;
   const hasChecks = Boolean(context.cluster.healthChecks?.length);
-  // A new cluster has none of the objects that the health checks are about, and is recognized by
-  // its empty `peers`. During a removal, `peers` is also empty if all other nodes are paused.
+  // Leave out the user's health checks in a new cluster, which lacks the objects that they check.
+  // Empty `peers` means a new cluster, except during a removal, when all others may be paused.
   const isNewCluster = request.peers.length === 0 && disruption !== "reset";
-  const isIdle = (gate: Gate) => gate === "checks" && (!hasChecks || isNewCluster);
+  const hasNothingToCheck = (gate: Gate) => gate === "checks" && (!hasChecks || isNewCluster);
   const ruleApplies: Record<Rule, boolean> = {
     "-": false,
     always: true,
@@ -112,7 +115,7 @@ export function selectGates(context: Context, request: GateRequest, facts: GateF
     version: newVersion !== undefined,
   };
   const applicable = gates.filter(
-    (gate) => ruleApplies[gateTable[disruption][gate]] && !isIdle(gate),
+    (gate) => ruleApplies[gateTable[disruption][gate]] && !hasNothingToCheck(gate),
   );
   for (const gate of applicable.filter((gate) => isSkipped(context, request, gate))) {
     context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_ALLOW says`);

@@ -76,7 +76,7 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
       context.log(
         ["storage is healthy; checking once more", ...messagesOf(report.conditions)].join(". "),
       );
-    await sleep(context, secondsUntilNextReading(context, healthyReport));
+    await sleep(context, secondsUntilNextCheck(context, healthyReport));
   }
 }
 
@@ -85,7 +85,7 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
  *
  * @param healthy - The last report, if it showed no problem that counts.
  */
-function secondsUntilNextReading({ overrides }: ReadContext, healthy: StorageReport | undefined) {
+function secondsUntilNextCheck({ overrides }: ReadContext, healthy: StorageReport | undefined) {
   const timeout = overrides.storageTimeoutSeconds;
   const interval = Math.min(60, timeout / 60);
   if (!healthy) return Math.min(interval, problemSeconds);

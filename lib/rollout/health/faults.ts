@@ -56,7 +56,7 @@ export function nameOfFault({ subject: { kind, name, part }, type, count }: Know
 /**
  * Builds the advice to accept these faults with `PHOEBE_ALLOW`. Empty if none can be accepted.
  *
- * @param kept - The names in `PHOEBE_ALLOW`.
+ * @param kept - The current entries of `PHOEBE_ALLOW`, which the suggested command repeats.
  */
 export const allowFaults = (faults: readonly KnownFault[], kept: readonly string[]) =>
   allowForRun(faults.slice(0, maxListed).map(nameOfFault), kept);

@@ -54,8 +54,8 @@ export function haltSituationOf(
 }
 
 /**
- * Returns the advice for these regressions. If they point at the rollout, the advice is only to
- * undo the rollout. Otherwise, waiting and repairing come first.
+ * Returns the advice for these regressions. If the rollout has probably caused them, the advice is
+ * only to undo the rollout. Otherwise, waiting and repairing come first.
  */
 export function stepsAgainst(
   regressions: readonly Regression[],

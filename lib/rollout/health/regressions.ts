@@ -70,7 +70,7 @@ export interface Regression extends Condition {
   readonly startingSince?: number;
 }
 
-/** Selects the first advice. One regression that points at the rollout is enough for "go back". */
+/** Selects the first advice. It is "go back" if the rollout has probably caused any regression. */
 export const firstAdviceFor = (regressions: readonly Regression[]): FirstAdvice =>
   regressions.some(({ firstAdvice }) => firstAdvice === "go back") ? "go back" : "wait or repair";
 

@@ -54,7 +54,8 @@ export function decideRollback(failed: FailedConfig): RollbackDecision {
   if (failed.wasApiDown) return "api-was-down";
   if (before?.configId !== failed.previousConfigId) return "was-unverified";
 
-  // No other API server can confirm that the only one is down.
+  // Count an only control plane node's API server as failed if it does not answer, because no other
+  // API server can confirm that it is down.
   const isFalse = ({ status, type }: Condition) =>
     status === "False" || (type === "ApiServerReady" && failed.isOnlyControlPlaneNode);
   const lost = faults.filter(

@@ -63,7 +63,8 @@ export function refreshBaseline(baseline: Baseline, health: ClusterHealth): Base
     );
   const present = severitiesOf(health.faults);
   const isGone = (fault: KnownFault) => !(keyOf(fault) in present);
-  // If a `Reachable` fault stayed, a later failure of the request would pass and hide other faults.
+  // Drop a `Reachable` fault once its request succeeds. Otherwise a later failure of the request
+  // would be tolerated, and would hide the faults that the request reads.
   const isAnswered = (fault: KnownFault) => fault.type === "Reachable" && isGone(fault);
   const hasHealed = (fault: KnownFault) =>
     fault.subject.kind === "storage" && isGone(fault) && !mayBeHidden(fault, health);

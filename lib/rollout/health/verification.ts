@@ -58,7 +58,8 @@ export function findFaults(
     !isEssential(fault) ||
     earlier === "all" ||
     (earlier === "worker" && fault.status === "False" && fault.type !== "ComponentsStart");
-  // What the change edits has to work, unless the node is back at its previous config.
+  // A part that the change edits, such as a volume, has to work even if it failed before, unless
+  // the node is back at its previous config.
   const isEdited = ({ subject }: KnownFault) =>
     before.edited?.includes(subject.part ?? "") && active && stateIdOf(active) !== before.configId;
   const tolerated = severitiesOf(
@@ -69,8 +70,8 @@ export function findFaults(
 }
 
 /**
- * Lists the faults of a node that is not being changed right now: its essential faults, and
- * whatever else would fail the verification of its pending change.
+ * Lists the faults of a node that is not being changed right now: the faults that keep the node
+ * from doing its job, and whatever else would fail the verification of its last change.
  */
 export const faultsOf = (
   conditions: readonly Condition[],

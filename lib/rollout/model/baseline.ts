@@ -16,7 +16,7 @@ import { isKnownFault, type KnownFault } from "./conditions.ts";
 const strings = z.array(z.string()).readonly();
 
 const severitiesSchema = z.record(z.string(), z.number()).readonly();
-/** The severity of each fault, keyed by the fault's digest (`keyOf`). Higher is worse. */
+/** The severity of each fault, keyed by a digest that identifies the fault. Higher is worse. */
 export type Severities = z.infer<typeof severitiesSchema>;
 
 const knownWorkloadSchema = z.object({
@@ -25,7 +25,10 @@ const knownWorkloadSchema = z.object({
   working: strings,
   /** How many of the workload's desired pods were missing or did not work. */
   lacking: z.number(),
-  /** The IDs of those pods, unless starting or terminating. An unscheduled pod's ID is empty. */
+  /**
+   * The IDs of the pods that did not work, except starting and terminating pods. An unscheduled
+   * pod's ID is empty.
+   */
   failing: strings,
 });
 /** What a workload was like before the rollout, or when its entry was last refreshed. */
@@ -73,13 +76,13 @@ const baselineSchema = z.object({
     .array(z.object({ runId: z.string(), regressions: severitiesSchema }))
     .readonly()
     .optional(),
-  /** The ID of the last batch of changes whose comparison found no regression. */
+  /** The ID of the last batch (nodes that change together) whose comparison found no regression. */
   passedBatch: z.string().optional(),
 });
 /** The record of one rollout, which may take several runs. */
 export type Baseline = Readonly<z.infer<typeof baselineSchema>>;
 
-/** A baseline without any known faults. `isBaselineDue` treats it as one to be replaced. */
+/** A baseline without any known faults. It records no change, so the next run replaces it. */
 export const emptyBaseline: Baseline = {
   joined: [],
   faults: [],

@@ -7,12 +7,12 @@ import type { Role } from "../../machine-config/parse.ts";
 /** A declared node's name, addresses and role. */
 export interface NodeRef {
   readonly hostname: string;
-  /** Normalized, and without brackets. */
+  /** A normalized IP address. An IPv6 address has no brackets. */
   readonly address: string;
   /** The machine's address while it is in maintenance mode, if that differs from `address`. */
   readonly maintenanceAddress?: string;
   readonly role: Role;
-  /** The name of its Node, if the machine config gives it another name than the hostname. */
+  /** The name of the Kubernetes Node, if the machine config sets another name than the hostname. */
   readonly nodeName?: string;
 }
 
@@ -37,7 +37,9 @@ export interface NodeSpec extends NodeImage {
   readonly eraseData?: readonly string[];
   /** A device, a CEL expression, or a legacy selector as JSON. */
   readonly installDisk: string;
-  /** Present if the node's platform or schematic can configure the network, as its config can. */
+  /**
+   * Present if the node's platform or schematic can configure the network without a machine config.
+   */
   readonly hasImageNetwork?: true;
   /**
    * The properties of the declared image that decide which network links Talos finds
@@ -58,7 +60,7 @@ export interface ClusterSettings {
   readonly nodeTimeoutSeconds: number;
   readonly drainTimeoutSeconds: number;
   readonly minReadySeconds: number;
-  /** The names in `phoebe:allow`. */
+  /** The entries of `phoebe:allow`, each of which overrides one safety check (config/allow.ts). */
   readonly allow: readonly string[];
   readonly backupDir: string;
   readonly healthChecks?: readonly HealthCheck[];
@@ -75,7 +77,9 @@ export interface Declared {
   readonly expectsCni: boolean;
   /** Names of the releases and objects, so that a plan can name those that were removed. */
   readonly apps: readonly string[];
-  /** The releases that reach the Kubernetes API at a port of the node that their pods run on. */
+  /**
+   * The Helm releases that reach the Kubernetes API at a port of localhost, such as KubePrism's.
+   */
   readonly localApiClients: readonly { readonly release: string; readonly port: number }[];
   /** Returns the path of the first of a node's patch files that contains `value`, for messages. */
   readonly findPatch?: (hostname: string, value: string) => string | undefined;

@@ -5,7 +5,7 @@ import { StopError } from "../stop/error.ts";
 import type { Stop } from "../stop/stop.ts";
 import type { StepInput } from "./step.ts";
 
-/** What is being done. `checking` covers reading the cluster's state and the gates. */
+/** What is being done. `checking` covers reading the cluster's state and the safety checks. */
 export type ProgressPhase =
   | "checking"
   | "pulling"
@@ -49,7 +49,7 @@ export type CompletedChange =
         | "restore";
     };
 
-/** The `Stop` of a `StopError`, or the message of any other error. */
+/** The structured details of a `StopError`, or the message of any other error. */
 export type Failure = Stop | string;
 
 /** An event without a hostname is about the whole cluster. */
@@ -65,7 +65,7 @@ export type ProgressEvent = { readonly hostname?: string } & (
   | { readonly type: "cordon"; readonly cordoned: boolean }
   /** The rollout has stopped, because this node became unhealthy after the rollout changed it. */
   | { readonly type: "damaged" }
-  /** A step's log line about a wait, for the program to display. */
+  /** A line about a wait that a step's process has logged, for the Pulumi program to display. */
   | { readonly type: "logged"; readonly line: string }
   | { readonly type: "skipped" }
   /**

@@ -77,7 +77,10 @@ interface NodeRecord {
    * set.
    */
   readonly cordonTime: string | undefined;
-  /** Whether the node has rebooted since its pending change began. */
+  /**
+   * Whether the node has rebooted since its pending change began. Always false unless the change
+   * recorded the node's hardware, which happens before a Ready node reboots.
+   */
   readonly hasRebooted: boolean;
 }
 
@@ -174,13 +177,15 @@ export const hasOurCordon = (node: KubernetesNode | undefined) =>
 /** Whether a node has rebooted since its pending change began. */
 export const hasRebooted = (node: KubernetesNode | undefined) => nodeStateOf(node).hasRebooted;
 
-/** Whether any config is recorded. A new or adopted node has none, even while it is changing. */
+/**
+ * Whether any config is recorded. A node that is new to phoebe has none, even while it is changing.
+ */
 export const hasRecordedConfig = (node: KubernetesNode | undefined) =>
   nodeStateOf(node).configHashes.length > 0;
 
 /**
  * Whether a node's active config was changed outside phoebe: configs are recorded, and none has the
- * same protected settings (volumes, keys, CAs, and whatever needs a reboot) as `active`.
+ * same volumes, keys, CAs and settings that need a reboot as `active`.
  */
 export function hasConfigDrifted(node: KubernetesNode | undefined, active: string): boolean {
   const { configHashes } = nodeStateOf(node);
@@ -299,7 +304,7 @@ export function failUnrecordedChange(change: OwnChange): Transition {
  *   alone: this run may not hold the lease, and the cordon may belong to the run that does.
  */
 export function cancelChange(
-  operator: { readonly id: string; hasExited(processId: string): boolean },
+  thisProcess: { readonly id: string; hasExited(processId: string): boolean },
   attempt: {
     readonly wasRecorded: boolean;
     readonly earlierChange?: PendingChange;
@@ -307,7 +312,7 @@ export function cancelChange(
   },
 ): Transition {
   return (node) => {
-    const isOurs = changeIn(node)?.processId === operator.id;
+    const isOurs = changeIn(node)?.processId === thisProcess.id;
     // Another run has taken the node over.
     if (attempt.wasRecorded && !isOurs) return {};
 
@@ -315,7 +320,7 @@ export function cancelChange(
     const cordoned = attempt.drains ? null : undefined;
     if (!earlier) return { unverified: null, cordoned };
     // The run that began the earlier change may still be relying on the cordon.
-    const isAbandoned = !earlier.runId || operator.hasExited(earlier.processId);
+    const isAbandoned = !earlier.runId || thisProcess.hasExited(earlier.processId);
     return {
       unverified: JSON.stringify(earlier),
       cordoned: isOurs && isAbandoned && !node.hasRebooted ? cordoned : undefined,
@@ -341,7 +346,10 @@ export function recordRunning(running: {
   });
 }
 
-/** Records the config that was applied during an API outage, when `beginChange` could not be. */
+/**
+ * Records the config that was applied during an API outage, when `beginChange` could not be
+ * written.
+ */
 export function recordOutageRepair(config: string): Transition {
   return () => ({ configHashes: withHashesOf([config], []) });
 }
@@ -407,7 +415,8 @@ function markPending(
   pending: PendingChange,
   { active, configs }: OwnChange,
 ): AnnotationUpdate {
-  // The new hashes are added to the old ones, so that no config is drift if the run is killed.
+  // Keep the old hashes beside the new ones, so that neither config looks like a manual change if
+  // the run is killed.
   const sources = node.configHashes.length > 0 ? configs : [active, ...configs];
   return {
     unverified: JSON.stringify(pending),

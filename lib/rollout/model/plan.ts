@@ -206,7 +206,7 @@ export interface Prevented {
   readonly refusals: readonly Finding[];
   /** Problems that need the user's decision. The run does everything else, and then fails. */
   readonly blocked: readonly Finding[];
-  /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */
+  /** Which version upgrades are postponed for the whole cluster. `blocked` says why. */
   readonly postponed: { readonly talos: boolean; readonly kubernetes: boolean };
 }
 

@@ -3,7 +3,8 @@
  * purpose, because a wrong "yes" has a different cost for each rule. Do not merge them.
  *
  * A state that a rule does not list, such as `Waiting` or a service that does not exist yet, never
- * satisfies it. Verification and the order of repairs use `ServiceRunning` instead (health.ts).
+ * satisfies it. Verification and the order of repairs use `ServiceRunning` instead
+ * (node-conditions.ts).
  */
 
 import type { Service } from "../../clients/talos/api.ts";

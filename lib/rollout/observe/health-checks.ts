@@ -44,7 +44,8 @@ export function readHealthChecks(
 }
 
 /**
- * Reads a check's objects verbatim, because its expression may compare any string in them.
+ * Reads a check's objects without the client's usual cleaning of strings, because the check's
+ * expression may compare any string in them.
  *
  * @throws {RetryableError} If the kind or the named object does not exist, or a request fails.
  */

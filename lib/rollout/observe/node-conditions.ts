@@ -124,8 +124,8 @@ const bootSeconds = 60;
 
 /**
  * Returns a False `Stable` condition for each service that has restarted in the last ten minutes,
- * or is between two runs. Essential services (`isEssential`) are left out. The kubelet, for
- * example, is restarted by many config edits.
+ * or is between two runs. The kubelet, etcd and the container runtime are left out, because config
+ * edits restart them.
  *
  * @param starts - When each running service started, in RFC 3339 format.
  * @param now - Seconds since the Unix epoch.

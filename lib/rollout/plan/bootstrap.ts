@@ -4,7 +4,7 @@ import { runbook } from "../stop/catalog.ts";
 import type { PlanSources } from "./sources.ts";
 
 interface BootstrapPlan {
-  /** The hostname of the node that starts etcd, unless the step finds data after all. */
+  /** The hostname of the node that starts etcd, unless the run finds etcd data after all. */
   readonly bootstrapsOn?: string;
   /** One warning if the cluster has lost its etcd data. */
   readonly warnings: readonly string[];
@@ -18,8 +18,8 @@ const showsCluster = ({ api, nodes }: Observed) =>
   api.state === "ready" || [...nodes.values()].some(isKnownToHaveJoined);
 
 /**
- * Plans the bootstrap, unless something shows that the cluster exists or has existed. A lost
- * cluster is only a warning, so that the run still configures the nodes.
+ * Plans the bootstrap, unless something shows that the cluster exists or has existed. A cluster
+ * that has lost its etcd data only causes a warning, so that the run still configures the nodes.
  *
  * @param answered - The cluster's real answers. They differ from `observed` if no node answered,
  *   because `observed` is then built from Pulumi's state.
@@ -41,7 +41,8 @@ export function planBootstrap(
     machine?.state === "configured" ? !mayHaveJoined(machine) : machine?.state === "maintenance",
   );
   if (!existedBefore && joined.length === 0) {
-    // A node that cannot tell yet, such as one whose boot has halted, may turn out to be empty.
+    // A node that cannot yet say whether it has etcd data, as when its boot has halted, may turn
+    // out to have none.
     const mayBeEmpty =
       observed.api.state !== "ready" &&
       controlPlane.some((machine) => machine?.state !== "unreachable");
@@ -62,8 +63,8 @@ export function planBootstrap(
 }
 
 /**
- * Words the evidence that a cluster has existed: a kubelet only gets its certificate from a running
- * cluster.
+ * Says that these nodes have joined the cluster. That proves that the cluster has existed, because
+ * a kubelet only gets its certificate from a running cluster.
  */
 export const describeJoinedWorkers = (hostnames: readonly string[]) =>
   `${hostnames.join(", ")} joined this cluster before`;

@@ -75,7 +75,7 @@ export function planChanges(sources: PlanSources): Changes {
     const { refusals, warnings } = mergeFindings([
       own,
       checkAgainstStack(node, declared, inputs),
-      // A refusal of the machine itself, such as for another hostname, already explains this.
+      // Do not report a missing Node if the node is refused anyway, as for a wrong hostname.
       { refusals: own.refusals.length > 0 ? [] : findUnmatchedNode(node, declared, observed) },
     ]);
     // Show a change's old values only if Pulumi's state has the node. Without that state, the

@@ -48,7 +48,7 @@ export function limitsOf({ work, shown }: Plan, generations: ReadonlyMap<string,
 }
 
 /**
- * Returns the refusals of work that exceeds any of these limits. The whole run is refused, and not
+ * Returns a refusal for work that exceeds any of these limits. The whole run is refused, and not
  * only the node, because the later steps assume that the earlier ones were carried out.
  */
 export function findExcess(

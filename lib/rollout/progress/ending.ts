@@ -12,10 +12,10 @@ import { describeCordoned, headlineOf, type StopFormat } from "../stop/stop-text
 import { cordonedIn, formatFailure, formatTable } from "./format.ts";
 import { type Progress, type RunProgress, stateOf } from "./state.ts";
 
-/** The ending has to fit a terminal of 24 lines, and the log's path follows it. */
+/** The summary has to fit a terminal of 24 lines, and the log's path follows it. */
 const maxLines = 23;
 
-/** How much of a stop's facts to show, in the order of preference. The log has them in full. */
+/** How much of an error's details to show, in the order of preference. The log has them in full. */
 const generousLimits: readonly FactLimits[] = [
   { maxFacts: 3, maxFactLength: 320 },
   { maxFacts: 3, maxFactLength: 180 },
@@ -28,14 +28,14 @@ type FactLimits = Pick<StopFormat, "maxFacts" | "maxFactLength">;
 /** Pulumi indents the block by four columns. */
 const maxColumns = 96;
 
-/** Formats the ending of a `pulumi up` that has finished, failed or been interrupted. */
+/** Formats the closing summary of a `pulumi up` that has finished, failed or been interrupted. */
 export function formatEnding(run: RunProgress, now: number): string[] {
   const withFacts = (limits: FactLimits) => formatBlock(run, now, limits);
   return generousLimits.map(withFacts).find(fitsTerminal) ?? withFacts(tightestLimits);
 }
 
 /**
- * Like {@link formatEnding}, with the steps that the user of a CI job can take. It shows more facts,
+ * Like {@link formatEnding}, with advice that the user of a CI job can follow. It shows more facts,
  * because the run's log is lost with the job.
  */
 export function formatJobEnding(run: RunProgress, now: number): string[] {

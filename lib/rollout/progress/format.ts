@@ -61,8 +61,8 @@ export function formatActivity({ phase, waitingFor }: Activity, now: number): st
   const { topic, endsAt } = waitingFor;
   const label = topic && labelByWaitTopic[topic];
   // Outside the `checking` phase, the phase's name explains better why the node does not answer.
-  const isOwnWait = topic === "unreachable" && phase !== "checking";
-  const what = label && !isOwnWait ? `awaits ${label}` : phase;
+  const isExpectedDowntime = topic === "unreachable" && phase !== "checking";
+  const what = label && !isExpectedDowntime ? `awaits ${label}` : phase;
   if (endsAt === undefined) return what;
   // Whole minutes, because without a terminal Pulumi prints a line for each new status.
   const minutes = Math.max(1, Math.ceil((endsAt - now) / 60));
@@ -113,7 +113,7 @@ const forLog: StopFormat = { maxFacts: Infinity, maxFactLength: Infinity };
 export const formatFailure = (failure: Failure, format: StopFormat) =>
   typeof failure === "string" ? failure.split("\n") : formatStop(failure, format);
 
-/** The summary of a command that prints its error afterwards, and the command that resumes it. */
+/** Formats the summary of a `phoebe` command, with how to resume. The caller prints any error. */
 export function formatSummary(run: RunProgress, now: number, command: string): string[] {
   const state = stateOf(run);
   return [

@@ -31,7 +31,7 @@ export interface AllowStep {
    * - `terminal`: in `PHOEBE_ALLOW`, for a run outside of the CI job that has stopped.
    */
   readonly in: "run" | "stack file" | "commit" | "terminal";
-  /** The names in `PHOEBE_ALLOW` that have to stay, or an earlier stop would come back. */
+  /** The current entries of `PHOEBE_ALLOW`. The next run needs them too, to get this far again. */
   readonly kept: readonly string[];
 }
 

@@ -1,6 +1,7 @@
 /**
  * Checks the entries of `phoebe:allow` and `PHOEBE_ALLOW` against the nodes, and describes the
- * entries for the plan.
+ * entries for the plan. Each entry overrides a safety check. For example, `skip/drain/w1` skips the
+ * drain of w1 while w1 needs a repair.
  */
 
 import { didYouMean } from "../../util/config-error.ts";
@@ -71,7 +72,7 @@ function describeEffect(skip: Skip, node: NodeRef, observed: Observed): string {
   if (covers(skip, scope)) return active;
   if (covers(skip, kubernetesSkipScopeOf(node, observedNode.active)))
     return `${skipsGate} the Kubernetes upgrade`;
-  // A node's details are read whenever it has work.
+  // `details` is read for every node that needs a change, so this node needs none.
   if (!observedNode.details) return `has no effect, because ${hostname} needs no change`;
   if (stateId) return `has ended, because ${hostname} has changed`;
   return (

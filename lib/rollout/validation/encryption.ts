@@ -45,7 +45,7 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
       refusals: [`${refusals[0]}. All control plane nodes need the same keys. See ${guide}`],
     };
 
-  const early = others.flatMap((peer) =>
+  const usedTooEarly = others.flatMap((peer) =>
     peer.isMember && peer.active ? unreadable(declared, peer.active) : [],
   );
   // Do not warn about removing `identity` for Secrets. Talos's generated document lacks that
@@ -56,7 +56,7 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
   );
   return {
     warnings: [
-      ...early
+      ...usedTooEarly
         .slice(0, 1)
         .map(
           ({ resource, key }) =>

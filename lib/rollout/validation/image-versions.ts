@@ -51,7 +51,8 @@ function checkComponent(
     .filter((other) => digest && digestOf(other) === digest)
     .map((other) => versionOfImage(other))
     .find((other) => other && tag && other !== tag);
-  // After a run that was stopped, a peer may already have the stale digest under the new tag.
+  // Refuse only an image that changes. After an interrupted run, a peer may have the stale digest
+  // under the new tag, which would make this node's correct image look wrong.
   if (actual && image !== running) {
     const refusal =
       `the image of ${component} is tagged ${tag}, but keeps the digest of ${actual}, which ` +

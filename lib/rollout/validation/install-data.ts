@@ -10,8 +10,10 @@ const list = (losses: readonly DataLoss[]) =>
   losses.map((loss) => `${loss.name}${detailsOf(loss)}`).join(", ");
 
 /**
- * Reports the partitions that reinstalling a known node would erase, unless its entry names them.
- * When a system disk has failed, a data disk can get its device name.
+ * Reports the partitions that a reinstall would erase, and that the node's `eraseData` does not
+ * list. After a system disk has failed, a data disk can get the system disk's device name.
+ *
+ * @param installedGeneration - Zero if the node was never installed. Nothing is reported then.
  */
 export function findUnnamedPartitions(
   { hostname, eraseData = [] }: NodeSpec,

@@ -5,7 +5,8 @@ import { checkKubePrism, checkVirtualIps } from "./removals.ts";
 
 /** Reports the virtual IPs that no control plane node would hold any more. */
 export function checkRemovedVirtualIps({ nodes }: Declared, running: readonly RunningNode[]) {
-  // Workers hold no virtual IP, but a paused worker may still use it as its endpoint.
+  // Pass the workers' active configs too, because a paused worker may still use a virtual IP as its
+  // endpoint.
   return checkVirtualIps(
     running.map(({ observedNode }) => observedNode.active),
     nodes.filter(isControlPlane).map(({ machineConfig }) => machineConfig),

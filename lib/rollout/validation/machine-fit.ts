@@ -147,7 +147,7 @@ function mayEditAddLinks(node: NodeSpec, { active, schematicId }: ConfiguredNode
 
 const isDead = ({ carriers }: LinkUse) => carriers?.length === 0;
 
-/** Whether a config has an address, and the machine lacks each link that would get it. */
+/** Whether the config assigns this address only to links that the machine lacks. */
 function hasNoLink(uses: readonly LinkUse[], address: string): boolean {
   const holders = uses.filter(({ addresses }) => addresses.includes(address));
   return holders.length > 0 && holders.every(isDead);

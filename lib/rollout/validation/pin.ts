@@ -1,13 +1,14 @@
 /**
- * Checks that the machine at a node's address is the one that its entry pins. This catches
- * mistakes. It does not stop an impostor, because a machine can report any identifiers.
+ * Checks that the machine at a node's address has the MAC address, serial number or UUID that the
+ * node's `pin` names in the stack file. This catches mistakes. It does not stop an impostor,
+ * because a machine can report any identifiers.
  */
 import { findPinMismatches } from "../../config/pin.ts";
 import type { FoundMachine, PinnedNode } from "../observe/pin.ts";
 
 const nouns = { mac: "MAC address", serial: "serial number", uuid: "UUID" };
 
-/** Returns the refusal for a machine that was read, and differs from the node's pin. */
+/** Returns an error message if the machine's identifiers were read, and differ from the pin. */
 export function findPinRefusal(
   node: PinnedNode,
   { address = node.address, hardware }: FoundMachine,

@@ -130,7 +130,7 @@ function judgeConfigured(
   const hostname = machine.details?.hostname ?? node.hostname;
   // The machine is another node of this cluster, or the edit renames it.
   if (hostname !== node.hostname) return refuse(describeWrongMachine(node.address, hostname));
-  // A machine that is still installing Talos has only its disks to protect.
+  // For a machine that is still installing Talos, check only that no unlisted data is erased.
   const installation = machine.details?.installation;
   if (installation)
     return block(
@@ -168,7 +168,7 @@ function findConfigRefusals(
   const { active } = machine;
   const declared = node.machineConfig;
   if (active === declared) return [];
-  // Another role changes most of the config, which need not be listed too.
+  // Report a role change alone, because most of the config changes with the role.
   const roleChange = findRoleChange(node, machine);
   if (roleChange.length > 0) return roleChange;
   // Nothing depends on the config of a node that has not joined.

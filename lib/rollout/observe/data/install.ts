@@ -8,9 +8,9 @@ const systemDiskLabels = ["EFI", "BIOS", "BOOT", "META", "STATE"];
 const disposableLabels = ["CRI", "KUBELET", "LOG", "IMAGECACHE"];
 
 /**
- * Returns the labels of the partitions that an installation may erase from this disk with no
- * further consent than the node's `generation`. EPHEMERAL and ETCD are included only on a system
- * disk: on a second disk, they keep their data when the system disk is lost.
+ * Returns the labels of the partitions that an installation may erase from this disk without being
+ * listed in the node's `eraseData`. EPHEMERAL and ETCD are included only on a system disk: on a
+ * second disk, they keep their data when the system disk is lost.
  */
 function coveredLabelsOn(disk: string, { volumes }: InstallDisks): string[] {
   const isSystemDisk = volumes.some(

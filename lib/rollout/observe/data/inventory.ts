@@ -3,8 +3,8 @@
  * The plan uses only install.ts, which covers installations.
  *
  * Everything on a disk is data, unless it is known to be disposable (disposable.ts) or is known to
- * have a healthy copy on a disk that the command leaves alone (volumes.ts). The Kubernetes API can
- * only show that more data is safe to erase, so the list is longer if the API does not answer.
+ * have a healthy copy on a disk that the command leaves alone (volumes.ts). Only the Kubernetes API
+ * knows of such copies, so replicated data is listed too if the API does not answer.
  */
 import pMap from "p-map";
 import type { KubernetesNode } from "../../../clients/kubernetes/types.ts";
@@ -39,7 +39,9 @@ export interface PartitionWipe {
 /** Everything that one command erases. */
 export interface WipeCommand {
   readonly wipes: readonly PartitionWipe[];
-  /** The machines on which Talos is installed, with their addresses in maintenance mode. */
+  /**
+   * The machines on which the command will install Talos, with their maintenance mode addresses.
+   */
   readonly installs?: readonly NodeSpec[];
   /**
    * The declared nodes that stay in the cluster. Set only if the wiped nodes leave a cluster that
@@ -76,12 +78,12 @@ export async function findDataLosses(
     const inventory = { ...command, ...known, context };
     const lossesOn = async (wipe: PartitionWipe) => {
       const paths = await attempt(findErasedContent(inventory, wipe));
-      if (!(paths instanceof RetryableError)) return judge(inventory, wipe, paths);
+      if (!(paths instanceof RetryableError)) return listWipeLosses(inventory, wipe, paths);
       if (context.clock.now() < giveUpAt)
         throw new RetryableError(`${nameOf(wipe.node)}: ${paths.message}`);
       const description = `its files cannot be listed: ${paths.message}`;
       const unread = { hostname: wipe.node.hostname, name: "/var", description };
-      return [unread, ...(await judge(inventory, wipe, []))];
+      return [unread, ...(await listWipeLosses(inventory, wipe, []))];
     };
     const installing = async ({ hostname, address, machineConfig, installDisk }: NodeSpec) =>
       findInstallLosses(
@@ -145,9 +147,9 @@ function fateOf(wipe: PartitionWipe, path: string): "erased" | "locked" | "kept"
   const [partition] = wipe.machine.partitions
     .filter(({ mountPath }) => mountPath && isWithin(path, mountPath))
     .sort((a, b) => (b.mountPath as string).length - (a.mountPath as string).length);
-  const isIt = ({ label }: Partition) => label === (partition?.label ?? "EPHEMERAL");
-  if (wipe.erased.some(isIt)) return "erased";
-  return lockedPartitionsOf(wipe).some(isIt) ? "locked" : "kept";
+  const holdsPath = ({ label }: Partition) => label === (partition?.label ?? "EPHEMERAL");
+  if (wipe.erased.some(holdsPath)) return "erased";
+  return lockedPartitionsOf(wipe).some(holdsPath) ? "locked" : "kept";
 }
 
 const volumesOn = ({ volumes }: Inventory, { node }: PartitionWipe) =>
@@ -178,10 +180,10 @@ async function findErasedContent(inventory: Inventory, wipe: PartitionWipe): Pro
 }
 
 /**
- * Lists a wipe's losses, leaving out data that has enough healthy copies elsewhere: the content at
- * `paths`, the replicas that leave the cluster with the node, and partitions that lose their key.
+ * Lists what a wipe loses: the content at `paths`, the replicas that leave the cluster with the
+ * node, and the partitions that lose their key. Data with enough healthy copies is left out.
  */
-async function judge(
+async function listWipeLosses(
   inventory: Inventory,
   wipe: PartitionWipe,
   paths: readonly string[],
@@ -190,7 +192,7 @@ async function judge(
   const volumes = volumesOn(inventory, wipe);
   const lockedNote = "its only key is erased with STATE";
 
-  const judgePath = async (path: string): Promise<DataLoss[]> => {
+  const lossesAtPath = async (path: string): Promise<DataLoss[]> => {
     const volume = volumes.find((each) => each.path && relate(path, each.path) === "same");
     if (volume && (await hasCopy(inventory, volume))) return [];
     const notes = [
@@ -200,7 +202,7 @@ async function judge(
     ];
     return [{ hostname, name: path, description: notes.filter(Boolean).join("; ") }];
   };
-  const judgeKept = async (volume: Volume): Promise<DataLoss[]> => {
+  const lossesOfLeavingReplica = async (volume: Volume): Promise<DataLoss[]> => {
     const { path, name } = volume;
     if (path && fateOf(wipe, path) !== "kept") return [];
     if (await hasCopy(inventory, volume)) return [];
@@ -213,8 +215,8 @@ async function judge(
   const leaving = inventory.remainingNodes ? volumes.filter(({ replication }) => replication) : [];
   const unmounted = lockedPartitionsOf(wipe).filter(({ mountPath }) => !mountPath);
   return [
-    ...(await pMap(paths, judgePath, { concurrency: 4 })).flat(),
-    ...(await pMap(leaving, judgeKept, { concurrency: 4 })).flat(),
+    ...(await pMap(paths, lossesAtPath, { concurrency: 4 })).flat(),
+    ...(await pMap(leaving, lossesOfLeavingReplica, { concurrency: 4 })).flat(),
     ...unmounted.map(({ label }) => ({ hostname, name: label, description: lockedNote })),
   ];
 }

@@ -103,9 +103,9 @@ export function asAwaited(problem: StorageCondition, timeoutSeconds: number): Aw
 }
 
 /**
- * Lists the problems that have improved between two reports. The size that the user allows cannot
- * show this: a pool that is always undersized can be recovering from a reboot and still be within
- * that size.
+ * Lists the problems that have improved between two reports. A problem that the user allows may
+ * still be recovering: a pool that is always undersized can be rebuilding after a reboot, and stay
+ * within the allowed count.
  */
 export const findRecovering = (earlier: StorageReport, later: StorageReport) =>
   awaitedIn(later).filter((now) =>

@@ -57,8 +57,9 @@ export const longhorn: StorageSystem = {
         message: `no healthy replica of ${abbreviate(faulted.map(volumeName))}`,
         waitPolicy: "no-wait",
       });
-    // List every volume that is not healthy as unknown: a detached volume reports no health, and
-    // rebuilding or faulted volumes are only counted above, not reported individually.
+    // `unknown` lists the volumes that may have a problem without being named in `problems`. A
+    // detached volume reports no health, and rebuilding or faulted volumes have no entry of their
+    // own.
     const unknown = volumes.filter(({ status }) => status?.robustness !== "healthy");
     return { problems, unknown: unknown.map(volumeName) };
   },
@@ -154,7 +155,8 @@ function describeDegraded(
       message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`,
       remaining: bytes,
       waitPolicy: "until-stalled",
-      // Longhorn reports whole percents, and one percent of a large volume takes a while.
+      // Allow this long without progress: Longhorn reports whole percents, and one percent of a
+      // large volume takes a while.
       delaySeconds: 1500,
       mayBeRecovering: true,
     },
@@ -166,7 +168,8 @@ const schedulingFailureOf = (volume: Volume) =>
   volume.status?.conditions?.find(({ type, status }) => type === "Scheduled" && status === "False");
 
 /**
- * Whether a volume's rebuild is running or may still start. The health check waits for rebuilds.
+ * Whether a volume's rebuild is running or may still start. Such a volume does not block a drain
+ * for good, because the storage gate waits for the rebuild first.
  */
 const mayGainReplica = (volume: Volume) =>
   volume.status?.robustness === "degraded" && !schedulingFailureOf(volume);

@@ -220,7 +220,7 @@ describe("transitions", () => {
       { "config-hashes": newHash }, "settled"],
     ["recordImage", settled, recordImage(image), { image: "abc:v1.14.1" }, "settled"],
     ["forgetImage", settled, forgetImage, { image: null }, "settled"],
-    ["recordReinstall drops the old healthBefore", { ...changing, unverified: { ...theirs, healthBefore } },
+    ["recordReinstall drops the old health", { ...changing, unverified: { ...theirs, healthBefore } },
       recordReinstall({ processId: "us", generation: 3, firstConfig: oldConfig }),
       { unverified: { ...begun, runId: undefined }, generation: "3", "config-hashes": oldHash },
       "failed"],
