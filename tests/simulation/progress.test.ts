@@ -381,3 +381,16 @@ test("a node whose upgrade is postponed is not done", async () => {
   sim.wait(120);
   expect((await recordUp(sim)).summary).toMatch(/c1 +skipped.*\n +w1 +skipped/);
 });
+
+test("a node whose reinstall had failed is done only once its repair has ended", async () => {
+  const sim = await smallCluster();
+  sim.wipe("w1");
+  sim.wait(120);
+  sim.stack.node("w1").generation = 2;
+  const fix = sim.inject("installFails", "w1");
+  await sim.up();
+  sim.after("applyConfig w1", fix);
+  const states = (await recordUp(sim)).history.map((progress) => nodeIn(progress, "w1"));
+  const firstDone = states.find((node) => node?.outcome === "done");
+  expect(firstDone?.changes).toContainEqual({ type: "verify" });
+});
