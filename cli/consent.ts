@@ -48,7 +48,11 @@ function describeLosses({ nodes, losses }: WipePlan): string[] {
     return ["No other copy of this data is known to be healthy, so it is lost:", ...lines];
   }
   const erases = nodes.some(({ partitions, installDisk }) => partitions.length > 0 || installDisk);
-  return erases ? ["Everything that is erased is disposable, or has a copy elsewhere."] : [];
+  return erases
+    ? [
+        "Everything that is erased is disposable (such as images and logs), or has a copy elsewhere.",
+      ]
+    : [];
 }
 
 function describeDisks({ partitions, installDisk }: WipePlan["nodes"][number]): string[] {

@@ -47,7 +47,7 @@ export function formatStatus(status: StackStatus): string[] {
 
 function formatLease({ holder, isOverdue }: LeaseHolder): string {
   const note = isOverdue ? " It has not been renewed, so that run may have been interrupted." : "";
-  return `The lease is held by ${holder}.${note}`;
+  return `The lease (the cluster-wide lock) is held by ${holder}.${note}`;
 }
 
 /** For example `Ready, canary`. */

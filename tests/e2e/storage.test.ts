@@ -159,7 +159,7 @@ async function watchAndInterrupt(lab: Lab, storage: SimulatedStorage): Promise<v
       storage.isRebuildPaused = true;
       await Promise.all([
         waitForOutput(run, /TalosNode data-w1 .*awaits storage/),
-        waitForOutput(watcher, /The lease is held by \S+, working on data-w1/),
+        waitForOutput(watcher, /The lease .* is held by \S+, working on data-w1/),
       ]);
       storage.isRebuildPaused = false;
     },

@@ -82,7 +82,7 @@ const baselineSchema = z.object({
 /** The record of one rollout, which may take several runs. */
 export type Baseline = Readonly<z.infer<typeof baselineSchema>>;
 
-/** A baseline without any known faults. It records no change, so the next run replaces it. */
+/** A baseline without any known faults. The next comparison takes a new baseline. */
 export const emptyBaseline: Baseline = {
   joined: [],
   faults: [],

@@ -44,7 +44,7 @@ export function readHealthChecks(
 }
 
 /**
- * Reads a check's objects without the client's usual cleaning of strings, because the check's
+ * Reads a check's objects without removing line breaks from their strings, because the check's
  * expression may compare any string in them.
  *
  * @throws {RetryableError} If the kind or the named object does not exist, or a request fails.
