@@ -123,10 +123,20 @@ test.each([
   expect(found.map(({ subject }) => subject.part)).toEqual(expected);
 });
 
-test.each([true, false])("an ineffective setting (final: %s) hides Talos's error", (final) => {
-  const found = osSettingCondition(node, { id: "volume data", error: "key hunter2", isPermanent });
-  expect([found.message, !!found.isPermanent]).toEqual(["volume data has no effect", final]);
-});
+test.each([true, false])(
+  "an ineffective setting (isPermanent: %s) hides Talos's error",
+  (isPermanent) => {
+    const found = osSettingCondition(node, {
+      id: "volume data",
+      error: "key hunter2",
+      isPermanent,
+    });
+    expect([found.message, !!found.isPermanent]).toEqual([
+      "volume data has no effect",
+      isPermanent,
+    ]);
+  },
+);
 
 const configWith = (version: string) =>
   `version: v1alpha1\nmachine:\n  kubelet:\n    image: ghcr.io/siderolabs/kubelet:${version}\n`;
