@@ -16,7 +16,8 @@ export function removeStorageObjects({ api, context }: LabConnection): Promise<v
       for (const { metadata } of await listItems<StorageObject>(api, `${prefix}/${healthFrom}`)) {
         const path = `${prefix}/namespaces/${metadata.namespace}/${healthFrom}/${metadata.name}`;
         await api.request(path, { method: "PATCH", body: { metadata: { finalizers: null } } });
-        await api.request(path, { method: "DELETE" });
+        // Keep the workloads that the object owns, or the rollout would see them disappear.
+        await api.request(`${path}?propagationPolicy=Orphan`, { method: "DELETE" });
       }
     }
   });
