@@ -238,7 +238,8 @@ export function ownerOf(pod: Pod): string {
   const suffix = `-${labels?.["pod-template-hash"]}`;
   return kind === "ReplicaSet" && name.endsWith(suffix)
     ? `Deployment/${namespace}/${name.slice(0, -suffix.length)}`
-    : `${kind}/${namespace}/${name}`;
+    : // A pod's creator chooses the kind, in which a slash would fake another namespace.
+      `${kind?.replaceAll("/", "-")}/${namespace}/${name}`;
 }
 
 /**

@@ -492,6 +492,10 @@ describe("after the upgrade of w1, but not of w2", () => {
       expect(names.every(isName)).toBe(true);
     });
 
+    test("cannot put another namespace into that name", () => {
+      expect(regressionsWith("X/kube-system").map(nameOfFault)).toEqual(["controller/apps/shop=1"]);
+    });
+
     test.each([
       ["runs to completion", "Workflow", { restartPolicy: "Never" }],
       ["is a static pod", "Node", {}],
