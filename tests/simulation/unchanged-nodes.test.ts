@@ -70,6 +70,17 @@ describe("an upgrade that breaks a driver halts at the first node", () => {
   });
 });
 
+test("without workers, a kubelet that breaks an updated driver halts at the first node", async () => {
+  const { sim, workloads } = await ordinaryCluster();
+  const failsOn = ({ active }: Machine) => active?.kubeletVersion === "v1.35.2";
+  const csi = workloads.add("DaemonSet", "csi", { failsOn });
+  sim.wait(7200);
+  sim.stack.kubernetesVersion = "v1.35.2";
+  sim.after("applyConfig c1", () => csi.version++);
+  expect(oneRunNamesOf(await sim.up())).toEqual(["daemonset/apps/csi=1"]);
+  expect(workloads.readyCountOf(csi)).toBe(2);
+});
+
 test("an agent that is killed every two minutes on upgraded nodes halts by the third of six", async () => {
   const { sim, workloads } = await sixNodes();
   workloads.add("DaemonSet", "leaky", { crashes: { on: isUpgraded, afterSeconds: 120 } });

@@ -125,7 +125,11 @@ function findNewFaults(
 /** Applies the three rules for workloads at the top of this file. */
 function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
   const changed = changedNodes(baseline);
-  const unchanged = comparedNodes(baseline, health).filter((node) => !changed.includes(node));
+  // A Kubernetes upgrade leaves the kubelets alone, so pods that work after it still show that
+  // their revision is sound. Without this, a cluster without workers would have no unchanged node.
+  const unchanged = comparedNodes(baseline, health).filter((node) =>
+    baseline.changes.every(({ hostname, kind }) => hostname !== node || kind === "kubernetes"),
+  );
   return comparedWorkloads(baseline, health).filter((workload) => {
     const before = baseline.workloads[workloadIdOf(workload)];
     if (!isWorse(before, workload)) return false;
