@@ -118,6 +118,13 @@ describe("a GPU that is advertised again", () => {
     await expectOneRun(await withSlowGpu(240));
   });
 
+  test("after 12 minutes is first given more time", async () => {
+    const sim = await withSlowGpu(720);
+    declareUpgrade(sim);
+    expect((await sim.up()).nextSteps[0]).toEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
+    await converge(sim);
+  });
+
   test("after 12 minutes needs one line, which does not cover a lost disk", async () => {
     const sim = await withSlowGpu(720);
     declareUpgrade(sim);

@@ -3,7 +3,9 @@ import { describe, expect, test } from "vitest";
 import { declareUpgrade, ordinaryCluster } from "./everyday.ts";
 import { converge, disruptionsOf, expectSuccess, previewText, rewriteTalos } from "./helpers.ts";
 import { backupCheck } from "./model/addons.ts";
+import type { Machine } from "./model/machine.ts";
 import { brokenReleases } from "./model/machine-config.ts";
+import type { AppOptions } from "./model/workloads.ts";
 import { actionsOf, codesOf } from "./stops.ts";
 
 test.each([
@@ -31,6 +33,36 @@ test("after a reboot has lost a data disk, allowing that comes last, with its ri
     expect(run.error).toContain("can cost every other node that disk too");
   }
   expect(sim.cluster.machines.filter(({ hasDataDisk }) => !hasDataDisk)).toHaveLength(1);
+});
+
+test("a registry's outage that outlasts the verification of an upgrade only needs another run", async () => {
+  const { sim } = await ordinaryCluster();
+  declareUpgrade(sim);
+  sim.after("upgrade c1", () => sim.injectFor(900, "pullFails", "c1"));
+  const run = await sim.up();
+  expect([codesOf(run), actionsOf(run)[0]]).toEqual([["verification-failed"], "wait"]);
+  await converge(sim);
+});
+
+describe("a halt beside a node that was cordoned on purpose", () => {
+  const isUpgraded = ({ image }: Machine) => image.talosVersion === "v1.14.2";
+
+  async function adviceFor(kind: string, options: AppOptions) {
+    const { sim, workloads } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+    sim.cordonByHand("w1");
+    workloads.add(kind, "app", options);
+    declareUpgrade(sim);
+    return actionsOf(await sim.up());
+  }
+
+  test("does not advise uncordoning for a pod that crashes", async () => {
+    expect(await adviceFor("DaemonSet", { failsOn: isUpgraded })).toEqual(["go-back", "allow"]);
+  });
+
+  test("advises uncordoning for a pod that fits on no other node", async () => {
+    const hasDevice = (machine: Machine) => machine.hostname === "w1";
+    expect(await adviceFor("Deployment", { on: ["w1"], hasDevice })).toContain("uncordon");
+  });
 });
 
 test("a node that comes back in maintenance mode is power-cycled before it is erased", async () => {

@@ -8,7 +8,7 @@ import { reportUncordoned } from "../gates/drain.ts";
 import { withGates } from "../gates/gates.ts";
 import { quoteFault } from "../health/facts.ts";
 import { allowFaults } from "../health/faults.ts";
-import { findFaults } from "../health/verification.ts";
+import { findFaults, mayClearByItself } from "../health/verification.ts";
 import type { Condition } from "../model/conditions.ts";
 import { failing, isEssential, UnmetError, unmet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
@@ -208,6 +208,11 @@ function stepsForFaults(
   { hostname }: NodeRef,
   faults: readonly Condition[],
 ): NextStep[] {
+  if (faults.length > 0 && faults.every(mayClearByItself))
+    return [
+      { action: "wait", limit: "phoebe:nodeTimeout" },
+      ...allowFaults(faults, overrides.allow),
+    ];
   if (!faults.some(isEssential)) return allowFaults(faults, overrides.allow);
   const hasBrokenEtcd = faults.some(({ subject }) => subject.part === "etcd");
   return hasBrokenEtcd

@@ -96,9 +96,12 @@ export async function haltError(
     ({ startingSince = -Infinity }) =>
       context.clock.now() - startingSince < 2 * context.cluster.nodeTimeoutSeconds,
   );
+  const needsRoom = stalled.some(
+    (each) => each.subject.kind === "storage" || each.hasUnscheduledPod,
+  );
   const steps: (NextStep | false)[] = [
     // An unverified node is cordoned on purpose.
-    ...(unverified.length > 0 ? [] : uncordonSteps(kubeNodes)),
+    ...(needsRoom && unverified.length === 0 ? uncordonSteps(kubeNodes) : []),
     ...(hasGoneBack ? [repairAfterRevert] : stepsAgainst(stalled, goBack)),
     areStarting && { action: "wait", limit: "phoebe:nodeTimeout" },
     affected.length > 0 && { action: "pause", hostnames: affected.map(({ hostname }) => hostname) },

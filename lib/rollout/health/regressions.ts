@@ -25,11 +25,12 @@
  *
  * - A workload has the same revision, newly fails on changed nodes only, and can pull its image.
  * - A changed node, or its part of the control plane, has a fault.
- * - Storage or etcd as a whole has a fault, and no unchanged node has broken. A broken node would
- *   explain the fault.
+ * - Storage or etcd as a whole has a fault, and no unchanged node has broken or stopped answering.
+ *   Such a node would explain the fault.
  *
  * Otherwise the first advice is to wait or repair, because undoing the rollout costs reboots and
- * may not help.
+ * may not help. In both cases, the error (gates/halt-error.ts) puts two cheaper steps first where
+ * they apply: more time for pods that are still starting, and uncordoning a node to make room.
  */
 
 import { type Baseline, isReverted, type KnownWorkload } from "../model/baseline.ts";
@@ -68,6 +69,8 @@ export interface Regression extends Condition {
   readonly remaining?: number;
   /** For a workload whose unavailable pods are all starting: when the first of them began. */
   readonly startingSince?: number;
+  /** For a workload: whether one of its pods is waiting for a node. */
+  readonly hasUnscheduledPod?: boolean;
 }
 
 /** Selects the first advice. It is "go back" if the rollout has probably caused any regression. */
@@ -115,9 +118,9 @@ function findNewFaults(
     const hostname = hostnameIn(subject);
     return hostname !== undefined && !touched.includes(hostname);
   };
-  const hasUnchangedBroken = faults.some((fault) => isOnUnchanged(fault) && isEssential(fault));
+  const isUnchangedDown = faults.some((fault) => isOnUnchanged(fault) && isEssential(fault));
   return faults.map((fault) => {
-    const hasOtherCause = hostnameIn(fault.subject) ? isOnUnchanged(fault) : hasUnchangedBroken;
+    const hasOtherCause = hostnameIn(fault.subject) ? isOnUnchanged(fault) : isUnchangedDown;
     return { ...fault, firstAdvice: hasOtherCause ? "wait or repair" : "go back" };
   });
 }
@@ -193,6 +196,7 @@ function asRegression(baseline: Baseline, workload: Workload): Regression {
     hostnames: down.flatMap(({ hostname }) => hostname ?? []),
     remaining: Math.max(0, workload.unavailable - ready.length),
     startingSince: areStarting ? Math.min(...starts) : undefined,
+    hasUnscheduledPod: down.some(({ state }) => state === "unscheduled"),
   };
 }
 
@@ -201,8 +205,8 @@ export type Damage = Regression & { readonly hostnames: readonly string[] };
 
 /**
  * Finds the regressions that can be blamed on the rollout without waiting: workloads whose pods
- * have failed on a changed node. Unverified and broken nodes are left out, because their own faults
- * are reported instead.
+ * have failed on a changed node. Nodes that are unverified, broken or silent are left out, because
+ * their own faults are reported instead.
  *
  * @param options.startSeconds - How long a pod may take to start.
  */

@@ -92,3 +92,12 @@ const isOrdinaryWhenNew = ({ subject, type, reason }: Condition) =>
   reason === "Unconfigured" ||
   (type === "PodStarts" && reason === "Refused") ||
   (type === "EndpointAnswers" && reason !== "VirtualIpDown");
+
+/**
+ * Whether a fault can end without a repair. A registry or a time server may have an outage, and a
+ * device plugin may be slow to advertise its resource. A missing disk does not come back.
+ */
+export const mayClearByItself = ({ type, subject }: KnownFault) =>
+  type === "ImagePulls" ||
+  type === "TimeServerAnswers" ||
+  (type === "HardwarePresent" && !subject.part?.startsWith("disk/"));
