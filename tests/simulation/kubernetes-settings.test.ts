@@ -70,6 +70,16 @@ test.each([1, 3])(
   },
 );
 
+test("the repair of the only API server says that kube-proxy needs another run", async () => {
+  const sim = await upgradingCluster(1);
+  await sim.up();
+  sim.stack.revert(dropped);
+  expect((await converge(sim)).planText).toMatch(/kube-proxy.*pulumi up again/);
+  expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");
+  await converge(sim);
+  expect(sim.cluster.kubeProxyVersion).toBe("v1.36.0");
+});
+
 test("the rerun after a kill gives the old version no new gate", async () => {
   const sim = await upgradingCluster();
   sim.stack.patch(replaced);

@@ -1,12 +1,23 @@
 /** Plans the upgrade of the control plane's components and of kube-proxy. */
 
+import { deploysKubeProxy } from "../../machine-config/addons.ts";
 import { bootstrapManifests } from "../../machine-config/bootstrap-manifests.ts";
+import { versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
 import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
 import { type Declared, isControlPlane } from "../model/declared.ts";
 import type { PlannedKubernetesUpgrade, Problem } from "../model/plan.ts";
 import type { Observed } from "../observe/observe.ts";
 import { runningKubernetesVersions, runningNodes } from "../observe/running.ts";
 import { allowDowngrade, mayDowngrade } from "../validation/downgrade.ts";
+
+const unreadKubeProxy =
+  "kube-proxy's version cannot be read while the API is down. If this run repairs the API, run " +
+  "pulumi up again to finish the Kubernetes upgrade";
+
+/** Whether an upgrade may have stopped before kube-proxy, which precedes the kubelets. */
+const mayHaveOldKubeProxy = (config: string, version: string) =>
+  deploysKubeProxy(documentsIn(config)) && versionIn(config, "kubelet") !== version;
 
 /** Returns the upgrade that the cluster needs, if any, or warnings that say why there is none. */
 export function planKubernetesUpgrade(
@@ -29,7 +40,9 @@ export function planKubernetesUpgrade(
   const outdated = runningKubernetesVersions(nodes, observed).find((version) => version !== to);
   if (outdated) return { upgrade: upgradeFrom(outdated), warnings: [] };
 
-  const { kubeProxy } = observed;
+  const { api, kubeProxy } = observed;
+  const isMidway = members.some(({ observedNode }) => mayHaveOldKubeProxy(observedNode.active, to));
+  if (api.state === "down" && isMidway) return { warnings: [unreadKubeProxy] };
   if (kubeProxy?.state === "unknown")
     return { warnings: [`kube-proxy's version is unknown (${kubeProxy.reason}), so it is kept`] };
   if (!kubeProxy || kubeProxy.version === to) return { warnings: [] };
