@@ -203,8 +203,8 @@ export const helmProgram = () => programOf(helmHelper());
 
 /**
  * The Helm CLI, which pulls charts and installs the releases that Flux later takes over. The lab
- * uses Helm 3, which shares its code with {@link helmHelper}. Only the tests need Helm 4.
- * Its module is in `lab/go.work`, so that its build reuses most of the others' packages.
+ * uses Helm 3, which shares its code with {@link helmHelper}. Users and their jobs get Helm 4.
+ * Helm 4's module is in `lab/go.work`, so that its build reuses most of the others' packages.
  */
 export function helmCli(major: 3 | 4 = 3): Tool {
   const module = major === 3 ? "tools/helm" : "tools/helm-4";

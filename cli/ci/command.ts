@@ -61,7 +61,7 @@ export async function installTools(folder: string): Promise<void> {
   const tools = [
     talosctl(newestTalosVersion(projectRoot)),
     kubectl(newestKubernetesVersion()),
-    helmCli(),
+    helmCli(4),
     sops(),
   ];
   assertNoCommittedLinkIn(folder);

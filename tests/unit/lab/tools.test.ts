@@ -21,7 +21,9 @@ async function loadWithMirror(checksum = sha256(executable)) {
 
   const archive = execFileSync("tar", ["-cz", "-C", folder, "release"]);
   const archiveName = `etcd-${tools.etcd().version}-linux-${tools.arch}.tar.gz`;
+  const requested: string[] = [];
   const server = createServer(({ url = "" }, response) => {
+    requested.push(url);
     if (url.endsWith("SHA256SUMS"))
       return response.end(`${sha256("")}  other.tar.gz\n${sha256(archive)}  ${archiveName}\n`);
     if (url.endsWith(".sha256sum")) return response.end(sha256(archive));
@@ -29,7 +31,7 @@ async function loadWithMirror(checksum = sha256(executable)) {
     return response.end(url.endsWith(".tar.gz") ? archive : executable);
   });
   vi.stubEnv("LAB_PUBLISHERS", `http://127.0.0.1:${await listen(server)}`);
-  return { ...tools, ...(await import("../../../lab/install-tools.ts")) };
+  return { requested, ...tools, ...(await import("../../../lab/install-tools.ts")) };
 }
 
 test("extracts an archive", async () => {
@@ -96,4 +98,11 @@ test("phoebe ci tools installs each tool under its plain name, outside the cache
   for (const name of ["talosctl", "kubectl", "helm", "sops"])
     expect(existsSync(join(folder, name))).toBe(true);
   expect(existsSync(toolCache)).toBe(false);
+});
+
+test("phoebe ci tools installs Helm 4, so that Flux's takeover of a release restarts nothing", async () => {
+  const { requested } = await loadWithMirror();
+  const { installTools } = await import("../../../cli/ci/command.ts");
+  await installTools(project());
+  expect(requested.join()).toContain("/helm-v4.");
 });
