@@ -60,6 +60,7 @@ jobs:
         env:
           STACK: ${{ vars.PREVIEW_STACK }}
           PHOEBE_ALLOWED_SECRETS_COMMAND: ${{ vars.PREVIEW_SECRETS_COMMAND }}
+          GITHUB_TOKEN: ${{ github.token }} # Pulumi downloads the Talos plugin from GitHub's API.
           PULUMI_BACKEND_URL: ${{ vars.PULUMI_BACKEND_URL }}
           PULUMI_ACCESS_TOKEN: ${{ secrets.PULUMI_ACCESS_TOKEN }}
           PULUMI_CONFIG_PASSPHRASE: ${{ secrets.PULUMI_CONFIG_PASSPHRASE }}

@@ -43,14 +43,17 @@ jobs:
       - run: npx --offline phoebe ci tools "$RUNNER_TEMP/tools" >> "$GITHUB_PATH"
       - id: merged
         if: github.event_name == 'push'
-        run: npx --offline phoebe ci merged "$RUNNER_TEMP/results" --workflow "$PREVIEW_WORKFLOW" >> "$GITHUB_OUTPUT"
+        run: npx --offline phoebe ci merged "$RUNNER_TEMP/results" --workflow "$WORKFLOW" >> "$GITHUB_OUTPUT"
         env:
+          # Only a preview of the same stack has a plan for this job.
+          WORKFLOW: ${{ vars.PREVIEW_STACK == vars.UPGRADE_STACK && env.PREVIEW_WORKFLOW || '' }}
           GITHUB_TOKEN: ${{ github.token }}
       - run: npx --offline phoebe ci up "$RUNNER_TEMP/results" --stack "$STACK" --snapshots "$SNAPSHOTS"
         env:
           STACK: ${{ vars.UPGRADE_STACK }}
           SNAPSHOTS: ${{ vars.UPGRADE_SNAPSHOTS }}
-          PHOEBE_PLAN: ${{ vars.PREVIEW_STACK == vars.UPGRADE_STACK && steps.merged.outputs.plan || '' }}
+          PHOEBE_PLAN: ${{ steps.merged.outputs.plan }}
+          GITHUB_TOKEN: ${{ github.token }} # Pulumi downloads the Talos plugin from GitHub's API.
           PULUMI_BACKEND_URL: ${{ vars.PULUMI_BACKEND_URL }}
           PULUMI_ACCESS_TOKEN: ${{ secrets.PULUMI_ACCESS_TOKEN }}
           PULUMI_CONFIG_PASSPHRASE: ${{ secrets.PULUMI_CONFIG_PASSPHRASE }}

@@ -66,7 +66,7 @@ export function defineCi(program: PhoebeCommand): void {
   ci.command("merged")
     .description("find the merged pull request on GitHub, and download its saved plan")
     .argument(...resultsArgument)
-    .requiredOption("--workflow <file>", "the workflow that has previewed the pull request")
+    .option("--workflow <file>", "the workflow whose preview has saved the plan (default: no plan)")
     .example("phoebe ci merged /tmp/results --workflow phoebe.yaml")
     .runs(async () => (await loadUp()).merged);
   ci.command("up")

@@ -36,7 +36,7 @@ interface Outcome {
  * Finds the pull request that last changed the project, and downloads its saved plan. It prints
  * `pull-request=<number>` and `plan=<file>` for `$GITHUB_OUTPUT`, each only if there is one.
  */
-export async function merged(resultsFolder: string, options: { workflow: string }): Promise<void> {
+export async function merged(resultsFolder: string, options: { workflow?: string }): Promise<void> {
   prepare(resultsFolder);
   try {
     await findPlan(resultsFolder, options.workflow);
@@ -50,13 +50,13 @@ export async function merged(resultsFolder: string, options: { workflow: string 
   }
 }
 
-async function findPlan(resultsFolder: string, workflow: string): Promise<void> {
+async function findPlan(resultsFolder: string, workflow: string | undefined): Promise<void> {
   const repository = currentRepository();
   const pull = await findMergedPullRequest(repository, lastCommitIn(projectRoot));
   if (!pull) return;
   console.log(`pull-request=${pull.number}`);
 
-  const plan = await downloadPlan(repository, pull, workflow);
+  const plan = workflow && (await downloadPlan(repository, pull, workflow));
   if (!plan) return;
   const file = resolve(resultsFolder, "plan.json");
   writeFileSync(file, plan);

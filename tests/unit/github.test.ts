@@ -42,6 +42,14 @@ test.each(steps.flatMap(({ run }) => run ?? []))("bash parses: %s", async (run) 
   await execa("bash", ["-n"], { input: run.replaceAll(/\$\{\{.*?\}\}/g, "x") });
 });
 
+test.each(["check", "preview", "up"])(
+  "phoebe ci %s gets a token, because GitHub limits anonymous downloads of the Talos plugin",
+  (command) => {
+    const step = steps.find(({ run }) => run?.includes(`phoebe ci ${command} `));
+    expect(step?.env).toHaveProperty("GITHUB_TOKEN");
+  },
+);
+
 describe("a job that holds credentials", () => {
   const jobsWithSecrets = jobs.filter((job) => JSON.stringify(job).includes("secrets."));
 
@@ -132,6 +140,11 @@ describe("the upgrade after a merge", () => {
   test("gives pulumi up the plan that it has downloaded", () => {
     const download = stepsOfJob.find(({ run }) => run?.includes("phoebe ci merged"));
     expect(stepsOfJob[upIndex]?.env?.PHOEBE_PLAN).toContain(`steps.${download?.id}.outputs.plan`);
+  });
+
+  test("asks for a plan only if pull requests preview the same stack", () => {
+    const download = stepsOfJob.find(({ run }) => run?.includes('--workflow "$WORKFLOW"'));
+    expect(download?.env?.WORKFLOW).toContain("vars.PREVIEW_STACK == vars.UPGRADE_STACK &&");
   });
 
   test("keeps the snapshots and reports, even if the job has failed or was cancelled", () => {

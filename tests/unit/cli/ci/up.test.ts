@@ -184,9 +184,9 @@ describe("ci merged", () => {
     "actions/artifacts/21/zip": zipOf({ "plan.json": "a fork's plan" }),
   };
 
-  async function merged(changes: Record<string, unknown>) {
+  async function merged(changes: Record<string, unknown>, workflow = "phoebe.yaml") {
     const { run } = await onGitHub({ ...previewed, ...changes });
-    const { stdout, stderr, exitCode } = await run("ci", "merged", "o", "--workflow=phoebe.yaml");
+    const { stdout, stderr, exitCode } = await run("ci", "merged", "o", "--workflow", workflow);
     const outputs = stdout.replace(/(?<=^plan=).*/m, (file) => readFileSync(file, "utf8"));
     return { outputs, stderr, exitCode, report: () => run("ci", "report", "o") };
   }
@@ -238,6 +238,11 @@ describe("ci merged", () => {
     ],
   ])("%s", async (_, changes, outputs) => {
     expect(await merged(changes)).toMatchObject({ outputs, exitCode: 0 });
+  });
+
+  test("finds the pull request in a repository that previews nothing", async () => {
+    const result = await merged({ [runs]: undefined }, "");
+    expect(result).toMatchObject({ outputs: withoutPlan, exitCode: 0 });
   });
 
   test.each([
