@@ -1,6 +1,6 @@
 /** Runs the clients in a process that has the traits of macOS: no /proc, and its /dev/fd. */
 import { once } from "node:events";
-import { readdirSync, readFileSync, statSync } from "node:fs";
+import { readdirSync, readFileSync, statSync, symlinkSync } from "node:fs";
 import { createSecureServer } from "node:http2";
 import { join } from "node:path";
 import { execa } from "execa";
@@ -95,6 +95,20 @@ describe("credentials", () => {
     expect(temporaryFiles()).toEqual([]);
   });
 
+  test("reach a kubectl that opens them twice", async () => {
+    const { run } = computer({
+      kubectl: ['cat <&3 | reader "$@" 3<&0'],
+      reader: [
+        'file=$(echo "$@" | sed "s/.*--kubeconfig=//; s/ .*//")',
+        'grep -q a2V5 "$file" && grep -q a2V5 "$file"',
+      ],
+    });
+    const { stderr } = await run(`
+      const { Kubernetes } = ${load("lib/clients/kubernetes/client.ts")};
+      await new Kubernetes("127.77.0.5", { ca: "", crt: "", key: "a2V5" }).drain("w1", 10);`);
+    expect(stderr).toBe("");
+  });
+
   const runReader = (text: string) => `
     const { runProgram } = ${load("lib/clients/process.ts")};
     const options = { inputs: ["", ${text}], reopensInput: true };
@@ -129,6 +143,19 @@ describe("processes", () => {
     const { stdout: id } = await bootedAs("A").run(`console.log((${system}).currentProcess().id)`);
     const check = `console.log((${system}).currentProcess().hasExited("${id}"))`;
     expect((await bootedAs(boot).run(check)).stdout).toBe(expected);
+  });
+
+  test("the program finds the same Pulumi process in a preview and in its update", async () => {
+    const { root, args, options } = computer({ up: ["echo $$", '"$@"', '"$@"', "true"] });
+    symlinkSync("/bin/bash", join(root, "pulumi"));
+    const program = `
+      const { findPulumiProcess } = ${load("lib/clients/pulumi-process.ts")};
+      console.log(JSON.stringify(findPulumiProcess()));`;
+    const { stdout } = await execa("./pulumi", ["up", process.execPath, ...args(program)], options);
+    const [pid, preview, update] = stdout.split("\n").map((line) => JSON.parse(line));
+    const startTime = expect.stringMatching(/^\w+$/);
+    expect(preview).toMatchObject({ pid, subcommand: "up", startTime });
+    expect(update).toEqual(preview);
   });
 
   test("a step notices that Pulumi has exited, and starts ps only once", async () => {
