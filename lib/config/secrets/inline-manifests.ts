@@ -1,15 +1,5 @@
 /** Locates the secret values in an inline manifest, so that the rest of it can stay in git. */
-import {
-  isMap,
-  isNode,
-  isPair,
-  isScalar,
-  isSeq,
-  parseAllDocuments,
-  type Scalar,
-  visit,
-  type YAMLMap,
-} from "yaml";
+import { isMap, isPair, isScalar, isSeq, parseAllDocuments, type Scalar, visit } from "yaml";
 import { seemsToContainSecret } from "./detection.ts";
 import { replaceEmbeddedReferences } from "./references.ts";
 
@@ -29,8 +19,8 @@ const variable = "$(reference)";
 
 /**
  * Returns the values of a manifest's Secrets, and any other value that seems to be a secret, in the
- * order of the text. Undefined if the manifest is not valid YAML, if a Secret has an entry that is
- * commented out, or if there is an alias, through which a Secret could take its value from anywhere.
+ * order of the text. Undefined if the manifest is not valid YAML, or if there is an alias, through
+ * which a Secret could take its value from anywhere.
  */
 export function findSecretSpans(
   text: string,
@@ -38,15 +28,11 @@ export function findSecretSpans(
 ): Span[] | undefined {
   const spans: Span[] = [];
   let hasAlias = false;
-  let hasCommentedEntry = false;
   for (const document of parseAllDocuments(text, { logLevel: "silent" })) {
     if (document.errors.length > 0) return undefined;
     visit(document, {
       Alias() {
         hasAlias = true;
-      },
-      Map(_, map, ancestors) {
-        if (isSecretData(ancestors) && seemsToHaveCommentedEntry(map)) hasCommentedEntry = true;
       },
       Scalar(position, scalar, ancestors) {
         if (position === "key" || scalar.value === null || scalar.value === "") return;
@@ -59,16 +45,49 @@ export function findSecretSpans(
       },
     });
   }
-  return hasAlias || hasCommentedEntry ? undefined : spans;
+  return hasAlias ? undefined : spans;
 }
 
-/** Whether a comment in a mapping has the form `key: value`. */
-const seemsToHaveCommentedEntry = (map: YAMLMap) =>
-  [map, ...map.items.flatMap(({ key, value }) => [key, value])]
-    .filter(isNode)
-    .some(({ commentBefore = "", comment = "" }) =>
-      /^[ #]*[\w.-]+: +\S+ *$/m.test(`${commentBefore}\n${comment}`),
-    );
+/** Matches a comment and the lines of comments below it, except the file name that Helm prints. */
+const commentLines = /(?<=(?:^|\s)#)(?! Source: \S+$).*(?:\s*\n[ \t]*#.*)*/gm;
+
+/**
+ * Returns the comments that seem to hold a secret, and all comments of a Secret, where people note
+ * an old or a decoded value.
+ *
+ * @param values - The result of {@link findSecretSpans}.
+ */
+export function findSecretComments(text: string, values: readonly Span[]): Span[] {
+  const documents = parseAllDocuments(text, { logLevel: "silent" });
+  // A "#" within quotes or within a secret value starts no comment.
+  const characters = text.split("");
+  for (const { start, end } of values) characters.fill("x", start, end);
+  for (const document of documents) {
+    visit(document, {
+      Scalar(_, { type, range }) {
+        if (range && type?.startsWith("QUOTE")) characters.fill("x", range[0], range[1]);
+      },
+    });
+  }
+
+  const masked = characters.join("");
+  return documents.flatMap((document, index) => {
+    const offset = index === 0 ? 0 : document.range[0];
+    const source = masked.slice(offset, documents[index + 1]?.range[0]);
+    const hasSecret =
+      document.get("kind") === "Secret" ||
+      values.some(
+        ({ start, isInSecret }) => isInSecret && start >= offset && start < offset + source.length,
+      );
+    return [...source.matchAll(commentLines)].flatMap(({ 0: lines, index: position }) => {
+      const content = lines.replace(/^[ \t]*#+/gm, "");
+      if (!/\w/.test(content) || !(hasSecret || seemsToContainSecret(content))) return [];
+      const [start, value] = [offset + position + lines.search(/\S/), lines.trim()];
+      const name = `${document.getIn(["metadata", "name"])}.comment`;
+      return { start, end: start + value.length, value, name, isInSecret: false };
+    });
+  });
+}
 
 /** A shorter value, such as `kube-system`, may occur elsewhere in a manifest by coincidence. */
 const minCopyLength = 12;
@@ -127,15 +146,16 @@ export function replaceSpans(
   return parts.join("") + text.slice(spans.at(-1)?.end ?? 0);
 }
 
-/** Whether a manifest has a secret that is no value, and so in no span, as in a comment. */
-export function hasSecretOutside(text: string, spans: readonly Span[]): boolean {
-  const comments = replaceSpans(text, spans, () => variable).match(/(?<=^|\s)#.*/g) ?? [];
-  return seemsToContainSecret(comments.map((line) => line.replace(/^#+/, "")).join("\n"));
-}
+/** Whether a comment has the form `key: value`. */
+const isCommentedEntry = (comment: string) => /^[ #]*[\w.-]+: +\S+ *$/m.test(comment);
 
-/** Whether a file or manifest with embedded references also has a secret in plain text. */
-export function hasSecretBesideReferences(text: string): boolean {
+/** Whether a file or manifest has a secret in plain text. An embedded reference is none. */
+export function hasPlainSecret(text: string): boolean {
   const masked = replaceEmbeddedReferences(text, () => variable);
-  const spans = /\bkind"?:/.test(masked) ? findSecretSpans(masked, () => false) : undefined;
-  return spans ? spans.some(({ value }) => value !== variable) : seemsToContainSecret(masked);
+  const values = /\bkind"?:/.test(masked) ? findSecretSpans(masked, () => false) : undefined;
+  if (!values) return seemsToContainSecret(masked);
+  if (values.some(({ value }) => value !== variable)) return true;
+  return findSecretComments(masked, values).some(
+    ({ value }) => isCommentedEntry(value) || seemsToContainSecret(value),
+  );
 }

@@ -6,7 +6,7 @@ import { type Scalar, scalarsIn } from "../../util/yaml.ts";
 import { kindOf, listAt, locate, mappingAt, type SourceDocument } from "../apps/documents.ts";
 import type { DeclaredSchematic } from "../machines/schematic.ts";
 import { seemsToContainSecret } from "./detection.ts";
-import { hasSecretBesideReferences } from "./inline-manifests.ts";
+import { hasPlainSecret } from "./inline-manifests.ts";
 import { isPlaceholder } from "./placeholders.ts";
 import { findCommitRisk } from "./plaintext-files.ts";
 import { embeddedReferencesIn, isReference, locationOf, secretName } from "./references.ts";
@@ -29,13 +29,13 @@ export function plainSecretsIn(file: string, text: string): Problem[] {
 
 function looksSecret({ value, path, isKey }: Scalar): boolean {
   if (isKey || !value || isReference(value) || isPlaceholder(value)) return false;
-  if (embeddedReferencesIn(value).length > 0) return hasSecretBesideReferences(value);
+  if (embeddedReferencesIn(value).length > 0) return hasPlainSecret(value);
   const key = path.split(".").at(-1) ?? "";
   if (alwaysSecret.test(key) || isSecretSetting(key, value)) return true;
   // Environment lists have entries such as TOKEN=abc.
   const [, variable, content = ""] = /^(\w+)=(.+)$/.exec(value) ?? [];
   if (variable && secretName.test(variable)) return isSecretSetting(variable, content);
-  return seemsToContainSecret(value);
+  return hasPlainSecret(value);
 }
 
 const isSecretSetting = (name: string, value: string) =>

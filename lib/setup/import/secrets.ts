@@ -3,8 +3,8 @@
 import { seemsToContainSecret } from "../../config/secrets/detection.ts";
 import {
   copyableValuesOf,
+  findSecretComments,
   findSecretSpans,
-  hasSecretOutside,
   replaceSpans,
 } from "../../config/secrets/inline-manifests.ts";
 import { isMisplacedSecret, isPlaceholder } from "../../config/secrets/placeholders.ts";
@@ -95,10 +95,12 @@ export class SecretExtractor {
     const copyable = copyableValuesOf(findSecretSpans(text, () => false) ?? []);
     const hasSecret = (part: string) =>
       this.#hasKnownSecret(part) || copyable.some((value) => part.includes(value));
-    const spans = findSecretSpans(text, hasSecret);
-    if (!spans || text.includes("op://")) return undefined;
-    const rest = replaceSpans(text, spans, () => "");
-    if (hasSecret(rest) || hasSecretOutside(text, spans)) return undefined;
+    const values = findSecretSpans(text, hasSecret);
+    if (!values || text.includes("op://")) return undefined;
+    const spans = [...values, ...findSecretComments(text, values)].sort(
+      (a, b) => a.start - b.start,
+    );
+    if (hasSecret(replaceSpans(text, spans, () => ""))) return undefined;
     return replaceSpans(text, spans, ({ value, name }) => {
       const reference = this.#referenceFor(value, `${path.replace(/\.\w+$/, "")}.${name}`);
       return `{{ ${reference} }}`;

@@ -1,6 +1,10 @@
 /** An import takes the secret values out of an inline manifest, and leaves the rest in git. */
 import { expect, test } from "vitest";
-import { referencesIn, referencesInPatch } from "../../../../lib/config/secrets/references.ts";
+import {
+  referencesIn,
+  referencesInPatch,
+  replaceEmbeddedReferences,
+} from "../../../../lib/config/secrets/references.ts";
 import { plainSecretsIn } from "../../../../lib/config/secrets/warnings.ts";
 import { checkRebuild } from "../../../../lib/releases/rebuild/check.ts";
 import { SecretExtractor } from "../../../../lib/setup/import/secrets.ts";
@@ -78,6 +82,36 @@ test.each([
   const extractor = new SecretExtractor("home", ["known-planted"], new Map());
   const result = extractor.extract(new Map([["", inLegacyKey(contents)]]), new Map());
   expect(JSON.stringify(result.get(""))).not.toContain("planted");
+});
+
+test.each([
+  ["follows a value", "kind: Secret\ndata:\n  a: YWJj # planted\n"],
+  ["says how a value was encoded", "kind: Secret\ndata:\n  # echo planted | base64\n  a: YWJj\n"],
+  ["is not indented", "kind: Secret\nstringData:\n  a: b\n#  old: planted\ntype: Opaque\n"],
+  ["is a Secret's only entry", "kind: Secret\nstringData:\n  # a: planted\n"],
+  ["is above a Secret", `kind: Job\n---\n# Source: a/b.yaml\n# planted\n${secret}`],
+  ["is in a List", "kind: List\nitems:\n  - kind: Secret\n    data: { a: YWJj } # planted\n"],
+  ["follows a quoted #", `${secret}type: "a #1" # planted\n`],
+  ["is a whole Secret", "# kind: Secret\r\n\r\n# stringData:\r\n#   a: planted\r\n"],
+])("a comment that %s leaves git, and the other objects stay", (_, text) => {
+  const other = "---\n# Runs on each node.\nkind: DaemonSet\n";
+  const extractor = new SecretExtractor("home", [], new Map());
+  const result = extractor.extract(new Map([["", inLegacyKey(text + other)]]), new Map());
+  const patch = result.get("") as ReturnType<typeof inLegacyKey>;
+  const committed = String(patch.cluster.inlineManifests[0]?.contents);
+  expect(committed).not.toContain("planted");
+  expect(committed).toContain(other);
+  expect(plainSecretsIn("a.yaml", JSON.stringify(patch))).toEqual([]);
+  const fill = (reference: string) => String(extractor.values.get(reference));
+  expect(replaceEmbeddedReferences(committed, fill)).toBe(text + other);
+});
+
+test.each([
+  ["only refers to a Secret", 0, "kind: HelmRelease\nvaluesFrom: [{ kind: Secret, name: a }]"],
+  ["has a commented-out entry", 1, "kind: Secret\ndata:\n  a: {{ op://a/b/c }}\n# b: plain"],
+  ["explains a Secret", 0, "kind: Secret\ndata:\n  # For the mirror.\n  a: {{ op://a/b/c }}"],
+])("a manifest that %s gets %i warnings", (_, count, text) => {
+  expect(plainSecretsIn("a.yaml", JSON.stringify(inLegacyKey(text)))).toHaveLength(count);
 });
 
 test("a plaintext value beside a reference gets a warning", () => {
