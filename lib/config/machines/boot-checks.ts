@@ -1,13 +1,15 @@
 /** Finds configs that Talos accepts, but that cannot boot or that contradict the stack's files. */
 import { dirname } from "node:path/posix";
+import { isDeepStrictEqual } from "node:util";
+import { diskSelectorIn } from "../../machine-config/install-disk.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { pathOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
-import { readAll } from "../../machine-config/read.ts";
+import { readAll, readSetting } from "../../machine-config/read.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
 import { valueAt } from "../../util/yaml.ts";
-import type { Cluster } from "../schema.ts";
-import type { Patch } from "./patches.ts";
+import type { Cluster, Node } from "../schema.ts";
+import { diskExpression, type Patch } from "./patches.ts";
 import type { DeclaredSchematic } from "./schematic.ts";
 
 /**
@@ -53,11 +55,13 @@ const extensionModules = ["zfs", "drbd", "btrfs", "nvidia", "gasket"];
 
 /** Warns of what a node's config assumes, and its schematic or the stack file contradicts. */
 export function contradictionWarnings(
-  { nodes, kubernetesVersion }: Cluster,
+  cluster: Cluster,
   configs: ReadonlyMap<string, string>,
   schematics: ReadonlyMap<string, DeclaredSchematic>,
 ): Problem[] {
-  const found = nodes.flatMap(({ hostname, role }) => {
+  const { nodes, kubernetesVersion } = cluster;
+  const found = nodes.flatMap((node) => {
+    const { hostname, role } = node;
     const config = configs.get(hostname) ?? "";
     const pins = controlPlaneVersionsIn(role === "controlplane" ? [config] : [])
       .filter((version) => version !== kubernetesVersion)
@@ -67,12 +71,34 @@ export function contradictionWarnings(
           `${kubernetesVersion}. pulumi up refuses that. Use <kubernetesVersion> as the image's tag`,
       );
     const modules = describeMissingModules(config, schematics.get(hostname) as DeclaredSchematic);
-    return [...new Set([...pins, ...modules])].map((detail) => ({ hostname, detail }));
+    const overrides = describeOverrides(cluster, node, config);
+    return [...new Set([...pins, ...modules, ...overrides])].map((detail) => ({
+      hostname,
+      detail,
+    }));
   });
   return [...Map.groupBy(found, ({ detail }) => detail)].map(([detail, group]) => ({
     path: group.map(({ hostname }) => hostname).join(", "),
     detail,
   }));
+}
+
+/** Describes the stack file's settings that have no effect, because a patch sets another value. */
+function* describeOverrides(cluster: Cluster, { role, installDisk }: Node, config: string) {
+  const disk = diskSelectorIn(config);
+  const isDeclared = [installDisk, diskExpression(installDisk)].some((form) =>
+    isDeepStrictEqual(form, disk),
+  );
+  if (disk && !isDeclared) {
+    yield `a patch overrides installDisk, so an installation erases ${JSON.stringify(disk)}. ` +
+      "Remove the disk from the patch";
+  }
+
+  const scheduling = readSetting(documentsIn(config), "schedulingOnControlPlanes");
+  if (role === "controlplane" && scheduling === !cluster.allowSchedulingOnControlPlanes) {
+    yield `a patch overrides phoebe:allowSchedulingOnControlPlanes with ${scheduling}. Remove the ` +
+      "setting from the patch, unless only these nodes are meant to differ";
+  }
 }
 
 function describeMissingModules(config: string, { file, text }: DeclaredSchematic): string[] {

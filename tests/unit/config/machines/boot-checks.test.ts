@@ -52,3 +52,36 @@ test.each([
   });
   expect(warnings.includes("installs no CNI")).toBe(isWarned);
 });
+
+const selecting = (match: string) =>
+  JSON.stringify({
+    apiVersion: "v1alpha1",
+    kind: "UnattendedInstallConfig",
+    provisioning: { diskSelector: { match } },
+  });
+
+test.each([
+  ["/dev/nvme0n1", "machine: { install: { disk: /dev/sda } }", true],
+  ["/dev/sda", "machine: { install: { diskSelector: { type: ssd } } }", true],
+  ["/dev/sda", selecting("disk.rotational"), true],
+  ["/dev/sda", selecting('disk.dev_path == "/dev/sda"'), false],
+  ["/dev/sda", "machine: { install: { disk: /dev/sda } }", false],
+  [{ serial: "0123", size: ">= 1TB" }, "machine: { install: { disk: /dev/sda } }", false],
+])(
+  "the installDisk %j beside the patch %s gets a warning: %s",
+  async (installDisk, patch, isWarned) => {
+    const warnings = await warningsOf(patch, {
+      nodes: [{ ...defaultSettings.nodes[0], installDisk }],
+    });
+    expect(warnings.includes("overrides installDisk")).toBe(isWarned);
+  },
+);
+
+test.each([true, false])(
+  "a patch that allows scheduling gets a warning unless the stack file does too: %s",
+  async (allowSchedulingOnControlPlanes) => {
+    const patch = "cluster: { allowSchedulingOnMasters: true }";
+    const warnings = await warningsOf(patch, { allowSchedulingOnControlPlanes });
+    expect(warnings.includes("a patch overrides")).toBe(!allowSchedulingOnControlPlanes);
+  },
+);
