@@ -3,6 +3,7 @@ import { Document, isPair, isScalar, visit } from "yaml";
 import { type Patch, patchFoldersOf } from "../../config/machines/patches.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { kubernetesVersionPlaceholder } from "../../config/secrets/placeholders.ts";
+import { deploysCni } from "../../machine-config/addons.ts";
 import {
   defaultForm,
   documentWith,
@@ -16,6 +17,7 @@ import { isCustomInstaller } from "../../machine-config/installer.ts";
 import { imageSettings, versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { factAbout, pathOf, pathsOf } from "../../machine-config/lookup.ts";
 import { documentId } from "../../machine-config/parse.ts";
+import { readSetting } from "../../machine-config/read.ts";
 import { type SettingName, settings } from "../../machine-config/settings.ts";
 import { valueAt } from "../../util/yaml.ts";
 import type { ComparedNode, Layer } from "./layers.ts";
@@ -47,7 +49,9 @@ export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] 
       .sort()
       .map((name) => ({
         file: `${layer.folder}/${name}.yaml`,
-        text: (headers[name] ?? "") + encode(byName[name] ?? [], { explains: !headers[name] }),
+        text:
+          (headers[name] ?? "") +
+          encode(byName[name] ?? [], headers[name] ? undefined : layer.members),
       }));
   });
 }
@@ -141,13 +145,13 @@ function topicOf(document: object): string {
  * Encodes documents as YAML, sorted by kind so that importing again gives a short diff. Documents
  * of the same kind keep their order, which can matter to Talos.
  *
- * @param explains - Whether each deletion gets a comment.
+ * @param members - The nodes that get the documents. If given, what may surprise gets a comment.
  */
-function encode(documents: readonly object[], { explains = false } = {}): string {
+function encode(documents: readonly object[], members?: Layer["members"]): string {
   const kindOf = (document: object) => documentId(document).replace(/ .*/, "");
   return mergeDocuments(documents)
     .sort((a, b) => kindOf(a).localeCompare(kindOf(b), "en"))
-    .map((document) => encodeDocument(document, explains))
+    .map((document) => encodeDocument(document, members))
     .join("---\n");
 }
 
@@ -155,29 +159,44 @@ function encode(documents: readonly object[], { explains = false } = {}): string
 const deletionEffects: readonly [readonly SettingName[], string][] = [
   [["coreDns", "coreDnsSwitch"], "Keeps Talos's CoreDNS on, which phoebe turns off by default."],
   [["proxy", "proxySwitch"], "Keeps Talos's kube-proxy on, which phoebe turns off by default."],
-  [["cni", "cniName"], "Keeps Talos's Flannel on, which phoebe turns off by default."],
   [["hostname"], "The imported config sets no hostname, so the stack file's is not applied."],
   [["install"], "The imported config has no install section, so installDisk has no effect."],
 ];
 
-function explainDeletion(path: string): string {
+function explainDeletion(path: string, members: Layer["members"]): string {
   const isPath = (name: SettingName) => pathsOf(name).includes(path);
-  const [, effect] = deletionEffects.find(([names]) => names.some(isPath)) ?? [];
+  // Only the control plane's configs decide on the CNI.
+  const hasFlannel = members.some(
+    ({ role, wanted }) =>
+      role === "controlplane" && deploysCni(wanted) && readSetting(wanted, "cniName") !== "custom",
+  );
   // Deleting Flannel's document turns Flannel off, unlike deleting its legacy key.
-  if (effect && path !== pathOf("cni", "document")) return effect;
-  return "Talos's defaults or an earlier patch set this, and the imported config does not.";
+  if (hasFlannel && [pathOf("cni", "legacy"), pathOf("cniName", "legacy")].includes(path))
+    return "Keeps Talos's Flannel on, which phoebe turns off by default.";
+  const [, effect] = deletionEffects.find(([names]) => names.some(isPath)) ?? [];
+  return (
+    effect ?? "Talos's defaults or an earlier patch set this, and the imported config does not."
+  );
 }
 
-function encodeDocument(content: object, explains: boolean): string {
+/** Adds a comment to the device that talosctl generates, and that stays beside a disk selector. */
+function explainUnusedDevice(document: Document, members: Layer["members"]): void {
+  const device = document.getIn(pathOf("installDevice", "legacy").split("."), true);
+  if (isScalar(device) && members.every(({ wanted }) => readSetting(wanted, "installDiskSelector")))
+    device.comment = " Unused while installDisk is a selector. It would override a device there.";
+}
+
+function encodeDocument(content: object, members?: Layer["members"]): string {
   // Go reads some plain scalars as YAML 1.1 does, such as 1_000 and 2026-01-02.
   const document = new Document(content, { aliasDuplicateObjects: false, compat: "yaml-1.1" });
+  if (members) explainUnusedDevice(document, members);
   visit(document, {
     Map(_, map, ancestors) {
-      if (!explains || map.get("$patch") !== "delete") return;
+      if (!members || map.get("$patch") !== "delete") return;
       const keys = ancestors.filter(isPair).map(({ key }) => String(key));
       const path = [...("kind" in content ? [String(content.kind)] : []), ...keys].join(".");
       const parent = ancestors.at(-1);
-      const comment = explainDeletion(path);
+      const comment = explainDeletion(path, members);
       if (isPair(parent) && isScalar(parent.key)) parent.key.commentBefore = ` ${comment}`;
       else map.commentBefore = ` ${comment}`;
     },

@@ -34,3 +34,21 @@ test("a mirror of the official installer is no custom image", async () => {
   const { files } = await importFixture({ configs });
   expect([...files.values()].join()).not.toContain(image);
 });
+
+test("no comment says that Flannel is on if only the control plane turns Flannel off", async () => {
+  const withoutCni = { cluster: { network: { cni: { name: "none" } } } };
+  const configs = [
+    await nodeConfig("c1", "v1.13", installedFrom(installer()), withoutCni),
+    await nodeConfig("w2", "v1.13", installedFrom(installer())),
+  ];
+  const text = [...(await importFixture({ configs })).files.values()].join("");
+  expect(text).toMatch(/cni:\n +\$patch: delete/);
+  expect(text).not.toContain("Flannel");
+});
+
+test("the default device beside a disk selector is marked as unused", async () => {
+  const install = { image: installer(), diskSelector: { serial: "A1" } };
+  const configs = [await nodeConfig("c1", "v1.13", { machine: { install } })];
+  const { files } = await importFixture({ configs });
+  expect([...files.values()].join("")).toContain("disk: /dev/sda # Unused while installDisk");
+});
