@@ -21,7 +21,7 @@ test.each<[string, string, string | undefined]>([
   ],
   [
     "a Secret among inline manifests",
-    'cluster: { inlineManifests: [{ name: a, contents: "kind: Secret\\ndata: {}" }] }',
+    'cluster: { inlineManifests: [{ name: a, contents: "kind: Secret\\ndata: { a: YQ== }" }] }',
     "[0].contents",
   ],
   [
