@@ -147,11 +147,12 @@ describe("processes", () => {
 
   test("the program finds the same Pulumi process in a preview and in its update", async () => {
     const { root, args, options } = computer({ up: ["echo $$", '"$@"', '"$@"', "true"] });
-    symlinkSync("/bin/bash", join(root, "pulumi"));
+    const pulumi = join(root, "pulumi");
+    symlinkSync("/bin/bash", pulumi);
     const program = `
       const { findPulumiProcess } = ${load("lib/clients/pulumi-process.ts")};
       console.log(JSON.stringify(findPulumiProcess()));`;
-    const { stdout } = await execa("./pulumi", ["up", process.execPath, ...args(program)], options);
+    const { stdout } = await execa(pulumi, ["up", process.execPath, ...args(program)], options);
     const [pid, preview, update] = stdout.split("\n").map((line) => JSON.parse(line));
     const startTime = expect.stringMatching(/^\w+$/);
     expect(preview).toMatchObject({ pid, subcommand: "up", startTime });
