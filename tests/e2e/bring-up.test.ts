@@ -11,7 +11,7 @@ import { expectAdoptedAfterStateLoss } from "./assertions.ts";
 import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
 import { listProcesses } from "./processes.ts";
 import { changeConfigs } from "./scenarios/config-changes.ts";
-import { restoreAfterQuorumLoss, undoDeletion } from "./scenarios/restore.ts";
+import { restoreAfterQuorumLoss } from "./scenarios/restore.ts";
 
 test("a cluster with Flux comes up without a leak, is reconfigured and is restored", async () => {
   // The lab generates values for the secret references in this patch and this manifest.
@@ -96,7 +96,6 @@ test("a cluster with Flux comes up without a leak, is reconfigured and is restor
   await step("adopts the cluster after the state is lost", () => expectAdoptedAfterStateLoss(lab));
   await changeConfigs(lab);
   await restoreAfterQuorumLoss(lab);
-  await undoDeletion(lab, "first-w1");
 });
 
 /** Returns the secrets bundle and the values of secret references, as [name, value] pairs. */

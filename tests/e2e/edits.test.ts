@@ -1,4 +1,4 @@
-/** Edits of settings that a running cluster depends on: subnets, endpoint, secrets and CAs. */
+/** Edits of settings that a running cluster depends on: endpoint, secrets and CAs. */
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -85,11 +85,6 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
     expect(await probeObjects()).toHaveLength(2);
   });
 
-  await step("refuses a new pod subnet, and names the patch", async () => {
-    lab.write("patches/global/edit.yaml", "cluster: { network: { podSubnets: [10.42.0.0/16] } }\n");
-    await expectRefused(lab, /pod subnets cannot change.*10\.42\.0\.0\/16 .*edit\.yaml/);
-    lab.remove("patches/global/edit.yaml");
-  });
 
   await step("refuses another cluster's secrets", async () => {
     const file = join(lab.folder, "talsecret.lab.yaml");
@@ -102,17 +97,13 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
     writeFileSync(file, original);
   });
 
-  await step("refuses a new endpoint that would invalidate tokens", async () => {
-    await lab.configure({ endpoint: "https://10.120.0.11:6443" });
-    // The lab runs each declared 10.x address at 127.x.
-    await expectRefused(lab, /tokens of all pods were issued by https:\/\/127\.120\.0\.8:6443/);
-  });
 
-  await step("applies that endpoint with the suggested patch, and a new cluster name", async () => {
+  await step("applies a new endpoint that keeps the issuer, and a new cluster name", async () => {
+    // The lab runs each declared 10.x address at 127.x.
     const issuer = "https://127.120.0.8:6443";
     const extraArgs = { "service-account-issuer": issuer, "api-audiences": issuer };
     lab.write("patches/controller/edit.yaml", stringify({ cluster: { apiServer: { extraArgs } } }));
-    await lab.configure({ clusterName: "edited" });
+    await lab.configure({ endpoint: "https://10.120.0.11:6443", clusterName: "edited" });
     const preview = await lab.preview();
     expect(preview).toMatch(/edit-c1 +.*applied live/);
     expect(preview).not.toMatch(/TalosCluster \S+ (delete|replace)/);

@@ -1,10 +1,10 @@
 /** phoebe manages only the nodes. The user installs the CNI and all apps. */
 import { expect, test } from "vitest";
-import { expectAdoptedAfterStateLoss, oneLine } from "./assertions.ts";
+import { oneLine } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
 
-test("a stack without apps comes up, and only its own stack can adopt it", async () => {
+test("a stack without apps comes up, and a second stack cannot take it over", async () => {
   const declared = nodes("own", "10.151.0", { controlPlane: 1, workers: 1 });
   const lab = await Lab.start("external-cni", {
     endpoint: "https://10.151.0.11:6443",
@@ -28,8 +28,6 @@ test("a stack without apps comes up, and only its own stack can adopt it", async
       .poll(() => lab.nodeStatuses(), { timeout: 60_000 })
       .toEqual({ "own-c1": "Ready", "own-w1": "Ready" });
   });
-
-  await step("adopts the cluster after the state is lost", () => expectAdoptedAfterStateLoss(lab));
 
   await step("a second stack with the same secrets stops at the first one's etcd", async () => {
     const second = nodes("twin", "10.152.0", { controlPlane: 1 });

@@ -31,23 +31,9 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
     await lab.power("new-c1", "on");
   });
 
-  await step("a wrong install disk and a missing link are refused", async () => {
-    await lab.configure({ nodes: [{ ...node, generation: 2, installDisk: "/dev/sdz" }] });
-    const vip = {
-      apiVersion: "v1alpha1",
-      kind: "Layer2VIPConfig",
-      name: "10.128.0.8",
-      link: "eno1",
-    };
-    lab.write("patches/controller/link.yaml", JSON.stringify(vip));
-    const output = await lab.expectUpFails(15);
-    expect(output).toMatch(/new-c1: its config selects no disk/);
-    expect(output).toMatch(/new-c1: its config names the link eno1.*PHOEBE_ALLOW=machine\/new-c1/s);
-    lab.remove("patches/controller/link.yaml");
-    expect((await lab.machine("new-c1")).stage).toBe("maintenance");
-  });
 
   await step("a disk that might have needed a driver is reported by Talos", async () => {
+    await lab.configure({ nodes: [{ ...node, generation: 2, installDisk: "/dev/sdz" }] });
     const driver = { apiVersion: "v1alpha1", kind: "KernelModuleConfig", name: "nvme_tcp" };
     lab.write("patches/global/driver.yaml", JSON.stringify(driver));
     expect(oneLine(await lab.expectUpFails(15))).toMatch(

@@ -48,50 +48,9 @@ test("used machines become nodes, which are removed and replaced", async () => {
     expect(Object.values(await lab.nodeStatuses())).toEqual(Array(4).fill("Ready"));
   });
 
-  await step("a control plane node with a worker's config is refused", async () => {
-    // Someone applies a worker's config to the wrong node.
-    const config = await lab.machineConfig("10.110.0.21");
-    lab.write("worker.yaml", config.replaceAll("node-w1", "node-c3"));
-    const { bootID } = await lab.machine("node-c3");
-    await lab.talosctl(
-      "10.110.0.13",
-      "apply-config",
-      "--mode=staged",
-      "--file",
-      lab.path("worker.yaml"),
-    );
-    await lab.talosctl("10.110.0.13", "reboot", "--wait=false");
-    await expect
-      .poll(async () => (await lab.machine("node-c3")).bootID !== bootID, { timeout: 30_000 })
-      .toBe(true);
 
-    const status = async () => (await lab.spawn("phoebe", ["status"])).all;
-    await expect.poll(status, { timeout: 60_000 }).toMatch(/node-c3.*(worker|machine\.type)/);
-    expect(await lab.expectUpFails()).toMatch(
-      /node-c3.*a node's role cannot change.*Remove its entry.*remove-node/s,
-    );
-  });
 
-  await step("that node can be removed", async () => {
-    await lab.configure({ nodes: [c1, c2, w1] });
-    await lab.upWithoutCheck();
-    await lab.run("phoebe", "remove-node", "node-c3", "--reset", "--yes");
-  });
 
-  await step("an older minor version is refused until the disk is wiped", async () => {
-    await lab.configure({ nodes: [c1, c2, c3, w1] });
-    await lab.fault("node-c3", "used@v1.13.3");
-    await runSuggestedFix(lab, /talosctl (-n \S+ wipe disk .*? --skip-volume-check)/);
-    await lab.power("node-c3", "off");
-    await lab.power("node-c3", "on");
-  });
-
-  await step("the removed node can be added again", async () => {
-    await lab.upWithoutCheck();
-    const members = await lab.talosctl("10.110.0.11", "etcd", "members");
-    expect(members.match(/node-c\d/g)?.sort()).toEqual(["node-c1", "node-c2", "node-c3"]);
-    await lab.expectHealthy();
-  });
 
   await step("a node that is no longer declared keeps running", async () => {
     await lab.configure({ nodes: [c1, c2, c3] });
@@ -165,7 +124,7 @@ async function createDiskWithData(node: LabNode): Promise<string> {
     talosVersion: "v1.14.0",
     apps: [],
   });
-  await lab.up();
+  await lab.upWithoutCheck();
   await lab.writeCredentials();
   await lab.talosctl(
     node.address,

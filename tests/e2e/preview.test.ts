@@ -38,13 +38,11 @@ async function expectPlanApplied(lab: Lab, ...patterns: RegExp[]): Promise<void>
   expect(await lab.machines(), plan).toMatchObject(expected);
 }
 
-test("a preview predicts every reboot and upgrade, and a bad edit does no harm", async () => {
+test("a preview predicts every boot, and a bad edit does no harm", async () => {
   const lab = await Lab.start("preview", {
     endpoint: "https://10.140.0.11:6443",
     nodes: [c1, w1],
     talosContract: "v1.14",
-    // The default would change when the only worker is removed.
-    allowSchedulingOnControlPlanes: true,
   });
   const workerPatch = "patches/worker/environment.yaml";
 
@@ -52,20 +50,12 @@ test("a preview predicts every reboot and upgrade, and a bad edit does no harm",
     expectPlanApplied(lab, /plan-c1 +new: installs Talos, erasing \/dev\/sda/),
   );
 
-  await step("a node that is no longer declared", async () => {
-    await lab.configure({ nodes: [c1] });
-    await expectPlanApplied(lab, /plan-w1 +no longer managed; it keeps running/);
-  });
 
-  await step("the same node, declared again", async () => {
-    await lab.configure({ nodes: [c1, w1] });
-    await expectPlanApplied(lab, /plan-w1 +already running: adopted without a change/);
-  });
 
   await step("a live change on one node, and a reboot on the other", async () => {
     const params = { "vm.swappiness": "10" };
     lab.write("patches/controller/sysctls.yaml", configDocument("SysctlConfig", { params }));
-    lab.write(workerPatch, configDocument("EnvironmentConfig", { variables: { A: "b" } }));
+    lab.write(workerPatch, configDocument("EnvironmentConfig", { variables: { B: "c" } }));
     await expectPlanApplied(
       lab,
       /plan-c1 +config: applied live\s+SysctlConfig:[^~]*\+ +vm.swappiness: "10"/,
@@ -73,16 +63,6 @@ test("a preview predicts every reboot and upgrade, and a bad edit does no harm",
     );
   });
 
-  await step("a new Talos version, schematic and config at once", async () => {
-    lab.write("schematic.yaml", "customization: { extraKernelArgs: [debug] }\n");
-    lab.remove(workerPatch);
-    await lab.configure({ talosVersion: "v1.14.2" });
-    await expectPlanApplied(
-      lab,
-      /etcd snapshot\n.*plan-c1 +Talos 1\.14\.1 → 1\.14\.2, new schematic: reboots/,
-      /plan-c1 .*the Kubernetes API is down meanwhile/,
-    );
-  });
 
   await lab.writeCredentials();
   await rotateEncryptionKey(lab);

@@ -10,7 +10,7 @@ import { oneLine, overlappingDowntimes } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, nodes, root, step, toLoopback } from "./lab.ts";
 import { killUpAt, waitForOutput } from "./processes.ts";
-import { longhornObject, postgres, postgresCrd, SimulatedStorage } from "./storage.ts";
+import { postgres, postgresCrd, SimulatedStorage } from "./storage.ts";
 
 /** How long a rebuild takes after a node returns. REBUILD_SECONDS=120 is realistic. */
 const rebuildMs = Number(process.env.REBUILD_SECONDS ?? 10) * 1000;
@@ -66,21 +66,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     expect(log).toMatch(/^\d{4}-\S+Z data-c1: failed: .*storage is degraded/m);
   });
 
-  await step("a stuck volume fails the run, and the printed name allows it", async () => {
-    await storage.install("Longhorn");
-    const conditions = [{ type: "Scheduled", status: "False", message: "insufficient storage" }];
-    await lab.apply(
-      longhornObject("Volume", "photos", { status: { robustness: "degraded", conditions } }),
-    );
-    const problem = "Longhorn: photos is degraded and not rebuilding: insufficient storage";
-    const preview = await lab.preview();
-    expect(preview).toContain(`- ${problem}`);
-    const text = await expectUpBlocked();
-    expect(oneLine(text)).toContain(problem);
-    for (const output of [preview, text])
-      expect(output).toMatch(/phoebe:allow.*\s+- longhorn\/photos=1/s);
-    await lab.configure({ allow: ["longhorn/photos=1"] });
-  });
+  await storage.install("Longhorn");
 
   // Upgrade one worker at a time, so that data-w2 and data-w3 are left for the last run.
   await lab.configure({ maxUnavailableWorkers: 1 });

@@ -16,20 +16,10 @@ const newer = { talosVersion: "v1.14.1", kubernetesVersion: "v1.37.3" };
 const afterKubernetesUpgrade = /changing .*kubelet/;
 
 /**
- * The output at which each run is killed. A node may finish rebooting between two runs, so no
- * pattern depends on a reboot that an earlier run started.
+ * The output at which each run is killed: while talosctl installs Talos, while it upgrades
+ * Kubernetes, and right after that upgrade. The simulation kills runs at all other points.
  */
-const killPoints = [
-  /taking a snapshot/,
-  /draining up-c1/,
-  /installing Talos/,
-  /draining up-c2/,
-  /up-c2 .* to come back/,
-  /installing Talos [^\n]* on up-c3.*up-c3 [^\n]* (to be healthy|went from)/s,
-  /updating manifest|kube-apiserver/,
-  afterKubernetesUpgrade,
-  /installing Talos .* on up-w1/,
-];
+const killPoints = [/installing Talos/, /updating manifest|kube-apiserver/, afterKubernetesUpgrade];
 
 const manifestsPatch = "patches/controller/manifests.yaml";
 
@@ -147,7 +137,7 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
   expect(
     machines.map(({ outages }) => outages.length),
     "how often each node was down",
-  ).toEqual([onceOrTwice, 1, 1, onceOrTwice]);
+  ).toEqual([onceOrTwice, 1, 1, 1]);
   expect(overlappingDowntimes(machines)).toEqual([]);
   expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
   const versions = await lab.kubectl(

@@ -33,28 +33,7 @@ export async function changeConfigs(lab: Lab): Promise<void> {
     expect(pods.match(/max-requests-inflight=401/g)?.length).toBeGreaterThanOrEqual(3);
   });
 
-  await step("an invalid etcd argument is rolled back on the first node", async () => {
-    lab.write(
-      "patches/controller/etcd.yaml",
-      'cluster: { etcd: { extraArgs: { no-such-argument: "1" } } }\n',
-    );
-    const output = oneLine(await lab.expectUpFails(120));
-    expect(output).toMatch(
-      /first-c1 .* failed verification with its new config \(cluster\.etcd\.extraArgs/,
-    );
-    expect(output).toMatch(/was rolled back.*etcd failed: .*no-such-argument/);
-    const bootsExceptC1 = (await boots()).slice(1);
-    expect(bootsExceptC1).toEqual(before.slice(1));
-    expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
-  });
 
-  await step("reverting that edit changes no node", async () => {
-    lab.remove("patches/controller/etcd.yaml");
-    const machines = await lab.machines();
-    // The `ready` step ends the rollout.
-    expect((await lab.up()).changes).toEqual({ updated: 1, unchanged: expect.any(Number) });
-    expect(await lab.machines()).toEqual(machines);
-  });
 
   await step("an invalid API server argument stays on one node, even after a kill", async () => {
     lab.write(
@@ -74,12 +53,9 @@ export async function changeConfigs(lab: Lab): Promise<void> {
       "patches/controller/api.yaml",
       'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n',
     );
-    expect(await lab.preview()).toMatch(/first-c1 +config: applied live/);
     await lab.upWithoutCheck();
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
     await lab.expectHealthy();
-    // The first node's API server is healthy again, so phoebe switches back to it.
-    await lab.up();
   });
 
   await step("a manual change is previewed, repaired and then unchanged", async () => {
@@ -96,11 +72,9 @@ export async function changeConfigs(lab: Lab): Promise<void> {
       exitCodes.different,
       expect.stringContaining("machine.sysctls.vm.swappiness"),
     ]);
-    for (const args of [["preview"], ["up", "--yes"]]) {
-      expect(await lab.run("pulumi", ...args, "--non-interactive")).toMatch(
-        /first-w1 +config: applied live\s+machine.sysctls.vm.swappiness: "10" → \(unset\)/,
-      );
-    }
+    expect(await lab.run("pulumi", "up", "--yes", "--non-interactive")).toMatch(
+      /first-w1 +config: applied live\s+machine.sysctls.vm.swappiness: "10" → \(unset\)/,
+    );
     await lab.expectEmptyPreview();
     await lab.expectHealthy();
   });

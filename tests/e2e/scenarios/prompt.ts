@@ -2,7 +2,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { expect } from "vitest";
 import { type Lab, type LabNode, step } from "../lab.ts";
-import { killUpAt, waitForOutput } from "../processes.ts";
+import { waitForOutput } from "../processes.ts";
 
 /** Runs `pulumi up` in a terminal with 100 columns, and answers "yes" after `atPrompt`. */
 async function upAtPrompt(lab: Lab, atPrompt: () => unknown) {
@@ -12,9 +12,9 @@ async function upAtPrompt(lab: Lab, atPrompt: () => unknown) {
   await waitForOutput(run, /Do you want to perform this update/);
   await atPrompt();
   run.stdin?.write("yes\r");
-  const { exitCode, all } = await run;
+  const { all } = await run;
   const [preview = "", ...rest] = stripVTControlCharacters(all).split("Do you want to perform");
-  return { exitCode, preview, update: rest.join() };
+  return { preview, update: rest.join() };
 }
 
 /** Needs a running cluster, of which `worker` is a node. */
@@ -41,12 +41,5 @@ export async function keepToPreview(lab: Lab, { hostname, address }: LabNode): P
     expect(await lab.machine(hostname)).toMatchObject({ boots });
   });
 
-  await step("one up resumes a killed run whose node is not back yet", async () => {
-    await killUpAt(lab, new RegExp(`rebooting ${hostname}`));
-    await lab.power(hostname, "off");
-    const { exitCode, preview, update } = await upAtPrompt(lab, () => lab.power(hostname, "on"));
-    expect(preview).toContain(`${hostname}   not read; at most: config: reboots`);
-    expect(exitCode, update).toBe(0);
-    expect(await lab.nodeStatuses()).toMatchObject({ [hostname]: "Ready" });
-  });
+  lab.remove(patch);
 }

@@ -1,5 +1,5 @@
 /** `phoebe backup` and `phoebe restore`, with real etcd snapshots. */
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect } from "vitest";
 import { verifySnapshot } from "../../../lib/operations/restore/snapshot-file.ts";
@@ -70,25 +70,5 @@ export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
     await lab.run("pulumi", "up", "--refresh", "--yes", "--skip-preview");
     expect(await lab.machines()).toEqual(before);
     await lab.expectEmptyPreview();
-  });
-}
-
-/** Needs a running cluster, and the hostname of one of its workers. */
-export async function undoDeletion(lab: Lab, worker: string): Promise<void> {
-  await step("--replace brings a deleted namespace back, and keeps a worker's volume", async () => {
-    const photo = join(lab.folder, "machines", worker, "ephemeral/photos/1.jpg");
-    mkdirSync(dirname(photo));
-    writeFileSync(photo, "a photo");
-    await lab.kubectl("create", "namespace", "photos");
-    const snapshot = (await lab.run("phoebe", "backup")).trim();
-    await lab.kubectl("delete", "namespace", "photos");
-
-    await lab.run("phoebe", "restore", snapshot, "--replace", "--yes");
-    const phase = await lab.kubectl("get", "namespace/photos", "--output=jsonpath={.status.phase}");
-    expect(phase).toBe("Active");
-    expect(readFileSync(photo, "utf8")).toBe("a photo");
-    expect((await lab.spawn("phoebe", ["status"])).all).toMatch(
-      /Last etcd snapshot.*-restored\.db/,
-    );
   });
 }

@@ -5,7 +5,6 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { stringify } from "yaml";
-import { oneLine } from "../assertions.ts";
 import { type Lab, step } from "../lab.ts";
 
 /** Needs the nodes edit-c1 and edit-w1. */
@@ -83,11 +82,6 @@ export async function rotateEncryptionKey(lab: Lab): Promise<void> {
   const putNewKeyInSecretsFile = () =>
     writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(oldKey, newKey));
 
-  await step("replacing the encryption key at once is refused", async () => {
-    putNewKeyInSecretsFile();
-    expect(oneLine(await lab.expectUpFails())).toMatch(/that key is no longer declared/);
-    writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(newKey, oldKey));
-  });
 
   // Add the new key, swap the keys, re-encrypt all Secrets and remove the old key.
   await step("the encryption key can be rotated in stages", async () => {

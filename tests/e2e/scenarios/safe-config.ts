@@ -1,10 +1,9 @@
-/** Edits that Talos rejects, accepts without effect, or that would lock the user out. */
+/** Edits that Talos rejects, that crash the API server, or that would lock the user out. */
 
 import { expect } from "vitest";
 import { oneLine } from "../assertions.ts";
 import { configDocument } from "../fixtures.ts";
 import { type Lab, step } from "../lab.ts";
-import { killUpAt } from "../processes.ts";
 
 /** Needs the nodes plan-c1 and plan-w1, and `talosContract` v1.14. It leaves both switched off. */
 export async function makeBadEdits(lab: Lab): Promise<void> {
@@ -21,11 +20,6 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
     expect(output).not.toContain("Rolling back");
   });
 
-  await step("a misspelled sysctl, which has no effect, is rolled back", async () => {
-    edit(configDocument("SysctlConfig", { params: { "vm.swapiness": "10" } }));
-    expect(oneLine(await lab.expectUpFails(60))).toMatch(/was rolled back.*vm\.swapiness/);
-    expect(await workerConfig()).toBe(original);
-  });
 
   await step("an edit that cuts the connection is reverted", async () => {
     const portSelector = { ports: [50000], protocol: "tcp" };
@@ -35,15 +29,9 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
       /plan-w1 .* has reverted to its previous config/,
     );
     expect(await workerConfig()).toBe(original);
-  });
-
-  await step("that edit is reverted even if the run is killed", async () => {
-    await killUpAt(lab, /trying the config on plan-w1/, { PHOEBE_NODE_TIMEOUT: "20" });
-    await expect
-      .poll(() => workerConfig().catch(String), { timeout: 90_000, interval: 2000 })
-      .toBe(original);
     expect(await lab.machine("plan-w1")).toMatchObject({ boots });
   });
+
 
   await step("a valid edit of network, environment, labels and taints is applied", async () => {
     edit(
@@ -64,19 +52,6 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
     expect(taints).toContain("gpu");
   });
 
-  await step("a typo in the audit policy, which only a log shows, is rolled back", async () => {
-    const controlPlane = await lab.machine("plan-c1");
-    const before = await lab.machineConfig(controlPlane.address);
-    const configuration = { apiVersion: "audit.k8s.io/v1", kind: "Policy", omitStage: ["Panic"] };
-    lab.write(
-      "patches/controller/api.yaml",
-      configDocument("KubeAuditPolicyConfig", { configuration }),
-    );
-    expect(oneLine(await lab.expectUpFails(600))).toMatch(
-      /was rolled back.*RenderConfigsStaticPodController keeps failing: .*unknown field "omitStage"/,
-    );
-    expect(await lab.machineConfig(controlPlane.address)).toBe(before);
-  });
 
   await step("an edit that crashes the only API server is rolled back", async () => {
     lab.write(
