@@ -1,20 +1,39 @@
-import { globSync, readFileSync } from "node:fs";
+import { globSync, readFileSync, realpathSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { basename } from "node:path";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
-const fastTests = "tests/{unit,simulation}/**/*.test.ts";
+// On macOS, the temporary folder is behind a symbolic link, and tests compare paths.
+process.env.TMPDIR = realpathSync(tmpdir());
 
-/** The lab needs Linux, and so do the tests of its parts. */
-const unsupportedTests = process.platform === "linux" ? [] : ["tests/unit/{lab,cli/lab}/**"];
+/** The lab needs Linux, and so do the tests that run its parts. */
+const unsupportedTests = process.platform === "linux" ? [] : ["tests/integration/{lab,cli/lab}/**"];
 
-/** The files that replace modules or configure Pulumi's runtime, which would affect other files. */
-const isolatedTests = globSync(fastTests, { cwd: import.meta.dirname }).filter((file) =>
-  /vi\.(mock|resetModules)\(|setMocks\(/.test(readFileSync(new URL(file, import.meta.url), "utf8")),
-);
+/** Whether a file replaces modules or configures Pulumi's runtime, which would affect other files. */
+const needsIsolation = (file: string) =>
+  /vi\.(mock|resetModules)\(|setMocks\(/.test(readFileSync(new URL(file, import.meta.url), "utf8"));
 
-// The timeouts allow for a busy machine.
-const fastTimeouts = { testTimeout: 60_000, hookTimeout: 60_000 };
+/**
+ * Returns the projects `<name>` and `<name>-isolated`, for tests that need no lab. Most files share
+ * their processes, because importing and warming up the code for each file would take a third of the
+ * time.
+ */
+function projectsWithoutLab(name: string, pattern: string, setupFiles: string[] = []) {
+  const isolated = globSync(pattern, { cwd: import.meta.dirname }).filter(needsIsolation);
+  // The timeouts allow for a busy machine.
+  const timeouts = { testTimeout: 60_000, hookTimeout: 60_000 };
+  return [
+    {
+      name,
+      include: [pattern],
+      exclude: [...isolated, ...unsupportedTests],
+      isolate: false,
+      setupFiles: [...setupFiles, "tests/reset-filter.ts"],
+    },
+    { name: `${name}-isolated`, include: isolated, exclude: unsupportedTests, setupFiles },
+  ].map((test) => ({ extends: true as const, test: { ...test, ...timeouts } }));
+}
 
 const labTests = {
   // With two labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
@@ -23,25 +42,23 @@ const labTests = {
   hookTimeout: 120_000,
 };
 
-/**
- * These install apps, and run only with the official Kubernetes plugin. With its build, they are too
- * slow for every run.
- */
-const appTests = "tests/e2e/{apps,flux,stacks,acceptance,rehearse}.test.ts";
+/** These run only with the official Kubernetes plugin, because they are too slow for every run. */
+const officialPluginTests = "tests/e2e/{stacks,acceptance,rehearse}.test.ts";
 
 /** The end-to-end files that take longest, in descending order. */
 const longestFiles = [
   "bring-up",
   "upgrade",
-  "reboot",
-  "nodes",
+  "package",
+  "apps",
   "stacks",
   "rehearse",
-  "package",
-  "preview",
+  "nodes",
+  "flux",
   "storage",
+  "reboot",
+  "preview",
   "acceptance",
-  "apps",
   "lab",
 ];
 
@@ -62,44 +79,26 @@ class LongestFirst extends BaseSequencer {
 export default defineConfig({
   test: {
     projects: [
-      {
-        // Needs talosctl and Helm, but no lab. The files share their processes, because importing and
-        // warming up the code for each one would take a third of the time.
-        extends: true,
-        test: {
-          name: "unit",
-          include: [fastTests],
-          exclude: [...isolatedTests, ...unsupportedTests],
-          isolate: false,
-          setupFiles: ["tests/reset-filter.ts"],
-          ...fastTimeouts,
-        },
-      },
-      {
-        extends: true,
-        test: {
-          name: "unit-isolated",
-          include: isolatedTests,
-          exclude: unsupportedTests,
-          ...fastTimeouts,
-        },
-      },
+      ...projectsWithoutLab("unit", "tests/{unit,simulation}/**/*.test.ts", [
+        "tests/restrict-programs.ts",
+      ]),
+      ...projectsWithoutLab("integration", "tests/integration/**/*.test.ts"),
       {
         // Labs run in parallel, each in its own loopback subnet.
         extends: true,
         test: {
           name: "e2e",
           include: ["tests/e2e/*.test.ts"],
-          exclude: [appTests],
+          exclude: [officialPluginTests],
           ...labTests,
         },
       },
       {
-        // package.test.ts uses `cluster.provider`. In `e2e`, it covers the packaged stand-in.
+        // The tests of apps, Flux and the package also run in `e2e`, with the stand-in plugin.
         extends: true,
         test: {
           name: "plugins",
-          include: [appTests, "tests/e2e/package.test.ts"],
+          include: [officialPluginTests, "tests/e2e/{apps,flux,package}.test.ts"],
           ...labTests,
           env: { ...labTests.env, LAB_KUBERNETES_PLUGIN: "official" },
         },

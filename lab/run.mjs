@@ -63,7 +63,8 @@ function runScript(script, args) {
 }
 
 const [script, ...args] = process.argv.slice(2);
-const needsLab = script !== "tests/run.ts" || !["fast", "coverage", "quotes"].includes(args[0]);
+const needsLab =
+  script !== "tests/run.ts" || !["fast", "integration", "coverage", "quotes"].includes(args[0]);
 if (process.platform !== "linux" && (needsLab || process.platform !== "darwin"))
   fail("The lab needs Linux, and npm test Linux or macOS. Use a container or virtual machine.");
 if (Number.parseInt(process.versions.node, 10) < 20)

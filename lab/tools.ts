@@ -24,7 +24,7 @@ export const toolCache = resolve(
 /** This computer's architecture, as Go names it. */
 export const arch = process.arch === "x64" ? "amd64" : process.arch;
 
-/** This computer's operating system. `npm test` also gets its tools on macOS. */
+/** This computer's operating system. The integration tests also get their tools on macOS. */
 const os = process.platform;
 
 /** How to build a tool with Go. */

@@ -28,9 +28,9 @@ interface Stage {
   readonly background?: boolean;
 }
 
-const fastTools = [talosctl(), helmCli(), kubectl(kubernetesVersions().at(-1) as string)];
+const clientTools = [talosctl(), helmCli(), kubectl(kubernetesVersions().at(-1) as string)];
 const toolFolders = {
-  fast: fastTools.map(folderOf).join(":"),
+  clients: clientTools.map(folderOf).join(":"),
   lab: join(root, ".lab/commands"),
 };
 
@@ -43,8 +43,9 @@ const suites: Record<string, Record<string, Stage>> = {
     lint: { command: ["biome", "check"] },
     unused: { command: ["knip"] },
     schema: { command: ["node", "scripts/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
-    unit: { command: vitest("unit*"), tools: "fast" },
+    unit: { command: vitest("unit*") },
   },
+  integration: { integration: { command: vitest("integration*"), tools: "clients" } },
   // The Go and SDK checks are here because they compile Talos, Kubernetes and Pulumi.
   e2e: {
     vet: { command: go("vet"), background: true },
@@ -55,10 +56,23 @@ const suites: Record<string, Record<string, Stage>> = {
     e2e: { command: vitest("e2e"), tools: "lab" },
   },
   plugins: { plugins: { command: vitest("plugins"), tools: "lab" } },
-  coverage: { coverage: { command: vitest("unit*", "--coverage"), tools: "fast" } },
+  coverage: {
+    coverage: {
+      command: vitest("unit*", "--project", "integration*", "--coverage"),
+      tools: "clients",
+    },
+  },
   bench: { bench: { command: vitest("bench"), tools: "lab" } },
-  quotes: { quotes: { command: vitest("unit", "docs/quotes", "--update"), tools: "fast" } },
+  quotes: {
+    quotes: { command: vitest("integration", "docs/quotes", "--update"), tools: "clients" },
+  },
 };
+
+const notRunByFastSuite = `
+Not run:
+  npm run test:integration   tests that run talosctl, Helm or kubectl, or need Linux
+  npm run test:e2e           end-to-end tests in labs, and the Go and SDK checks
+  npm run test:plugins       end-to-end tests with Pulumi's official Kubernetes plugin`;
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** The signal that this process has received. No command starts after it. */
@@ -100,7 +114,7 @@ function exitIfSignaled(): void {
 }
 
 async function prepareTools(stages: readonly Stage[]): Promise<void> {
-  if (stages.some(({ tools }) => tools === "fast")) await ensureTools(fastTools);
+  if (stages.some(({ tools }) => tools === "clients")) await ensureTools(clientTools);
   if (!stages.some(({ tools }) => tools === "lab")) return;
   const isBuilt = await execute({ command: ["node", "cli/main.ts", "lab", "build", "--all"] });
   exitIfSignaled();
@@ -143,3 +157,4 @@ const lanes = Map.groupBy(names, (name) => lookUp(suite, name).background);
 await Promise.all([...lanes.values()].map(runInOrder));
 exitIfSignaled();
 console.log(`\n${names.map((name) => summary.get(name)).join("\n")}`);
+if (suiteName === "fast") console.log(notRunByFastSuite);

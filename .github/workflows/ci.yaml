@@ -44,6 +44,7 @@ jobs:
           pulumi package get-schema "talos@$(plugin version)" > "$RUNNER_TEMP/talos.json"
           echo "TALOS_SCHEMA=$RUNNER_TEMP/talos.json" >> "$GITHUB_ENV"
       - run: npm test
+      - run: npm run test:integration
       # The machines are simulated, and the Pulumi plugins are the official ones.
       - run: npm run test:e2e
         env:
@@ -52,7 +53,7 @@ jobs:
         env:
           GITHUB_TOKEN: ${{ github.token }}
 
-  # The lab needs Linux, so this job runs only the fast tests.
+  # The lab needs Linux, so this job runs no end-to-end tests.
   macos:
     runs-on: macos-15
     timeout-minutes: 60
@@ -64,11 +65,8 @@ jobs:
         with:
           node-version: 24
           cache: npm
-      - name: Add the loopback addresses that the tests use
+      - run: npm test
+      - name: Add the loopback addresses that the integration tests use
         run: |
           for address in 127.77.0.{1..9} 127.201.0.1; do sudo ifconfig lo0 alias "$address"; done
-      - run: npm ci
-      - run: npm test
-        env:
-          # The default folder is behind a symbolic link, and tests compare paths.
-          TMPDIR: ${{ runner.temp }}
+      - run: npm run test:integration

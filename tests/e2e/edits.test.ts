@@ -85,7 +85,6 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
     expect(await probeObjects()).toHaveLength(2);
   });
 
-
   await step("refuses another cluster's secrets", async () => {
     const file = join(lab.folder, "talsecret.lab.yaml");
     const original = readFileSync(file, "utf8");
@@ -96,7 +95,6 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
     await expectRefused(lab, /the cluster's own secrets\?|belongs to another cluster/);
     writeFileSync(file, original);
   });
-
 
   await step("applies a new endpoint that keeps the issuer, and a new cluster name", async () => {
     // The lab runs each declared 10.x address at 127.x.

@@ -31,7 +31,6 @@ test("an installation succeeds after a power cut and a wrong install disk", asyn
     await lab.power("new-c1", "on");
   });
 
-
   await step("a disk that might have needed a driver is reported by Talos", async () => {
     await lab.configure({ nodes: [{ ...node, generation: 2, installDisk: "/dev/sdz" }] });
     const driver = { apiVersion: "v1alpha1", kind: "KernelModuleConfig", name: "nvme_tcp" };

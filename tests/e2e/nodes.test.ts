@@ -48,10 +48,6 @@ test("used machines become nodes, which are removed and replaced", async () => {
     expect(Object.values(await lab.nodeStatuses())).toEqual(Array(4).fill("Ready"));
   });
 
-
-
-
-
   await step("a node that is no longer declared keeps running", async () => {
     await lab.configure({ nodes: [c1, c2, c3] });
     await lab.upWithoutCheck();

@@ -50,8 +50,6 @@ test("a preview predicts every boot, and a bad edit does no harm", async () => {
     expectPlanApplied(lab, /plan-c1 +new: installs Talos, erasing \/dev\/sda/),
   );
 
-
-
   await step("a live change on one node, and a reboot on the other", async () => {
     const params = { "vm.swappiness": "10" };
     lab.write("patches/controller/sysctls.yaml", configDocument("SysctlConfig", { params }));
@@ -62,7 +60,6 @@ test("a preview predicts every boot, and a bad edit does no harm", async () => {
       /plan-w1 +config: reboots\s+EnvironmentConfig/,
     );
   });
-
 
   await lab.writeCredentials();
   await rotateEncryptionKey(lab);

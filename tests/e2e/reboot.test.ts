@@ -84,8 +84,6 @@ async function upgradeWorkersDespiteFaults(lab: Lab): Promise<void> {
     expect(await lab.nodeStatuses()).toMatchObject({ "boot-w1": "Ready" });
   });
 
-
-
   await step("a hang in the firmware stops the run", async () => {
     await lab.fault("boot-w1", "cold-boot-fails");
     // phoebe allows the firmware three times the node timeout.

@@ -53,7 +53,7 @@ const customResource = (apiVersion: string, kind: string, name: string, fields: 
 });
 
 /** Returns a Longhorn custom resource. */
-const longhornObject = (kind: string, name: string, fields: object) =>
+export const longhornObject = (kind: string, name: string, fields: object) =>
   customResource("longhorn.io/v1beta2", kind, name, fields);
 
 /** Returns a healthy CloudNativePG cluster. */

@@ -19,7 +19,7 @@ const afterKubernetesUpgrade = /changing .*kubelet/;
  * The output at which each run is killed: while talosctl installs Talos, while it upgrades
  * Kubernetes, and right after that upgrade. The simulation kills runs at all other points.
  */
-const killPoints = [/installing Talos/, /updating manifest|kube-apiserver/, afterKubernetesUpgrade];
+const killPoints = [/installing Talos/, /updating "kube-apiserver"/, afterKubernetesUpgrade];
 
 const manifestsPatch = "patches/controller/manifests.yaml";
 

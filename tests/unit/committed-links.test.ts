@@ -2,8 +2,9 @@
  * A pull request can commit a symbolic link at any path that phoebe writes or deletes. Each case
  * commits one that leads out of the repository, and checks that nothing changes there.
  */
-import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
-import { dirname, join } from "node:path";
+
+import { readdirSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { writeClientConfig } from "../../cli/credentials/file.ts";
 import { reportPlan } from "../../components/program/report.ts";
@@ -25,34 +26,8 @@ import { UserError } from "../../lib/util/errors.ts";
 import { ensurePrivateFolder, writeFiles } from "../../lib/util/files.ts";
 import { git, project } from "../project.ts";
 import { cliProject } from "./cli/phoebe.ts";
+import { commitLink } from "./committed-links.fixtures.ts";
 import { planWith } from "./rollout/plan/plans.ts";
-
-const oldPreview = "aaaaaaaaaaaa-7-1.json";
-
-/**
- * Commits a link to an entry of a new folder outside the repository.
- *
- * @returns That folder, and a function that reads all of its content.
- */
-function commitLink(root: string, link: string, target: string) {
-  const outside = project({
-    file: "mine\n",
-    empty: "",
-    "folder/rehearsal/file": "",
-    [`folder/${oldPreview}`]: "",
-  });
-  mkdirSync(dirname(join(root, link)), { recursive: true });
-  rmSync(join(root, link), { force: true });
-  symlinkSync(join(outside, target), join(root, link));
-  git(root, "init");
-  git(root, "add", "--force", link);
-  const read = () =>
-    readdirSync(outside, { recursive: true, withFileTypes: true }).map((entry) => {
-      const path = join(entry.parentPath, entry.name);
-      return [path, entry.isFile() && readFileSync(path, "utf8")];
-    });
-  return { outside, read };
-}
 
 const cluster = { name: "home", controlPlane: [] } as never;
 const sharedJournal = ".phoebe/logs/.home-e3b0c442.jsonl";
@@ -140,22 +115,6 @@ test.each<[link: string, target: string, action: (root: string) => unknown]>([
     expect(error).toBeInstanceOf(UserError);
     expect(String(error)).toContain(`${link} is a symbolic link`);
   }
-  expect(read()).toEqual(before);
-});
-
-test.each([
-  ["integrate github", ".github", "folder"],
-  ["integrate mise", "mise.toml", "missing"],
-  ["ci check out --base HEAD", "out/validation.txt.status", "file"],
-  ["ci up out", "out/up.json", "file"],
-  ["render --out out", "out", "folder"],
-  ["validate", ".lab", "folder"],
-  ["lab reset --dir .lab/nested", ".lab/nested", "folder"],
-])("phoebe %s changes nothing through %s", async (command, link, target) => {
-  const { root, run } = cliProject();
-  const { read } = commitLink(root, link, target);
-  const before = read();
-  await run(...command.split(" "));
   expect(read()).toEqual(before);
 });
 

@@ -1,45 +1,13 @@
 /** Static checks of the GitHub Actions workflows, which cannot run locally. */
-import { globSync, readFileSync } from "node:fs";
-import { execa } from "execa";
+
+import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { parse } from "yaml";
-
-interface Step {
-  id?: string;
-  if?: string;
-  uses?: string;
-  run?: string;
-  with?: Record<string, unknown>;
-  env?: Record<string, string>;
-}
-interface Job {
-  if?: string;
-  environment?: string;
-  concurrency?: Record<string, unknown>;
-  permissions?: Record<string, string>;
-  steps: Step[];
-}
-
-const workflows = globSync(".github/workflows/*.yaml").map((file) => ({
-  file,
-  ...(parse(readFileSync(file, "utf8")) as Pick<Job, "permissions"> & {
-    on: object | string;
-    jobs: Record<string, Job>;
-  }),
-}));
-const jobs = workflows.flatMap(({ file, jobs, permissions }) =>
-  Object.entries(jobs).map(([name, job]) => ({ name: `${file}: ${name}`, permissions, ...job })),
-);
-const steps = jobs.flatMap((job) => job.steps);
+import { jobs, steps, workflows } from "./github.fixtures.ts";
 
 test("every action is pinned by its commit", () => {
   const used = steps.flatMap(({ uses }) => uses ?? []);
   expect(used.length).toBeGreaterThan(5);
   for (const action of used) expect(action).toMatch(/@[0-9a-f]{40}$/);
-});
-
-test.each(steps.flatMap(({ run }) => run ?? []))("bash parses: %s", async (run) => {
-  await execa("bash", ["-n"], { input: run.replaceAll(/\$\{\{.*?\}\}/g, "x") });
 });
 
 test.each(["check", "preview", "up"])(

@@ -33,8 +33,6 @@ export async function changeConfigs(lab: Lab): Promise<void> {
     expect(pods.match(/max-requests-inflight=401/g)?.length).toBeGreaterThanOrEqual(3);
   });
 
-
-
   await step("an invalid API server argument stays on one node, even after a kill", async () => {
     lab.write(
       "patches/controller/api.yaml",

@@ -82,7 +82,6 @@ export async function rotateEncryptionKey(lab: Lab): Promise<void> {
   const putNewKeyInSecretsFile = () =>
     writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(oldKey, newKey));
 
-
   // Add the new key, swap the keys, re-encrypt all Secrets and remove the old key.
   await step("the encryption key can be rotated in stages", async () => {
     setSecondKey(newKey);

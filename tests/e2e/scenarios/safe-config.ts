@@ -20,7 +20,6 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
     expect(output).not.toContain("Rolling back");
   });
 
-
   await step("an edit that cuts the connection is reverted", async () => {
     const portSelector = { ports: [50000], protocol: "tcp" };
     const ingress = [{ subnet: "198.51.100.0/24" }];
@@ -31,7 +30,6 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
     expect(await workerConfig()).toBe(original);
     expect(await lab.machine("plan-w1")).toMatchObject({ boots });
   });
-
 
   await step("a valid edit of network, environment, labels and taints is applied", async () => {
     edit(
@@ -51,7 +49,6 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
     );
     expect(taints).toContain("gpu");
   });
-
 
   await step("an edit that crashes the only API server is rolled back", async () => {
     lab.write(

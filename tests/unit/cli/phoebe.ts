@@ -7,8 +7,12 @@ import { findTool, type ToolName } from "../../../lib/clients/tools.ts";
 import { packageRoot } from "../../../lib/util/paths.ts";
 import { project, stackFile } from "../../project.ts";
 
+/** Without this cache, each command spends most of its time on stripping types. */
+const compileCache = join(packageRoot, "node_modules/.cache/node");
+
 /**
  * Creates a project with the stack `home`. Its PATH has only talosctl, git and the fake tools.
+ * Only an integration test may run that talosctl.
  *
  * @param fakeTools - Shell scripts by tool name.
  * @param env - Further environment variables.
@@ -32,7 +36,7 @@ export function cliProject(
   const runIn = (cwd: string, ...args: string[]) =>
     execa(process.execPath, [join(packageRoot, "cli/phoebe.mjs"), ...args], {
       cwd,
-      env: { PATH: bin, HOME: bin, ...env },
+      env: { PATH: bin, HOME: bin, NODE_COMPILE_CACHE: compileCache, ...env },
       extendEnv: false,
       reject: false,
     });

@@ -1,5 +1,5 @@
 /** What `phoebe remove-node` refuses before it contacts any machine. */
-import { execa } from "execa";
+
 import { expect, test } from "vitest";
 import { defaultSettings, stackFile } from "../../project.ts";
 import { cliProject } from "./phoebe.ts";
@@ -10,18 +10,6 @@ const nodes = defaultSettings.nodes.map((node, index) => ({
   address: `127.0.0.${index + 2}`,
 }));
 const files = { "Pulumi.home.yaml": stackFile({ nodes, nodeTimeout: 5 }) };
-
-test("a node that is still declared is not removed", async () => {
-  const { stdout: bundle } = await execa`talosctl gen secrets --output-file -`;
-  const { run } = cliProject(
-    { ...files, "talsecret.yaml": bundle },
-    { kubectl: "echo Client Version: v1.37.3" },
-  );
-  expect(await run("remove-node", "w1", "--reset", "--yes", "--stack", "home")).toMatchObject({
-    exitCode: 1,
-    stderr: expect.stringContaining("w1 is declared"),
-  });
-});
 
 test.each([[[]], [["--reset", "--lost"]]])("the options %j are ambiguous", async (options) => {
   const { stderr } = await cliProject(files).run("remove-node", "w9", "--yes", ...options);

@@ -1,12 +1,12 @@
 /** `defaultSettings` has Talos v1.14.1, the control plane node c1 and the worker w1 (10.0.0.21). */
+
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { z } from "zod";
 import { fluxFileSchema, releaseSchema } from "../../../lib/config/apps/schemas.ts";
 import { clusterWarnings, parseCluster } from "../../../lib/config/cluster.ts";
-import { readStack } from "../../../lib/config/load.ts";
 import { decodeSetting, stackFileSchema } from "../../../lib/config/schema.ts";
-import { defaultSettings, project } from "../../project.ts";
+import { defaultSettings } from "../../project.ts";
 
 const [c1, w1] = defaultSettings.nodes as [
   (typeof defaultSettings.nodes)[0],
@@ -120,22 +120,6 @@ test("the committed JSON Schemas are up to date: npm run generate:schema", () =>
   }
 });
 
-test("a minimal stack is valid and uses none of another stack's files", async () => {
-  const { secrets, schematic, patches, apps, ...minimal } = defaultSettings;
-  const root = project({
-    "Pulumi.other.yaml": "config: { phoebe:secrets: talsecret.yaml }",
-    "schematic.yaml": "customization: { extraKernelArgs: [quiet] }",
-  });
-
-  const stack = await readStack(root, "Pulumi.home.yaml", { ...minimal, nodes: [c1] });
-
-  expect(stack).toMatchObject({ secrets: "stacks/home/talsecret.yaml", releases: [] });
-  expect(stack.nodes[0]?.schematic.text).toBe("customization: {}\n");
-  // Every test project has a patch with this value in patches/, which this stack does not declare.
-  expect(stack.configs.get("c1")).not.toContain("time.example");
-  expect(stack.warnings).toContainEqual(expect.stringContaining("installs no CNI"));
-});
-
 test.each([
   ["defaults to true without workers", [c1], undefined, true],
   ["defaults to false with workers", [c1, w1], undefined, false],
@@ -144,13 +128,3 @@ test.each([
   const cluster = parseCluster({ ...defaultSettings, nodes, allowSchedulingOnControlPlanes });
   expect(cluster.allowSchedulingOnControlPlanes).toBe(expected);
 });
-
-test.each(["v1.13", "v1.14"])(
-  "an IPv6 endpoint renders with contract %s",
-  async (talosContract) => {
-    const endpoint = "https://[fd00::8]:6443";
-    const settings = { ...defaultSettings, endpoint, talosContract, patches: undefined };
-    const { configs } = await readStack(project(), "Pulumi.home.yaml", settings);
-    expect(configs.get("c1")).toContain(`endpoint: ${endpoint}`);
-  },
-);

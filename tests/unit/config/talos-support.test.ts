@@ -1,15 +1,15 @@
 /** The supported range of Talos, and the settings that stop working in Talos 1.15. */
+
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { talosctl } from "../../../lab/tools.ts";
 import { clusterWarnings, parseCluster } from "../../../lib/config/cluster.ts";
-import { readStack } from "../../../lib/config/load.ts";
 import { nodeVersionWarnings } from "../../../lib/config/node-versions.ts";
 import { endsDefaultDhcp, providesAddress } from "../../../lib/machine-config/network.ts";
 import { findOutdatedSettings } from "../../../lib/machine-config/talos-changes.ts";
 import { supportedTalos, truncateToMinor } from "../../../lib/util/versions.ts";
-import { defaultSettings, project } from "../../project.ts";
+import { defaultSettings } from "../../project.ts";
 
 const settingsOf = (talosVersion: string, kubernetesVersion: string) => ({
   ...defaultSettings,
@@ -37,15 +37,6 @@ describe("the supported range", () => {
     expect(() => parseCluster(settingsOf("v1.15.0", kubernetes))).toThrow(
       "Talos 1.15 supports Kubernetes 1.33 to 1.38",
     );
-  });
-
-  test("a stack with Talos 1.5 loads, with a warning", async () => {
-    const { warnings } = await readStack(
-      project(),
-      "Pulumi.home.yaml",
-      settingsOf("v1.5.5", "v1.28.3"),
-    );
-    expect(warnings).toContainEqual(expect.stringContaining("v1.5.5 is older than v1.13"));
   });
 
   test.each([

@@ -1,62 +1,10 @@
 /** Validates every YAML example with the code that reads such a file. */
+
 import { expect, test } from "vitest";
-import { parse } from "yaml";
-import { readApps } from "../../../lib/config/apps/read.ts";
-import { fluxFileSchema, releaseSchema } from "../../../lib/config/apps/schemas.ts";
-import { parseCluster } from "../../../lib/config/cluster.ts";
-import { readStack } from "../../../lib/config/load.ts";
-import { readSchematics } from "../../../lib/config/machines/schematic.ts";
-import { readStackFile, settingsFrom } from "../../../lib/config/settings.ts";
-import { defaultSettings, project } from "../../project.ts";
 import { codeBlocks, pages, proseOf } from "./pages.ts";
-
-const stackFile = "Pulumi.home.yaml";
-
-/** A valid stack, to which examples that show only a part are added. */
-const base = {
-  ...defaultSettings,
-  talosContract: "v1.14",
-  nodes: defaultSettings.nodes.slice(0, 1),
-};
-
-function validateStackFile(text: string) {
-  const root = project({ [stackFile]: text });
-  return readStack(root, stackFile, readStackFile(root, stackFile));
-}
-
-const validateSettings = (config: Record<string, unknown>) =>
-  parseCluster({ ...base, ...settingsFrom(config) });
-
-const validatePatch = (text: string) =>
-  readStack(project({ "patches/controller/example.yaml": text }), stackFile, base);
-
-/** The first entry whose pattern matches an example validates it. */
-const validators: [pattern: RegExp, validate: (text: string) => unknown][] = [
-  [/^(apiVersion: v1alpha1|machine:|cluster:)$/m, validatePatch],
-  [/^runtime:/m, (text) => validateSettings(parse(text).config)],
-  [/^config:/m, validateStackFile],
-  [/^phoebe:/m, (text) => validateSettings(parse(text))],
-  [/^- hostname:/m, (text) => parseCluster({ ...base, nodes: [...base.nodes, ...parse(text)] })],
-  [/^(chart|helmRelease):/m, (text) => releaseSchema.parse(parse(text))],
-  [/^(namespaces|manifests):/m, (text) => fluxFileSchema.parse(parse(text))],
-  [/^kind:/m, (text) => readApps(project({ "apps/example/manifests/a.yaml": text }), "apps")],
-  [
-    /^customization:/m,
-    (text) => readSchematics(project({ "schematic.yaml": text }), parseCluster(base)),
-  ],
-];
 
 // Quotes are checked against their sources.
 const examples = codeBlocks.filter(({ language, isQuote }) => language === "yaml" && !isQuote);
-
-test.each(examples.map(({ location, text }) => [location, text]))(
-  "%s is valid",
-  async (_, text) => {
-    const [, validate] = validators.find(([pattern]) => pattern.test(text)) ?? [];
-    if (!validate) expect.unreachable("Add a validator for this kind of example.");
-    await validate(text);
-  },
-);
 
 test("the README shows a complete stack file", () => {
   const example = examples.find(({ location }) => location.startsWith("README.md"));

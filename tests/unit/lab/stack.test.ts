@@ -1,13 +1,11 @@
-import { existsSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { execa } from "execa";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { assignMachines, type MachineSpec } from "../../../lab/hardware.ts";
 import { deriveStack } from "../../../lab/stack.ts";
 import { parseCluster } from "../../../lib/config/cluster.ts";
-import { packageScript } from "../../../lib/util/paths.ts";
-import { defaultSettings, project } from "../../project.ts";
+import { defaultSettings } from "../../project.ts";
 import { labFolder } from "./fixtures.ts";
 
 function derive(settings: object, set: Record<string, string> = {}, folder = labFolder()) {
@@ -145,11 +143,4 @@ describe("the lab's machines", () => {
       model: "M 2",
     });
   });
-});
-
-test("lab reset refuses a folder outside .lab", async () => {
-  const folder = project({ kept: "" });
-  const reset = execa("node", [packageScript("cli/main.ts"), "lab", "reset", "--dir", folder]);
-  await expect(reset).rejects.toThrow("the folder must be inside");
-  expect(existsSync(join(folder, "kept"))).toBe(true);
 });

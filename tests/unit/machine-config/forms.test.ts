@@ -2,68 +2,10 @@
  * Many Talos settings have two forms: a legacy v1alpha1 key, and a separate document. The default
  * form depends on the contract, which is the Talos version that configs are generated for.
  */
+
 import { expect, test } from "vitest";
-import { stringify } from "yaml";
-import { readStack } from "../../../lib/config/load.ts";
-import { patchText } from "../../../lib/config/machines/patches.ts";
 import { replaceValues } from "../../../lib/config/secrets/placeholders.ts";
-import { defaultForm, documentWith, twoFormSettings } from "../../../lib/machine-config/forms.ts";
-import { pathOf } from "../../../lib/machine-config/lookup.ts";
-import { changedPathsOf, changesBetween, documentsIn } from "../../../lib/machine-config/parse.ts";
-import type { Form } from "../../../lib/machine-config/settings/row.ts";
-import { defaultSettings, project } from "../../project.ts";
-
-async function render(stack: object, ...patches: string[]): Promise<string> {
-  const files = patches.map((text, index) => [`patches/global/${index}.yaml`, text]);
-  const { configs } = await readStack(project(Object.fromEntries(files)), "Pulumi.home.yaml", {
-    ...defaultSettings,
-    nodes: defaultSettings.nodes.slice(0, 1),
-    ...stack,
-  });
-  return configs.get("c1") ?? "";
-}
-
-const extraMounts = stringify(
-  documentWith("machine.kubelet.extraMounts", [
-    { destination: "/var/lib/longhorn", source: "/var/lib/longhorn", type: "bind" },
-  ]),
-);
-const kubeletDocument = stringify(documentWith("KubeletConfig.config.maxPods", 200));
-
-test.each<[Form, string, string]>([
-  ["document", "v1.13", "v1.14"],
-  ["legacy", "v1.14", "v1.13"],
-])(
-  "the %s form on contract %s has the defaults of %s",
-  async (form, talosContract, otherContract) => {
-    // A patch selects a form by mentioning any one of its paths.
-    const formSelectingPatches = twoFormSettings
-      .filter((name) => name !== "discovery" && name !== "hostnameSource")
-      .filter((name) => defaultForm(name, defaultSettings.talosVersion) === "document")
-      .map((name) => documentWith(pathOf(name, form), null));
-    formSelectingPatches.push(
-      documentWith("DiscoveryServiceConfig default.endpoint", "https://a.example/"),
-    );
-    const switched = await render({ talosContract }, patchText(formSelectingPatches));
-
-    const differences = changedPathsOf(
-      changesBetween(switched, await render({ talosContract: otherContract })),
-    );
-    expect(differences.filter((path) => !/discovery/i.test(path)).sort()).toEqual([
-      "FilesystemTrimConfig",
-      "SecurityProfileConfig",
-      "VolumeConfig",
-    ]);
-  },
-);
-
-test("machine.kubelet.extraMounts works with contract v1.14", async () => {
-  const documents = documentsIn(await render({ talosContract: "v1.14" }, extraMounts));
-  expect(documents.get("")).toMatchObject({
-    machine: { kubelet: { image: "ghcr.io/siderolabs/kubelet:v1.37.3", extraMounts: [{}] } },
-  });
-  expect(documents.has("KubeNodeConfig")).toBe(true);
-});
+import { extraMounts, kubeletDocument, render } from "./forms.fixtures.ts";
 
 test("a conflict between a legacy key and its document names the replacement", async () => {
   await expect(render({}, extraMounts, kubeletDocument)).rejects.toThrow(
@@ -71,27 +13,9 @@ test("a conflict between a legacy key and its document names the replacement", a
   );
 });
 
-test("a later patch can delete one form and write the other", async () => {
-  const deletion = "machine: { kubelet: { $patch: delete } }";
-  expect(await render({}, extraMounts, deletion, kubeletDocument)).toContain("maxPods: 200");
-});
-
 test("a document kind that the declared Talos version lacks is refused", async () => {
   const older = { talosVersion: "v1.13.3", kubernetesVersion: "v1.36.3" };
   await expect(render(older, kubeletDocument)).rejects.toThrow("KubeletConfig needs Talos v1.14");
-});
-
-test("a private discovery service does not add the public one", async () => {
-  const patch = documentWith("DiscoveryServiceConfig own.endpoint", "https://discovery.example/");
-  expect(await render({}, stringify(patch))).not.toContain("discovery.talos.dev");
-});
-
-test.each([
-  ["v1.13", 'disk.serial == "S1"', 'match: disk.serial == "S1"'],
-  ["v1.14", { serial: "S1" }, "serial: S1"],
-])("contract %s takes the installDisk %j", async (talosContract, installDisk, expected) => {
-  const nodes = [{ ...defaultSettings.nodes[0], installDisk }];
-  expect(await render({ talosContract, nodes })).toContain(expected);
 });
 
 test("a placeholder is replaced as a whole value, and never inside a file or a string", () => {

@@ -2,7 +2,7 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseAst } from "rolldown/parseAst";
 import { describe, expect, test } from "vitest";
-import { factAbout, isKnownKind, pathsOf } from "../../../lib/machine-config/lookup.ts";
+import { factAbout, pathsOf } from "../../../lib/machine-config/lookup.ts";
 import { documentsIn } from "../../../lib/machine-config/parse.ts";
 import { readAll, readSetting } from "../../../lib/machine-config/read.ts";
 import { clusterRows } from "../../../lib/machine-config/settings/cluster.ts";
@@ -10,8 +10,6 @@ import { kubeletRows } from "../../../lib/machine-config/settings/kubelet.ts";
 import { machineRows } from "../../../lib/machine-config/settings/machine.ts";
 import { networkRows } from "../../../lib/machine-config/settings/network.ts";
 import { type SettingName, settings } from "../../../lib/machine-config/settings.ts";
-import { runTool } from "../../programs.ts";
-import { project } from "../../project.ts";
 
 const root = join(import.meta.dirname, "../../..");
 const read = (file: string) => readFileSync(join(root, file), "utf8");
@@ -98,21 +96,6 @@ describe("Talos paths outside the table", () => {
       "lib/setup/new-stack.ts": expect.any(Array),
     });
   });
-});
-
-test("the table has every document kind of the pinned Talos", async () => {
-  // talosctl writes a page for each kind, and one with the title Config for v1alpha1.
-  const folder = project();
-  await runTool("talosctl", ["docs", "--config", folder]);
-  const kinds = globSync("*/*.md", { cwd: folder })
-    .filter((file) => !/^v1alpha1\/|_index\.md$/.test(file))
-    .map((file) => /^title: (.*)$/m.exec(readFileSync(join(folder, file), "utf8"))?.[1] ?? file);
-
-  expect(kinds).toContain("KubeletConfig");
-  expect(
-    kinds.filter((kind) => !isKnownKind(kind)),
-    "see CONTRIBUTING.md#support-a-new-minor-version",
-  ).toEqual([]);
 });
 
 test("no row replaces one of the same name in another file", () => {

@@ -1,16 +1,14 @@
-/** Tests how the rollout uses environment variables, files, processes and sockets. */
+/** Tests how the rollout uses environment variables, files and processes. */
+
 import { execFileSync, spawnSync } from "node:child_process";
-import { once } from "node:events";
 import { readdirSync, statSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { basename, join } from "node:path";
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { currentProcess } from "../../../lib/clients/system.ts";
 import { connect, readOverrides } from "../../../lib/rollout/connect.ts";
-import type { ClusterSettings } from "../../../lib/rollout/model/declared.ts";
 import { snapshotsIn } from "../../../lib/rollout/snapshot-store.ts";
-import { ClientError } from "../../../lib/util/errors.ts";
 import { project } from "../../project.ts";
+import { cluster, credentials } from "./host.fixtures.ts";
 
 vi.mock("node:os", async (original) => ({
   ...(await original<object>()),
@@ -18,18 +16,6 @@ vi.mock("node:os", async (original) => ({
     throw new Error("uv_os_get_passwd returned ENOENT");
   },
 }));
-
-const credentials = { ca: "", crt: "", key: "" };
-const cluster: ClusterSettings = {
-  id: "0a1b2c3d",
-  name: "home",
-  controlPlane: [{ hostname: "c1", address: "127.77.0.9", role: "controlplane" }],
-  nodeTimeoutSeconds: 60,
-  drainTimeoutSeconds: 60,
-  minReadySeconds: 30,
-  allow: [],
-  backupDir: "backups",
-};
 
 describe("the environment", () => {
   test("allows nothing by default", () => {
@@ -57,25 +43,6 @@ describe("the environment", () => {
   });
 });
 
-test("Kubernetes credentials are issued once, and only for a listening server", async () => {
-  const context = connect(cluster, { talos: credentials });
-  const issue = vi
-    .spyOn(context.talos, "kubernetesCredentials")
-    .mockRejectedValueOnce(new ClientError("unavailable", "not yet"))
-    .mockResolvedValue(credentials);
-  const request = () =>
-    expect(context.kubernetes("127.77.0.3").get("/")).rejects.toThrow(ClientError);
-  await request();
-  expect(issue).not.toHaveBeenCalled();
-
-  const server = createServer((socket) => socket.destroy()).listen(6443, "127.77.0.3");
-  onTestFinished(() => void server.close());
-  await once(server, "listening");
-  for (let count = 0; count < 3; count++) await request();
-  // One call failed, and the result of the second was reused.
-  expect(issue).toHaveBeenCalledTimes(2);
-});
-
 describe("the process that holds the rollout's Lease", () => {
   const withUnusedPid = ({ id }: { id: string }) =>
     id.replace(`/${process.pid}/`, `/${spawnSync("true").pid}/`);
@@ -86,18 +53,6 @@ describe("the process that holds the rollout's Lease", () => {
     expect(other.name).toBe(current.name);
     expect(current.hasExited(withUnusedPid(other))).toBe(false);
   });
-
-  test.runIf(process.platform === "linux")(
-    "in the same PID namespace has exited once its PID is gone",
-    () => {
-      const [current, other] = [currentProcess(), currentProcess()];
-      expect(current.id).toMatch(/pid:\[\d+\]/);
-      expect([current.hasExited(other.id), current.hasExited(withUnusedPid(other))]).toEqual([
-        false,
-        true,
-      ]);
-    },
-  );
 
   test("has a name under a UID without a passwd entry", () => {
     expect(currentProcess().name).toMatch(/^uid-\d+@/);

@@ -1,4 +1,4 @@
-import { chmodSync, existsSync, readFileSync, symlinkSync } from "node:fs";
+import { chmodSync, readFileSync, symlinkSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { execa } from "execa";
@@ -28,16 +28,6 @@ describe("the version of talosctl", () => {
     const root = project({ "Pulumi.a.yaml": stackWith("v9.0.0/../../../../other/repo/v1") });
     expect(() => newestTalosVersion(root)).toThrow("is not a version");
   });
-});
-
-test("ci check saves an invalid stack's errors, and fails", async () => {
-  const root = project({ "Pulumi.a.yaml": stackWith("v1.14.1") });
-  expect((await phoebe(root, ["ci", "check", "out", "--base", "HEAD"])).exitCode).toBe(1);
-  expect(readFileSync(join(root, "out/validation.txt"), "utf8")).toContain("endpoint");
-  expect(existsSync(join(root, "out/render.txt"))).toBe(false);
-  expect((await phoebe(root, ["ci", "comment", "out"])).stdout).toMatch(
-    /^### ❌ Validation failed\n\n<details open>.*endpoint/s,
-  );
 });
 
 test("ci preview refuses symlinks that leave the repository, even broken ones", async () => {

@@ -1,67 +1,16 @@
-import "reflect-metadata"; // the x509 library needs this to be loaded first
 import { spawn } from "node:child_process";
-import { KeyObject, webcrypto } from "node:crypto";
 import { globSync, readFileSync } from "node:fs";
-import { createServer as createHttpServer } from "node:http";
-import { createServer as createHttpsServer } from "node:https";
 import { createServer } from "node:net";
-import { join } from "node:path";
-import * as x509 from "@peculiar/x509";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { writeScript } from "../../../../lab/shell.ts";
 import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
 import { httpFetch } from "../../../../lib/clients/net/http.ts";
 import { proxyFor } from "../../../../lib/clients/net/proxy.ts";
 import { canConnect, inspectTls, isTlsError } from "../../../../lib/clients/net/sockets.ts";
 import { Talosctl } from "../../../../lib/clients/talos/talosctl.ts";
-import { project } from "../../../project.ts";
-import { listen, startHttpProxy, startSocksProxy } from "../../../proxies.ts";
+import { listen, startHttpProxy } from "../../../proxies.ts";
+import { ipv4, noCredentials, useProxy } from "./sockets.fixtures.ts";
 
-// TCP cannot connect to multicast addresses, so only the proxy reaches these. It routes all but
-// `absent` to the test's server, whose certificate does not list `impostor`.
-const [ipv4, ipv6, impostor, absent] = [
-  "233.252.0.1",
-  "ff0e::db8:0:1",
-  "233.252.0.2",
-  "233.252.0.3",
-];
-const loopback = "127.201.0.1";
-const route = (host: string) => (host === absent ? undefined : loopback);
-const noCredentials = { ca: "", crt: "", key: "" };
-
-function useProxy(url: string): void {
-  for (const name of ["HTTPS_PROXY", "HTTP_PROXY"]) vi.stubEnv(name, url);
-  for (const name of ["NO_PROXY", "no_proxy"]) vi.stubEnv(name, "");
-}
 afterEach(() => void vi.unstubAllEnvs());
-
-/** Serves mutual TLS on the ports of Kubernetes and Talos, and returns the credentials. */
-async function startNode({ requiresCertificate = false } = {}) {
-  const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
-  const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
-  const names = [ipv4, ipv6, "127.0.0.1"].map((value) => ({ type: "ip" as const, value }));
-  const certificate = await x509.X509CertificateGenerator.createSelfSigned(
-    { keys, signingAlgorithm, extensions: [new x509.SubjectAlternativeNameExtension(names)] },
-    webcrypto as never,
-  );
-  const cert = certificate.toString("pem");
-  const key = String(KeyObject.from(keys.privateKey).export({ format: "pem", type: "pkcs8" }));
-  const tls = {
-    key,
-    cert,
-    ca: cert,
-    requestCert: true,
-    rejectUnauthorized: requiresCertificate,
-    ALPNProtocols: ["h2"],
-  };
-  for (const port of [6443, 50000]) {
-    const server = createHttpsServer(tls, ({ socket }, response) =>
-      response.end("authorized" in socket && socket.authorized ? "ok" : "anonymous"),
-    );
-    await listen(server, loopback, port);
-  }
-  return { ca: btoa(cert), crt: btoa(cert), key: btoa(key) };
-}
 
 const blockEventLoop = (ms: number) =>
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
@@ -80,22 +29,6 @@ test("a connection that succeeds while this process is busy does not time out", 
 
   expect(result).toBe(true);
 });
-
-test.each([
-  { requiresCertificate: true, kind: "untrusted" },
-  { requiresCertificate: false, kind: "unavailable" },
-])(
-  "a broken pipe is $kind if a client certificate is required: $requiresCertificate",
-  async ({ requiresCertificate, kind }) => {
-    const folder = project();
-    writeScript(join(folder, "talosctl"), [
-      "echo 'error getting server version: write tcp: write: broken pipe' >&2; exit 1",
-    ]);
-    vi.stubEnv("PATH", folder);
-    const talos = new Talosctl(await startNode({ requiresCertificate }));
-    await expect(talos.maintenanceStage(loopback)).rejects.toMatchObject({ kind });
-  },
-);
 
 test("a peer has time to reply after this process was busy", async () => {
   const timeoutMs = 400;
@@ -144,70 +77,11 @@ test.each(["socks4", "socks5h"])(
   },
 );
 
-describe.each([
-  ["socks5", startSocksProxy],
-  ["http", startHttpProxy],
-])("through a %s proxy", (scheme, startProxy) => {
-  test.each([ipv4, ipv6])("every client reaches %s", async (address) => {
-    useProxy((await startProxy(route, "ada:p@ss")).replace("//", "//ada:p%40ss@"));
-    const credentials = await startNode();
-    const api = new Kubernetes(address, credentials);
-
-    expect(await api.get("/readyz")).toBe("ok");
-    expect(await api.certificateNames()).toContain(address);
-    expect(await new Talosctl(credentials).probe(address)).toBe("trusted");
-  });
-
-  test("the certificate must name the destination, not the proxy", async () => {
-    useProxy(await startProxy(route));
-    const credentials = await startNode();
-    await expect(new Kubernetes(impostor, credentials).get("/")).rejects.toThrow("altnames");
-    expect(await new Talosctl(credentials).probe(impostor)).toBe("untrusted");
-  });
-
-  test("probes tell a running machine from an absent one", async () => {
-    useProxy(await startProxy(route));
-    const credentials = await startNode();
-    expect(await canConnect(`https://[${ipv6}]:6443`)).toBe(true);
-    expect(await canConnect(`https://${absent}:6443`)).toBe(false);
-    expect(await new Talosctl(credentials).probe(absent)).toBe("unreachable");
-  });
-
-  test("a failed login names the proxy without its password", async () => {
-    const proxy = await startProxy(route, "ada:right");
-    useProxy(proxy.replace("//", "//ada:hunter2@"));
-    const error = await new Kubernetes(ipv4, noCredentials).get("/").catch(String);
-    expect(error).toMatch(new RegExp(`proxy ${proxy}: .*Authentication`));
-    expect(error).not.toContain("hunter2");
-  });
-
+describe.each(["socks5", "http"])("through a %s proxy", (scheme) => {
   test("a silent proxy times out", async () => {
     useProxy(`${scheme}://127.0.0.1:${await listen(createServer())}`);
     await expect(new Kubernetes(ipv4, noCredentials).get("/", 100)).rejects.toThrow("timed out");
   });
-
-  test("a silent destination times out", async () => {
-    useProxy(await startProxy(route));
-    await listen(createServer(), loopback, 6443);
-    await expect(new Kubernetes(ipv4, noCredentials).get("/", 200)).rejects.toThrow("timed out");
-  });
-});
-
-test("a download follows a redirect through the proxy, and drops its credentials", async () => {
-  useProxy(await startSocksProxy(route));
-  const server = createHttpServer(({ url, headers }, response) => {
-    if (url === "/") response.writeHead(302, { location: `http://cdn.invalid:${port}/file` });
-    response.end(JSON.stringify(headers));
-  });
-  const port: number = await listen(server, loopback);
-
-  const response = await httpFetch(`http://factory.invalid:${port}`, {
-    headers: { authorization: "secret" },
-  });
-
-  const received = await response.json();
-  expect(received).toMatchObject({ host: `cdn.invalid:${port}` });
-  expect(received).not.toHaveProperty("authorization");
 });
 
 test("plain HTTP is sent to an HTTP proxy without a tunnel", async () => {

@@ -1,13 +1,12 @@
 /** Checks what kubectl is given. The end-to-end tests check what the real one makes of it. */
+
 import { existsSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { writeScript } from "../../../../lab/shell.ts";
 import { buildManifests } from "../../../../lib/config/apps/kustomize.ts";
-import { readApps } from "../../../../lib/config/apps/read.ts";
 import { valueAt } from "../../../../lib/util/yaml.ts";
 import { project } from "../../../project.ts";
-import { app, fluxKustomization, fluxProject } from "./flux/fixtures.ts";
 
 /** Prints an object with its arguments, its environment and the files that it was given. */
 const reportInput = `
@@ -110,15 +109,6 @@ test("kustomize's errors name the original files", () => {
   expect(() => build("patches: [{ path: a.yaml }]", { "app/a.yaml": "" }, script)).toThrow(
     "app/kustomization.yaml: kubectl kustomize failed: cannot parse 'app/a.yaml'",
   );
-});
-
-test("a Flux Kustomization's build is confined too", () => {
-  const root = fluxProject({
-    "talos/apps/tools/greeter/release.yaml": `helmRelease: ../${app}/helmrelease.yaml`,
-    "cluster/sync.yaml": fluxKustomization({ components: ["link"] }),
-  });
-  symlinkSync(project({ "kustomization.yaml": "kind: Component" }), join(root, "..", app, "link"));
-  expect(() => readApps(root, "apps")).toThrow("link leads outside the git repository");
 });
 
 test("kustomize runs again only if its input changes, or its output has a plain Secret", () => {

@@ -1,10 +1,10 @@
 /** Secrets that are written in plain text in patches, manifests and schematics. */
+
 import { describe, expect, test } from "vitest";
 import { readDocuments } from "../../../../lib/config/apps/documents.ts";
 import { readApps } from "../../../../lib/config/apps/read.ts";
-import { readStack } from "../../../../lib/config/load.ts";
 import { manifestSecretWarnings, plainSecretsIn } from "../../../../lib/config/secrets/warnings.ts";
-import { defaultSettings, git, project } from "../../../project.ts";
+import { git, project } from "../../../project.ts";
 
 // The last column is the path of the plaintext secret, or undefined if there is none.
 test.each<[string, string, string | undefined]>([
@@ -118,23 +118,4 @@ describe("a Secret manifest", () => {
     const warnings = readDocuments(root, "kustomization.yaml").flatMap(manifestSecretWarnings);
     expect(warnings).toHaveLength(count);
   });
-});
-
-describe("a schematic", () => {
-  const read = (argument: string) =>
-    readStack(
-      project({ "schematic.yaml": `customization: { extraKernelArgs: [quiet, "${argument}"] }` }),
-      "Pulumi.home.yaml",
-      defaultSettings,
-    );
-
-  test("with a token gets a warning", async () => {
-    const { warnings } = await read("siderolink.api=https://omni.example?jointoken=hunter2");
-    expect(warnings).toEqual([expect.stringContaining("extraKernelArgs[1]: looks like a secret")]);
-    expect(warnings.join()).not.toContain("hunter2");
-  });
-
-  test.each(["op://vault/item/a", "token=op://vault/item/a"])("with %s is refused", (argument) =>
-    expect(read(argument)).rejects.toThrow("secrets are not filled in here"),
-  );
 });

@@ -6,7 +6,6 @@ import type {
 } from "../../../../lib/clients/kubernetes/client.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { type HealthCheck, timeoutSecondsOf } from "../../../../lib/config/health-checks.ts";
-import { readStack } from "../../../../lib/config/load.ts";
 import { readHealthChecks } from "../../../../lib/rollout/observe/health-checks.ts";
 import { listDrivers } from "../../../../lib/rollout/observe/storage/drivers.ts";
 import { findUncheckedDrivers } from "../../../../lib/rollout/plan/batch-size.ts";
@@ -104,12 +103,6 @@ describe("the stack file", () => {
   ])("refuses a check with %j", (fields, message) => {
     const healthChecks = [{ ...base, ...fields }];
     expect(() => parseCluster({ ...defaultSettings, healthChecks })).toThrow(message);
-  });
-
-  test("names every expression that does not compile", async () => {
-    const healthChecks = ["status.a ==", "stat.a", "1 + 1"].map((expr) => ({ ...base, expr }));
-    const stack = readStack(project(), "Pulumi.home.yaml", { ...defaultSettings, healthChecks });
-    await expect(stack).rejects.toThrow(/\[0\]\.expr.*\[1\]\.expr.*stat.*\[2\]\.expr.*not bool/s);
   });
 });
 

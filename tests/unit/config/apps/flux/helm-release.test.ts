@@ -4,33 +4,19 @@
  * tag 1.2.3, in apps/tools/sources.yaml. `variable("A")` returns `${A}`. The repository has no Flux
  * Kustomization: kustomizations.test.ts covers those.
  */
+
 import { describe, expect, test } from "vitest";
-import { readApps } from "../../../../../lib/config/apps/read.ts";
+import { app, type Files, helmRelease, source, variable } from "./fixtures.ts";
 import {
-  app,
-  type Files,
-  fluxProject,
-  helmRelease,
-  manifest,
-  source,
-  variable,
-} from "./fixtures.ts";
-
-const helmReleasePath = `${app}/helmrelease.yaml`;
-const kustomizationPath = `${app}/kustomization.yaml`;
-const releaseFilePath = "talos/apps/tools/greeter/release.yaml";
-const releaseFileText = `helmRelease: ../${helmReleasePath}\n`;
-
-const read = (files: Files) =>
-  readApps(fluxProject({ [releaseFilePath]: releaseFileText, ...files }), "apps");
-const readRelease = (files: Files) => read(files).releases[0];
-const withSpec = (spec: object) => ({ [helmReleasePath]: helmRelease(spec) });
-const withSource = (spec: object) => ({ "apps/tools/sources.yaml": source(spec) });
-const fromConfigMap = (name: string, more = {}) => ({ kind: "ConfigMap", name, ...more });
-const configMap = (name: string, data: object) => manifest("ConfigMap", { name }, { data });
-const generator = `resources: [helmrelease.yaml]
-generatorOptions: { disableNameSuffixHash: true }
-configMapGenerator: [{ name: first, files: [values.yaml=helm/v.yaml] }]`;
+  helmReleasePath,
+  kustomizationPath,
+  read,
+  readRelease,
+  releaseFilePath,
+  releaseFileText,
+  withSource,
+  withSpec,
+} from "./helm-release.fixtures.ts";
 
 test("the chart comes from an OCIRepository in another folder", () => {
   expect(readRelease(withSpec({ timeout: "1m30s", install: { crds: "Skip" } }))).toMatchObject({
@@ -81,20 +67,6 @@ test("a source that the release's kustomization lists is preferred", () => {
   expect(release?.version).toBe("2.0.0");
 });
 
-test("valuesFrom entries merge in order, then values", () => {
-  const valuesFrom = [fromConfigMap("first"), fromConfigMap("second", { valuesKey: "k" })];
-  const release = readRelease({
-    [helmReleasePath]: `${helmRelease({ valuesFrom })}  values: { map: { c: *name } }`.replace(
-      "name:",
-      "name: &name",
-    ),
-    [kustomizationPath]: generator,
-    [`${app}/helm/v.yaml`]: "{ map: { a: 1, b: 1, c: 1 }, list: [1, 1] }",
-    "apps/tools/second.yaml": configMap("second", { k: "{ map: { b: 2, c: 2 }, list: [2] }" }),
-  });
-  expect(release?.values).toEqual({ map: { a: 1, b: 2, c: "greeter" }, list: [2] });
-});
-
 test.each([
   [{ storageNamespace: "../a" }, "not a valid namespace name"],
   [{ values: { a: { __pulumiAsset: true, path: "/etc/passwd" } } }, "special meaning to Pulumi"],
@@ -133,54 +105,6 @@ describe("a post-build variable", () => {
     const files = { [releaseFilePath]: `${releaseFileText}lifecycle: crds` };
     expect(readValue(variable("A"), files)).toBe(variable("A"));
   });
-});
-
-test.each<[string, Files, RegExp]>([
-  ["an unset variable", withSpec({ values: { a: variable("A") } }), /yaml:10: .*substitute: \{ A:/],
-  [
-    "an unset variable in a values file",
-    {
-      ...withSpec({ valuesFrom: [fromConfigMap("first")] }),
-      [kustomizationPath]: generator,
-      [`${app}/helm/v.yaml`]: `---\n# ${variable("COMMENT")}\na: ${variable("A")}`,
-    },
-    /one problem\n.*v.yaml:3/,
-  ],
-  ["a string function", withSpec({ values: { a: variable("A/b/c") } }), /is not supported/],
-  ["a version range", withSource({ ref: { semver: "1.x" } }), /sources.yaml:8.*\n.*exact version/],
-  [
-    "a missing source",
-    { "apps/tools/sources.yaml": undefined },
-    /yaml:6.*\n.*not among the objects/,
-  ],
-  ["two sources", { "apps/tools/b.yaml": source({ ref: { tag: "2.0.0" } }) }, /matches both/],
-  [
-    "a release name that differs from release.yaml's folder",
-    withSpec({ targetNamespace: "tools" }),
-    /tools\/tools-greeter/,
-  ],
-  [
-    "a namespace that differs from release.yaml's folder",
-    { [kustomizationPath]: "{ namespace: web, resources: [helmrelease.yaml] }" },
-    /web\/greeter/,
-  ],
-  ["values from a Secret", withSpec({ valuesFrom: [{ kind: "Secret", name: "a" }] }), /Secret a/],
-  ["a missing ConfigMap", withSpec({ valuesFrom: [fromConfigMap("a")] }), /ConfigMap tools\/a is/],
-  ["encrypted values", withSpec({ values: { a: "ENC[AES256_GCM,data:a]" } }), /encrypted/],
-  [
-    "an unknown install option",
-    withSpec({ install: { crds: variable("C") } }),
-    /yaml:10: .*has no value/,
-  ],
-  [
-    "a values.yaml beside release.yaml",
-    { "talos/apps/tools/greeter/values.yaml": "a: 1" },
-    /is not used/,
-  ],
-  ["a folder as helmRelease", { [releaseFilePath]: `helmRelease: ../${app}` }, /is not a file/],
-  ["a path outside git", { [releaseFilePath]: "helmRelease: ../../a.yaml" }, /outside the git/],
-])("%s is refused", (_, files, message) => {
-  expect(() => read(files)).toThrow(message);
 });
 
 test.each<[string, Files]>([

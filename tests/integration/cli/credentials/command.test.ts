@@ -1,0 +1,87 @@
+/** `phoebe kubeconfig` and `phoebe talosconfig`, without Pulumi or a cluster. */
+
+import { X509Certificate } from "node:crypto";
+import { readFileSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { parse, stringify } from "yaml";
+import { type ClientConfigKind, writeClientConfig } from "../../../../cli/credentials/file.ts";
+import {
+  kubeconfigFor,
+  readKubeconfig,
+  talosconfigFor,
+} from "../../../../lib/clients/credentials.ts";
+import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
+import { expiryOf, issueTalosClient } from "../../../../lib/config/secrets/certificates.ts";
+import { defaultSettings, project } from "../../../project.ts";
+import { cliProject } from "../../../unit/cli/phoebe.ts";
+
+// This version's keys are quick to generate.
+const bundle = await generateSecrets("v1.6");
+
+const read = (path: string) => readFileSync(path, "utf8");
+const modeOf = (path: string) => statSync(path).mode & 0o777;
+const certificateOf = ({ crt }: { crt: string }) => new X509Certificate(atob(crt));
+const hoursLeft = ({ validToDate }: X509Certificate) => (+validToDate - Date.now()) / 3_600_000;
+const homeProject = (files = {}) => cliProject({ "talsecret.yaml": stringify(bundle), ...files });
+
+test("kubeconfig writes a private file for 12 hours, even if a patch is broken", async () => {
+  const { root, run } = homeProject({ "patches/global/time.yaml": "[" });
+  const { stdout, stderr } = await run("kubeconfig", "--stack", "home");
+  expect(stderr).toBe("");
+  expect(stdout).toMatch(/^Wrote the context admin@home to \S+\. It expires at [-\d: ]+ UTC\.$/);
+
+  const file = join(root, "kubeconfig");
+  const config = readKubeconfig(read(file));
+  const certificate = certificateOf(config);
+  expect(modeOf(file)).toBe(0o600);
+  expect(config).toMatchObject({ server: defaultSettings.endpoint, ca: bundle.certs.k8s.crt });
+  expect(certificate.subject).toBe("O=system:masters\nCN=admin");
+  expect(certificate.verify(certificateOf(bundle.certs.k8s).publicKey)).toBe(true);
+  expect(hoursLeft(certificate)).toBeCloseTo(12, 1);
+});
+
+test("talosconfig merges a context for a role into the usual file", async () => {
+  const existing = { context: "other", contexts: { other: { ca: "a" } } };
+  const { root, run } = homeProject({ "bin/.talos/config": stringify(existing) });
+  const options = ["--merge", "--role", "os:reader", "--ttl", "2d"];
+  expect((await run("talosconfig", "--stack", "home", ...options)).stderr).toBe("");
+
+  const file = join(root, "bin/.talos/config");
+  const { context, contexts } = parse(read(file));
+  expect(modeOf(file)).toBe(0o600);
+  expect(context).toBe("reader@home");
+  expect(contexts).toMatchObject({
+    ...existing.contexts,
+    "reader@home": { endpoints: ["10.0.0.11"], nodes: ["10.0.0.11", "10.0.0.21"] },
+  });
+  const certificate = certificateOf(contexts[context]);
+  expect(certificate.subject).toBe("O=os:reader");
+  expect(certificate.verify(certificateOf(bundle.certs.os).publicKey)).toBe(true);
+  expect(hoursLeft(certificate)).toBeCloseTo(48, 1);
+});
+
+test.each(["--ttl=0h", "--ttl=12", "--role=root"])("%s is refused", async (option) => {
+  expect((await homeProject().run("talosconfig", option)).stderr).toContain("is invalid");
+});
+
+test("a certificate does not outlive its CA", () => {
+  const credentials = issueTalosClient(bundle, "os:admin", 1e15);
+  expect(expiryOf(credentials)).toEqual(certificateOf(bundle.certs.os).validToDate);
+});
+
+describe.each<ClientConfigKind>(["kubeconfig", "talosconfig"])("writing a %s", (kind) => {
+  const configFor = (name: string, ca: string, key: string) => {
+    const credentials = { ca: btoa(`<${ca}>`), crt: "crt", key };
+    return kind === "kubeconfig"
+      ? kubeconfigFor(name, "https://a", credentials)
+      : talosconfigFor(name, [], [], credentials);
+  };
+  const fileWith = (content: string) => join(project({ config: content }), "config");
+  const write = (file: string, options = {}) =>
+    writeClientConfig(kind, file, configFor("home", "ours", "new-key"), options);
+
+  test("never replaces a file of another kind", () => {
+    expect(() => write(fileWith(stringify(bundle)), { force: true })).toThrow(`is not a ${kind}`);
+  });
+});

@@ -1,0 +1,71 @@
+/** The apps that an import declares, and what it leaves to the user. */
+
+import { basename } from "node:path";
+import { expect, test } from "vitest";
+import { git } from "../../../project.ts";
+import { cliProject } from "../../../unit/cli/phoebe.ts";
+import { nodeConfig, readImported } from "../../setup/import/helpers.ts";
+
+const helmRelease = (name: string, values = "{}", version = "1.0.0") => `
+apiVersion: source.toolkit.fluxcd.io/v1
+kind: OCIRepository
+metadata: { name: ${name}, namespace: kube-system }
+spec: { url: "oci://registry.example/${name}", ref: { tag: ${version} } }
+---
+apiVersion: helm.toolkit.fluxcd.io/v2
+kind: HelmRelease
+metadata: { name: ${name}, namespace: kube-system }
+spec: { chartRef: { kind: OCIRepository, name: ${name} }, values: ${values} }
+`;
+
+/** Imports one node in a repository with some files. Helm is not installed. */
+async function importIn(files: Record<string, string>, cluster: object) {
+  const { text } = await nodeConfig("c1", "v1.13", { cluster });
+  const { root, run } = cliProject({ "Pulumi.home.yaml": undefined, "c1.yaml": text, ...files });
+  git(root, "init", "--quiet");
+  const { stdout, stderr, exitCode } = await run("import", "c1.yaml", "--address", "c1=10.0.0.11");
+  expect(exitCode, stderr).toBe(0);
+  return { stdout, stack: await readImported(root) };
+}
+
+const noCni = { network: { cni: { name: "none" } } };
+
+test("add-ons that Talos deploys get no release, and the output ends with what is left", async () => {
+  const names = ["cilium", "coredns", "flux-operator"];
+  const files = Object.fromEntries(names.map((name) => [`flux/${name}.yaml`, helmRelease(name)]));
+  const { stdout, stack } = await importIn(files, {});
+
+  expect(stack.releases).toMatchObject([{ name: "flux-operator", after: [] }]);
+  expect(stdout).toContain("kube-system/cilium: is left out, because Talos deploys this add-on");
+  expect(stdout).toMatch(
+    /^Rebuild check: unchecked.*^Left to do:.*Back it up.*nothing to sync.*1 chart: could not be checked/ms,
+  );
+});
+
+test("if Talos deploys everything that was found, no apps folder is mentioned", async () => {
+  const { stdout } = await importIn({ "flux/cilium.yaml": helmRelease("cilium") }, {});
+  expect(stdout).toContain("After a rebuild, install your apps yourself");
+  expect(stdout).not.toContain("apps/ folder");
+});
+
+test.each(["flux/plex.yaml", ".flux/cilium.yaml"])(
+  "a stack that does not use %s says why it manages only the nodes",
+  async (path) => {
+    const { stdout } = await importIn({ [path]: helmRelease(basename(path, ".yaml")) }, noCni);
+    expect(stdout).toContain("Rebuild check: nodes only");
+    expect(stdout).toContain(`- Flux's files: are not used (${path}, for example), because `);
+  },
+);
+
+test("apps that validate would reject are written, but not used", async () => {
+  const files = { "flux/cilium.yaml": helmRelease("cilium", "{ kubeProxyReplacement: true }") };
+  const { stdout, stack } = await importIn(files, noCni);
+  expect(stack.releases).toEqual([]);
+  expect(stdout).toMatch(/- stacks\/home\/apps: is not used yet.*Talos deploys kube-proxy/s);
+});
+
+test("a repository with Applications is pointed to the guide for Argo CD", async () => {
+  const files = { "argo/root.yaml": "apiVersion: argoproj.io/v1alpha1\nkind: Application\n" };
+  const { stdout } = await importIn(files, noCni);
+  expect(stdout).toMatch(/nodes only.*install the CNI.*- Argo CD: .*guides\/use-argo-cd.md/s);
+});

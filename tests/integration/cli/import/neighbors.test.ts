@@ -1,0 +1,58 @@
+/** An import considers the files that the repository already has. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { stringify } from "yaml";
+import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
+import type { Bundle } from "../../../../lib/config/secrets/bundle.ts";
+import { readStackFile } from "../../../../lib/config/settings.ts";
+import { secretsOf } from "../../../../lib/setup/import/read.ts";
+import { cliProject } from "../../../unit/cli/phoebe.ts";
+import { installer, nodeConfig } from "../../setup/import/helpers.ts";
+
+const config = await nodeConfig("c1", "v1.13", { machine: { install: { image: installer() } } });
+const bundle = await secretsOf(config.text);
+
+async function importBeside(files: Record<string, string>, tools = {}) {
+  const { root, run } = cliProject(
+    { "Pulumi.home.yaml": undefined, "c1.yaml": config.text, ...files },
+    tools,
+  );
+  const { stdout, stderr } = await run("import", "c1.yaml", "--address", "c1=10.0.0.11");
+  expect(stdout, stderr).toContain("0 differences");
+  return {
+    stdout,
+    secrets: readStackFile(root, "Pulumi.home.yaml").secrets,
+    hasPlaintext: existsSync(join(root, "stacks/home/talsecret.yaml")),
+  };
+}
+
+let count = 0;
+const encrypted = `${stringify(bundle, (_, value) =>
+  typeof value === "string" ? `ENC[AES256_GCM,data:${count++},type:str]` : value,
+)}sops:\n  mac: ENC[AES256_GCM,data:mac,type:str]\n`;
+const files = { "talos/talsecret.sops.yaml": encrypted };
+const decryptsTo = (content: Bundle) => ({ sops: `echo '${JSON.stringify(content)}'` });
+
+test("a SOPS file with the same secrets is used instead of a plaintext copy", async () => {
+  const { stdout, ...result } = await importBeside(files, decryptsTo(bundle));
+  expect(result).toEqual({ secrets: "talos/talsecret.sops.yaml", hasPlaintext: false });
+  expect(stdout).not.toContain("Back it up");
+});
+
+const rotated = { ...bundle, trustdinfo: (await generateSecrets("v1.6")).trustdinfo };
+
+test.each([
+  ["has another key", decryptsTo(rotated), "some of its keys differ"],
+  ["cannot be decrypted", { sops: "exit 1" }, "could not be decrypted"],
+])("a SOPS file that %s is named, and not used", async (_, tools, reason) => {
+  const { stdout, ...result } = await importBeside(files, tools);
+  expect(result).toEqual({ secrets: "stacks/home/talsecret.yaml", hasPlaintext: true });
+  expect(stdout).toMatch(new RegExp(`talos/talsecret.sops.yaml: .*${reason}`));
+});
+
+test("an import from files says that tuppr upgrades the cluster too", async () => {
+  const upgrade = "apiVersion: tuppr.home-operations.com/v1alpha1\nkind: TalosUpgrade";
+  const { stdout } = await importBeside({ "upgrade.yaml": upgrade });
+  expect(stdout).toContain("upgrade.yaml: tuppr upgrades this cluster too");
+});

@@ -1,0 +1,78 @@
+/** `phoebe secrets init`, against an in-memory 1Password. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { stringify } from "yaml";
+import { initSecrets } from "../../../cli/secrets.ts";
+import { generateSecrets } from "../../../lib/config/machines/generate.ts";
+import { bundleValues, openSecrets } from "../../../lib/config/secrets/bundle.ts";
+import { cliProject } from "../../unit/cli/phoebe.ts";
+
+interface Item {
+  readonly title: string;
+  readonly fields: readonly { title: string; value: string }[];
+}
+
+let items: Item[];
+
+vi.mock("@1password/sdk", () => {
+  const responsesOf = ({ title, fields }: Item) =>
+    fields.map((field) => [
+      `op://home/${title}/${field.title}`,
+      { content: { secret: field.value } },
+    ]);
+  const client = {
+    vaults: { list: async () => [{ id: "1", title: "home" }] },
+    items: { list: async () => items, create: async (item: Item) => items.push(item) },
+    secrets: {
+      resolveAll: async () => ({
+        individualResponses: Object.fromEntries(items.flatMap(responsesOf)),
+      }),
+    },
+  };
+  return { default: { createClient: async () => client } };
+});
+
+beforeEach(() => {
+  items = [];
+  vi.stubEnv("OP_SERVICE_ACCOUNT_TOKEN", "ops_test");
+});
+afterEach(() => void vi.unstubAllEnvs());
+
+// This version's keys are quick to generate.
+const target = { vault: "home", item: "talos", talos: "v1.6" };
+
+test("new secrets can be read back by op:// reference, and are never overwritten", async () => {
+  const { root } = cliProject();
+  const file = join(root, "new/references.yaml");
+  await initSecrets(file, { ...target, talos: undefined });
+  const { bundle } = await openSecrets(root, file, []);
+  for (const [, value] of bundleValues(bundle))
+    expect(readFileSync(file, "utf8")).not.toContain(value);
+
+  await expect(initSecrets(file, { ...target, item: "other" })).rejects.toThrow("already exists");
+  await expect(initSecrets(`${file}.2`, target)).rejects.toThrow("already exists");
+  expect(items).toHaveLength(1);
+});
+
+test("--from decrypts talhelper's SOPS file before storing it in 1Password", async () => {
+  const bundle = await generateSecrets("v1.6");
+  const token = "ENC[AES256_GCM,data:YQ==,iv:YQ==,tag:YQ==,type:str]";
+  const { root } = cliProject(
+    { "old.yaml": stringify({ ...bundle, trustdinfo: { token }, sops: { mac: token } }) },
+    { sops: `printf %s '${JSON.stringify(bundle)}'` },
+  );
+  vi.stubEnv("PATH", join(root, "bin"));
+  await initSecrets(join(root, "new.yaml"), { ...target, from: join(root, "old.yaml") });
+  expect((await openSecrets(root, "new.yaml", [])).bundle).toEqual(bundle);
+});
+
+test.each([
+  ["Pulumi.yaml/new.yaml", "talos", "Cannot write"],
+  ["new.yaml", "Talos (home)", "only letters"],
+])("no item is created for the file %s and the name %s", async (file, item, message) => {
+  await expect(initSecrets(join(cliProject().root, file), { ...target, item })).rejects.toThrow(
+    message,
+  );
+  expect(items).toEqual([]);
+});

@@ -1,0 +1,133 @@
+import "reflect-metadata"; // the x509 library needs this to be loaded first
+import { KeyObject, webcrypto } from "node:crypto";
+import { createServer as createHttpServer } from "node:http";
+import { createServer as createHttpsServer } from "node:https";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import * as x509 from "@peculiar/x509";
+import { afterEach, describe, expect, test, vi } from "vitest";
+import { writeScript } from "../../../../lab/shell.ts";
+import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
+import { httpFetch } from "../../../../lib/clients/net/http.ts";
+import { canConnect } from "../../../../lib/clients/net/sockets.ts";
+import { Talosctl } from "../../../../lib/clients/talos/talosctl.ts";
+import { project } from "../../../project.ts";
+import { listen, startHttpProxy, startSocksProxy } from "../../../proxies.ts";
+import {
+  absent,
+  impostor,
+  ipv4,
+  ipv6,
+  noCredentials,
+  useProxy,
+} from "../../../unit/clients/net/sockets.fixtures.ts";
+
+const loopback = "127.201.0.1";
+const route = (host: string) => (host === absent ? undefined : loopback);
+
+afterEach(() => void vi.unstubAllEnvs());
+
+/** Serves mutual TLS on the ports of Kubernetes and Talos, and returns the credentials. */
+async function startNode({ requiresCertificate = false } = {}) {
+  const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+  const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
+  const names = [ipv4, ipv6, "127.0.0.1"].map((value) => ({ type: "ip" as const, value }));
+  const certificate = await x509.X509CertificateGenerator.createSelfSigned(
+    { keys, signingAlgorithm, extensions: [new x509.SubjectAlternativeNameExtension(names)] },
+    webcrypto as never,
+  );
+  const cert = certificate.toString("pem");
+  const key = String(KeyObject.from(keys.privateKey).export({ format: "pem", type: "pkcs8" }));
+  const tls = {
+    key,
+    cert,
+    ca: cert,
+    requestCert: true,
+    rejectUnauthorized: requiresCertificate,
+    ALPNProtocols: ["h2"],
+  };
+  for (const port of [6443, 50000]) {
+    const server = createHttpsServer(tls, ({ socket }, response) =>
+      response.end("authorized" in socket && socket.authorized ? "ok" : "anonymous"),
+    );
+    await listen(server, loopback, port);
+  }
+  return { ca: btoa(cert), crt: btoa(cert), key: btoa(key) };
+}
+
+test.each([
+  { requiresCertificate: true, kind: "untrusted" },
+  { requiresCertificate: false, kind: "unavailable" },
+])(
+  "a broken pipe is $kind if a client certificate is required: $requiresCertificate",
+  async ({ requiresCertificate, kind }) => {
+    const folder = project();
+    writeScript(join(folder, "talosctl"), [
+      "echo 'error getting server version: write tcp: write: broken pipe' >&2; exit 1",
+    ]);
+    vi.stubEnv("PATH", folder);
+    const talos = new Talosctl(await startNode({ requiresCertificate }));
+    await expect(talos.maintenanceStage(loopback)).rejects.toMatchObject({ kind });
+  },
+);
+
+describe.each([
+  ["socks5", startSocksProxy],
+  ["http", startHttpProxy],
+])("through a %s proxy", (_, startProxy) => {
+  test.each([ipv4, ipv6])("every client reaches %s", async (address) => {
+    useProxy((await startProxy(route, "ada:p@ss")).replace("//", "//ada:p%40ss@"));
+    const credentials = await startNode();
+    const api = new Kubernetes(address, credentials);
+
+    expect(await api.get("/readyz")).toBe("ok");
+    expect(await api.certificateNames()).toContain(address);
+    expect(await new Talosctl(credentials).probe(address)).toBe("trusted");
+  });
+
+  test("the certificate must name the destination, not the proxy", async () => {
+    useProxy(await startProxy(route));
+    const credentials = await startNode();
+    await expect(new Kubernetes(impostor, credentials).get("/")).rejects.toThrow("altnames");
+    expect(await new Talosctl(credentials).probe(impostor)).toBe("untrusted");
+  });
+
+  test("probes tell a running machine from an absent one", async () => {
+    useProxy(await startProxy(route));
+    const credentials = await startNode();
+    expect(await canConnect(`https://[${ipv6}]:6443`)).toBe(true);
+    expect(await canConnect(`https://${absent}:6443`)).toBe(false);
+    expect(await new Talosctl(credentials).probe(absent)).toBe("unreachable");
+  });
+
+  test("a failed login names the proxy without its password", async () => {
+    const proxy = await startProxy(route, "ada:right");
+    useProxy(proxy.replace("//", "//ada:hunter2@"));
+    const error = await new Kubernetes(ipv4, noCredentials).get("/").catch(String);
+    expect(error).toMatch(new RegExp(`proxy ${proxy}: .*Authentication`));
+    expect(error).not.toContain("hunter2");
+  });
+
+  test("a silent destination times out", async () => {
+    useProxy(await startProxy(route));
+    await listen(createServer(), loopback, 6443);
+    await expect(new Kubernetes(ipv4, noCredentials).get("/", 200)).rejects.toThrow("timed out");
+  });
+});
+
+test("a download follows a redirect through the proxy, and drops its credentials", async () => {
+  useProxy(await startSocksProxy(route));
+  const server = createHttpServer(({ url, headers }, response) => {
+    if (url === "/") response.writeHead(302, { location: `http://cdn.invalid:${port}/file` });
+    response.end(JSON.stringify(headers));
+  });
+  const port: number = await listen(server, loopback);
+
+  const response = await httpFetch(`http://factory.invalid:${port}`, {
+    headers: { authorization: "secret" },
+  });
+
+  const received = await response.json();
+  expect(received).toMatchObject({ host: `cdn.invalid:${port}` });
+  expect(received).not.toHaveProperty("authorization");
+});

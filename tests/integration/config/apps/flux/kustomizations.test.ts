@@ -1,0 +1,450 @@
+/**
+ * Tests that a HelmRelease is read as Flux's Kustomizations build it, or is refused. By default,
+ * Flux starts in `cluster/`. Its Kustomization "parent" applies `flux/`, where "sync" applies `app`,
+ * the folder of the HelmRelease and its source. `variable("A")` returns `${A}`.
+ */
+import { describe, expect, test } from "vitest";
+import { stringify } from "yaml";
+import { readApps } from "../../../../../lib/config/apps/read.ts";
+import {
+  app,
+  type Files,
+  fluxKustomization,
+  fluxProject,
+  helmRelease,
+  joined,
+  manifest,
+  source,
+  variable,
+} from "../../../../unit/config/apps/flux/fixtures.ts";
+
+const helmReleasePath = `${app}/helmrelease.yaml`;
+const releaseFilePath = "talos/apps/tools/greeter/release.yaml";
+const releaseFileText = `helmRelease: ../${helmReleasePath}\n`;
+const unsubstituted = variable("A:=default");
+
+const kustomization = (name: string, spec: object) =>
+  fluxKustomization(spec, { name, namespace: "flux-system" });
+const withSync = (spec: object = {}) => ({ "flux/sync.yaml": kustomization("sync", spec) });
+const withParent = (spec: object = {}) => ({
+  "cluster/parent.yaml": kustomization("parent", { path: "./flux", ...spec }),
+});
+const withValues = (values: object) => ({ [helmReleasePath]: helmRelease({ values }) });
+
+const read = (files: Files) =>
+  readApps(
+    fluxProject({
+      [releaseFilePath]: releaseFileText,
+      "apps/tools/sources.yaml": undefined,
+      [`${app}/source.yaml`]: source(),
+      ...withValues({ a: unsubstituted }),
+      ...withSync(),
+      ...withParent(),
+      ...files,
+    }),
+    "apps",
+  );
+const readValue = (files: Files) => read(files).releases[0]?.values.a;
+
+// These build parts of a Flux Kustomization's spec.
+const substituting = (substitute: object) => ({ postBuild: { substitute } });
+const substitutingFrom = (...substituteFrom: object[]) => ({ postBuild: { substituteFrom } });
+const patching = (kind: string, spec: object, target = {}) => ({
+  patches: [
+    { target: { kind, ...target }, patch: stringify({ kind, metadata: { name: "_" }, spec }) },
+  ],
+});
+const patchingValue = (a: string) => patching("HelmRelease", { values: { a } });
+const listing = (rest: object) =>
+  stringify({ resources: ["helmrelease.yaml", "source.yaml"], ...rest });
+
+const secret = { kind: "Secret", name: "private" };
+const configMap = { kind: "ConfigMap", name: "vars" };
+const vars = (A: string, namespace = "flux-system") =>
+  manifest("ConfigMap", { name: "vars", namespace }, { data: { A } });
+
+describe("the release gets what kustomize builds", () => {
+  test.each<[string, Files]>([
+    [
+      "a kustomization file's patch",
+      { [`${app}/kustomization.yaml`]: listing(patchingValue("b")) },
+    ],
+    [
+      "Flux's patch, which follows the file's",
+      {
+        [`${app}/kustomization.yaml`]: listing(patchingValue("x")),
+        ...withSync(patchingValue("b")),
+      },
+    ],
+    [
+      "a component",
+      {
+        ...withSync({ components: ["../shared", "../absent"], ignoreMissingComponents: true }),
+        [`${app}/../shared/kustomization.yaml`]: stringify({
+          kind: "Component",
+          ...patchingValue("b"),
+        }),
+      },
+    ],
+    [
+      "a patch that the parent passes down",
+      withParent(patching("Kustomization", patchingValue("b"))),
+    ],
+    [
+      "a path that the parent patches",
+      {
+        ...withSync({ path: "./absent", ...patchingValue("b") }),
+        ...withParent(patching("Kustomization", { path: app })),
+      },
+    ],
+    [
+      "a path with the parent's variable",
+      {
+        ...withSync({ path: variable("P"), ...patchingValue("b") }),
+        ...withParent(substituting({ P: app })),
+      },
+    ],
+    [
+      "a patch that erases the annotations",
+      withSync({
+        patches: [
+          {
+            target: { kind: "HelmRelease" },
+            patch: stringify([
+              { op: "add", path: "/metadata/annotations", value: {} },
+              { op: "add", path: "/spec/values/a", value: "b" },
+            ]),
+          },
+        ],
+      }),
+    ],
+    [
+      "a generated ConfigMap that an overlay replaces",
+      {
+        [helmReleasePath]: helmRelease({ valuesFrom: [{ kind: "ConfigMap", name: "values" }] }),
+        [`${app}/kustomization.yaml`]: listing({
+          configMapGenerator: [{ name: "values", literals: ["values.yaml=a: x"] }],
+          configurations: ["names.yaml"],
+        }),
+        [`${app}/names.yaml`]: `nameReference:
+          - { kind: ConfigMap, fieldSpecs: [{ kind: HelmRelease, path: spec/valuesFrom/name }] }`,
+        "overlay/kustomization.yaml": stringify({
+          resources: [`../${app}`],
+          configMapGenerator: [
+            { name: "values", behavior: "replace", literals: ["values.yaml=a: b"] },
+          ],
+        }),
+        ...withSync({ path: "overlay" }),
+      },
+    ],
+    [
+      "a FluxInstance's patch",
+      {
+        "instance.yaml": stringify({
+          instance: {
+            sync: { path: "cluster" },
+            kustomize: patching(
+              "Kustomization",
+              patching("Kustomization", patching("Kustomization", patchingValue("b"))),
+            ),
+          },
+        }),
+      },
+    ],
+    [
+      "a patch that flux bootstrap's root applies to itself",
+      {
+        "cluster/flux-system/sync.yaml": kustomization("flux-system", { path: "./cluster" }),
+        "cluster/flux-system/kustomization.yaml": stringify({
+          resources: ["sync.yaml"],
+          ...patching(
+            "Kustomization",
+            patching("Kustomization", patching("Kustomization", patchingValue("b")), {
+              name: "parent",
+            }),
+          ),
+        }),
+      },
+    ],
+  ])("with %s", (_, files) => {
+    expect(readValue(files)).toBe("b");
+  });
+
+  test("with targetNamespace, images, and a patched source and install options", () => {
+    const { releases } = read({
+      ...withValues({ containers: [{ image: "shell:1" }] }),
+      [`${app}/kustomization.yaml`]: listing({
+        namespace: "other",
+        images: [{ name: "shell", newName: "mirror/shell", newTag: "2" }],
+      }),
+      ...withSync({
+        targetNamespace: "tools",
+        images: [{ name: "shell", newTag: "3" }],
+        patches: [
+          ...patching("OCIRepository", { ref: { tag: "2.0.0" } }).patches,
+          ...patching("HelmRelease", { timeout: "2m", install: { disableHooks: true } }).patches,
+        ],
+      }),
+    });
+    expect(releases).toMatchObject([
+      {
+        version: "2.0.0",
+        timeout: 120,
+        options: { skipHooks: true },
+        values: { containers: [{ image: "mirror/shell:3" }] },
+      },
+    ]);
+  });
+
+  test("without the files that .sourceignore lists", () => {
+    const files = {
+      [`${app}/notes/a.yaml`]: "not: a manifest",
+      ".sourceignore": "/*\n!/apps\n!/cluster\n!/flux\nnotes/\n",
+    };
+    expect(readValue(files)).toBe(unsubstituted);
+  });
+});
+
+describe("a variable", () => {
+  const fromBoth = {
+    ...withSync(substitutingFrom(configMap, secret)),
+    "flux/vars.yaml": vars("b"),
+  };
+  const withSecret = (data: object) => ({
+    "flux/secret.yaml": manifest("Secret", { name: "private" }, { data }),
+  });
+
+  test.each<[string, Files, unknown]>([
+    ["stays if Flux has none", withSync({ postBuild: {} }), unsubstituted],
+    ["gets its default", withSync({ postBuild: { substituteStrategy: "Always" } }), "default"],
+    ["gets YAML's type, and loses line breaks", withSync(substituting({ A: "1\n2" })), 12],
+    [
+      "is passed on by the parent",
+      { ...withSync(substituting({ A: variable("B") })), ...withParent(substituting({ B: "b" })) },
+      "b",
+    ],
+    [
+      "comes from a patched ConfigMap that a sibling applies",
+      {
+        ...withSync(substitutingFrom(secret, configMap)),
+        "settings/vars.yaml": vars("x"),
+        "flux/settings.yaml": kustomization("settings", {
+          path: "settings",
+          patches: [{ patch: vars("b") }],
+        }),
+      },
+      "b",
+    ],
+    [
+      "comes from the Kustomization's own namespace",
+      {
+        ...withSync(substitutingFrom(configMap)),
+        "flux/a.yaml": vars("x", "other"),
+        "cluster/b.yaml": vars("b"),
+      },
+      "b",
+    ],
+    ["is not in the later Secret", { ...fromBoth, ...withSecret({ B: "eA==" }) }, "b"],
+    [
+      "is set in release.yaml",
+      { ...fromBoth, [releaseFilePath]: `${releaseFileText}substitute: { A: own }` },
+      "own",
+    ],
+    [
+      "of the parent is set in flux.yaml",
+      {
+        ...withSync(patchingValue(variable("B"))),
+        ...withParent(substitutingFrom(secret)),
+        "talos/apps/flux.yaml": "substitute: { B: b }",
+      },
+      "b",
+    ],
+  ])("%s", (_, files, expected) => {
+    expect(readValue(files)).toBe(expected);
+  });
+
+  const external = stringify({
+    apiVersion: "external-secrets.io/v1",
+    kind: "ExternalSecret",
+    metadata: { name: "private" },
+  });
+  test.each<[string, Files, string]>([
+    ["a later Secret is missing", {}, "may be overridden"],
+    [
+      "an ExternalSecret fills it",
+      { ...withSecret({}), "flux/a.yaml": external },
+      "may be overridden",
+    ],
+    ["a Secret has it", withSecret({ A: "eA==" }), "comes from the Secret"],
+    ["it is encrypted", { "flux/vars.yaml": vars("ENC[AES256_GCM,data:a]") }, "is encrypted"],
+    ["only another namespace has it", { "flux/vars.yaml": vars("x", "other") }, "flux/vars.yaml:1"],
+  ])("is refused if %s", (_, files, reason) => {
+    expect(() => read({ ...fromBoth, ...files })).toThrow(
+      new RegExp(`helmrelease.yaml:10: .*${reason}.*substitute: \\{ A:`),
+    );
+  });
+
+  test("that the parent does not know is not filled in by the child", () => {
+    const files = {
+      ...withSync({ ...patchingValue(variable("B")), ...substituting({ B: "child" }) }),
+      ...withParent(substitutingFrom(secret)),
+    };
+    expect(() => read(files)).toThrow(/flux\/sync.yaml:\d+: \$\{B\}: has no value.*flux.yaml/);
+  });
+
+  test("gets its default with a warning if the only source is missing", () => {
+    expect(read(withSync(substitutingFrom(secret)))).toMatchObject({
+      releases: [{ values: { a: "default" } }],
+      warnings: [expect.stringContaining("gets its default")],
+    });
+  });
+});
+
+describe("an ArtifactGenerator", () => {
+  const withArtifact = (path: string, ...copy: object[]) => ({
+    ...withSync({
+      path,
+      sourceRef: { kind: "ExternalArtifact", name: "part" },
+      ...substituting({ A: "b" }),
+    }),
+    "cluster/artifacts.yaml": stringify({
+      apiVersion: "source.extensions.fluxcd.io/v1beta1",
+      kind: "ArtifactGenerator",
+      metadata: { name: "split", namespace: "flux-system" },
+      spec: {
+        sources: [{ alias: "git", kind: "GitRepository", name: "flux-system" }],
+        artifacts: [{ name: "part", copy }],
+      },
+    }),
+  });
+  const tools = { from: "@git/apps/tools/**", to: "@artifact/" };
+
+  test.each([
+    ["./greeter/app", tools],
+    ["./a/greeter/app", { from: "@git/apps/tools/greeter", to: "@artifact/a/" }],
+    ["./", { from: `@git/${app}/`, to: "@artifact/a/" }],
+  ])("is followed to %s through %j", (path, copy) => {
+    const files = { ...withArtifact(path, copy), [`${app}/kustomization.yaml`]: listing({}) };
+    expect(readValue(files)).toBe("b");
+  });
+
+  test.each<[string, object[]]>([
+    ["excludes files", [{ ...tools, exclude: ["*.md"] }]],
+    ["merges files", [{ ...tools, strategy: "Merge" }]],
+    ["copies one folder over another", [tools, { from: "@git/flux/**", to: "@artifact/" }]],
+    ["has a pattern", [{ ...tools, from: "@git/apps/*/greeter/**" }]],
+  ])("is refused if it %s", (_, copy) => {
+    expect(() => read(withArtifact("./greeter/app", ...copy))).toThrow(
+      /artifacts.yaml:\d+.*\n.*phoebe follows part only if/,
+    );
+  });
+});
+
+describe("a repository with two clusters", () => {
+  const files = {
+    ...withParent(patching("Kustomization", substituting({ A: "one" }))),
+    "second/sync.yaml": kustomization("sync", substituting({ A: "two" })),
+  };
+
+  test("needs the cluster's folder", () => {
+    expect(() => read(files)).toThrow("could start in ../cluster or ../second. Set cluster");
+  });
+
+  test.each([
+    ["cluster", "one"],
+    ["second", "two"],
+  ])("is read from %s", (folder, expected) => {
+    expect(readValue({ ...files, "talos/apps/flux.yaml": `cluster: ../${folder}` })).toBe(expected);
+  });
+});
+
+test.each<[string, Files, RegExp]>([
+  [
+    "a HelmRelease that nothing applies",
+    { [`${app}/kustomization.yaml`]: "resources: [source.yaml]" },
+    /no Flux Kustomization of this cluster applies that file/,
+  ],
+  [
+    "a path with an unknown variable",
+    { ...withSync({ path: variable("P:=other") }), ...withParent(substitutingFrom(secret)) },
+    /flux\/sync.yaml:7: \$\{P:=other\}/,
+  ],
+  [
+    "a patch whose target has an unknown variable",
+    {
+      ...withSync(patching("HelmRelease", { values: {} }, { name: variable("N") })),
+      ...withParent(substitutingFrom(secret)),
+    },
+    /flux\/sync.yaml:\d+: \$\{N\}/,
+  ],
+  [
+    "a source that is not this repository",
+    withSync({ sourceRef: { kind: "OCIRepository", name: "other" } }),
+    /no Flux Kustomization/,
+  ],
+  [
+    "a remote component",
+    { [`${app}/kustomization.yaml`]: listing({ components: ["https://a.example/b"] }) },
+    /flux\/sync.yaml:1: .*\n.*app\/kustomization.yaml:4.*\n.*is remote/,
+  ],
+  [
+    "a broken file in the same Kustomization",
+    { [`${app}/broken.yaml`]: "a: [" },
+    /Kustomization flux-system\/sync cannot be built.*app\/broken.yaml/s,
+  ],
+  ["a broken parent", { "flux/broken.yaml": "a: [" }, /flux-system\/parent cannot be built/],
+  [
+    "a release that two Kustomizations apply differently",
+    { "flux/twin.yaml": kustomization("twin", patchingValue("b")) },
+    /matches both/,
+  ],
+  [
+    "an error in the second document of a file",
+    { [`${app}/source.yaml`]: joined(vars("a"), source({ ref: { semver: "1.x" } })) },
+    /app\/source.yaml:16: /,
+  ],
+])("%s is refused", (_, files, message) => {
+  expect(() => read(files)).toThrow(message);
+});
+
+test("Kustomizations that have nothing to do with the release may be broken", () => {
+  const { releases, warnings } = read({
+    ...withParent(substitutingFrom(secret)),
+    "flux/others.yaml": joined(
+      kustomization("invalid", { path: "invalid" }),
+      kustomization("missing", { path: "missing" }),
+      kustomization("unknown", { path: variable("P") }),
+      kustomization("artifact", { sourceRef: { kind: "ExternalArtifact", name: "a" } }),
+    ),
+    "invalid/kustomization.yaml": "resources: [nested.yaml, missing.yaml]",
+    "invalid/nested.yaml": kustomization("nested", { path: "missing" }),
+    // A remote resource only adds objects.
+    [`${app}/kustomization.yaml`]: stringify({
+      resources: ["helmrelease.yaml", "source.yaml", "https://a.example/crds.yaml"],
+    }),
+  });
+  expect([releases.length, warnings]).toEqual([1, []]);
+});
+
+test("a Kustomization that shares the source's file may be broken", () => {
+  const inNamespace = (targetNamespace: string, spec: object = {}) =>
+    kustomization(targetNamespace, { path: "shared", targetNamespace, ...spec });
+  const { releases } = read({
+    [`${app}/source.yaml`]: undefined,
+    "shared/source.yaml": source(),
+    "flux/sources.yaml": joined(
+      inNamespace("broken", { patches: [{ patch: "{" }] }),
+      inNamespace("tools"),
+    ),
+  });
+  expect(releases).toMatchObject([{ version: "1.2.3" }]);
+});
+
+test("a warning says that Flux syncs the project's folder", () => {
+  const files = {
+    "cluster/parent.yaml": undefined,
+    "flux/sync.yaml": kustomization("flux-system", { path: "./" }),
+    ".sourceignore": "/schematic.yaml\n/Pulumi.*\n/talsecret.yaml\n/patches\n/apps/kube-system\n",
+  };
+  expect(read(files).warnings).toEqual([expect.stringContaining("syncs this project's folder")]);
+});

@@ -1,0 +1,155 @@
+/** The runs whose output the documentation quotes. Those of a cluster use the simulation. */
+import { globSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { stripVTControlCharacters } from "node:util";
+import { expect } from "vitest";
+import { formatInitSteps, formatNewStack } from "../../../cli/init/format.ts";
+import { askQuestions } from "../../../cli/init/questions.ts";
+import { formatStatus } from "../../../cli/status/format.ts";
+import { findTool } from "../../../lib/clients/tools.ts";
+import { readStatus } from "../../../lib/operations/status.ts";
+import type { Machine } from "../../../lib/setup/new-stack.ts";
+import { stackFile } from "../../project.ts";
+import { previewText } from "../../simulation/helpers.ts";
+import { planRun } from "../../simulation/plan-run.ts";
+import { Simulation } from "../../simulation/simulation.ts";
+import { defaultTimeouts } from "../../simulation/stack.ts";
+import { cliProject } from "../../unit/cli/phoebe.ts";
+import { manifest, mirrored, packChart, workload } from "../../unit/releases/rebuild/fixtures.ts";
+import { talhelperConfigs } from "../setup/import/talhelper.ts";
+import { backup, healthCheck, newToken, restore, staticAddress } from "./cluster-runs.ts";
+import { projectRuns } from "./project-runs.ts";
+
+const setup = {
+  workers: 1,
+  stack: { talosVersion: "v1.14.7", kubernetesVersion: "v1.37.3", ...defaultTimeouts },
+};
+
+/** Returns a run that edits a healthy cluster of c1, c2, c3 and w1, and then prints something. */
+const after =
+  (edit: (sim: Simulation) => unknown, print: (sim: Simulation) => Promise<string>) => async () => {
+    const sim = await Simulation.running(setup);
+    await edit(sim);
+    return print(sim);
+  };
+
+const declareUpgrade = ({ stack }: Simulation) => Object.assign(stack, { talosVersion: "v1.14.8" });
+const errorOfUp = async (sim: Simulation) => (await sim.up()).error;
+
+async function statusText(sim: Simulation): Promise<string> {
+  const declared = sim.stack.declare();
+  let lines: string[] = [];
+  await sim.command(async (context) => {
+    const status = await readStatus(context, declared, await planRun(context, declared, "preview"));
+    const settings = { declaredTalosVersion: sim.stack.talosVersion, paused: false, canary: false };
+    lines = formatStatus({
+      ...status,
+      clusterName: declared.cluster.name,
+      nodes: status.nodes.map((node) => ({ ...node, ...settings })),
+      appRemovals: [],
+      possibleAppRemovals: [],
+      snapshot: context.snapshots.newest(),
+      lease: undefined,
+      flux: [],
+    });
+  });
+  return stripVTControlCharacters(lines.join("\n"));
+}
+
+function newMachine(number: number): Machine {
+  const [address, mac] = [`192.168.1.1${number}`, `02:00:00:00:00:0${number}`];
+  const disk = { id: "nvme0n1", dev_path: "/dev/nvme0n1", size: 500e9, transport: "nvme" };
+  return {
+    address,
+    mac,
+    identifiers: { mac },
+    network: `${address}/24`,
+    networks: [`${address}/24`],
+    nameservers: [],
+    talosVersion: "v1.14.7",
+    secureBoot: false,
+    platform: "metal",
+    arch: "amd64",
+    title: "Mini PC",
+    disks: [{ ...disk, serial: `S5GX000${number}`, volumes: [] }],
+    image: {},
+    extensions: [],
+  };
+}
+
+async function init(): Promise<string> {
+  const options = { stack: "home", vip: "192.168.1.10" };
+  const answers = await askQuestions([1, 2, 3].map(newMachine), options);
+  const versions = { ...setup.stack, talosContract: "v1.14" };
+  const stack = { ...answers, versions, secrets: undefined };
+  return `${formatNewStack(stack)}\n\n${formatInitSteps(stack.name)}`;
+}
+
+async function runImport() {
+  const configs = await talhelperConfigs("flannel");
+  const files = configs.map(({ source, text }) => [`clusterconfig/${source}`, text]);
+  const { root, run } = cliProject({ "Pulumi.home.yaml": undefined, ...Object.fromEntries(files) });
+  const args = ["clusterconfig/", "--address", "spade=10.26.0.2"];
+  const { stdout, stderr, exitCode } = await run("import", ...args);
+  expect(exitCode, stderr).toBe(0);
+
+  // The comment that names the stack file's schema has a path that differs between computers.
+  const show = (file: string) =>
+    `# ${file}\n${readFileSync(join(root, file), "utf8").replace(/^# yaml-language.*\n/, "")}`;
+  const patches = globSync("stacks/shed/patches/**/*.yaml", { cwd: root }).sort();
+  return { stdout, files: ["Pulumi.shed.yaml", ...patches].map(show).join("\n") };
+}
+
+let imported: ReturnType<typeof runImport> | undefined;
+const importOnce = () => (imported ??= runImport());
+
+async function validateTypo(): Promise<string> {
+  const patch = 'machine:\n  sysctl:\n    vm.swappiness: "10"\n';
+  return (await cliProject({ "patches/global/swappiness.yaml": patch }).run("validate")).stdout;
+}
+
+async function rebuildWithoutCni(): Promise<string> {
+  const files = {
+    "Pulumi.home.yaml": stackFile(mirrored),
+    "apps/kube-system/cilium/release.yaml": undefined,
+    "apps/web/site/release.yaml":
+      "{ chart: site, version: 1.0.0, repository: https://helm.example, lifecycle: bootstrap }",
+  };
+  const { root, run } = cliProject(files, { helm: `exec ${findTool("helm")} "$@"` });
+  packChart(root, "site", "1.0.0", { templates: manifest(workload("Deployment", "site")) });
+  return (await run("check-rebuild")).stdout;
+}
+
+/** The runs, by the name that follows `quote:` in a page. */
+export const runs: Record<string, () => Promise<string>> = {
+  ...projectRuns,
+  backup: () => Simulation.running(setup).then(backup),
+  restore: () => Simulation.running(setup).then(restore),
+  "health check": () => Simulation.running(setup).then(healthCheck),
+  "static address": () => Simulation.running(setup).then(staticAddress),
+  "new token": () => Simulation.running(setup).then(newToken),
+  init,
+  import: async () => (await importOnce()).stdout,
+  "imported files": async () => (await importOnce()).files,
+  "invalid patch": validateTypo,
+  "rebuild without a CNI": rebuildWithoutCni,
+  "new cluster": () => previewText(new Simulation({ ...setup, workers: 0 })),
+  adoption: () => previewText(Simulation.unmanaged(setup)),
+  "new node": after((sim) => sim.addNode("w2"), previewText),
+  upgrade: after(declareUpgrade, previewText),
+  "status after an upgrade": after((sim) => declareUpgrade(sim) && sim.up(), statusText),
+  patch: after(({ stack }) => stack.patch("sysctl"), previewText),
+  drift: after((sim) => {
+    sim.drift("w1", "sysctl");
+    sim.wait(60);
+  }, statusText),
+  "blocked drain": after((sim) => {
+    sim.cluster.workloads.add("Deployment", "plex", { on: ["c1"], budget: { minAvailable: 1 } });
+    sim.wait(7200);
+    declareUpgrade(sim);
+  }, errorOfUp),
+  "data without a copy": after(
+    (sim) => sim.cluster.storage.addLocal("db", sim.machine("w1")),
+    async (sim) => (await sim.removeNode("w1", "reset")).error,
+  ),
+};

@@ -1,0 +1,15 @@
+/** Shared by the unit and integration tests named host.test.ts. */
+
+import type { ClusterSettings } from "../../../lib/rollout/model/declared.ts";
+
+export const credentials = { ca: "", crt: "", key: "" };
+export const cluster: ClusterSettings = {
+  id: "0a1b2c3d",
+  name: "home",
+  controlPlane: [{ hostname: "c1", address: "127.77.0.9", role: "controlplane" }],
+  nodeTimeoutSeconds: 60,
+  drainTimeoutSeconds: 60,
+  minReadySeconds: 30,
+  allow: [],
+  backupDir: "backups",
+};
