@@ -2,6 +2,7 @@
  * Runs a suite's stages and prints a summary: `node tests/run.ts <suite> [stage...]`.
  * Each stage gets only the tools that it uses.
  */
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
 import { goEnvironment } from "../lab/go.ts";
@@ -15,6 +16,7 @@ import {
   toolCache,
 } from "../lab/tools.ts";
 import { projectRoot as root } from "../lib/util/paths.ts";
+import { isFullRun } from "./simulation/sample.ts";
 
 interface Stage {
   readonly command: readonly [program: string, ...args: string[]];
@@ -43,7 +45,7 @@ const suites: Record<string, Record<string, Stage>> = {
     lint: { command: ["biome", "check"] },
     unused: { command: ["knip"] },
     schema: { command: ["node", "scripts/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
-    unit: { command: vitest("unit*") },
+    unit: { command: vitest("unit*", `--maxWorkers=${Math.min(availableParallelism(), 8)}`) },
   },
   integration: { integration: { command: vitest("integration*"), tools: "clients" } },
   // The Go and SDK checks are here because they compile Talos, Kubernetes and Pulumi.
@@ -69,7 +71,7 @@ const suites: Record<string, Record<string, Stage>> = {
 };
 
 const notRunByFastSuite = `
-Not run:
+Not run:${isFullRun ? "" : "\n  CI=true npm test           all generated scenarios and kill points, instead of a tenth"}
   npm run test:integration   tests that run talosctl, Helm or kubectl, or need Linux
   npm run test:e2e           end-to-end tests in labs, and the Go and SDK checks
   npm run test:plugins       end-to-end tests with Pulumi's official Kubernetes plugin`;

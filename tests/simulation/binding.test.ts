@@ -18,6 +18,7 @@ import {
   throwing,
 } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
+import { isFullRun, sampled } from "./sample.ts";
 import { Simulation } from "./simulation.ts";
 
 const excess = /than the preview showed|preview did not show/;
@@ -31,7 +32,7 @@ function change(sim: Simulation, round: Round | undefined): void {
 test("an update never exceeds its preview, whatever changes in between", {
   timeout: 0,
 }, async () => {
-  const { SIMULATION_SEED = "1", SIMULATION_COUNT = "150" } = process.env;
+  const { SIMULATION_SEED = "1", SIMULATION_COUNT = sampled(150) } = process.env;
   const seen = { refused: 0, changed: 0, unread: 0 };
   const property = fc.property(scenarios, fc.boolean(), async (scenario, heals) => {
     const [before, between] = scenario.rounds;
@@ -55,6 +56,7 @@ test("an update never exceeds its preview, whatever changes in between", {
     numRuns: Number(SIMULATION_COUNT),
     plugins: [fc.unbiased()],
   });
+  if (!isFullRun) return;
   for (const [what, count] of Object.entries(seen)) expect(count, what).toBeGreaterThan(5);
 });
 

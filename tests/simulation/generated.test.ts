@@ -1,7 +1,7 @@
 /**
  * Runs 1000 random sequences of edits, faults and commands on simulated clusters. Each must keep
  * the safety guarantees in docs/architecture.md. Everyday work must complete, and anything else may
- * only stop with a step that works. Without `CI=true`, only the first 200 run.
+ * only stop with a step that works. Without `CI=true`, only the first 100 run.
  */
 
 import { expect, test } from "vitest";
@@ -9,17 +9,15 @@ import { play, start } from "./generated/play.ts";
 import { playNumber } from "./generated/property.ts";
 import type { Round } from "./generated/scenario.ts";
 import { surveyInThreads } from "./generated/threads.ts";
-
-const { CI, npm_lifecycle_event: script } = process.env;
-const isLongRun = Boolean(CI) || script === "test:coverage";
+import { isFullRun, sampled } from "./sample.ts";
 
 // This test needs no timeout, because the simulation detects an endless run in virtual time.
 test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
-  const { counts, failures } = await surveyInThreads(isLongRun ? 1000 : 200);
+  const { counts, failures } = await surveyInThreads(sampled(1000));
   expect(failures, "To replay one: node tests/simulation/generated/property.ts <number>").toEqual(
     {},
   );
-  if (process.env.SIMULATION_COUNT || !isLongRun) return;
+  if (process.env.SIMULATION_COUNT || !isFullRun) return;
 
   // Check that the scenarios exercised the important operations. Otherwise, a generator that
   // produces only trivial scenarios would pass.

@@ -16,6 +16,7 @@ import { FakeKubernetes } from "./model/kubernetes-api.ts";
 import type { Machine } from "./model/machine.ts";
 import type { Json } from "./model/machine-config.ts";
 import { FakeTalos } from "./model/talos-api.ts";
+import { sampleInterval } from "./sample.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { codesOf, oneRunNamesOf } from "./stops.ts";
 import type { RunResult } from "./user.ts";
@@ -171,7 +172,7 @@ export const throwing = (error: Error) => (): never => {
 /**
  * Kills a command after its first API call, then on a fresh cluster after its second, and so on.
  * It is also killed before each mutating call, because it may have written local files since the
- * previous call. `check` runs after each kill.
+ * previous call. `check` runs after each kill. Without `CI=true`, only every tenth call is tried.
  *
  * @returns The number of kills.
  */
@@ -182,7 +183,7 @@ export async function killAtEveryCall(
 ): Promise<number> {
   let kills = 0;
   for (const moment of ["before", "after"] as const) {
-    for (let nth = 0; ; nth++, kills++) {
+    for (let nth = 0; ; nth += sampleInterval, kills++) {
       const sim = await arrange();
       let count = 0;
       sim.onEveryCall((_, mutates) => {

@@ -6,6 +6,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { applyEdits, prepare, type Rollout, rollouts, upWithKill } from "./generated/rollouts.ts";
 import type { Json } from "./model/machine-config.ts";
+import { sampled } from "./sample.ts";
 import type { Simulation } from "./simulation.ts";
 
 /** The hostile worker. The generator may pause w1, and adds nodes after w2. */
@@ -177,7 +178,7 @@ function forAll(
       ),
     );
   });
-  const { SIMULATION_SEED = 1, SIMULATION_COUNT = 20 } = process.env;
+  const { SIMULATION_SEED = 1, SIMULATION_COUNT = sampled(20) } = process.env;
   const run = { seed: Number(SIMULATION_SEED), numRuns: Number(SIMULATION_COUNT) };
   return fc.assert(property, { ...run, plugins: [fc.unbiased()] });
 }

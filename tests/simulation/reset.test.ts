@@ -19,6 +19,7 @@ import {
   throwing,
 } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
+import { sampled } from "./sample.ts";
 import { Simulation } from "./simulation.ts";
 
 /** A cluster of the control plane nodes c1, c2 and c3, and the worker w1. */
@@ -37,7 +38,9 @@ test("after a kill at any call, up creates nothing and reset resumes", { timeout
     await expectSuccess(sim, sim.reset());
     await converge(sim);
   };
-  expect(await killAtEveryCall(runningCluster, (sim) => sim.reset(), resume)).toBeGreaterThan(50);
+  expect(await killAtEveryCall(runningCluster, (sim) => sim.reset(), resume)).toBeGreaterThan(
+    sampled(50),
+  );
 });
 
 test.each(["reset w1", "reset c1", "reset c3"])("reset resumes right after %s", async (call) => {

@@ -17,6 +17,7 @@ import {
   throwing,
 } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
+import { sampled } from "./sample.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 
 function loseQuorum(sim: Simulation): Simulation {
@@ -71,7 +72,7 @@ describe("restore succeeds", () => {
   test("after a kill at any call", { timeout: 0 }, async () => {
     const arrange = () => clusterWithoutQuorum({ stack: { nodeTimeoutSeconds: 60 } });
     const kills = await killAtEveryCall(arrange, (sim) => sim.restore(), expectRestored);
-    expect(kills).toBeGreaterThan(200);
+    expect(kills).toBeGreaterThan(sampled(200));
   });
 
   test.each(["reset", "applyConfig", "bootstrap", "reboot"])(

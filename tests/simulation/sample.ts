@@ -1,0 +1,11 @@
+/** The tests that play many scenarios play only a sample by default, to keep `npm test` short. */
+const { CI, npm_lifecycle_event: script } = process.env;
+
+/** Whether every scenario is played. */
+export const isFullRun = Boolean(CI) || script === "test:coverage";
+
+/** One in this many scenarios is played. */
+export const sampleInterval = isFullRun ? 1 : 10;
+
+/** Scales a number of scenarios in a full run down to this run. */
+export const sampled = (count: number) => count / sampleInterval;
