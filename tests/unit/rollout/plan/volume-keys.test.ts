@@ -37,7 +37,7 @@ describe.each(Object.entries(configFormats))("in the %s format", (_, config) => 
     const status = await readOsSettings(talos as unknown as TalosReader, "", ["volume"]);
     const both = config(`${nodeId}, ${tpm}`);
     const [id] = changedOsSettings(config(nodeId), both);
-    expect(findIneffectiveSettings(both, status)).toMatchObject([{ id, final: true }]);
+    expect(findIneffectiveSettings(both, status)).toMatchObject([{ id, isPermanent: true }]);
     expect(findIneffectiveSettings(config(nodeId), status)).toEqual([]);
   });
 
