@@ -139,6 +139,13 @@ export class Cluster {
     machine.joinedSince = this.scheduler.now;
   }
 
+  /** Whether etcd accepts a member's removal: it needs quorum both before and afterwards. */
+  canRemoveMember(machine: Machine): boolean {
+    const voters = this.members.filter((member) => member.machine !== machine && !member.learner);
+    const running = voters.filter((member) => member.machine.etcd.value);
+    return this.hasQuorum && running.length > voters.length / 2;
+  }
+
   removeMember(machine: Machine): void {
     this.members = this.members.filter((member) => member.machine !== machine);
   }

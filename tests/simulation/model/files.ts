@@ -1,5 +1,6 @@
 /** The files on a fake machine, as Talos lists them. */
 import type { DiskContent, FileEntry } from "../../../lib/clients/talos/api.ts";
+import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 
@@ -38,8 +39,11 @@ export function listFiles(cluster: Cluster, machine: Machine, path: string) {
 }
 
 /** The bytes in a file, or below a directory. */
-export const diskUsage = (cluster: Cluster, machine: Machine, path: string) =>
-  fileBytes * filesOf(cluster, machine).filter((file) => `${file}/`.startsWith(`${path}/`)).length;
+export function diskUsage(cluster: Cluster, machine: Machine, path: string): number {
+  const files = filesOf(cluster, machine).filter((file) => `${file}/`.startsWith(`${path}/`));
+  if (files.length === 0) throw new ClientError("unavailable", `lstat ${path}: no such file`);
+  return fileBytes * files.length;
+}
 
 /** The UUID of the partition on a machine's second disk. */
 export const dataPartitionOf = ({ hostname }: Machine) => `uuid-of-${hostname}-media`;

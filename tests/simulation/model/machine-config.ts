@@ -15,7 +15,7 @@ export const declaredSecrets = [`${secretMarker}-token`, `${secretMarker}-key`, 
 /** The address of the cluster's Kubernetes endpoint. */
 export const virtualIp = "192.0.2.100";
 /** An address at which nothing answers. */
-export const deadServer = "198.51.100.99";
+export const deadServer = "203.0.113.99";
 
 /** Merge patches for the main document, or further documents if they have a `kind`. */
 export const patches = {

@@ -277,6 +277,11 @@ export class Machine {
     return leader !== this && !!this.active?.blocksEtcd && !!leader?.active?.blocksEtcd;
   }
 
+  /** Whether Talos's health check of its etcd passes, which is a quorum read. */
+  get isEtcdHealthy(): boolean {
+    return this.etcd.value && this.#cluster.hasQuorum && !this.failsEtcdCheck;
+  }
+
   /** Starts and stops the kubelet and the static pods. */
   reconcileServices(hasQuorum: boolean): void {
     const { runsServices } = this;
@@ -384,7 +389,10 @@ export class Machine {
     this.doomedPaths = this.pathsDestroyedBy(labels);
     this.#enter("resetting", 3, () => {
       this.#destroy(labels);
-      if (labels.includes("STATE")) return this.wipe({ keepTalos: true });
+      if (labels.includes("STATE")) {
+        this.persisted = undefined;
+        this.joinedSince = Infinity;
+      }
       if (labels.includes(this.hasEtcdPartition ? "ETCD" : "EPHEMERAL")) {
         this.etcdData = undefined;
         if (this.isControlPlane) this.joinedSince = Infinity;
@@ -406,7 +414,10 @@ export class Machine {
   #destroy(labels: readonly string[]): void {
     const destroyed = this.pathsDestroyedBy(labels);
     this.volumePaths = this.volumePaths.filter((path) => !destroyed.includes(path));
-    if (labels.includes("EPHEMERAL")) this.erasures++;
+    if (!labels.includes("EPHEMERAL")) return;
+    this.erasures++;
+    this.#images.clear();
+    this.hasKubeletCertificate = false;
   }
 
   wipe({ keepTalos }: { keepTalos: boolean }): void {

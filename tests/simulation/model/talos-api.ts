@@ -9,6 +9,7 @@ import type {
   TalosClient,
   TalosQueries,
 } from "../../../lib/clients/talos/api.ts";
+import type { OsSettingKind } from "../../../lib/clients/talos/diagnostics.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import { diskContentsOf, diskUsage, listFiles } from "./files.ts";
@@ -46,7 +47,8 @@ class FakeTalosQueries implements TalosQueries {
    * is proxied `through` another node also reaches a machine that phoebe cannot reach directly.
    */
   protected connect(address: string, through = address): Machine {
-    if (through !== address) this.connect(through);
+    if (through !== address && !this.connect(through).isControlPlane)
+      throw new ClientError("unavailable", "no request forwarding");
     const machine = this.cluster.machineAt(address);
     if (!machine || machine.stage === "down") throw noAnswer;
     if (through === address && !machine.isReachable) throw noAnswer;
@@ -69,6 +71,18 @@ class FakeTalosQueries implements TalosQueries {
   ) {
     return this.process.call(this.callName(method, address), () =>
       read(this.connect(address, through)),
+    );
+  }
+
+  /** Sends a query that works with credentials, and in maintenance mode without them. */
+  #queryIn<T>(
+    state: "configured" | "maintenance",
+    method: string,
+    address: string,
+    read: (machine: Machine) => T,
+  ) {
+    return this.process.call(this.callName(method, address), () =>
+      read(state === "configured" ? this.connect(address) : this.connectInsecurely(address)),
     );
   }
 
@@ -122,7 +136,7 @@ class FakeTalosQueries implements TalosQueries {
 
   timeServerError(address: string) {
     return this.query("timeServerError", address, ({ active }) =>
-      active?.machine.time?.servers?.includes(deadServer)
+      active?.machine.time?.servers?.every((server: string) => server === deadServer)
         ? `error querying NTP server "${deadServer}": i/o timeout`
         : undefined,
     );
@@ -151,11 +165,10 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   hardwareIds(address: string, state: "configured" | "maintenance") {
-    return this.process.call(this.callName("hardwareIds", address), () => {
-      const { serial } =
-        state === "configured" ? this.connect(address) : this.connectInsecurely(address);
-      return { macs: [], serial };
-    });
+    return this.#queryIn(state, "hardwareIds", address, ({ links, serial }) => ({
+      macs: links.flatMap(({ hardwareAddr }) => hardwareAddr ?? []),
+      serial,
+    }));
   }
 
   disks(address: string) {
@@ -190,9 +203,10 @@ class FakeTalosQueries implements TalosQueries {
     });
   }
 
+  /** Talos lists the control plane's pods only while the node's etcd is healthy. */
   staticPods(address: string) {
-    return this.query("staticPods", address, ({ controllers }) =>
-      status.staticPodsOf(controllers.renderedPods),
+    return this.query("staticPods", address, ({ controllers, isEtcdHealthy }) =>
+      isEtcdHealthy ? status.staticPodsOf(controllers.renderedPods) : [],
     );
   }
 
@@ -201,7 +215,10 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   sandboxImage(address: string) {
-    return this.query("sandboxImage", address, () => "registry.k8s.io/pause:3.10.2");
+    // A node has no pod before it has joined a cluster.
+    return this.query("sandboxImage", address, ({ hasKubeletCertificate }) =>
+      hasKubeletCertificate ? "registry.k8s.io/pause:3.10.2" : undefined,
+    );
   }
 
   hasKubeletCertificate(address: string) {
@@ -245,10 +262,14 @@ class FakeTalosQueries implements TalosQueries {
       const member = cluster.memberOf(machine);
       if (!member || !machine.etcd.value) throw etcdDown;
       const leader = cluster.members.find((other) => other.machine.etcd.value);
+      const errors = [
+        !cluster.hasQuorum && "etcdserver: no leader",
+        cluster.alarm && `memberID:1 alarm:${cluster.alarm}`,
+      ];
       return {
         memberId: member.id,
         leaderId: cluster.hasQuorum ? leader?.id : undefined,
-        errors: cluster.alarm ? `memberID:1 alarm:${cluster.alarm}` : "",
+        errors: errors.filter(Boolean).join(", "),
       };
     };
     return this.#queryAll("etcdStatuses", addresses, read, through);
@@ -262,10 +283,15 @@ class FakeTalosQueries implements TalosQueries {
     });
   }
 
-  osSettings(address: string) {
-    return this.query("osSettings", address, ({ reconciledConfig }) =>
-      status.osSettingsOf(reconciledConfig.value),
-    );
+  osSettings(address: string, kinds: OsSettingKind[]) {
+    return this.query("osSettings", address, ({ reconciledConfig }) => {
+      const { volumes, modules, sysctls } = status.osSettingsOf(reconciledConfig.value);
+      return {
+        ...(kinds.includes("volume") && { volumes }),
+        ...(kinds.includes("module") && { modules }),
+        ...(kinds.includes("sysctl") && { sysctls }),
+      };
+    });
   }
 
   componentFailures(address: string) {
@@ -294,11 +320,7 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   diskContents(address: string, state: "configured" | "maintenance") {
-    return this.process.call(this.callName("diskContents", address), () =>
-      diskContentsOf(
-        state === "configured" ? this.connect(address) : this.connectInsecurely(address),
-      ),
-    );
+    return this.#queryIn(state, "diskContents", address, diskContentsOf);
   }
 
   machineFacts(address: string) {
@@ -307,18 +329,16 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
-  links(address: string) {
-    return this.query("links", address, ({ links }) => links);
+  links(address: string, state: "configured" | "maintenance") {
+    return this.#queryIn(state, "links", address, ({ links }) => links);
   }
 
   blockDevices(address: string, state: "configured" | "maintenance") {
-    return this.process.call(this.callName("blockDevices", address), () => {
-      const { systemDisk } =
-        state === "configured" ? this.connect(address) : this.connectInsecurely(address);
-      return [...new Set([systemDisk, "sda", "sdb"])]
+    return this.#queryIn(state, "blockDevices", address, ({ systemDisk }) =>
+      [...new Set([systemDisk, "sda", "sdb"])]
         .sort()
-        .map((name) => ({ dev_path: `/dev/${name}`, transport: "sata", size: 64 * 2 ** 30 }));
-    });
+        .map((name) => ({ dev_path: `/dev/${name}`, transport: "sata", size: 64 * 2 ** 30 })),
+    );
   }
 
   existingInstallation(address: string) {
@@ -414,7 +434,11 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
 
   #beginInstallation(machine: Machine, installer: string): Machine {
     if (!machine.runsServices) throw new ClientError("rejected", "cri is not running");
-    machine.pull({ reference: installer, namespace: "system" });
+    try {
+      machine.pull({ reference: installer, namespace: "system" });
+    } catch (error) {
+      throw new ClientError("rejected", `error pulling upgrade image: ${(error as Error).message}`);
+    }
     this.#oracle.onUpgradeInstall(this.process, machine, parseInstaller(installer));
     return machine;
   }
@@ -443,8 +467,11 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
       this.#oracle.onErase(this.process, machine, labels);
       if (graceful) this.#oracle.onReset(this.process, machine);
       else this.#oracle.onWipe(this.process, machine, labels);
-      if (graceful && machine.etcd.value && this.cluster.hasQuorum)
+      if (graceful && machine.etcd.value) {
+        // A node that fails to leave etcd reboots, and wipes nothing.
+        if (!this.cluster.canRemoveMember(machine)) return machine.reset([]);
         this.cluster.removeMember(machine);
+      }
       machine.reset(labels);
     });
   }
@@ -452,6 +479,7 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   bootstrap(address: string, snapshot?: SnapshotFile) {
     return this.#changeAt("bootstrap", address, (machine) => {
       if (!machine.runsServices) throw new ClientError("rejected", "FailedPrecondition");
+      if (!machine.isControlPlane) throw new ClientError("unavailable", "Unimplemented");
       if (machine.etcdData) throw new ClientError("unavailable", "AlreadyExists");
       this.#oracle.onBootstrap(this.process, machine, snapshot?.path);
       machine.isBootstrapping = true;
@@ -472,8 +500,10 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
     return this.#changeAt("removeEtcdMember", address, ({ etcd }) => {
       if (!etcd.value || !this.cluster.hasQuorum) throw etcdDown;
       const member = this.cluster.members.find(({ id }) => id === memberId);
-      if (!member) throw new ClientError("rejected", "member not found");
+      if (!member) throw new ClientError("unavailable", "member not found");
       this.#oracle.onRemoveMember(this.process, member.machine);
+      if (!this.cluster.canRemoveMember(member.machine))
+        throw new ClientError("unavailable", "etcdserver: unhealthy cluster");
       this.cluster.removeMember(member.machine);
     });
   }

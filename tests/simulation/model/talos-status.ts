@@ -30,19 +30,18 @@ export function configsOf({ active, persisted, reportsPersisted }: Machine): Mac
  * A machine's stage and unmet conditions. A machine that is shutting down has no unmet conditions.
  */
 export function machineStatusOf(machine: Machine): MachineStatus {
-  const { stage, isControlPlane, etcd, kubelet, apiServer } = machine;
+  const { stage, isControlPlane, isEtcdHealthy, apiServer } = machine;
   // Talos 1.14 retries a failed installation as a part of its boot.
   if (stage === "installing" && machine.faults.has("installFails"))
     return { stage: "booting", unmetConditions: [] };
-  const isEtcdHealthy = etcd.value && !machine.failsEtcdCheck;
   if (stage === "running" && machine.isHealthy && machine.hasIdleExtension)
     return { stage: "booting", unmetConditions: [] };
   if (stage !== "running" || (machine.isHealthy && (isEtcdHealthy || !isControlPlane)))
     return { stage, unmetConditions: [] };
 
+  const services = serviceProblemsOf(machine);
   const unmetConditions = [
-    !kubelet.value && { name: "services", reason: "kubelet not healthy" },
-    isControlPlane && !isEtcdHealthy && { name: "services", reason: "etcd not healthy" },
+    services.length > 0 && { name: "services", reason: services.join(", ") },
     // Talos only checks the pods that exist.
     machine.controllers.renderedPods !== undefined &&
       !apiServer.value && { name: "staticPods", reason: "kube-apiserver not ready" },
@@ -51,8 +50,14 @@ export function machineStatusOf(machine: Machine): MachineStatus {
   return { stage: awaitsEtcd ? "booting" : stage, unmetConditions };
 }
 
+const serviceProblemsOf = ({ isControlPlane, isEtcdHealthy, etcd, kubelet }: Machine) =>
+  [
+    isControlPlane && !isEtcdHealthy && (etcd.value ? "etcd not healthy" : "etcd not running"),
+    !kubelet.value && "kubelet not running",
+  ].filter(Boolean);
+
 /** The state of the container runtime, the kubelet and, on the control plane, etcd. */
-export function servicesOf(machine: Machine, { hasQuorum, scheduler }: Cluster): Service[] {
+export function servicesOf(machine: Machine, { scheduler }: Cluster): Service[] {
   if (!machine.runsServices) return [];
   const { kubelet, etcd } = machine;
   const services = [
@@ -61,8 +66,8 @@ export function servicesOf(machine: Machine, { hasQuorum, scheduler }: Cluster):
     {
       name: "etcd",
       state: etcdStateOf(machine),
-      healthy: etcd.value && hasQuorum && !machine.failsEtcdCheck,
-      failing: etcd.value && (!hasQuorum || machine.failsEtcdCheck),
+      healthy: machine.isEtcdHealthy,
+      failing: etcd.value && !machine.isEtcdHealthy,
     },
   ];
   const lastEvent = `Waiting for ${machine.idleExtensionAwaits}`;
@@ -81,7 +86,7 @@ export function serviceStartsOf(machine: Machine, now: number): Record<string, s
   const extensionStart = extensionStartOf(machine, now);
   return {
     machined: timestamp(machine.bootedAt),
-    kubelet: timestamp(machine.startedAt.kubelet),
+    ...(machine.kubelet.value && { kubelet: timestamp(machine.startedAt.kubelet) }),
     ...(extensionStart !== undefined && { "ext-tailscale": timestamp(extensionStart) }),
   };
 }
@@ -114,8 +119,8 @@ export function staticPodsOf(config: MachineConfig | undefined): StaticPod[] {
 
 /** The statuses of the control plane's containers, which Talos gets from a running kubelet. */
 export function controlPlaneContainersOf(machine: Machine): ControlPlaneContainer[] {
-  const config = machine.kubelet.value ? machine.staticPodConfig.value : undefined;
-  return staticPodsOf(config).map(({ name }) => ({
+  if (!machine.kubelet.value || !machine.isEtcdHealthy) return [];
+  return staticPodsOf(machine.staticPodConfig.value).map(({ name }) => ({
     pod: `kube-system/${name}-${machine.hostname}`,
     name,
   }));
