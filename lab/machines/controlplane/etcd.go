@@ -368,7 +368,11 @@ func (e *etcd) leave(ctx context.Context) error {
 	}
 	defer client.Close()
 
-	list, err := client.MemberList(ctx)
+	// As in Talos, leaving fails without quorum. Without a timeout, the client would keep retrying.
+	listCtx, cancelList := context.WithTimeout(ctx, 15*time.Second)
+	defer cancelList()
+
+	list, err := client.MemberList(listCtx)
 	if err != nil {
 		return err
 	}

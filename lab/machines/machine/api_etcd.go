@@ -84,7 +84,8 @@ func (s *server) Bootstrap(
 	return &machine.BootstrapResponse{Messages: []*machine.Bootstrap{{}}}, nil
 }
 
-// withEtcdClient runs call against the node's own etcd member, which must have a leader.
+// withEtcdClient runs call against the node's own etcd member. As in Talos, only the calls about
+// membership require a leader.
 func withEtcdClient[T any](
 	ctx context.Context, s *server, call func(context.Context, *clientv3.Client) (*T, error),
 ) (*T, error) {
@@ -105,7 +106,7 @@ func withEtcdClient[T any](
 	}
 	defer client.Close()
 
-	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), etcdTimeout)
+	ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
 	defer cancel()
 
 	return call(ctx, client)
@@ -120,7 +121,7 @@ func (s *server) EtcdMemberList(
 		func(
 			ctx context.Context, client *clientv3.Client,
 		) (*machine.EtcdMemberListResponse, error) {
-			list, err := client.MemberList(ctx)
+			list, err := client.MemberList(clientv3.WithRequireLeader(ctx))
 			if err != nil {
 				return nil, err
 			}
@@ -150,7 +151,7 @@ func (s *server) EtcdRemoveMemberByID(
 		func(
 			ctx context.Context, client *clientv3.Client,
 		) (*machine.EtcdRemoveMemberByIDResponse, error) {
-			_, err := client.MemberRemove(ctx, in.GetMemberId())
+			_, err := client.MemberRemove(clientv3.WithRequireLeader(ctx), in.GetMemberId())
 
 			return &machine.EtcdRemoveMemberByIDResponse{
 				Messages: []*machine.EtcdRemoveMemberByID{{}},

@@ -257,7 +257,7 @@ func nodeIsReady(node *corev1.Node) bool {
 }
 
 // syncAvailability enters the running stage once all services are healthy, and records outages.
-// While etcd is healthy, it also publishes the static pods.
+// It also publishes the static pods, which Talos lists only while etcd is healthy.
 func (t *runningTalos) syncAvailability() error {
 	isUnhealthy := func(s controlplane.Status) bool {
 		return s.State != controlplane.Running || !s.Healthy
@@ -283,8 +283,12 @@ func (t *runningTalos) syncAvailability() error {
 		t.setAvailable(true)
 	}
 
-	if etcd < 0 || !services[etcd].Healthy {
+	if etcd < 0 {
 		return nil
+	}
+
+	if !services[etcd].Healthy {
+		return t.replaceResources(k8s.NewStaticPod(k8s.NamespaceName, "").Metadata(), nil)
 	}
 
 	return t.publishStaticPods()
