@@ -164,7 +164,8 @@ func (k *Kubelet) Run(ctx context.Context, exited func()) {
 // serve returns nil once ctx is canceled, or an error at the end of the kubelet's lifetime.
 func (k *Kubelet) serve(ctx context.Context, log io.Writer) error {
 	fmt.Fprintf(log, `{"ts":%d,"msg":"Started kubelet"}`+"\n", time.Now().UnixMilli())
-	k.setStatus(controlplane.Running, false, "Waiting for an API server")
+	// Talos checks the kubelet's local /healthz, which needs no API server.
+	k.setStatus(controlplane.Running, true, "Health check successful")
 
 	defer func() {
 		if k.client != nil {
@@ -210,8 +211,6 @@ func (k *Kubelet) sync(ctx context.Context) error {
 	if _, podsListed := k.pods.Objects(); !listed || !podsListed {
 		return nil
 	}
-
-	k.setStatus(controlplane.Running, true, "Health check successful")
 
 	if len(nodes) == 0 {
 		err := k.client.Do(ctx, "POST", "/api/v1/nodes", k.initialNode(), nil)
