@@ -208,7 +208,8 @@ func (t *runningTalos) handleRequests(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case cfg := <-t.firstConfig:
-			if err := t.startServices(cfg); err != nil {
+			// Talos lists a persistent config after an apply, but not after a boot from the disk.
+			if err := errors.Join(t.publishPersistentConfig(cfg), t.startServices(cfg)); err != nil {
 				return err
 			}
 		case s := <-t.sequences:

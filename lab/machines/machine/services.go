@@ -22,10 +22,7 @@ func (t *runningTalos) startServices(cfg config.Provider) error {
 	t.servicesMutex.Lock()
 	defer t.servicesMutex.Unlock()
 
-	if err := errors.Join(
-		t.disk.setConfig(cfg), t.publishPersistentConfig(cfg),
-		t.disk.createStandardDirectories(),
-	); err != nil {
+	if err := errors.Join(t.disk.setConfig(cfg), t.disk.createStandardDirectories()); err != nil {
 		return err
 	}
 

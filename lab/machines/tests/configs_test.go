@@ -91,6 +91,7 @@ func (l *lab) tryMode() {
 	label := func(value string) string { return "machine: {nodeLabels: {tried: " + value + "}}" }
 	active := []string{"get", "machineconfig", "v1alpha1", "-o", "yaml"}
 
+	l.talosctl(applyArgs("--mode=staged")...) // until an apply, there is no persistent config
 	l.talosctl(applyArgs("--mode=try --timeout=1h", label("first"))...)
 	require.NotContains(
 		l.t, l.talosctl("get", "machineconfig", "persistent", "-o", "yaml"), "tried:",
