@@ -237,6 +237,8 @@ function kindOf(output: string): FailureKind {
   if (/already in progress/.test(output)) return "unavailable";
   // talosctl 1.15 no longer falls back to the image API that Talos had up to 1.12.
   if (output.includes("unknown service machine.ImageService")) return "unsupported";
+  // A worker denies a request for another node, whichever version of Talos it runs.
+  if (output.includes("no request forwarding")) return "unavailable";
   // `talosctl get` first asks for the version, which Talos 1.12 does not tell in maintenance mode.
   if (/getting server version: .*code = (PermissionDenied|Unimplemented)/.test(output))
     return "unsupported";
