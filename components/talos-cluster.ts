@@ -294,7 +294,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     const [lastUpgrade, setLastUpgrade] = pulumi.deferredOutput<pulumi.Resource>();
     const paused = nodes.some((node) => isControlPlane(node) && node.paused);
     const kubernetes = new RolloutStep(
-      "kubernetes",
+      "kubernetes-upgrade",
       { kind: "kubernetes", kubernetesVersion, paused, rollout },
       { parent: this, dependsOn: after(lastUpgrade) },
     );

@@ -11,7 +11,7 @@ export interface TalosNodeArgs {
   /** The version that the control plane has to run before the node gets its config. */
   readonly kubernetesVersion: string;
   /**
-   * What a control plane node's upgrade waits for. A worker upgrades as part of its `config` step.
+   * What a control plane node's upgrade waits for. A worker upgrades as part of its `apply` step.
    */
   readonly upgradeAfter?: Dependencies;
   /** What the node's installation, or a change of its config, waits for. */
@@ -41,13 +41,15 @@ export class TalosNode extends pulumi.ComponentResource {
 
     const upgrade = isControlPlane(node)
       ? new RolloutStep(
-          `${name}-talos`,
+          `${name}-upgrade`,
           { kind: "talos", node, rollout },
           { parent: this, dependsOn: args.upgradeAfter },
         )
       : undefined;
+    // This step installs the node, upgrades a worker, and applies the config. Its name is the same
+    // for both roles, so that a node keeps its recorded generation when its role is edited.
     this.configured = new RolloutStep(
-      `${name}-config`,
+      `${name}-apply`,
       { kind: "config", node, kubernetesVersion, rollout },
       { parent: this, dependsOn: args.configureAfter },
     );

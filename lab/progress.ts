@@ -22,7 +22,7 @@ export class BringUpProgress {
 
   constructor(hostnames: readonly string[], releaseCount: number) {
     this.#labels = new Map([
-      ...hostnames.map((hostname) => [`${hostname}-config`, `node ${hostname}`] as const),
+      ...hostnames.map((hostname) => [`${hostname}-apply`, `node ${hostname}`] as const),
       ...Object.entries(clusterSteps),
     ]);
     this.total = this.#labels.size + releaseCount;

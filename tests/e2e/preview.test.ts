@@ -28,7 +28,7 @@ async function expectPlanApplied(lab: Lab, ...patterns: RegExp[]): Promise<void>
   const plan = preview.slice(preview.lastIndexOf(heading));
   for (const pattern of patterns) expect(plan).toMatch(pattern);
   for (const [, row = ""] of preview.matchAll(/~ +command:local:Command +(\S+)/g))
-    expect(plan, "a row without a line").toContain(row.replace(/-(talos|config)$/, ""));
+    expect(plan, "a row without a line").toContain(row.replace(/-(upgrade|apply)$/, ""));
 
   const expected = (await lab.machines()).map(({ name, boots, upgrades }) => {
     const planned = countPlanned(plan, name);

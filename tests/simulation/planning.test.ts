@@ -356,7 +356,7 @@ describe("a paused node", () => {
     sim.stack.node("w1").paused = true;
     expect(await previewText(sim)).toMatch(/w1 +paused; pending: config: reboots/);
     expect(await converge(sim)).toMatchObject({
-      steps: expect.arrayContaining(["w1-config"]),
+      steps: expect.arrayContaining(["w1-apply"]),
       changes: [],
     });
     sim.stack.node("w1").paused = false;
@@ -476,6 +476,6 @@ describe("the steps that run", () => {
   test("include no repair or upgrade after an edit of the config", async () => {
     const sim = await Simulation.running({ controlPlane: 1, workers: 1 });
     sim.stack.patch("label", "c1");
-    expect((await sim.up()).steps).toEqual(["c1-config", "ready"]);
+    expect((await sim.up()).steps).toEqual(["c1-apply", "ready"]);
   });
 });

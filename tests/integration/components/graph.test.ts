@@ -83,13 +83,13 @@ describe("the order", () => {
     expectChain(
       "repair",
       "preflight",
-      "c1-talos",
-      "c2-talos",
-      "c3-talos",
-      "kubernetes",
-      "c1-config",
+      "c1-upgrade",
+      "c2-upgrade",
+      "c3-upgrade",
+      "kubernetes-upgrade",
+      "c1-apply",
     );
-    expectChain("c1-config", "c2-config", "c3-config", "bootstrap");
+    expectChain("c1-apply", "c2-apply", "c3-apply", "bootstrap");
   });
 
   test("apps wait for the control plane", () => {
@@ -114,23 +114,23 @@ describe("the order", () => {
 
   test("the etcd bootstrap does not wait for workers", () => {
     for (const name of ["w1", "w2", "w3"])
-      expect(waitsFor("bootstrap", `${name}-config`)).toBe(false);
+      expect(waitsFor("bootstrap", `${name}-apply`)).toBe(false);
   });
 
   test("workers follow the control plane, and each batch follows the whole previous one", () => {
-    expect(waitsFor("w1-config", "c3-config")).toBe(true);
-    expect(waitsFor("w2-config", "c3-config")).toBe(true);
-    expect(waitsFor("w2-config", "w1-config")).toBe(false);
-    expect(waitsFor("w3-config", "w1-config")).toBe(true);
-    expect(waitsFor("w3-config", "w2-config")).toBe(true);
-    for (const name of ["ready", "web/site"]) expect(waitsFor(name, "w3-config"), name).toBe(true);
+    expect(waitsFor("w1-apply", "c3-apply")).toBe(true);
+    expect(waitsFor("w2-apply", "c3-apply")).toBe(true);
+    expect(waitsFor("w2-apply", "w1-apply")).toBe(false);
+    expect(waitsFor("w3-apply", "w1-apply")).toBe(true);
+    expect(waitsFor("w3-apply", "w2-apply")).toBe(true);
+    for (const name of ["ready", "web/site"]) expect(waitsFor(name, "w3-apply"), name).toBe(true);
     expect(waitsFor("ready", "kube-system/cilium")).toBe(true);
   });
 
   test("while the CNI is healthy, every release waits until the nodes are done", async () => {
     onTestFinished(() => register());
     await register(observedCluster("w1"), undefined, "healthy");
-    expectChain("w3-config", "ready", "kube-system/cilium", "web/site");
+    expectChain("w3-apply", "ready", "kube-system/cilium", "web/site");
   });
 
   test("a missing or unhealthy CNI waits for no node, unlike the other releases", async () => {
@@ -138,7 +138,7 @@ describe("the order", () => {
     await register(observedCluster("w1"), undefined, "missing-or-unhealthy");
     expect(waitsFor("kube-system/cilium", "repair")).toBe(false);
     expectChain("kube-system/cilium", "ready");
-    expectChain("w3-config", "web/site");
+    expectChain("w3-apply", "web/site");
   });
 });
 
@@ -209,12 +209,12 @@ test("secrets are marked wherever they go", () => {
   const holders = [...registrations]
     .filter(([, { unmaskedInputs }]) => unmaskedInputs.includes(plantedSecret))
     .map(([name]) => name);
-  expect(holders).toEqual(expect.arrayContaining(["c1-config", "s"]));
+  expect(holders).toEqual(expect.arrayContaining(["c1-apply", "s"]));
   for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(plantedSecret);
 });
 
 test("every step of the rollout receives the secrets to hide", () => {
-  for (const name of ["repair", "c1-talos", "kubernetes", "w1-config", "bootstrap", "ready"]) {
+  for (const name of ["repair", "c1-upgrade", "kubernetes-upgrade", "w1-apply", "bootstrap", "ready"]) {
     const { secrets } = requestOf(name);
     expect(secrets, name).toEqual(expect.arrayContaining([plantedSecret, bundle.trustdinfo.token]));
   }
@@ -247,7 +247,7 @@ describe("the state of an adopted object", () => {
 });
 
 test("a step's log is encrypted in the state", () => {
-  expect(registrationOf("c1-config").secretOutputs).toContain("stderr");
+  expect(registrationOf("c1-apply").secretOutputs).toContain("stderr");
 });
 
 test("CA keys reach only the steps that have a control plane config, and these hide them", () => {
@@ -257,7 +257,7 @@ test("CA keys reach only the steps that have a control plane config, and these h
       .filter(([, { unmaskedInputs }]) => unmaskedInputs.includes(key))
       .map(([name]) => name);
     expect(holders.sort(), path).toEqual([
-      ...["c1", "c2", "c3"].flatMap((node) => [`${node}-config`, `${node}-talos`]),
+      ...["c1", "c2", "c3"].flatMap((node) => [`${node}-apply`, `${node}-upgrade`]),
       "repair",
     ]);
     for (const name of holders) expect(requestOf(name).secrets, name).toContain(key);
@@ -272,7 +272,7 @@ describe("the run token", () => {
   };
   const stdinOf = (name: string) => JSON.parse(registrationOf(name).unmaskedInputs).stdin;
 
-  test.each(["c1-config", "bootstrap"])("of %s is empty and ignored without work", (name) => {
+  test.each(["c1-apply", "bootstrap"])("of %s is empty and ignored without work", (name) => {
     expect(tokenOf(name)).toBe("");
     expect(registrationOf(name).ignoreChanges).toEqual([
       "environment.RUN",
@@ -280,33 +280,33 @@ describe("the run token", () => {
     ]);
   });
 
-  test.each(["repair", "preflight", "c1-talos", "kubernetes"])("is all that runs %s", (name) => {
+  test.each(["repair", "preflight", "c1-upgrade", "kubernetes-upgrade"])("is all that runs %s", (name) => {
     expect([tokenOf(name), registrationOf(name).ignoreChanges]).toEqual(["", ["*"]]);
   });
 
   test("has the timeouts and health checks beside it, so that they are in no request", async () => {
     onTestFinished(() => register());
-    const before = stdinOf("c1-config");
+    const before = stdinOf("c1-apply");
     const healthChecks = [{ apiVersion: "v1", kind: "Node", expr: "true" }];
     await registerCluster({ ...stack, drainTimeout: 7, healthChecks } as OpenedStack, {});
-    expect(stdinOf("c1-config")).toEqual(before);
-    const { RUN_SETTINGS } = JSON.parse(registrationOf("c1-config").unmaskedInputs).environment;
+    expect(stdinOf("c1-apply")).toEqual(before);
+    const { RUN_SETTINGS } = JSON.parse(registrationOf("c1-apply").unmaskedInputs).environment;
     expect(JSON.parse(RUN_SETTINGS.value)).toMatchObject({ drainTimeoutSeconds: 7, healthChecks });
   });
 
   test("runs only a drifted node's step, and again for the same drift", async () => {
-    const stdin = stdinOf("w2-config");
+    const stdin = stdinOf("w2-apply");
     await register(observedCluster("w2"));
-    const first = tokenOf("w2-config");
+    const first = tokenOf("w2-apply");
     expect(JSON.parse(first).limits).toEqual([{ hostname: "w2", impact: "reboot" }]);
-    expect(JSON.parse(registrationOf("w2-config").inputs).environment.RUN).toBe("secret");
-    expect(registrationOf("w2-config").ignoreChanges).toEqual([]);
-    expect(registrationOf("w2-config").inputs).not.toMatch(new RegExp(`${plantedSecret}|by-hand`));
-    expect(stdinOf("w2-config")).toEqual(stdin);
-    expect(tokenOf("w1-config")).toBe("");
+    expect(JSON.parse(registrationOf("w2-apply").inputs).environment.RUN).toBe("secret");
+    expect(registrationOf("w2-apply").ignoreChanges).toEqual([]);
+    expect(registrationOf("w2-apply").inputs).not.toMatch(new RegExp(`${plantedSecret}|by-hand`));
+    expect(stdinOf("w2-apply")).toEqual(stdin);
+    expect(tokenOf("w1-apply")).toBe("");
 
     await register(observedCluster("w2"));
-    expect(tokenOf("w2-config")).not.toBe(first);
+    expect(tokenOf("w2-apply")).not.toBe(first);
   });
 });
 
@@ -390,7 +390,7 @@ test("a stack without apps is done when its nodes are", async () => {
   expect([...registrations.values()].filter(({ type }) => type.startsWith("kubernetes:"))).toEqual(
     [],
   );
-  for (const name of ["bootstrap", "c3-config", "w3-config"])
+  for (const name of ["bootstrap", "c3-apply", "w3-apply"])
     expect(waitsFor("ready", name), name).toBe(true);
 });
 

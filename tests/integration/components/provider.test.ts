@@ -43,7 +43,7 @@ test.each([undefined, "healthy", "missing-or-unhealthy"] as const)(
   "waits for the nodes and the CNI (%s), but for no other release",
   async (cniState) => {
     await registerProvider({}, cniState);
-    for (const earlier of ["w3-config", "kube-system/cilium"])
+    for (const earlier of ["w3-apply", "kube-system/cilium"])
       expect(waitsFor(name, earlier), earlier).toBe(true);
     expect(waitsFor(name, "web/site")).toBe(false);
   },

@@ -41,7 +41,7 @@ test("progress counts each node and release once, and no component", () => {
   const parent = urn("phoebe:index:HelmRelease", "cilium");
   const events = [
     finished("phoebe:index:Bootstrap", "bootstrap"),
-    finished("command:local:Command", "c1-config", { op: "same" }),
+    finished("command:local:Command", "c1-apply", { op: "same" }),
     finished("kubernetes:helm.sh/v3:Release", "cilium", { parent }),
     finished("kubernetes:core/v1:ConfigMap", "follow-up", { parent }),
     diagnostic({
