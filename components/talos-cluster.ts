@@ -59,6 +59,7 @@ import { Schematic } from "./schematic.ts";
 import type { Step } from "./step.ts";
 import { secretsToHide } from "./step-secrets.ts";
 import { TalosNode } from "./talos-node.ts";
+import { Versions } from "./versions.ts";
 
 /** The arguments of a {@link TalosCluster}. */
 export interface TalosClusterArgs {
@@ -248,6 +249,8 @@ export class TalosCluster extends pulumi.ComponentResource {
       { kind: "backup", label: "first", rollout },
       { parent: this, dependsOn: ready },
     );
+    // After `ready`, so that Pulumi keeps showing a change of versions until the nodes are done.
+    new Versions("versions", declared, { parent: this, dependsOn: ready });
 
     const allSteps = [...steps, bootstrap.step, ready, backup];
     if (pulumi.runtime.isDryRun()) reportPreview(planned, allSteps);

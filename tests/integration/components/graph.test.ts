@@ -196,6 +196,28 @@ test("every component has a type in phoebe's package", () => {
     if (!custom) expect(type, name).toMatch(/^phoebe:index:\w+$/);
 });
 
+describe("the versions in Pulumi's tree", () => {
+  const shown = () => JSON.parse(registrationOf("versions (component)").inputs);
+
+  test("are readable, and are recorded only once the nodes are done", () => {
+    expect(shown()).toEqual({
+      talos: stack.talosVersion,
+      kubernetes: stack.kubernetesVersion,
+      schematic: stack.nodes[0]?.schematic.id.slice(0, 12),
+    });
+    expect(waitsFor("versions (component)", "ready")).toBe(true);
+  });
+
+  test("are listed by node if the nodes differ", async () => {
+    onTestFinished(() => register());
+    const nodes = stack.nodes.map((node) =>
+      node.hostname === "w2" ? { ...node, talosVersion: "v1.14.9" } : node,
+    );
+    await registerCluster({ ...stack, nodes }, {});
+    expect(shown().talos).toMatchObject({ w1: stack.talosVersion, w2: "v1.14.9" });
+  });
+});
+
 test("no deletion touches the cluster, and its bootstrap is protected", () => {
   for (const [name, { type, retainOnDelete, inputs }] of registrations) {
     if (type.startsWith("kubernetes:")) expect(retainOnDelete, name).toBe(true);
