@@ -305,6 +305,15 @@ describe("the only worker", () => {
   });
 });
 
+test("the warning about pods that cannot move names each workload once, and no pod", async () => {
+  const { sim, workloads } = await ordinaryCluster({ controlPlane: 1, workers: 2 });
+  workloads.add("Deployment", "web", { replicas: 2, on: ["w2", "w2"], pinnedBy: "nodeSelector" });
+  workloads.add("StatefulSet", "db", { on: ["w2"], pinnedBy: "nodeSelector" });
+  sim.cluster.patchNode("w2", { spec: { unschedulable: true } });
+  declareUpgrade(sim);
+  expect(await previewText(sim)).toMatch(/w2: .* go down with the node.*: web, db in apps\.$/m);
+});
+
 test("a paused node that is switched off is no room for the pods of a budget", async () => {
   const { sim, workloads } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
   workloads.add("Deployment", "coredns", { replicas: 2, on: ["c1", "c1"], budget: single });

@@ -6,11 +6,12 @@
 
 import pMap from "p-map";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { isAllowed } from "../../config/allow.ts";
 import { timeoutSecondsOf } from "../../config/health-checks.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { nameOfFault } from "../health/faults.ts";
+import { ownerOf } from "../health/workloads.ts";
 import { unmet } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
@@ -18,6 +19,7 @@ import type { Gate } from "../model/gate-table.ts";
 import { findNode } from "../model/node-names.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import type { EtcdMembers, ExpectedStop, PreflightResult, PreflightScope } from "../model/plan.ts";
+import { controllerOf } from "../model/pods.ts";
 import { skipsIn } from "../model/skips.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
@@ -28,7 +30,6 @@ import { allowLastingOrForRun } from "../stop/allow-steps.ts";
 import type { Stop } from "../stop/stop.ts";
 import {
   findEvictionObstacles,
-  idOf,
   obstaclesBlockDrain,
   planDrain,
   storageBlocksDrain,
@@ -200,10 +201,24 @@ async function checkDrain(
       ),
       ...(staying.length > 0
         ? [
-            `${hostname}: these pods can run nowhere else, and go down with the node, whatever ` +
-              `their disruption budgets say: ${abbreviate(staying.map(idOf))}`,
+            `${hostname}: pods that cannot move go down with the node, despite disruption ` +
+              `budgets: ${listWorkloads(staying)}`,
           ]
         : []),
     ],
   };
+}
+
+/**
+ * Names the workloads of these pods, each once, as in `api, web in shop; db in data`. A pod without
+ * a controller is listed by its own name.
+ */
+function listWorkloads(pods: readonly Pod[]): string {
+  const workloadOf = (pod: Pod) =>
+    controllerOf(pod) ? ownerOf(pod).replace(/.*\//, "") : pod.metadata.name;
+  const groups = [...Map.groupBy(pods, ({ metadata }) => metadata.namespace)].map(
+    ([namespace, members]) =>
+      `${abbreviate([...new Set(members.map(workloadOf))])} in ${namespace}`,
+  );
+  return abbreviate(groups, "; ");
 }

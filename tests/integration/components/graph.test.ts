@@ -236,7 +236,14 @@ test("secrets are marked wherever they go", () => {
 });
 
 test("every step of the rollout receives the secrets to hide", () => {
-  for (const name of ["repair", "c1-upgrade", "kubernetes-upgrade", "w1-apply", "bootstrap", "ready"]) {
+  for (const name of [
+    "repair",
+    "c1-upgrade",
+    "kubernetes-upgrade",
+    "w1-apply",
+    "bootstrap",
+    "ready",
+  ]) {
     const { secrets } = requestOf(name);
     expect(secrets, name).toEqual(expect.arrayContaining([plantedSecret, bundle.trustdinfo.token]));
   }
@@ -302,9 +309,12 @@ describe("the run token", () => {
     ]);
   });
 
-  test.each(["repair", "preflight", "c1-upgrade", "kubernetes-upgrade"])("is all that runs %s", (name) => {
-    expect([tokenOf(name), registrationOf(name).ignoreChanges]).toEqual(["", ["*"]]);
-  });
+  test.each(["repair", "preflight", "c1-upgrade", "kubernetes-upgrade"])(
+    "is all that runs %s",
+    (name) => {
+      expect([tokenOf(name), registrationOf(name).ignoreChanges]).toEqual(["", ["*"]]);
+    },
+  );
 
   test("has the timeouts and health checks beside it, so that they are in no request", async () => {
     onTestFinished(() => register());
