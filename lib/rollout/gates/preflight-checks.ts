@@ -202,7 +202,7 @@ async function checkDrain(
       ...(staying.length > 0
         ? [
             `${hostname}: pods that cannot move go down with the node, despite disruption ` +
-              `budgets: ${listWorkloads(staying)}`,
+              `budgets: ${describeWorkloads(staying)}`,
           ]
         : []),
     ],
@@ -213,7 +213,7 @@ async function checkDrain(
  * Names the workloads of these pods, each once, as in `api, web in shop; db in data`. A pod without
  * a controller is listed by its own name.
  */
-function listWorkloads(pods: readonly Pod[]): string {
+function describeWorkloads(pods: readonly Pod[]): string {
   const workloadOf = (pod: Pod) =>
     controllerOf(pod) ? ownerOf(pod).replace(/.*\//, "") : pod.metadata.name;
   const groups = [...Map.groupBy(pods, ({ metadata }) => metadata.namespace)].map(

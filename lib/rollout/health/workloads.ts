@@ -203,7 +203,8 @@ export const isKnownKind = (kind: string) => [...controllerKinds, "APIService"].
 /** `kubectl rollout restart` sets only this annotation, which does not count as a new revision. */
 const restartAnnotation = "kubectl.kubernetes.io/restartedAt";
 
-function revisionOf({ metadata: { uid }, spec: { template } }: Controller): string {
+/** Returns a digest of a workload's UID and pod template. */
+export function revisionOf({ metadata: { uid }, spec: { template } }: Controller): string {
   const { annotations, ...metadata } = template.metadata ?? {};
   return digestOf([
     uid,

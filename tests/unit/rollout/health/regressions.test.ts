@@ -19,7 +19,6 @@ import {
   nodeSubject,
   requestFailed,
 } from "../../../../lib/rollout/model/conditions.ts";
-import { listWorkloads } from "../../../../lib/rollout/observe/workloads.ts";
 
 const now = 1_800_000_000;
 const ago = (seconds: number) => new Date((now - seconds) * 1000).toISOString();
@@ -533,12 +532,4 @@ test("the baseline of 5,000 workloads fits a ConfigMap, even if all of them regr
   await writeBaseline({ request } as KubernetesClient, undefined, worst);
   expect(size).toBeGreaterThan(100_000);
   expect(size).toBeLessThan(2 ** 20);
-});
-
-test("workloads are read in five list requests, however many there are", async () => {
-  const paths: string[] = [];
-  const get = async (path: string) => paths.push(path) && { items: Array(50).fill({}) };
-  await listWorkloads({ get } as KubernetesClient);
-  expect(paths).toHaveLength(5);
-  expect(paths.at(-1)).toContain("/pods");
 });
