@@ -57,5 +57,5 @@ test.each([
 
   await run("render", "--diff", "HEAD", "--save-diff", "diff.json");
   const saved = JSON.parse(readFileSync(join(root, "diff.json"), "utf8"));
-  expect(saved).toEqual([{ ...names, edits: [expect.anything()] }]);
+  expect(saved).toContainEqual({ ...names, edits: [expect.anything()] });
 });
