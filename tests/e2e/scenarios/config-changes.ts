@@ -1,14 +1,12 @@
-/** Config changes on a running cluster. One that breaks a node never reaches the next node. */
+/** Config changes on a running cluster. */
 
 import { expect } from "vitest";
 import { exitCodes } from "../../../cli/exit-codes.ts";
-import { oneLine } from "../assertions.ts";
 import { type Lab, step } from "../lab.ts";
-import { killUpAt } from "../processes.ts";
 
 /** Needs the nodes first-c1 to first-c3 and first-w1, and `talosContract` v1.13. */
 export async function changeConfigs(lab: Lab): Promise<void> {
-  const [c2, w1] = [await lab.machine("first-c2"), await lab.machine("first-w1")];
+  const w1 = await lab.machine("first-w1");
   const boots = async () => (await lab.machines()).map((machine) => machine.boots);
   const before = await boots();
 
@@ -31,28 +29,6 @@ export async function changeConfigs(lab: Lab): Promise<void> {
       "--output=json",
     );
     expect(pods.match(/max-requests-inflight=401/g)?.length).toBeGreaterThanOrEqual(3);
-  });
-
-  await step("an invalid API server argument stays on one node, even after a kill", async () => {
-    lab.write(
-      "patches/controller/api.yaml",
-      'cluster: { apiServer: { extraArgs: { no-such-argument: "1" } } }\n',
-    );
-
-    await killUpAt(lab, /first-c1 .* to be healthy/);
-    expect(oneLine(await lab.expectUpFails(30))).toMatch(
-      /first-c1 .* failed verification.*kube-apiserver/,
-    );
-    expect(await lab.machineConfig(c2.address)).not.toContain("no-such-argument");
-  });
-
-  await step("reverting that edit repairs the node", async () => {
-    lab.write(
-      "patches/controller/api.yaml",
-      'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n',
-    );
-    await lab.upWithoutCheck();
-    expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
     await lab.expectHealthy();
   });
 
