@@ -304,7 +304,8 @@ function reportObstacle(
 ) {
   const { name, message: reason, pods } = obstacle;
   if (isAllowed) return context.log(`deleting ${pods.map(idOf).join(", ")}, as ${name} allows`);
-  context.log(`the drain of ${node.hostname} may not finish: ${reason}`);
+  const { log, logWait = log } = context;
+  logWait(`the drain of ${node.hostname} may not finish: ${reason}`);
   const endsAt = context.clock.now() + context.cluster.drainTimeoutSeconds;
   const wait = { condition: "evictions", reason, topic: "drain", endsAt };
   context.report({ type: "waiting", wait });
