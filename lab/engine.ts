@@ -27,6 +27,8 @@ export interface EngineResult {
   /** Why it failed. Each entry may have several lines. */
   readonly errors: string[];
   readonly warnings: string[];
+  /** What the program printed. It has the run's summary, to which a failed step's error refers. */
+  readonly printed: string[];
   /** The resources that changed, or that would change in a preview. */
   readonly changes: { op: OpType; type: string; name: string }[];
   /** The path of Pulumi's complete output. */
@@ -118,10 +120,10 @@ function followEvents(path: string, onEvent: (event: EngineEvent) => void): () =
 /** The name of a resource, which is the last part of its URN. */
 export const resourceNameOf = (urn: string) => urn.split("::").slice(3).join("::");
 
-/** Extracts the errors, warnings and changed resources from a run's events. */
+/** Extracts the messages and the changed resources from a run's events. */
 export function summarizeEvents(
   events: readonly EngineEvent[],
-): Pick<EngineResult, "errors" | "warnings" | "changes"> {
+): Pick<EngineResult, "errors" | "warnings" | "printed" | "changes"> {
   const diagnostics = events.flatMap(({ diagnosticEvent }) => diagnosticEvent ?? []);
   const messagesOf = (severity: string) => {
     const matching = diagnostics.filter((event) => event.severity === severity && !event.ephemeral);
@@ -130,6 +132,9 @@ export function summarizeEvents(
   return {
     errors: messagesOf("error").filter((message) => !/^(update|preview) failed$/.test(message)),
     warnings: messagesOf("warning"),
+    printed: diagnostics
+      .filter(({ severity, ephemeral, urn }) => severity === "info" && !ephemeral && !urn)
+      .map(({ message }) => message.trimEnd()),
     changes: events
       .flatMap(({ resOutputsEvent }) => resOutputsEvent?.metadata ?? [])
       .filter(({ op }) => op !== "same" && op !== "read")

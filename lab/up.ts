@@ -67,9 +67,10 @@ function showStatus(progress: BringUpProgress): () => void {
   };
 }
 
-function formatFailure(folder: string, { errors, logFile }: EngineResult): string {
+function formatFailure(folder: string, { errors, printed, logFile }: EngineResult): string {
   return [
     ...errors,
+    ...printed,
     "",
     `pulumi up failed. Its output is in ${relative(".", logFile)}.`,
     `To investigate in this shell: eval "$(${labCommand(folder, "env")})"`,

@@ -53,7 +53,11 @@ async function runPulumi(
   if (result.succeeded) return result;
   // A Command resource's error is a header line, which is dropped, and then the command's output.
   const [error = ""] = result.errors;
-  throw new UserError(error.replace(/^(error: )?(exit status \d+: running .*\n)?/, ""));
+  const output = error.replace(/^(error: )?(exit status \d+: running .*\n)?/, "");
+  // The run's own log is deleted with the rehearsal, so its path is left out.
+  const summary =
+    operation === "up" ? result.printed.filter((line) => !line.startsWith("Log: ")) : [];
+  throw new UserError([output, ...summary].join("\n"));
 }
 
 /**

@@ -164,9 +164,9 @@ async function rehearseFailure(project: Project): Promise<void> {
     "Logs: .lab/rehearsal-logs",
     expect.stringMatching(/^The rehearsal failed after \d+ s\.$/),
   ]);
-  expect(all).toMatch(/^home-.*manifest unknown/m);
+  expect(all).toMatch(/^Summary: .*home-.*manifest\s+unknown/ms);
   const log = readFileSync(join(project.root, ".lab/rehearsal-logs/pulumi-up.log"), "utf8");
-  expect(log).toContain("manifest unknown");
+  expect(log).toMatch(/manifest\s+unknown/);
   await project.expectNoLeftovers();
 }
 

@@ -66,3 +66,12 @@ test("a run's summary has its errors and changes, without Pulumi's boilerplate",
   ]);
   expect(summary).toMatchObject({ errors: ["c3 is unreachable"], changes: [{ name: "c2" }] });
 });
+
+test("a run's result has what the program printed, but not the steps' output", () => {
+  const { printed } = summarizeEvents([
+    diagnostic({ severity: "info", urn: "c1-apply", message: "draining c1\n" }),
+    diagnostic({ severity: "info", urn: "", ephemeral: true, message: "1 of 2\n" }),
+    diagnostic({ severity: "info", urn: "", ephemeral: false, message: "  c1  failed\n" }),
+  ]);
+  expect(printed).toEqual(["  c1  failed"]);
+});
