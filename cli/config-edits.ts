@@ -36,9 +36,11 @@ export function findEdits(before: string, after: string): ConfigEdit[] {
   let edit: ConfigEdit | undefined;
   for (const { added, removed, value } of diffArrays(linesOf(before), linesOf(after))) {
     if (added || removed) {
-      edit ??= { parents: findParents(above, value[0] as string), removed: [], added: [] };
+      if (!edit) {
+        edit = { parents: findParents(above, value[0] as string), removed: [], added: [] };
+        edits.push(edit);
+      }
       edit[added ? "added" : "removed"] = value;
-      if (edits.at(-1) !== edit) edits.push(edit);
     } else edit = undefined;
     if (!removed) above = above.concat(value);
   }

@@ -2,15 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import { readStack } from "../../../lib/config/load.ts";
-import { truncateToMinor } from "../../../lib/util/versions.ts";
-import { defaultSettings, project } from "../../project.ts";
-
-const settingsOf = (talosVersion: string, kubernetesVersion: string) => ({
-  ...defaultSettings,
-  talosVersion,
-  talosContract: truncateToMinor(talosVersion),
-  kubernetesVersion,
-});
+import { project } from "../../project.ts";
+import { settingsOf } from "../../unit/config/talos-support.fixtures.ts";
 
 describe("the supported range", () => {
   test("a stack with Talos 1.5 loads, with a warning", async () => {

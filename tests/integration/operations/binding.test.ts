@@ -8,14 +8,7 @@ import { type OpenedStack, readStack } from "../../../lib/config/load.ts";
 import { assertSameInputs, type Binding, digestInputs } from "../../../lib/operations/binding.ts";
 import { packageScript } from "../../../lib/util/paths.ts";
 import { defaultSettings, project } from "../../project.ts";
-
-const limits = {
-  nodes: { c1: "live" },
-  kubernetes: "none",
-  bootstraps: false,
-  generations: {},
-} as const;
-const binding: Binding = { stack: "home", inputs: {}, limits };
+import { binding } from "../../unit/operations/binding.fixtures.ts";
 
 describe("the digests of a stack", () => {
   /** Loads a project from a folder of its own. Its workers' configs get `password`. */

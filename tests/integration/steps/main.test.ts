@@ -18,20 +18,11 @@ import { initialProgress } from "../../../lib/rollout/progress/state.ts";
 import type { StepRequest } from "../../../lib/steps/protocol.ts";
 import { packageRoot, packageScript } from "../../../lib/util/paths.ts";
 import { project } from "../../project.ts";
+import { cluster as clusterSettings, credentials } from "../../unit/steps/host.fixtures.ts";
 
 const secrets = ["from-the-vault"];
-const credentials = { ca: "", crt: "", key: "" };
 /** Nothing listens at its address. */
-const [cluster, settings] = splitSettings({
-  id: "0a1b2c3d",
-  name: "home",
-  controlPlane: [{ hostname: "c1", address: "127.77.0.9", role: "controlplane" }],
-  nodeTimeoutSeconds: 60,
-  drainTimeoutSeconds: 60,
-  minReadySeconds: 30,
-  allow: [],
-  backupDir: "backups",
-});
+const [cluster, settings] = splitSettings(clusterSettings);
 const step = '"$NODE" "$STEP"';
 
 function start(request: StepRequest, { env = {}, command = `exec ${step}`, cwd = project() } = {}) {

@@ -9,14 +9,7 @@ import { nodeVersionWarnings } from "../../../lib/config/node-versions.ts";
 import { endsDefaultDhcp, providesAddress } from "../../../lib/machine-config/network.ts";
 import { findOutdatedSettings } from "../../../lib/machine-config/talos-changes.ts";
 import { supportedTalos, truncateToMinor } from "../../../lib/util/versions.ts";
-import { defaultSettings } from "../../project.ts";
-
-const settingsOf = (talosVersion: string, kubernetesVersion: string) => ({
-  ...defaultSettings,
-  talosVersion,
-  talosContract: truncateToMinor(talosVersion),
-  kubernetesVersion,
-});
+import { settingsOf } from "./talos-support.fixtures.ts";
 
 describe("the supported range", () => {
   test.each([

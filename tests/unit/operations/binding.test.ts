@@ -4,7 +4,7 @@ import { readdirSync, statSync, utimesSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { describeProcess, type ProcessInfo } from "../../../lib/clients/pulumi-process.ts";
-import { assertSameInputs, type Binding, readSavedPlan } from "../../../lib/operations/binding.ts";
+import { assertSameInputs, readSavedPlan } from "../../../lib/operations/binding.ts";
 import {
   previewFolder,
   removeAbandonedPreviews,
@@ -12,14 +12,7 @@ import {
   writePreviewFile,
 } from "../../../lib/operations/preview-file.ts";
 import { project } from "../../project.ts";
-
-const limits = {
-  nodes: { c1: "live" },
-  kubernetes: "none",
-  bootstraps: false,
-  generations: {},
-} as const;
-const binding: Binding = { stack: "home", inputs: {}, limits };
+import { binding, limits } from "./binding.fixtures.ts";
 
 test("a plan for another stack is refused", () => {
   expect(() => assertSameInputs(binding, { stack: "work", inputs: {} }, "the plan")).toThrow(

@@ -1,4 +1,4 @@
-/** Shared by the unit and integration tests named host.test.ts. */
+/** Shared by the unit and integration tests of a step's process. */
 
 import type { ClusterSettings } from "../../../lib/rollout/model/declared.ts";
 

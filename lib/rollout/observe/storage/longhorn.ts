@@ -169,7 +169,7 @@ const schedulingFailureOf = (volume: Volume) =>
 
 /**
  * Whether a volume's rebuild is running or may still start. Such a volume does not block a drain
- * for good, because the storage gate waits for the rebuild first.
+ * indefinitely, because the storage gate waits for the rebuild first.
  */
 const mayGainReplica = (volume: Volume) =>
   volume.status?.robustness === "degraded" && !schedulingFailureOf(volume);

@@ -5,15 +5,12 @@ import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse, stringify } from "yaml";
-import { type ClientConfigKind, writeClientConfig } from "../../../../cli/credentials/file.ts";
-import {
-  kubeconfigFor,
-  readKubeconfig,
-  talosconfigFor,
-} from "../../../../lib/clients/credentials.ts";
+import type { ClientConfigKind } from "../../../../cli/credentials/file.ts";
+import { readKubeconfig } from "../../../../lib/clients/credentials.ts";
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import { expiryOf, issueTalosClient } from "../../../../lib/config/secrets/certificates.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings } from "../../../project.ts";
+import { helpersFor } from "../../../unit/cli/credentials/command.fixtures.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 
 // This version's keys are quick to generate.
@@ -71,15 +68,7 @@ test("a certificate does not outlive its CA", () => {
 });
 
 describe.each<ClientConfigKind>(["kubeconfig", "talosconfig"])("writing a %s", (kind) => {
-  const configFor = (name: string, ca: string, key: string) => {
-    const credentials = { ca: btoa(`<${ca}>`), crt: "crt", key };
-    return kind === "kubeconfig"
-      ? kubeconfigFor(name, "https://a", credentials)
-      : talosconfigFor(name, [], [], credentials);
-  };
-  const fileWith = (content: string) => join(project({ config: content }), "config");
-  const write = (file: string, options = {}) =>
-    writeClientConfig(kind, file, configFor("home", "ours", "new-key"), options);
+  const { fileWith, write } = helpersFor(kind);
 
   test("never replaces a file of another kind", () => {
     expect(() => write(fileWith(stringify(bundle)), { force: true })).toThrow(`is not a ${kind}`);

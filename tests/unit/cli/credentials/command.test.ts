@@ -5,21 +5,14 @@ import { delimiter, join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { parse, stringify } from "yaml";
 import { type ClientConfigKind, writeClientConfig } from "../../../../cli/credentials/file.ts";
-import { kubeconfigFor, talosconfigFor } from "../../../../lib/clients/credentials.ts";
+import { kubeconfigFor } from "../../../../lib/clients/credentials.ts";
 import { git, project } from "../../../project.ts";
+import { helpersFor } from "./command.fixtures.ts";
 
 const read = (path: string) => readFileSync(path, "utf8");
 
 describe.each<ClientConfigKind>(["kubeconfig", "talosconfig"])("writing a %s", (kind) => {
-  const configFor = (name: string, ca: string, key: string) => {
-    const credentials = { ca: btoa(`<${ca}>`), crt: "crt", key };
-    return kind === "kubeconfig"
-      ? kubeconfigFor(name, "https://a", credentials)
-      : talosconfigFor(name, [], [], credentials);
-  };
-  const fileWith = (content: string) => join(project({ config: content }), "config");
-  const write = (file: string, options = {}) =>
-    writeClientConfig(kind, file, configFor("home", "ours", "new-key"), options);
+  const { configFor, fileWith, write } = helpersFor(kind);
 
   test.each([{}, { merge: true }])("renews the same cluster's entry with %j", (options) => {
     const file = fileWith(configFor("home", "ours", "old-key"));
