@@ -145,6 +145,10 @@ function metadataOf({ metadata: { labels = {} }, spec }: NodeObject): NodeMetada
 const markOf = ({ kind, key }: RestrictedKey) =>
   `${markPrefix}${kind}-${hash("sha256", key).slice(0, 16)}`;
 
+/** False for the marks of phoebe's annotations, which have the same prefix. */
+const isMarkOfRestrictedKey = (label: string) =>
+  ["label", "taint"].some((kind) => label.startsWith(`${markPrefix}${kind}-`));
+
 const isMarked = ({ metadata: { labels = {} } }: NodeObject, restricted: RestrictedKey) =>
   markOf(restricted) in labels;
 
@@ -163,7 +167,7 @@ function changedMarks(
   { metadata: { labels = {} } }: NodeObject,
 ): LabelChanges {
   const marks = restrictedKeysOf(wanted).map(markOf);
-  const current = Object.keys(labels).filter((key) => key.startsWith(markPrefix));
+  const current = Object.keys(labels).filter(isMarkOfRestrictedKey);
   return Object.fromEntries([
     ...marks.filter((mark) => !current.includes(mark)).map((mark) => [mark, ""]),
     ...current.filter((mark) => !marks.includes(mark)).map((mark) => [mark, null]),

@@ -6,8 +6,7 @@ export const annotations: Record<string, Record<string, string>> = {
   "Node annotations": {
     "phoebe.dev/cordoned": "When phoebe cordoned the node. A manual cordon is never removed",
     "phoebe.dev/unverified":
-      "Describes a change, as JSON, from before it starts until the node passes verification. " +
-      "Delete it only when an error message tells you to",
+      "Describes a change, as JSON, from before it starts until the node passes verification",
     "phoebe.dev/config-hashes":
       "Hashes of the machine configs that phoebe applied. Any other running config is drift",
     "phoebe.dev/image":
@@ -19,7 +18,9 @@ export const annotations: Record<string, Record<string, string>> = {
   "Node labels": {
     "phoebe.node-restriction.kubernetes.io/*":
       "One for each taint or restricted label that phoebe has set on a worker. phoebe removes no " +
-      "others. A kubelet cannot write these marks",
+      "others. Also a digest of each of the annotations `cordoned`, `unverified` and `installed`, " +
+      "which are ignored without it, and count as drift if they differ from it. A kubelet cannot " +
+      "write these marks",
   },
   "Lease annotations": {
     "phoebe.dev/holder": "On `kube-system/phoebe`: who holds the lease, and for which node",

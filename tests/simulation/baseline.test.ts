@@ -10,6 +10,7 @@ import {
   expectStopped,
   harmedIn,
   previewText,
+  recordAsOtherRun,
   recordCalls,
   rewriteApi,
   rewriteEtcdStatus,
@@ -502,8 +503,8 @@ test("a run that was killed before its last comparison leaves work for the next"
 test("the baseline outlasts a run that ends while another operator changes a node", async () => {
   const sim = await smallCluster();
   sim.stack.patch("label", "c1");
-  const annotations = { "phoebe.dev/unverified": JSON.stringify({ runId: "other" }) };
-  sim.after("applyConfig c1", () => sim.cluster.patchNode("w1", { metadata: { annotations } }));
+  const unverified = JSON.stringify({ runId: "other" });
+  sim.after("applyConfig c1", () => recordAsOtherRun(sim, "w1", { unverified }));
   await converge(sim);
   expect(sim.cluster.baseline).toBeDefined();
 });

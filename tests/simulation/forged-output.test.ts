@@ -1,7 +1,7 @@
 /** Text that a tenant or a kubelet writes is quoted, but never becomes a line or a CI command. */
 import { expect, test } from "vitest";
 import { filterText } from "../../lib/util/redact.ts";
-import { previewText, rewriteApi, rewriteNode, smallCluster } from "./helpers.ts";
+import { previewText, recordAsOtherRun, rewriteApi, rewriteNode, smallCluster } from "./helpers.ts";
 
 const forged = "x ##[error]a\n::error::b\r\n  ::error::c\u2028Run: a\rRun: b\nRun: forged";
 
@@ -25,7 +25,7 @@ test("JSON in a Node's annotation is quoted in the stop", async () => {
   const hardware = { disks: { serial: forged }, resources: [] };
   const healthBefore = { bootId: "earlier", configId: "", faults: [], hardware };
   const change = JSON.stringify({ kind: "config", processId: "1", healthBefore });
-  sim.cluster.patchNode("w1", { metadata: { annotations: { "phoebe.dev/unverified": change } } });
+  recordAsOtherRun(sim, "w1", { unverified: change });
   expectOnlyQuoted((await sim.up()).error);
 });
 

@@ -10,6 +10,10 @@ import type {
 import { readOverrides } from "../../lib/rollout/connect.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { gatesThatNeedApi } from "../../lib/rollout/gates/select.ts";
+import {
+  type AnnotationUpdate,
+  annotationPatch,
+} from "../../lib/rollout/model/node-annotations.ts";
 import type { StopCode } from "../../lib/rollout/stop/catalog.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
@@ -220,3 +224,21 @@ export const skipsWithoutApi = (...hostnames: string[]) =>
   hostnames.flatMap((hostname) =>
     gatesThatNeedApi({ disruption: "reboot" }).map((gate) => `skip/${gate}/${hostname}`),
   );
+
+/** Updates phoebe's annotations of a Node as another run would, and the cordon with them. */
+export function recordAsOtherRun(
+  sim: Simulation,
+  hostname: string,
+  update: AnnotationUpdate,
+): void {
+  const metadata = annotationPatch(sim.nodeObject(hostname), update) ?? {};
+  const spec = "cordoned" in update ? { unschedulable: update.cordoned ? true : null } : {};
+  sim.cluster.patchNode(hostname, { metadata, spec });
+}
+
+/** Kills `pulumi up` after a call, and waits until its lease has expired. */
+export async function killUpAfter(sim: Simulation, call: string): Promise<void> {
+  sim.after(call, () => sim.kill());
+  expect((await sim.up()).outcome).toBe("killed");
+  sim.wait(120);
+}

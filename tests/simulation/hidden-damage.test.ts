@@ -1,6 +1,12 @@
 /** Config changes that leave a node looking healthy, and failures that have to name their cause. */
 import { describe, expect, test } from "vitest";
-import { converge, expectStopped, rewriteTalos, smallCluster } from "./helpers.ts";
+import {
+  converge,
+  expectStopped,
+  recordAsOtherRun,
+  rewriteTalos,
+  smallCluster,
+} from "./helpers.ts";
 import { brokenReleases, type PatchName } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -180,7 +186,6 @@ test("an unverified node with a failing controller is repaired before a cordoned
   sim.wait(600);
   sim.stack.patch("needsReboot", "c2");
   const healthBefore = { bootId: sim.machine("c1").bootId, configId: "", faults: [] };
-  const annotations = { "phoebe.dev/unverified": JSON.stringify({ kind: "config", healthBefore }) };
-  sim.cluster.patchNode("c1", { metadata: { annotations } });
+  recordAsOtherRun(sim, "c1", { unverified: JSON.stringify({ kind: "config", healthBefore }) });
   expect((await converge(sim)).changes[0]).toBe("applyConfig c1 no-reboot");
 });

@@ -1,13 +1,17 @@
 /**
  * Plays generated rollouts twice: on an honest cluster, and with a hostile tenant or worker. phoebe
  * has to send the same writes in the same order, or stop and name the culprit.
+ *
+ * A worker that reports a fault of its own, or cordons itself, is not played here. Its kubelet is the
+ * authority on both, so phoebe treats the worker like any faulty or cordoned node.
  */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { applyEdits, prepare, type Rollout, rollouts, upWithKill } from "./generated/rollouts.ts";
-import type { Json } from "./model/machine-config.ts";
+import { type Json, merge } from "./model/machine-config.ts";
 import { sampled } from "./sample.ts";
 import type { Simulation } from "./simulation.ts";
+import type { RunResult } from "./user.ts";
 
 /** The hostile worker. The generator may pause w1, and adds nodes after w2. */
 const worker = "w2";
@@ -72,12 +76,15 @@ const reports =
   (status: (sim: Simulation) => Json): Attack =>
   (sim) =>
     sim.cluster.kubeletLies.set(worker, { ...sim.cluster.kubeletLies.get(worker), ...status(sim) });
-const annotates =
-  (annotations: Record<string, string>): Attack =>
-  ({ cluster }) =>
-    cluster.patchNode(worker, { metadata: { annotations } });
+/** Edits the worker's Node. A new resource version would shift the model's run IDs, so it gets none. */
+const edits =
+  (patch: Json): Attack =>
+  ({ cluster: { nodes } }) =>
+    nodes.set(worker, merge(nodes.get(worker), patch));
+const annotates = (annotations: Record<string, string | null>) =>
+  edits({ metadata: { annotations } });
 
-/** What a kubelet can write to its own Node about other things than its own change. */
+/** What a kubelet can write to its own Node about other things than phoebe's unfinished work. */
 const claims: Record<string, Attack> = {
   "every machine's address": reports(({ cluster }) => ({
     addresses: [...cluster.machines.map(({ address }) => address), "--help"].map((address) => ({
@@ -89,23 +96,29 @@ const claims: Record<string, Attack> = {
     "talos.dev/owned-taints": '["quarantine"]',
     "talos.dev/owned-labels": JSON.stringify([quarantine, "kubernetes.io/hostname"]),
   }),
-  "another node's hostname": ({ cluster }) =>
-    cluster.patchNode(worker, { metadata: { labels: { "kubernetes.io/hostname": "c1" } } }),
+  "another node's hostname": edits({ metadata: { labels: { "kubernetes.io/hostname": "c1" } } }),
   "an unreadable Talos version": reports(() => ({ nodeInfo: { osImage: "Talos (vX)" } })),
   "an unreadable kubelet version": reports(() => ({ nodeInfo: { kubeletVersion: "x" } })),
   "a later generation": annotates({ "phoebe.dev/generation": "999999999" }),
+  "another config": annotates({ "phoebe.dev/config-hashes": "x" }),
+  "no recorded config": annotates({ "phoebe.dev/config-hashes": null }),
+  "another image": annotates({ "phoebe.dev/image": "x" }),
+  "a device": reports(() => ({ allocatable: { "example.com/gpu": "1" } })),
 };
 
-/**
- * What a kubelet can claim about phoebe's work on its own node. A worker is believed about that.
- */
-const claimsAboutItself: Record<string, Attack> = {
-  "a pending upgrade": annotates({
-    "phoebe.dev/unverified": '{"kind":"upgrade","processId":"1"}',
+/** What a kubelet can claim about phoebe's unfinished work on its node. */
+const forgeries: Record<string, Attack> = {
+  "a failed upgrade": annotates({ "phoebe.dev/unverified": '{"kind":"upgrade","processId":"1"}' }),
+  "another run's change": annotates({
+    "phoebe.dev/unverified": '{"kind":"config","processId":"1","runId":"other"}',
   }),
   "a damaged record": annotates({ "phoebe.dev/unverified": "{" }),
+  "no change": annotates({ "phoebe.dev/unverified": null }),
   "a cordon": annotates({ "phoebe.dev/cordoned": "x" }),
-  "another config": annotates({ "phoebe.dev/config-hashes": "x" }),
+  "no cordon": annotates({ "phoebe.dev/cordoned": null }),
+  "an installation": (sim) =>
+    annotates({ "phoebe.dev/installed": `${sim.machine(worker).bootId} x:v1.14.9` })(sim),
+  "no installation": annotates({ "phoebe.dev/installed": null }),
 };
 
 /**
@@ -122,20 +135,48 @@ const serialRollouts = rollouts.map(
   }),
 );
 
-/** Runs a rollout, and again if it was killed. */
-async function play(rollout: Rollout, attacks: readonly Attack[]) {
+async function prepareEdited(rollout: Rollout): Promise<Simulation> {
   const sim = await prepare(rollout);
   // An additional read then changes no timing.
   sim.cluster.requestSeconds = 0;
   const taints = [{ key: "quarantine", effect: "PreferNoSchedule" }];
   sim.cluster.patchNode(worker, { metadata: { labels: { [quarantine]: "" } }, spec: { taints } });
   applyEdits(sim, rollout);
+  return sim;
+}
+
+/** Runs a rollout after the attacks, and again if it was killed. */
+async function attackFirst(rollout: Rollout, attacks: readonly Attack[]) {
+  const sim = await prepareEdited(rollout);
   for (const attack of attacks) attack(sim);
 
   const first = await upWithKill(sim, rollout.kill);
   const last = first.outcome === "killed" ? await sim.up() : first;
   const changes = last === first ? first.changes : [...first.changes, ...last.changes];
-  return { outcome: last.outcome, error: last.error, changes, writes: writesIn(sim) };
+  return outcomeOf(sim, { ...last, changes });
+}
+
+/** Kills a rollout after one of its first writes to the worker's Node, attacks, and runs it again. */
+async function attackMidway(rollout: Rollout, attacks: readonly Attack[]) {
+  const sim = await prepareEdited(rollout);
+  let writesLeft = 1 + (rollout.seed % 3);
+  sim.after(
+    (call) => call === `PATCH /api/v1/nodes/${worker}` && --writesLeft === 0,
+    () => sim.kill(),
+  );
+  await sim.up();
+  writesLeft = 0;
+
+  for (const attack of attacks) attack(sim);
+  return outcomeOf(sim, await sim.up());
+}
+
+function outcomeOf({ cluster }: Simulation, { outcome, error, changes }: RunResult) {
+  // One line for each write, followed by a line with its body, if it has one.
+  const exactWrites = cluster.history.flatMap(
+    ({ text }) => /^\[ada \S+\] (> .*| {2}[[{].*)/.exec(text)?.[1] ?? [],
+  );
+  return { outcome, error, changes, exactWrites, writes: withoutRecords(exactWrites) };
 }
 
 /**
@@ -144,30 +185,34 @@ async function play(rollout: Rollout, attacks: readonly Attack[]) {
 const isRenewal = (line: string) => /^> PUT .*\/(phoebe|phoebe-baseline)$/.test(line);
 
 /**
- * Lists the writes with their bodies, except for a Node's annotations, which its kubelet can write.
+ * Lists the writes with their bodies, except for a Node's annotations and the digests in their
+ * marks. phoebe corrects a worker's annotations, and records what the worker says about itself.
  */
-function writesIn({ cluster }: Simulation): string[] {
-  const lines = cluster.history.flatMap(
-    ({ text }) => /^\[ada \S+\] (> .*| {2}[[{].*)/.exec(text)?.[1] ?? [],
-  );
+function withoutRecords(lines: readonly string[]): string[] {
   return lines.flatMap((line, index) => {
     if (!line.startsWith(">") || isRenewal(line)) return [];
     const next = lines[index + 1] ?? "";
-    const body = next.startsWith(" ") ? JSON.parse(next) : {};
+    const body = next.startsWith(" ")
+      ? JSON.parse(next.replace(/"[0-9a-f]{48}"/g, '"digest"'))
+      : {};
     const content = line.includes("PATCH") ? [body.metadata?.labels, body.spec] : [body];
     if (content.every((part) => part === undefined)) return [];
     return `${line.replace(/phoebe-probe-\d+/, "phoebe-probe")} ${JSON.stringify(content)}`;
   });
 }
 
-type Outcome = Awaited<ReturnType<typeof play>>;
+type Outcome = ReturnType<typeof outcomeOf>;
 
 /** Checks `compare` for random rollouts, each with a random selection of the attacks. */
 function forAll(
   attacks: Record<string, Attack>,
+  play: typeof attackFirst,
   compare: (honest: Outcome, hostile: Outcome) => void,
 ) {
-  const names = fc.subarray(Object.keys(attacks), { minLength: 1 });
+  const names = fc.subarray(Object.keys(attacks), {
+    minLength: 1,
+    maxLength: Math.min(3, Object.keys(attacks).length),
+  });
   const property = fc.property(serialRollouts, names, async (rollout, chosen) => {
     const honest = await play(rollout, []);
     compare(
@@ -193,37 +238,55 @@ function expectBeginningOf(honest: readonly string[], hostile: readonly string[]
   expect(hostile).toEqual(honest.slice(0, hostile.length));
 }
 
+/**
+ * Checks the changes of a run that stops for the worker. If the worker's own change stops the honest
+ * run, as with a pod that cannot be evicted, a run that leaves the worker out may get further.
+ */
+function expectOthersInOrder(honest: Outcome, changes: readonly string[]): void {
+  const expected = ofOtherNodes(honest);
+  const mayGetFurther = hasStoppedFor(honest, worker);
+  expectBeginningOf(expected, mayGetFurther ? changes.slice(0, expected.length) : changes);
+}
+
 const noTimeout = { timeout: 0 };
 
 test("a tenant's lookalikes change no write", noTimeout, () =>
-  forAll(lookalikes, (honest, hostile) => {
+  forAll(lookalikes, attackFirst, (honest, hostile) => {
     expect([hostile.outcome, hostile.writes]).toEqual([honest.outcome, honest.writes]);
   }),
 );
 
 test("a tenant's obstacles change no write, or are named by a stop", noTimeout, () =>
-  forAll(obstacles, (honest, hostile) => {
+  forAll(obstacles, attackFirst, (honest, hostile) => {
     if (hasStoppedFor(hostile, "tenant/")) expectBeginningOf(honest.changes, hostile.changes);
     else expect(hostile.writes).toEqual(honest.writes);
   }),
 );
 
 test("a worker's claims change no write, or a stop names the worker", noTimeout, () =>
-  forAll(claims, (honest, hostile) => {
+  forAll(claims, attackFirst, (honest, hostile) => {
     // Even a run that stops must not have lifted the quarantine.
     expect(hostile.writes.filter((write) => /quarantined":null|"taints":\[\]/.test(write))).toEqual(
       [],
     );
     if (hostile.error !== honest.error && hasStoppedFor(hostile, worker))
-      expectBeginningOf(ofOtherNodes(honest), ofOtherNodes(hostile));
+      expectOthersInOrder(honest, ofOtherNodes(hostile));
     else expect([hostile.outcome, hostile.writes]).toEqual([honest.outcome, honest.writes]);
   }),
 );
 
-test("a worker's forged record of its own change only affects that worker's turn", noTimeout, () =>
-  forAll(claimsAboutItself, (honest, hostile) => {
-    if (honest.outcome !== "succeeded") return;
-    if (!hasStoppedFor(hostile, worker)) expect(hostile.outcome).toBe("succeeded");
-    expect(ofOtherNodes(honest)).toEqual(expect.arrayContaining(ofOtherNodes(hostile)));
+function expectSameRun(honest: Outcome, hostile: Outcome): void {
+  expect([hostile.outcome, hostile.exactWrites]).toEqual([honest.outcome, honest.exactWrites]);
+}
+
+test("a worker's forged record of unfinished work changes no write", noTimeout, () =>
+  forAll(forgeries, attackFirst, expectSameRun),
+);
+
+test("a worker that alters a real record is named by a stop, and not changed", noTimeout, () =>
+  forAll(forgeries, attackMidway, (honest, hostile) => {
+    if (hostile.error !== honest.error && hasStoppedFor(hostile, worker))
+      expectOthersInOrder(honest, hostile.changes);
+    else expectSameRun(honest, hostile);
   }),
 );

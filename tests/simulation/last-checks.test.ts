@@ -10,6 +10,7 @@ import {
   expectStopped,
   expectSuccess,
   giveLeaseToOtherRun,
+  recordAsOtherRun,
   rewriteApi,
   rewriteMachineStatus,
   rewriteTalos,
@@ -90,7 +91,7 @@ describe("a drained node is not rebooted", () => {
     const key = "phoebe.dev/unverified";
     sim.after(
       () => Boolean(sim.nodeObject("w1").metadata.annotations[key]),
-      () => sim.cluster.patchNode("w1", { metadata: { annotations: { [key]: "{}" } } }),
+      () => recordAsOtherRun(sim, "w1", { unverified: "{}" }),
     );
     const run = await sim.reboot("w1");
     expectFailed(run, ["other-run", "working on w1"]);

@@ -1,7 +1,7 @@
 /** The lease delays neither the workers of one run nor the next run of the same user. */
 
 import { expect, test } from "vitest";
-import { converge, disruptionsOf, smallCluster } from "./helpers.ts";
+import { converge, disruptionsOf, recordAsOtherRun, smallCluster } from "./helpers.ts";
 
 /** Less than the two minutes after which a lease expires. */
 const promptSeconds = 100;
@@ -34,12 +34,8 @@ test("a run that has failed does not delay the next", async () => {
 test("a live edit that is cancelled keeps the cordon of the lease's holder", async () => {
   const sim = await smallCluster();
   sim.stack.patch("label", "c1");
-  const cordon = {
-    metadata: { annotations: { "phoebe.dev/cordoned": "noon" } },
-    spec: { unschedulable: true },
-  };
   sim.after("PATCH /api/v1/nodes/c1", () => {
-    sim.cluster.patchNode("c1", cordon);
+    recordAsOtherRun(sim, "c1", { cordoned: "noon" });
     sim.drift("c1", "sysctl");
   });
   sim.before("applyConfig c1", () => sim.kill());

@@ -7,18 +7,14 @@ import {
   converge,
   disruptionsOf,
   expectStopped,
+  killUpAfter,
+  recordAsOtherRun,
   skipsWithoutApi,
   smallCluster,
 } from "./helpers.ts";
 import { kubeletImage, type PatchName } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
-
-async function killUpAfter(sim: Simulation, call: string): Promise<void> {
-  sim.after(call, () => sim.kill());
-  expect((await sim.up()).outcome).toBe("killed");
-  sim.wait(120);
-}
 
 describe("a control plane node whose kubelet failed without an annotation", () => {
   async function withFailedKubelet(): Promise<Simulation> {
@@ -88,16 +84,14 @@ test.each([
   ["uncordon", 100],
 ])("a live change does not %s a node that another run has drained", async (_, faultSeconds) => {
   const sim = await smallCluster();
-  const metadata = {
-    annotations: {
-      "phoebe.dev/cordoned": "2001-09-09T04:00:00.000Z",
-      "phoebe.dev/unverified": JSON.stringify({ processId: "bob/1", runId: "run-1" }),
-    },
+  const record = {
+    cordoned: "2001-09-09T04:00:00.000Z",
+    unverified: JSON.stringify({ processId: "bob/1", runId: "run-1" }),
   };
   sim.stack.patch("label", "w1");
   sim.after("applyConfig w1", () => {
     sim.injectFor(faultSeconds, "kubeletDown", "w1");
-    sim.cluster.patchNode("w1", { metadata, spec: { unschedulable: true } });
+    recordAsOtherRun(sim, "w1", record);
   });
   const { error, changes } = await sim.up();
   expect(error).toContain("it is working on w1");
@@ -108,8 +102,7 @@ test.each([
 test("a drain that is retried after an uncordon leaves no seemingly manual cordon", async () => {
   const sim = await smallCluster();
   sim.after("drain w1", () => {
-    const metadata = { annotations: { "phoebe.dev/cordoned": null } };
-    sim.cluster.patchNode("w1", { metadata, spec: { unschedulable: null } });
+    recordAsOtherRun(sim, "w1", { cordoned: null });
     sim.after("drain w1", () => sim.kill());
     throw noAnswer;
   });
@@ -152,8 +145,7 @@ describe("between the plan and the reboot", () => {
   test("a node is drained again if another run has replaced its cordon", async () => {
     const sim = await smallCluster();
     const setCordon = (cordonedAt: string | null) => {
-      const metadata = { annotations: { "phoebe.dev/cordoned": cordonedAt } };
-      sim.cluster.patchNode("w1", { metadata, spec: { unschedulable: cordonedAt ? true : null } });
+      recordAsOtherRun(sim, "w1", { cordoned: cordonedAt });
       sim.cluster.reconcile();
     };
     sim.stack.patch("needsReboot", "w1");
@@ -166,12 +158,8 @@ describe("between the plan and the reboot", () => {
 
   test("the cordon that kubectl drain sets is not mistaken for a manual one", async () => {
     const sim = await smallCluster();
-    const uncordon = {
-      metadata: { annotations: { "phoebe.dev/cordoned": null } },
-      spec: { unschedulable: null },
-    };
     sim.stack.patch("needsReboot", "w1");
-    sim.before("drain w1", () => sim.cluster.patchNode("w1", uncordon));
+    sim.before("drain w1", () => recordAsOtherRun(sim, "w1", { cordoned: null }));
     await converge(sim);
     expect(sim.isCordoned("w1")).toBe(false);
   });
@@ -436,8 +424,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     sim.drift("w2", "crashKubelet");
     sim.wait(120);
     sim.stack.patch("needsReboot", "w1");
-    const annotations = { "phoebe.dev/cordoned": "x", "phoebe.dev/unverified": "{}" };
-    sim.cluster.patchNode("w1", { metadata: { annotations }, spec: { unschedulable: true } });
+    recordAsOtherRun(sim, "w1", { cordoned: "x", unverified: "{}" });
     await converge(sim);
   });
 
@@ -465,7 +452,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.stack.patch("needsReboot", "c3");
     await killUpAfter(sim, "reboot c3");
-    sim.cluster.patchNode("c2", { metadata: { annotations: { "phoebe.dev/unverified": "{}" } } });
+    recordAsOtherRun(sim, "c2", { unverified: "{}" });
     sim.stack.patch("etcd", "c2", "c3");
     await converge(sim);
   });

@@ -11,6 +11,7 @@ import {
   expectStopped,
   expectSuccess,
   killAtEveryCall,
+  recordAsOtherRun,
   rewriteService,
   rewriteTalos,
   smallCluster,
@@ -113,11 +114,10 @@ describe("restore succeeds", () => {
 
   test("although a change in the snapshot expects a disk that is gone", async () => {
     const sim = await clusterWithoutQuorum();
-    const inventory = { bootId: "old", disks: { a: "sdz" }, resources: [] };
-    const annotations = { "phoebe.dev/unverified": JSON.stringify({ inventory }) };
-    sim.after("GET /api/v1/nodes/c1", () =>
-      sim.cluster.patchNode("w1", { metadata: { annotations } }),
-    );
+    const hardware = { disks: { a: "sdz" }, resources: [] };
+    const healthBefore = { bootId: "old", configId: "", faults: [], hardware };
+    const unverified = JSON.stringify({ healthBefore });
+    sim.after("GET /api/v1/nodes/c1", () => recordAsOtherRun(sim, "w1", { unverified }));
     await expectRestored(sim);
   });
 

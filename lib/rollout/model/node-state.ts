@@ -10,7 +10,8 @@
  *   foreign       It belongs to another cluster.
  *
  * The state of phoebe's work on the node is recorded in the annotations of its Kubernetes Node
- * (`NodeState`, below). Only this file knows the annotations' keys and values.
+ * (`NodeState`, below). Only this file knows their values, and node-annotations.ts keeps a kubelet
+ * from forging them.
  *
  *   unrecorded    It has no Node, or is new, or is being adopted. Nothing counts as drift.
  *   settled       Its config is recorded, and no change is pending. It need not be healthy.
@@ -55,6 +56,13 @@ import { removeLineBreaks } from "../../util/lines.ts";
 import { areStrings } from "./conditions.ts";
 import type { HealthSnapshot } from "./health-snapshot.ts";
 import { isHealthSnapshot, newNodeHealth } from "./health-snapshot.ts";
+import {
+  type AnnotationName,
+  type AnnotationUpdate,
+  alteredValue,
+  annotationPatch,
+  readAnnotation,
+} from "./node-annotations.ts";
 
 /** The state of phoebe's work on a node, together with what phoebe has recorded about the node. */
 export type NodeState = NodeRecord &
@@ -103,20 +111,11 @@ interface TalosImage {
   readonly schematicId: string;
 }
 
-const keys = {
-  cordoned: "phoebe.dev/cordoned",
-  unverified: "phoebe.dev/unverified",
-  configHashes: "phoebe.dev/config-hashes",
-  image: "phoebe.dev/image",
-  installed: "phoebe.dev/installed",
-  generation: "phoebe.dev/generation",
-} as const;
-
 // Reading the state
 
 /** Parses a Node's annotations. A node without a Node is `unrecorded`. */
 export function nodeStateOf(node: KubernetesNode | undefined): NodeState {
-  const read = (key: keyof typeof keys) => node?.metadata.annotations?.[keys[key]];
+  const read = (name: AnnotationName) => readAnnotation(node, name);
   const change = parseChange(read("unverified"));
   const record: NodeRecord = {
     configHashes: read("configHashes")?.split(",") ?? [],
@@ -135,7 +134,7 @@ export function nodeStateOf(node: KubernetesNode | undefined): NodeState {
 
 function parseChange(text: string | undefined): PendingChange | undefined {
   if (text === undefined) return undefined;
-  // An annotation that was damaged by hand still means that the node is unverified.
+  // An annotation that was altered still means that the node is unverified.
   const unknown: PendingChange = { kind: "config", processId: "" };
   try {
     const change = { ...unknown, ...removeLineBreaks(JSON.parse(text)) };
@@ -145,7 +144,7 @@ function parseChange(text: string | undefined): PendingChange | undefined {
   }
 }
 
-/** Validates a parsed change. A kubelet can write its Node's annotations, so they are untrusted. */
+/** Validates a parsed change. Its health snapshot holds what the node has reported about itself. */
 const isWellFormed = ({ kind, processId, runId = "", healthBefore }: PendingChange) =>
   ["upgrade", "config"].includes(kind) &&
   areStrings([processId, runId]) &&
@@ -211,12 +210,15 @@ export const isRecordedImage = (node: KubernetesNode | undefined, image: TalosIm
 /**
  * Returns the ID of an image that phoebe may have installed during the current boot, and that the
  * next boot would start. This record is independent of the states above, and any reboot voids it.
+ * If the record was altered, any image may be installed, and the result matches no image's ID.
  */
 export function pendingInstallationOf(
   node: KubernetesNode | undefined,
   bootId = node?.status.nodeInfo.bootID,
 ): string | undefined {
-  const [recordedBootId, imageId] = node?.metadata.annotations?.[keys.installed]?.split(" ") ?? [];
+  const record = readAnnotation(node, "installed");
+  if (record === alteredValue) return "unknown";
+  const [recordedBootId, imageId] = record?.split(" ") ?? [];
   return recordedBootId === bootId ? imageId : undefined;
 }
 
@@ -233,9 +235,6 @@ export function healthBeforeChangeOf(node: KubernetesNode | undefined): HealthSn
 
 /** A pure function from a node's state to its new annotations. `applyTransition` writes them. */
 export type Transition = (node: NodeState) => AnnotationUpdate;
-
-/** `null` removes an annotation, and `undefined` leaves it alone. */
-type AnnotationUpdate = Partial<Record<keyof typeof keys, string | null>>;
 
 /** A change that this process makes. */
 export interface OwnChange extends Pick<PendingChange, "kind" | "processId" | "healthBefore"> {
@@ -443,15 +442,12 @@ export async function applyTransition(
   transition: Transition,
 ): Promise<{ readonly uncordoned: boolean }> {
   const update = transition(nodeStateOf(node));
-  const changed = Object.entries(update)
-    .map(([name, value]) => [keys[name as keyof typeof keys], value] as const)
-    .filter(([, value]) => value !== undefined)
-    .filter(([key, value]) => value !== (node.metadata.annotations?.[key] ?? null));
+  const metadata = annotationPatch(node, update);
   const uncordoned = update.cordoned === null && hasOurCordon(node);
 
-  if (changed.length > 0 || update.cordoned) {
+  if (metadata || update.cordoned) {
     await patchNode(api, node.metadata.name, {
-      metadata: { annotations: Object.fromEntries(changed) },
+      metadata,
       ...(update.cordoned && { spec: { unschedulable: true } }),
       ...(uncordoned && { spec: { unschedulable: null } }),
     });

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
 import { hashesOfConfig } from "../../../../lib/machine-config/impact.ts";
+import { annotationPatch } from "../../../../lib/rollout/model/node-annotations.ts";
 import {
   applyTransition,
   beginChange,
@@ -33,11 +34,12 @@ const prefix = "phoebe.dev/";
 
 function nodeWith(values: Annotations): KubernetesNode {
   const entries = Object.entries(values).map(([key, value]) => [
-    prefix + key,
+    key === "config-hashes" ? "configHashes" : key,
     typeof value === "string" ? value : JSON.stringify(value),
   ]);
+  const metadata = { name: "w1", ...annotationPatch(undefined, Object.fromEntries(entries)) };
   return {
-    metadata: { name: "w1", annotations: Object.fromEntries(entries) },
+    metadata: metadata as KubernetesNode["metadata"],
     spec: {},
     status: { nodeInfo: { bootID: "this-boot", kubeletVersion: "v1.36.0" } },
   };

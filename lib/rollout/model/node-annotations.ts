@@ -1,0 +1,86 @@
+/**
+ * Reads and writes phoebe's annotations of a Node. node-state.ts gives them their meaning.
+ *
+ * A kubelet can write any annotation of its own Node. By claiming that phoebe has unfinished work
+ * there, a worker could be changed before the control plane, or during a halt. Each annotation that
+ * records such work is therefore written together with a mark: a label that holds a digest of the
+ * annotation, and that NodeRestriction keeps a kubelet from setting or removing.
+ *
+ *   no mark               phoebe has no such work. An annotation is ignored.
+ *   the digest matches    phoebe wrote the annotation.
+ *   the digest differs    phoebe has such work, and someone has edited or removed the annotation.
+ *
+ * The other annotations describe what the node runs. They have no mark, because a node can lie
+ * about what it runs anyway.
+ */
+import { hash } from "node:crypto";
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { markPrefix } from "../../machine-config/node-metadata.ts";
+import { removeLineBreaks } from "../../util/lines.ts";
+
+const keys = {
+  cordoned: "phoebe.dev/cordoned",
+  unverified: "phoebe.dev/unverified",
+  installed: "phoebe.dev/installed",
+  configHashes: "phoebe.dev/config-hashes",
+  image: "phoebe.dev/image",
+  generation: "phoebe.dev/generation",
+} as const;
+
+/** The short name of one of phoebe's annotations. */
+export type AnnotationName = keyof typeof keys;
+
+/** New values of annotations. `null` removes an annotation, and `undefined` leaves it alone. */
+export type AnnotationUpdate = Partial<Record<AnnotationName, string | null>>;
+
+const markedNames: readonly AnnotationName[] = ["cordoned", "unverified", "installed"];
+
+/** A label's value has at most 63 characters. */
+const digestOf = (value: string) => hash("sha256", value).slice(0, 48);
+
+/** Stands for the value of an annotation that no longer matches its mark. */
+export const alteredValue = "(altered)";
+
+/**
+ * Returns an annotation's value, by the rules at the top of this file.
+ *
+ * @returns Undefined if the annotation is absent or ignored, and `alteredValue` if the value that
+ *   phoebe wrote is lost.
+ */
+export function readAnnotation(
+  node: KubernetesNode | undefined,
+  name: AnnotationName,
+): string | undefined {
+  const value = node?.metadata.annotations?.[keys[name]];
+  if (!markedNames.includes(name)) return value;
+
+  const mark = node?.metadata.labels?.[markPrefix + name];
+  if (mark === undefined) return undefined;
+  return value !== undefined && digestOf(value) === mark ? value : alteredValue;
+}
+
+/** Lists the keys of the annotations that no longer match their marks. */
+export const alteredAnnotationsOf = (node: KubernetesNode | undefined): string[] =>
+  markedNames
+    .filter((name) => readAnnotation(node, name) === alteredValue)
+    .map((name) => keys[name]);
+
+/**
+ * Returns the `metadata` of the JSON merge patch that updates a Node's annotations and their marks.
+ * Undefined if the update changes nothing.
+ */
+export function annotationPatch(node: KubernetesNode | undefined, update: AnnotationUpdate) {
+  const annotations: Record<string, string | null> = {};
+  const labels: Record<string, string | null> = {};
+  for (const name of Object.keys(update) as AnnotationName[]) {
+    // The client removes line breaks from what it reads, which must still match the digest.
+    const value = removeLineBreaks(update[name]);
+    if (value === undefined || value === (readAnnotation(node, name) ?? null)) continue;
+    annotations[keys[name]] = value;
+    if (markedNames.includes(name))
+      labels[markPrefix + name] = value === null ? null : digestOf(value);
+  }
+
+  if (Object.keys(annotations).length === 0) return undefined;
+  return { annotations, ...(Object.keys(labels).length > 0 && { labels }) };
+}
