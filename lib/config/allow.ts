@@ -150,7 +150,7 @@ export const nameKinds: readonly NameKind[] = [
     pattern: matching(word),
     allows:
       "A manual change to this node's image, volumes, keys or settings that need a reboot may " +
-      "be reverted, and a custom image or an altered record of a change may be replaced",
+      "be reverted, and a custom image or an edited annotation of phoebe's may be replaced",
     mayLast: false,
   },
   {

@@ -18,9 +18,9 @@ export const annotations: Record<string, Record<string, string>> = {
   "Node labels": {
     "phoebe.node-restriction.kubernetes.io/*":
       "One for each taint or restricted label that phoebe has set on a worker. phoebe removes no " +
-      "others. Also a digest of each of the annotations `cordoned`, `unverified` and `installed`, " +
-      "which are ignored without it, and count as drift if they differ from it. A kubelet cannot " +
-      "write these marks",
+      "others. Also a digest of each of the annotations `cordoned`, `unverified`, `installed` " +
+      "and `config-hashes`, which are ignored without it, and count as drift if they differ from " +
+      "it. A kubelet cannot write these marks",
   },
   "Lease annotations": {
     "phoebe.dev/holder": "On `kube-system/phoebe`: who holds the lease, and for which node",

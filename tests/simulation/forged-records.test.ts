@@ -1,6 +1,5 @@
 /** Tests what a worker gains by writing phoebe's annotations, or a false status, to its own Node. */
 import { describe, expect, test } from "vitest";
-import { markPrefix } from "../../lib/machine-config/node-metadata.ts";
 import { converge, expectStopped, killUpAfter, previewText, smallCluster } from "./helpers.ts";
 import type { Simulation } from "./simulation.ts";
 import { actionsOf, oneRunNamesOf } from "./stops.ts";
@@ -8,9 +7,6 @@ import { actionsOf, oneRunNamesOf } from "./stops.ts";
 function annotate(sim: Simulation, name: string, value: string | null): void {
   sim.cluster.patchNode("w1", { metadata: { annotations: { [`phoebe.dev/${name}`]: value } } });
 }
-
-const marksOf = (sim: Simulation) =>
-  Object.keys(sim.nodeObject("w1").metadata.labels).filter((key) => key.startsWith(markPrefix));
 
 describe("an annotation that phoebe has not written", () => {
   test.each(["unverified", "cordoned"])(
@@ -49,34 +45,37 @@ describe("an annotation that phoebe has not written", () => {
   });
 });
 
-describe.each(["unverified", "cordoned", "installed"])("phoebe's annotation %s", (name) => {
-  async function alteredAfterKill(value: string | null) {
-    const sim = await smallCluster();
-    sim.stack.talosVersion = "v1.14.2";
-    await killUpAfter(sim, "install w1");
-    annotate(sim, name, value);
-    return sim;
-  }
+describe.each(["unverified", "cordoned", "installed", "config-hashes"])(
+  "phoebe's annotation %s",
+  (name) => {
+    async function alteredAfterKill(value: string | null) {
+      const sim = await smallCluster();
+      sim.stack.talosVersion = "v1.14.2";
+      await killUpAfter(sim, "install w1");
+      annotate(sim, name, value);
+      return sim;
+    }
 
-  test.each([
-    ["edited", "{}"],
-    ["removed", null],
-  ])("blocks its node once it is %s, until one run allows the drift", async (_, value) => {
-    const sim = await alteredAfterKill(value);
-    const stop = await sim.up();
-    expectStopped(stop, `phoebe.dev/${name}`);
-    expect([actionsOf(stop), oneRunNamesOf(stop)]).toEqual([["pause", "allow"], ["drift/w1"]]);
+    test.each([
+      ["edited", "{}"],
+      ["removed", null],
+    ])("blocks its node once it is %s, until one run allows the drift", async (_, value) => {
+      const sim = await alteredAfterKill(value);
+      const stop = await sim.up();
+      expectStopped(stop, `phoebe.dev/${name}`);
+      expect([actionsOf(stop), oneRunNamesOf(stop)]).toEqual([["pause", "allow"], ["drift/w1"]]);
 
-    await converge(sim, { allow: oneRunNamesOf(stop) });
-    expect([marksOf(sim), sim.isCordoned("w1"), await previewText(sim)]).toEqual([[], false, ""]);
-  });
+      await converge(sim, { allow: oneRunNamesOf(stop) });
+      expect([sim.isCordoned("w1"), await previewText(sim)]).toEqual([false, ""]);
+    });
 
-  test("stops no run if it was edited on a paused node", async () => {
-    const sim = await alteredAfterKill("{}");
-    sim.stack.node("w1").paused = true;
-    expect(await sim.up()).toMatchObject({ outcome: "succeeded", changes: [] });
-  });
-});
+    test("stops no run if it was edited on a paused node", async () => {
+      const sim = await alteredAfterKill("{}");
+      sim.stack.node("w1").paused = true;
+      expect(await sim.up()).toMatchObject({ outcome: "succeeded", changes: [] });
+    });
+  },
+);
 
 test("a revert replaces an installation whose record was removed", async () => {
   const sim = await smallCluster();
@@ -86,7 +85,16 @@ test("a revert replaces an installation whose record was removed", async () => {
   annotate(sim, "installed", null);
   sim.stack.talosVersion = talosVersion;
   const { changes } = await converge(sim, { allow: ["drift/w1", "downgrade/v1.14.2"] });
-  expect([changes.includes("upgrade w1"), marksOf(sim)]).toEqual([true, []]);
+  expect([changes.includes("upgrade w1"), await previewText(sim)]).toEqual([true, ""]);
+});
+
+test("removed config hashes are recorded again with consent, and nothing else changes", async () => {
+  const sim = await smallCluster();
+  annotate(sim, "config-hashes", null);
+  expectStopped(await sim.up(), "phoebe.dev/config-hashes");
+  expectStopped(await sim.up(), "phoebe.dev/config-hashes");
+  expect((await converge(sim, { allow: ["drift/w1"] })).changes).toEqual([]);
+  expect(await previewText(sim)).toBe("");
 });
 
 // The kubelet is the authority on its Node's status, so phoebe cannot tell these from real faults.

@@ -3,15 +3,14 @@
  *
  * A kubelet can write any annotation of its own Node. By claiming that phoebe has unfinished work
  * there, a worker could be changed before the control plane, or during a halt. Each annotation that
- * records such work is therefore written together with a mark: a label that holds a digest of the
- * annotation, and that NodeRestriction keeps a kubelet from setting or removing.
+ * can give a node work is therefore written together with a mark: a label that holds a digest of
+ * the annotation, and that NodeRestriction keeps a kubelet from setting or removing.
  *
- *   no mark               phoebe has no such work. An annotation is ignored.
+ *   no mark               phoebe has not written the annotation, and ignores it.
  *   the digest matches    phoebe wrote the annotation.
- *   the digest differs    phoebe has such work, and someone has edited or removed the annotation.
+ *   the digest differs    Someone has edited or removed what phoebe wrote.
  *
- * The other annotations describe what the node runs. They have no mark, because a node can lie
- * about what it runs anyway.
+ * `image` and `generation` have no mark. They can only hold back work that the stack declares.
  */
 import { hash } from "node:crypto";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
@@ -33,7 +32,15 @@ export type AnnotationName = keyof typeof keys;
 /** New values of annotations. `null` removes an annotation, and `undefined` leaves it alone. */
 export type AnnotationUpdate = Partial<Record<AnnotationName, string | null>>;
 
-const markedNames: readonly AnnotationName[] = ["cordoned", "unverified", "installed"];
+const markedNames: readonly AnnotationName[] = [
+  "cordoned",
+  "unverified",
+  "installed",
+  "configHashes",
+];
+
+/** Returns the key of a mark, which differs from the annotation's key only in its prefix. */
+const markOf = (name: AnnotationName) => keys[name].replace(/^.*\//, markPrefix);
 
 /** A label's value has at most 63 characters. */
 const digestOf = (value: string) => hash("sha256", value).slice(0, 48);
@@ -54,7 +61,7 @@ export function readAnnotation(
   const value = node?.metadata.annotations?.[keys[name]];
   if (!markedNames.includes(name)) return value;
 
-  const mark = node?.metadata.labels?.[markPrefix + name];
+  const mark = node?.metadata.labels?.[markOf(name)];
   if (mark === undefined) return undefined;
   return value !== undefined && digestOf(value) === mark ? value : alteredValue;
 }
@@ -77,8 +84,7 @@ export function annotationPatch(node: KubernetesNode | undefined, update: Annota
     const value = removeLineBreaks(update[name]);
     if (value === undefined || value === (readAnnotation(node, name) ?? null)) continue;
     annotations[keys[name]] = value;
-    if (markedNames.includes(name))
-      labels[markPrefix + name] = value === null ? null : digestOf(value);
+    if (markedNames.includes(name)) labels[markOf(name)] = value === null ? null : digestOf(value);
   }
 
   if (Object.keys(annotations).length === 0) return undefined;

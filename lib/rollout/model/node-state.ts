@@ -117,8 +117,10 @@ interface TalosImage {
 export function nodeStateOf(node: KubernetesNode | undefined): NodeState {
   const read = (name: AnnotationName) => readAnnotation(node, name);
   const change = parseChange(read("unverified"));
+  const hashes = read("configHashes");
   const record: NodeRecord = {
-    configHashes: read("configHashes")?.split(",") ?? [],
+    // Altered hashes count as none, so that the next run that may touch the node records new ones.
+    configHashes: hashes === undefined || hashes === alteredValue ? [] : hashes.split(","),
     imageId: read("image"),
     generation: /^[1-9]\d{0,8}$/.test(read("generation") ?? "") ? Number(read("generation")) : 1,
     cordonTime: read("cordoned"),

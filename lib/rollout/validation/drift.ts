@@ -97,10 +97,10 @@ export function findProtectedDrift(
 }
 
 /**
- * Reports a record of unfinished work that someone has edited or removed. Going on needs consent,
- * because the node may be compromised, and phoebe no longer knows how far the work had come.
+ * Reports annotations that someone has edited or removed since phoebe wrote them. Going on needs
+ * consent, because the node may be compromised, and phoebe no longer knows what it has done there.
  */
-export function findAlteredRecord(
+export function findAnnotationDrift(
   { hostname }: NodeSpec,
   kubeNode: KubernetesNode | undefined,
   allowedForRun: readonly string[],
@@ -108,8 +108,8 @@ export function findAlteredRecord(
   const keys = alteredAnnotationsOf(kubeNode);
   if (keys.length === 0) return [];
   const message =
-    "the record of its unfinished change was edited or removed outside phoebe, in its Node's " +
-    `annotations (${keys.join(", ")}). Unless an administrator did that, the node may be compromised`;
+    `its Node's annotations were edited or removed outside phoebe (${keys.join(", ")}). ` +
+    "Unless an administrator did that, the node may be compromised";
   const steps: NextStep[] = [
     { action: "pause", hostnames: [hostname] },
     ...allowForRun([`drift/${hostname}`], allowedForRun),

@@ -27,7 +27,7 @@ import {
   findUnversionedImages,
 } from "./consistency.ts";
 import { findNewerVersions } from "./downgrade.ts";
-import { findAlteredRecord, findImageDrift, findProtectedDrift } from "./drift.ts";
+import { findAnnotationDrift, findImageDrift, findProtectedDrift } from "./drift.ts";
 import { checkEncryption } from "./encryption.ts";
 import { checkFirewall } from "./firewall.ts";
 import {
@@ -157,8 +157,8 @@ function judgeConfigured(
     ...findImageDrift(node, machine, kubeNode, inputs.allowedForRun),
     // A volume, a key or a setting that needs a reboot was changed outside phoebe.
     ...findProtectedDrift(node, machine, kubeNode, inputs.allowedForRun),
-    // The record of its unfinished change was edited or removed.
-    ...findAlteredRecord(node, kubeNode, inputs.allowedForRun),
+    // What phoebe has recorded on its Node was edited or removed.
+    ...findAnnotationDrift(node, kubeNode, inputs.allowedForRun),
   );
 }
 

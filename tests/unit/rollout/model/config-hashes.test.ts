@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
 import { hashesOfConfig } from "../../../../lib/machine-config/impact.ts";
+import { annotationPatch } from "../../../../lib/rollout/model/node-annotations.ts";
 import {
   hasConfigDrifted,
   nodeStateOf,
@@ -39,8 +40,8 @@ const relabeled = config.replace("north", "south");
 
 function nodeThatRan(recorded: string): KubernetesNode {
   const record = recordRunning({ config: recorded, image: undefined, generation: 1 });
-  const annotations = { "phoebe.dev/config-hashes": record(nodeStateOf(undefined)).configHashes };
-  return { metadata: { annotations } } as unknown as KubernetesNode;
+  const metadata = annotationPatch(undefined, record(nodeStateOf(undefined)));
+  return { metadata } as unknown as KubernetesNode;
 }
 
 test("protecting one more setting does not make a node look changed by hand", () => {
