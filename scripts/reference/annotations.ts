@@ -17,10 +17,10 @@ export const annotations: Record<string, Record<string, string>> = {
   },
   "Node labels": {
     "phoebe.node-restriction.kubernetes.io/*":
-      "One for each taint or restricted label that phoebe has set on a worker. phoebe removes no " +
-      "others. Also a digest of each of the annotations `cordoned`, `unverified`, `installed` " +
-      "and `config-hashes`, which are ignored without it, and count as drift if they differ from " +
-      "it. A kubelet cannot write these marks",
+      "Marks of what phoebe has written, which a kubelet cannot write. Each annotation above has a " +
+      "mark with its digest. phoebe ignores an annotation without a mark, and stops if the digest " +
+      "differs. Each taint or restricted label that phoebe has set on a worker has a mark too, " +
+      "and phoebe removes no others",
   },
   "Lease annotations": {
     "phoebe.dev/holder": "On `kube-system/phoebe`: who holds the lease, and for which node",

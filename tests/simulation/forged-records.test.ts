@@ -59,7 +59,7 @@ describe.each(["unverified", "cordoned", "installed", "config-hashes"])(
     test.each([
       ["edited", "{}"],
       ["removed", null],
-    ])("blocks its node once it is %s, until one run allows the drift", async (_, value) => {
+    ])("stops the rollout once it is %s, until one run allows the drift", async (_, value) => {
       const sim = await alteredAfterKill(value);
       const stop = await sim.up();
       expectStopped(stop, `phoebe.dev/${name}`);
@@ -88,13 +88,87 @@ test("a revert replaces an installation whose record was removed", async () => {
   expect([changes.includes("upgrade w1"), await previewText(sim)]).toEqual([true, ""]);
 });
 
-test("removed config hashes are recorded again with consent, and nothing else changes", async () => {
+test.each(["config-hashes", "image", "generation"])(
+  "a removed %s is recorded again with consent, and nothing else changes",
+  async (name) => {
+    const sim = await smallCluster();
+    annotate(sim, name, null);
+    expectStopped(await sim.up(), `phoebe.dev/${name}`);
+    expect((await converge(sim, { allow: ["drift/w1"] })).changes).toEqual([]);
+    expect(await previewText(sim)).toBe("");
+  },
+);
+
+test("a removed generation permits no reinstall", async () => {
   const sim = await smallCluster();
-  annotate(sim, "config-hashes", null);
-  expectStopped(await sim.up(), "phoebe.dev/config-hashes");
-  expectStopped(await sim.up(), "phoebe.dev/config-hashes");
-  expect((await converge(sim, { allow: ["drift/w1"] })).changes).toEqual([]);
-  expect(await previewText(sim)).toBe("");
+  sim.stack.node("w1").generation = 2;
+  await sim.up();
+  annotate(sim, "generation", null);
+  sim.losePulumiState();
+  sim.wipe("w1");
+  sim.wait(120);
+  expectStopped(await sim.up(), "phoebe.dev/generation");
+});
+
+describe("a worker that removes the record of its failed upgrade", () => {
+  async function afterFailedUpgrade() {
+    const sim = await smallCluster({ workers: 2 });
+    sim.inject("losesDiskOnReboot", "w1");
+    sim.stack.talosVersion = "v1.14.2";
+    await sim.up();
+    annotate(sim, "unverified", null);
+    return sim;
+  }
+
+  test("does not let the upgrade spread", async () => {
+    const sim = await afterFailedUpgrade();
+    expectStopped(await sim.up(), "phoebe.dev/unverified");
+  });
+
+  test("is not verified by the reboot of another node", async () => {
+    const sim = await afterFailedUpgrade();
+    expectStopped(await sim.reboot("w2"), "phoebe.dev/unverified");
+    expect(sim.isCordoned("w1")).toBe(true);
+  });
+
+  test("can be removed", async () => {
+    const sim = await afterFailedUpgrade();
+    expect((await sim.removeNode("w1", "reset")).error).toBe("");
+  });
+});
+
+describe("an annotation that is altered during a run", () => {
+  test.each([
+    ["config-hashes", "install c1"],
+    ["config-hashes", "drain w1"],
+    ["unverified", "install w1"],
+    ["installed", "upgrade w1"],
+    ["unverified", "upgrade w1"],
+  ])("stops that run and the next: %s after %s", async (name, call) => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.stack.talosVersion = "v1.14.2";
+    sim.after(call, () => annotate(sim, name, null));
+    const { error, changes } = await sim.up();
+    expect(error).toContain(`phoebe.dev/${name}`);
+    expect(changes).not.toContain("drain w2");
+    expectStopped(await sim.up(), `phoebe.dev/${name}`);
+  });
+
+  test("stops the reboot of another node", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.stack.patch("needsReboot", "w2");
+    sim.after("drain w2", () => annotate(sim, "image", null));
+    const { error, changes } = await sim.up();
+    expect(error).toContain("phoebe.dev/image");
+    expect(changes).not.toContain("reboot w2");
+  });
+
+  test("does not get its node adopted together with a new node", async () => {
+    const sim = await smallCluster();
+    sim.addNode("w2");
+    sim.after("applyConfig w2", () => annotate(sim, "config-hashes", null));
+    expect((await sim.up()).error).toContain("phoebe.dev/config-hashes");
+  });
 });
 
 // The kubelet is the authority on its Node's status, so phoebe cannot tell these from real faults.

@@ -231,21 +231,9 @@ function forAll(
 const hasStoppedFor = ({ outcome, error }: Outcome, culprit: string) =>
   outcome !== "succeeded" && error.includes(culprit);
 
-const ofOtherNodes = ({ changes }: Outcome) => changes.filter((change) => !change.includes(worker));
-
 /** A run that stops has made only the first few of the honest run's changes. */
 function expectBeginningOf(honest: readonly string[], hostile: readonly string[]): void {
   expect(hostile).toEqual(honest.slice(0, hostile.length));
-}
-
-/**
- * Checks the changes of a run that stops for the worker. If the worker's own change stops the honest
- * run, as with a pod that cannot be evicted, a run that leaves the worker out may get further.
- */
-function expectOthersInOrder(honest: Outcome, changes: readonly string[]): void {
-  const expected = ofOtherNodes(honest);
-  const mayGetFurther = hasStoppedFor(honest, worker);
-  expectBeginningOf(expected, mayGetFurther ? changes.slice(0, expected.length) : changes);
 }
 
 const noTimeout = { timeout: 0 };
@@ -270,7 +258,7 @@ test("a worker's claims change no write, or a stop names the worker", noTimeout,
       [],
     );
     if (hostile.error !== honest.error && hasStoppedFor(hostile, worker))
-      expectOthersInOrder(honest, ofOtherNodes(hostile));
+      expectBeginningOf(honest.changes, hostile.changes);
     else expect([hostile.outcome, hostile.writes]).toEqual([honest.outcome, honest.writes]);
   }),
 );
@@ -283,10 +271,10 @@ test("a worker's forged record of unfinished work changes no write", noTimeout, 
   forAll(forgeries, attackFirst, expectSameRun),
 );
 
-test("a worker that alters a real record is named by a stop, and not changed", noTimeout, () =>
+test("a worker that alters a real record is named before any change", noTimeout, () =>
   forAll(forgeries, attackMidway, (honest, hostile) => {
     if (hostile.error !== honest.error && hasStoppedFor(hostile, worker))
-      expectOthersInOrder(honest, hostile.changes);
+      expect(hostile.changes).toEqual([]);
     else expectSameRun(honest, hostile);
   }),
 );

@@ -4,6 +4,7 @@ import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { NodeMetadata } from "../../machine-config/node-metadata.ts";
 import { RetryableError } from "../../util/errors.ts";
+import { getIntactNode } from "../gates/annotations.ts";
 import type { Condition } from "../model/conditions.ts";
 import {
   condition,
@@ -191,7 +192,7 @@ async function verifyNewNode(
   });
   const record = recordRunning({ config, image: system, generation: node.generation });
   await withApi(context, async (api) => {
-    const kubeNode = await getNode(api, node);
+    const kubeNode = await getIntactNode(context, api, node);
     if (kubeNode) await applyTransition(api, kubeNode, record);
   });
 }
@@ -225,7 +226,7 @@ export function recordConfig(
   image?: Pick<NodeImage, "talosVersion" | "schematicId">,
 ): Promise<void> {
   return withApi(context, async (api) => {
-    const kubeNode = await getNode(api, node);
+    const kubeNode = await getIntactNode(context, api, node);
     if (!kubeNode) return;
     await applyNodeMetadata(api, kubeNode, metadataToApply(declaredMetadataOf(node), config));
     const { generation } = node;

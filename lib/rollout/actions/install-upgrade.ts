@@ -11,6 +11,7 @@
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import { isOlder } from "../../util/versions.ts";
+import { getIntactNode } from "../gates/annotations.ts";
 import type { RecheckSafety } from "../gates/recheck.ts";
 import type { Context } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
@@ -22,7 +23,7 @@ import {
   recordInstallation,
 } from "../model/node-state.ts";
 import { attempt, sleep, waitFor } from "../model/wait.ts";
-import { anyApiServer, getNode } from "../observe/kubernetes.ts";
+import { anyApiServer } from "../observe/kubernetes.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { StalePlanError, StopError } from "../stop/error.ts";
 import { type ChangeTarget, canRecord, tryTransition } from "./pending-change.ts";
@@ -100,7 +101,7 @@ function recheckAndRecord(context: Context, target: ChangeTarget, recheckSafety:
     const api = await anyApiServer(context);
     // Read the Node only once. If the write succeeded but its answer was lost, a second read would
     // mistake our own record for an earlier run's.
-    kubeNode ??= await getNode(api, node);
+    kubeNode ??= await getIntactNode(context, api, node);
     if (kubeNode) await applyTransition(api, kubeNode, recordInstallation(bootId, imageIdOf(node)));
     return pendingInstallationOf(kubeNode, bootId);
   };

@@ -11,6 +11,7 @@ import { metadataBefore, type NodeMetadata } from "../../machine-config/node-met
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { RetryableError } from "../../util/errors.ts";
+import { getIntactNode } from "../gates/annotations.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import type { NodeChange } from "../model/change.ts";
 import { configsOf, disruptedBy } from "../model/change.ts";
@@ -46,6 +47,7 @@ import {
   readRestartingServices,
 } from "../observe/read-node.ts";
 import { StalePlanError, StopError } from "../stop/error.ts";
+import { findAnnotationDrift } from "../validation/annotations.ts";
 import { findPassingProbes } from "./probes.ts";
 
 /** The node to change, and its state at the time when the change was planned. */
@@ -202,7 +204,7 @@ export async function recordOnNode(context: Context, attempt: Attempt): Promise<
   const { node, runId } = attempt.target;
   if (!canRecord(attempt.target)) return;
   await withApi(context, async (api) => {
-    const kubeNode = await getNode(api, node);
+    const kubeNode = await getIntactNode(context, api, node);
     if (!kubeNode) return;
     await applyTransition(api, kubeNode, beginChange(ownChangeOf(context, attempt), runId));
     attempt.wasRecorded = true;
@@ -248,7 +250,7 @@ export async function assertAsPlanned(context: Context, attempt: Attempt): Promi
   if (!isMember && (await hasJoined(context, node)))
     throw new StalePlanError(`${nameOf(node)} has joined the cluster`);
   if (!wasRecorded) return;
-  const kubeNode = await getNode(await anyApiServer(context), node);
+  const kubeNode = await getIntactNode(context, await anyApiServer(context), node);
   if (kubeNode && pendingChangeOf(kubeNode)?.processId !== context.thisProcess.id)
     throw takenOverError(node);
 }
@@ -294,13 +296,14 @@ const takenOverError = (node: NodeRef) =>
 
 /**
  * Updates the Node's annotations, ignoring API failures. Use it only if the next run would make up
- * for a lost update.
+ * for a lost update. A Node with altered annotations is left alone, so that the next run reports it.
  */
 export async function tryTransition(context: Context, node: NodeRef, transition: Transition) {
   const send = async () => {
     const api = await anyApiServer(context);
     const kubeNode = await getNode(api, node);
-    if (!kubeNode) return;
+    if (!kubeNode || findAnnotationDrift(node, kubeNode, context.overrides.allow).length > 0)
+      return;
     const { uncordoned } = await applyTransition(api, kubeNode, transition);
     if (uncordoned) reportUncordoned(context, node.hostname, kubeNode);
   };

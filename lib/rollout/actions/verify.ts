@@ -4,6 +4,7 @@
  */
 
 import type { NodeMetadata } from "../../machine-config/node-metadata.ts";
+import { getIntactNode } from "../gates/annotations.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import { withGates } from "../gates/gates.ts";
 import { quoteFault } from "../health/facts.ts";
@@ -19,7 +20,7 @@ import { applyTransition, completeChange } from "../model/node-state.ts";
 import { repairScopeOf } from "../model/skips.ts";
 import { sleep, waitFor } from "../model/wait.ts";
 import { explainNode } from "../observe/causes.ts";
-import { getNode, withApi } from "../observe/kubernetes.ts";
+import { withApi } from "../observe/kubernetes.ts";
 import { StopError, TimeoutError } from "../stop/error.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import type { Stop } from "../stop/stop.ts";
@@ -228,7 +229,7 @@ export function markVerified(
   pending: Expectation["pending"],
 ): Promise<void> {
   return withApi(context, async (api) => {
-    const kubeNode = await getNode(api, node);
+    const kubeNode = await getIntactNode(context, api, node);
     if (!kubeNode) return;
     if (pending === "own") assertNotTakenOver(context, node, kubeNode);
     await applyTransition(api, kubeNode, completeChange(config));

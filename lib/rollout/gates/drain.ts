@@ -33,6 +33,7 @@ import { findDrainBlockers } from "../observe/storage/checks.ts";
 import type { DrainBlocker } from "../observe/storage/system.ts";
 import { StopError, TimeoutError } from "../stop/error.ts";
 import type { Stop } from "../stop/stop.ts";
+import { assertAnnotationsIntact } from "./annotations.ts";
 import {
   type DrainPlan,
   type EvictionObstacle,
@@ -363,6 +364,7 @@ export function removeStaleCordons(
 ): Promise<void> {
   return withApi(context, async (api) => {
     const nodes = await listNodes(api);
+    assertAnnotationsIntact(context, peers, nodes);
     const target = findNode(nodes, node);
     const others = peers.map((peer) => findNode(nodes, peer));
     for (const kubeNode of nodes.filter(hasOurCordon)) {

@@ -39,6 +39,7 @@ import {
 import { findMachine } from "../observe/observe.ts";
 import type { NodeInKubernetes } from "../observe/read-node.ts";
 import { readHealthSince } from "../observe/read-node.ts";
+import { assertAnnotationsIntact } from "./annotations.ts";
 
 interface Scope {
   /**
@@ -61,6 +62,7 @@ interface Scope {
  *
  * @throws {RetryableError} While another node is down, or is still unhealthy after its last change,
  *   unless `node` is broken, or is unverified and has a fault.
+ * @throws {StopError} If a node's annotations were altered.
  */
 export async function assertPeersAllow(
   context: ReadContext,
@@ -68,6 +70,7 @@ export async function assertPeersAllow(
 ): Promise<void> {
   const api = await anyApiServer(context);
   const kubeNodes = await listNodes(api);
+  assertAnnotationsIntact(context, peers, kubeNodes);
   const needsReadyPeers = reboots && (await canNodesBeReady(api, kubeNodes));
   // The workers of one run go down together, as far as maxUnavailableWorkers allows.
   const isParallelWorker = (peer: NodeRef) =>

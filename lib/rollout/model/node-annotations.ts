@@ -2,15 +2,13 @@
  * Reads and writes phoebe's annotations of a Node. node-state.ts gives them their meaning.
  *
  * A kubelet can write any annotation of its own Node. By claiming that phoebe has unfinished work
- * there, a worker could be changed before the control plane, or during a halt. Each annotation that
- * can give a node work is therefore written together with a mark: a label that holds a digest of
- * the annotation, and that NodeRestriction keeps a kubelet from setting or removing.
+ * there, a worker could be changed before the control plane, or during a halt. Each annotation is
+ * therefore written together with a mark: a label that holds a digest of the annotation, and that
+ * NodeRestriction keeps a kubelet from setting or removing.
  *
  *   no mark               phoebe has not written the annotation, and ignores it.
  *   the digest matches    phoebe wrote the annotation.
  *   the digest differs    Someone has edited or removed what phoebe wrote.
- *
- * `image` and `generation` have no mark. They can only hold back work that the stack declares.
  */
 import { hash } from "node:crypto";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
@@ -32,13 +30,6 @@ export type AnnotationName = keyof typeof keys;
 /** New values of annotations. `null` removes an annotation, and `undefined` leaves it alone. */
 export type AnnotationUpdate = Partial<Record<AnnotationName, string | null>>;
 
-const markedNames: readonly AnnotationName[] = [
-  "cordoned",
-  "unverified",
-  "installed",
-  "configHashes",
-];
-
 /** Returns the key of a mark, which differs from the annotation's key only in its prefix. */
 const markOf = (name: AnnotationName) => keys[name].replace(/^.*\//, markPrefix);
 
@@ -59,8 +50,6 @@ export function readAnnotation(
   name: AnnotationName,
 ): string | undefined {
   const value = node?.metadata.annotations?.[keys[name]];
-  if (!markedNames.includes(name)) return value;
-
   const mark = node?.metadata.labels?.[markOf(name)];
   if (mark === undefined) return undefined;
   return value !== undefined && digestOf(value) === mark ? value : alteredValue;
@@ -68,7 +57,7 @@ export function readAnnotation(
 
 /** Lists the keys of the annotations that no longer match their marks. */
 export const alteredAnnotationsOf = (node: KubernetesNode | undefined): string[] =>
-  markedNames
+  (Object.keys(keys) as AnnotationName[])
     .filter((name) => readAnnotation(node, name) === alteredValue)
     .map((name) => keys[name]);
 
@@ -84,9 +73,8 @@ export function annotationPatch(node: KubernetesNode | undefined, update: Annota
     const value = removeLineBreaks(update[name]);
     if (value === undefined || value === (readAnnotation(node, name) ?? null)) continue;
     annotations[keys[name]] = value;
-    if (markedNames.includes(name)) labels[markOf(name)] = value === null ? null : digestOf(value);
+    labels[markOf(name)] = value === null ? null : digestOf(value);
   }
 
-  if (Object.keys(annotations).length === 0) return undefined;
-  return { annotations, ...(Object.keys(labels).length > 0 && { labels }) };
+  return Object.keys(annotations).length > 0 ? { annotations, labels } : undefined;
 }

@@ -59,6 +59,7 @@ import { isHealthSnapshot, newNodeHealth } from "./health-snapshot.ts";
 import {
   type AnnotationName,
   type AnnotationUpdate,
+  alteredAnnotationsOf,
   alteredValue,
   annotationPatch,
   readAnnotation,
@@ -117,10 +118,11 @@ interface TalosImage {
 export function nodeStateOf(node: KubernetesNode | undefined): NodeState {
   const read = (name: AnnotationName) => readAnnotation(node, name);
   const change = parseChange(read("unverified"));
-  const hashes = read("configHashes");
+  // A node with altered annotations has no recorded config, so a run that allows the node's drift
+  // records everything again.
+  const hashes = alteredAnnotationsOf(node).length > 0 ? undefined : read("configHashes");
   const record: NodeRecord = {
-    // Altered hashes count as none, so that the next run that may touch the node records new ones.
-    configHashes: hashes === undefined || hashes === alteredValue ? [] : hashes.split(","),
+    configHashes: hashes?.split(",") ?? [],
     imageId: read("image"),
     generation: /^[1-9]\d{0,8}$/.test(read("generation") ?? "") ? Number(read("generation")) : 1,
     cordonTime: read("cordoned"),

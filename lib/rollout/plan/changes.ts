@@ -6,9 +6,10 @@
 import type { Action, Finding, PlannedKubernetesUpgrade, Prevented } from "../model/plan.ts";
 import { aboutCluster } from "../model/plan.ts";
 import { hideOldValues } from "../model/show-changes.ts";
-import { baselineIn } from "../observe/observe.ts";
+import { baselineIn, nodeObjectOf } from "../observe/observe.ts";
 import { findOutdatedKubernetes, runningNodes } from "../observe/running.ts";
 import { findUnknownNodes } from "../validation/allowed.ts";
+import { findAnnotationDrift } from "../validation/annotations.ts";
 import { mergeFindings } from "../validation/config-edit.ts";
 import { listRevertible } from "../validation/downgrade.ts";
 import { findUnmatchedNode } from "../validation/identity.ts";
@@ -111,6 +112,9 @@ export function planChanges(sources: PlanSources): Changes {
       ...findUnknownNodes(allow, declared).map(aboutCluster),
       ...findClusterRefusals(declared, observed).map(aboutCluster),
       ...groupFindings(unpaused, "refusals"),
+      ...unpaused.flatMap(({ node }) =>
+        findAnnotationDrift(node, nodeObjectOf(observed, node), allowedForRun),
+      ),
       // Refuse the Kubernetes upgrade if a blocked node still has settings that must be removed
       // first, because the upgrade would reach that node too.
       ...(kubernetesUpgrade ? groupFindings(unpaused.filter(awaitsRemovals), "blocked") : []),

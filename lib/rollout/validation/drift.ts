@@ -6,7 +6,6 @@ import { customInstallerIn, releaseOf } from "../../machine-config/installer.ts"
 import { changedPathsOf, changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { isOlder } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
-import { alteredAnnotationsOf } from "../model/node-annotations.ts";
 import { hasConfigDrifted, haveBootSettingsDrifted, isRecordedImage } from "../model/node-state.ts";
 import type { Problem } from "../model/plan.ts";
 import { type ConfiguredNode, runsOtherImage } from "../observe/observe.ts";
@@ -94,27 +93,6 @@ export function findProtectedDrift(
     `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. ` +
     "Undoing that needs a reboot or touches a volume or a key";
   return [{ message, steps: driftSteps(node, allowedForRun) }];
-}
-
-/**
- * Reports annotations that someone has edited or removed since phoebe wrote them. Going on needs
- * consent, because the node may be compromised, and phoebe no longer knows what it has done there.
- */
-export function findAnnotationDrift(
-  { hostname }: NodeSpec,
-  kubeNode: KubernetesNode | undefined,
-  allowedForRun: readonly string[],
-): Problem[] {
-  const keys = alteredAnnotationsOf(kubeNode);
-  if (keys.length === 0) return [];
-  const message =
-    `its Node's annotations were edited or removed outside phoebe (${keys.join(", ")}). ` +
-    "Unless an administrator did that, the node may be compromised";
-  const steps: NextStep[] = [
-    { action: "pause", hostnames: [hostname] },
-    ...allowForRun([`drift/${hostname}`], allowedForRun),
-  ];
-  return [{ message, steps }];
 }
 
 /**

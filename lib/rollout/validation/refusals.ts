@@ -27,7 +27,7 @@ import {
   findUnversionedImages,
 } from "./consistency.ts";
 import { findNewerVersions } from "./downgrade.ts";
-import { findAnnotationDrift, findImageDrift, findProtectedDrift } from "./drift.ts";
+import { findImageDrift, findProtectedDrift } from "./drift.ts";
 import { checkEncryption } from "./encryption.ts";
 import { checkFirewall } from "./firewall.ts";
 import {
@@ -157,8 +157,6 @@ function judgeConfigured(
     ...findImageDrift(node, machine, kubeNode, inputs.allowedForRun),
     // A volume, a key or a setting that needs a reboot was changed outside phoebe.
     ...findProtectedDrift(node, machine, kubeNode, inputs.allowedForRun),
-    // What phoebe has recorded on its Node was edited or removed.
-    ...findAnnotationDrift(node, kubeNode, inputs.allowedForRun),
   );
 }
 
