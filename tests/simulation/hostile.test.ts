@@ -2,12 +2,12 @@
  * Plays generated rollouts twice: on an honest cluster, and with a hostile tenant or worker. phoebe
  * has to send the same writes in the same order, or stop and name the culprit.
  *
- * A worker that reports a fault of its own, or cordons itself, is not played here. Its kubelet is the
- * authority on both, so phoebe treats the worker like any faulty or cordoned node.
+ * A worker that reports itself as broken, or cordons itself, is not played here. Its kubelet is the
+ * authority on both, so phoebe treats the worker like any broken or cordoned node.
  */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { applyEdits, prepare, type Rollout, rollouts, upWithKill } from "./generated/rollouts.ts";
+import { applyEdits, prepare, type Rollout, rollouts } from "./generated/rollouts.ts";
 import { type Json, merge } from "./model/machine-config.ts";
 import { sampled } from "./sample.ts";
 import type { Simulation } from "./simulation.ts";
@@ -103,6 +103,7 @@ const claims: Record<string, Attack> = {
   "another config": annotates({ "phoebe.dev/config-hashes": "x" }),
   "no recorded config": annotates({ "phoebe.dev/config-hashes": null }),
   "another image": annotates({ "phoebe.dev/image": "x" }),
+  "another boot": reports(() => ({ nodeInfo: { bootID: "x" } })),
   "a device": reports(() => ({ allocatable: { "example.com/gpu": "1" } })),
 };
 
@@ -121,17 +122,13 @@ const forgeries: Record<string, Attack> = {
   "no installation": annotates({ "phoebe.dev/installed": null }),
 };
 
-/**
- * Rollouts whose writes have one order. Workers go one at a time, and a kill depends on the time,
- * because a write to the worker's own annotations may be added.
- */
+/** Rollouts whose writes have one order, because the workers go one at a time. */
 const serialRollouts = rollouts.map(
   (rollout): Rollout => ({
     ...rollout,
     workers: Math.max(2, rollout.workers),
     maxUnavailableWorkers: 1,
     isBringUp: false,
-    kill: rollout.kill && "seconds" in rollout.kill ? rollout.kill : undefined,
   }),
 );
 
@@ -150,7 +147,14 @@ async function attackFirst(rollout: Rollout, attacks: readonly Attack[]) {
   const sim = await prepareEdited(rollout);
   for (const attack of attacks) attack(sim);
 
-  const first = await upWithKill(sim, rollout.kill);
+  // Both runs have to be killed at the same write. A worker can make its own turn longer, or have its
+  // annotations corrected, so neither the time nor renewals and patches are counted.
+  let writesLeft = rollout.kill ? 1 + (rollout.seed % 30) : 0;
+  sim.after(
+    (call, mutates) => mutates && !/^(PUT|PATCH) /.test(call) && --writesLeft === 0,
+    () => sim.kill(),
+  );
+  const first = await sim.up();
   const last = first.outcome === "killed" ? await sim.up() : first;
   const changes = last === first ? first.changes : [...first.changes, ...last.changes];
   return outcomeOf(sim, { ...last, changes });
