@@ -27,11 +27,16 @@ const keys = {
 /** The short name of one of phoebe's annotations. */
 export type AnnotationName = keyof typeof keys;
 
+const names = Object.keys(keys) as AnnotationName[];
+
 /** New values of annotations. `null` removes an annotation, and `undefined` leaves it alone. */
 export type AnnotationUpdate = Partial<Record<AnnotationName, string | null>>;
 
 /** Returns the key of a mark, which differs from the annotation's key only in its prefix. */
 const markOf = (name: AnnotationName) => keys[name].replace(/^.*\//, markPrefix);
+
+/** Whether a label is the mark of an annotation. */
+export const isAnnotationMark = (label: string) => names.some((name) => markOf(name) === label);
 
 /** A label's value has at most 63 characters. */
 const digestOf = (value: string) => hash("sha256", value).slice(0, 48);
@@ -57,9 +62,7 @@ export function readAnnotation(
 
 /** Lists the keys of the annotations that no longer match their marks. */
 export const alteredAnnotationsOf = (node: KubernetesNode | undefined): string[] =>
-  (Object.keys(keys) as AnnotationName[])
-    .filter((name) => readAnnotation(node, name) === alteredValue)
-    .map((name) => keys[name]);
+  names.filter((name) => readAnnotation(node, name) === alteredValue).map((name) => keys[name]);
 
 /**
  * Returns the `metadata` of the JSON merge patch that updates a Node's annotations and their marks.
