@@ -84,7 +84,7 @@ const edits =
 const annotates = (annotations: Record<string, string | null>) =>
   edits({ metadata: { annotations } });
 
-/** What a kubelet can write to its own Node about other things than phoebe's unfinished work. */
+/** What a kubelet can write to its own Node besides phoebe's annotations. */
 const claims: Record<string, Attack> = {
   "every machine's address": reports(({ cluster }) => ({
     addresses: [...cluster.machines.map(({ address }) => address), "--help"].map((address) => ({
@@ -99,27 +99,32 @@ const claims: Record<string, Attack> = {
   "another node's hostname": edits({ metadata: { labels: { "kubernetes.io/hostname": "c1" } } }),
   "an unreadable Talos version": reports(() => ({ nodeInfo: { osImage: "Talos (vX)" } })),
   "an unreadable kubelet version": reports(() => ({ nodeInfo: { kubeletVersion: "x" } })),
-  "a later generation": annotates({ "phoebe.dev/generation": "999999999" }),
-  "another config": annotates({ "phoebe.dev/config-hashes": "x" }),
-  "no recorded config": annotates({ "phoebe.dev/config-hashes": null }),
-  "another image": annotates({ "phoebe.dev/image": "x" }),
   "another boot": reports(() => ({ nodeInfo: { bootID: "x" } })),
   "a device": reports(() => ({ allocatable: { "example.com/gpu": "1" } })),
 };
 
+/** Edits of the annotations that every Node has. Each stops the run, and would hide other attacks. */
+const alterations: Record<string, Attack> = {
+  "a later generation": annotates({ "phoebe.dev/generation": "999999999" }),
+  "another config": annotates({ "phoebe.dev/config-hashes": "x" }),
+  "no recorded config": annotates({ "phoebe.dev/config-hashes": null }),
+  "another image": annotates({ "phoebe.dev/image": "x" }),
+};
+
 /** What a kubelet can claim about phoebe's unfinished work on its node. */
 const forgeries: Record<string, Attack> = {
+  // The removals come first, so that they undo none of the other attacks.
+  "no change": annotates({ "phoebe.dev/unverified": null }),
+  "no cordon": annotates({ "phoebe.dev/cordoned": null }),
+  "no installation": annotates({ "phoebe.dev/installed": null }),
   "a failed upgrade": annotates({ "phoebe.dev/unverified": '{"kind":"upgrade","processId":"1"}' }),
   "another run's change": annotates({
     "phoebe.dev/unverified": '{"kind":"config","processId":"1","runId":"other"}',
   }),
   "a damaged record": annotates({ "phoebe.dev/unverified": "{" }),
-  "no change": annotates({ "phoebe.dev/unverified": null }),
   "a cordon": annotates({ "phoebe.dev/cordoned": "x" }),
-  "no cordon": annotates({ "phoebe.dev/cordoned": null }),
   "an installation": (sim) =>
     annotates({ "phoebe.dev/installed": `${sim.machine(worker).bootId} x:v1.14.9` })(sim),
-  "no installation": annotates({ "phoebe.dev/installed": null }),
 };
 
 /** Rollouts whose writes have one order, because the workers go one at a time. */
@@ -213,10 +218,7 @@ function forAll(
   play: typeof attackFirst,
   compare: (honest: Outcome, hostile: Outcome) => void,
 ) {
-  const names = fc.subarray(Object.keys(attacks), {
-    minLength: 1,
-    maxLength: Math.min(3, Object.keys(attacks).length),
-  });
+  const names = fc.subarray(Object.keys(attacks), { minLength: 1 });
   const property = fc.property(serialRollouts, names, async (rollout, chosen) => {
     const honest = await play(rollout, []);
     compare(
@@ -264,6 +266,12 @@ test("a worker's claims change no write, or a stop names the worker", noTimeout,
     if (hostile.error !== honest.error && hasStoppedFor(hostile, worker))
       expectBeginningOf(honest.changes, hostile.changes);
     else expect([hostile.outcome, hostile.writes]).toEqual([honest.outcome, honest.writes]);
+  }),
+);
+
+test("a worker that alters a lasting annotation is named before any write", noTimeout, () =>
+  forAll(alterations, attackFirst, (_, hostile) => {
+    expect([hasStoppedFor(hostile, worker), hostile.exactWrites]).toEqual([true, []]);
   }),
 );
 
