@@ -13,6 +13,7 @@ import { listItems, listNodes } from "../lib/rollout/observe/kubernetes.ts";
 import { ApiError, failedAs, UserError } from "../lib/util/errors.ts";
 import { connectToLab, type LabConnection, type LabStack } from "./connect.ts";
 import { failOnCrashLoop } from "./control.ts";
+import { listAllObjects } from "./list-objects.ts";
 
 /** How much a snapshot contained, apart from Events. */
 export interface Restored {
@@ -40,7 +41,7 @@ export function restoreSnapshot(
 
     await retry(lab, () => removeAggregatedApis(lab));
     await retry(lab, () => disableConversionWebhooks(lab));
-    const objects = await retry(lab, () => lab.api.inventory({ strict: true }));
+    const objects = await retry(lab, () => listAllObjects(lab.api));
     await replaceNodes(lab);
     await removePodsAndLeases(
       lab,

@@ -8,16 +8,9 @@ import type { StackStatus } from "./read.ts";
 
 type Node = StackStatus["nodes"][number];
 
-const uninstallWarning =
-  "helm uninstall deletes whatever the release's Secret lists, in any namespace. If others can " +
-  "write Secrets in the release's namespace, read helm get manifest first.";
-
 /** The table of nodes, followed by the lease, problems, the plan and the last snapshot. */
 export function formatStatus(status: StackStatus): string[] {
-  const { nodes, problems, plan, appRemovals, snapshot, lease } = status;
-  const suggestsUninstall = [...appRemovals, ...status.possibleAppRemovals].some((command) =>
-    command.startsWith("helm "),
-  );
+  const { nodes, problems, plan, snapshot, lease } = status;
   return [
     ...formatTable(nodes),
     "",
@@ -25,17 +18,6 @@ export function formatStatus(status: StackStatus): string[] {
     ...nodes.flatMap((node) => node.problems.map((problem) => `${node.hostname}: ${problem}`)),
     ...problems,
     ...status.flux.map(formatReadiness),
-    ...appRemovals.map(
-      (removal) =>
-        "An app that is no longer declared keeps running. " +
-        `To remove it with any data it holds: ${removal}`,
-    ),
-    ...status.possibleAppRemovals.map(
-      (removal) =>
-        "Pulumi installed a release that no app declares. Unless your program declares it, " +
-        `remove it with any data it holds: ${removal}`,
-    ),
-    ...(suggestsUninstall ? [uninstallWarning] : []),
     ...(plan.prevented.refusals.length > 0
       ? plan.prevented.refusals.map((refusal) => `Refused: ${formatFinding(refusal)}`)
       : formatPlan(plan)),

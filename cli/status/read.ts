@@ -4,10 +4,6 @@ import { connectToObserve, planStack } from "../../lib/operations/plan-stack.ts"
 import { type ClusterStatus, type NodeStatus, readStatus } from "../../lib/operations/status.ts";
 import { verdictOnFlux } from "../../lib/releases/flux/observe.ts";
 import type { Readiness } from "../../lib/releases/flux/readiness.ts";
-import {
-  listAppRemovalCommands,
-  type RemovalCommands,
-} from "../../lib/releases/removal-commands.ts";
 import { type LeaseHolder, readLeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import type { SnapshotStore } from "../../lib/rollout/model/context.ts";
 import { orUnknown } from "../../lib/rollout/model/wait.ts";
@@ -22,7 +18,7 @@ interface RolloutSettings {
 }
 
 /** The output of `phoebe status --json`. It holds no secrets. */
-export interface StackStatus extends ClusterStatus, RemovalCommands {
+export interface StackStatus extends ClusterStatus {
   readonly clusterName: string;
   readonly nodes: readonly (NodeStatus & RolloutSettings)[];
   /** The state of each object that tells Flux what to sync. */
@@ -41,14 +37,10 @@ export async function readStackStatus(
   const planned = await planStack(context, stack, "preview");
   const { declared, observed } = planned;
   const api = observed.api.state === "ready" ? context.kubernetes(observed.api.address) : undefined;
-  const [status, removals] = await Promise.all([
-    readStatus(context, declared, planned),
-    api ? listAppRemovalCommands(api, stack) : { appRemovals: [], possibleAppRemovals: [] },
-  ]);
+  const status = await readStatus(context, declared, planned);
   const lease = api && (await orUnknown(readLeaseHolder(api, context.clock.now())));
 
   let { verdict } = status;
-  if (verdict === "as declared" && removals.appRemovals.length > 0) verdict = "different";
   if (verdict === "as declared" && planned.flux) verdict = verdictOnFlux(planned.flux);
   // A release is missing from `planned.apps` if its state could not be read.
   if (api && planned.apps.releases.size < stack.releases.length) verdict = "unknown";
@@ -62,7 +54,6 @@ export async function readStackStatus(
       paused: node.paused,
       canary: node.talosVersion !== stack.talosVersion,
     })),
-    ...removals,
     flux: planned.flux?.readiness ?? [],
     snapshot: context.snapshots.newest(),
     lease,

@@ -5,6 +5,7 @@ import type { KubernetesNode } from "../../lib/clients/kubernetes/types.ts";
 import type { Release } from "../../lib/config/apps/types.ts";
 import { removedKinds } from "../../lib/config/machines/removed-settings.ts";
 import { listItems, listNodes } from "../../lib/rollout/observe/kubernetes.ts";
+import { listAllObjects } from "../list-objects.ts";
 
 /** Warns of objects that are written through an API version that the upgrade removes. */
 export async function findRemovedApis(
@@ -16,7 +17,7 @@ export async function findRemovedApis(
   if (removed.size === 0) return [];
 
   const warnings = new Set<string>();
-  for (const { kind, metadata } of await api.inventory({ strict: true })) {
+  for (const { kind, metadata } of await listAllObjects(api)) {
     const name = [metadata.namespace, metadata.name].filter(Boolean).join("/");
     for (const { manager, apiVersion } of metadata.managedFields ?? []) {
       const removal = removed.get(`${apiVersion} ${kind}`);

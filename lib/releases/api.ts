@@ -3,7 +3,6 @@
 import type { hasCrdFiles, renderChart } from "../clients/helm/charts.ts";
 import type { HelmInstall } from "../clients/helm/install.ts";
 import type { KubernetesClient } from "../clients/kubernetes/client.ts";
-import type { Metadata } from "../clients/kubernetes/types.ts";
 import type { ChartRef } from "../config/apps/types.ts";
 import { type WaitContext, waitFor } from "../rollout/model/wait.ts";
 import { ApiError, failedAs, UserError } from "../util/errors.ts";
@@ -24,10 +23,6 @@ export const statusOf = (error: unknown) => (error instanceof ApiError ? error.s
 
 /** The field manager of the objects that Pulumi keeps up to date. */
 export const appFieldManager = "pulumi-phoebe";
-
-/** Whether Pulumi's Kubernetes provider, or a command that Pulumi ran, has written to an object. */
-export const isWrittenByPulumi = ({ managedFields = [] }: Metadata) =>
-  managedFields.some(({ manager }) => manager?.startsWith("pulumi"));
 
 /**
  * Retries while the API server, a webhook or a CRD is not ready. A rejection fails at once.

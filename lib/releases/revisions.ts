@@ -4,7 +4,7 @@ import { gunzipSync } from "node:zlib";
 import type { Metadata } from "../clients/kubernetes/types.ts";
 import { UserError } from "../util/errors.ts";
 import { oneLine } from "../util/lines.ts";
-import { type ApiReader, type AppsApi, isWrittenByPulumi, statusOf } from "./api.ts";
+import { type ApiReader, type AppsApi, statusOf } from "./api.ts";
 
 /** Identifies a Helm release. */
 export interface ReleaseRef {
@@ -50,6 +50,10 @@ export const installLabel = "installed-by-phoebe";
  */
 export const isInstalledByStep = ({ labels = {} }: Metadata) =>
   installLabel in labels && (labels.version === "1" || labels.version === labels[installLabel]);
+
+/** Whether Pulumi's Kubernetes provider, or a command that Pulumi ran, has written to an object. */
+const isWrittenByPulumi = ({ managedFields = [] }: Metadata) =>
+  managedFields.some(({ manager }) => manager?.startsWith("pulumi"));
 
 /** Whether phoebe's `helm install` or Pulumi's provider wrote a revision. */
 export const isPhoebeRevision = (metadata: Metadata) =>

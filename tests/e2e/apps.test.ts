@@ -5,7 +5,6 @@
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { exitCodes } from "../../cli/exit-codes.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
 import { adoptApps, filesToAdopt } from "./scenarios/adopt-apps.ts";
@@ -99,12 +98,6 @@ test("manifests and releases are updated, retained and adopted", async () => {
     expect(await lab.preview()).toMatch(/ConfigMap\S*map\S* +no longer managed; it keeps running/);
     await lab.up();
     expect(await uids()).toEqual(before);
-    const status = await lab.spawn("phoebe", ["status"]);
-    expect([status.exitCode, status.all]).toEqual([
-      exitCodes.different,
-      expect.stringContaining("any data it holds: kubectl delete -n web configmaps map"),
-    ]);
-    expect(status.all).not.toContain("cilium");
   });
 
   await step("an object that is declared again is adopted", async () => {

@@ -11,7 +11,6 @@ import { apiServerPort, type Credentials, kubeconfigFor } from "../credentials.t
 import { type HttpRequest, sendRequest } from "../net/http.ts";
 import { inspectTls, tlsOptionsOf } from "../net/sockets.ts";
 import { ProgramError, runProgram } from "../process.ts";
-import type { ListedObject, Metadata } from "./types.ts";
 
 /** The options of one API request. `body` is sent as JSON. */
 export interface RequestOptions {
@@ -137,37 +136,6 @@ export class Kubernetes implements KubernetesClient {
     await runProgram("kubectl", argv`drain ${nodeName} ${flags}`, options).catch((error) => {
       throw error instanceof ProgramError ? drainError(error.message) : error;
     });
-  }
-
-  /**
-   * The metadata of every object that can be listed. Unavailable API groups are always skipped. A
-   * resource that fails to list is skipped too, or throws if `strict` is set.
-   */
-  async inventory({ strict = false } = {}): Promise<ListedObject[]> {
-    const { groups } = await this.get<{ groups: { preferredVersion: { groupVersion: string } }[] }>(
-      "/apis",
-    );
-    const paths = groups.map(({ preferredVersion }) => `/apis/${preferredVersion.groupVersion}`);
-    return (
-      await Promise.all(["/api/v1", ...paths].map((path) => this.#listGroup(path, strict)))
-    ).flat();
-  }
-
-  async #listGroup(groupPath: string, strict: boolean): Promise<ListedObject[]> {
-    type Discovery = { resources: { name: string; kind: string; verbs: string[] }[] };
-    type List = { items: { metadata: Metadata }[] | null };
-    const accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
-
-    const { resources } = await this.get<Discovery>(groupPath).catch(() => ({ resources: [] }));
-    const lists = resources
-      .filter(({ name, verbs }) => verbs.includes("list") && !name.includes("/"))
-      .map(async ({ name: plural, kind }) => {
-        const path = `${groupPath}/${plural}`;
-        const list = this.request<List>(path, { accept, timeout: strict ? 60_000 : undefined });
-        const { items } = await (strict ? list : list.catch(() => ({ items: [] })));
-        return (items ?? []).map(({ metadata }) => ({ path, plural, kind, metadata }));
-      });
-    return (await Promise.all(lists)).flat();
   }
 
   #unavailable(reason: string): ClientError {

@@ -138,11 +138,3 @@ export interface Metadata {
     readonly subresource?: string;
   }[];
 }
-
-/** An object's metadata, with its kind and the API path of its collection. */
-export interface ListedObject {
-  readonly path: string;
-  readonly plural: string;
-  readonly kind: string;
-  readonly metadata: Metadata;
-}

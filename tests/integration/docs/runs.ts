@@ -46,8 +46,6 @@ async function statusText(sim: Simulation): Promise<string> {
       ...status,
       clusterName: declared.cluster.name,
       nodes: status.nodes.map((node) => ({ ...node, ...settings })),
-      appRemovals: [],
-      possibleAppRemovals: [],
       snapshot: context.snapshots.newest(),
       lease: undefined,
       flux: [],

@@ -14,10 +14,8 @@ import type { Release } from "../../../lib/config/apps/types.ts";
 import { writeChartIndex } from "../../../lib/releases/chart-index.ts";
 import { observeApps } from "../../../lib/releases/observe.ts";
 import { prepareManagedRelease } from "../../../lib/releases/releases.ts";
-import { listAppRemovalCommands } from "../../../lib/releases/removal-commands.ts";
 import {
   byFlux,
-  byInstallStep,
   byProvider,
   chart,
   declaredRelease,
@@ -191,92 +189,5 @@ describe("a Secret that only looks like a Helm record", () => {
   test("may lack a status", async () => {
     const { warnings } = await observe([revision(1, undefined as never)], bootstrap);
     expect(warnings.join()).toContain("has the status unknown");
-  });
-});
-
-describe("removal is suggested", () => {
-  const item = (metadata: object, plural = "secrets", group = "/api/v1") => ({
-    path: `${group}/${plural}`,
-    plural,
-    kind: "Secret",
-    metadata: { ...secret.metadata, managedFields: [{ manager: "pulumi-phoebe" }], ...metadata },
-  });
-  const nothing = { appRemovals: [], possibleAppRemovals: [] };
-  const emptyStack = { releases: [], manifests: [] };
-  /** A cluster in which Pulumi manages the namespace `system`, but not `tenant`. */
-  const clusterWith = (...objects: ReturnType<typeof item>[]) => ({
-    inventory: async () => [
-      item({ name: "system", namespace: undefined }, "namespaces"),
-      item({ name: "tenant", namespace: undefined, managedFields: [] }, "namespaces"),
-      ...objects,
-    ],
-  });
-  const installed = revision(1, "deployed", byInstallStep).metadata;
-  const installedByPhoebe = clusterWith(item({}), item(installed));
-
-  test("with a name that a shell would interpret in quotes", async () => {
-    const api = clusterWith(item({ name: "--all;'$(id)" }, "roles"));
-    expect((await listAppRemovalCommands(api, emptyStack)).appRemovals).toEqual([
-      `kubectl delete -n system roles -- '--all;'\\''$(id)'`,
-    ]);
-  });
-
-  test("for undeclared apps that phoebe installed", async () => {
-    expect(await listAppRemovalCommands(installedByPhoebe, emptyStack)).toEqual({
-      ...nothing,
-      appRemovals: ["helm uninstall -n system app", "kubectl delete -n system secrets git"],
-    });
-  });
-
-  test.each([
-    ["installed", revision(1, "deployed", byProvider)],
-    ["taken over from an app", revision(2, "deployed", { ...byInstallStep, ...byProvider })],
-  ])("only as a possibility for a release that the program may have %s", async (_, deployed) => {
-    const { inventory } = clusterWith(item(deployed.metadata));
-    expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual({
-      ...nothing,
-      possibleAppRemovals: ["helm uninstall -n system app"],
-    });
-  });
-
-  test("with the API group, so that kubectl cannot choose another kind", async () => {
-    const api = clusterWith(item({}, "services", "/apis/serving.knative.dev/v1"));
-    expect((await listAppRemovalCommands(api, emptyStack)).appRemovals).toEqual([
-      "kubectl delete -n system services.serving.knative.dev git",
-    ]);
-  });
-
-  test.each([
-    ["a tenant's object", item({ namespace: "tenant" })],
-    ["a tenant's Helm release", item({ ...installed, namespace: "tenant" })],
-    ["a worker's Node", item({ namespace: undefined }, "nodes")],
-    ["a worker's mirror pod", item({}, "pods")],
-    ["a worker's event with Helm's labels", item(installed, "events")],
-    ["a ConfigMap with Helm's labels", item(installed, "configmaps")],
-    [
-      "a claim whose status a worker has written",
-      item(
-        { managedFields: [{ manager: "pulumi-phoebe", subresource: "status" }] },
-        "persistentvolumeclaims",
-      ),
-    ],
-    ["a name of several lines", item({ name: "a\nkubectl delete nodes --all\n" }, "roles")],
-  ])("never for %s", async (_, forged) => {
-    expect(await listAppRemovalCommands(clusterWith(forged), emptyStack)).toEqual(nothing);
-  });
-
-  test("never for declared apps", async () => {
-    expect(await listAppRemovalCommands(installedByPhoebe, stackWith())).toEqual(nothing);
-  });
-
-  test("never for namespaces or for what others manage", async () => {
-    const { inventory } = clusterWith(
-      item({ managedFields: undefined }),
-      item({ managedFields: [{ manager: "pulumi-kubernetes-0123abcd" }] }),
-      item({ annotations: { "meta.helm.sh/release-name": "app" } }),
-      item({ labels: { "kustomize.toolkit.fluxcd.io/name": "flux-system" } }),
-      item(revision(2, "deployed", byFlux).metadata),
-    );
-    expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual(nothing);
   });
 });

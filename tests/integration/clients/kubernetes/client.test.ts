@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer as createHttpsServer } from "node:https";
 import { type AddressInfo, createServer } from "node:net";
 import * as x509 from "@peculiar/x509";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
 
 test("a request to an API server that never answers times out", async () => {
@@ -80,14 +80,4 @@ test("an error quotes the API server, and only a 404 means that an object is abs
     /: \/garbled answers with invalid JSON$/,
   );
   await expect(kubernetes.get("/refused")).rejects.toMatchObject({ status: 500 });
-});
-
-test("listing all objects skips a resource type that fails, unless strict is set", async () => {
-  const kubernetes = new Kubernetes("127.77.0.3", { ca: "", crt: "", key: "" });
-  vi.spyOn(kubernetes, "request").mockImplementation(async (path) => {
-    if (path === "/api/v1/pods") throw new Error("timed out");
-    return { groups: [], resources: [{ name: "pods", kind: "Pod", verbs: ["list"] }] };
-  });
-  expect(await kubernetes.inventory()).toEqual([]);
-  await expect(kubernetes.inventory({ strict: true })).rejects.toThrow("timed out");
 });

@@ -1,0 +1,41 @@
+/** What `phoebe status` asks the Kubernetes API. With `--watch`, it repeats that during upgrades. */
+import { expect, test, vi } from "vitest";
+import { readStackStatus } from "../../cli/status/read.ts";
+import type { OpenedStack } from "../../lib/config/load.ts";
+import { connectToObserve } from "../../lib/operations/plan-stack.ts";
+import type { RealContext } from "../../lib/rollout/connect.ts";
+import { declare } from "../../lib/rollout/declare.ts";
+import { smallCluster } from "./helpers.ts";
+
+// The simulation provides the clients and the declared nodes in place of a stack's files.
+vi.mock("../../lib/rollout/declare.ts");
+vi.mock("../../lib/operations/plan-stack.ts", { spy: true });
+
+test("a status reads only what it shows", async () => {
+  const sim = await smallCluster();
+  const stack = { releases: [], manifests: [] } as unknown as OpenedStack;
+  const paths = new Set<string>();
+  sim.onEveryCall((call) => /^[A-Z]+ \//.test(call) && paths.add(call));
+
+  const { error } = await sim.command(async (context) => {
+    vi.mocked(declare).mockReturnValue(sim.stack.declare());
+    vi.mocked(connectToObserve).mockReturnValue(context as RealContext);
+    expect(await readStackStatus(stack)).toMatchObject({ verdict: "as declared" });
+  });
+
+  expect(error).toBeFalsy();
+  expect([...paths].sort()).toEqual([
+    "GET /api/v1/namespaces/default/services/kubernetes",
+    "GET /api/v1/namespaces/kube-system/configmaps/phoebe-baseline",
+    "GET /api/v1/nodes",
+    "GET /apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy",
+    "GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases",
+    "GET /apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager",
+    "GET /apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler",
+    "GET /apis/coordination.k8s.io/v1/namespaces/kube-system/leases/phoebe",
+    "GET /readyz",
+    // These two requests check that the API server accepts the tokens of service accounts.
+    "POST /api/v1/namespaces/kube-system/serviceaccounts/default/token",
+    "POST /apis/authentication.k8s.io/v1/tokenreviews",
+  ]);
+});
