@@ -336,6 +336,12 @@ export const clusterSchema = z.strictObject({
       "How many seconds a node may take to boot, pull images and become healthy. Increase " +
         "it for slow hardware or networks.",
     ),
+  storageTimeout: count()
+    .default(3600)
+    .describe(
+      "How many seconds Longhorn, Rook-Ceph or CloudNativePG may take to recover before the " +
+        "next node goes down. Storage that makes no progress stops the rollout sooner.",
+    ),
   allow: z
     .array(
       z.string({ error: "expected a name such as budget/home/plex" }).superRefine((name, check) => {

@@ -49,10 +49,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
   const backupDir = resolve(projectRoot, env.PHOEBE_BACKUP_DIR || cluster.backupDir);
 
   return {
-    cluster: {
-      ...cluster,
-      nodeTimeoutSeconds: readSeconds(env, "PHOEBE_NODE_TIMEOUT", cluster.nodeTimeoutSeconds),
-    },
+    cluster,
     overrides: readOverrides(env),
     talos,
     kubernetes: (address) =>
@@ -95,7 +92,6 @@ function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credent
 export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
   return {
     allow: readAllowVariable(env),
-    storageTimeoutSeconds: readSeconds(env, "PHOEBE_STORAGE_TIMEOUT", 3600),
     probeSubnet: readSubnet(env, "PHOEBE_PROBE_SUBNET"),
   };
 }
@@ -107,12 +103,4 @@ function readSubnet(env: NodeJS.ProcessEnv, name: string): string | undefined {
   if (!subnetContains(value, network))
     throw new UserError(`${name} must be a subnet such as 127.0.0.0/8, not "${value}".`);
   return value;
-}
-
-function readSeconds(env: NodeJS.ProcessEnv, name: string, fallback: number): number {
-  const value = env[name];
-  if (!value) return fallback;
-  if (!/^[1-9]\d*$/.test(value))
-    throw new UserError(`${name} must be a positive number of seconds, not "${value}".`);
-  return Number(value);
 }

@@ -30,6 +30,7 @@ export function settingsOf(stack: OpenedStack): ClusterSettings {
     ),
     nodeTimeoutSeconds: stack.nodeTimeout,
     drainTimeoutSeconds: stack.drainTimeout,
+    storageTimeoutSeconds: stack.storageTimeout,
     minReadySeconds: stack.minReadySeconds,
     allow: stack.allow,
     backupDir: stack.backupDir,

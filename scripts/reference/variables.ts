@@ -11,9 +11,6 @@ export const variables: Record<string, Record<string, string>> = {
       "The lab sets it, to keep away from the real cluster",
     PHOEBE_PLAN: "A saved plan. `pulumi up` stops if it would do more, or if the files differ",
     PHOEBE_SAVE_PLAN: "A file to which `pulumi preview` and `pulumi up` write the plan as JSON",
-    PHOEBE_NODE_TIMEOUT: "Overrides `phoebe:nodeTimeout`, in seconds",
-    PHOEBE_STORAGE_TIMEOUT:
-      "Seconds to wait for replicated storage to become healthy. Defaults to 3600",
   },
   Credentials: {
     OP_SERVICE_ACCOUNT_TOKEN: "The token of a 1Password service account",

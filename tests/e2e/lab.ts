@@ -289,10 +289,10 @@ export class Lab {
 
   /** Runs `pulumi up`, which must fail, and returns its output. */
   async expectUpFails(nodeTimeoutSeconds = 25, env: Record<string, string> = {}): Promise<string> {
-    const { exitCode, all: text } = await this.spawnUp({
-      ...env,
-      PHOEBE_NODE_TIMEOUT: String(nodeTimeoutSeconds),
-    });
+    const { nodeTimeout = 600 } = this.#overrides;
+    await this.configure({ nodeTimeout: nodeTimeoutSeconds });
+    const { exitCode, all: text } = await this.spawnUp(env);
+    await this.configure({ nodeTimeout });
     if (exitCode === 0) throw new Error(`pulumi up succeeded:\n${text}`);
     return text;
   }

@@ -198,8 +198,9 @@ async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
   const [name = ""] = (await machinesOf(join(lab.cwd, ".lab"))).map((machine) => machine.name);
   const halt = await step("started by hand, that second merge halts", async () => {
     await lab.phoebe("lab", "fault", name, "driver-fails");
-    job.env = { ...lab.env, PHOEBE_NODE_TIMEOUT: "20" };
-    const { exitCode, report } = await runJob();
+    edit(stackFile, /^config:\n/m, "config:\n  phoebe:nodeTimeout: 20\n");
+    job.env = lab.env;
+    const { exitCode, report } = await merge();
     expect(report).toMatch(/^### ❌.*halted.*default\/driver.*To go back/s);
     expect(report).not.toContain("PHOEBE_ALLOW");
     expect(exitCode).toBe(1);
@@ -211,8 +212,8 @@ async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
     // The fault lasts until the next boot.
     await lab.phoebe("lab", "fault", name, "clear");
     propose("v1.14.2");
-    const [line] = /phoebe:allow: .*/.exec(halt) ?? [];
-    edit(stackFile, /^config:\n/m, `config:\n  ${line}\n`);
+    const [line = ""] = /phoebe:allow: .*/.exec(halt) ?? [];
+    edit(stackFile, /phoebe:nodeTimeout: 20/, line);
     await preview();
     job.env = { ...lab.env, PHOEBE_PLAN: join(previewed, "plan.json") };
     const { exitCode, log, report } = await merge();

@@ -22,12 +22,8 @@ export async function waitForOutput(subprocess: Subprocess, pattern: RegExp): Pr
  * Runs `pulumi up` until its output matches, then kills only the Pulumi engine, as a crash would.
  * Checks that the rollout's child processes exit by themselves, and unlocks the stack.
  */
-export async function killUpAt(
-  lab: Lab,
-  pattern: RegExp,
-  env: Record<string, string> = {},
-): Promise<void> {
-  const run = lab.spawnUp(env);
+export async function killUpAt(lab: Lab, pattern: RegExp): Promise<void> {
+  const run = lab.spawnUp();
   await waitForOutput(run, pattern);
   run.kill("SIGKILL");
   await run;

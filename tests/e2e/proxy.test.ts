@@ -62,8 +62,6 @@ function upThrough(proxy: string, lab: Lab) {
     https_proxy: proxy,
     NO_PROXY: "",
     no_proxy: "",
-    PHOEBE_NODE_TIMEOUT: "180",
-    PHOEBE_STORAGE_TIMEOUT: "360", // Storage is checked every 6 seconds instead of every 60.
     NODE_OPTIONS: `--import=${new URL("record-connections.ts", import.meta.url)}`,
     CONNECTION_LOG: join(lab.folder, "connections.log"),
   });
@@ -80,6 +78,8 @@ test("a cluster is installed and upgraded through a SOCKS proxy", async () => {
     endpoint: "https://10.200.0.11:6443",
     nodes: labNodes,
     kubernetesVersion: "v1.36.3",
+    nodeTimeout: 180,
+    storageTimeout: 360, // Storage is checked every 6 seconds instead of every 60.
   };
   const lab = await Lab.start("proxy", settings, { files });
   const proxy = await startSocksProxy((host) => route(lab, host));

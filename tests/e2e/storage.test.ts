@@ -15,10 +15,10 @@ import { postgres, postgresCrd, SimulatedStorage } from "./storage.ts";
 /** How long a rebuild takes after a node returns. REBUILD_SECONDS=120 is realistic. */
 const rebuildMs = Number(process.env.REBUILD_SECONDS ?? 10) * 1000;
 /**
- * Sets the storage timeout, in seconds. phoebe waits only a twelfth of that timeout for storage
+ * The storage timeout, in seconds. phoebe waits only a twelfth of that timeout for storage
  * that is degraded and not rebuilding.
  */
-const env = { PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 12) / 1000) };
+const storageTimeout = (rebuildMs * 12) / 1000;
 
 test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 240 }, async () => {
   const declared = nodes("data", "10.116.0", { controlPlane: 1, workers: 3 });
@@ -27,6 +27,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     endpoint: "https://10.116.0.11:6443",
     nodes: declared,
     maxUnavailableWorkers: 2,
+    storageTimeout,
     ...versions,
   });
   await step("a bring-up ends with a summary", async () => {
@@ -39,7 +40,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
   const countNodesOn = async (version: string) =>
     (await lab.machines()).filter(({ talosVersion }) => talosVersion === version).length;
   const expectUpBlocked = async () => {
-    const { exitCode, all } = await lab.spawnUp(env);
+    const { exitCode, all } = await lab.spawnUp();
     expect(exitCode, all).not.toBe(0);
     expect(Object.values(await lab.nodeStatuses()), "nothing is cordoned").toEqual(
       Array(4).fill("Ready"),
@@ -69,12 +70,14 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
   await storage.install("Longhorn");
 
   // Upgrade one worker at a time, so that data-w2 and data-w3 are left for the last run.
-  await lab.configure({ maxUnavailableWorkers: 1 });
+  // The longer timeout gives the watcher time to see the lease.
+  await lab.configure({ maxUnavailableWorkers: 1, storageTimeout: (rebuildMs * 90) / 1000 });
   await watchAndInterrupt(lab, storage);
+  await lab.configure({ storageTimeout });
 
   await step("a run that is killed during a drain leaves a cordon", async () => {
     await blockDrain(lab, "data-w2");
-    await killUpAt(lab, /draining data-w2/, env);
+    await killUpAt(lab, /draining data-w2/);
     expect(await lab.nodeStatuses()).toMatchObject({
       "data-w1": "Ready",
       "data-w2": "Ready, cordoned",
@@ -88,7 +91,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     "the next run resumes, and parallel workers wait for each rebuild",
     async () => {
       await lab.configure({ maxUnavailableWorkers: 2 });
-      const { text } = await lab.up({ ...env, PHOEBE_ALLOW: "budget/default/slow" });
+      const { text } = await lab.up({ PHOEBE_ALLOW: "budget/default/slow" });
       expect(text).toMatch(/deleting default\/slow-\S+, as budget\/default\/slow allows/);
       expect(text).toContain(
         "waiting for healthy storage: Longhorn: 1 volume is rebuilding, 2 GiB left",
@@ -107,8 +110,8 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
   });
 
   storage.isRebuildPaused = true;
-  await lab.configure({ nodes: declared.slice(0, 3) });
-  const removeWorker = (env: Record<string, string>) =>
+  await lab.configure({ nodes: declared.slice(0, 3), storageTimeout: 6 });
+  const removeWorker = (env: Record<string, string> = {}) =>
     lab.spawn("phoebe", ["remove-node", "data-w3", "--reset", "--yes"], { env });
 
   for (const [system, problem] of [
@@ -117,7 +120,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
   ] as const) {
     await step(`degraded ${system} blocks remove-node`, async () => {
       await storage.install(system);
-      expect(oneLine((await removeWorker({ PHOEBE_STORAGE_TIMEOUT: "6" })).all)).toMatch(problem);
+      expect(oneLine((await removeWorker()).all)).toMatch(problem);
       expect(await lab.nodeStatuses()).toMatchObject({ "data-w3": "Ready" });
     });
   }
@@ -134,8 +137,7 @@ async function watchAndInterrupt(lab: Lab, storage: SimulatedStorage): Promise<v
   const watcher = lab.spawn("phoebe", ["status", "--watch"]);
   onTestFinished(() => void watcher.kill());
   await waitForOutput(watcher, /data-c1 +v1.14.0 → v1.14.1/);
-  // The longer timeout gives the watcher time to see the lease.
-  const run = lab.spawnUp({ PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 90) / 1000) });
+  const run = lab.spawnUp();
 
   await step(
     "Pulumi shows what a node waits for, and status --watch who holds the lease",

@@ -1,7 +1,14 @@
 /** Stops whose obvious advice does harm or leads nowhere, and runs that must not be silent. */
 import { describe, expect, test } from "vitest";
 import { declareUpgrade, ordinaryCluster } from "./everyday.ts";
-import { converge, disruptionsOf, expectSuccess, previewText, rewriteTalos } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectSuccess,
+  previewText,
+  rewriteTalos,
+  smallCluster,
+} from "./helpers.ts";
 import { backupCheck } from "./model/addons.ts";
 import type { Machine } from "./model/machine.ts";
 import { brokenReleases } from "./model/machine-config.ts";
@@ -179,4 +186,31 @@ test("a drain that times out says what the pods of the budget are waiting for", 
   expect(run.error).toMatch(
     /it waits for the pod apps\/api\S+ on c\d: containers with unready status/,
   );
+});
+
+describe("a timeout is named by its setting, and raising that setting lets the run finish", () => {
+  test("storage that rebuilds slowly", async () => {
+    const sim = await smallCluster({ storage: "longhorn", stack: { storageTimeoutSeconds: 600 } });
+    sim.cluster.storage.rebuildSeconds = 900;
+    declareUpgrade(sim);
+    expect((await sim.up()).error).toContain("raise phoebe:storageTimeout");
+    sim.stack.storageTimeoutSeconds = 1200;
+    await converge(sim);
+  });
+
+  test("a virtual machine that migrates slowly", async () => {
+    const { sim, workloads } = await ordinaryCluster({ stack: { drainTimeoutSeconds: 60 } });
+    const selector = { "kubevirt.io/created-by": "router" };
+    workloads.add("VirtualMachineInstance", "virt-launcher-router", {
+      on: ["c1"],
+      labels: { "kubevirt.io": "virt-launcher", ...selector },
+      migrationSeconds: 400,
+      budget: { name: "router", selector, owner: "VirtualMachineInstance", minAvailable: 1 },
+    });
+    sim.wait(600);
+    declareUpgrade(sim);
+    expect((await sim.up()).error).toContain("raise phoebe:drainTimeout");
+    sim.stack.drainTimeoutSeconds = 600;
+    await converge(sim);
+  });
 });

@@ -407,7 +407,8 @@ describe("every failed wait names its cause and a troubleshooting section", () =
     sim.stack.talosVersion = "v1.14.2";
     sim.user.looksForStops = false;
     injectFault(sim);
-    const { error, seconds, changes } = await sim.up({ storageTimeoutSeconds: 600 });
+    sim.stack.storageTimeoutSeconds = 600;
+    const { error, seconds, changes } = await sim.up();
     expect(error).toContain(cause);
     expect(error).toContain(runbook[section]);
     expect(seconds).toBeLessThan(1800);

@@ -470,6 +470,8 @@ describe("the steps that run", () => {
   test("are none after an edit of a timeout", async () => {
     const sim = await Simulation.running({ controlPlane: 1, workers: 1 });
     sim.stack.nodeTimeoutSeconds += 30;
+    sim.stack.drainTimeoutSeconds += 30;
+    sim.stack.storageTimeoutSeconds += 30;
     expect((await sim.up()).steps).toEqual([]);
   });
 

@@ -44,6 +44,7 @@ export class Stack {
   maxUnavailableWorkers = 1;
   nodeTimeoutSeconds = 120;
   drainTimeoutSeconds = 60;
+  storageTimeoutSeconds = 3600;
   minReadySeconds = 30;
   healthChecks: HealthCheck[] = [];
   nodes: StackNode[] = [];
@@ -86,6 +87,7 @@ export class Stack {
       controlPlane: sortByHostname(nodes.filter(isControlPlane)).map(refOf),
       nodeTimeoutSeconds,
       drainTimeoutSeconds: this.drainTimeoutSeconds,
+      storageTimeoutSeconds: this.storageTimeoutSeconds,
       minReadySeconds: this.minReadySeconds,
       allow,
       backupDir: "backups",

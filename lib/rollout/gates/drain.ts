@@ -32,7 +32,7 @@ import { anyApiServer, getNode, listNodes, listPodsOn, withApi } from "../observ
 import { findDrainBlockers } from "../observe/storage/checks.ts";
 import type { DrainBlocker } from "../observe/storage/system.ts";
 import { StopError, TimeoutError } from "../stop/error.ts";
-import type { Stop } from "../stop/stop.ts";
+import { type Stop, withSteps } from "../stop/stop.ts";
 import { assertAnnotationsIntact } from "./annotations.ts";
 import {
   type DrainPlan,
@@ -243,13 +243,13 @@ async function explainFailedDrain(
 ): Promise<Stop> {
   const stop = obstaclesBlockDrain(cordoned.node, obstacles, context.overrides.allow);
   const waits = (await orUnknown(describeWaits(api, cordoned, obstacles))) ?? [];
-  return {
-    ...stop,
-    facts: [...(stop.facts ?? []), ...waits, ...failure],
-    // With no known obstacle, a pod is slow to end, or a Kubernetes operator has yet to relax its
-    // PodDisruptionBudget.
-    mayClear: stop.mayClear || obstacles.length === 0,
-  };
+  // With no known obstacle, a pod is slow to end, or a Kubernetes operator has yet to relax its
+  // PodDisruptionBudget.
+  const mayClear = stop.mayClear || obstacles.length === 0;
+  return withSteps(
+    { ...stop, facts: [...(stop.facts ?? []), ...waits, ...failure], mayClear },
+    mayClear ? [{ action: "wait", limit: "phoebe:drainTimeout" }] : [],
+  );
 }
 
 /** Describes what a drain waits for: unready pods under the same budgets, and terminating pods. */

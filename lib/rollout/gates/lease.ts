@@ -111,7 +111,7 @@ function trackExpiry({ clock }: Context): (lease: Lease | undefined) => boolean 
  * @throws {TimeoutError} If another run keeps the lease, or the API does not answer.
  */
 export async function acquireLease(context: Context, workingOn: string): Promise<void> {
-  const { cluster, overrides } = context;
+  const { cluster } = context;
   const hasExpired = trackExpiry(context);
 
   /** Tries to take the lease. Returns undefined on success, and otherwise the current holder. */
@@ -127,7 +127,7 @@ export async function acquireLease(context: Context, workingOn: string): Promise
   // The longest that another run should need for one node.
   const timeoutSeconds =
     durationSeconds +
-    overrides.storageTimeoutSeconds +
+    cluster.storageTimeoutSeconds +
     timeoutSecondsOf(cluster.healthChecks ?? []) +
     cluster.drainTimeoutSeconds +
     4 * cluster.nodeTimeoutSeconds;

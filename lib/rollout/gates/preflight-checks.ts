@@ -128,12 +128,11 @@ async function findStorageStops(
   context: ReadContext,
   api: KubernetesClient,
 ): Promise<ExpectedStop[]> {
-  const { allow, storageTimeoutSeconds } = context.overrides;
   return awaitedIn(await readStorage(context, api)).map((problem) => {
     const name = nameOfFault(problem);
-    const steps = allowLastingOrForRun(name, allow);
+    const steps = allowLastingOrForRun(name, context.overrides.allow);
     return {
-      ...asAwaited(problem, storageTimeoutSeconds),
+      ...asAwaited(problem, context.cluster.storageTimeoutSeconds),
       stop: { code: "storage-degraded", facts: [problem.message], steps },
       name,
       mayBeRecovering: problem.mayBeRecovering,

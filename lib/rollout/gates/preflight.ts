@@ -27,7 +27,7 @@ const maxFailedReads = 3;
  */
 export async function assertNoStops(context: ReadContext, scope: PreflightScope): Promise<void> {
   const trendsOf = trendTracker();
-  const deadline = context.clock.now() + 2 * context.overrides.storageTimeoutSeconds;
+  const deadline = context.clock.now() + 2 * context.cluster.storageTimeoutSeconds;
   let failedReads = 0;
   const findStalled = async () => {
     const read = anyApiServer(context).then((api) => runPreflightChecks(context, api, scope));

@@ -85,8 +85,8 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
  *
  * @param healthy - The last report, if it showed no problem that counts.
  */
-function secondsUntilNextCheck({ overrides }: ReadContext, healthy: StorageReport | undefined) {
-  const timeout = overrides.storageTimeoutSeconds;
+function secondsUntilNextCheck({ cluster }: ReadContext, healthy: StorageReport | undefined) {
+  const timeout = cluster.storageTimeoutSeconds;
   const interval = Math.min(60, timeout / 60);
   if (!healthy) return Math.min(interval, problemSeconds);
   return Math.max(interval, secondsToRuleOutRecovery(healthy, timeout));
@@ -110,8 +110,8 @@ const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
 
 /** Returns a function that logs the current problems, and throws when it is time to give up. */
 function trackProgress(context: ReadContext, node: NodeRef) {
-  const { clock, log, logWait = log, report, overrides } = context;
-  const limit = overrides.storageTimeoutSeconds;
+  const { clock, log, logWait = log, report, cluster } = context;
+  const limit = cluster.storageTimeoutSeconds;
   const start = clock.now();
   const trendsOf = trendTracker();
   let logged = { summary: "", at: start };

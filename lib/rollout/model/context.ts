@@ -42,7 +42,6 @@ interface ProcessIdentity {
 export interface Overrides {
   /** The names in `PHOEBE_ALLOW`. `allowedIn` adds those of the stack file. */
   readonly allow: readonly string[];
-  readonly storageTimeoutSeconds: number;
   /**
    * A CIDR that limits which hosts other than declared nodes are contacted, such as a new cluster
    * endpoint. It keeps a rehearsal from contacting the real cluster.

@@ -59,6 +59,7 @@ export interface ClusterSettings {
   readonly controlPlane: readonly NodeRef[];
   readonly nodeTimeoutSeconds: number;
   readonly drainTimeoutSeconds: number;
+  readonly storageTimeoutSeconds: number;
   readonly minReadySeconds: number;
   /** The entries of `phoebe:allow`, each of which overrides one safety check (config/allow.ts). */
   readonly allow: readonly string[];

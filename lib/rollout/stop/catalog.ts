@@ -50,7 +50,7 @@ export interface StopKind {
 const runAgain: NextStep = { action: "run-again" };
 const wait: NextStep = { action: "wait" };
 const waitForNode: NextStep = { action: "wait", limit: "phoebe:nodeTimeout" };
-const waitForStorage: NextStep = { action: "wait", limit: "PHOEBE_STORAGE_TIMEOUT" };
+const waitForStorage: NextStep = { action: "wait", limit: "phoebe:storageTimeout" };
 const fixEdit: NextStep = { action: "fix-edit" };
 const fixConfig: NextStep = { action: "fix-config" };
 const restore: NextStep = { action: "restore" };

@@ -320,10 +320,17 @@ describe("the run token", () => {
     onTestFinished(() => register());
     const before = stdinOf("c1-apply");
     const healthChecks = [{ apiVersion: "v1", kind: "Node", expr: "true" }];
-    await registerCluster({ ...stack, drainTimeout: 7, healthChecks } as OpenedStack, {});
+    await registerCluster(
+      { ...stack, drainTimeout: 7, storageTimeout: 8, healthChecks } as OpenedStack,
+      {},
+    );
     expect(stdinOf("c1-apply")).toEqual(before);
     const { RUN_SETTINGS } = JSON.parse(registrationOf("c1-apply").unmaskedInputs).environment;
-    expect(JSON.parse(RUN_SETTINGS.value)).toMatchObject({ drainTimeoutSeconds: 7, healthChecks });
+    expect(JSON.parse(RUN_SETTINGS.value)).toMatchObject({
+      drainTimeoutSeconds: 7,
+      storageTimeoutSeconds: 8,
+      healthChecks,
+    });
   });
 
   test("runs only a drifted node's step, and again for the same drift", async () => {

@@ -87,8 +87,8 @@ describe("a step of the rollout", () => {
   });
 
   test("hides the secrets that it was given", async () => {
-    const { finish } = start(waiting, { env: { PHOEBE_NODE_TIMEOUT: "from-the-vault" } });
-    expect((await finish()).stderr).toContain('seconds, not "(redacted)"');
+    const { finish } = start(waiting, { env: { PHOEBE_ALLOW: "from-the-vault" } });
+    expect((await finish()).stderr).toContain("PHOEBE_ALLOW: (redacted) is not a name");
   });
 
   test("exits on SIGINT", async () => {

@@ -9,6 +9,7 @@ export const cluster: ClusterSettings = {
   controlPlane: [{ hostname: "c1", address: "127.77.0.9", role: "controlplane" }],
   nodeTimeoutSeconds: 60,
   drainTimeoutSeconds: 60,
+  storageTimeoutSeconds: 60,
   minReadySeconds: 30,
   allow: [],
   backupDir: "backups",

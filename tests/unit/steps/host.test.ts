@@ -22,24 +22,15 @@ describe("the environment", () => {
     expect(readOverrides({})).toMatchObject({ allow: [] });
   });
 
-  test("sets the allowed names and the timeouts", () => {
-    const env = {
-      PHOEBE_ALLOW: "drift/c1, skip/drain/w1@3f2a9c",
-      PHOEBE_STORAGE_TIMEOUT: "9",
-      PHOEBE_NODE_TIMEOUT: "5",
-    };
+  test("sets the allowed names", () => {
+    const env = { PHOEBE_ALLOW: "drift/c1, skip/drain/w1@3f2a9c" };
     expect(connect(cluster, { talos: credentials, env })).toMatchObject({
-      cluster: { nodeTimeoutSeconds: 5 },
-      overrides: { allow: ["drift/c1", "skip/drain/w1@3f2a9c"], storageTimeoutSeconds: 9 },
+      overrides: { allow: ["drift/c1", "skip/drain/w1@3f2a9c"] },
     });
   });
 
-  test.each([
-    ["PHOEBE_ALLOW", "all"],
-    ["PHOEBE_STORAGE_TIMEOUT", "0"],
-    ["PHOEBE_STORAGE_TIMEOUT", "1h"],
-  ])("cannot set %s=%s", (name, value) => {
-    expect(() => readOverrides({ [name]: value })).toThrow(new RegExp(`${name}.*${value}`));
+  test("cannot allow everything", () => {
+    expect(() => readOverrides({ PHOEBE_ALLOW: "all" })).toThrow(/PHOEBE_ALLOW.*all/);
   });
 });
 

@@ -30,6 +30,7 @@ test.each([
     controlPlane: [{ hostname: "c1", address: "127.0.2.11", role: "controlplane" as const }],
     nodeTimeoutSeconds: 60,
     drainTimeoutSeconds: 60,
+    storageTimeoutSeconds: 60,
     minReadySeconds: 30,
     allow: [],
     id: "0a1b2c3d",
