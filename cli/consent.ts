@@ -1,7 +1,9 @@
+/** The confirmation prompt of commands that erase data. */
+import { text } from "@clack/prompts";
 import type { AskConsent, WipePlan } from "../lib/operations/wipe.ts";
 import { consentNameOf, detailsOf } from "../lib/rollout/observe/data/loss.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { confirmWipe, formatNodes } from "./confirm.ts";
+import { answerTo, canPrompt } from "./prompt.ts";
 
 /** The options of the commands that erase data. */
 export interface WipeOptions {
@@ -12,8 +14,11 @@ export interface WipeOptions {
 }
 
 /**
- * Returns the callback with which an operation asks the user before it erases data. If the
- * operation reports `identityWarnings`, `--yes` is refused and the user must confirm on a terminal.
+ * Returns the callback with which an operation asks the user before it erases data. The
+ * callback describes the wipe, then asks for the cluster's name, and throws unless it is confirmed.
+ *
+ * `--yes` skips the question, but not the description. If the operation reports `identityWarnings`,
+ * `--yes` is refused and the user must confirm on a terminal.
  */
 export function promptForConsent(
   clusterName: string,
@@ -27,20 +32,31 @@ export function promptForConsent(
       throw new UserError([...identityWarnings, advice].join("\n"));
     }
     const warningLines = [...warnings, ...identityWarnings].map((text) => `Warning: ${text}`);
-    const consequence = [...describeLosses(plan), ...consequences, ...warningLines].join("\n");
-    return confirmWipe({ clusterName, consequence, nodes: describeNodes(plan) }, options);
+    const lines = [...describeWipe(clusterName, plan), ...consequences, ...warningLines];
+    process.stderr.write(`${lines.join("\n")}\n`);
+    if (options.yes) return;
+    if (!canPrompt())
+      throw new UserError("Nothing was changed. To confirm without a terminal, add --yes.");
+
+    const message = `Type the cluster's name (${clusterName}) to continue`;
+    if ((await answerTo(() => text({ message, output: process.stderr }))) !== clusterName)
+      throw new UserError("That is not the cluster's name. Nothing was changed.");
   };
 }
 
 /** Prints what `--dry-run` shows: the disks and the data that the prompt would list. */
 export function printWipePlan(clusterName: string, plan: WipePlan): undefined {
-  console.log(
-    [...formatNodes(clusterName, describeNodes(plan)), ...describeLosses(plan)].join("\n"),
-  );
+  console.log(describeWipe(clusterName, plan).join("\n"));
 }
 
-const describeNodes = ({ nodes }: WipePlan) =>
-  nodes.map((node) => ({ ...node, disks: describeDisks(node) }));
+/** Returns the lines that name the cluster, its nodes, their disks and the data that is lost. */
+function describeWipe(clusterName: string, plan: WipePlan): string[] {
+  const nodes = plan.nodes.flatMap((node) => [
+    node.address ? `  ${node.hostname} (${node.address})` : `  ${node.hostname}`,
+    ...describeDisks(node).map((disk) => `    ${disk}`),
+  ]);
+  return [`Cluster ${clusterName}:`, ...nodes, ...describeLosses(plan)];
+}
 
 function describeLosses({ nodes, losses }: WipePlan): string[] {
   if (losses.length > 0) {

@@ -1,11 +1,9 @@
 /** Gets each answer from an option, a prompt or a default. */
-import { isCancel, multiselect, select, text } from "@clack/prompts";
+import { multiselect, select, text } from "@clack/prompts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
-import { whilePrompting } from "../../lib/util/output.ts";
 import { escapeControls } from "../../lib/util/redact.ts";
-import { canPrompt } from "../confirm.ts";
-import { CancelledError } from "../run-command.ts";
+import { answerTo, canPrompt } from "../prompt.ts";
 
 /** A question. Prompt answers use the syntax of its option, so that one parser checks both. */
 export interface Question<T> {
@@ -33,8 +31,7 @@ export class Interview {
   async ask<T>(question: Question<T>): Promise<T | undefined> {
     if (question.given === undefined && canPrompt()) {
       this.#errors.throwIfAny();
-      const answer = await whilePrompting<unknown>(() => prompt(question));
-      if (isCancel(answer)) throw new CancelledError("Cancelled. Nothing was written.");
+      const answer = await answerTo(() => prompt(question));
       return question.parse([answer].flat().join(",").trim());
     }
     return this.#errors.collect(() => {

@@ -1,5 +1,4 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { confirmWipe } from "../../../cli/confirm.ts";
 import { promptForConsent } from "../../../cli/consent.ts";
 import { askQuestions } from "../../../cli/init/questions.ts";
 import { CancelledError } from "../../../cli/run-command.ts";
@@ -23,13 +22,17 @@ function fakeStreams({ isTTY }: { isTTY: boolean }) {
 afterEach(() => vi.restoreAllMocks());
 
 describe("confirming a wipe", () => {
-  const nodes = [{ hostname: "c1", address: "192.0.2.1", disks: ["/dev/sda"] }];
-  const wipe = { clusterName: "home", consequence: "All data is erased.", nodes };
+  const partitions = [{ label: "STATE", device: "/dev/sda3" }];
+  const nodes = [{ hostname: "c1", address: "192.0.2.1", role: "worker", partitions } as const];
+  const confirmWipe = (options: { yes?: boolean }) =>
+    promptForConsent("home", ["All data is erased."], options)({ nodes, losses: [], warnings: [] });
 
   test("names the cluster, nodes and disks even with --yes", async () => {
     const write = fakeStreams({ isTTY: false });
-    await confirmWipe(wipe, { yes: true });
-    expect(write.mock.calls.join()).toMatch(/home.*c1 \(192.0.2.1\).*\/dev\/sda.*erased/s);
+    await confirmWipe({ yes: true });
+    expect(write.mock.calls.join()).toMatch(
+      /home.*c1 \(192.0.2.1\).*\/dev\/sda.*All data is erased/s,
+    );
   });
 
   test("refuses --yes if a machine's identity is in doubt", async () => {
@@ -71,20 +74,20 @@ describe("confirming a wipe", () => {
   test.each(["stdin", "stderr"] as const)("does not ask if %s is redirected", async (stream) => {
     fakeStreams({ isTTY: true });
     Object.assign(process[stream], { isTTY: false });
-    await expect(confirmWipe(wipe, {})).rejects.toThrow("--yes");
+    await expect(confirmWipe({})).rejects.toThrow("--yes");
   });
 
   test("needs --yes without a terminal", async () => {
     fakeStreams({ isTTY: false });
-    await expect(confirmWipe(wipe, {})).rejects.toThrow("--yes");
+    await expect(confirmWipe({})).rejects.toThrow("--yes");
   });
 
   test("accepts only the cluster's name on a terminal", async () => {
     fakeStreams({ isTTY: true });
     text.mockResolvedValueOnce("yes").mockResolvedValueOnce(Symbol()).mockResolvedValueOnce("home");
-    await expect(confirmWipe(wipe, {})).rejects.toThrow("Nothing was changed");
-    await expect(confirmWipe(wipe, {})).rejects.toThrow(CancelledError);
-    await confirmWipe(wipe, {});
+    await expect(confirmWipe({})).rejects.toThrow("Nothing was changed");
+    await expect(confirmWipe({})).rejects.toThrow(CancelledError);
+    await confirmWipe({});
   });
 });
 

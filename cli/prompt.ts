@@ -1,0 +1,18 @@
+/** What all questions on a terminal have in common. */
+import { isCancel } from "@clack/prompts";
+import { whilePrompting } from "../lib/util/output.ts";
+import { CancelledError } from "./run-command.ts";
+
+/** Whether the user can see and answer a prompt. Prompts are written to standard error. */
+export const canPrompt = (): boolean => Boolean(process.stdin.isTTY && process.stderr.isTTY);
+
+/**
+ * Shows a prompt, and returns the answer.
+ *
+ * @throws {CancelledError} If the user presses Ctrl-C.
+ */
+export async function answerTo(prompt: () => Promise<unknown>): Promise<unknown> {
+  const answer = await whilePrompting(prompt);
+  if (isCancel(answer)) throw new CancelledError("Cancelled. Nothing was changed.");
+  return answer;
+}
