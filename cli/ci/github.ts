@@ -124,7 +124,7 @@ export async function downloadPlan(
         );
       }
       const response = await request(repository, "GET", `actions/artifacts/${artifact.id}/zip`);
-      const plan = readFromZip(Buffer.from(await response.arrayBuffer()), "plan.json");
+      const plan = await readFromZip(Buffer.from(await response.arrayBuffer()), "plan.json");
       if (plan) return plan;
     }
   }

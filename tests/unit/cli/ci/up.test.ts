@@ -105,20 +105,28 @@ describe("the report of ci up", () => {
   });
 });
 
-/** Builds a ZIP archive as GitHub does: as a stream, so only the central directory has sizes. */
-function zipOf(files: Record<string, string>): Buffer {
+/**
+ * Builds a ZIP archive as GitHub does: as a stream, so only the central directory has sizes.
+ *
+ * @param declaredSize - The size that the archive claims for each file, instead of the true size.
+ */
+function zipOf(files: Record<string, string>, declaredSize?: number): Buffer {
   let [content, directory] = [Buffer.alloc(0), Buffer.alloc(0)];
   for (const [name, data] of Object.entries(files)) {
     const [header, entry, packed] = [Buffer.alloc(30), Buffer.alloc(46), deflateRawSync(data)];
+    header.write("PK\x03\x04");
     header.writeUInt16LE(name.length, 26);
+    entry.write("PK\x01\x02");
     entry.writeUInt16LE(8, 10);
     entry.writeUInt32LE(packed.length, 20);
+    entry.writeUInt32LE(declaredSize ?? Buffer.byteLength(data), 24);
     entry.writeUInt16LE(name.length, 28);
     entry.writeUInt32LE(content.length, 42);
     content = Buffer.concat([content, header, Buffer.from(name), packed]);
     directory = Buffer.concat([directory, entry, Buffer.from(name)]);
   }
   const end = Buffer.concat([Buffer.from("PK\x05\x06"), Buffer.alloc(18)]);
+  end.writeUInt16LE(Object.keys(files).length, 10);
   end.writeUInt32LE(content.length, 16);
   return Buffer.concat([content, directory, end]);
 }
@@ -127,8 +135,9 @@ test.each([
   ["is no archive", Buffer.from("<html>")],
   ["is cut off", zipOf({ "plan.json": "{}" }).subarray(0, -10)],
   ["expands without bounds", zipOf({ "plan.json": " ".repeat(2 ** 25 + 1) })],
-])("an artifact that %s does not count as one without a plan", (_, zip) => {
-  expect(() => readFromZip(zip, "plan.json")).toThrow("Cannot read plan.json");
+  ["understates a file's size", zipOf({ "plan.json": " ".repeat(2 ** 25 + 1) }, 2)],
+])("an artifact that %s does not count as one without a plan", async (_, zip) => {
+  await expect(readFromZip(zip, "plan.json")).rejects.toThrow("Cannot read plan.json");
 });
 
 /**
