@@ -1,18 +1,19 @@
 /** The options and help of `phoebe kubeconfig` and `phoebe talosconfig`. */
 import { InvalidArgumentError, Option } from "commander";
+import { parseDuration } from "../../lib/util/duration.ts";
 import type { PhoebeCommand } from "../command.ts";
 
 /** @see https://github.com/siderolabs/talos/blob/main/pkg/machinery/role/role.go */
 const talosRoles = ["os:admin", "os:operator", "os:reader", "os:etcd:backup"];
 
-const msPerUnit: Record<string, number> = { m: 60_000, h: 3_600_000, d: 86_400_000 };
 const defaultTtl = "12h";
 
 /** Parses a duration such as `12h` into milliseconds. */
 function parseTtl(text: string): number {
-  const [, count, unit = ""] = /^([1-9]\d{0,5})([mhd])$/.exec(text) ?? [];
-  if (!count) throw new InvalidArgumentError("Expected a duration such as 30m, 12h or 90d.");
-  return Number(count) * (msPerUnit[unit] as number);
+  const seconds = parseDuration(text) ?? 0;
+  if (seconds < 60 || seconds > 36_500 * 86_400)
+    throw new InvalidArgumentError("Expected a duration from 1m to 36500d, such as 12h or 90d.");
+  return seconds * 1000;
 }
 
 function defineCommand(program: PhoebeCommand, name: string, usualFile: string): PhoebeCommand {

@@ -8,7 +8,6 @@ import pMap from "p-map";
 import type { KubernetesClient } from "../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode, Metadata, Pod } from "../../lib/clients/kubernetes/types.ts";
 import { shortName } from "../../lib/config/machines/patch-checks.ts";
-import { hostnamePattern } from "../../lib/config/schema.ts";
 import { virtualIpsIn } from "../../lib/machine-config/network.ts";
 import { roleIn } from "../../lib/machine-config/parse.ts";
 import { mayBeCni } from "../../lib/releases/rebuild/workloads.ts";
@@ -22,6 +21,7 @@ import { tupprAdvice } from "../../lib/setup/tuppr.ts";
 import { normalizeAddress } from "../../lib/util/address.ts";
 import { ErrorCollector, type Problem } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { dnsLabel } from "../../lib/util/strings.ts";
 import { quoteIfUnusual } from "../../lib/util/yaml.ts";
 
 /** What a node reports about itself. */
@@ -277,7 +277,7 @@ async function findCni(kubernetes: KubernetesReader): Promise<RunningRelease | u
   const { name: chart, version } = content.chart.metadata;
   const [namespace, name] = [content.namespace, metadata.labels?.name ?? chart];
   // They become folder names.
-  if (!hostnamePattern.test(namespace) || !/^[a-z0-9][a-z0-9.-]*$/.test(name)) return undefined;
+  if (!dnsLabel.test(namespace) || !/^[a-z0-9][a-z0-9.-]*$/.test(name)) return undefined;
   return { namespace, name, chart, version, values: content.config ?? {} };
 }
 

@@ -6,7 +6,7 @@ import { argv } from "../../lib/clients/arguments.ts";
 import { httpFetch } from "../../lib/clients/net/http.ts";
 import { runProgram } from "../../lib/clients/process.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
-import { hostnamePattern, type Node } from "../../lib/config/schema.ts";
+import type { Node } from "../../lib/config/schema.ts";
 import { patchSecretsFile, privateValuesOf } from "../../lib/config/secrets/bundle.ts";
 import { readStackFile } from "../../lib/config/settings.ts";
 import { pathOf } from "../../lib/machine-config/lookup.ts";
@@ -26,6 +26,7 @@ import { findTupprFiles, proposeHealthChecks } from "../../lib/setup/tuppr.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { explainFailure, readArgument } from "../../lib/util/files.ts";
 import { docLink, projectRoot } from "../../lib/util/paths.ts";
+import { dnsLabel } from "../../lib/util/strings.ts";
 import { parseDocuments } from "../../lib/util/yaml.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { type Findings, readCluster } from "./cluster.ts";
@@ -63,7 +64,7 @@ export async function importCluster(sources: string[], options: Options): Promis
     : await readCluster(connectReader(options.talosconfig), sources, options);
   const source = await readConfigs(findings.configs);
   const name = options.stack ?? clusterNameOf(source);
-  if (!hostnamePattern.test(name))
+  if (!dnsLabel.test(name))
     throw new UserError("Name the stack with lowercase letters, digits and dashes: --stack <name>");
   const target = await inspectTarget(projectRoot, name, source.bundle.cluster.id);
 

@@ -1,6 +1,5 @@
 /** The decisions that `phoebe init` leaves to the user. */
 
-import { hostnamePattern } from "../../lib/config/schema.ts";
 import {
   type Disk,
   dataOn,
@@ -11,6 +10,7 @@ import {
 } from "../../lib/setup/new-stack.ts";
 import { normalizeAddress } from "../../lib/util/address.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { dnsLabel } from "../../lib/util/strings.ts";
 import { Interview, type Question } from "./ask.ts";
 import { formatDisk } from "./format.ts";
 import { addressesQuestion, vipQuestion } from "./network.ts";
@@ -122,7 +122,7 @@ function hostnamesQuestion(
     suggested: machines.map((_, index) => `${clusterName}-${index + 1}`).join(", "),
     parse(answer) {
       const hostnames = splitList(answer);
-      const invalid = hostnames.find((hostname) => !hostnamePattern.test(hostname));
+      const invalid = hostnames.find((hostname) => !dnsLabel.test(hostname));
       if (invalid !== undefined)
         throw new UserError(
           `Invalid hostname "${invalid}": use lower-case letters, digits and dashes.`,

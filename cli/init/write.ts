@@ -4,7 +4,6 @@ import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:f
 import { dirname, join } from "node:path";
 import { stringify } from "yaml";
 import { generateSecrets } from "../../lib/config/machines/generate.ts";
-import { hostnamePattern } from "../../lib/config/schema.ts";
 import { assertKeptOutOfGit } from "../../lib/config/secrets/plaintext-files.ts";
 import { appsForNewCluster } from "../../lib/setup/new-apps.ts";
 import {
@@ -18,6 +17,7 @@ import { UserError } from "../../lib/util/errors.ts";
 import { writeAtomically } from "../../lib/util/files.ts";
 import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
+import { dnsLabel } from "../../lib/util/strings.ts";
 
 const secretsFile = "talsecret.yaml";
 
@@ -27,7 +27,7 @@ const secretsFile = "talsecret.yaml";
  * @throws {UserError} If the name is invalid, or a stack of that name would overwrite files.
  */
 export function parseStackName(name: string): string {
-  if (!hostnamePattern.test(name))
+  if (!dnsLabel.test(name))
     throw new UserError(`Invalid stack name "${name}": use lower-case letters, digits and dashes.`);
   const existing = [`Pulumi.${name}.yaml`, `stacks/${name}`].find((path) =>
     existsSync(join(projectRoot, path)),

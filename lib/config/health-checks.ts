@@ -7,6 +7,8 @@
 import { z } from "zod";
 import { CelError, compilePredicate } from "../util/cel.ts";
 import { ConfigError, type Problem } from "../util/config-error.ts";
+import { durationPattern, parseDuration } from "../util/duration.ts";
+import { dnsLabel } from "../util/strings.ts";
 
 const matching = (pattern: RegExp, error: string) => z.string({ error }).regex(pattern, { error });
 const labelKey = () => matching(/^([a-z\d.-]+\/)?[\w.-]+$/, "expected the key of a label");
@@ -41,7 +43,7 @@ export const healthCheckSchema = z
       name: matching(/^\w[^/\s]*$/, "expected the name of an object")
         .optional()
         .describe("Checks only this object, which must exist. By default, all are checked."),
-      namespace: matching(/^[a-z\d][a-z\d-]*$/, "expected the name of a namespace")
+      namespace: matching(dnsLabel, "expected the name of a namespace")
         .optional()
         .describe("The objects' namespace. By default, all namespaces."),
       labelSelector: z
@@ -60,7 +62,7 @@ export const healthCheckSchema = z
       expr: matching(/\S/, "expected a CEL expression").describe(
         "A CEL expression that must be true for each object. It sees `object` and `status`.",
       ),
-      timeout: matching(/^(\d+[smh])+$/, "expected a duration such as 30m or 1h30m")
+      timeout: matching(durationPattern, "expected a duration such as 30m or 1h30m")
         .optional()
         .describe(
           "How long to wait, such as `30m`. All checks wait together, for the longest timeout " +
@@ -98,11 +100,6 @@ export async function assertChecksCompile(checks: readonly HealthCheck[]): Promi
 
 /** How many seconds to wait for all checks to pass together. It is 0 without checks. */
 export function timeoutSecondsOf(checks: readonly HealthCheck[]): number {
-  const units: Record<string, number> = { s: 1, m: 60, h: 3600 };
-  const secondsOf = ({ timeout = "" }: HealthCheck) =>
-    [...timeout.matchAll(/(\d+)(\w)/g)].reduce(
-      (sum, [, count, unit = ""]) => sum + Number(count) * (units[unit] ?? 0),
-      0,
-    );
+  const secondsOf = ({ timeout = "" }: HealthCheck) => parseDuration(timeout) ?? 0;
   return checks.length > 0 ? Math.max(600, ...checks.map(secondsOf)) : 0;
 }

@@ -7,6 +7,7 @@ import { isIP } from "node:net";
 import { z } from "zod";
 import { normalizeAddress } from "../util/address.ts";
 import { parseWith } from "../util/config-error.ts";
+import { dnsLabel } from "../util/strings.ts";
 import { minorPattern, versionPattern } from "../util/versions.ts";
 import { findNameProblem } from "./allow.ts";
 import { healthCheckSchema } from "./health-checks.ts";
@@ -15,13 +16,10 @@ import { pinSchema } from "./pin.ts";
 /** The Image Factory that Sidero Labs hosts. */
 export const officialFactory = "https://factory.talos.dev";
 
-/** A DNS label as defined in RFC 1123. */
-export const hostnamePattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
-
 const stringMatching = (pattern: RegExp, error: string) =>
   z.string({ error }).regex(pattern, { error });
 const hostname = () =>
-  stringMatching(hostnamePattern, "expected at most 63 lowercase letters, digits and dashes");
+  stringMatching(dnsLabel, "expected at most 63 lowercase letters, digits and dashes");
 const path = () =>
   stringMatching(
     /^(?!\/)(?!.*\.\.).+$/,

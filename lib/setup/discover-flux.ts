@@ -20,7 +20,7 @@ import { releaseKeyOf } from "../config/apps/types.ts";
 import { referencesIn } from "../config/secrets/references.ts";
 import { attempt, UserError } from "../util/errors.ts";
 import { isFolder } from "../util/reader.ts";
-import { mostCommon } from "../util/strings.ts";
+import { dnsLabel, mostCommon } from "../util/strings.ts";
 import { proposeCrdOverlay, proposeOverlay, proposeValuesFiles } from "./first-install-values.ts";
 import { findNeededObjects, type NeededObject } from "./flux-secrets.ts";
 import {
@@ -165,7 +165,7 @@ class Discovery {
     const namespaces = this.#objects
       .filter(({ kind, metadata }) => kind === "Secret" || isNeeded(kind, metadata.name))
       .flatMap(({ metadata }) => metadata.namespace || [])
-      .filter((name) => !declared.includes(name) && /^[a-z0-9-]+$/.test(name));
+      .filter((name) => !declared.includes(name) && dnsLabel.test(name));
     return {
       releases,
       flux: {

@@ -1,6 +1,9 @@
 /** String helpers that have no dependencies. */
 import { createHash } from "node:crypto";
 
+/** Matches a DNS label as defined in RFC 1123, such as a hostname or the name of a namespace. */
+export const dnsLabel = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
+
 /** Formats a count with a regular English noun, such as "1 node" or "3 nodes". */
 export const pluralize = (count: number, noun: string) =>
   `${count} ${noun}${count === 1 ? "" : "s"}`;

@@ -14,6 +14,7 @@ import { ConfigError, ErrorCollector, parseWith } from "../../util/config-error.
 import { UnreadableError } from "../../util/files.ts";
 import { docLink } from "../../util/paths.ts";
 import { exists, isFolder, readText } from "../../util/reader.ts";
+import { dnsLabel } from "../../util/strings.ts";
 import { deepMerge, isMapping, parseYaml } from "../../util/yaml.ts";
 import { referencesIn } from "../secrets/references.ts";
 import { manifestSecretWarnings } from "../secrets/warnings.ts";
@@ -351,7 +352,7 @@ class AppsReader {
  */
 const nameRules = {
   namespace: {
-    pattern: /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/,
+    pattern: dnsLabel,
     text: '63 lowercase letters, digits and "-"',
   },
   release: {

@@ -1,5 +1,5 @@
 /** Turns the sets of nodes that share settings into named groups. */
-import { hostnamePattern } from "../../config/schema.ts";
+import { dnsLabel } from "../../util/strings.ts";
 
 /** Hostnames by group name. A node's groups apply in this order. */
 export type Groups = ReadonlyMap<string, readonly string[]>;
@@ -44,7 +44,7 @@ function prefixOf(hostnames: readonly string[], all: readonly string[]): string 
   const matches = all.filter((hostname) => hostname.startsWith(prefix));
   const isExact =
     matches.length === hostnames.length && matches.every((each) => hostnames.includes(each));
-  return isExact && prefix.length > 1 && hostnamePattern.test(prefix) ? prefix : undefined;
+  return isExact && prefix.length > 1 && dnsLabel.test(prefix) ? prefix : undefined;
 }
 
 /** Returns the names of a node's groups. */

@@ -5,6 +5,7 @@
  */
 
 import { ConfigError, ErrorCollector } from "../../../util/config-error.ts";
+import { parseDuration } from "../../../util/duration.ts";
 import { sha256 } from "../../../util/strings.ts";
 import {
   fieldAt,
@@ -121,15 +122,6 @@ function readInstallOptions(
     skipWait: install("disableWait") === true,
     skipSchemaValidation: install("disableSchemaValidation") === true,
   };
-  const timeout = toSeconds(String(install("timeout") ?? read("spec.timeout") ?? ""));
+  const timeout = parseDuration(String(install("timeout") ?? read("spec.timeout") ?? ""));
   return { options, timeout: timeout || undefined };
-}
-
-function toSeconds(duration: string): number {
-  const units: Record<string, number> = { h: 3600, m: 60, s: 1, ms: 0.001 };
-  const seconds = [...duration.matchAll(/([\d.]+)(ms|[hms])/g)].reduce(
-    (sum, [, count, unit = ""]) => sum + Number(count) * (units[unit] ?? 0),
-    0,
-  );
-  return Math.ceil(seconds);
 }

@@ -1,12 +1,11 @@
 /** Reads namespaces from a tree of Flux manifests that has one subfolder per namespace. */
 import { basename, join, relative } from "node:path";
 import { listFolder } from "../../../util/reader.ts";
+import { dnsLabel } from "../../../util/strings.ts";
 import { kindOf, objectNameOf, type SourceDocument, stringAt } from "../documents.ts";
 import { includedPaths, inNamespace } from "../kustomize.ts";
 import { findKustomization } from "../run-kustomize.ts";
 import type { Repository } from "./repository.ts";
-
-const namespaceName = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
 
 /** Returns the names of a folder's subfolders, except hidden ones. */
 export function listFolders(root: string, folder: string): string[] {
@@ -18,7 +17,7 @@ export function listFolders(root: string, folder: string): string[] {
 /** Returns a Namespace for each subfolder, with the labels and annotations of its manifest. */
 export function readNamespaceTree(repository: Repository, tree: string): SourceDocument[] {
   return listFolders(repository.projectRoot, tree)
-    .filter((name) => namespaceName.test(name))
+    .filter((name) => dnsLabel.test(name))
     .map((name) => readNamespace(repository, join(tree, name)));
 }
 
@@ -34,7 +33,7 @@ function readNamespace(repository: Repository, folder: string): SourceDocument {
   };
   // The manifest's name is often a placeholder such as "_" or "not-used", which kustomize replaces.
   const names = [stringAt(kustomization?.content, "namespace"), objectNameOf(manifest)];
-  const name = names.find((each) => each && each !== "not-used" && namespaceName.test(each));
+  const name = names.find((each) => each && each !== "not-used" && dnsLabel.test(each));
   return inNamespace(manifest, name ?? basename(folder));
 }
 
