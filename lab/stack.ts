@@ -69,9 +69,11 @@ export function deriveStack(folder: string, lab: Lab, original: Settings): Deriv
   const hasModel = (address: string) =>
     lab.machines.some((machine) => machine.address === toLoopback(address) && machine.hardware);
   const invented = declared.nodes.filter(({ address }) => !hasModel(address));
-  settings.allow = [
-    ...new Set([...declared.allow, ...invented.map(({ hostname }) => `machine/${hostname}`)]),
-  ];
+  const misfits = invented.flatMap(({ hostname }) => [
+    `machine/${hostname}`,
+    `node/${hostname}/virtual-ip`,
+  ]);
+  settings.allow = [...new Set([...declared.allow, ...misfits])];
 
   return {
     cluster: parseCluster(settings),

@@ -115,8 +115,10 @@ export const nameKinds: readonly NameKind[] = [
     example: "node/w1/nvidia.com/gpu",
     pattern: matching(`${word}(/${word})+${size}`),
     allows:
-      "One service, setting, device or condition of a node may fail. A disk, and what a node " +
-      "cannot work without, is only for one run",
+      "One service, setting, device or condition of a node may fail. With `virtual-ip`, that IP " +
+      "may move to a link that the node seems to lack. If all nodes do, the cluster's endpoint " +
+      "goes down. With `address`, the declared address may be in the pod or Service subnet. A " +
+      "disk, and what a node cannot work without, is only for one run",
     mayLast: /^node\/[^/]+\/(?![A-Z]|disk\/|(boot|cri|kubelet|etcd|kube-apiserver)$)/,
   },
   {
@@ -167,9 +169,8 @@ export const nameKinds: readonly NameKind[] = [
     pattern: matching(word),
     allows:
       "A machine is installed although it seems to lack a link, an address or the disk space " +
-      "that its config needs. If it does, it has to be reset. A running node's virtual IP moves " +
-      "to a link that it seems to lack. If all nodes do, the cluster's endpoint goes down",
-    ends: "When the node is installed, or has the link",
+      "that its config needs. If it does, it has to be reset",
+    ends: "When the node is installed",
     mayLast: true,
   },
   {

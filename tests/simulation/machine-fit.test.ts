@@ -301,9 +301,15 @@ describe("a running node's virtual IP", () => {
   test("is not moved to a link that the machines lack, unless that is allowed", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("virtualIpOnMissingLink");
-    expectStopped(await sim.up(), /link enp3s0.*It has eth0.*PHOEBE_ALLOW=machine\/c1/);
-    sim.stack.allow = ["machine/c1", "machine/c2", "machine/c3"];
+    expectStopped(await sim.up(), /link enp3s0.*It has eth0.*PHOEBE_ALLOW=node\/c1\/virtual-ip/);
+    sim.stack.allow = ["node/c1/virtual-ip", "node/c2/virtual-ip", "node/c3/virtual-ip"];
     expect(await findingsOf(sim)).toMatch(/^warned c1, c2, c3: .*link enp3s0/);
+  });
+
+  test("is not moved because of a name that is left from the installation", async () => {
+    const sim = await smallCluster({ stack: { allow: ["machine/c1"] } });
+    sim.stack.patch("virtualIpOnMissingLink", "c1");
+    expectStopped(await sim.up(), /link enp3s0/);
   });
 
   test.each<[string, Patch[], Patch[], RegExp]>([

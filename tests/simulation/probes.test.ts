@@ -19,8 +19,9 @@ test.each([
 ] as const)("the edit %s is rolled back on the first node", async (patch, cause) => {
   const sim = await smallCluster();
   const before = sim.cluster.machines.map(({ active }) => active);
-  sim.stack.patch(patch, ...(patch === "virtualIpOnMissingLink" ? ["c1"] : []));
-  const { error } = await sim.up({ allow: ["machine/c1"] });
+  const movesIp = patch === "virtualIpOnMissingLink";
+  sim.stack.patch(patch, ...(movesIp ? ["c1"] : []));
+  const { error } = await sim.up({ allow: movesIp ? ["node/c1/virtual-ip"] : [] });
   expect(error).toMatch(/c1 .* was rolled back/);
   expect(error).toMatch(cause);
   expect(sim.cluster.machines.map(({ active }) => active)).toEqual(before);
@@ -32,7 +33,7 @@ test.each([
 test("the last control plane node that can hold the virtual IP keeps it", async () => {
   const sim = await Simulation.running();
   sim.stack.patch("virtualIpOnMissingLink", "c1", "c2", "c3");
-  sim.stack.allow = ["machine/c1", "machine/c2", "machine/c3"];
+  sim.stack.allow = ["node/c1/virtual-ip", "node/c2/virtual-ip", "node/c3/virtual-ip"];
   expect((await sim.up()).error).toMatch(/c3 .* was rolled back.*endpoint/s);
 });
 

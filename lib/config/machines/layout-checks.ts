@@ -26,9 +26,10 @@ export function checkLayouts(
     const config = configs.get(path) ?? "";
     const subnet = findClusterSubnet(config, address);
     const hasOther = staticAddressesIn(config).some((other) => !findClusterSubnet(config, other));
-    if (subnet && !hasOther && !allow.includes(`machine/${path}`)) {
+    const name = `node/${path}/address`;
+    if (subnet && !hasOther && !allow.includes(name)) {
       const detail =
-        `${describeOverlap(address, subnet)}. If it has a second address, add machine/${path} ` +
+        `${describeOverlap(address, subnet)}. If it has a second address, add ${name} ` +
         "to phoebe:allow";
       errors.push({ path, detail });
     }

@@ -64,19 +64,18 @@ export function checkMachineFit(
     checkBoot(node, facts, disks),
     checkMemory(node, facts),
   ]);
-  return unlessAllowed(node, findings, inputs);
+  return unlessAllowed(`machine/${node.hostname}`, findings, inputs);
 }
 
 /**
- * Turns the refusals into warnings if the user allows `machine/<hostname>`. Otherwise adds to each
- * refusal how to allow it.
+ * Turns the refusals into warnings if the user allows `name`. Otherwise adds to each refusal how to
+ * allow it.
  */
 function unlessAllowed(
-  node: NodeSpec,
+  name: string,
   { refusals, warnings }: Required<Findings>,
   { allow, allowedForRun }: Pick<PlanInputs, "allow" | "allowedForRun">,
 ): Required<Findings> {
-  const name = `machine/${node.hostname}`;
   if (allow.includes(name)) return asWarnings({ refusals, warnings });
   const consent = `If you know that it will work, set ${allowSetting([name], allowedForRun)}`;
   return { refusals: refusals.map((message) => `${message}. ${consent}`), warnings };
@@ -127,7 +126,7 @@ export function checkEditedLinks(
   );
   return mayEditAddLinks(node, machine)
     ? asWarnings(findings)
-    : unlessAllowed(node, findings, inputs);
+    : unlessAllowed(`node/${node.hostname}/virtual-ip`, findings, inputs);
 }
 
 /**

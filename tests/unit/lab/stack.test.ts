@@ -45,7 +45,13 @@ describe("the lab's stack file", () => {
 
   test("does not compare a config with hardware that the lab has invented", () => {
     const { cluster } = derive({ allow: ["quorum/two-nodes"] });
-    expect(cluster.allow).toEqual(["quorum/two-nodes", "machine/c1", "machine/w1"]);
+    expect(cluster.allow).toEqual([
+      "quorum/two-nodes",
+      "machine/c1",
+      "node/c1/virtual-ip",
+      "machine/w1",
+      "node/w1/virtual-ip",
+    ]);
   });
 
   test("pins no real machine", () => {
