@@ -11,12 +11,14 @@ import { readClusterHealth } from "./observe/cluster-health.ts";
 import { readMembership } from "./observe/etcd.ts";
 import { addKubeProxy } from "./observe/kube-proxy.ts";
 import { mayHaveJoined, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
+import { readRemovedApiUses } from "./observe/removed-apis.ts";
 import { listDrivers } from "./observe/storage/drivers.ts";
 import { dependsOnDrivers } from "./plan/batch-size.ts";
 import { type Changes, planChanges } from "./plan/changes.ts";
 import { findEtcdMembers } from "./plan/etcd.ts";
 import type { Limits } from "./plan/limits.ts";
 import { preflightScopeOf } from "./plan/preflight.ts";
+import { apisRemovedBy } from "./plan/removed-apis.ts";
 import type { PlanSources, WorkFacts } from "./plan/sources.ts";
 
 /**
@@ -50,9 +52,9 @@ function snapshotStateOf(context: ReadContext): PlanSources["snapshot"] {
 }
 
 /**
- * Reads etcd's members, the storage drivers and, for a preview, the cluster's health and what would
- * stop the run. Skipped if there is no work. If a request fails, the plan makes the more cautious
- * assumption, or omits a warning.
+ * Reads etcd's members, the storage drivers, the clients of removed APIs and, for a preview, the
+ * cluster's health and what would stop the run. Skipped if there is no work. If a request fails,
+ * the plan makes the more cautious assumption, or omits a warning.
  */
 async function readWorkFacts(
   context: ReadContext,
@@ -69,14 +71,16 @@ async function readWorkFacts(
   const peers = declared.nodes.filter(({ paused }) => !paused);
   const members = findEtcdMembers(declared, observed, etcdMembers);
   const scope = looksAhead ? preflightScopeOf(sources, changes, members, "preview") : undefined;
-  const [drivers, health, preflightResult] = await Promise.all([
+  const [drivers, removedApiUses, health, preflightResult] = await Promise.all([
     dependsOnDrivers(sources, changes.actions) ? attempt(listDrivers(api)) : undefined,
+    readRemovedApiUses(api, apisRemovedBy(changes.kubernetesUpgrade)),
     looksAhead ? orUnknown(readClusterHealth(context, api, peers)) : undefined,
     scope && orUnknown(runPreflightChecks(context, api, scope)),
   ]);
   return {
     etcdMembers,
     drivers: drivers instanceof RetryableError ? { error: drivers.message } : drivers,
+    removedApiUses,
     health,
     preflightResult,
   };

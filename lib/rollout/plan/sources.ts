@@ -6,6 +6,7 @@ import type { Declared } from "../model/declared.ts";
 import type { PreflightResult } from "../model/plan.ts";
 import type { StepInput, StepRecord } from "../model/step.ts";
 import type { Observed } from "../observe/observe.ts";
+import type { RemovedApiUse } from "../observe/removed-apis.ts";
 import type { DriverUse } from "../observe/storage/drivers.ts";
 import type { Limits } from "./limits.ts";
 
@@ -34,6 +35,8 @@ export interface WorkFacts {
   readonly etcdMembers?: readonly EtcdMember[];
   /** The drivers of the PersistentVolumes, or why the volumes could not be listed. */
   readonly drivers?: readonly DriverUse[] | { readonly error: string };
+  /** Who uses each API that the run's Kubernetes upgrade removes. */
+  readonly removedApiUses?: readonly RemovedApiUse[];
   /** Only read for a preview. */
   readonly health?: ClusterHealth;
   /** Only read for a preview. */

@@ -84,6 +84,8 @@ export class Cluster {
   readonly tenant = new Tenant();
   /** By hostname, the fields of its status that a hostile kubelet keeps overwriting. */
   readonly kubeletLies = new Map<string, Json>();
+  /** The answers of Kubernetes's APIs that are off by default, by path. */
+  readonly optionalApis = new Map<string, Json>();
   kubeProxyVersion = "";
   readonly snapshots: {
     path: string;

@@ -201,6 +201,9 @@ export class FakeKubernetes implements KubernetesClient {
       if (!isDraining) this.#process.storageCheckedAt = scheduler.now;
       return { items: storage.list(plural) };
     }
+    const optional = this.#cluster.optionalApis.get(path);
+    if (optional) return optional;
+    if (group.endsWith(".k8s.io")) throw notFound;
     throw new Error(`The fake API server does not implement ${path}`);
   }
 
