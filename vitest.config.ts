@@ -8,7 +8,7 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 process.env.TMPDIR = realpathSync(tmpdir());
 
 /** The lab needs Linux, and so do the tests that run its parts. */
-const unsupportedTests = process.platform === "linux" ? [] : ["tests/integration/{lab,cli/lab}/**"];
+const unsupportedTests = process.platform === "linux" ? [] : ["tests/integration/lab/**"];
 
 /** Whether a file replaces modules or configures Pulumi's runtime, which would affect other files. */
 const needsIsolation = (file: string) =>

@@ -1,6 +1,5 @@
 /** The conventions that all subcommands share. */
 import { Command, InvalidArgumentError } from "commander";
-import { removeAbandonedRehearsal } from "../lab/rehearsal/workspace.ts";
 import { runCommand } from "./run-command.ts";
 
 /** The option that {@link PhoebeCommand.stackOption} adds. */
@@ -16,7 +15,7 @@ export class PhoebeCommand extends Command {
   /** Complete command lines, shown in `--help` and in the reference. */
   readonly examples: string[] = [];
   /** Commander's method that reports an unknown command. Its type declarations omit it. */
-  declare private unknownCommand: () => never;
+  declare protected unknownCommand: () => never;
 
   override createCommand(name?: string): PhoebeCommand {
     return new PhoebeCommand(name);
@@ -25,16 +24,6 @@ export class PhoebeCommand extends Command {
   override helpInformation(context?: { error: boolean }): string {
     const examples = this.examples.map((line) => `  ${line}\n`).join("");
     return `${super.helpInformation(context)}\nExamples:\n${examples}`;
-  }
-
-  /** Adds the subcommand that runs when none is named. A mistyped one still gets a suggestion. */
-  defaultCommand(name: string): PhoebeCommand {
-    const fallback = this.command(name, { isDefault: true });
-    this.hook("preSubcommand", (_, subcommand) => {
-      const [word = name] = this.args;
-      if (subcommand === fallback && word !== name && !word.startsWith("-")) this.unknownCommand();
-    });
-    return fallback;
   }
 
   /** Adds advice to the error for commands that users expect, but that do not exist. */
@@ -82,7 +71,6 @@ export class PhoebeCommand extends Command {
   runs(load: () => Promise<Implementation>): this {
     return this.action(() =>
       runCommand(async () => {
-        await removeAbandonedRehearsal();
         const implementation = await load();
         return implementation(...([...this.processedArgs, this.optsWithGlobals()] as never[]));
       }),

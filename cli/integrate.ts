@@ -1,19 +1,18 @@
 /**
- * `phoebe integrate`. The templates are the workflows and Renovate rules of phoebe's repository.
+ * `phoebe integrate`. The workflows' templates are the workflows of phoebe's repository.
  * There is then only one copy to test.
  */
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { type Document, parseDocument } from "yaml";
-import { helmCli, pulumi, talosctl } from "../lab/tools.ts";
-import { readStackFile, stackFiles } from "../lib/config/settings.ts";
+import { stackFiles } from "../lib/config/settings.ts";
+import { defaultVersions } from "../lib/setup/tool-releases.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { writeAtomically } from "../lib/util/files.ts";
 import { locateInRepository } from "../lib/util/git.ts";
 import { docLink, packageRoot, projectRoot } from "../lib/util/paths.ts";
 import { readText } from "../lib/util/reader.ts";
 import { newestKubernetesVersion, newestTalosVersion } from "./ci/command.ts";
-import type { StackOptions } from "./command.ts";
 import type { Integration } from "./integrations.ts";
 
 interface GeneratedFile {
@@ -24,23 +23,18 @@ interface GeneratedFile {
   readonly nextStep?: string;
 }
 
-const generators: Record<Integration, (stack: string) => GeneratedFile | GeneratedFile[]> = {
+const generators: Record<Integration, () => GeneratedFile | GeneratedFile[]> = {
   github: generateWorkflows,
   renovate: generateRenovateRules,
   mise: generateMisePins,
 };
 
 /** Writes each tool's configuration, unless its file exists. */
-export async function integrate(
-  tools: readonly Integration[],
-  options: StackOptions,
-): Promise<void> {
-  const stack = options.stack ?? [...stackFiles(projectRoot).keys()][0];
-  if (!stack) throw new UserError("Create a stack first, with phoebe init or phoebe import.");
-  // Read the stack file only to check that the stack exists.
-  readStackFile(projectRoot, `Pulumi.${stack}.yaml`);
+export async function integrate(tools: readonly Integration[]): Promise<void> {
+  if (stackFiles(projectRoot).size === 0)
+    throw new UserError("Create a stack first, with phoebe init or phoebe import.");
 
-  for (const { path, text, nextStep } of tools.flatMap((tool) => generators[tool](stack))) {
+  for (const { path, text, nextStep } of tools.flatMap((tool) => generators[tool]())) {
     if (existsSync(path)) {
       console.log(`Kept ${relative("", path)}. Move it away to generate it again.`);
       continue;
@@ -52,7 +46,7 @@ export async function integrate(
 
 const readTemplate = (path: string) => readFileSync(join(packageRoot, path), "utf8");
 
-function generateWorkflows(stack: string): GeneratedFile[] {
+function generateWorkflows(): GeneratedFile[] {
   const { gitRoot, prefix } = locateInRepository(projectRoot);
   const name = ["phoebe", ...prefix.split("/").filter(Boolean)].join("-");
   const fileOf = (workflowName: string) => `.github/workflows/${workflowName}.yaml`;
@@ -65,7 +59,6 @@ function generateWorkflows(stack: string): GeneratedFile[] {
 
   const preview = parseDocument(readTemplate(fileOf("preview")));
   const upgrade = parseDocument(readTemplate(fileOf("upgrade")));
-  preview.setIn(["env", "STACK"], stack);
   upgrade.setIn(["env", "PREVIEW_WORKFLOW"], `${name}.yaml`);
   if (prefix) {
     const paths = [`${prefix}**`];
@@ -82,15 +75,7 @@ function generateWorkflows(stack: string): GeneratedFile[] {
  */
 function generateRenovateRules(): GeneratedFile {
   const { gitRoot, prefix } = locateInRepository(projectRoot);
-  const template = JSON.parse(readTemplate(".github/renovate.json"));
-  // Rules that start with "Lab:" update phoebe's own test tools.
-  const isForUsers = (rule: { description: string }) => !rule.description.startsWith("Lab:");
-  const rules = {
-    $schema: template.$schema,
-    customManagers: template.customManagers.filter(isForUsers),
-    packageRules: template.packageRules.filter(isForUsers),
-  };
-  const text = `${JSON.stringify(rules, undefined, 2)}\n`;
+  const text = readTemplate("cli/renovate.json");
 
   const [existing] = globSync(["{.,.github,.gitlab}/renovate.json*", ".renovaterc*"], {
     cwd: gitRoot,
@@ -105,10 +90,10 @@ function generateRenovateRules(): GeneratedFile {
 function generateMisePins(): GeneratedFile {
   const versions = {
     node: process.version,
-    pulumi: pulumi().version,
-    talosctl: talosctl(newestTalosVersion(projectRoot)).version,
+    pulumi: defaultVersions.pulumi,
+    talosctl: newestTalosVersion(projectRoot),
     kubectl: newestKubernetesVersion(),
-    helm: helmCli(4).version,
+    helm: defaultVersions.helm,
   };
   const pins = Object.entries(versions).map(([tool, version]) => `${tool} = "${version.slice(1)}"`);
   const lines = ["[tools]", ...pins, "", "[env]", '_.path = ["./node_modules/.bin"]', ""];

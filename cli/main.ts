@@ -1,9 +1,6 @@
 /** The entry point of the `phoebe` command. */
 import "../lib/util/check-nodejs.mjs";
 
-// `npx --offline` exports its option, which would break the `npm ci` of a rehearsal.
-if (process.env.npm_command === "exec") delete process.env.npm_config_offline;
-
 // A static import would be compiled before check-nodejs.mjs has enabled the compile cache.
 const { filterOutput } = await import("../lib/util/output.ts");
 const { createProgram } = await import("./program.ts");

@@ -8,7 +8,6 @@ import { defineCi, defineIntegrate, integrationsOption } from "./ci/definition.t
 import { collectPairs, PhoebeCommand } from "./command.ts";
 import { defineCredentials } from "./credentials/definition.ts";
 import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
-import { defineLab } from "./lab/definition.ts";
 
 const toApply = "To apply the stack file, run pulumi up. It shows the plan and asks first.";
 const toPreview = "To see what would change, run pulumi preview. To apply it, run pulumi up.";
@@ -47,8 +46,6 @@ export function createProgram(): PhoebeCommand {
   defineValidate(program);
   defineCheckRebuild(program);
   defineRender(program);
-  defineRehearse(program);
-  defineLab(program);
   defineCi(program);
 
   program.commandsGroup("Operate a cluster:");
@@ -212,24 +209,6 @@ function defineRender(program: PhoebeCommand): void {
     .example("phoebe render --stack home")
     .example("phoebe render --diff main")
     .runs(async () => (await import("./render.ts")).render);
-}
-
-function defineRehearse(program: PhoebeCommand): void {
-  program
-    .command("rehearse")
-    .summary("try a change on a simulated copy of the cluster")
-    .description(
-      "Applies the declared change to a simulated copy of the cluster on this computer, then " +
-        "removes the copy. The real cluster does not change.",
-    )
-    .stackOption()
-    .option("--from <commit>", "the commit, branch or tag that the cluster runs now", "HEAD")
-    .option("--snapshot <file>", "the etcd snapshot to start from (default: take one now)")
-    .option("--no-data", "start from an empty cluster, which needs no credentials")
-    .option("--set <key=value>", "override a stack setting in the copy (repeatable)", collectPairs)
-    .example("phoebe rehearse --stack home")
-    .example("phoebe rehearse --from main --no-data")
-    .runs(async () => (await import("./rehearse.ts")).rehearse);
 }
 
 function defineStatus(program: PhoebeCommand): void {

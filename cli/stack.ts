@@ -1,6 +1,5 @@
 /** Selects and loads the stack that a command works on. */
 import { relative, resolve } from "node:path";
-import { syncLabStackFile } from "../lab/shell.ts";
 import { argv } from "../lib/clients/arguments.ts";
 import { findTool, type ToolName } from "../lib/clients/tools.ts";
 import { checkTools, toolsToLoadStack } from "../lib/config/check-tools.ts";
@@ -36,7 +35,7 @@ export function namedOrAllStacks(name: string | undefined): StackRef[] {
  * @param tools - Other required tools. If Pulumi is missing, one error lists all missing tools.
  */
 export async function selectedStack(tools: readonly ToolName[] = []): Promise<string> {
-  const fromEnvironment = stackInEnvironment();
+  const fromEnvironment = process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK;
   if (fromEnvironment) return fromEnvironment;
 
   const names = namedOrAllStacks(undefined).map(({ name }) => name);
@@ -51,44 +50,26 @@ export async function selectedStack(tools: readonly ToolName[] = []): Promise<st
   }
 }
 
-/**
- * Like {@link selectedStack}, for a command that needs no credentials. It does not ask Pulumi, which
- * would log in to the backend that `Pulumi.yaml` names.
- *
- * @throws {UserError} If the project has several stacks, and no variable selects one.
- */
-export function selectedStackOffline(): string {
-  const names = namedOrAllStacks(stackInEnvironment()).map(({ name }) => name);
-  if (names.length > 1) throw new UserError(`Add --stack with one of: ${names.join(", ")}.`);
-  return names[0] as string;
-}
-
-const stackInEnvironment = () =>
-  process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK || undefined;
-
 async function requirePulumi(tools: readonly ToolName[]): Promise<void> {
   if (!findTool("pulumi")) await checkTools(["pulumi", "talosctl", ...tools]);
 }
 
 /**
- * Returns a stack's name and file. Like Pulumi, it honours `PULUMI_OPTION_CONFIG_FILE`, which
- * `phoebe lab env` sets to the lab's copy of the stack file.
+ * Returns a stack's name and file. Like Pulumi, it honours `PULUMI_OPTION_CONFIG_FILE`, so that a
+ * command works on the same cluster as `pulumi up` in this shell.
  */
 export function locateStack(name: string): StackRef {
   const { PULUMI_OPTION_STACK: selected, PULUMI_OPTION_CONFIG_FILE: file } = process.env;
   if (!file) return stackNamed(name);
-  // Refuse another stack: Pulumi would still read the lab's file, while that stack's own file may
-  // describe a real cluster.
+  // Refuse another stack: Pulumi would still read this file, while that stack's own file may
+  // describe another cluster.
   if (selected && stackNamed(selected).file !== stackNamed(name).file) {
     throw new UserError(
       `This shell uses the stack ${selected} (PULUMI_OPTION_CONFIG_FILE). ` +
         `To use ${name}, open another shell.`,
     );
   }
-
-  const path = resolve(projectRoot, file);
-  syncLabStackFile(path);
-  return { name, file: relative(projectRoot, path) };
+  return { name, file: relative(projectRoot, resolve(projectRoot, file)) };
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Simulates the CNI of a stack that leaves it to Flux, Argo CD or a manifest URL. `phoebe lab
- * start` does not, so that its machines behave like hardware.
+ * Simulates the CNI of a stack that leaves it to Flux, Argo CD or a manifest URL. The lab's
+ * `start` does not, so that its machines behave like hardware.
  */
 import { readApps } from "../lib/config/apps/read.ts";
 import type { Cluster } from "../lib/config/schema.ts";

@@ -9,12 +9,12 @@ import { didYouMean } from "../lib/util/config-error.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { writeAtomically } from "../lib/util/files.ts";
 import { assertNoCommittedLinkIn } from "../lib/util/git.ts";
-import { adviceWithoutStack, packageScript, projectRoot } from "../lib/util/paths.ts";
+import { adviceWithoutStack, packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
 import { lock } from "./lock.ts";
 import type { Lab } from "./stack.ts";
 import { toolCache } from "./tools.ts";
 
-/** The options of `phoebe lab`, as described in its help. */
+/** The options of the lab's commands, as described in its help. */
 export interface LabOptions {
   readonly stack?: string;
   readonly dir?: string;
@@ -23,6 +23,7 @@ export interface LabOptions {
   /** Models from `machines/machine/hardware.yaml` by hostname. */
   readonly hardware?: ReadonlyMap<string, string>;
   readonly snapshot?: string;
+  readonly standIns?: boolean;
 }
 
 const defaultFolder = join(projectRoot, ".lab");
@@ -46,7 +47,10 @@ export const labStackFile = (folder: string, stack: string) => join(folder, `Pul
 /** The command line of a lab subcommand, for messages. */
 export function labCommand(folder: string, subcommand: string): string {
   const option = folder === defaultFolder ? "" : ` --dir ${folder}`;
-  return `npx --offline phoebe lab ${subcommand}${option}`;
+  if (projectRoot !== packageRoot)
+    return `node ${packageScript("lab/main.ts")} ${subcommand}${option}`;
+  // The shell evaluates what `env` prints, so npm must add nothing to it.
+  return `npm run ${subcommand === "env" ? "--silent " : ""}lab -- ${subcommand}${option}`;
 }
 
 /**
@@ -87,10 +91,11 @@ export async function selectLab(folder: string, options: LabOptions): Promise<La
   return {
     stack,
     set: { ...(saved?.stack === stack ? saved.set : {}), ...Object.fromEntries(overrides) },
+    standIns: options.standIns ?? saved?.standIns ?? false,
     machines: saved?.machines ?? [],
     factory: saved?.factory ?? `127.0.0.1:${await findFreePort()}`,
     tools: toolCache,
-    build: [process.execPath, packageScript("cli/main.ts"), "lab", "build"],
+    build: [process.execPath, packageScript("lab/main.ts"), "build"],
   };
 }
 

@@ -3,11 +3,11 @@
  * from `lab/plugins`, or by a program from `lab/tools`.
  */
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
-import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { argv } from "../lib/clients/arguments.ts";
 import { ProgramError, runProgram } from "../lib/clients/process.ts";
 import { log, withStatus } from "./log.ts";
+import { requirePackage } from "./project.ts";
 import { writeScript } from "./shell.ts";
 
 /** The `pulumi` entry in an SDK's package.json. */
@@ -27,9 +27,8 @@ const isOfficial = (path: string) => existsSync(path) && statSync(path).size > 1
 
 /** The resource plugins whose official build is not in the `PULUMI_HOME` folder `home`. */
 export function missingPlugins(home: string): Plugin[] {
-  const require = createRequire(import.meta.url);
   return sdks
-    .map((sdk): Plugin => require(`${sdk}/package.json`).pulumi)
+    .map((sdk): Plugin => requirePackage(`${sdk}/package.json`).pulumi)
     .filter((plugin) => !isOfficial(executableOf(home, plugin)));
 }
 

@@ -1,12 +1,13 @@
 /** Fills the tool cache. */
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import pMap from "p-map";
+import { ChecksumError, downloadInto, NotPublishedError } from "../lib/clients/net/download.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { truncateToMinor } from "../lib/util/versions.ts";
-import { ChecksumError, downloadInto, isOnline, NotPublishedError } from "./download.ts";
 import { buildInto } from "./go.ts";
 import { lock } from "./lock.ts";
 import { log, withStatus } from "./log.ts";
+import { fromMirror, isOnline } from "./publishers.ts";
 import { folderOf, kubernetesVersions, type Tool, talosctl, toolCache } from "./tools.ts";
 
 /** More builds at once would compile the libraries that they share several times. */
@@ -38,14 +39,9 @@ export async function ensureTools(tools: readonly Tool[]): Promise<void> {
   }
 }
 
-/** Whether a download is worth trying. A file with a pinned checksum may be on a private server. */
-async function canDownload({ downloads: [first] }: Tool): Promise<boolean> {
-  return first !== undefined && ("sha256" in first || isOnline());
-}
-
 function download(tool: Tool): Promise<void> {
   const fill = async (folder: string) => {
-    for (const file of tool.downloads) await downloadInto(folder, file);
+    for (const file of tool.downloads) await downloadInto(folder, fromMirror(file));
   };
   return withStatus(`downloading ${tool.name}`, `downloaded ${tool.name}`, () =>
     install(tool, fill),
@@ -53,7 +49,7 @@ function download(tool: Tool): Promise<void> {
 }
 
 async function tryDownload(tool: Tool): Promise<void> {
-  if (!(await canDownload(tool))) return;
+  if (tool.downloads.length === 0 || !(await isOnline())) return;
   try {
     await download(tool);
   } catch (error) {

@@ -5,13 +5,14 @@ import { declaredTalosVersions } from "../lib/config/node-versions.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { packageScript, projectRoot } from "../lib/util/paths.ts";
-import { isOnline } from "./download.ts";
 import { installPlugins, missingPlugins } from "./install-plugins.ts";
 import { ensureTools, isMissing } from "./install-tools.ts";
 import { log } from "./log.ts";
-import { labVariables, pulumiHome } from "./pulumi.ts";
+import { isOnline } from "./publishers.ts";
+import { labVariables, pulumiHomeOf } from "./pulumi.ts";
 import { quote, writeScript } from "./shell.ts";
-import { ensureSimulator, packagedSimulator, simulatorPath } from "./simulator.ts";
+import { ensureSimulator, simulatorPath } from "./simulator.ts";
+import type { Lab } from "./stack.ts";
 import {
   etcd,
   goPlugin,
@@ -34,6 +35,7 @@ import {
  */
 export async function prepareTools(
   folder: string,
+  lab: Pick<Lab, "standIns">,
   cluster: Cluster,
   next = cluster,
 ): Promise<string[]> {
@@ -44,17 +46,22 @@ export async function prepareTools(
   const talosctl = talosctlFor([cluster, next].flatMap(declaredTalosVersions));
   const controlPlanes = [...new Set([kubernetesVersion, next.kubernetesVersion])].map(kubernetes);
   const tools = [pulumi(), talosctl, etcd(), helmCli(), ...controlPlanes];
+  const pulumiHome = pulumiHomeOf(lab);
   const plugins = missingPlugins(pulumiHome).map(({ name }) => name);
-  const online = (plugins.length > 0 || tools.some(isMissing)) && (await isOnline());
-  if (!online) tools.push(...toolsToReplace(plugins));
+  const wanted = lab.standIns ? [] : plugins;
+  const online = (wanted.length > 0 || tools.some(isMissing)) && (await isOnline());
+  const downloadsPlugins = online && !lab.standIns;
+  if (!downloadsPlugins) tools.push(...toolsToReplace(plugins));
 
-  announceSetup(tools.filter(isMissing), plugins, { online });
+  announceSetup(tools.filter(isMissing), wanted, { online });
   await ensureTools(tools);
   await ensureSimulator();
   linkCommands(join(folder, "commands"), talosctl, kubernetesVersion);
   process.env.PATH = labVariables(folder, "").PATH;
 
-  const replaced = await installPlugins(programOf(pulumi()), pulumiHome, { online });
+  const replaced = await installPlugins(programOf(pulumi()), pulumiHome, {
+    online: downloadsPlugins,
+  });
   await ensureTools(toolsToReplace(replaced));
   return replaced.filter((name) => name !== "kubernetes" || !buildsKubernetesPlugin());
 }
@@ -79,10 +86,9 @@ function announceSetup(
 ): void {
   const downloads = online ? plugins.map((name) => `Pulumi's ${name} plugin`) : [];
   const builds: string[] = [];
-  if (!existsSync(simulatorPath))
-    (packagedSimulator?.downloads.length ? downloads : builds).push("the machine simulator");
-  for (const { name, version, source } of tools)
-    (online || !source ? downloads : builds).push(`${name} ${version}`);
+  if (!existsSync(simulatorPath)) builds.push("the machine simulator");
+  for (const { name, version, source, downloads: files } of tools)
+    ((online && files.length > 0) || !source ? downloads : builds).push(`${name} ${version}`);
   for (const line of formatSetup(downloads, builds)) log(line);
 }
 
@@ -113,7 +119,6 @@ function linkCommands(commands: string, talosctl: Tool, kubernetesVersion: strin
     symlinkSync(target, join(commands, name));
   }
 
-  writeScript(join(commands, "phoebe"), [`exec node ${quote(packageScript("cli/main.ts"))} "$@"`]);
   const execIfNamed = (name: "command" | "kubernetes") =>
     `[ "$plugin" != ${name} ] || exec ${quote(programOf(goPlugin(name)))} "$@"`;
   writeScript(join(commands, "phoebe-lab-plugin"), [

@@ -8,13 +8,19 @@ import { argv } from "../lib/clients/arguments.ts";
 import { runProgram } from "../lib/clients/process.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
-import { labCommand, labStackFile } from "./folder.ts";
+import { labCommand, labStackFile, readLab } from "./folder.ts";
+import { phoebeOfProject } from "./project.ts";
 import { writeSecret } from "./secrets.ts";
 import { quote, syncScriptOf, writeScript } from "./shell.ts";
+import type { Lab } from "./stack.ts";
 import { programOf, pulumi, toolCache } from "./tools.ts";
 
-/** All labs share Pulumi's plugins. */
-export const pulumiHome = join(toolCache, "home");
+/**
+ * Returns the folder of Pulumi's plugins, which labs share. Labs with `--stand-ins` have their own,
+ * which never holds a downloaded plugin.
+ */
+export const pulumiHomeOf = (lab?: Pick<Lab, "standIns">) =>
+  join(toolCache, lab?.standIns ? "home-stand-ins" : "home");
 
 /** The variables that point phoebe, pulumi, kubectl and talosctl at a lab. */
 export function labVariables(folder: string, stack: string): Record<string, string> {
@@ -27,7 +33,7 @@ export function labVariables(folder: string, stack: string): Record<string, stri
     PATH: [...new Set(path)].join(":"),
     LAB_TOOLS: toolCache,
     PHOEBE_PROBE_SUBNET: "127.0.0.0/8",
-    PULUMI_HOME: pulumiHome,
+    PULUMI_HOME: pulumiHomeOf(readLab(folder)),
     PULUMI_LANGUAGE_NODEJS_RUN_PATH: packageScript("lab/run-program.ts"),
     // metadata=skip: a kill while Pulumi writes a metadata file could leave the state unreadable.
     PULUMI_BACKEND_URL: `file://${folder}/state?metadata=skip`,
@@ -50,7 +56,7 @@ export function processEnvironment(folder: string, stack: string): NodeJS.Proces
   return {
     ...Object.fromEntries(inherited),
     ...labVariables(folder, stack),
-    // Skip `phoebe lab sync`, which would wait forever for the lock that this command holds.
+    // Skip `npm run lab -- sync`, which would wait forever for the lock that this command holds.
     LAB_SYNCED: "1",
   };
 }
@@ -67,8 +73,9 @@ export function shellCommands(variables: Readonly<Record<string, string>>): stri
 }
 
 /**
- * Writes a script that updates the lab's copy of the stack file, and a `pulumi` wrapper that runs
- * it first. `pulumi config` edits the user's stack file instead of that copy.
+ * Writes a script that updates the lab's copy of the stack file, and wrappers of `pulumi` and
+ * `phoebe` that run that script before a command that uses the cluster. `pulumi config` edits the
+ * user's stack file instead of the copy.
  */
 export function writeShellWrappers(folder: string, stack: string, cluster: Cluster): void {
   writeSyncScript(folder, stack, cluster);
@@ -81,9 +88,18 @@ export function writeShellWrappers(folder: string, stack: string, cluster: Clust
     "esac",
     `exec ${quote(programOf(pulumi()))} "$@"`,
   ]);
+  writeScript(join(folder, "commands/phoebe"), [
+    `case "$PULUMI_OPTION_CONFIG_FILE" in ${quote(folder)}/*)`,
+    '  case "$1" in',
+    '  "" | -* | init | import | integrate | secrets | validate | render) ;;',
+    `  *) ${quote(syncScriptOf(folder))} || exit ;;`,
+    "  esac",
+    "esac",
+    `exec node ${quote(phoebeOfProject("command"))} "$@"`,
+  ]);
 }
 
-/** Writes a script that runs `phoebe lab sync` if the stack's files are newer than the lab's. */
+/** Writes a script that runs `npm run lab -- sync` if the stack's files are newer than the lab's. */
 function writeSyncScript(folder: string, stack: string, { patches, apps }: Cluster): void {
   const copy = quote(labStackFile(folder, stack));
   const sources = [
@@ -96,7 +112,7 @@ function writeSyncScript(folder: string, stack: string, { patches, apps }: Clust
     .flat()
     .map((path) => quote(resolve(projectRoot, path)));
   const hint = `To use ${stack} in this shell: eval "$(${labCommand(folder, "env")})"`;
-  const sync = [packageScript("cli/main.ts"), "lab", "sync", "--dir", folder, "--stack", stack];
+  const sync = [packageScript("lab/main.ts"), "sync", "--dir", folder, "--stack", stack];
   writeScript(syncScriptOf(folder), [
     '[ -z "$LAB_SYNCED" ] || exit 0',
     `if [ "$PULUMI_OPTION_CONFIG_FILE" != ${copy} ]; then`,

@@ -19,6 +19,8 @@ export interface Lab {
   stack: string;
   /** YAML values that override the stack's settings until the lab is stopped. */
   set: Record<string, string>;
+  /** Whether the stand-ins replace Pulumi's plugins even if those can be downloaded. */
+  readonly standIns: boolean;
   /** The simulated Image Factory's `host:port`. It is part of image names, so it never changes. */
   readonly factory: string;
   /** The folder of downloaded and built tools. */

@@ -1,11 +1,11 @@
 /** Starts, stops and resets a lab. Callers hold its lock (`withLabLock`). */
-import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { ResolvedSettings } from "../lib/config/resolve-settings.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import type { Settings } from "../lib/config/settings.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { writeAtomically } from "../lib/util/files.ts";
+import { ensurePrivateFolder, writeAtomically } from "../lib/util/files.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { packCharts } from "./chart-mirror.ts";
 import type { LabStack } from "./connect.ts";
@@ -13,6 +13,7 @@ import { callSimulator, isRunning, startMachines } from "./control.ts";
 import {
   type LabOptions,
   labCommand,
+  labFolder,
   labStackFile,
   readLab,
   selectLab,
@@ -31,7 +32,7 @@ import { deriveStack } from "./stack.ts";
 export interface StartedLab extends LabStack {
   /** The stack's settings in the lab, with loopback addresses. */
   readonly cluster: Cluster;
-  /** The Pulumi plugins that could not be downloaded, for which `lab/plugins` stands in. */
+  /** The Pulumi plugins for which `lab/plugins` stands in. */
   readonly standInPlugins: readonly string[];
   /** Present if it started from a snapshot. */
   readonly restored?: Restored;
@@ -65,10 +66,9 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   const snapshot = options.snapshot && resolve(options.snapshot);
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);
 
-  mkdirSync(folder, { recursive: true });
-  // The folder holds decrypted settings, and building the tools may have created it already.
-  chmodSync(folder, 0o700);
-  const standInPlugins = await prepareTools(folder, cluster, options.next);
+  // The folder holds decrypted settings. A user's project does not ignore `.lab` by itself.
+  for (const path of [labFolder({}), folder]) ensurePrivateFolder(path);
+  const standInPlugins = await prepareTools(folder, lab, cluster, options.next);
   await packCharts(cluster, declared.settings);
   const { snapshotStackSettings = declared.settings } = options;
   await ensureSecrets(folder, { project, stack, cluster, snapshot, snapshotStackSettings });
@@ -142,7 +142,15 @@ export async function stopLab(folder: string): Promise<boolean> {
 }
 
 /** Folders in `.lab` that a reset keeps, because they do not belong to the default lab. */
-const sharedFolders = ["bin", "tools", "tests", "charts", "rehearsal", "rehearsal-from"];
+const sharedFolders = [
+  ".gitignore",
+  "bin",
+  "tools",
+  "tests",
+  "charts",
+  "rehearsal",
+  "rehearsal-from",
+];
 
 /** Stops the lab and deletes its files, except for tools and other labs inside its folder. */
 export async function resetLab(folder: string): Promise<void> {

@@ -6,9 +6,16 @@ import { createHash } from "node:crypto";
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
+import type { Download } from "../lib/clients/net/download.ts";
+import {
+  arch,
+  gitHubDownload,
+  helmDownload,
+  kubernetesDownload,
+  talosctlDownload,
+} from "../lib/setup/tool-releases.ts";
 import { packageRoot, projectRoot, userCacheDir } from "../lib/util/paths.ts";
 import { minorOf, sortVersions } from "../lib/util/versions.ts";
-import type { Download } from "./download.ts";
 
 /**
  * Where tools are kept: in `LAB_TOOLS`, else in the project's `.lab/tools` if the user has created
@@ -20,12 +27,6 @@ export const toolCache = resolve(
     [join(projectRoot, ".lab/tools")].find(existsSync) ||
     join(userCacheDir(), "tools"),
 );
-
-/** This computer's architecture, as Go names it. */
-export const arch = process.arch === "x64" ? "amd64" : process.arch;
-
-/** This computer's operating system. The integration tests also get their tools on macOS. */
-const os = process.platform;
 
 /** How to build a tool with Go. */
 export interface GoSource {
@@ -60,11 +61,6 @@ function pinnedVersion(module: string, dependency: string): string {
   return new RegExp(`${dependency} (v\\S+)`).exec(text)?.[1] ?? "";
 }
 
-function gitHubDownloads(repository: string, version: string, file: string, checksums: string) {
-  const release = `https://github.com/${repository}/releases/download/${version}`;
-  return [{ url: `${release}/${file}`, checksumsUrl: `${release}/${checksums}` }];
-}
-
 /** The Pulumi CLI. Only the download includes the Node.js language host. */
 export function pulumi(): Tool {
   const module = "tools/pulumi";
@@ -74,7 +70,7 @@ export function pulumi(): Tool {
   return {
     name: "pulumi",
     version,
-    downloads: gitHubDownloads("pulumi/pulumi", version, archive, checksums),
+    downloads: [gitHubDownload("pulumi/pulumi", version, archive, checksums)],
     source: {
       module,
       packages: { pulumi: "github.com/pulumi/pulumi/pkg/v3/cmd/pulumi" },
@@ -92,12 +88,7 @@ export function talosctl(requested?: string): Tool {
   return {
     name: "talosctl",
     version,
-    downloads: gitHubDownloads(
-      "siderolabs/talos",
-      version,
-      `talosctl-${os}-${arch}`,
-      "sha256sum.txt",
-    ),
+    downloads: [talosctlDownload(version)],
     source: version === pinned ? { module, packages } : undefined,
   };
 }
@@ -124,7 +115,7 @@ export function etcd(): Tool {
   return {
     name: "etcd",
     version,
-    downloads: gitHubDownloads("etcd-io/etcd", version, archive, "SHA256SUMS"),
+    downloads: [gitHubDownload("etcd-io/etcd", version, archive, "SHA256SUMS")],
     source: {
       module,
       packages: { etcd: "go.etcd.io/etcd/server/v3", etcdutl: "go.etcd.io/etcd/etcdutl/v3" },
@@ -156,10 +147,7 @@ function kubernetesTool(tool: string, version: string, programs: readonly string
   return {
     name: tool,
     version,
-    downloads: programs.map((name) => {
-      const url = `https://dl.k8s.io/${version}/bin/${os}/${arch}/${name}`;
-      return { url, checksumsUrl: `${url}.sha256` };
-    }),
+    downloads: programs.map((name) => kubernetesDownload(name, version)),
     source: kubernetesVersions().includes(version) ? source : undefined,
   };
 }
@@ -210,24 +198,14 @@ export function helmCli(major: 3 | 4 = 3): Tool {
   const module = major === 3 ? "tools/helm" : "tools/helm-4";
   const helm = `helm.sh/helm/v${major}`;
   const version = pinnedVersion(module, helm);
-  const url = `https://get.helm.sh/helm-${version}-${os}-${arch}.tar.gz`;
   return {
     name: "helm-cli",
     version,
-    downloads: [{ url, checksumsUrl: `${url}.sha256sum` }],
+    downloads: [helmDownload(version)],
     source: {
       module,
       packages: { helm: `${helm}/cmd/helm` },
       variables: { [`${helm}/internal/version.version`]: version },
     },
   };
-}
-
-/** SOPS, for CI jobs that decrypt secrets. */
-export function sops(): Tool {
-  // renovate: depName=getsops/sops
-  const version = "v3.13.3";
-  const file = `sops-${version}.linux.${arch}`;
-  const downloads = gitHubDownloads("getsops/sops", version, file, `sops-${version}.checksums.txt`);
-  return { name: "sops", version, downloads };
 }

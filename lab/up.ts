@@ -28,7 +28,7 @@ export async function bringUp(folder: string, lab: StartedLab, signal: AbortSign
 
 async function runPulumiUp(
   folder: string,
-  { stack, cluster }: StartedLab,
+  { stack, cluster, standInPlugins }: StartedLab,
   signal: AbortSignal,
 ): Promise<void> {
   const progress = new BringUpProgress(
@@ -49,7 +49,7 @@ async function runPulumiUp(
 
   for (const warning of result.warnings) log(`Warning: ${warning}`);
   signal.throwIfAborted();
-  if (!result.succeeded) throw new UserError(formatFailure(folder, result));
+  if (!result.succeeded) throw new UserError(formatFailure(folder, result, standInPlugins));
 }
 
 /** Keeps a status line current on a terminal, or prints it every 30 seconds into a pipe. */
@@ -67,7 +67,17 @@ function showStatus(progress: BringUpProgress): () => void {
   };
 }
 
-function formatFailure(folder: string, { errors, printed, logFile }: EngineResult): string {
+/** Follows the failure of a lab that has downloaded the Talos plugin. */
+export const officialTalosPluginNote =
+  "This lab uses Pulumi's official Talos plugin, with which phoebe has not been tested.";
+
+/** Says why `pulumi up` has failed in a lab, and what to do. */
+export function formatFailure(
+  folder: string,
+  { errors, printed, logFile }: Pick<EngineResult, "errors" | "printed" | "logFile">,
+  standInPlugins: readonly string[],
+): string {
+  const retry = `reset, and then: ${labCommand(folder, "up --stand-ins")}`;
   return [
     ...errors,
     ...printed,
@@ -75,6 +85,9 @@ function formatFailure(folder: string, { errors, printed, logFile }: EngineResul
     `pulumi up failed. Its output is in ${relative(".", logFile)}.`,
     `To investigate in this shell: eval "$(${labCommand(folder, "env")})"`,
     `To start over: ${labCommand(folder, "reset")}`,
+    ...(standInPlugins.includes("talos")
+      ? []
+      : [officialTalosPluginNote, `To use the stand-ins, ${retry}`]),
   ].join("\n");
 }
 

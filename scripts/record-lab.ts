@@ -19,7 +19,7 @@ spec:
 `;
 
 const tmux = (...args: string[]) => execa("tmux", ["-L", "phoebe-recording", ...args]);
-const setFault = (kind: string) => execa("phoebe", ["lab", "fault", "lab-k-ctrl-01", kind]);
+const setFault = (kind: string) => execa("node", ["lab/main.ts", "fault", "lab-k-ctrl-01", kind]);
 
 /** Runs a command in a 100-column terminal. Returns it, and the output that the patterns match. */
 async function record(command: string, ...excerpts: RegExp[]): Promise<string[]> {

@@ -118,7 +118,7 @@ function exitIfSignaled(): void {
 async function prepareTools(stages: readonly Stage[]): Promise<void> {
   if (stages.some(({ tools }) => tools === "clients")) await ensureTools(clientTools);
   if (!stages.some(({ tools }) => tools === "lab")) return;
-  const isBuilt = await execute({ command: ["node", "cli/main.ts", "lab", "build", "--all"] });
+  const isBuilt = await execute({ command: ["node", "lab/main.ts", "build", "--all"] });
   exitIfSignaled();
   if (!isBuilt) process.exit(1);
 }

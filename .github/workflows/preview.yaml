@@ -11,7 +11,6 @@ concurrency:
   cancel-in-progress: true
 
 env:
-  STACK: lab
   BASE: ${{ github.event.pull_request.base.sha }}
 
 defaults:
@@ -22,7 +21,7 @@ jobs:
   # Needs no credentials. For forks, the results appear only in the run's summary.
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 15
     steps:
       - &checkout
         uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
@@ -32,9 +31,7 @@ jobs:
         with: { node-version: 24, package-manager-cache: false }
       - run: npm ci --ignore-scripts
       - run: npx --offline phoebe ci tools "$RUNNER_TEMP/tools" >> "$GITHUB_PATH"
-      - run: npx --offline phoebe ci check "$RUNNER_TEMP/results" --base "$BASE" --rehearse "$STACK"
-        env:
-          GITHUB_TOKEN: ${{ github.token }} # Pulumi downloads the Talos plugin from GitHub's API.
+      - run: npx --offline phoebe ci check "$RUNNER_TEMP/results" --base "$BASE"
       - run: npx --offline phoebe ci comment "$RUNNER_TEMP/results" >> "$GITHUB_STEP_SUMMARY"
         if: ${{ !cancelled() }}
       - &upload

@@ -1,5 +1,5 @@
-# Releases each new version in package.json once CI has passed, with the npm package and the lab's
-# machine simulator. This workflow has not run on GitHub yet.
+# Releases each new version in package.json once CI has passed, with the npm package.
+# This workflow has not run on GitHub yet.
 name: Release
 on:
   workflow_run:
@@ -26,26 +26,19 @@ jobs:
       # A release is built without caches, which other workflows can write.
       - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
         with: { node-version: 24, package-manager-cache: false }
-      - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
-        with: { go-version-file: lab/machines/go.mod, cache: false }
       - name: Check whether the version is new
         env:
           GITHUB_TOKEN: ${{ github.token }}
         run: |
           tag=v$(jq --raw-output .version package.json)
           gh release view "$tag" || echo "TAG=$tag" >> "$GITHUB_ENV"
-      - name: Build the simulator, then the package, which pins its checksums
+      - name: Build the package
         if: env.TAG
         run: |
-          export RELEASE_DIR=$RUNNER_TEMP/release
-          export RELEASE_URL=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$TAG
-          for arch in amd64 arm64; do
-            CGO_ENABLED=0 GOARCH=$arch go -C lab/machines build -trimpath -ldflags "-s -w" \
-              -o "$RELEASE_DIR/machines-linux-$arch" .
-          done
           npm ci --ignore-scripts
-          npm pack --pack-destination "$RELEASE_DIR"
-          cd "$RELEASE_DIR" && sha256sum machines-* phoebe-*.tgz > SHA256SUMS
+          mkdir "$RUNNER_TEMP/release"
+          npm pack --pack-destination "$RUNNER_TEMP/release"
+          cd "$RUNNER_TEMP/release" && sha256sum phoebe-*.tgz > SHA256SUMS
       - name: Publish
         if: env.TAG
         env:

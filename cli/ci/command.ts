@@ -4,10 +4,16 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import pMap from "p-map";
 import semver from "semver";
-import { downloadInto } from "../../lab/download.ts";
-import { helmCli, kubectl, kubernetesVersions, sops, talosctl } from "../../lab/tools.ts";
+import { downloadInto } from "../../lib/clients/net/download.ts";
 import { needsPulumi, resolveSettings } from "../../lib/config/resolve-settings.ts";
 import { readStackConfig, readStackFile, stackFiles } from "../../lib/config/settings.ts";
+import {
+  defaultVersions,
+  helmDownload,
+  kubernetesDownload,
+  sopsDownload,
+  talosctlDownload,
+} from "../../lib/setup/tool-releases.ts";
 import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import {
@@ -27,12 +33,12 @@ import { diffFile, formatComment, type ResultFile, type Status, sections } from 
 import { currentRepository, postComment, runUrl } from "./github.ts";
 
 /**
- * Returns the newest Talos version of any stack or node in a project.
+ * Returns the newest Talos version of any stack or node in a project, or else phoebe's default.
  *
  * @throws {UserError} If one is invalid. The version goes into a download URL, where "../" could
  *   select another repository.
  */
-export function newestTalosVersion(root: string): string | undefined {
+export function newestTalosVersion(root: string): string {
   const versions = [...stackFiles(root).values()].flatMap((file) => {
     const { talosVersion, nodes } = readStackFile(root, file);
     const nodeVersions = Array.isArray(nodes) ? nodes.map((node) => node?.talosVersion) : [];
@@ -44,7 +50,7 @@ export function newestTalosVersion(root: string): string | undefined {
       throw new UserError(`${file}: talosVersion "${invalid}" is not a version like v1.14.1.`);
     return declared;
   });
-  return semver.rsort(versions)[0];
+  return semver.rsort(versions)[0] ?? defaultVersions.talos;
 }
 
 /** kubectl works with Kubernetes of its own minor version, and of the two next to it. */
@@ -52,40 +58,32 @@ export function newestKubernetesVersion(): string {
   const declared = [...stackFiles(projectRoot).values()]
     .map((file) => String(readStackFile(projectRoot, file).kubernetesVersion))
     .filter((version) => versionPattern.test(version));
-  return sortVersions(declared.length > 0 ? declared : kubernetesVersions()).at(-1) as string;
+  return sortVersions(declared).at(-1) ?? defaultVersions.kubernetes;
 }
 
-/** Downloads the tools. It bypasses the cache, which an untrusted job could have filled. */
+/** Downloads the tools. It uses no cache, which an untrusted job could have filled. */
 export async function installTools(folder: string): Promise<void> {
   if (process.platform !== "linux") throw new UserError("phoebe ci tools needs Linux.");
-  const tools = [
-    talosctl(newestTalosVersion(projectRoot)),
-    kubectl(newestKubernetesVersion()),
-    helmCli(4),
-    sops(),
+  const downloads = [
+    talosctlDownload(newestTalosVersion(projectRoot)),
+    kubernetesDownload("kubectl", newestKubernetesVersion()),
+    helmDownload(defaultVersions.helm),
+    sopsDownload(defaultVersions.sops),
   ];
   assertNoCommittedLinkIn(folder);
   mkdirSync(folder, { recursive: true });
-  await pMap(
-    tools.flatMap(({ downloads }) => downloads),
-    (file) => downloadInto(folder, file),
-  );
+  await pMap(downloads, (download) => downloadInto(folder, download));
   console.log(resolve(folder));
 }
 
 /** Runs the checks that need no credentials, and stops at the first that fails. */
-export async function check(
-  resultsFolder: string,
-  { base, rehearse: stack }: { base: string; rehearse?: string },
-): Promise<number> {
+export async function check(resultsFolder: string, { base }: { base: string }): Promise<number> {
   const diffPath = resolve(resultsFolder, diffFile);
   const checks: [ResultFile, string[]][] = [
     ["validation.txt", ["validate"]],
     ["render.txt", ["render", "--diff", base, "--save-diff", diffPath]],
     ["rebuild.txt", ["check-rebuild"]],
   ];
-  if (stack)
-    checks.push(["rehearsal.txt", ["rehearse", "--stack", stack, "--no-data", "--from", base]]);
 
   for (const [file] of checks) startResult(resultsFolder, file);
   rmSync(diffPath, { force: true });

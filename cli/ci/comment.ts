@@ -18,7 +18,6 @@ export const sections = [
   { file: "render.txt", title: "Machine configs", language: "diff" },
   { file: "validation.txt", title: "Validation", language: "" },
   { file: "rebuild.txt", title: "Rebuild", language: "" },
-  { file: "rehearsal.txt", title: "Rehearsal", language: "" },
   { file: "preview.txt", title: "Preview", language: "diff" },
 ] as const;
 

@@ -21,7 +21,6 @@ export function defineIntegrate(program: PhoebeCommand): void {
         "changes an existing file.",
     )
     .addArgument(new Argument("<tools...>", "what to configure").choices(integrations))
-    .stackOption("the stack that the workflow rehearses (default: the first)")
     .example("phoebe integrate github renovate mise")
     .runs(async () => (await import("../integrate.ts")).integrate);
 }
@@ -48,8 +47,7 @@ export function defineCi(program: PhoebeCommand): void {
     .description("run validate, render --diff and check-rebuild, without credentials")
     .argument(...resultsArgument)
     .requiredOption("--base <commit>", "the commit that the pull request is based on")
-    .option("--rehearse <stack>", "also rehearse this stack's change in a lab")
-    .example("phoebe ci check /tmp/results --base main --rehearse home")
+    .example("phoebe ci check /tmp/results --base main")
     .runs(async () => (await load()).check);
   ci.command("preview")
     .description("run pulumi preview, which needs the state and the cluster's secrets")

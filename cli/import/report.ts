@@ -1,6 +1,5 @@
 /** The output of `phoebe import`. */
 
-import { isLabShell } from "../../lab/shell.ts";
 import { patchSecretsFile } from "../../lib/config/secrets/bundle.ts";
 import { formatVerdict, type Rebuild } from "../../lib/releases/rebuild/check.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
@@ -36,8 +35,7 @@ export function formatReport(
     differenceCount === 0
       ? "the stack reproduces the machine configs"
       : "pulumi up would change the settings listed above";
-  // A shell that points at a lab already has a Pulumi backend.
-  const pulumiCommands = isLabShell() ? [] : [...createStackCommands(name), "pulumi preview"];
+  const pulumiCommands = [...createStackCommands(name), "pulumi preview"];
   return [
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,
     ...details.map((line) => `  ${line}`),

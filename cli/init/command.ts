@@ -7,8 +7,9 @@ import { readSecretsFile } from "../../lib/config/secrets/bundle.ts";
 import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import type { NewStack } from "../../lib/setup/new-stack.ts";
 import { assertProjectFits } from "../../lib/setup/project.ts";
+import { defaultVersions } from "../../lib/setup/tool-releases.ts";
 import { locateInRepository } from "../../lib/util/git.ts";
-import { packageRoot, projectRoot } from "../../lib/util/paths.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
 import { isOlder, truncateToMinor } from "../../lib/util/versions.ts";
 import { integrate } from "../integrate.ts";
 import type { Integration } from "../integrations.ts";
@@ -44,7 +45,7 @@ export async function init(
 
   const stack = { ...(await askQuestions(machines, options)), versions, secrets };
   await writeNewStack(stack);
-  if (options.with) await integrate(options.with, { stack: stack.name });
+  if (options.with) await integrate(options.with);
 
   const file = `Pulumi.${stack.name}.yaml`;
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));
@@ -54,13 +55,17 @@ export async function init(
 
 /**
  * Returns the newest versions that the project's stacks declare. For a project without stacks, it
- * returns those in phoebe's own `Pulumi.lab.yaml`.
+ * returns phoebe's defaults.
  */
 function newestVersions(root: string): NewStack["versions"] {
   const stacks = [...stackFiles(root).values()].map(
     (file) => readStackFile(root, file) as Omit<NewStack["versions"], "talosContract">,
   );
-  if (stacks.length === 0) return newestVersions(packageRoot);
+  if (stacks.length === 0)
+    stacks.push({
+      talosVersion: defaultVersions.talos,
+      kubernetesVersion: defaultVersions.kubernetes,
+    });
   const newest = (versions: string[]) => versions.reduce((a, b) => (isOlder(a, b) ? b : a));
   const talosVersion = newest(stacks.map((stack) => stack.talosVersion));
   const kubernetesVersion = newest(

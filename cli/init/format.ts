@@ -1,6 +1,5 @@
 /** The text that `phoebe init` prints. */
 
-import { labUpCommand } from "../../lab/shell.ts";
 import {
   type Disk,
   dataOn,
@@ -70,10 +69,8 @@ export function formatNewStack({ name, nodes, secrets }: NewStack): string {
     .join("\n");
 }
 
-/** Says how to bring the new stack up: with Pulumi, or with `phoebe lab` on simulated machines. */
+/** Says how to bring the new stack up. */
 export function formatInitSteps(stack: string): string {
-  const labCommand = labUpCommand(stack);
-  if (labCommand) return formatNextSteps([labCommand]);
   const kubeconfig = `npx --offline phoebe kubeconfig --stack ${stack} --merge`;
   return formatNextSteps([...createStackCommands(stack), "pulumi up", kubeconfig]);
 }

@@ -211,7 +211,7 @@ func (s *simulator) refresh() error {
 		case m != nil && m.Address != spec.Address:
 			return fmt.Errorf(
 				"machine %s is at %s in this lab and cannot move to %s while it runs: "+
-					"run `phoebe lab stop` first", spec.Name, m.Address, spec.Address,
+					"run `npm run lab -- stop` first", spec.Name, m.Address, spec.Address,
 			)
 		case m == nil && !spec.Off:
 			if err := s.addMachine(spec.Options); err != nil {
@@ -304,7 +304,7 @@ func (s *simulator) ensureKubernetes(ctx context.Context, version string) (strin
 	}
 }
 
-// controlHandler serves the HTTP API that `phoebe lab` calls.
+// controlHandler serves the HTTP API that `npm run lab` calls.
 func (s *simulator) controlHandler(shutdown func()) http.Handler {
 	mux := http.NewServeMux()
 	respond := func(w http.ResponseWriter, err error) {

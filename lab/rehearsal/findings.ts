@@ -3,34 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Kubernetes } from "../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../lib/clients/kubernetes/types.ts";
 import type { Release } from "../../lib/config/apps/types.ts";
-import { removedKinds } from "../../lib/config/machines/removed-settings.ts";
 import { listItems, listNodes } from "../../lib/rollout/observe/kubernetes.ts";
-import { listAllObjects } from "../list-objects.ts";
-
-/** Warns of objects that are written through an API version that the upgrade removes. */
-export async function findRemovedApis(
-  api: Kubernetes,
-  runningVersion: string,
-  declaredVersion: string,
-): Promise<string[]> {
-  const removed = removedKinds(runningVersion, declaredVersion);
-  if (removed.size === 0) return [];
-
-  const warnings = new Set<string>();
-  for (const { kind, metadata } of await listAllObjects(api)) {
-    const name = [metadata.namespace, metadata.name].filter(Boolean).join("/");
-    for (const { manager, apiVersion } of metadata.managedFields ?? []) {
-      const removal = removed.get(`${apiVersion} ${kind}`);
-      if (!removal) continue;
-      const remedy = removal.successor ? `Use ${removal.successor}.` : "It has no replacement.";
-      warnings.add(
-        `${kind} ${name}: ${manager} writes it as ${apiVersion}, which Kubernetes ` +
-          `${removal.minor} removed. ${remedy}`,
-      );
-    }
-  }
-  return [...warnings];
-}
 
 interface DisruptionBudget {
   readonly metadata: { name: string; namespace: string };

@@ -1,11 +1,10 @@
 /** Runs Pulumi for a rehearsal, on a revision: the stack before or after the rehearsed change. */
 
-import { existsSync, readFileSync } from "node:fs";
-import { join, relative } from "node:path";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { readAllowVariable } from "../../lib/config/allow.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { UserError } from "../../lib/util/errors.ts";
-import { packageScript, projectRoot } from "../../lib/util/paths.ts";
 import { failOnCrashLoop } from "../control.ts";
 import { type EngineResult, runEngine, summarizeEvents } from "../engine.ts";
 import type { Revision } from "./revision.ts";
@@ -39,7 +38,6 @@ async function runPulumi(
       PHOEBE_SAVE_PLAN: planFile,
       // A plan for the real cluster does not fit the lab.
       PHOEBE_PLAN: undefined,
-      PULUMI_LANGUAGE_NODEJS_RUN_PATH: launcherOf(project),
       // Never run the user's own Pulumi program, which may create real machines.
       LAB_PROGRAM: undefined,
     },
@@ -58,14 +56,4 @@ async function runPulumi(
   const summary =
     operation === "up" ? result.printed.filter((line) => !line.startsWith("Log: ")) : [];
   throw new UserError([output, ...summary].join("\n"));
-}
-
-/**
- * Returns the script that starts the lab's Pulumi program. It prefers the one from the revision's
- * own version of phoebe, so that an update of phoebe is rehearsed too.
- */
-function launcherOf(project: string): string {
-  const current = packageScript("lab/run-program.ts");
-  const inRevision = join(project, relative(projectRoot, current));
-  return existsSync(inRevision) ? inRevision : current;
 }

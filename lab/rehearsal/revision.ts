@@ -23,6 +23,7 @@ export interface Revision {
   readonly stack: string;
   /** YAML values that override its settings in the lab. */
   readonly set: ReadonlyMap<string, string>;
+  readonly standIns: boolean;
   /** Its settings as `pulumi up` would see them. */
   readonly declared: ResolvedSettings;
   /** Its settings in the lab. */
@@ -37,6 +38,8 @@ export interface RevisionOptions extends Omit<SettingsSource, "project"> {
   readonly from: string;
   /** The user's overrides, which apply to both revisions. */
   readonly set?: ReadonlyMap<string, string>;
+  /** Whether the stand-ins replace Pulumi's plugins even if those can be downloaded. */
+  readonly standIns?: boolean;
 }
 
 /** Reads the stack from the working tree (`target`) and from a commit (`base`). */
@@ -55,7 +58,7 @@ export async function readRevisions(options: RevisionOptions) {
 }
 
 async function readRevision(project: string, options: RevisionOptions): Promise<Revision> {
-  const { stack } = options;
+  const { stack, standIns = false } = options;
   const set = new Map([
     // Use short timeouts: a simulated node or pod that is not ready within seconds is stuck.
     ["nodeTimeout", "180"],
@@ -75,7 +78,7 @@ async function readRevision(project: string, options: RevisionOptions): Promise<
   set.set("allow", JSON.stringify([...cluster.allow, "rebuild/cni"]));
 
   const mirror = options.set?.get("chartMirror") ?? declared.settings.chartMirror;
-  return { project, stack, set, declared, cluster, mirror };
+  return { project, stack, set, standIns, declared, cluster, mirror };
 }
 
 /** Lists a revision's charts. Reading its apps may need the lab's tools. */

@@ -11,6 +11,7 @@ import { withCni } from "../cni.ts";
 import { connectToLab, type LabConnection } from "../connect.ts";
 import { isRunning, machinesOf } from "../control.ts";
 import { labCommand, labFolder } from "../folder.ts";
+import { missingPlugins } from "../install-plugins.ts";
 import { withStatus } from "../log.ts";
 import {
   describeNewerTalos,
@@ -19,10 +20,12 @@ import {
   quotesRefusal,
 } from "../newer-talos.ts";
 import { prepareTools } from "../prepare.ts";
+import { pulumiHomeOf } from "../pulumi.ts";
 import { startLab } from "../start.ts";
+import { officialTalosPluginNote } from "../up.ts";
 import { type ChartUsage, provideCharts } from "./charts.ts";
 import { assertChangedSince } from "./checkout.ts";
-import { findBlockingBudgets, findRemovedApis, findUnrehearsedReleases } from "./findings.ts";
+import { findBlockingBudgets, findUnrehearsedReleases } from "./findings.ts";
 import { preview, up } from "./pulumi.ts";
 import type { Observations, Report, Success } from "./report.ts";
 import {
@@ -60,10 +63,16 @@ export function runRehearsal(options: RehearsalOptions): Promise<Report> {
       outcomeOf(error, options.signal),
     );
     const machines = await runningMachines();
+    const hasOfficialTalosPlugin = !missingPlugins(
+      pulumiHomeOf({ standIns: Boolean(options.standIns) }),
+    ).some(({ name }) => name === "talos");
     const warnings = [
       ...(observations.warnings ?? []),
       ...findIgnoredSettings(machines),
       ...(outcome.type === "failure" ? findUnsupportedRequests(machines) : []),
+      ...(outcome.type === "failure" && outcome.logFolder && hasOfficialTalosPlugin
+        ? [`${officialTalosPluginNote} To use the stand-ins, add --stand-ins.`]
+        : []),
     ];
     return { ...observations, warnings, outcome, seconds: Math.round((Date.now() - start) / 1000) };
   });
@@ -146,7 +155,7 @@ async function assertAddressesFree({ cluster }: Revision): Promise<void> {
 
 /** Gets the tools and charts, and validates the target, to fail before the slow lab start. */
 async function prepare(base: Revision, target: Revision): Promise<ChartUsage[]> {
-  await prepareTools(rehearsalFolder, base.cluster, target.cluster);
+  await prepareTools(rehearsalFolder, base, base.cluster, target.cluster);
 
   const stackFile = `Pulumi.${target.stack}.yaml`;
   await readStack(projectRoot, stackFile, { ...target.cluster });
@@ -169,7 +178,6 @@ async function collectWarnings(
 ): Promise<string[]> {
   const targetReleases = chartsOf(target).map(({ release }) => release);
   return waitFor(context, "the API server", async () => [
-    ...(await findRemovedApis(api, stack.kubernetesVersion, target.cluster.kubernetesVersion)),
     ...(await findBlockingBudgets(api)),
     ...findUnrehearsedReleases(stack.releases, targetReleases),
   ]);

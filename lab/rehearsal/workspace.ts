@@ -1,14 +1,13 @@
-/**
- * Creates and deletes a rehearsal's files, which hold real cluster data. Every `phoebe` command
- * loads this module, so it must not have slow imports.
- */
+/** Creates and deletes a rehearsal's files, which hold real cluster data. */
+import { spawn } from "node:child_process";
 import { cpSync, existsSync, globSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { UserError } from "../../lib/util/errors.ts";
 import { ensurePrivateFolder } from "../../lib/util/files.ts";
 import { assertNoCommittedLinkIn, removeWorktree } from "../../lib/util/git.ts";
-import { projectRoot } from "../../lib/util/paths.ts";
-import { tryLock } from "../lock.ts";
+import { packageScript, projectRoot } from "../../lib/util/paths.ts";
+import { lock, tryLock } from "../lock.ts";
+import { stopMachines } from "../start.ts";
 import { killOrphans, markDescendants } from "./orphans.ts";
 
 /** The folder of the rehearsal's lab. */
@@ -31,7 +30,9 @@ export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
   if (!unlock) throw new UserError("Another rehearsal is running in this project.");
   try {
     await removeLeftovers();
-    // Tag child processes, so that a later run can find and kill any that outlive this one.
+    ensurePrivateFolder(dirname(rehearsalFolder));
+    startCleanUp();
+    // Tag child processes, so that the clean-up can find and kill any that outlive this one.
     markDescendants(rehearsalFolder);
     rmSync(logFolder, { recursive: true, force: true });
     ensurePrivateFolder(rehearsalFolder);
@@ -41,14 +42,20 @@ export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Deletes what a killed rehearsal left behind. A running rehearsal is not affected. */
+/** Starts `clean-up.ts`, which outlives this process and gets no signal from its terminal. */
+function startCleanUp(): void {
+  spawn(process.execPath, [packageScript("lab/rehearsal/clean-up.ts")], {
+    cwd: projectRoot,
+    detached: true,
+    stdio: ["pipe", "ignore", "ignore"],
+  }).unref();
+}
+
+/** Deletes what a killed rehearsal has left behind. A running rehearsal is awaited. */
 export async function removeAbandonedRehearsal(): Promise<void> {
-  if (process.platform !== "linux" || !hasFiles()) return;
-  assertNoCommittedLinkIn(dirname(rehearsalFolder));
-  const unlock = await tryLock(lockName);
-  if (!unlock) return;
+  if (!hasFiles()) return;
+  const unlock = await lock(lockName, "Waiting for another rehearsal");
   await removeLeftovers().finally(unlock);
-  console.error("Deleted the cluster data that an interrupted rehearsal left behind.");
 }
 
 const hasFiles = () => [rehearsalFolder, checkoutFolder].some(existsSync);
@@ -60,10 +67,7 @@ async function removeLeftovers(): Promise<void> {
 }
 
 async function removeWorkspace(): Promise<void> {
-  if (existsSync(join(rehearsalFolder, "control.sock"))) {
-    const { stopMachines } = await import("../start.ts");
-    await stopMachines(rehearsalFolder);
-  }
+  if (existsSync(join(rehearsalFolder, "control.sock"))) await stopMachines(rehearsalFolder);
   for (const folder of [rehearsalFolder, checkoutFolder])
     rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
   removeWorktree(projectRoot, checkoutFolder);

@@ -168,6 +168,19 @@ const secretsCommand = z.strictObject({
     .describe("A program and its arguments. It runs without a shell and prints the bundle."),
 });
 
+/**
+ * Settings for a throwaway copy of a cluster, which runs in the same project as the original. They
+ * are honoured in any stack file, but are left out of the editor's schema and the reference.
+ */
+const testClusterSettings = {
+  /** A git-ignored JSON file of values by secret reference, which replaces 1Password and SOPS. */
+  secretValuesFile: path().optional(),
+  /** False if `chartMirror` repackages charts, so that they cannot match a release's `digest`. */
+  verifyChartDigests: flag().optional(),
+  /** The directory for `.charts/`, `.factory/` and the logs, instead of the project's. */
+  cacheDir: path().optional(),
+};
+
 /** The keys of a stack file. */
 export const clusterSchema = z.strictObject({
   clusterName: hostname().describe(
@@ -219,12 +232,6 @@ export const clusterSchema = z.strictObject({
       "The secrets bundle, in the format of `talosctl gen secrets`: a file, or a command " +
         "that prints it. A file must hold 1Password references, be encrypted with SOPS, or be " +
         "ignored by git. Defaults to `stacks/<clusterName>/talsecret.yaml`.",
-    ),
-  secretValuesFile: path()
-    .optional()
-    .describe(
-      "A JSON file that maps every secret reference to its value, and replaces 1Password and " +
-        "SOPS. Meant for test clusters with throwaway secrets. Git must ignore it.",
     ),
   imageFactoryUrl: stringMatching(
     /^https?:\/\/[^/@\s]+$/,
@@ -306,18 +313,6 @@ export const clusterSchema = z.strictObject({
       "The Image Factory schematic file, which lists system extensions and kernel " +
         "arguments. By default, nodes run the standard Talos image.",
     ),
-  verifyChartDigests: flag()
-    .optional()
-    .describe(
-      "Set to `false` if `chartMirror` repackages charts, so that they cannot match the " +
-        "`digest` in their `release.yaml`. Defaults to `true`.",
-    ),
-  cacheDir: path()
-    .optional()
-    .describe(
-      "The directory for `.charts/<clusterName>`, `.factory` and the logs of `pulumi up`. Set it " +
-        "if two stacks have the same `clusterName`. Defaults to the project's directory.",
-    ),
   backupDir: path()
     .default("backups")
     .describe("The directory for etcd snapshots. They contain secrets, so git must ignore it."),
@@ -353,6 +348,7 @@ export const clusterSchema = z.strictObject({
       "The names of lasting facts that do not stop a run, such as `budget/home/plex` or " +
         "`quorum/two-nodes`. The preview and the errors print them.",
     ),
+  ...testClusterSettings,
 });
 
 type Settings = z.output<typeof clusterSchema>;
@@ -404,7 +400,9 @@ export function stackFileSchema(project: string): object {
       config: {
         type: "object",
         properties: Object.fromEntries(
-          Object.entries(properties).map(([key, schema]) => [prefixed(key), schema]),
+          Object.entries(properties)
+            .filter(([key]) => !(key in testClusterSettings))
+            .map(([key, schema]) => [prefixed(key), schema]),
         ),
         required: required.map(prefixed),
         // Keys in other namespaces, such as a provider's, are not validated.

@@ -27,7 +27,6 @@ export const { kubeconfig, talosconfig, etcdSnapshot } = cluster;
 
 const ignorePatterns = [
   "node_modules",
-  ".lab/",
   ".charts/",
   ".factory/",
   "/backups/",

@@ -2,7 +2,6 @@
 // can still run it and explain the problem.
 import { existsSync } from "node:fs";
 import module from "node:module";
-import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
 
 if (process.platform === "win32") {
@@ -27,18 +26,6 @@ if (!isSupported) {
   process.stderr.write(
     "phoebe needs Node.js 22 (22.18 or later), or 24 or later. " +
       `${process.execPath} is ${process.versions.node}.\n${fix}\n`,
-  );
-  process.exit(1);
-}
-
-// The undocumented PULUMI_LANGUAGE_NODEJS_RUN_PATH names a script to run in place of the project's
-// program, which may create real machines. Stop if Pulumi has ignored the variable.
-const launcher = process.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH ?? "";
-const expectsLauncher = process.argv.includes("--monitor") && /\.[jt]s$/.test(launcher);
-if (expectsLauncher && basename(process.argv[1]) !== basename(launcher)) {
-  process.stderr.write(
-    "This version of Pulumi would run the project's own program, because it ignores " +
-      "PULUMI_LANGUAGE_NODEJS_RUN_PATH. In a lab, use the pulumi that phoebe lab env provides.\n",
   );
   process.exit(1);
 }

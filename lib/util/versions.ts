@@ -16,7 +16,7 @@ export const minorPattern = /^v(0|[1-9]\d*)\.(0|[1-9]\d*)$/;
 
 /**
  * The minor versions of Talos that phoebe supports. Any other causes a warning, not a refusal, so
- * that an older cluster can be imported and upgraded. `tested` is the one that the lab runs.
+ * that an older cluster can be imported and upgraded. `tested` is the one that the tests run.
  */
 export const supportedTalos = { oldest: "v1.13", tested: "v1.14", newest: "v1.15" };
 

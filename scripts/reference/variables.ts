@@ -1,14 +1,12 @@
 /**
  * Descriptions of the environment variables that phoebe reads, by section of the reference.
  * A test fails if the code reads a variable that is not here, or no longer reads one that is.
+ * The variables that only the lab sets are in `lab/README.md` instead.
  */
 export const variables: Record<string, Record<string, string>> = {
   Rollouts: {
     PHOEBE_ALLOW:
       "[Names of stops](allow.md) that this run may pass, such as `drift/w2`, separated by commas",
-    PHOEBE_PROBE_SUBNET:
-      "A CIDR outside of which new endpoints and undeclared etcd members are not checked. " +
-      "The lab sets it, to keep away from the real cluster",
     PHOEBE_PLAN: "A saved plan. `pulumi up` stops if it would do more, or if the files differ",
     PHOEBE_SAVE_PLAN: "A file to which `pulumi preview` and `pulumi up` write the plan as JSON",
   },
@@ -31,8 +29,6 @@ export const variables: Record<string, Record<string, string>> = {
   },
   "Stack selection": {
     PULUMI_STACK: "The stack to use when `--stack` is not given",
-    PULUMI_OPTION_STACK: "Takes precedence over `PULUMI_STACK`. Set by `phoebe lab env`",
-    PULUMI_OPTION_CONFIG_FILE: "The stack file of `PULUMI_OPTION_STACK`. Set by `phoebe lab env`",
   },
   "Network and tools": {
     HTTPS_PROXY:
@@ -40,21 +36,7 @@ export const variables: Record<string, Record<string, string>> = {
     HTTP_PROXY: "The proxy for `http://` URLs",
     NO_PROXY: "Addresses, subnets and domains to connect to directly",
     PATH: "Where phoebe looks for talosctl, Pulumi, kubectl, Helm and SOPS",
-  },
-  "The lab": {
-    LAB_HELM:
-      "The absolute path of the Helm CLI for the lab, such as Helm 4. Defaults to the lab's Helm 3",
-    LAB_KUBERNETES_PLUGIN:
-      "With `official`, the lab builds Pulumi's Kubernetes plugin if it cannot download it, " +
-      "instead of using a stand-in",
-    LAB_TOOLS:
-      "The folder for the lab's tools. Defaults to the project's `.lab/tools` if that exists, " +
-      "and otherwise to `phoebe/tools` in the cache directory",
-    XDG_CACHE_HOME: "The cache directory. Defaults to `~/.cache`",
-    LAB_PUBLISHERS: "The URL of a mirror that serves `https://dl.k8s.io/x` as `/dl.k8s.io/x`",
-    LAB_PROGRAM:
-      "A Pulumi program to run in the lab, such as `index.ts`. **It can create real resources.** " +
-      "By default, the lab runs a program that has only the cluster",
+    XDG_CACHE_HOME: "Where phoebe caches what Kustomize has built. Defaults to `~/.cache`",
   },
   "GitHub Actions": {
     GITHUB_TOKEN: "The token with which `phoebe ci` posts comments, and downloads a saved plan",
@@ -73,9 +55,5 @@ export const variables: Record<string, Record<string, string>> = {
     PHOEBE_SAVE_ENDING: "The file in which a run leaves its ending for `phoebe ci up`",
     PHOEBE_BACKUP_DIR: "Replaces `phoebe:backupDir` during `phoebe ci up`",
     PHOEBE_EXEC_CREDENTIAL: "Passes Kubernetes credentials to Helm",
-    PULUMI_LANGUAGE_NODEJS_RUN_PATH: "Makes Pulumi start the lab's program",
-    LAB_OWNER: "The ID of a process whose exit stops the simulated machines",
-    LAB_REHEARSAL: "Marks the processes of a rehearsal, so that they can be stopped after a crash",
-    LAB_SYNCED: "Tells the lab's `pulumi` wrapper that the lab already matches the stack file",
   },
 };

@@ -1,5 +1,5 @@
 /**
- * A new user's first steps: `phoebe lab`, a second run, a refused destroy and a lost state. The
+ * A new user's first steps: `npm run lab`, a second run, a refused destroy and a lost state. The
  * cluster then goes through config changes and a restore.
  */
 import { readdirSync, readFileSync, statSync } from "node:fs";
@@ -36,7 +36,7 @@ test("a cluster with Flux comes up without a leak, is reconfigured and is restor
     () => commandLines.push(...listProcesses().map(({ command }) => command)),
     200,
   );
-  const text = await step("phoebe lab brings up the cluster", () => lab.command()).finally(() =>
+  const text = await step("the lab brings up the cluster", () => lab.command()).finally(() =>
     clearInterval(sampler),
   );
   expect(text).toContain("[10/10] "); // The last line of the progress display.

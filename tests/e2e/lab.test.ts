@@ -21,8 +21,8 @@ test("a lab leaves no processes, and its cluster survives a kill and a restore",
   };
   const lab = await Lab.start("life", { ...settings, nodes: settings.nodes.slice(0, 1) });
 
-  await step("killing phoebe lab stops Pulumi", async () => {
-    const args = ["cli/main.ts", "lab", "--dir", lab.folder, "--stack", "lab"];
+  await step("killing the lab's command stops Pulumi", async () => {
+    const args = ["lab/main.ts", "--dir", lab.folder, "--stack", "lab"];
     const run = execa("node", args, {
       cwd: root,
       env: { LAB_OWNER: String(process.pid) },

@@ -176,7 +176,7 @@ export class Lab {
     await this.configure({});
   }
 
-  /** Runs `phoebe lab <args>` for this lab, and returns its output. */
+  /** Runs `npm run lab -- <args>` for this lab, and returns its output. */
   command(...args: string[]): Promise<string> {
     const overrides = Object.entries(this.#overrides).flatMap(([key, value]) => [
       "--set",
@@ -208,7 +208,7 @@ export class Lab {
       LAB_OWNER: String(process.pid),
       NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
     };
-    const { stdout, stderr } = await execa("node", [join(root, "cli/main.ts"), "lab", ...args], {
+    const { stdout, stderr } = await execa("node", [join(root, "lab/main.ts"), ...args], {
       cwd: this.#project,
       env,
       stdin: "ignore",
@@ -396,7 +396,7 @@ export class Lab {
     await callSimulator(this.folder, "POST", `/machines/${name}/${action}`);
   }
 
-  /** Injects or clears a fault. `phoebe lab fault --list` shows the kinds. */
+  /** Injects or clears a fault. `npm run lab -- fault --list` shows the kinds. */
   async fault(name: string, kind: string): Promise<void> {
     await callSimulator(this.folder, "POST", `/machines/${name}/${kind}`);
   }

@@ -9,7 +9,7 @@ import { loadStack, TalosCluster } from "${root}/components/index.ts";
 
 const stack = await loadStack();
 const machines = stack.nodes.map(({ hostname }) => {
-  const create = \`phoebe lab fault \${hostname} on --dir ${lab.folder}\`;
+  const create = \`node lab/main.ts fault \${hostname} on --dir ${lab.folder}\`;
   return new local.Command(\`machine-\${hostname}\`, { create }, { protect: true });
 });
 const cluster = new TalosCluster("cluster", { stack }, { dependsOn: machines });

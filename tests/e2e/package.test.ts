@@ -1,25 +1,22 @@
 /** phoebe as users get it: a release's tarball, installed in a subfolder of a Flux repository. */
-import { once } from "node:events";
 import {
   cpSync,
-  createReadStream,
   globSync,
   mkdirSync,
   mkdtempSync,
+  readdirSync,
   readFileSync,
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type ExecaError, execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { stringify } from "yaml";
 import { machinesOf } from "../../lab/control.ts";
-import { simulatorPath } from "../../lab/simulator.ts";
-import { arch, toolCache } from "../../lab/tools.ts";
+import { toolCache } from "../../lab/tools.ts";
+import lockFile from "../../package-lock.json" with { type: "json" };
 import { programExample, unitTestExample } from "../unit/docs/program-examples.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
@@ -83,6 +80,11 @@ class Shell {
     return this.run(join(this.cwd, "node_modules/.bin/phoebe"), ...args);
   }
 
+  /** Runs one of the lab's commands for this folder's project. */
+  lab(...args: string[]): Promise<string> {
+    return this.run("node", join(root, "lab/main.ts"), ...args);
+  }
+
   npm(...args: string[]): Promise<string> {
     return this.run("npm", ...args, "--prefer-offline", "--ignore-scripts", "--no-audit");
   }
@@ -93,7 +95,7 @@ class Shell {
    */
   async inLab(cwd = this.cwd): Promise<Shell> {
     const shell = new Shell(cwd);
-    const exports = (await this.phoebe("lab", "env")).matchAll(/^export (\w+)='?(.*?)'?$/gm);
+    const exports = (await this.lab("env")).matchAll(/^export (\w+)='?(.*?)'?$/gm);
     for (const [, name = "", value = ""] of exports) shell.env[name] = value;
     shell.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH = "";
     return shell;
@@ -105,30 +107,17 @@ class Shell {
   }
 }
 
-/** Packs phoebe, and serves the lab's machine simulator binary. `downloads` lists the requests. */
-async function publishRelease(folder: string): Promise<{ tarball: string; downloads: string[] }> {
-  const simulator = join(folder, `machines-linux-${arch}`);
-  cpSync(simulatorPath, simulator);
-  const downloads: string[] = [];
-  const server = createServer(({ url = "" }, response) => {
-    downloads.push(url);
-    createReadStream(simulator).pipe(response);
-  });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  onTestFinished(() => void server.close());
-
-  const { port } = server.address() as AddressInfo;
-  const env = { RELEASE_DIR: folder, RELEASE_URL: `http://127.0.0.1:${port}` };
-  await execa("npm", ["pack", "--pack-destination", folder], { cwd: root, env });
-
-  const { version } = JSON.parse(readFileSync(join(root, "dist/lab/simulator.json"), "utf8"));
+/** Packs phoebe into a folder, and returns the tarball's path. */
+async function pack(folder: string): Promise<string> {
+  await execa("npm", ["pack", "--pack-destination", folder], { cwd: root });
   rmSync(join(root, "dist"), { recursive: true });
-  const deleteCachedSimulator = () =>
-    rmSync(join(toolCache, `machines-${version}`), { recursive: true, force: true });
-  deleteCachedSimulator();
-  onTestFinished(deleteCachedSimulator);
-  return { tarball: globSync(join(folder, "*.tgz"))[0] as string, downloads };
+  return globSync(join(folder, "*.tgz"))[0] as string;
 }
+
+/** Pulumi's packages in the versions that this repository tests, whatever has been published since. */
+const pulumiPackages = (["@pulumi/pulumi", "@pulumi/kubernetes", "@pulumi/command"] as const).map(
+  (name) => `${name}@${lockFile.packages[`node_modules/${name}`].version}`,
+);
 
 /** Returns the same package under another version number. */
 async function repack(tarball: string, version: string): Promise<string> {
@@ -197,7 +186,7 @@ async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
 
   const [name = ""] = (await machinesOf(join(lab.cwd, ".lab"))).map((machine) => machine.name);
   const halt = await step("started by hand, that second merge halts", async () => {
-    await lab.phoebe("lab", "fault", name, "driver-fails");
+    await lab.lab("fault", name, "driver-fails");
     edit(stackFile, /^config:\n/m, "config:\n  phoebe:nodeTimeout: 20\n");
     job.env = lab.env;
     const { exitCode, report } = await merge();
@@ -210,7 +199,7 @@ async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
 
   await step("its revert gets out, with the line that the report gives", async () => {
     // The fault lasts until the next boot.
-    await lab.phoebe("lab", "fault", name, "clear");
+    await lab.lab("fault", name, "clear");
     propose("v1.14.2");
     const [line = ""] = /phoebe:allow: .*/.exec(halt) ?? [];
     edit(stackFile, /phoebe:nodeTimeout: 20/, line);
@@ -220,6 +209,52 @@ async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
     expect(exitCode, String(log)).toBe(0);
     expect(report).toMatch(/^### ✅.*1\.14\.4 → \S*1\.14\.2/s);
     await expectRunning("v1.14.2");
+  });
+}
+
+/** Variables that send every request beyond loopback to a proxy that does not exist. */
+const withoutInternet = { HTTPS_PROXY: "http://127.0.0.1:1", NO_PROXY: "127.0.0.0/8" };
+
+/**
+ * Imports the lab's cluster into a folder that has only the package, and upgrades the cluster to
+ * v1.14.3. The shell has its own Pulumi backend, and gets only programs and charts from the lab.
+ */
+async function importAndUpgrade(lab: Shell, cwd: string): Promise<void> {
+  for (const name of readdirSync(cwd))
+    if (!/^(node_modules|package)/.test(name)) rmSync(join(cwd, name), { recursive: true });
+  const user = new Shell(cwd);
+  const { PATH = "", PULUMI_HOME = "", TALOSCONFIG = "" } = lab.env;
+  user.env = {
+    ...withoutInternet,
+    PATH,
+    PULUMI_HOME,
+    TALOSCONFIG,
+    PULUMI_BACKEND_URL: `file://${cwd}`,
+    PULUMI_CONFIG_PASSPHRASE: "a passphrase",
+    PULUMI_SKIP_UPDATE_CHECK: "true",
+  };
+  const machines = () => machinesOf(join(lab.cwd, ".lab"));
+  const [{ boots } = expect.unreachable()] = await machines();
+
+  await step("another project imports the cluster", async () => {
+    expect(await user.phoebe("import", "127.185.0.11", "--stack", "copy")).toContain(
+      "1 node, 0 differences",
+    );
+    cpSync(join(lab.cwd, ".lab/charts"), join(cwd, "charts"), { recursive: true });
+  });
+
+  await step("its first pulumi up upgrades the cluster", async () => {
+    const stackFile = join(cwd, "Pulumi.copy.yaml");
+    edit(stackFile, /(?<=talosVersion: )\S+/, "v1.14.3");
+    edit(
+      stackFile,
+      /^config:\n/m,
+      "config:\n  phoebe:chartMirror: charts\n  phoebe:minReadySeconds: 1\n",
+    );
+    await user.run("pulumi", "stack", "init", "copy");
+    await user.run("pulumi", "up", "--yes", "--skip-preview");
+    expect(await machines()).toMatchObject([{ talosVersion: "v1.14.3", boots: boots + 1 }]);
+    await user.expectUnchanged();
   });
 }
 
@@ -243,8 +278,14 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     endpoint: "https://10.185.0.11:6443",
     nodes: nodes("home", "10.185.0", { controlPlane: 1 }),
   });
-  const { tarball, downloads } = await step("pack", () => publishRelease(folder));
-  await step("install", () => shell.npm("install", tarball));
+  const tarball = await step("pack", () => pack(folder));
+  await step("install", () => shell.npm("install", tarball, ...pulumiPackages));
+
+  await step("the package has nothing of the lab, and shares Pulumi's packages", async () => {
+    const files = (await shell.run("tar", "-tzf", tarball)).split("\n");
+    expect(files.filter((file) => /\/lab\/|\.lab\.|\.go$|\/go\.\w+$/.test(file))).toEqual([]);
+    expect(globSync("node_modules/phoebe/node_modules/@pulumi/*", { cwd: shell.cwd })).toEqual([]);
+  });
 
   await step("init writes a small project that repeats nothing from Flux's files", async () => {
     await shell.phoebe("init", "127.185.0.11", "--stack", "home", "--with", "github");
@@ -280,16 +321,15 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     shell.run("tsc", "--noEmit", "--strict", "--skipLibCheck", "--module", "nodenext", "index.ts"),
   );
 
-  await step("the lab downloads its simulator and brings the cluster up", async () => {
-    onTestFinished(async () => void (await shell.phoebe("lab", "stop")));
+  await step("the lab brings the cluster up with the project's program", async () => {
+    onTestFinished(async () => void (await shell.lab("stop")));
     mkdirSync(join(shell.cwd, "stacks/home/patches/controller"), { recursive: true });
     for (const [path, text] of Object.entries(virtualIpPatch("127.185.0.8")))
       write(`stacks/home/${path}`, text);
     setEndpoint("127.185.0.8");
     await commit(repository);
     shell.env.LAB_PROGRAM = "index.ts";
-    await shell.phoebe("lab");
-    expect(downloads).toEqual([`/machines-linux-${arch}`]);
+    await shell.lab();
     expect(await git(repository, "status", "--porcelain")).toBe("");
   });
   const lab = await shell.inLab();
@@ -337,22 +377,28 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     await clone.expectUnchanged();
   });
 
-  await step("a rebuild installs the HelmRelease's new version", async () => {
-    await shell.phoebe("lab", "reset");
-    await shell.phoebe("lab");
-    expect(await helm("list")).toContain("cilium-1.20.72");
-  });
-
-  await step("a pull request is previewed and rehearsed", async () => {
+  await step("a pull request is checked and previewed", async () => {
     const results = join(folder, "results");
     setTalosVersion("v1.14.3");
     await lab.phoebe("ci", "preview", results);
-    await shell.phoebe("lab", "stop");
-
-    writeFileSync(join(shell.cwd, "index.ts"), 'throw new Error("creates real machines");\n');
-    await shell.phoebe("ci", "check", results, "--base", "HEAD", "--rehearse", "home");
+    await lab.phoebe("ci", "check", results, "--base", "HEAD");
     expect(await shell.phoebe("ci", "comment", results)).toMatch(
-      />Plan<.*1\.14\.3.*>Machine configs<.*1\.14\.3.*>Rehearsal<.*1\.14\.3.*>Preview</s,
+      />Plan<.*1\.14\.3.*>Machine configs<.*1\.14\.3.*>Preview</s,
     );
   });
+
+  await importAndUpgrade(lab, join(folder, "clone/talos"));
+
+  await step(
+    "a rehearsal builds HEAD with the HelmRelease's new version, without index.ts",
+    async () => {
+      await shell.lab("stop");
+      write("index.ts", 'throw new Error("creates real machines");\n');
+      const maintainer = new Shell(root);
+      Object.assign(maintainer.env, withoutInternet);
+      expect(await maintainer.lab("rehearse", shell.cwd, "--no-data")).toMatch(
+        /cilium 1\.20\.72.*^Rehearsed: 1 node went from Talos v1\.14\.2 to v1\.14\.3/ms,
+      );
+    },
+  );
 });

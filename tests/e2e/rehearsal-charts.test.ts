@@ -1,6 +1,6 @@
 /**
- * `phoebe rehearse` tries a change on a simulated copy of a cluster. This tests which charts it
- * uses: the real ones, or stand-ins (simplified substitutes that ship with phoebe).
+ * A rehearsal tries a change on a simulated copy of a cluster. This tests which charts it
+ * uses: the real ones, or stand-ins (simplified substitutes that the lab has).
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";

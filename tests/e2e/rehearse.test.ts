@@ -1,5 +1,5 @@
 /**
- * Tests `phoebe rehearse`, which tries uncommitted changes on a lab. A second lab acts as the
+ * Tests the rehearsal, which tries uncommitted changes on a lab. A second lab acts as the
  * user's real cluster. Its stack has no CNI.
  */
 import {
@@ -13,12 +13,12 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { stringify } from "yaml";
 import { readStackFile } from "../../lib/config/settings.ts";
 import { serveChart } from "../chart-repository.ts";
 import { nextTalos, publishNextTalosctl } from "../talosctl-release.ts";
-import { Lab, nodes, step } from "./lab.ts";
+import { Lab, nodes, root, step } from "./lab.ts";
 import { commit, copyRepository, git } from "./repository.ts";
 import { longhornCrds, longhornObject } from "./storage.ts";
 
@@ -53,15 +53,19 @@ class Project {
     });
   }
 
-  phoebe(...args: string[]) {
+  rehearse(...args: string[]) {
     const env = { PULUMI_CONFIG_PASSPHRASE: "the passphrase of the real stack", ...this.variables };
-    const options = { cwd: this.root, env, reject: false, all: true } as const;
-    return execa("node", ["cli/main.ts", ...args, "--stack", "home"], options);
+    const options = { cwd: root, env, reject: false, all: true } as const;
+    return execa(
+      "node",
+      ["lab/main.ts", "rehearse", this.root, ...args, "--stack", "home"],
+      options,
+    );
   }
 
   /** Starts a rehearsal, and sends it a signal once its machines are running. */
   async interruptRehearsal(signal: NodeJS.Signals) {
-    const run = this.phoebe("rehearse", "--no-data");
+    const run = this.rehearse("--no-data");
     const socket = join(this.root, ".lab/rehearsal/control.sock");
     await expect.poll(() => existsSync(socket), { timeout: 60_000 }).toBe(true);
     run.kill(signal);
@@ -126,7 +130,7 @@ async function rehearseUpgrade(project: Project, lab: Lab): Promise<void> {
   // The "real" cluster is on this computer too, at the addresses that the rehearsal would use.
   const declared = JSON.stringify(readStackFile(project.root, stackFile).nodes);
   const moved = declared.replaceAll("127.157.", "127.158.");
-  const { exitCode, all } = await project.phoebe("rehearse", "--set", `nodes=${moved}`);
+  const { exitCode, all } = await project.rehearse("--set", `nodes=${moved}`);
 
   expect(exitCode, all).toBe(0);
   expect(all).toContain(
@@ -146,7 +150,7 @@ async function rehearseNewerTalos(project: Project): Promise<void> {
   project.edit(stackFile, /talosVersion: .*/, `talosVersion: ${nextTalos}`);
   // That talosctl is really the pinned one, whose upgrade-k8s refuses a Talos that it does not know.
   project.edit(stackFile, "v1.37.3", "v1.36.3");
-  const { exitCode, all } = await project.phoebe("rehearse", "--no-data");
+  const { exitCode, all } = await project.rehearse("--no-data");
   project.variables = {};
 
   expect(exitCode, all).toBe(0);
@@ -156,7 +160,7 @@ async function rehearseNewerTalos(project: Project): Promise<void> {
 
 async function rehearseFailure(project: Project): Promise<void> {
   project.edit(stackFile, /talosVersion: .*/, "talosVersion: v1.14.99");
-  const { exitCode, all } = await project.phoebe("rehearse", "--no-data");
+  const { exitCode, all } = await project.rehearse("--no-data");
 
   expect(exitCode, all).toBe(1);
   expect(all).toContain("the CNI: the stack installs none");
@@ -200,9 +204,8 @@ test("rehearses an upgrade, reports a failure and leaves no data behind", async 
     expect((await project.interruptRehearsal("SIGTERM")).all).toMatch(/it was interrupted$/);
     await project.expectNoLeftovers();
   });
-  await step("the next command cleans up after it is killed", async () => {
+  await step("cleans up after it is killed", async () => {
     await project.interruptRehearsal("SIGKILL");
-    expect((await project.phoebe("validate")).all).toContain("Deleted the cluster data");
-    await project.expectNoLeftovers();
+    await vi.waitFor(() => project.expectNoLeftovers(), { timeout: 60_000, interval: 500 });
   });
 });

@@ -13,8 +13,6 @@ test.each([
   ["ci check out --base HEAD", "out/validation.txt.status", "file"],
   ["ci up out", "out/up.json", "file"],
   ["render --out out", "out", "folder"],
-  ["validate", ".lab", "folder"],
-  ["lab reset --dir .lab/nested", ".lab/nested", "folder"],
 ])("phoebe %s changes nothing through %s", async (command, link, target) => {
   const { root, run } = cliProject();
   const { read } = commitLink(root, link, target);

@@ -10,7 +10,7 @@ test("every action is pinned by its commit", () => {
   for (const action of used) expect(action).toMatch(/@[0-9a-f]{40}$/);
 });
 
-test.each(["check", "preview", "up"])(
+test.each(["preview", "up"])(
   "phoebe ci %s gets a token, because GitHub limits anonymous downloads of the Talos plugin",
   (command) => {
     const step = steps.find(({ run }) => run?.includes(`phoebe ci ${command} `));
@@ -125,5 +125,14 @@ describe("the upgrade after a merge", () => {
     const uploads = job?.steps.filter(({ uses }) => uses?.includes("upload-artifact")) ?? [];
     const paths = uploads.map((step) => String(step.with?.path).split("/results/")[1]);
     expect(paths).toEqual(["snapshots/*.sops", "up.*"]);
+  });
+});
+
+test("this repository uses the Renovate rules that phoebe integrate writes", () => {
+  const read = (file: string) => JSON.parse(readFileSync(file, "utf8"));
+  const { customManagers, packageRules } = read("cli/renovate.json");
+  expect(read(".github/renovate.json")).toMatchObject({
+    customManagers: expect.arrayContaining(customManagers),
+    packageRules: expect.arrayContaining(packageRules),
   });
 });

@@ -42,7 +42,7 @@ const (
 	faultKubeletDies      Fault = "kubelet-dies"
 )
 
-// FaultInfo is one line of `phoebe lab fault --list`.
+// FaultInfo is one line of `npm run lab -- fault --list`.
 type FaultInfo struct {
 	Name        Fault
 	Description string
@@ -119,7 +119,7 @@ func (m *Machine) InjectFault(fault Fault) error {
 		}
 	default:
 		if !slices.ContainsFunc(Faults, func(info FaultInfo) bool { return info.Name == fault }) {
-			return fmt.Errorf("unknown fault %q: run `phoebe lab fault --list`", fault)
+			return fmt.Errorf("unknown fault %q: run `npm run lab -- fault --list`", fault)
 		}
 
 		m.mutex.Lock()

@@ -1,4 +1,4 @@
-# Hardware models for `phoebe lab --hardware <hostname>=<model>`. Each lists the specs that
+# Hardware models for `npm run lab -- --hardware <hostname>=<model>`. Each lists the specs that
 # `talosctl get` returns, by resource type and ID.
 
 # The default model. The simulator adds an NVMe, a SATA and a virtio disk.

@@ -44,7 +44,7 @@ export interface Overrides {
   readonly allow: readonly string[];
   /**
    * A CIDR that limits which hosts other than declared nodes are contacted, such as a new cluster
-   * endpoint. It keeps a rehearsal from contacting the real cluster.
+   * endpoint. It keeps a copy of a cluster from contacting the original.
    */
   readonly probeSubnet?: string;
 }

@@ -4,7 +4,7 @@ import type { ReadContext } from "./context.ts";
 /**
  * Whether `PHOEBE_PROBE_SUBNET` allows contacting a host other than a declared node. The variable
  * keeps a copy of a cluster away from the original, whose addresses remain in patches and
- * snapshots. A lab is not inferred from loopback addresses instead, because that would also skip
+ * snapshots. A copy is not inferred from loopback addresses instead, because that would also skip
  * these checks for a real cluster behind a tunnel.
  */
 export function mayProbe(

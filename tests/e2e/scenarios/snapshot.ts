@@ -1,4 +1,4 @@
-/** `phoebe lab --snapshot` restores a cluster's data, and `pulumi up` adopts the result. */
+/** `npm run lab -- --snapshot` restores a cluster's data, and `pulumi up` adopts the result. */
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { expect } from "vitest";

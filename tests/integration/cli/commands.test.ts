@@ -37,15 +37,6 @@ describe("values that only Pulumi can read", () => {
     });
   });
 
-  test.runIf(process.platform === "linux")("rehearse --no-data does not run Pulumi", async () => {
-    const { root, run } = cliProject(encrypted, { pulumi: ': > "$HOME/ran"; exit 1' });
-    git(root, "init");
-    git(root, "commit", "--allow-empty", "--message=first");
-    const { stdout } = await run("rehearse", "--no-data");
-    expect(existsSync(join(root, "bin/ran"))).toBe(false);
-    expect(stdout).toContain("is encrypted. Override it with --set");
-  });
-
   test("validate passes, and names what it did not read", async () => {
     const { stdout, exitCode } = await cliProject(encrypted).run("validate");
     expect(stdout).toContain("for endpoint, nodes[0].address, nodes[0].installDisk, because");

@@ -22,13 +22,12 @@ function pullRequest(base: string, head: string) {
   return { root, run };
 }
 
-test("without internet access, a pull request passes, and every check says why it did not run", async () => {
+test("a pull request passes, and every check says why it did not run", async () => {
   const { root } = pullRequest(stackFile(), newer);
   const results = project();
-  const args = ["ci", "check", results, "--base", "HEAD", "--rehearse", "home"];
+  const args = ["ci", "check", results, "--base", "HEAD"];
   const { exitCode, all } = await execa(process.execPath, [packageScript("cli/main.ts"), ...args], {
     cwd: root,
-    env: { LAB_TOOLS: project(), LAB_PUBLISHERS: "http://127.0.0.1:1" },
     reject: false,
     all: true,
   });
@@ -38,9 +37,6 @@ test("without internet access, a pull request passes, and every check says why i
   expect(read("validation.txt")).toMatch(/home.yaml: unchecked.*talosctl \S+ is too old/s);
   expect(read("render.txt")).toMatch(/were not rendered.*talosctl \S+ is too old/s);
   expect(read("rebuild.txt")).toMatch(/home.yaml: unchecked.*talosctl \S+ is too old/s);
-  expect(read("rehearsal.txt").trim().split("\n").at(-1)).toContain(
-    `Not rehearsed: talosctl ${nextTalos} could not be downloaded`,
-  );
 });
 
 test("validate does not call an unchecked stack valid", async () => {

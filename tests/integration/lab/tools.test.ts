@@ -4,6 +4,7 @@ import { existsSync, readFileSync, statSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
+import { arch } from "../../../lib/setup/tool-releases.ts";
 import { project } from "../../project.ts";
 import { listen } from "../../proxies.ts";
 
@@ -20,7 +21,7 @@ async function loadWithMirror(checksum = sha256(executable)) {
   const tools = await import("../../../lab/tools.ts");
 
   const archive = execFileSync("tar", ["-cz", "-C", folder, "release"]);
-  const archiveName = `etcd-${tools.etcd().version}-linux-${tools.arch}.tar.gz`;
+  const archiveName = `etcd-${tools.etcd().version}-linux-${arch}.tar.gz`;
   const requested: string[] = [];
   const server = createServer(({ url = "" }, response) => {
     requested.push(url);
@@ -56,14 +57,6 @@ test("rejects a download that differs from the published checksum", async () => 
   expect(isMissing(kubernetes("v1.37.99"))).toBe(true);
 });
 
-test("rejects a download that differs from the pinned checksum", async () => {
-  const { ensureTools, isMissing } = await loadWithMirror();
-  const downloads = [{ url: "https://releases.example/machines", sha256: sha256("another") }];
-  const tool = { name: "machines", version: "1", downloads };
-  await expect(ensureTools([tool])).rejects.toThrow("Checksum mismatch");
-  expect(isMissing(tool)).toBe(true);
-});
-
 test.each([
   [["v1.13.2", "v1.14.19"], undefined],
   [["v1.99.1", "v1.99.0", "v1.14.1"], "v1.99.1"],
@@ -75,7 +68,7 @@ test.each([
 
 test.each([
   ["is not published", 404, "", false],
-  ["could not be downloaded", 503, "", true],
+  ["could not be downloaded", 403, "", true],
   ["Checksum mismatch", 200, sha256("another"), false],
 ])("a newer talosctl: %s (HTTP %i)", async (message, status, body, isUnchecked) => {
   const { ensureTools, talosctlFor, isMissing } = await loadWithMirror();
@@ -88,21 +81,4 @@ test.each([
   expect(error.message).toContain(message);
   expect(error instanceof UncheckedError).toBe(isUnchecked);
   expect(isMissing(tool)).toBe(true);
-});
-
-test("phoebe ci tools installs each tool under its plain name, outside the cache", async () => {
-  const { toolCache } = await loadWithMirror();
-  const { installTools } = await import("../../../cli/ci/command.ts");
-  const folder = join(project(), "tools");
-  await installTools(folder);
-  for (const name of ["talosctl", "kubectl", "helm", "sops"])
-    expect(existsSync(join(folder, name))).toBe(true);
-  expect(existsSync(toolCache)).toBe(false);
-});
-
-test("phoebe ci tools installs Helm 4, so that Flux's takeover of a release restarts nothing", async () => {
-  const { requested } = await loadWithMirror();
-  const { installTools } = await import("../../../cli/ci/command.ts");
-  await installTools(project());
-  expect(requested.join()).toContain("/helm-v4.");
 });

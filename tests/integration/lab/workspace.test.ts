@@ -33,31 +33,24 @@ async function startRehearsal() {
   return {
     isChildRunning,
     hasFiles: () => existsSync(join(root, ".lab/rehearsal")),
-    run: (script: string) => runScript(root, script),
     kill: () => rehearsal.kill("SIGKILL"),
   };
 }
 
-const isLinux = process.platform === "linux";
-const nextCommand = "await workspace.removeAbandonedRehearsal();";
-
-test.runIf(isLinux).each([
-  ["command", nextCommand],
-  ["rehearsal", "await workspace.withWorkspace(async () => {});"],
-])("the next %s removes a killed rehearsal's processes and files", async (_, script) => {
-  const rehearsal = await startRehearsal();
-  rehearsal.kill();
-  await rehearsal.run(script);
-
-  expect(rehearsal.isChildRunning()).toBe(false);
-  expect(rehearsal.hasFiles()).toBe(false);
-});
-
-test.runIf(isLinux)("cleanup leaves a running rehearsal alone, in any project", async () => {
+test("a killed rehearsal's processes and files are removed, and only those", async () => {
   const [running, killed] = await Promise.all([startRehearsal(), startRehearsal()]);
   killed.kill();
-  await Promise.all([running.run(nextCommand), killed.run(nextCommand)]);
+  await expect.poll(killed.hasFiles, { timeout: 50_000 }).toBe(false);
 
+  expect(killed.isChildRunning()).toBe(false);
   expect(running.isChildRunning()).toBe(true);
   expect(running.hasFiles()).toBe(true);
+});
+
+test("a rehearsal removes the files that a power cut has left", async () => {
+  const root = project({ ".lab/rehearsal/snapshot.db": "" });
+  git(root, "init");
+  const list = 'console.log(fs.readdirSync(".lab/rehearsal"))';
+  const { stdout } = await runScript(root, `await workspace.withWorkspace(async () => ${list});`);
+  expect(stdout).toBe("[ '.gitignore' ]");
 });

@@ -90,12 +90,15 @@ test.each(["validate", "backup --stack home"])("%s refuses stackConfigDir", asyn
 test.each([
   ["home", "open another shell"],
   ["org/infra/test", ".lab/none/Pulumi.test.yaml"],
-])("after phoebe lab env, --stack %s does not reach a real cluster", async (name, message) => {
-  vi.stubEnv("PULUMI_OPTION_STACK", "test");
-  vi.stubEnv("PULUMI_OPTION_CONFIG_FILE", ".lab/none/Pulumi.test.yaml");
-  onTestFinished(() => void vi.unstubAllEnvs());
-  await expect(openSelectedStack(name)).rejects.toThrow(message);
-});
+])(
+  "with PULUMI_OPTION_CONFIG_FILE, --stack %s does not reach another cluster",
+  async (name, message) => {
+    vi.stubEnv("PULUMI_OPTION_STACK", "test");
+    vi.stubEnv("PULUMI_OPTION_CONFIG_FILE", ".lab/none/Pulumi.test.yaml");
+    onTestFinished(() => void vi.unstubAllEnvs());
+    await expect(openSelectedStack(name)).rejects.toThrow(message);
+  },
+);
 
 test("init wraps hardware descriptions at 100 columns, without losing a word", () => {
   const why = "Alder Lake-P Integrated Graphics Controller ".repeat(5).trim();

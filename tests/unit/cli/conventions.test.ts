@@ -101,7 +101,7 @@ describe.each(subcommands)("%s", (path, command) => {
   }
 });
 
-test.each(["backup", "status", "validate", "render", "rehearse"])(
+test.each(["backup", "status", "validate", "render"])(
   "%s does not ignore a stack that is given without --stack",
   async (name) => {
     expect(await parse(`phoebe ${name} home`)).toMatchObject({ exitCode: 1, ran: false });

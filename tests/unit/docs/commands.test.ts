@@ -2,6 +2,7 @@
 import type { Command, CommanderError } from "commander";
 import { expect, test } from "vitest";
 import { createProgram } from "../../../cli/program.ts";
+import { createLabProgram } from "../../../lab/cli.ts";
 import manifest from "../../../package.json" with { type: "json" };
 import { captures, codeBlocks, pages, proseOf } from "./pages.ts";
 
@@ -13,12 +14,12 @@ const inlineCode = pages
   .map((text) => text.replace(/\s+/g, " "));
 const allLines = [...blockLines, ...inlineCode];
 
-/** Returns the arguments of each call of phoebe in a shell line. `npm run lab` counts as one. */
+/** Returns the arguments of each call of phoebe in a shell line, or `{lab} …` for the lab. */
 function phoebeCallsIn(line: string): string[] {
   const normalized = line
     .replace(/(^|\s)#.*/, "")
     .replace(/<[^<>]+>/g, "placeholder")
-    .replace(/npm run (--silent )?lab( --(?= ))?/g, "phoebe lab")
+    .replace(/npm run (--silent )?lab( --(?= ))?/g, "phoebe {lab}")
     .replace(/npx (--offline )?/g, "");
   return captures(normalized, /(?:^|[(;&|])\s*(?:\w+=\S+ )*phoebe ([^);&|>]+)/g);
 }
@@ -35,10 +36,12 @@ function usageErrors(lines: readonly string[], tolerated: readonly string[] = []
   expect(calls).not.toEqual([]);
 
   return calls.flatMap((call) => {
-    const program = createProgram();
+    const words = call.trim().split(/\s+/);
+    const isLab = words[0] === "{lab}";
+    const program = isLab ? createLabProgram() : createProgram();
     disableActions(program);
     try {
-      program.parse(call.trim().split(/\s+/), { from: "user" });
+      program.parse(words.slice(isLab ? 1 : 0), { from: "user" });
       return [];
     } catch (error) {
       const { code, exitCode, message } = error as CommanderError;
@@ -65,6 +68,7 @@ test.each([
   "npx --offline phoebe bakup",
   "A=b phoebe status --yaml",
   "phoebe restore",
+  "phoebe lab",
   'eval "$(npm run --silent lab -- environment)"',
 ])("the check rejects %s", (line) => {
   expect(usageErrors([line])).toHaveLength(1);

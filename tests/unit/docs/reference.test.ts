@@ -28,8 +28,11 @@ test("docs/reference is up to date (npm run generate:reference)", () => {
   expect(committed).toEqual(referencePages());
 });
 
-test("scripts/reference/variables.ts lists exactly the variables that the code reads", () => {
-  expect(namesIn(variables)).toEqual(new Set(sources.flatMap(variablesReadBy)));
+test("the reference and the lab's README list exactly the variables that the code reads", () => {
+  const ofLab = captures(read("lab/README.md"), /^\| `([A-Z][A-Z\d_]+)` \|/gm);
+  expect(new Set([...namesIn(variables), ...ofLab])).toEqual(
+    new Set(sources.flatMap(variablesReadBy)),
+  );
 });
 
 test("scripts/reference/annotations.ts lists exactly the keys that the code uses", () => {

@@ -36,10 +36,10 @@ test("decrypted values are kept from other users and from git", async () => {
   expect(readFileSync(join(folder, ".gitignore"), "utf8")).toBe("*\n");
 });
 
-test("after phoebe lab env, decrypted values are reused until they are edited", async () => {
+test("in a lab's shell, decrypted values are reused until they are edited", async () => {
   const { folder, read } = createLab();
   await read({ endpoint: encrypted, nodeTimeout: 5 });
-  // This script and variable make it look as if `phoebe lab env` had run.
+  // This script and variable make it look as if `npm run lab -- env` had run.
   writeScript(syncScriptOf(folder), []);
   vi.stubEnv("PULUMI_OPTION_CONFIG_FILE", join(folder, "Pulumi.home.yaml"));
 

@@ -15,6 +15,7 @@ function derive(settings: object, set: Record<string, string> = {}, folder = lab
     factory: "127.0.0.1:20000",
     tools: "",
     build: [],
+    standIns: false,
     machines: [],
   };
   return deriveStack(folder, lab, { ...defaultSettings, ...settings });

@@ -30,14 +30,15 @@ describe("writeProject", () => {
       type: "module",
       dependencies: { phoebe: "1" },
     });
-    expect(read(".gitignore")).toMatch(/^mine\n.*\.lab\//s);
+    expect(read(".gitignore")).toMatch(/^mine\n.*\.charts\//s);
   });
 
   test.each(["index.ts", "lab/program.ts"])("writes the same program as %s", (file) => {
     const root = project();
     writeProject(root);
-    const ours = readFileSync(file, "utf8").replace(/\.+\/components\/index\.ts/, "phoebe");
-    expect(ours).toContain(readFileSync(join(root, "index.ts"), "utf8"));
+    const [imports, body] = readFileSync(join(root, "index.ts"), "utf8").split(/(?<=";)\n/);
+    expect(imports).toBe('import { loadStack, TalosCluster } from "phoebe";');
+    expect(readFileSync(file, "utf8")).toContain(body);
   });
 
   test("keeps the program of an existing project", () => {

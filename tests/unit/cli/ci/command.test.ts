@@ -87,9 +87,9 @@ describe("ci preview with an encrypted setting", () => {
 
 describe("the pull request comment", () => {
   const commentOn = (json: string) =>
-    formatComment({ "preview.txt": "1 to update", "rehearsal.txt": "Passed", "plan.json": json });
+    formatComment({ "preview.txt": "1 to update", "validation.txt": "Passed", "plan.json": json });
 
-  test("shows the plan and the rehearsal, and sends approvers to the diff", () => {
+  test("shows the plan and the checks, and sends approvers to the diff", () => {
     const plan = planWith({ work: { actions: [{ ...upgrade, hostname: "c1", phase: "talos" }] } });
     expect(commentOn(JSON.stringify(plan))).toMatch(
       /c1 +Talos 1.14.1 → 1.14.2: reboots.*Passed.*1 to update.*Files changed/s,
@@ -149,12 +149,11 @@ describe("phoebe integrate", () => {
     return { stdout, read: (path: string) => readFileSync(join(gitRoot, path), "utf8") };
   }
 
-  test("writes files for the project's folder and stack", async () => {
+  test("writes files for the project's folder", async () => {
     const { read } = await integrate();
     const workflow = ".github/workflows/phoebe-talos.yaml";
     expect(parse(read(workflow))).toMatchObject({
       on: { pull_request: { paths: ["talos/**", workflow] } },
-      env: { STACK: "home" },
       defaults: { run: { "working-directory": "talos/" } },
     });
     expect(parse(read(".github/workflows/phoebe-talos-upgrade.yaml"))).toMatchObject({

@@ -15,7 +15,7 @@ test.each<[Results, string]>([
   [{ "rebuild.txt.status": "unchecked" }, "; Rebuild could not be checked"],
   [{ "config-diff.json": "[1]" }, "⚠️ Machine configs could not be checked"],
   [{ "preview.txt.status": "failed" }, "❌ Preview failed; "],
-  [{ "rehearsal.txt.status": "did not finish" }, "❌ Rehearsal did not finish; "],
+  [{ "preview.txt.status": "did not finish" }, "❌ Preview did not finish; "],
   [{ "rebuild.txt.status": undefined }, "❌ Rebuild did not finish; "],
   [{ "rebuild.txt.status": "[a](b)" }, "❌ Rebuild did not finish; "],
 ])("the verdict on %j", (results, verdict) => {

@@ -1,11 +1,12 @@
 import type { EngineEvent } from "@pulumi/pulumi/automation/index.js";
 import { expect, test } from "vitest";
-import { summarizeEvents } from "../../../../lab/engine.ts";
-import { machineNameOf } from "../../../../lab/folder.ts";
-import { BringUpProgress } from "../../../../lab/progress.ts";
-import { project, stackFile } from "../../../project.ts";
+import { summarizeEvents } from "../../../lab/engine.ts";
+import { machineNameOf } from "../../../lab/folder.ts";
+import { BringUpProgress } from "../../../lab/progress.ts";
+import { formatFailure } from "../../../lab/up.ts";
+import { project, stackFile } from "../../project.ts";
 
-test("phoebe lab fault finds a machine by its hostname in the running stack", () => {
+test("lab fault finds a machine by its hostname in the running stack", () => {
   // The stack file declares c1 at 10.0.0.11 and w1 at 10.0.0.21.
   const machines = [
     { name: "old", address: "10.0.0.11" },
@@ -74,4 +75,12 @@ test("a run's result has what the program printed, but not the steps' output", (
     diagnostic({ severity: "info", urn: "", ephemeral: false, message: "  c1  failed\n" }),
   ]);
   expect(printed).toEqual(["  c1  failed"]);
+});
+
+test.each([
+  [[], true],
+  [["talos"], false],
+])("a failed lab with the stand-ins %j names --stand-ins: %s", (standIns, isNamed) => {
+  const result = { errors: ["failed"], printed: [], logFile: "pulumi.log" };
+  expect(formatFailure(".lab", result, standIns).includes("up --stand-ins")).toBe(isNamed);
 });

@@ -1,8 +1,11 @@
-/** `phoebe lab`: a cluster of simulated machines on this computer. */
+/** The lab's commands, apart from the rehearsal. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
-import { packCharts } from "../../lab/chart-mirror.ts";
-import { callSimulator, isRunning, machinesOf } from "../../lab/control.ts";
+import { exitCodes } from "../cli/exit-codes.ts";
+import { abortOnSignals } from "../lib/clients/system.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { packCharts } from "./chart-mirror.ts";
+import { callSimulator, isRunning, machinesOf } from "./control.ts";
 import {
   type LabOptions,
   labCommand,
@@ -12,22 +15,19 @@ import {
   readLab,
   selectLab,
   withLabLock,
-} from "../../lab/folder.ts";
-import { ensureTools } from "../../lab/install-tools.ts";
-import { log } from "../../lab/log.ts";
-import { describeNewerTalos } from "../../lab/newer-talos.ts";
-import { prepareTools } from "../../lab/prepare.ts";
-import { labVariables, processEnvironment, shellCommands } from "../../lab/pulumi.ts";
-import { readDeclaredSettings } from "../../lab/settings.ts";
-import { ensureSimulator, simulatorPath } from "../../lab/simulator.ts";
-import { type DerivedStack, deriveStack } from "../../lab/stack.ts";
-import { resetLab, type StartedLab, startLab, stopLab } from "../../lab/start.ts";
-import { helmCli, kubernetes, kubernetesVersions } from "../../lab/tools.ts";
-import { bringUp } from "../../lab/up.ts";
-import { abortOnSignals } from "../../lib/clients/system.ts";
-import { UserError } from "../../lib/util/errors.ts";
-import { packageScript } from "../../lib/util/paths.ts";
-import { exitCodes } from "../exit-codes.ts";
+} from "./folder.ts";
+import { ensureTools } from "./install-tools.ts";
+import { log } from "./log.ts";
+import { describeNewerTalos } from "./newer-talos.ts";
+import { prepareTools } from "./prepare.ts";
+import { phoebeOfProject } from "./project.ts";
+import { labVariables, processEnvironment, shellCommands } from "./pulumi.ts";
+import { readDeclaredSettings } from "./settings.ts";
+import { ensureSimulator, simulatorPath } from "./simulator.ts";
+import { type DerivedStack, deriveStack } from "./stack.ts";
+import { resetLab, type StartedLab, startLab, stopLab } from "./start.ts";
+import { helmCli, kubernetes, kubernetesVersions } from "./tools.ts";
+import { bringUp } from "./up.ts";
 
 /** Starts the lab and runs `pulumi up`. Returns the exit code of `phoebe status`. */
 export async function up(options: LabOptions): Promise<number> {
@@ -39,7 +39,7 @@ export async function up(options: LabOptions): Promise<number> {
   });
 
   console.log(`\nThe stack ${stack} is up.\n`);
-  const { status } = spawnSync(process.execPath, [packageScript("cli/main.ts"), "status"], {
+  const { status } = spawnSync(process.execPath, [phoebeOfProject("command"), "status"], {
     env: processEnvironment(folder, stack),
     stdio: "inherit",
   });
@@ -65,13 +65,15 @@ export async function start(options: LabOptions): Promise<void> {
       ? ["--vip", hostname]
       : [];
   console.log("Then, to write your own stack for the new machines:");
-  console.log(`  phoebe init ${[...maintenanceAddresses, ...vip].join(" ")}`);
+  console.log(`  phoebe init ${[...maintenanceAddresses, ...vip].join(" ")} --stack mine`);
+  console.log("The lab has its own Pulumi backend. Instead of the steps that init prints, run:");
+  console.log(`  ${labCommand(folder, "up --stack mine")}`);
 }
 
 async function startAndReport(folder: string, options: LabOptions): Promise<StartedLab> {
   const started = await startLab(folder, options);
   const names = started.standInPlugins.join(", ");
-  if (names) log(`Using stand-ins for Pulumi plugins that could not be downloaded: ${names}`);
+  if (names) log(`Using stand-ins for these Pulumi plugins: ${names}`);
   reportEndpoint(started);
   for (const note of describeNewerTalos(started.cluster)) log(`Simulating ${note}`);
   const { restored } = started;
@@ -126,7 +128,7 @@ export async function build(
   const declared = await readDeclaredSettings(folder, lab);
   const { cluster, replacedEndpoint } = deriveStack(folder, lab, declared.settings);
   reportEndpoint({ cluster, replacedEndpoint });
-  await prepareTools(folder, cluster);
+  await prepareTools(folder, lab, cluster);
   await packCharts(cluster, declared.settings);
   if (options.all) await ensureTools([...kubernetesVersions().map(kubernetes), helmCli(4)]);
 }

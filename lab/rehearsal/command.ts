@@ -1,27 +1,33 @@
-import { formatReport } from "../lab/rehearsal/report.ts";
-import { type DataSource, runRehearsal } from "../lab/rehearsal/run.ts";
-import { abortOnSignals } from "../lib/clients/system.ts";
-import { checkTools } from "../lib/config/check-tools.ts";
-import { connectStack } from "../lib/operations/plan-stack.ts";
-import { takeSnapshot } from "../lib/rollout/gates/snapshot.ts";
-import type { StackOptions } from "./command.ts";
-import { exitCodes } from "./exit-codes.ts";
-import { openSelectedStack, selectedStack, selectedStackOffline } from "./stack.ts";
+import type { StackOptions } from "../../cli/command.ts";
+import { exitCodes } from "../../cli/exit-codes.ts";
+import { namedOrAllStacks, openSelectedStack, selectedStack } from "../../cli/stack.ts";
+import { abortOnSignals } from "../../lib/clients/system.ts";
+import { checkTools } from "../../lib/config/check-tools.ts";
+import { connectStack } from "../../lib/operations/plan-stack.ts";
+import { takeSnapshot } from "../../lib/rollout/gates/snapshot.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { phoebeOfProject } from "../project.ts";
+import { formatReport } from "./report.ts";
+import { type DataSource, runRehearsal } from "./run.ts";
 
-interface RehearseOptions extends StackOptions {
+/** The options of the command, as described in its help. */
+export interface RehearseOptions extends StackOptions {
   /** The commit that the cluster runs now. */
   readonly from: string;
   /** False with `--no-data`, which starts from an empty cluster instead of an etcd snapshot. */
   readonly data: boolean;
   readonly snapshot?: string;
+  readonly standIns?: boolean;
   /** Stack settings to override in the copy. */
   readonly set?: ReadonlyMap<string, string>;
 }
 
-/** `phoebe rehearse`: applies the declared change to a simulated copy of the cluster. */
+/** Applies the declared change to a simulated copy of the cluster, and returns the exit code. */
 export async function rehearse(options: RehearseOptions): Promise<number> {
   // The lab downloads or builds all other tools itself.
   await checkTools(["git"]);
+  // Fail now if the project lacks its packages, and not minutes later in Pulumi.
+  phoebeOfProject("components");
   const isOffline = !options.data && !options.snapshot;
   const qualifiedName =
     options.stack ?? (isOffline ? selectedStackOffline() : await selectedStack());
@@ -35,6 +41,19 @@ export async function rehearse(options: RehearseOptions): Promise<number> {
   if (signal.aborted) return Number(process.exitCode);
   const { success, unknown, error } = exitCodes;
   return { success, "not-rehearsed": unknown, failure: error }[report.outcome.type];
+}
+
+/**
+ * Returns the selected stack without asking Pulumi, which would log in to the backend that
+ * `Pulumi.yaml` names.
+ *
+ * @throws {UserError} If the project has several stacks, and no variable selects one.
+ */
+function selectedStackOffline(): string {
+  const selected = process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK || undefined;
+  const names = namedOrAllStacks(selected).map(({ name }) => name);
+  if (names.length > 1) throw new UserError(`Add --stack with one of: ${names.join(", ")}.`);
+  return names[0] as string;
 }
 
 function chooseEtcdData(

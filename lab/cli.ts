@@ -1,0 +1,131 @@
+/**
+ * The lab's commands, with their options and help. Implementations are imported only when they run,
+ * because importing them fixes the project's folder, which `rehearse` has to choose first.
+ */
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { collectPairs, PhoebeCommand } from "../cli/command.ts";
+import { UserError } from "../lib/util/errors.ts";
+import type { RehearseOptions } from "./rehearsal/command.ts";
+
+const load = () => import("./commands.ts");
+
+class LabProgram extends PhoebeCommand {
+  /** Adds the subcommand that runs when none is named. A mistyped one still gets a suggestion. */
+  defaultCommand(name: string): PhoebeCommand {
+    const fallback = this.command(name, { isDefault: true });
+    this.hook("preSubcommand", (_, subcommand) => {
+      const [word = name] = this.args;
+      if (subcommand === fallback && word !== name && !word.startsWith("-")) this.unknownCommand();
+    });
+    return fallback;
+  }
+}
+
+/** Builds the command tree without parsing anything. */
+export function createLabProgram(): PhoebeCommand {
+  const lab = new LabProgram("npm run lab --")
+    .configureHelp({ showGlobalOptions: true })
+    .description(
+      "Runs a stack on simulated machines, with real etcd and Kubernetes control planes. It " +
+        "needs Linux, and uses only addresses in 127.0.0.0/8.",
+    )
+    .helpCommand(false)
+    .stackOption("the stack to run (default: lab, or the project's only stack)")
+    .option("--dir <folder>", "a folder inside .lab, to run several labs (default: .lab)")
+    .option(
+      "--set <key=value>",
+      "override a setting until the lab stops (repeatable)",
+      collectPairs,
+    )
+    .option(
+      "--hardware <hostname=model>",
+      "a new machine's hardware: nuc, ryzen or rpi (repeatable)",
+      collectPairs,
+    )
+    .option("--snapshot <file>", "start the cluster from an etcd snapshot")
+    .option("--stand-ins", "do not use Pulumi's official plugins, until the lab is reset")
+    .example("npm run lab")
+    .example("npm run lab -- --stack home --set kubernetesVersion=v1.36.3");
+  defineLifecycle(lab);
+  defineUtilities(lab);
+  defineRehearse(lab);
+  return lab;
+}
+
+function defineLifecycle(lab: LabProgram): void {
+  lab
+    .defaultCommand("up")
+    .description("start the lab and run pulumi up (the default)")
+    .example("npm run lab -- up --stack home")
+    .runs(async () => (await load()).up);
+  lab
+    .command("start")
+    .description("start the machines without running Pulumi")
+    .example("npm run lab -- start --hardware lab-k-work-01=rpi")
+    .runs(async () => (await load()).start);
+  lab
+    .command("stop")
+    .description("stop the lab, keeping its disks and state")
+    .example("npm run lab -- stop")
+    .runs(async () => (await load()).stop);
+  lab
+    .command("reset")
+    .description("stop the lab and delete its simulated disks, snapshots and state")
+    .example("npm run lab -- reset")
+    .runs(async () => (await load()).labReset);
+}
+
+function defineUtilities(lab: PhoebeCommand): void {
+  lab
+    .command("env")
+    .description("print shell commands that point phoebe, pulumi, kubectl and talosctl at the lab")
+    .example('eval "$(npm run --silent lab -- env)"')
+    .runs(async () => (await load()).env);
+  lab
+    .command("fault")
+    .description("inject a fault into a machine, or clear it")
+    .argument("[hostname]", "the node")
+    .argument("[kind]", "the fault")
+    .option("--list", "list the kinds of fault")
+    .example("npm run lab -- fault lab-k-work-01 off")
+    .runs(async () => (await load()).fault);
+  lab
+    .command("build")
+    .description("only download or build the lab's tools")
+    .argument("[kubernetes]", "get only this version of Kubernetes")
+    .option("--all", "include every version of Kubernetes and Helm that the tests use")
+    .example("npm run lab -- build")
+    .runs(async () => (await load()).build);
+  lab
+    .command("sync", { hidden: true })
+    .description("update a running lab after its stack was edited")
+    .example("npm run lab -- sync")
+    .runs(async () => (await load()).sync);
+}
+
+function defineRehearse(lab: PhoebeCommand): void {
+  lab
+    .command("rehearse")
+    .summary("try a project's change on a simulated copy of its cluster")
+    .description(
+      "Applies a project's declared change to a simulated copy of its cluster, then removes the " +
+        "copy. The real cluster does not change. It starts from a new etcd snapshot of that " +
+        "cluster, unless --snapshot or --no-data is given.",
+    )
+    .argument("<project>", "the folder that has Pulumi.yaml")
+    .option("--from <commit>", "the commit, branch or tag that the cluster runs now", "HEAD")
+    .option("--no-data", "start from an empty cluster, which needs no credentials")
+    .example("npm run lab -- rehearse ../home-ops/talos --stack home")
+    .example("npm run lab -- rehearse ../home-ops/talos --from main --no-data")
+    .runs(async () => rehearseIn);
+}
+
+async function rehearseIn(project: string, options: RehearseOptions): Promise<number> {
+  const snapshot = options.snapshot && resolve(options.snapshot);
+  if (!existsSync(join(project, "Pulumi.yaml")))
+    throw new UserError(`${resolve(project)} has no Pulumi.yaml. Name the folder of your project.`);
+  process.chdir(project);
+  const { rehearse } = await import("./rehearsal/command.ts");
+  return rehearse({ ...options, snapshot });
+}
