@@ -26,23 +26,6 @@ const removedIn = (name: string, kubernetesVersion: string) =>
       name in (removedByMinor[minor] ?? {}) && minorOf(minor) <= minorOf(kubernetesVersion),
   );
 
-/** Returns the APIs that an upgrade removes, keyed by `<apiVersion> <kind>`. */
-export function removedKinds(
-  from: string,
-  to: string,
-): Map<string, { minor: string; successor: string | null }> {
-  const crossed = Object.entries(removedByMinor).filter(
-    ([minor]) => minorOf(minor) > minorOf(from) && minorOf(minor) <= minorOf(to),
-  );
-  return new Map(
-    crossed.flatMap(([minor, names]) =>
-      Object.entries(names)
-        .filter(([name]) => / [A-Z]/.test(name))
-        .map(([name, successor]) => [name, { minor, successor }] as const),
-    ),
-  );
-}
-
 /** One version of one kind, which Kubernetes stops serving. */
 export interface RemovedApi {
   readonly apiVersion: string;
