@@ -139,7 +139,7 @@ async function rehearseUpgrade(project: Project, lab: Lab): Promise<void> {
   );
   expect(all).toMatch(/^Rehearsed: .*hello changed/m);
   expect(all).toMatch(/Real:.*snapshot: \d{3} objects.*hello 1\.0\.0 and 1\.1\.0\nSimulated:/s);
-  expect(all).toMatch(/VolumeAttributesClass fast: .*v1beta1, which Kubernetes 1\.37 removed/);
+  expect(all).toMatch(/Kubernetes 1\.37 removes VolumeAttributesClass of \S+v1beta1\..*\(fast\)/s);
   expect(all).toContain("Longhorn: media is degraded");
   expect(await lab.machines()).toEqual(before);
   await project.expectNoLeftovers();
