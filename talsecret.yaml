@@ -1,5 +1,5 @@
 # The output of `talosctl gen secrets`, with each value replaced by a 1Password reference.
-# To verify the references, run `phoebe secrets check --stack phoebe`.
+# To verify the references, run `phoebe validate --secrets --stack phoebe`.
 cluster:
   id: op://homelab/phoebe-talos/cluster.id
   secret: op://homelab/phoebe-talos/cluster.secret

@@ -4,7 +4,7 @@
  */
 import { Option } from "commander";
 import manifest from "../package.json" with { type: "json" };
-import { defineCi, defineIntegrate, integrationsOption } from "./ci/definition.ts";
+import { defineCi, defineIntegrate } from "./ci/definition.ts";
 import { collectPairs, PhoebeCommand } from "./command.ts";
 import { defineCredentials } from "./credentials/definition.ts";
 import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
@@ -39,7 +39,7 @@ export function createProgram(): PhoebeCommand {
   program.commandsGroup("Set up a stack:");
   defineInit(program);
   defineImport(program);
-  defineSecrets(program);
+  defineStoreSecrets(program);
   defineIntegrate(program);
 
   program.commandsGroup("Check a change:");
@@ -78,7 +78,7 @@ function defineInit(program: PhoebeCommand): void {
     .option("--control-plane <addresses>", "the control plane machines, separated by commas")
     .option("--hostnames <names>", "the hostnames in the machines' order, separated by commas")
     .option(
-      "--disk <address=disk>",
+      "--install-disk <address=disk>",
       "a machine's install disk, which pulumi up erases: a serial number, WWID or device " +
         "(repeatable)",
       collectPairs,
@@ -89,9 +89,8 @@ function defineInit(program: PhoebeCommand): void {
     )
     .option("--vip <address>", "an unused IP address for the control plane nodes to share")
     .option("--secrets <file>", "use this secrets file instead of generating one")
-    .addOption(integrationsOption())
     .example("phoebe init 192.168.1.0/24")
-    .example("phoebe init 192.168.1.11 --stack home --disk 192.168.1.11=/dev/nvme0n1")
+    .example("phoebe init 192.168.1.11 --stack home --install-disk 192.168.1.11=/dev/nvme0n1")
     .runs(async () => (await import("./init/command.ts")).init);
 }
 
@@ -130,25 +129,10 @@ function defineImport(program: PhoebeCommand): void {
     .runs(async () => (await import("./import/command.ts")).importCluster);
 }
 
-function defineSecrets(program: PhoebeCommand): void {
-  const secrets = program
-    .command("secrets")
-    .summary("check the cluster's secrets, or store them in 1Password")
-    .description("Manages a cluster's secrets. It never prints their values.")
-    .helpCommand(false)
-    .example("phoebe secrets check");
-
-  secrets
-    .command("check")
-    .summary("check that the secrets are readable and complete")
-    .description("Checks that a stack's secrets are readable, complete and well-formed.")
-    .stackOption()
-    .example("phoebe secrets check --stack home")
-    .runs(async () => (await import("./secrets.ts")).checkSecrets);
-
-  secrets
-    .command("init")
-    .summary("store secrets in a new 1Password item")
+function defineStoreSecrets(program: PhoebeCommand): void {
+  program
+    .command("store-secrets")
+    .summary("store a cluster's secrets in a new 1Password item")
     .description("Stores secrets in a new 1Password item, and writes a file of references to them.")
     .argument("<file>", "the file to write, which phoebe:secrets should name")
     .requiredOption("--vault <vault>", "the vault's name or ID")
@@ -156,12 +140,12 @@ function defineSecrets(program: PhoebeCommand): void {
     .option("--from <file>", "existing secrets, as written by talosctl gen secrets or talhelper")
     .addOption(
       new Option(
-        "--talos <version>",
+        "--talos-version <version>",
         "the Talos version for new secrets (default: the newest known)",
       ).conflicts("from"),
     )
-    .example("phoebe secrets init stacks/home/references.yaml --vault homelab --item talos")
-    .runs(async () => (await import("./secrets.ts")).initSecrets);
+    .example("phoebe store-secrets stacks/home/references.yaml --vault homelab --item talos")
+    .runs(async () => (await import("./store-secrets.ts")).storeSecrets);
 }
 
 function defineValidate(program: PhoebeCommand): void {
@@ -170,11 +154,14 @@ function defineValidate(program: PhoebeCommand): void {
     .summary("check stack files and everything that they refer to")
     .description(
       "Checks stack files with their patches, schematics, secrets files and apps. It needs no " +
-        "cluster and no Pulumi backend.",
+        "cluster. Without --secrets, it also uses no credentials and no Pulumi backend.",
     )
     .stackOption("the stack (default: all stacks)")
+    .option("--rebuild", "also download the charts, and report what a new cluster would lack")
+    .option("--secrets", "also check that the secrets are readable and complete")
     .option("--json", "print JSON")
     .example("phoebe validate")
+    .example("phoebe validate --stack home --rebuild --secrets")
     .example("phoebe validate --stack home --json")
     .runs(async () => (await import("./validate.ts")).validate);
 }

@@ -1,37 +1,69 @@
 import { styleText } from "node:util";
 import { checkTools } from "../lib/config/check-tools.ts";
+import type { Stack } from "../lib/config/load.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
-import { checkRebuildOffline } from "../lib/releases/rebuild/check.ts";
+import {
+  checkRebuild,
+  checkRebuildOffline,
+  formatRebuild,
+  type Rebuild,
+} from "../lib/releases/rebuild/check.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { printJson } from "../lib/util/output.ts";
+import { projectRoot } from "../lib/util/paths.ts";
 import { pluralize } from "../lib/util/strings.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
-import { namedOrAllStacks, readStackOffline } from "./stack.ts";
+import { namedOrAllStacks, openSelectedStack, readStackOffline } from "./stack.ts";
+
+interface ValidateOptions extends StackOptions {
+  readonly rebuild?: boolean;
+  readonly secrets?: boolean;
+  readonly json?: boolean;
+}
+
+/** Null means that no error was found, but that not everything was checked. */
+type Verdict = boolean | null;
+
+/** The result for a stack that could be loaded. Only the rebuild check can still fail it. */
+interface LoadedStack {
+  readonly valid: Verdict;
+  readonly nodes: number;
+  readonly releases: number;
+  readonly note?: string;
+  readonly warnings: readonly string[];
+  /** Present with `--secrets`. */
+  readonly secrets?: "readable";
+  /** Present with `--rebuild`. */
+  readonly rebuild?: Rebuild;
+}
 
 /** One entry of `stacks` in the output of `--json`. */
 type Validation = StackRef &
-  (
-    | { valid: true; nodes: number; releases: number; note?: string; warnings: string[] }
-    | { valid: false; error: string }
-    | { valid: null; unchecked: string }
-  );
+  (LoadedStack | { valid: false; error: string } | { valid: null; unchecked: string });
 
-/** `phoebe validate`: runs every check that needs no cluster, credentials or network. */
-export async function validate(
-  options: StackOptions & { readonly json?: boolean },
-): Promise<number> {
+const rebuildVerdicts: Record<Rebuild["verdict"], Verdict> = {
+  passes: true,
+  "nodes-only": true,
+  unchecked: null,
+  fails: false,
+};
+
+/**
+ * `phoebe validate`: runs the checks that need no cluster. Only `--rebuild` downloads charts, and
+ * only `--secrets` uses credentials.
+ */
+export async function validate(options: ValidateOptions): Promise<number> {
   const refs = namedOrAllStacks(options.stack);
   await checkTools(["talosctl"]);
 
   const stacks: Validation[] = [];
   for (const ref of refs) {
-    const result = await validateStack(ref);
+    const result = await validateStack(ref, options);
     stacks.push(result);
     if (!options.json) console.log(formatValidation(result));
   }
 
-  // As for each stack, null means that no error was found, but not everything was checked.
   const verdicts = stacks.map((stack) => stack.valid);
   const valid = !verdicts.includes(false) && (verdicts.includes(null) ? null : true);
   if (options.json) printJson({ valid, stacks }, 2);
@@ -39,19 +71,25 @@ export async function validate(
   return valid ? exitCodes.success : exitCodes.error;
 }
 
-async function validateStack(ref: StackRef): Promise<Validation> {
+async function validateStack(ref: StackRef, options: ValidateOptions): Promise<Validation> {
   try {
-    const { stack, warning } = await readStackOffline(ref);
-    const rebuild = await checkRebuildOffline(stack);
-    const warnings = [warning ?? [], stack.warnings, rebuild.warnings].flat();
-    return {
+    const { stack, warning }: { stack: Stack; warning?: string } = options.secrets
+      ? { stack: await openSelectedStack(ref.name) }
+      : await readStackOffline(ref);
+    const loaded: StackRef & LoadedStack = {
       ...ref,
       valid: true,
       nodes: stack.nodes.length,
       releases: stack.releases.length,
-      note: rebuild.note,
-      warnings,
+      warnings: [warning ?? [], stack.warnings].flat(),
+      secrets: options.secrets ? "readable" : undefined,
     };
+    if (options.rebuild) {
+      const rebuild = await checkRebuild(projectRoot, stack);
+      return { ...loaded, valid: rebuildVerdicts[rebuild.verdict], rebuild };
+    }
+    const { note, warnings } = await checkRebuildOffline(stack);
+    return { ...loaded, note, warnings: [...loaded.warnings, ...warnings] };
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     if (error instanceof UncheckedError) return { ...ref, valid: null, unchecked: error.message };
@@ -61,19 +99,24 @@ async function validateStack(ref: StackRef): Promise<Validation> {
 
 function formatValidation(result: Validation): string {
   const indent = (text: string) => text.replace(/^/gm, "  ");
-  if (result.valid === null) {
-    const verdict = `${styleText("yellow", "unchecked")}. Its machine configs were not validated.`;
-    return `${result.file}: ${verdict}\n${indent(result.unchecked)}`;
-  }
-  if (!result.valid)
-    return `${result.file}: ${styleText("red", "invalid")}\n${indent(result.error)}`;
+  const heading = `${result.file}: ${formatVerdict(result.valid)}`;
+  if ("error" in result) return `${heading}\n${indent(result.error)}`;
+  if ("unchecked" in result)
+    return `${heading}. Its machine configs were not validated.\n${indent(result.unchecked)}`;
 
-  const size = `${pluralize(result.nodes, "node")}, ${pluralize(result.releases, "release")}`;
+  const { nodes, releases, note, warnings, secrets, rebuild } = result;
   return [
-    `${result.file}: ${styleText("green", "valid")} (${size})`,
-    ...(result.note ? [`  ${result.note}`] : []),
-    ...result.warnings.map(
-      (warning) => `  ${styleText("yellow", "Warning:")} ${warning.replaceAll("\n", "\n    ")}`,
+    `${heading} (${pluralize(nodes, "node")}, ${pluralize(releases, "release")})`,
+    ...(note ? [note] : []),
+    ...warnings.map(
+      (warning) => `${styleText("yellow", "Warning:")} ${warning.replaceAll("\n", "\n    ")}`,
     ),
-  ].join("\n");
+    ...(secrets ? ["The secrets are readable and complete."] : []),
+    ...(rebuild ? [formatRebuild(rebuild)] : []),
+  ].join("\n  ");
+}
+
+function formatVerdict(valid: Verdict): string {
+  if (valid === null) return styleText("yellow", "unchecked");
+  return valid ? styleText("green", "valid") : styleText("red", "invalid");
 }

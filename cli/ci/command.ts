@@ -80,9 +80,8 @@ export async function installTools(folder: string): Promise<void> {
 export async function check(resultsFolder: string, { base }: { base: string }): Promise<number> {
   const diffPath = resolve(resultsFolder, diffFile);
   const checks: [ResultFile, string[]][] = [
-    ["validation.txt", ["validate"]],
+    ["validation.txt", ["validate", "--rebuild"]],
     ["render.txt", ["render", "--diff", base, "--save-diff", diffPath]],
-    ["rebuild.txt", ["check-rebuild"]],
   ];
 
   for (const [file] of checks) startResult(resultsFolder, file);

@@ -17,7 +17,6 @@ export const sections = [
   { file: "plan.json", title: "Plan", language: "" },
   { file: "render.txt", title: "Machine configs", language: "diff" },
   { file: "validation.txt", title: "Validation", language: "" },
-  { file: "rebuild.txt", title: "Rebuild", language: "" },
   { file: "preview.txt", title: "Preview", language: "diff" },
 ] as const;
 
@@ -38,7 +37,7 @@ export type Results = Partial<
 >;
 
 /** Every pull request gets these checks, so the lack of one is not a pass. */
-const required: readonly ResultFile[] = ["render.txt", "validation.txt", "rebuild.txt"];
+const required: readonly ResultFile[] = ["render.txt", "validation.txt"];
 
 type Section = (typeof sections)[number] & { readonly status: Status; readonly text?: string };
 

@@ -1,14 +1,8 @@
 /** `phoebe ci` and `phoebe integrate`, with their options and help. */
 
-import { Argument, Option } from "commander";
+import { Argument } from "commander";
 import type { PhoebeCommand } from "../command.ts";
 import { integrations } from "../integrations.ts";
-
-/** The option by which `phoebe init` also runs `phoebe integrate`. */
-export const integrationsOption = () =>
-  new Option("--with <tools...>", "also configure these, as phoebe integrate does").choices(
-    integrations,
-  );
 
 /** Adds `integrate` to the program. */
 export function defineIntegrate(program: PhoebeCommand): void {
@@ -44,7 +38,7 @@ export function defineCi(program: PhoebeCommand): void {
     .example("phoebe ci tools /tmp/tools")
     .runs(async () => (await load()).installTools);
   ci.command("check")
-    .description("run validate, render --diff and check-rebuild, without credentials")
+    .description("run validate --rebuild and render --diff, without credentials")
     .argument(...resultsArgument)
     .requiredOption("--base <commit>", "the commit that the pull request is based on")
     .example("phoebe ci check /tmp/results --base main")

@@ -57,6 +57,6 @@ function rebuildSteps(name: string, { findings }: Rebuild): Note[] {
   if (!unchecked[0]) return steps;
   const detail =
     `could not be checked, so this list may be incomplete. Run ` +
-    `npx --offline phoebe check-rebuild --stack ${name}\n${formatNote(unchecked[0])}`;
+    `npx --offline phoebe validate --rebuild --stack ${name}\n${formatNote(unchecked[0])}`;
   return [...steps, { path: pluralize(unchecked.length, "chart"), detail }];
 }

@@ -8,11 +8,8 @@ import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import type { NewStack } from "../../lib/setup/new-stack.ts";
 import { assertProjectFits } from "../../lib/setup/project.ts";
 import { defaultVersions } from "../../lib/setup/tool-releases.ts";
-import { locateInRepository } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { isOlder, truncateToMinor } from "../../lib/util/versions.ts";
-import { integrate } from "../integrate.ts";
-import type { Integration } from "../integrations.ts";
 import { discoverMachines } from "./discover.ts";
 import { formatInitSteps, formatMachine, formatNewStack } from "./format.ts";
 import { inspectMachine } from "./inspect.ts";
@@ -20,13 +17,9 @@ import { askQuestions, type InitOptions } from "./questions.ts";
 import { parseStackName, writeNewStack } from "./write.ts";
 
 /** `phoebe init`: writes a stack for machines in maintenance mode, without changing them. */
-export async function init(
-  targets: readonly string[],
-  options: InitOptions & { readonly with?: readonly Integration[] },
-): Promise<void> {
+export async function init(targets: readonly string[], options: InitOptions): Promise<void> {
   // Check these before the scan, which takes a while.
   assertProjectFits(projectRoot);
-  if (options.with) locateInRepository(projectRoot);
   if (options.stack) parseStackName(options.stack);
   const secrets = options.secrets && relative(projectRoot, options.secrets);
   if (secrets) readSecretsFile(projectRoot, secrets);
@@ -45,7 +38,6 @@ export async function init(
 
   const stack = { ...(await askQuestions(machines, options)), versions, secrets };
   await writeNewStack(stack);
-  if (options.with) await integrate(options.with);
 
   const file = `Pulumi.${stack.name}.yaml`;
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));

@@ -22,7 +22,7 @@ export interface InitOptions {
   readonly controlPlane?: string;
   readonly hostnames?: string;
   /** The install disks, by machine address. */
-  readonly disk?: ReadonlyMap<string, string>;
+  readonly installDisk?: ReadonlyMap<string, string>;
   readonly addresses?: string;
   readonly vip?: string;
   readonly secrets?: string;
@@ -39,7 +39,8 @@ export async function askQuestions(
   machines: readonly Machine[],
   options: InitOptions,
 ): Promise<Pick<NewStack, "name" | "nodes" | "vip">> {
-  for (const address of options.disk?.keys() ?? []) findMachine(machines, address, "--disk");
+  for (const address of options.installDisk?.keys() ?? [])
+    findMachine(machines, address, "--install-disk");
 
   const interview = new Interview();
   // A missing or invalid answer is undefined. The fallbacks only let the later questions be checked
@@ -137,7 +138,7 @@ function hostnamesQuestion(
 function diskQuestion({ address, disks }: Machine, options: InitOptions): Question<Disk> {
   const candidates = rankInstallDisks(disks);
   const [, given] =
-    [...(options.disk ?? [])].find(([key]) => normalizeAddress(key) === address) ?? [];
+    [...(options.installDisk ?? [])].find(([key]) => normalizeAddress(key) === address) ?? [];
   const [best] = candidates;
   const suggested = best && dataOn(best).length === 0 ? best.id : undefined;
   const question = `Which disk of ${address} should Talos be installed on? It will be erased.`;
@@ -147,7 +148,7 @@ function diskQuestion({ address, disks }: Machine, options: InitOptions): Questi
   const offered = candidates.map((disk) => ({ value: disk.id, label: formatDisk(disk) }));
   return {
     message: suggested ? question : `${question}\n${warning}`,
-    option: `--disk ${address}=<serial number or device>`,
+    option: `--install-disk ${address}=<serial number or device>`,
     given: given ?? (candidates.length === 1 ? suggested : undefined),
     suggested,
     // If no disk is empty, the user must type a name, so that Enter cannot pick a disk with data.

@@ -1,5 +1,5 @@
 # The output of `talosctl gen secrets`, with each value replaced by a 1Password reference.
-# To verify the references, run `phoebe secrets check --stack homelab`.
+# To verify the references, run `phoebe validate --secrets --stack homelab`.
 cluster:
   id: op://homelab/homelab-talos/cluster.id
   secret: op://homelab/homelab-talos/cluster.secret

@@ -34,7 +34,7 @@ test("new machines become a cluster", async () => {
   const init = (...args: string[]) =>
     lab.spawn("phoebe", ["init", "127.142.0.0/24", "--stack", "table", ...args]);
   const answers = [
-    "--disk",
+    "--install-disk",
     "127.142.0.12=50026B76856F1A9C",
     "--vip",
     "127.142.0.8",
@@ -46,7 +46,7 @@ test("new machines become a cluster", async () => {
     const { exitCode, all } = await init();
     expect([exitCode, all]).toEqual([
       1,
-      expect.stringMatching(/has data.*Add --disk 127\.142\.0\.12=.*Add --vip/s),
+      expect.stringMatching(/has data.*Add --install-disk 127\.142\.0\.12=.*Add --vip/s),
     ]);
     expect([existsSync(stackFile), existsSync(folder)]).toEqual([false, false]);
   });

@@ -288,7 +288,8 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
   });
 
   await step("init writes a small project that repeats nothing from Flux's files", async () => {
-    await shell.phoebe("init", "127.185.0.11", "--stack", "home", "--with", "github");
+    await shell.phoebe("init", "127.185.0.11", "--stack", "home");
+    await shell.phoebe("integrate", "github");
     await hardware.stop();
     setTalosVersion("v1.14.1");
     await commit(repository);

@@ -24,7 +24,7 @@ describe("values that only Pulumi can read", () => {
       "validate",
       "render",
       "render --diff HEAD",
-      "check-rebuild",
+      "validate --rebuild",
       "ci check out --base HEAD",
     ])("%s does not run Pulumi", async (command) => {
       const { root, run } = cliProject(files, { pulumi: ': > "$HOME/ran"; exit 1' });

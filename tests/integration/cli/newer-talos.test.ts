@@ -36,7 +36,6 @@ test("a pull request passes, and every check says why it did not run", async () 
   const read = (file: string) => readFileSync(join(results, file), "utf8");
   expect(read("validation.txt")).toMatch(/home.yaml: unchecked.*talosctl \S+ is too old/s);
   expect(read("render.txt")).toMatch(/were not rendered.*talosctl \S+ is too old/s);
-  expect(read("rebuild.txt")).toMatch(/home.yaml: unchecked.*talosctl \S+ is too old/s);
 });
 
 test("validate does not call an unchecked stack valid", async () => {

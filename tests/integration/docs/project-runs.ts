@@ -54,7 +54,7 @@ function checkStarterApps(files: Record<string, string> = {}): Promise<string> {
   const project = repository({ ...Object.fromEntries(starter), ...files });
   const { root } = project;
   for (const release of readApps(root, "apps").releases) packStandIn(join(root, "mirror"), release);
-  return outputOf(project.run("check-rebuild"));
+  return outputOf(project.run("validate", "--rebuild"));
 }
 
 /** Checks a release that refers to a HelmRelease, which the starter's Kustomization applies. */
@@ -81,7 +81,7 @@ function checkArgoCd(): Promise<string> {
     if (release.cni) packStandIn(join(root, "mirror"), release);
     else packChart(root, release.chart, release.version, { templates });
   }
-  return outputOf(run("check-rebuild"));
+  return outputOf(run("validate", "--rebuild"));
 }
 
 function validateApp(): Promise<string> {
@@ -93,13 +93,13 @@ async function checkSecrets(): Promise<string> {
   const secrets = stringify(await generateSecrets("v1.14"));
   const project = cliProject({ "talsecret.yaml": secrets });
   chmodSync(join(project.root, "talsecret.yaml"), 0o600);
-  return outputOf(project.run("secrets", "check", "--stack", "home"));
+  return outputOf(project.run("validate", "--secrets", "--stack", "home"));
 }
 
 /** The runs, by the name that follows `quote:` in a page. */
 export const projectRuns = {
   "new app": validateApp,
-  "secrets check": checkSecrets,
+  "validate secrets": checkSecrets,
   rebuild: checkStarterApps,
   "rebuild with Flux": checkFluxRepository,
   "rebuild with Argo CD": checkArgoCd,

@@ -115,7 +115,7 @@ async function rebuildWithoutCni(): Promise<string> {
   };
   const { root, run } = cliProject(files, { helm: `exec ${findTool("helm")} "$@"` });
   packChart(root, "site", "1.0.0", { templates: manifest(workload("Deployment", "site")) });
-  return (await run("check-rebuild")).stdout;
+  return (await run("validate", "--rebuild")).stdout;
 }
 
 /** The runs, by the name that follows `quote:` in a page. */

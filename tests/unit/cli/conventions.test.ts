@@ -38,7 +38,7 @@ async function parse(line: string) {
 }
 
 /** Commands that do not work on one particular stack. */
-const stackless = /^phoebe (secrets init|ci)\b/;
+const stackless = /^phoebe (store-secrets|integrate|ci)\b/;
 
 const subcommands = listCommands(createProgram()).filter(([path]) => path !== "phoebe");
 

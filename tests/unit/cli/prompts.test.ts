@@ -118,7 +118,7 @@ describe("init", () => {
       machine("192.0.2.3"),
     ];
     await expect(askQuestions(machines, { stack: "new", hostnames: "a,a,b,c" })).rejects.toThrow(
-      /unique hostname.*--disk 192.0.2.1=.*--vip/s,
+      /unique hostname.*--install-disk 192.0.2.1=.*--vip/s,
     );
   });
 

@@ -1,4 +1,4 @@
-/** `phoebe secrets`: checks a cluster's secrets, or stores them in 1Password. */
+/** `phoebe store-secrets`: stores a cluster's secrets in 1Password. */
 import { accessSync, constants, existsSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import type { Client, ItemCategory, ItemFieldType } from "@1password/sdk";
@@ -10,35 +10,26 @@ import { callSdk, signIn } from "../lib/config/secrets/onepassword.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { makeFolder } from "../lib/util/files.ts";
 import { supportedTalos } from "../lib/util/versions.ts";
-import type { StackOptions } from "./command.ts";
-import { openSelectedStack } from "./stack.ts";
 
-interface InitSecretsOptions {
+interface StoreSecretsOptions {
   readonly vault: string;
   readonly item: string;
   readonly from?: string;
-  readonly talos?: string;
-}
-
-/** Succeeds if every secret that the stack refers to can be read. */
-export async function checkSecrets(options: StackOptions): Promise<void> {
-  const { clusterName, warnings } = await openSelectedStack(options.stack);
-  for (const warning of warnings) console.error(`Warning: ${warning}`);
-  console.log(`The secrets of ${clusterName} are readable and complete.`);
+  readonly talosVersion?: string;
 }
 
 /** Creates a 1Password item and a file of references to it. It overwrites neither. */
-export async function initSecrets(file: string, options: InitSecretsOptions): Promise<void> {
-  const { vault, item, from, talos = supportedTalos.tested } = options;
+export async function storeSecrets(file: string, options: StoreSecretsOptions): Promise<void> {
+  const { vault, item, from, talosVersion = supportedTalos.tested } = options;
   if (existsSync(file)) throw new UserError(`${file} already exists. Choose another file.`);
   if (![vault, item].every((name) => /^[\w .-]+$/.test(name)))
     throw new UserError(
       "Names in a reference can have only letters, digits, spaces, -, _ and periods. " +
         "Use the vault's ID, or another name.",
     );
-  if (!from) await checkTools(["talosctl"], talos);
+  if (!from) await checkTools(["talosctl"], talosVersion);
 
-  const bundle = await (from ? readBundle(from) : generateSecrets(talos));
+  const bundle = await (from ? readBundle(from) : generateSecrets(talosVersion));
   // Check the path first: once the item exists, the command cannot be retried.
   prepareFolder(dirname(file));
   await createItem(vault, item, bundle);

@@ -1,9 +1,9 @@
-/** `phoebe secrets init`, against an in-memory 1Password. */
+/** `phoebe store-secrets`, against an in-memory 1Password. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { stringify } from "yaml";
-import { initSecrets } from "../../../cli/secrets.ts";
+import { storeSecrets } from "../../../cli/store-secrets.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { bundleValues, openSecrets } from "../../../lib/config/secrets/bundle.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
@@ -40,18 +40,18 @@ beforeEach(() => {
 afterEach(() => void vi.unstubAllEnvs());
 
 // This version's keys are quick to generate.
-const target = { vault: "home", item: "talos", talos: "v1.6" };
+const target = { vault: "home", item: "talos", talosVersion: "v1.6" };
 
 test("new secrets can be read back by op:// reference, and are never overwritten", async () => {
   const { root } = cliProject();
   const file = join(root, "new/references.yaml");
-  await initSecrets(file, { ...target, talos: undefined });
+  await storeSecrets(file, { ...target, talosVersion: undefined });
   const { bundle } = await openSecrets(root, file, []);
   for (const [, value] of bundleValues(bundle))
     expect(readFileSync(file, "utf8")).not.toContain(value);
 
-  await expect(initSecrets(file, { ...target, item: "other" })).rejects.toThrow("already exists");
-  await expect(initSecrets(`${file}.2`, target)).rejects.toThrow("already exists");
+  await expect(storeSecrets(file, { ...target, item: "other" })).rejects.toThrow("already exists");
+  await expect(storeSecrets(`${file}.2`, target)).rejects.toThrow("already exists");
   expect(items).toHaveLength(1);
 });
 
@@ -63,7 +63,7 @@ test("--from decrypts talhelper's SOPS file before storing it in 1Password", asy
     { sops: `printf %s '${JSON.stringify(bundle)}'` },
   );
   vi.stubEnv("PATH", join(root, "bin"));
-  await initSecrets(join(root, "new.yaml"), { ...target, from: join(root, "old.yaml") });
+  await storeSecrets(join(root, "new.yaml"), { ...target, from: join(root, "old.yaml") });
   expect((await openSecrets(root, "new.yaml", [])).bundle).toEqual(bundle);
 });
 
@@ -71,7 +71,7 @@ test.each([
   ["Pulumi.yaml/new.yaml", "talos", "Cannot write"],
   ["new.yaml", "Talos (home)", "only letters"],
 ])("no item is created for the file %s and the name %s", async (file, item, message) => {
-  await expect(initSecrets(join(cliProject().root, file), { ...target, item })).rejects.toThrow(
+  await expect(storeSecrets(join(cliProject().root, file), { ...target, item })).rejects.toThrow(
     message,
   );
   expect(items).toEqual([]);

@@ -1,8 +1,11 @@
-import { readFileSync } from "node:fs";
+import { chmodSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { stringify } from "yaml";
 import { findTool } from "../../../lib/clients/tools.ts";
-import { git, stackFile } from "../../project.ts";
+import { generateSecrets } from "../../../lib/config/machines/generate.ts";
+import { privateValuesOf } from "../../../lib/config/secrets/bundle.ts";
+import { git, secretsFile, stackFile } from "../../project.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 import { manifest, mirrored, packChart, workload } from "../../unit/releases/rebuild/fixtures.ts";
 
@@ -24,11 +27,11 @@ test.each([
   ["fails", true, 1, 1],
   ["unchecked", false, 3, 0],
 ])(
-  "the verdict %s sets the exit code, also in a pull request",
+  "the rebuild check's verdict %s sets the exit code, also in a pull request",
   async (verdict, hasChart, code, ciCode) => {
     const { root, run } = projectWithoutCni({ hasChart });
-    const line = `Pulumi.home.yaml: Rebuild check: ${verdict}.`;
-    expect(await run("check-rebuild")).toMatchObject({
+    const line = `\n  Rebuild check: ${verdict}.`;
+    expect(await run("validate", "--rebuild")).toMatchObject({
       exitCode: code,
       stdout: expect.stringContaining(line),
     });
@@ -37,9 +40,40 @@ test.each([
     git(root, "add", ".");
     git(root, "commit", "--message=Start");
     expect((await run("ci", "check", "out", "--base", "HEAD")).exitCode).toBe(ciCode);
-    expect(readFileSync(join(root, "out/rebuild.txt"), "utf8")).toContain(line);
+    expect(readFileSync(join(root, "out/validation.txt"), "utf8")).toContain(line);
   },
 );
+
+test.each([
+  ["fails", true, false],
+  ["unchecked", false, null],
+])("--json has the rebuild check's verdict %s", async (verdict, hasChart, valid) => {
+  const { stdout } = await projectWithoutCni({ hasChart }).run("validate", "--rebuild", "--json");
+  expect(JSON.parse(stdout)).toMatchObject({ valid, stacks: [{ valid, rebuild: { verdict } }] });
+});
+
+test("only --secrets reads the secrets, and a secret that cannot be read is an error", async () => {
+  const { run } = cliProject({ "talsecret.yaml": secretsFile });
+  expect((await run("validate")).exitCode).toBe(0);
+  expect(await run("validate", "--secrets")).toMatchObject({
+    exitCode: 1,
+    stdout: expect.stringMatching(/invalid.*OP_SERVICE_ACCOUNT_TOKEN/s),
+  });
+});
+
+test("--secrets prints no secret, also with --rebuild and --json", async () => {
+  const bundle = await generateSecrets("v1.14");
+  const { root, run } = cliProject({
+    "Pulumi.home.yaml": stackFile({ ...mirrored, apps: [] }),
+    "talsecret.yaml": stringify(bundle),
+  });
+  chmodSync(join(root, "talsecret.yaml"), 0o600);
+  const { stdout } = await run("validate", "--secrets", "--rebuild", "--json");
+  expect(JSON.parse(stdout).stacks).toMatchObject([
+    { valid: true, secrets: "readable", rebuild: { verdict: "nodes-only" } },
+  ]);
+  for (const secret of privateValuesOf(bundle)) expect(stdout).not.toContain(secret);
+});
 
 test("validate warns of releases without a CNI, and needs no chart for that", async () => {
   const { exitCode, stdout } = await projectWithoutCni({ hasChart: false }).run("validate");
