@@ -16,15 +16,16 @@ import { locateStack, selectedStack } from "../stack.ts";
 import { type ClientConfigKind, type WriteOptions, writeClientConfig } from "./file.ts";
 
 interface CredentialOptions extends StackOptions, WriteOptions {
-  /** In milliseconds. */
-  readonly ttl: number;
   readonly out?: string;
 }
+
+/** A year, like the certificates of `talosctl kubeconfig` and `talosctl config new`. */
+const defaultTtlMs = 365 * 86_400_000;
 
 /** Writes a kubeconfig for the cluster's endpoint, with a new administrator's certificate. */
 export async function kubeconfig(options: CredentialOptions): Promise<void> {
   const { clusterName, endpoint, bundle } = await openCluster(options.stack);
-  const credentials = issueKubernetesAdmin(bundle, "admin", options.ttl);
+  const credentials = issueKubernetesAdmin(bundle, "admin", options.ttl ?? defaultTtlMs);
   // kubectl merges the listed files, and the first one takes precedence.
   const usual =
     process.env.KUBECONFIG?.split(delimiter).find(Boolean) ?? join(homedir(), ".kube/config");
@@ -36,7 +37,7 @@ export async function kubeconfig(options: CredentialOptions): Promise<void> {
 export async function talosconfig(
   options: CredentialOptions & { readonly role: string },
 ): Promise<void> {
-  const { role, ttl } = options;
+  const { role, ttl = defaultTtlMs } = options;
   const { clusterName, nodes, bundle } = await openCluster(options.stack);
   const credentials = issueTalosClient(bundle, role, ttl);
   const usual = process.env.TALOSCONFIG || join(homedir(), ".talos/config");
@@ -68,7 +69,14 @@ interface ClientConfig {
 function save(config: ClientConfig, options: CredentialOptions): void {
   const { kind, usual, context, text, credentials } = config;
   const file = options.out ?? (options.merge ? usual : join(projectRoot, kind));
-  writeClientConfig(kind, file, text, options);
-  const expiry = `${expiryOf(credentials).toISOString().slice(0, 16).replace("T", " ")} UTC`;
-  console.log(`Wrote the context ${context} to ${file}. It expires at ${expiry}.`);
+  const kept = writeClientConfig(kind, file, text, options);
+  console.log(
+    `Wrote the context ${context} to ${file}${options.merge ? ", and selected it" : ""}.`,
+  );
+  if (kept)
+    console.log("Kept the present certificate, which lasts longer. To replace it, add --force.");
+
+  const expiry = expiryOf({ ...credentials, ...kept });
+  const time = `${expiry.toISOString().slice(0, 16).replace("T", " ")} UTC`;
+  console.log(`The certificate expires at ${time}.`);
 }

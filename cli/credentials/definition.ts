@@ -6,8 +6,6 @@ import type { PhoebeCommand } from "../command.ts";
 /** @see https://github.com/siderolabs/talos/blob/main/pkg/machinery/role/role.go */
 const talosRoles = ["os:admin", "os:operator", "os:reader", "os:etcd:backup"];
 
-const defaultTtl = "12h";
-
 /** Parses a duration such as `12h` into milliseconds. */
 function parseTtl(text: string): number {
   const seconds = parseDuration(text) ?? 0;
@@ -21,17 +19,18 @@ function defineCommand(program: PhoebeCommand, name: string, usualFile: string):
     .command(name)
     .description(
       `Issues a client certificate from the cluster's secrets, and writes a ${name} that only ` +
-        "you can read. It does not contact the cluster. The certificate cannot be revoked.",
+        "you can read. It does not contact the cluster. The certificate cannot be revoked. " +
+        "Without --ttl, a certificate in the file that lasts longer is kept.",
     )
     .stackOption()
-    .addOption(
-      new Option("--ttl <duration>", "how long the certificate is valid, such as 30m or 90d")
-        .argParser(parseTtl)
-        .default(parseTtl(defaultTtl), defaultTtl),
+    .option(
+      "--ttl <duration>",
+      "how long the certificate is valid, such as 12h or 90d (default: a year)",
+      parseTtl,
     )
     .option("--merge", `add a context to ${usualFile}, and select it`)
     .option("--out <file>", `the file to write or merge into (default: ${name} in the project)`)
-    .option("--force", "replace credentials that are from another CA")
+    .option("--force", "replace any credentials, such as those from another CA")
     .example(`phoebe ${name} --stack home --merge`);
 }
 

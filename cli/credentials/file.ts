@@ -1,4 +1,4 @@
-/** Writes a kubeconfig or talosconfig, without losing the credentials of another cluster. */
+/** Writes a kubeconfig or talosconfig, without losing credentials that the file already has. */
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
 import { parse, stringify } from "yaml";
@@ -8,6 +8,7 @@ import { UserError } from "../../lib/util/errors.ts";
 import { writeAtomically } from "../../lib/util/files.ts";
 import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { parseYaml, valueAt } from "../../lib/util/yaml.ts";
+import { type Client, type Entry, findLonger, findLoss } from "./replacement.ts";
 
 /** The file format of kubectl, or that of talosctl. */
 export type ClientConfigKind = "kubeconfig" | "talosconfig";
@@ -16,14 +17,18 @@ export type ClientConfigKind = "kubeconfig" | "talosconfig";
 export interface WriteOptions {
   /** Keep the entries that have other names. */
   readonly merge?: boolean;
-  /** Replace entries even if they are from another CA. */
+  /** Replace entries whatever they hold. */
   readonly force?: boolean;
+  /** The lifetime that the user chose, in milliseconds. A longer certificate is then replaced. */
+  readonly ttl?: number;
 }
 
 interface Format<Config> {
   readonly schema: z.ZodType<Config>;
-  /** Returns the CA of each entry, in base64. It is undefined if the entry does not embed one. */
-  readonly entriesOf: (config: Config) => { name: string; ca: unknown }[];
+  /** Lists the named entries, starting with the contexts. */
+  readonly entriesOf: (config: Config) => Entry[];
+  /** Replaces the client certificate in a config for one cluster. */
+  readonly withClient: (config: Config, client: Client) => Config;
   /** Adds a config for one cluster, and selects it. Settings such as a namespace are kept. */
   readonly merge: (existing: Config, added: Config) => Config;
 }
@@ -37,25 +42,34 @@ const kubeconfigSchema = z.looseObject({
 });
 type Kubeconfig = z.output<typeof kubeconfigSchema>;
 
+/** Returns how a kubeconfig's user logs in, or undefined if the user is empty. */
+function clientOf(user: unknown): Entry["client"] {
+  const fields = (user ?? {}) as Record<string, unknown>;
+  const { "client-certificate-data": crt, "client-key-data": key, extensions, ...others } = fields;
+  if (Object.values(others).some(Boolean)) return "other";
+  return crt ? { crt: String(crt), key: String(key) } : undefined;
+}
+
 const kubeconfigFormat: Format<Kubeconfig> = {
   schema: kubeconfigSchema,
   entriesOf({ clusters, users, contexts }) {
-    const caOf = (name: unknown) =>
-      valueAt(
-        clusters?.find((cluster) => cluster.name === name),
-        "cluster",
-        "certificate-authority-data",
-      );
-    const caOfContext = (entry: unknown) => caOf(valueAt(entry, "context", "cluster"));
-    const contextsOf = (user: string) =>
-      (contexts ?? []).filter((entry) => valueAt(entry, "context", "user") === user);
+    const named = (list: Kubeconfig["users"], name: unknown) =>
+      list?.find((entry) => entry.name === name);
+    const caOf = (cluster: unknown) =>
+      String(valueAt(cluster, "cluster", "certificate-authority-data") ?? "");
     return [
-      ...(clusters ?? []).map(({ name }) => ({ name, ca: caOf(name) })),
-      ...(contexts ?? []).map((entry) => ({ name: entry.name, ca: caOfContext(entry) })),
-      ...(users ?? []).flatMap(({ name }) =>
-        contextsOf(name).map((entry) => ({ name, ca: caOfContext(entry) })),
-      ),
+      ...(contexts ?? []).map(({ name, context }) => {
+        const cluster = named(clusters, valueAt(context, "cluster"));
+        const user = named(users, valueAt(context, "user"));
+        return { name, ca: cluster && caOf(cluster), client: clientOf(user?.user) };
+      }),
+      ...(clusters ?? []).map((cluster) => ({ name: cluster.name, ca: caOf(cluster) })),
+      ...(users ?? []).map(({ name, user }) => ({ name, client: clientOf(user) })),
     ];
+  },
+  withClient(config, { crt, key }) {
+    const user = { "client-certificate-data": crt, "client-key-data": key };
+    return { ...config, users: config.users?.map(({ name }) => ({ name, user })) };
   },
   merge(existing, added) {
     const mergeList = (list: "clusters" | "users" | "contexts", field: string, kept: string[]) => {
@@ -85,7 +99,16 @@ const talosconfigSchema = z.looseObject({
 const talosconfigFormat: Format<z.output<typeof talosconfigSchema>> = {
   schema: talosconfigSchema,
   entriesOf: ({ contexts }) =>
-    Object.entries(contexts ?? {}).map(([name, { ca }]) => ({ name, ca })),
+    Object.entries(contexts ?? {}).map(([name, { ca, crt, key, auth }]) => ({
+      name,
+      ca: String(ca ?? ""),
+      client: auth ? "other" : { crt: String(crt), key: String(key) },
+    })),
+  withClient(config, client) {
+    const contexts = Object.entries(config.contexts ?? {});
+    const changed = contexts.map(([name, context]) => [name, { ...context, ...client }]);
+    return { ...config, contexts: Object.fromEntries(changed) };
+  },
   merge(existing, added) {
     const contexts = { ...existing.contexts };
     for (const [name, context] of Object.entries(added.contexts ?? {}))
@@ -98,15 +121,16 @@ const talosconfigFormat: Format<z.output<typeof talosconfigSchema>> = {
  * Writes a config for one cluster to a file with mode 0600. A symbolic link is followed, unless git
  * tracks it.
  *
- * @throws {UserError} If git could commit the file, if it is not of this kind, or if credentials
- *   from another CA would be lost. The file is then unchanged.
+ * @returns The present certificate, if it expires later than the config's and was kept instead.
+ * @throws {UserError} If git could commit the file, if it is not of this kind, or if other
+ *   credentials would be lost. The file is then unchanged.
  */
 export function writeClientConfig(
   kind: ClientConfigKind,
   file: string,
   text: string,
   options: WriteOptions,
-): void {
+): Client | undefined {
   const format = (kind === "kubeconfig" ? kubeconfigFormat : talosconfigFormat) as Format<unknown>;
   try {
     assertNoCommittedLink(file);
@@ -115,15 +139,18 @@ export function writeClientConfig(
       throw new UserError(`${file} is not a regular file. Credentials are never printed.`);
     assertKeptOutOfGit(".", file);
 
-    const added = format.schema.parse(parse(text));
+    const issued = format.schema.parse(parse(text));
     const existing = stats && readConfig(kind, format, file);
-    if (existing && !options.force) assertNothingLost(format, file, existing, added, options);
-    if (kind === "kubeconfig" && !options.force)
-      assertNothingHidden(file, existing as Kubeconfig | undefined, added);
+    const longer = options.force
+      ? undefined
+      : checkReplaced(format, file, existing, issued, options);
+    const kept = options.ttl === undefined ? longer : undefined;
+    const added = kept ? format.withClient(issued, kept) : issued;
     const config = existing && options.merge ? format.merge(existing, added) : added;
     // kubectl reads YAML 1.1, in which a name such as "no" needs quotes.
     const content = stringify(config, { version: "1.1", lineWidth: 0 });
     writeAtomically(stats ? realpathSync(file) : file, content, 0o600);
+    return kept;
   } catch (error) {
     if (!(error instanceof Error && "syscall" in error)) throw error;
     throw new UserError(`Cannot write ${file}: ${error.message}`);
@@ -138,16 +165,61 @@ function readConfig(kind: ClientConfigKind, { schema }: Format<unknown>, file: s
 }
 
 /**
- * kubectl merges the files in `KUBECONFIG`, and takes each name from the first that has it. So a new
- * entry can redirect a context in another file, or be overridden by an entry there.
+ * Checks the entries that a new config would replace or hide.
+ *
+ * @returns The certificate among them that expires last, if it outlives the new certificate.
+ * @throws {UserError} If the new config is no substitute for one of the entries.
+ */
+function checkReplaced(
+  format: Format<unknown>,
+  file: string,
+  existing: unknown,
+  issued: unknown,
+  { merge }: WriteOptions,
+): Client | undefined {
+  const ours = format.entriesOf(issued);
+  const context = ours[0] as { readonly ca: string; readonly client: Client };
+  const credentials = { ca: context.ca, ...context.client };
+
+  const replacedIn = (where: string, config: unknown, keepsOtherNames?: boolean) => {
+    const hasOurName = ({ name }: Entry) => ours.some((entry) => entry.name === name);
+    const replaced = format
+      .entriesOf(config ?? {})
+      .filter((entry) => !keepsOtherNames || hasOurName(entry));
+    const lost = replaced.flatMap((entry) => {
+      const loss = findLoss(entry, credentials);
+      return loss ? { entry, line: `  ${entry.name}: ${loss}` } : [];
+    });
+    if (lost.length === 0) return replaced;
+    const toKeep = lost.some(({ entry }) => hasOurName(entry)) ? "rename them" : "add --merge";
+    throw new UserError(
+      [
+        `${where} has credentials that would be lost:`,
+        ...new Set(lost.map(({ line }) => line)),
+        `Nothing was written. To keep them, ${toKeep}, or name another file with --out.`,
+        "To replace them, as after a CA rotation, add --force.",
+      ].join("\n"),
+    );
+  };
+
+  const replaced = replacedIn(file, existing, merge);
+  const listed = format === kubeconfigFormat && joinListedFiles(file, existing as Kubeconfig);
+  const hidden = listed ? replacedIn(`KUBECONFIG (${listed.others})`, listed.config, true) : [];
+  return findLonger([...replaced, ...hidden], credentials);
+}
+
+/**
+ * Joins the files in `KUBECONFIG`, if the variable lists this file and others. kubectl takes each
+ * name from the first file that has the name. So a new entry can redirect a context in another
+ * file, or be overridden by an entry there.
  *
  * @see https://kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeconfig/#merging-kubeconfig-files
  */
-function assertNothingHidden(file: string, existing: Kubeconfig | undefined, added: unknown): void {
+function joinListedFiles(file: string, existing: Kubeconfig | undefined) {
   const locate = (path: string) => (existsSync(path) ? realpathSync(path) : resolve(path));
   const listed = (process.env.KUBECONFIG ?? "").split(delimiter).filter(Boolean);
   const others = listed.filter((path) => locate(path) !== locate(file));
-  if (others.length === listed.length) return;
+  if (others.length === listed.length) return undefined;
 
   const configs = others
     .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
@@ -158,37 +230,14 @@ function assertNothingHidden(file: string, existing: Kubeconfig | undefined, add
       });
       return kubeconfigSchema.partial().safeParse(content).data;
     });
-  if (configs.length === 0) return;
+  if (configs.length === 0) return undefined;
   // A context may name a cluster or a user from any of the files.
   const joined = (list: "clusters" | "users" | "contexts") =>
     [...configs, existing].flatMap((config) => config?.[list] ?? []);
-  const all = {
+  const config = {
     clusters: joined("clusters"),
     users: joined("users"),
     contexts: joined("contexts"),
   };
-  const where = `KUBECONFIG (${others.join(", ")})`;
-  assertNothingLost(kubeconfigFormat as Format<unknown>, where, all, added, { merge: true });
-}
-
-function assertNothingLost(
-  { entriesOf }: Format<unknown>,
-  file: string,
-  existing: unknown,
-  added: unknown,
-  { merge }: WriteOptions,
-): void {
-  const ours = entriesOf(added);
-  // An entry may trust several CAs.
-  const pemOf = (ca: unknown) => Buffer.from(String(ca), "base64").toString().trim();
-  const lost = entriesOf(existing)
-    .filter(({ name }) => !merge || ours.some((entry) => entry.name === name))
-    .filter(({ ca }) => !pemOf(ca).includes(pemOf(ours[0]?.ca)));
-  if (lost.length === 0) return;
-  const names = [...new Set(lost.map(({ name }) => name))].join(", ");
-  throw new UserError(
-    `${file} has credentials from another CA, which would be lost: ${names}.\n` +
-      `${merge ? "Rename them" : "Add --merge to keep other names"}, or name another file with ` +
-      "--out. To replace them, as after a CA rotation, add --force.",
-  );
+  return { others: others.join(", "), config };
 }

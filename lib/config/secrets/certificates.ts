@@ -96,8 +96,9 @@ export function findKubernetesAdminProblem(
   }
 }
 
-/** Returns when a certificate expires. */
-export const expiryOf = (credentials: Credentials) => new Date(validityOf(credentials).until);
+/** Returns when a certificate expires, or its CA if that is sooner. */
+export const expiryOf = ({ ca, crt }: Credentials) =>
+  new Date(Math.min(validityOf({ crt }).until, validityOf({ crt: ca }).until));
 
 /** Issues a certificate that is valid for `ttlMs`, or until the CA expires if that is sooner. */
 function issueWithNewKey(
@@ -113,7 +114,7 @@ function issueWithNewKey(
   });
 }
 
-function validityOf({ crt }: CertificateAuthority) {
+function validityOf({ crt }: Pick<CertificateAuthority, "crt">) {
   const { validFromDate, validToDate } = new X509Certificate(Buffer.from(crt, "base64"));
   return { from: validFromDate.getTime(), until: validToDate.getTime() };
 }

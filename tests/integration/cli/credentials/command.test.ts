@@ -22,11 +22,13 @@ const certificateOf = ({ crt }: { crt: string }) => new X509Certificate(atob(crt
 const hoursLeft = ({ validToDate }: X509Certificate) => (+validToDate - Date.now()) / 3_600_000;
 const homeProject = (files = {}) => cliProject({ "talsecret.yaml": stringify(bundle), ...files });
 
-test("kubeconfig writes a private file for 12 hours, even if a patch is broken", async () => {
+test("kubeconfig writes a private file for a year, even if a patch is broken", async () => {
   const { root, run } = homeProject({ "patches/global/time.yaml": "[" });
   const { stdout, stderr } = await run("kubeconfig", "--stack", "home");
   expect(stderr).toBe("");
-  expect(stdout).toMatch(/^Wrote the context admin@home to \S+\. It expires at [-\d: ]+ UTC\.$/);
+  expect(stdout).toMatch(
+    /^Wrote the context admin@home to \S+\.\nThe certificate expires at [-\d: ]+ UTC\.$/,
+  );
 
   const file = join(root, "kubeconfig");
   const config = readKubeconfig(read(file));
@@ -35,7 +37,7 @@ test("kubeconfig writes a private file for 12 hours, even if a patch is broken",
   expect(config).toMatchObject({ server: defaultSettings.endpoint, ca: bundle.certs.k8s.crt });
   expect(certificate.subject).toBe("O=system:masters\nCN=admin");
   expect(certificate.verify(certificateOf(bundle.certs.k8s).publicKey)).toBe(true);
-  expect(hoursLeft(certificate)).toBeCloseTo(12, 1);
+  expect(hoursLeft(certificate)).toBeCloseTo(365 * 24, 1);
 });
 
 test("talosconfig merges a context for a role into the usual file", async () => {
@@ -56,6 +58,21 @@ test("talosconfig merges a context for a role into the usual file", async () => 
   expect(certificate.subject).toBe("O=os:reader");
   expect(certificate.verify(certificateOf(bundle.certs.os).publicKey)).toBe(true);
   expect(hoursLeft(certificate)).toBeCloseTo(48, 1);
+});
+
+test.each(["kubeconfig", "talosconfig"])("%s shortens a lifetime only for --ttl", async (kind) => {
+  const { run } = homeProject();
+  const merge = async (...options: string[]) =>
+    (await run(kind, "--stack", "home", "--merge", ...options)).stdout;
+  const expiryIn = (output: string) => /expires at (.*) UTC/.exec(output)?.[1] ?? "";
+
+  const first = await merge("--ttl=1000d");
+  const second = await merge();
+  expect(second).toContain("Kept the present certificate");
+  expect(expiryIn(second)).toBe(expiryIn(first));
+  const third = await merge("--ttl=1h");
+  expect(third).not.toContain("Kept");
+  expect(expiryIn(third) < expiryIn(first)).toBe(true);
 });
 
 test.each(["--ttl=0h", "--ttl=12", "--role=root"])("%s is refused", async (option) => {

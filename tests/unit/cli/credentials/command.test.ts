@@ -84,7 +84,7 @@ describe("with two files in KUBECONFIG", () => {
 
   test("a context of the second is redirected only with --force", () => {
     const second = configFor("home", "theirs").replaceAll("admin@home", "work");
-    expect(mergeBefore(second)).toThrow(/second\) has credentials from another CA.*: home/);
+    expect(mergeBefore(second)).toThrow(/second\) has credentials .*\n {2}home: .* CA/);
     expect(mergeBefore(second, { force: true })).not.toThrow();
   });
 
