@@ -3,6 +3,7 @@
 import * as pulumi from "@pulumi/pulumi";
 import { diskImageUrl, isoUrl } from "../lib/config/machines/boot-images.ts";
 import {
+  archOf,
   type DeclaredSchematic,
   installerImage,
   readSchematics,
@@ -62,7 +63,8 @@ export function describeNodes(cluster: Cluster, submit: Submit): ClusterNode[] {
   return cluster.nodes.map((entry) => {
     const schematic = schematics.get(entry.hostname) as DeclaredSchematic;
     const node = { ...cluster, ...entry, schematic };
-    const { hostname, role, address, arch, talosVersion } = node;
+    const { hostname, role, address, talosVersion } = node;
+    const arch = archOf(node);
     // Not enumerable, so that logging or exporting a node creates no resource.
     const onceSubmitted = (locate: () => string) => ({
       get() {

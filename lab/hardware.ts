@@ -31,7 +31,7 @@ export function assignMachines(
   models: Readonly<Record<string, string>>,
 ): void {
   const declaredAddresses = new Set(nodes.map(({ address }) => address));
-  for (const { hostname, address, arch, installDisk } of nodes) {
+  for (const { hostname, address, arch = "amd64", installDisk } of nodes) {
     const assignment = { address, stack, disk: diskPropertiesOf(installDisk), off: false };
     const sameAddress = machines.find((machine) => machine.address === address);
     const sameName = machines.find((machine) => machine.name === hostname);

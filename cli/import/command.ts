@@ -146,8 +146,9 @@ const fileImportNote = {
   path: "assumed",
   isInformation: true,
   detail:
-    "these are all the nodes, they are amd64, and they run the Talos version, schematic and " +
-    "platform of their configs' installer images. Importing from a node's address checks that",
+    "these are all the nodes, they are amd64 unless they have a board's overlay, and they run " +
+    "the Talos version, schematic and platform of their configs' installer images. Importing " +
+    "from a node's address checks that",
 };
 
 function readFiles(paths: readonly string[]): Findings {

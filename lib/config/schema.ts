@@ -107,8 +107,11 @@ const nodeSchema = z.strictObject(
       ),
     arch: z
       .enum(["amd64", "arm64"], { error: "expected amd64 or arm64" })
-      .default("amd64")
-      .describe("The CPU architecture. Selects the installation image."),
+      .optional()
+      .describe(
+        "The CPU architecture. Selects the installation image. The default is `arm64` if the " +
+          "node's schematic has an overlay for a single-board computer, and otherwise `amd64`.",
+      ),
     generation: count()
       .default(1)
       .describe(

@@ -55,7 +55,7 @@ export interface Machine {
   /** The default gateway on that network, if there is one. */
   readonly gateway?: string;
   readonly nameservers: readonly string[];
-  readonly arch: Node["arch"];
+  readonly arch: NonNullable<Node["arch"]>;
   /** Its model, processor and memory, for display. */
   readonly title: string;
   readonly disks: readonly Disk[];

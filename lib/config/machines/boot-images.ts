@@ -5,7 +5,7 @@
  */
 import { UserError } from "../../util/errors.ts";
 import { type Cluster, type Node, officialFactory } from "../schema.ts";
-import type { DeclaredSchematic } from "./schematic.ts";
+import { archOf, type DeclaredSchematic, hasOverlay } from "./schematic.ts";
 
 /** What selects a node's images: the stack's settings, overridden by the node's entry. */
 export interface NodeImages
@@ -27,8 +27,10 @@ const diskImageFormats = new Map(
   }).flatMap(([format, platforms]) => platforms.map((platform) => [platform, format] as const)),
 );
 
-function pathOf({ schematic, talosVersion, platform, arch, secureBoot }: NodeImages): string {
-  return `${schematic.id}/${talosVersion}/${platform}-${arch}${secureBoot ? "-secureboot" : ""}`;
+function pathOf(node: NodeImages): string {
+  const { schematic, talosVersion, platform, secureBoot } = node;
+  const variant = `${platform}-${archOf(node)}${secureBoot ? "-secureboot" : ""}`;
+  return `${schematic.id}/${talosVersion}/${variant}`;
 }
 
 /** Returns the URL of a node's ISO. */
@@ -47,8 +49,7 @@ export function pxeUrl(node: NodeImages): string {
  */
 export function diskImageUrl(node: NodeImages): string {
   const { hostname, platform, schematic } = node;
-  const isSingleBoardComputer = /^overlay:/m.test(schematic.text);
-  const format = isSingleBoardComputer ? "raw.xz" : diskImageFormats.get(platform);
+  const format = hasOverlay(schematic) ? "raw.xz" : diskImageFormats.get(platform);
   if (format) return `${node.imageFactoryUrl}/image/${pathOf(node)}.${format}`;
   throw new UserError(
     `${hostname}: phoebe knows no disk image for the platform ${platform}. Use isoUrl, and ` +

@@ -8,7 +8,7 @@ import { writeAtomically } from "../../util/files.ts";
 import { exists, readExternalFile, readOptionalText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
 import { isMapping, parseYaml, scalarsIn } from "../../util/yaml.ts";
-import type { Cluster } from "../schema.ts";
+import type { Cluster, Node } from "../schema.ts";
 import { isEncrypted, locationOf } from "../secrets/references.ts";
 
 /** @see https://github.com/siderolabs/image-factory/blob/main/pkg/schematic/schematic.go */
@@ -52,7 +52,24 @@ export interface DeclaredSchematic {
   readonly extensions: readonly string[];
 }
 
-/** Reads the schematic of each node, by hostname. */
+/**
+ * Whether a schematic has an overlay, which makes an image for a single-board computer. Every board
+ * that Image Factory offers is arm64.
+ *
+ * @see https://github.com/siderolabs/overlays/blob/main/internal/overlays/overlays.yaml
+ */
+export const hasOverlay = ({ text }: Pick<DeclaredSchematic, "text">) => /^overlay:/m.test(text);
+
+/** Returns a node's CPU architecture: the declared one, or else the one that its schematic implies. */
+export const archOf = (
+  node: Pick<Node, "arch"> & { readonly schematic: Pick<DeclaredSchematic, "text"> },
+) => node.arch ?? (hasOverlay(node.schematic) ? "arm64" : "amd64");
+
+/**
+ * Reads the schematic of each node, by hostname.
+ *
+ * @throws {UserError} If a schematic is invalid, or contradicts its node's `arch`.
+ */
 export function readSchematics(
   root: string,
   { nodes, schematic }: Cluster,
@@ -63,12 +80,17 @@ export function readSchematics(
     files.map((file) => [file, errors.collect(() => readSchematic(root, file))]),
   );
   errors.throwIfAny();
-  return new Map(
-    nodes.map((node) => [
-      node.hostname,
-      byFile.get(node.schematic ?? schematic) as DeclaredSchematic,
-    ]),
-  );
+  const schematicOf = (node: Node) => byFile.get(node.schematic ?? schematic) as DeclaredSchematic;
+
+  const problems = nodes.flatMap((node, index) => {
+    if (node.arch !== "amd64" || !hasOverlay(schematicOf(node))) return [];
+    const detail =
+      `${schematicOf(node).file} has an overlay, which is for an arm64 board. Remove arch, ` +
+      `or give ${node.hostname} a schematic without an overlay`;
+    return [{ path: `nodes[${index}].arch`, value: node.arch, detail }];
+  });
+  if (problems.length > 0) throw new ConfigError("configuration", problems);
+  return new Map(nodes.map((node) => [node.hostname, schematicOf(node)]));
 }
 
 function readSchematic(root: string, file: string | undefined): DeclaredSchematic {

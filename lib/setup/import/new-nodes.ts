@@ -61,12 +61,11 @@ export async function suitNewNodes(
 }
 
 function newNodes({ nodes }: Cluster): Node[] {
-  const { address, arch, generation, paused } = nodes[0] as Node;
+  const { address, generation, paused } = nodes[0] as Node;
   const entry = {
     hostname: "new-node",
     installDisk: "/dev/sda",
     address,
-    arch,
     generation,
     paused,
   };

@@ -81,9 +81,9 @@ describe("a node's images", () => {
     ]);
   });
 
-  test("have the format of a single-board computer if the schematic has an overlay", () => {
+  test("are for an arm64 single-board computer if the schematic has an overlay", () => {
     const schematic = parseSchematic("pi.yaml", "overlay: { image: sbc, name: rpi_generic }");
-    const node = { ...parseCluster(settings), hostname: "pi", arch: "arm64", schematic } as const;
+    const node = { ...parseCluster(settings), hostname: "pi", schematic };
     expect(diskImageUrl(node)).toMatch(/\/metal-arm64\.raw\.xz$/);
   });
 

@@ -1,5 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { parseSchematic } from "../../../../lib/config/machines/schematic.ts";
+import { parseCluster } from "../../../../lib/config/cluster.ts";
+import { isoUrl } from "../../../../lib/config/machines/boot-images.ts";
+import { parseSchematic, readSchematics } from "../../../../lib/config/machines/schematic.ts";
+import { defaultSettings, project } from "../../../project.ts";
 
 const emptyId = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
 
@@ -56,4 +59,31 @@ test("an unknown key is refused, as the factory would", () => {
   expect(() => parseSchematic("schematic.yaml", "customization: { extraKernelArg: [x] }")).toThrow(
     "did you mean extraKernelArgs?",
   );
+});
+
+describe("a node's architecture", () => {
+  const pi = "overlay: { image: siderolabs/sbc-raspberrypi, name: rpi_5 }";
+
+  function isoFor(text: string, arch: string | undefined): string {
+    const nodes = [{ ...defaultSettings.nodes[0], arch }];
+    const cluster = parseCluster({ ...defaultSettings, schematic: "schematic.yaml", nodes });
+    const schematics = readSchematics(project({ "schematic.yaml": text }), cluster);
+    const node = cluster.nodes[0] ?? expect.unreachable();
+    const schematic = schematics.get(node.hostname) ?? expect.unreachable();
+    return isoUrl({ ...cluster, ...node, schematic });
+  }
+
+  test.each([
+    ["arm64", pi, undefined],
+    ["arm64", pi, "arm64"],
+    ["arm64", "", "arm64"],
+    ["amd64", "overlay:", undefined],
+    ["amd64", "", "amd64"],
+  ])("is %s with the schematic %j and the setting %s", (expected, text, arch) => {
+    expect(isoFor(text, arch)).toContain(`/metal-${expected}.iso`);
+  });
+
+  test("cannot be amd64 with an overlay", () => {
+    expect(() => isoFor(pi, "amd64")).toThrow(/nodes\[0\]\.arch.*schematic.yaml has an overlay/s);
+  });
 });
