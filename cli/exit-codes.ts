@@ -13,7 +13,7 @@ export const exitCodeMeanings: Record<keyof typeof exitCodes, string> = {
   success: "success",
   error: "invalid usage or configuration, a refusal or a failure",
   different: "the cluster differs from the stack (status, import)",
-  unknown: "something could not be checked (status, validate, render, check-rebuild)",
+  unknown: "something could not be checked (status, validate, render)",
   interrupted: "interrupted by Ctrl-C (other signals: 128 plus the signal's number)",
   brokenPipe: "standard output was closed before the command had finished",
 };

@@ -44,7 +44,6 @@ export function createProgram(): PhoebeCommand {
 
   program.commandsGroup("Check a change:");
   defineValidate(program);
-  defineCheckRebuild(program);
   defineRender(program);
   defineCi(program);
 
@@ -164,19 +163,6 @@ function defineValidate(program: PhoebeCommand): void {
     .example("phoebe validate --stack home --rebuild --secrets")
     .example("phoebe validate --stack home --json")
     .runs(async () => (await import("./validate.ts")).validate);
-}
-
-function defineCheckRebuild(program: PhoebeCommand): void {
-  program
-    .command("check-rebuild")
-    .summary("check that a stack could bring up a new cluster")
-    .description(
-      "Renders every release and manifest in install order, and reports what a new cluster " +
-        "would lack. It downloads the charts, and needs no cluster and no credentials.",
-    )
-    .stackOption("the stack (default: all stacks)")
-    .example("phoebe check-rebuild --stack home")
-    .runs(async () => (await import("./check-rebuild.ts")).checkRebuildCommand);
 }
 
 function defineRender(program: PhoebeCommand): void {
