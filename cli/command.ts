@@ -41,7 +41,9 @@ export class PhoebeCommand extends Command {
   }
 
   /** Adds `--stack`. */
-  stackOption(description = "the stack (default: the one selected in Pulumi)"): this {
+  stackOption(
+    description = "the stack (default: the one selected in Pulumi, or the only one)",
+  ): this {
     return this.option("-s, --stack <name>", description, parseStack);
   }
 

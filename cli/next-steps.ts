@@ -1,11 +1,30 @@
-/** The commands that `phoebe init` and `phoebe import` suggest. */
+/** What `phoebe init` and `phoebe import` tell the user to do next. */
+import { stackFiles } from "../lib/config/settings.ts";
+import { hasBackend } from "../lib/setup/project.ts";
 
-/** The commands that create a stack in a Pulumi backend. */
-export const createStackCommands = (stack: string) => [
-  "pulumi login --local  # unless you are already logged in to a backend",
-  `pulumi stack init ${stack}`,
-];
+/** Returns the commands that bring up a stack which Pulumi does not have yet. */
+export function firstRunCommands(root: string, stack: string): string[] {
+  // `pulumi up --stack` offers to create the stack, but does not select it. Beside another stack
+  // that is selected, the commands in later advice would then go to that other stack.
+  const up =
+    stackFiles(root).size > 1
+      ? [`pulumi stack init ${stack}`, "pulumi up"]
+      : [`pulumi up --stack ${stack}`];
+  return hasBackend(root) ? up : ["pulumi login --local", ...up];
+}
 
 /** Formats commands for the user to run, one per line. */
 export const formatNextSteps = (commands: readonly string[]) =>
   `Next: ${commands.join("\n      ")}`;
+
+/** Says that a file of keys exists only on this computer. */
+export const formatBackupStep = (file: string) =>
+  `Back up ${file}: it holds the cluster's keys, and git ignores it.`;
+
+/** Breaks a line between words at 100 columns, and indents the rest. */
+export function wrap(line: string): string {
+  const indent = "      ";
+  const end = line.lastIndexOf(" ", 100);
+  if (line.length <= 100 || end < indent.length) return line;
+  return `${line.slice(0, end)}\n${wrap(indent + line.slice(end + 1))}`;
+}

@@ -30,7 +30,8 @@ export function namedOrAllStacks(name: string | undefined): StackRef[] {
 }
 
 /**
- * Returns the name of the stack that `pulumi up` would use.
+ * Returns the name of the stack that `pulumi up` would use. If Pulumi has selected none, that is
+ * the project's only stack.
  *
  * @param tools - Other required tools. If Pulumi is missing, one error lists all missing tools.
  */
@@ -44,6 +45,7 @@ export async function selectedStack(tools: readonly ToolName[] = []): Promise<st
     return (await runPulumi(projectRoot, argv`stack --show-name`)).trim();
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
+    if (names.length === 1) return names[0] as string;
     throw new UserError(
       `No stack is selected. Add --stack with one of: ${names.join(", ")}.\n${error.message}`,
     );

@@ -91,7 +91,7 @@ export function writeShellWrappers(folder: string, stack: string, cluster: Clust
   writeScript(join(folder, "commands/phoebe"), [
     `case "$PULUMI_OPTION_CONFIG_FILE" in ${quote(folder)}/*)`,
     '  case "$1" in',
-    '  "" | -* | init | import | integrate | secrets | validate | render) ;;',
+    '  "" | -* | init | import | integrate | store-secrets | validate | render) ;;',
     `  *) ${quote(syncScriptOf(folder))} || exit ;;`,
     "  esac",
     "esac",

@@ -63,10 +63,11 @@ function runScript(script, args) {
 }
 
 const [script, ...args] = process.argv.slice(2);
-const needsLab =
-  script !== "tests/run.ts" || !["fast", "integration", "coverage", "quotes"].includes(args[0]);
-if (process.platform !== "linux" && (needsLab || process.platform !== "darwin"))
-  fail("The lab needs Linux, and npm test Linux or macOS. Use a container or virtual machine.");
+const needsLab = script.startsWith("lab/") || ["e2e", "plugins", "bench"].includes(args[0]);
+if (needsLab && process.platform !== "linux")
+  fail("The lab needs Linux. Use a container or virtual machine.");
+if (!["linux", "darwin"].includes(process.platform))
+  fail("phoebe runs on Linux and macOS. On Windows, use WSL.");
 if (Number.parseInt(process.versions.node, 10) < 20)
   fail(`Node.js ${process.versions.node} is too old. Install version 24 from https://nodejs.org`);
 

@@ -8,11 +8,13 @@ import { runProgram } from "../../lib/clients/process.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
 import type { Node } from "../../lib/config/schema.ts";
 import { patchSecretsFile, privateValuesOf } from "../../lib/config/secrets/bundle.ts";
-import { readStackFile } from "../../lib/config/settings.ts";
+import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import { pathOf } from "../../lib/machine-config/lookup.ts";
 import { importApps } from "../../lib/setup/import/apps.ts";
 import { findEncryptedSecrets } from "../../lib/setup/import/encrypted-secrets.ts";
 import { groupsIn } from "../../lib/setup/import/groups.ts";
+import type { Note } from "../../lib/setup/import/notes.ts";
+import { findOldFiles } from "../../lib/setup/import/old-files.ts";
 import {
   clusterNameOf,
   type FoundConfig,
@@ -24,15 +26,17 @@ import { inspectTarget } from "../../lib/setup/import/target.ts";
 import { writeStack } from "../../lib/setup/import/write.ts";
 import { findTupprFiles, proposeHealthChecks } from "../../lib/setup/tuppr.ts";
 import { UserError } from "../../lib/util/errors.ts";
-import { explainFailure, readArgument } from "../../lib/util/files.ts";
-import { docLink, projectRoot } from "../../lib/util/paths.ts";
+import { explainFailure, readArgument, writeAtomically } from "../../lib/util/files.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
+import { redact } from "../../lib/util/redact.ts";
 import { dnsLabel } from "../../lib/util/strings.ts";
 import { parseDocuments } from "../../lib/util/yaml.ts";
 import { exitCodes } from "../exit-codes.ts";
+import { firstRunCommands } from "../next-steps.ts";
 import { type Findings, readCluster } from "./cluster.ts";
 import { connectReader } from "./connect.ts";
 import { explainUnusedFlux, findManualSteps } from "./manual-steps.ts";
-import { formatReport } from "./report.ts";
+import { formatRebuildFile, formatReport, notesOfRebuild } from "./report.ts";
 import { verifyStack } from "./verify.ts";
 
 interface Options {
@@ -83,20 +87,23 @@ export async function importCluster(sources: string[], options: Options): Promis
   });
   const added = isNew
     ? await proposeAdditions(name, source, findings, secrets, options.fluxPath)
-    : { settings: {}, files: [], notes: [] };
+    : { settings: {}, files: [], notes: [], rebuildNotes: [] };
   const stack = { ...imported.stack, ...added.settings };
   const files = new Map([...imported.files, ...added.files]);
   writeStack(projectRoot, name, { ...imported, stack, files }, target);
 
   const verified = await verifyStack(name, imported, target);
-  const backup = isNew ? backupNotes(name, imported, "secrets" in added.settings) : [];
   // Only the cluster knows whether tuppr runs. If it was not asked, the repository is the evidence.
   const tuppr = areFiles || options.only ? findTupprFiles(projectRoot, name) : [];
-  const notes = [...verified.notes, ...backup, ...findings.notes, ...tuppr, ...added.notes];
-  // Apps that failed verification have their own note.
-  if (verified.rebuild.verdict === "nodes-only" && verified.notes.length === 0)
-    notes.push(...explainUnusedFlux(projectRoot, isNew));
-  console.log(formatReport(name, imported, notes, verified.rebuild));
+  const ending = {
+    notes: [...findings.notes, ...tuppr, ...added.notes],
+    rebuild: verified.rebuild.verdict,
+    rebuildFile: isNew ? writeRebuildFile(name, verified, added.rebuildNotes) : undefined,
+    oldFiles: findOldFiles(projectRoot, clusterNameOf(source), pathsThatStacksName()),
+    keyFiles: isNew ? listKeyFiles(name, imported, "secrets" in added.settings) : [],
+    nextCommands: isNew ? firstRunCommands(projectRoot, name) : [`pulumi up --stack ${name}`],
+  };
+  console.log(formatReport(name, imported, ending));
   if (imported.missingSchematics.length > 0) return exitCodes.error;
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }
@@ -123,23 +130,42 @@ async function proposeAdditions(
       ...(encrypted.file && { secrets: encrypted.file }),
     },
     files: apps.files,
-    notes: [
-      ...encrypted.notes,
-      ...notes,
-      ...apps.notes,
-      ...findManualSteps(projectRoot, findings.runsArgoCd),
-    ],
+    notes: [...encrypted.notes, ...notes, ...apps.notes],
+    rebuildNotes: [...apps.rebuildNotes, ...findManualSteps(projectRoot, findings.runsArgoCd)],
   };
 }
 
-/** Names the files that hold secrets in plain text. */
-function backupNotes(name: string, { stack, values }: ImportedStack, isBundleInGit: boolean) {
-  const files = [
-    ...(isBundleInGit ? [] : [stack.secrets]),
+/** Writes what a rebuild of a new stack still needs, and returns the file's path. */
+function writeRebuildFile(
+  name: string,
+  { rebuild, notes: invalidApps }: Awaited<ReturnType<typeof verifyStack>>,
+  proposed: readonly Note[],
+): string | undefined {
+  const hasNoApps = rebuild.verdict === "nodes-only" && invalidApps.length === 0;
+  const unusedFlux = hasNoApps ? explainUnusedFlux(projectRoot) : [];
+  const notes = [...invalidApps, ...proposed, ...unusedFlux, ...notesOfRebuild(rebuild)];
+  if (notes.length === 0) return undefined;
+  const file = `stacks/${name}/REBUILD.md`;
+  // The file is committed, and a finding may quote Helm.
+  writeAtomically(join(projectRoot, file), redact(formatRebuildFile(name, notes)));
+  return file;
+}
+
+/** Lists the new files that hold secrets in plain text. */
+function listKeyFiles(name: string, { stack, values }: ImportedStack, isBundleInGit: boolean) {
+  return [
+    ...(isBundleInGit ? [] : [String(stack.secrets)]),
     ...(values.size > 0 ? [`stacks/${name}/${patchSecretsFile}`] : []),
   ];
-  const detail = `is not in git, and a rebuild needs it. Back it up: ${docLink("guides/secrets.md")}`;
-  return files.map((path) => ({ path: String(path), detail }));
+}
+
+/** Lists the patches and schematics of all stacks in the project. */
+function pathsThatStacksName(): string[] {
+  return [...stackFiles(projectRoot).values()].flatMap((file) => {
+    const { patches, schematic, nodes } = readStackFile(projectRoot, file);
+    const ofNodes = Array.isArray(nodes) ? nodes.map((node) => node?.schematic) : [];
+    return [patches, schematic, ...ofNodes].filter((path) => typeof path === "string");
+  });
 }
 
 const fileImportNote = {

@@ -29,21 +29,16 @@ export function findManualSteps(root: string, runsArgoCd = false): Note[] {
   return [...(usesArgoCd ? [argoCdNote] : []), ...keys, ...describeScripts(files)];
 }
 
-/**
- * Says why a stack without apps does not use the repository's Flux files, if there are any.
- *
- * @param isNew - Whether the import has created the stack.
- */
-export function explainUnusedFlux(root: string, isNew: boolean): Note[] {
+/** Says why a new stack without apps does not use the repository's Flux files, if there are any. */
+export function explainUnusedFlux(root: string): Note[] {
   const isFlux = /apiVersion["']?: *["']?(\w+\.toolkit\.fluxcd|fluxcd\.controlplane)\.io\//;
   const [example] =
     readFiles(root).find(([path, text]) => /\.ya?ml$/.test(path) && isFlux.test(text)) ?? [];
   if (!example) return [];
-  const reason = isNew
-    ? "an import takes only the releases of a bootstrap helmfile, Flux itself, and a CNI and " +
-      "CoreDNS that Talos does not deploy. It found none that it could use, and searches no " +
-      "hidden folder"
-    : "an import leaves the apps of an existing stack as they are";
+  const reason =
+    "an import takes only the releases of a bootstrap helmfile, Flux itself, and a CNI and " +
+    "CoreDNS that Talos does not deploy. It found none that it could use, and searches no " +
+    "hidden folder";
   const detail =
     `are not used (${example}, for example), because ${reason}. To refer to them, see ` +
     docLink("guides/use-your-flux-repository.md");

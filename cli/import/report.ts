@@ -1,33 +1,40 @@
 /** The output of `phoebe import`. */
 
 import { patchSecretsFile } from "../../lib/config/secrets/bundle.ts";
-import { formatVerdict, type Rebuild } from "../../lib/releases/rebuild/check.ts";
+import type { Rebuild } from "../../lib/releases/rebuild/check.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import type { ImportedStack } from "../../lib/setup/import/stack.ts";
 import { pluralize } from "../../lib/util/strings.ts";
-import { createStackCommands, formatNextSteps } from "../next-steps.ts";
+import { formatBackupStep, formatNextSteps, wrap } from "../next-steps.ts";
 
-/** Formats what was written, the comparison, the rebuild's verdict, and what is left to do. */
-export function formatReport(
-  name: string,
-  imported: ImportedStack,
-  notes: readonly Note[],
-  rebuild: Rebuild,
-): string {
+/** What an import has found besides the stack itself. */
+export interface Ending {
+  /** What matters for the running cluster. */
+  readonly notes: readonly Note[];
+  /** The path of the file that lists what a rebuild still needs, if the import has written one. */
+  readonly rebuildFile?: string;
+  readonly rebuild: Rebuild["verdict"];
+  /** The files of the user's previous tool. */
+  readonly oldFiles: readonly string[];
+  /** The new files that hold keys, and that git ignores. */
+  readonly keyFiles: readonly string[];
+  readonly nextCommands: readonly string[];
+}
+
+/** Formats what was written and how it compares with the cluster, and then what to do now. */
+export function formatReport(name: string, imported: ImportedStack, ending: Ending): string {
   const { stack, values: patchSecrets, differences, followUps } = imported;
+  const { oldFiles, keyFiles, nextCommands } = ending;
   const folder = `stacks/${name}`;
-  const all = [...followUps, ...notes];
+  const notes = [...followUps, ...ending.notes];
   const details = [
-    ...all.filter(({ isInformation }) => isInformation).map(formatNote),
+    ...notes.filter(({ isInformation }) => isInformation).map(formatNote),
     ...[...patchSecrets.keys()].map(
       (reference) => `${reference}: a secret, kept out of git in ${folder}/${patchSecretsFile}`,
     ),
     ...[...differences].map(([hostname, paths]) => `${hostname}: differs in ${paths.join(", ")}`),
   ];
-  const steps = [
-    ...all.filter(({ isInformation }) => !isInformation),
-    ...rebuildSteps(name, rebuild),
-  ];
+  const steps = notes.filter(({ isInformation }) => !isInformation);
 
   const nodes = pluralize((stack.nodes as unknown[]).length, "node");
   const differenceCount = new Set([...differences.values()].flat()).size;
@@ -35,28 +42,58 @@ export function formatReport(
     differenceCount === 0
       ? "the stack reproduces the machine configs"
       : "pulumi up would change the settings listed above";
-  const pulumiCommands = [...createStackCommands(name), "pulumi preview"];
+  const oldFileLines = [
+    `No longer read: ${oldFiles.join(", ")}`,
+    `From now on, edit Pulumi.${name}.yaml and ${folder}/patches/.`,
+  ];
   return [
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,
     ...details.map((line) => `  ${line}`),
-    "",
     `${nodes}, ${pluralize(differenceCount, "difference")}: ${meaning}`,
-    formatVerdict(rebuild),
-    ...(steps.length > 0 ? ["Left to do:", ...steps.map(formatStep)] : []),
-    formatNextSteps([`npx --offline phoebe validate --stack ${name}`, ...pulumiCommands]),
-  ].join("\n");
+    formatRebuildLine(name, ending),
+    ...(oldFiles.length > 0 ? ["", ...oldFileLines] : []),
+    ...(steps.length > 0 ? ["", "Left to do:", ...steps.map(formatStep)] : []),
+    "",
+    ...keyFiles.map(formatBackupStep),
+    formatNextSteps(nextCommands),
+  ]
+    .flatMap((text) => text.split("\n"))
+    .map(wrap)
+    .join("\n");
 }
 
 const formatNote = ({ path, detail }: Note) => `${path}: ${detail}`;
 const formatStep = (step: Note) => `  - ${formatNote(step).replaceAll("\n", "\n    ")}`;
 
-/** Returns the check's findings. Unchecked charts usually have one cause, and become one step. */
-function rebuildSteps(name: string, { findings }: Rebuild): Note[] {
+/** Returns the one line about a rebuild, which does not affect the running cluster. */
+function formatRebuildLine(name: string, { rebuild, rebuildFile }: Ending): string {
+  if (rebuildFile) return `To be able to rebuild the cluster one day, see ${rebuildFile}.`;
+  if (rebuild === "passes") return "The stack could also rebuild the cluster, with its apps.";
+  if (rebuild === "nodes-only")
+    return "The stack manages only the nodes. After a rebuild, install your apps yourself.";
+  return `To see what a rebuild would lack: phoebe validate --rebuild --stack ${name}`;
+}
+
+/** Formats the file that lists what a rebuild still needs. */
+export function formatRebuildFile(name: string, notes: readonly Note[]): string {
+  return [
+    "# What a rebuild still needs",
+    "",
+    "`phoebe import` found these points. None of them affects the running cluster. phoebe does not",
+    "read this file, so delete it when you are done. To check the stack again:",
+    "",
+    `    phoebe validate --rebuild --stack ${name}`,
+    "",
+    ...notes.map((note) => `- ${formatNote(note).replaceAll("\n", "\n  ")}`),
+    "",
+  ].join("\n");
+}
+
+/** Returns the check's findings. Unchecked charts usually have one cause, and become one note. */
+export function notesOfRebuild({ findings }: Rebuild): Note[] {
   const unchecked = findings.filter(({ severity }) => severity === "unchecked");
-  const steps: Note[] = findings.filter((finding) => !unchecked.includes(finding));
-  if (!unchecked[0]) return steps;
-  const detail =
-    `could not be checked, so this list may be incomplete. Run ` +
-    `npx --offline phoebe validate --rebuild --stack ${name}\n${formatNote(unchecked[0])}`;
-  return [...steps, { path: pluralize(unchecked.length, "chart"), detail }];
+  const notes: Note[] = findings.filter((finding) => !unchecked.includes(finding));
+  if (!unchecked[0]) return notes;
+  const detail = `could not be checked, so this list may be incomplete.\n${formatNote(unchecked[0])}`;
+  return [...notes, { path: pluralize(unchecked.length, "chart"), detail }];
 }

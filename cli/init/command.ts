@@ -42,7 +42,7 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
   const file = `Pulumi.${stack.name}.yaml`;
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));
   for (const warning of warnings) console.error(`Warning: ${warning}`);
-  console.log(`\n${formatNewStack(stack)}\n\n${formatInitSteps(stack.name)}`);
+  console.log(`\n${formatNewStack(stack)}\n\n${formatInitSteps(projectRoot, stack.name)}`);
 }
 
 /**

@@ -8,7 +8,7 @@ import {
   type Machine,
   type NewStack,
 } from "../../lib/setup/new-stack.ts";
-import { createStackCommands, formatNextSteps } from "../next-steps.ts";
+import { firstRunCommands, formatBackupStep, formatNextSteps, wrap } from "../next-steps.ts";
 
 /** Describes a disk and its contents in one line. */
 export function formatDisk(disk: Disk): string {
@@ -31,14 +31,6 @@ export function formatMachine(machine: Machine): string {
   return [...lines.map(wrap), ...formatLeftoverData(machine)].join("\n");
 }
 
-/** Breaks a line between words at 100 columns, and indents the rest. */
-function wrap(line: string): string {
-  const indent = "      ";
-  const end = line.lastIndexOf(" ", 100);
-  if (line.length <= 100 || end < indent.length) return line;
-  return `${line.slice(0, end)}\n${wrap(indent + line.slice(end + 1))}`;
-}
-
 function formatLeftoverData({ address, disks }: Machine): string[] {
   const ephemeral = disks
     .flatMap(({ volumes }) => volumes)
@@ -54,11 +46,7 @@ function formatLeftoverData({ address, disks }: Machine): string[] {
 export function formatNewStack({ name, nodes, secrets }: NewStack): string {
   return [
     `Wrote Pulumi.${name}.yaml and stacks/${name}/.`,
-    ...(secrets
-      ? []
-      : [
-          `Back up stacks/${name}/talsecret.yaml: it holds the cluster's keys, and git ignores it.`,
-        ]),
+    ...(secrets ? [] : [formatBackupStep(`stacks/${name}/talsecret.yaml`)]),
     "",
     "No machine has changed yet. These disks will be erased when pulumi up installs Talos:",
     ...nodes.map(
@@ -69,8 +57,6 @@ export function formatNewStack({ name, nodes, secrets }: NewStack): string {
     .join("\n");
 }
 
-/** Says how to bring the new stack up. */
-export function formatInitSteps(stack: string): string {
-  const kubeconfig = `npx --offline phoebe kubeconfig --stack ${stack} --merge`;
-  return formatNextSteps([...createStackCommands(stack), "pulumi up", kubeconfig]);
-}
+/** Says how to bring the new stack of a project up, and how to reach its cluster. */
+export const formatInitSteps = (root: string, stack: string) =>
+  formatNextSteps([...firstRunCommands(root, stack), "phoebe kubeconfig --merge"]);

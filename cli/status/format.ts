@@ -8,8 +8,13 @@ import type { StackStatus } from "./read.ts";
 
 type Node = StackStatus["nodes"][number];
 
-/** The table of nodes, followed by the lease, problems, the plan and the last snapshot. */
-export function formatStatus(status: StackStatus): string[] {
+/**
+ * The table of nodes, followed by the lease, problems, the plan and the last snapshot.
+ *
+ * @param stackOption - The value of `--stack`, which a suggested command has to repeat.
+ */
+export function formatStatus(status: StackStatus, stackOption?: string): string[] {
+  const backup = `phoebe backup${stackOption ? ` --stack ${stackOption}` : ""}`;
   const { nodes, problems, plan, snapshot, lease } = status;
   return [
     ...formatTable(nodes),
@@ -23,7 +28,7 @@ export function formatStatus(status: StackStatus): string[] {
       : formatPlan(plan)),
     snapshot
       ? `Last etcd snapshot: ${formatAge(snapshot.ageSeconds)} (${snapshot.path})`
-      : "There is no etcd snapshot. To take one: phoebe backup",
+      : `There is no etcd snapshot. To take one: ${backup}`,
   ];
 }
 

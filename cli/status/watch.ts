@@ -11,7 +11,11 @@ import { readStackStatus } from "./read.ts";
 const pauseSeconds = 5;
 
 /** Runs until it is interrupted, and returns the exit code for that signal. */
-export async function watchStack(stack: OpenedStack, json: boolean): Promise<number> {
+export async function watchStack(
+  stack: OpenedStack,
+  json: boolean,
+  stackOption?: string,
+): Promise<number> {
   const signal = abortOnSignals();
   try {
     while (!signal.aborted) {
@@ -20,7 +24,7 @@ export async function watchStack(stack: OpenedStack, json: boolean): Promise<num
       signal.throwIfAborted();
       if (status instanceof RetryableError) console.error(`No status: ${status.message}`);
       else if (json) printJson(status);
-      else printScreen(formatStatus(status));
+      else printScreen(formatStatus(status, stackOption));
       await systemClock.sleep(pauseSeconds, signal);
     }
   } catch (error) {

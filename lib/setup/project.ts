@@ -5,6 +5,7 @@ import { UserError } from "../util/errors.ts";
 import { addIgnorePatterns, writeAtomically } from "../util/files.ts";
 import { packageRoot } from "../util/paths.ts";
 import { readExternalFile, readOptionalText } from "../util/reader.ts";
+import { hasOwnBackend } from "./backend.ts";
 
 const projectFile = `name: phoebe
 description: Talos Linux clusters
@@ -15,6 +16,12 @@ runtime:
     # Node.js runs TypeScript itself. The import checks that it is new enough.
     typescript: false
     nodeargs: --import=phoebe/check-nodejs
+`;
+
+/** What `pulumi login --local` would choose. In the project, it saves every clone that command. */
+const localBackend = `# The state is in ~/.pulumi. To use another backend, delete this key and run pulumi login.
+backend:
+  url: file://~
 `;
 
 const programSource = `import { loadStack, TalosCluster } from "phoebe";
@@ -63,7 +70,8 @@ export function assertProjectFits(root: string): void {
 }
 
 /**
- * Creates the project unless the folder has a `Pulumi.yaml`, and completes its `.gitignore`.
+ * Creates the project unless the folder has a `Pulumi.yaml`, and completes its `.gitignore`. If the
+ * user has no Pulumi backend yet, a new project keeps its state on this computer.
  *
  * @throws {UserError} See {@link assertProjectFits}.
  */
@@ -76,8 +84,12 @@ export function writeProject(root: string): void {
   writeAtomically(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
   writeAtomically(join(root, "index.ts"), programSource);
   // Written last, so that an interrupted run is completed by the next one.
-  writeAtomically(join(root, "Pulumi.yaml"), projectFile);
+  writeAtomically(join(root, "Pulumi.yaml"), projectFile + (hasOwnBackend() ? "" : localBackend));
 }
+
+/** Whether Pulumi can run in a project without a `pulumi login`. */
+export const hasBackend = (root: string) =>
+  hasOwnBackend() || /^backend:/m.test(readOptionalText(root, "Pulumi.yaml") ?? "");
 
 /**
  * Returns the first line of a YAML file, which gives editors its JSON Schema.

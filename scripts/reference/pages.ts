@@ -46,7 +46,7 @@ const pages: Record<string, string[]> = {
   ],
   commands: [
     "# Commands",
-    "Run these with `npx --offline`, in a project that has phoebe. Every command accepts\n" +
+    "Run these in your project's folder. Every command accepts\n" +
       "`--help` and its parent command's options. See also the [exit codes](exit-codes.md).",
     ...documentCommand(createProgram()),
   ],

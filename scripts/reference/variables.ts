@@ -27,8 +27,12 @@ export const variables: Record<string, Record<string, string>> = {
     GIT_WORK_TREE: "The files of that repository. It counts for files outside any other repository",
     GIT_INDEX_FILE: "Not used in that check, so that it also works in a git hook",
   },
-  "Stack selection": {
+  Pulumi: {
     PULUMI_STACK: "The stack to use when `--stack` is not given",
+    PULUMI_BACKEND_URL: "Pulumi's backend. If this is set, a new project names no local backend",
+    PULUMI_ACCESS_TOKEN: "The login to Pulumi Cloud, with the same effect",
+    PULUMI_HOME: "Where phoebe looks for an earlier `pulumi login`. Defaults to `~/.pulumi`",
+    PULUMI_CREDENTIALS_PATH: "Takes precedence over `PULUMI_HOME` for that",
   },
   "Network and tools": {
     HTTPS_PROXY:

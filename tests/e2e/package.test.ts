@@ -1,4 +1,4 @@
-/** phoebe as users get it: a release's tarball, installed in a subfolder of a Flux repository. */
+/** phoebe as users get it: a tarball, installed in a subfolder of a Flux repository. */
 import {
   cpSync,
   globSync,
@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { type ExecaError, execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { stringify } from "yaml";
@@ -107,30 +107,49 @@ class Shell {
   }
 }
 
-/** Packs phoebe into a folder, and returns the tarball's path. */
-async function pack(folder: string): Promise<string> {
-  await execa("npm", ["pack", "--pack-destination", folder], { cwd: root });
-  rmSync(join(root, "dist"), { recursive: true });
-  return globSync(join(folder, "*.tgz"))[0] as string;
+/** Runs the README's command that installs or updates phoebe. Returns the new tarball's path. */
+async function setUp(project: string): Promise<string> {
+  await execa("npm", ["run", "setup", "--", project], { cwd: root });
+  const tarballs = globSync(join(project, "*.tgz"));
+  expect(tarballs).toHaveLength(1);
+  return tarballs[0] as string;
 }
 
-/** Pulumi's packages in the versions that this repository tests, whatever has been published since. */
-const pulumiPackages = (["@pulumi/pulumi", "@pulumi/kubernetes", "@pulumi/command"] as const).map(
-  (name) => `${name}@${lockFile.packages[`node_modules/${name}`].version}`,
-);
+/**
+ * A project whose tarball is outside the repository. It has Pulumi's packages in the versions that
+ * this repository tests, whatever has been published since.
+ */
+const projectManifest = JSON.stringify({
+  dependencies: {
+    phoebe: "file:../../phoebe-0.1.0.tgz",
+    ...Object.fromEntries(
+      (["@pulumi/pulumi", "@pulumi/kubernetes", "@pulumi/command"] as const).map((name) => [
+        name,
+        lockFile.packages[`node_modules/${name}`].version,
+      ]),
+    ),
+  },
+});
 
-/** Returns the same package under another version number. */
+/** Replaces a tarball by the same package under another version number, and returns its path. */
 async function repack(tarball: string, version: string): Promise<string> {
   const cwd = dirname(tarball);
+  const name = `phoebe-${version}-00000000.tgz`;
   await execa("tar", ["-xzf", tarball], { cwd });
   for (const manifest of ["package/package.json", "package/dist/package.json"])
     edit(join(cwd, manifest), /"version": ".*"/, `"version": "${version}"`);
-  await execa("tar", ["-czf", "update.tgz", "package"], { cwd });
-  return join(cwd, "update.tgz");
+  await execa("tar", ["-czf", name, "package"], { cwd });
+  for (const path of [tarball, join(cwd, "package")]) rmSync(path, { recursive: true });
+  return join(cwd, name);
 }
 
 async function createRepository(repository: string): Promise<Shell> {
-  for (const [path, text] of Object.entries({ ...fluxManifests, "talos/package.json": "{}\n" })) {
+  const files = {
+    ...fluxManifests,
+    ".gitignore": "*.tgz\n",
+    "talos/package.json": projectManifest,
+  };
+  for (const [path, text] of Object.entries(files)) {
     mkdirSync(dirname(join(repository, path)), { recursive: true });
     writeFileSync(join(repository, path), text);
   }
@@ -278,8 +297,7 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     endpoint: "https://10.185.0.11:6443",
     nodes: nodes("home", "10.185.0", { controlPlane: 1 }),
   });
-  const tarball = await step("pack", () => pack(folder));
-  await step("install", () => shell.npm("install", tarball, ...pulumiPackages));
+  const tarball = await step("one command installs it", () => setUp(shell.cwd));
 
   await step("the package has nothing of the lab, and shares Pulumi's packages", async () => {
     const files = (await shell.run("tar", "-tzf", tarball)).split("\n");
@@ -302,6 +320,7 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
       "index.ts",
       "package-lock.json",
       "package.json",
+      basename(tarball),
     ]);
     expect(files).not.toContain("stacks/home/talsecret.yaml");
     expect(await git(repository, "ls-files", ".github")).toContain("phoebe-talos.yaml");
@@ -373,9 +392,12 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     await clone.npm("ci");
     await clone.expectUnchanged();
 
-    await clone.npm("install", await repack(tarball, "99.0.0"));
+    await clone.npm("install", await repack(join(clone.cwd, basename(tarball)), "99.0.0"));
     expect(await clone.phoebe("--version")).toBe("99.0.0");
     await clone.expectUnchanged();
+
+    await setUp(clone.cwd);
+    expect(await clone.phoebe("--version")).toBe(lockFile.version);
   });
 
   await step("a pull request is checked and previewed", async () => {

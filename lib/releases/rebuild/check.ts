@@ -152,7 +152,7 @@ function conclude(all: readonly Finding[]): Rebuild {
 const labels = { error: "Error", warning: "Warning", unchecked: "Unchecked", note: "Note" };
 
 /** Formats a verdict and its summary as one line. */
-export const formatVerdict = ({ verdict, summary }: Rebuild) =>
+const formatVerdict = ({ verdict, summary }: Rebuild) =>
   `Rebuild check: ${verdict.replace("-", " ")}. ${summary}`;
 
 /**

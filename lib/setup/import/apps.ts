@@ -25,6 +25,8 @@ export interface RunningRelease {
 interface ImportedApps {
   readonly files: readonly [path: string, text: string][];
   readonly notes: readonly Note[];
+  /** What matters only for a rebuild. */
+  readonly rebuildNotes: readonly Note[];
 }
 
 /** What an import knows about the cluster's apps, besides the repository. */
@@ -48,19 +50,18 @@ export function importApps(root: string, name: string, cluster: Cluster): Import
     return withoutReleases(proposal, redundant);
   };
   const apps = fluxApps(root, name, edit, cluster.fluxPath);
-  const notes = [
+  const rebuildNotes = [
     ...redundant.map((key) => ({
       path: key,
       detail: "is left out, because Talos deploys this add-on",
-      isInformation: true,
     })),
     ...apps.notes.map((detail) => ({ path, detail })),
   ];
   if (!cluster.cni || apps.hasCni || deploysCni(cluster.config))
-    return { files: apps.files, notes };
+    return { files: apps.files, notes: [], rebuildNotes };
 
   const cni = declareRunningCni(root, name, cluster.cni, cluster.secrets);
-  return { files: [...apps.files, ...cni.files], notes: [...notes, ...cni.notes] };
+  return { files: [...apps.files, ...cni.files], notes: cni.notes, rebuildNotes };
 }
 
 /** Returns the keys of the proposed releases that would repeat one of Talos's add-ons. */
@@ -93,7 +94,7 @@ function declareRunningCni(
   stack: string,
   release: RunningRelease,
   secrets: readonly string[],
-): ImportedApps {
+): Omit<ImportedApps, "rebuildNotes"> {
   const { chart, version } = release;
   const folder = `apps/${releaseKeyOf(release)}`;
   const repository = repositories.get(chart);

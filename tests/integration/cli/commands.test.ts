@@ -44,9 +44,16 @@ describe("values that only Pulumi can read", () => {
   });
 });
 
+test("a command uses the project's only stack if Pulumi has selected none", async () => {
+  const files = { "Pulumi.home.yaml": stackFile({ talosVersion: "wrong" }) };
+  const { stderr } = await cliProject(files, { pulumi: "exit 255" }).run("status");
+  expect(stderr).toContain('talosVersion: "wrong"');
+});
+
 describe("the tool check", () => {
   test("offers --stack in place of a missing Pulumi", async () => {
-    expect((await cliProject().run("status")).stderr).toMatch(
+    const { run } = cliProject({ "Pulumi.work.yaml": stackFile() });
+    expect((await run("status")).stderr).toMatch(
       /--stack with one of: home.*pulumi is not installed/s,
     );
   });

@@ -9,7 +9,7 @@ import { formatStatus } from "../../../cli/status/format.ts";
 import { findTool } from "../../../lib/clients/tools.ts";
 import { readStatus } from "../../../lib/operations/status.ts";
 import type { Machine } from "../../../lib/setup/new-stack.ts";
-import { stackFile } from "../../project.ts";
+import { project, stackFile } from "../../project.ts";
 import { previewText } from "../../simulation/helpers.ts";
 import { planRun } from "../../simulation/plan-run.ts";
 import { Simulation } from "../../simulation/simulation.ts";
@@ -80,7 +80,8 @@ async function init(): Promise<string> {
   const answers = await askQuestions([1, 2, 3].map(newMachine), options);
   const versions = { ...setup.stack, talosContract: "v1.14" };
   const stack = { ...answers, versions, secrets: undefined };
-  return `${formatNewStack(stack)}\n\n${formatInitSteps(stack.name)}`;
+  const root = project({ "Pulumi.yaml": "backend: { url: file://~ }" });
+  return `${formatNewStack(stack)}\n\n${formatInitSteps(root, stack.name)}`;
 }
 
 async function runImport() {

@@ -1,23 +1,60 @@
-import { expect, test } from "vitest";
-import { formatReport } from "../../../cli/import/report.ts";
-import { formatInitSteps } from "../../../cli/init/format.ts";
-import type { ImportedStack } from "../../../lib/setup/import/stack.ts";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { firstRunCommands } from "../../../cli/next-steps.ts";
+import { writeProject } from "../../../lib/setup/project.ts";
+import { readText } from "../../../lib/util/reader.ts";
+import { project, stackFile } from "../../project.ts";
 
-test("init suggests logging in before creating the stack", () => {
-  expect(formatInitSteps("home")).toMatch(
-    /pulumi login.*stack init home.*pulumi up.*phoebe kubeconfig/s,
-  );
+beforeEach(() => {
+  for (const name of ["PULUMI_BACKEND_URL", "PULUMI_ACCESS_TOKEN", "PULUMI_CREDENTIALS_PATH"])
+    vi.stubEnv(name, undefined);
+  vi.stubEnv("PULUMI_HOME", project());
+});
+afterEach(() => void vi.unstubAllEnvs());
+
+const logIn = (text: string) => vi.stubEnv("PULUMI_HOME", project({ "credentials.json": text }));
+
+/** Writes a new project with one stack. Returns its `Pulumi.yaml` and the commands to run. */
+function startProject(files: Record<string, string> = {}) {
+  const root = project({ "Pulumi.home.yaml": stackFile(), ...files });
+  writeProject(root);
+  return { projectFile: readText(root, "Pulumi.yaml"), commands: firstRunCommands(root, "home") };
+}
+
+test.each([
+  ["has never logged in", () => {}],
+  ["has logged out", () => logIn('{ "accessTokens": { "s3://old": "" } }')],
+])("a user who %s gets a local backend, and needs one command", (_, arrange) => {
+  arrange();
+  expect(startProject()).toEqual({
+    projectFile: expect.stringContaining("url: file://~"),
+    commands: ["pulumi up --stack home"],
+  });
 });
 
-test("import suggests logging in before creating the stack", () => {
-  const imported = {
-    stack: { nodes: [] },
-    values: new Map(),
-    differences: new Map(),
-    followUps: [],
-  };
-  const rebuild = { verdict: "passes", summary: "", findings: [] } as const;
-  expect(formatReport("home", imported as unknown as ImportedStack, [], rebuild)).toMatch(
-    /phoebe validate.*pulumi login.*stack init home.*pulumi preview$/s,
-  );
+test.each([
+  ["a login", () => logIn('{ "current": "s3://state" }')],
+  ["an encrypted login", () => logIn('{ "ciphertext": "AAAA" }')],
+  ["a login that cannot be parsed", () => logIn("\0")],
+  ["PULUMI_BACKEND_URL", () => vi.stubEnv("PULUMI_BACKEND_URL", "s3://state")],
+  ["PULUMI_ACCESS_TOKEN", () => vi.stubEnv("PULUMI_ACCESS_TOKEN", "token")],
+])("a user with %s keeps that backend", (_, arrange) => {
+  arrange();
+  expect(startProject()).toEqual({
+    projectFile: expect.not.stringContaining("backend"),
+    commands: ["pulumi up --stack home"],
+  });
+});
+
+test("an existing project without any backend is not changed, and the user logs in", () => {
+  expect(startProject({ "Pulumi.yaml": "name: mine\n" })).toEqual({
+    projectFile: "name: mine\n",
+    commands: ["pulumi login --local", "pulumi up --stack home"],
+  });
+});
+
+test("a second stack is selected, so that later commands do not go to the first", () => {
+  expect(startProject({ "Pulumi.other.yaml": stackFile() }).commands).toEqual([
+    "pulumi stack init home",
+    "pulumi up",
+  ]);
 });

@@ -2,6 +2,7 @@
 
 import { basename } from "node:path";
 import { expect, test } from "vitest";
+import { readOptionalText } from "../../../../lib/util/reader.ts";
 import { git } from "../../../project.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 import { nodeConfig, readImported } from "../../setup/import/helpers.ts";
@@ -25,47 +26,51 @@ async function importIn(files: Record<string, string>, cluster: object) {
   git(root, "init", "--quiet");
   const { stdout, stderr, exitCode } = await run("import", "c1.yaml", "--address", "c1=10.0.0.11");
   expect(exitCode, stderr).toBe(0);
-  return { stdout, stack: await readImported(root) };
+  const rebuildFile = readOptionalText(root, "stacks/home/REBUILD.md") ?? "";
+  return { stdout, rebuildFile, stack: await readImported(root) };
 }
 
 const noCni = { network: { cni: { name: "none" } } };
 
-test("add-ons that Talos deploys get no release, and the output ends with what is left", async () => {
+test("add-ons that Talos deploys get no release, and what a rebuild needs is one line", async () => {
   const names = ["cilium", "coredns", "flux-operator"];
   const files = Object.fromEntries(names.map((name) => [`flux/${name}.yaml`, helmRelease(name)]));
-  const { stdout, stack } = await importIn(files, {});
+  const { stdout, rebuildFile, stack } = await importIn(files, {});
 
   expect(stack.releases).toMatchObject([{ name: "flux-operator", after: [] }]);
-  expect(stdout).toContain("kube-system/cilium: is left out, because Talos deploys this add-on");
+  expect(rebuildFile).toMatch(
+    /cilium: is left out, because Talos deploys.*nothing to sync.*1 chart: could not be checked/s,
+  );
+  expect(stdout.match(/.*rebuild.*/gi)).toEqual([
+    expect.stringContaining("stacks/home/REBUILD.md"),
+  ]);
   expect(stdout).toMatch(
-    /^Rebuild check: unchecked.*^Left to do:.*Back it up.*nothing to sync.*1 chart: could not be checked/ms,
+    /^Back up stacks\/home\/talsecret.yaml: .*\nNext: .*\n.*pulumi up --stack home$/m,
   );
 });
 
 test("if Talos deploys everything that was found, no apps folder is mentioned", async () => {
-  const { stdout } = await importIn({ "flux/cilium.yaml": helmRelease("cilium") }, {});
-  expect(stdout).toContain("After a rebuild, install your apps yourself");
-  expect(stdout).not.toContain("apps/ folder");
+  const { stdout, rebuildFile } = await importIn({ "flux/cilium.yaml": helmRelease("cilium") }, {});
+  expect(stdout + rebuildFile).not.toContain("apps/ folder");
 });
 
 test.each(["flux/plex.yaml", ".flux/cilium.yaml"])(
   "a stack that does not use %s says why it manages only the nodes",
   async (path) => {
-    const { stdout } = await importIn({ [path]: helmRelease(basename(path, ".yaml")) }, noCni);
-    expect(stdout).toContain("Rebuild check: nodes only");
-    expect(stdout).toContain(`- Flux's files: are not used (${path}, for example), because `);
+    const { rebuildFile } = await importIn({ [path]: helmRelease(basename(path, ".yaml")) }, noCni);
+    expect(rebuildFile).toContain(`- Flux's files: are not used (${path}, for example), because `);
   },
 );
 
 test("apps that validate would reject are written, but not used", async () => {
   const files = { "flux/cilium.yaml": helmRelease("cilium", "{ kubeProxyReplacement: true }") };
-  const { stdout, stack } = await importIn(files, noCni);
+  const { rebuildFile, stack } = await importIn(files, noCni);
   expect(stack.releases).toEqual([]);
-  expect(stdout).toMatch(/- stacks\/home\/apps: is not used yet.*Talos deploys kube-proxy/s);
+  expect(rebuildFile).toMatch(/- stacks\/home\/apps: is not used yet.*Talos deploys kube-proxy/s);
 });
 
 test("a repository with Applications is pointed to the guide for Argo CD", async () => {
   const files = { "argo/root.yaml": "apiVersion: argoproj.io/v1alpha1\nkind: Application\n" };
-  const { stdout } = await importIn(files, noCni);
-  expect(stdout).toMatch(/nodes only.*install the CNI.*- Argo CD: .*guides\/use-argo-cd.md/s);
+  const { rebuildFile } = await importIn(files, noCni);
+  expect(rebuildFile).toMatch(/- Argo CD: .*guides\/use-argo-cd.md/s);
 });

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { readStack } from "../../../../lib/config/load.ts";
 import { readStackFile } from "../../../../lib/config/settings.ts";
+import { readText } from "../../../../lib/util/reader.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 import { helmRelease, source } from "../../../unit/config/apps/flux/fixtures.ts";
 import { installer, nodeConfig } from "../../setup/import/helpers.ts";
@@ -16,7 +17,8 @@ test("an import in a Flux repository declares the releases that its helmfile lis
   });
 
   const { stdout, stderr } = await run("import", "c1.yaml", "--address", "c1=10.0.0.11");
-  expect(stdout, stderr).toContain("read 1 of 1 bootstrap releases");
+  expect(stdout, stderr).toContain("REBUILD.md");
+  expect(readText(root, "stacks/home/REBUILD.md")).toContain("read 1 of 1 bootstrap releases");
   const stack = await readStack(root, "Pulumi.home.yaml", readStackFile(root, "Pulumi.home.yaml"));
   expect(stack.releases).toMatchObject([{ name: "greeter", version: "1.2.3" }]);
 });

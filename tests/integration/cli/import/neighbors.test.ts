@@ -37,7 +37,7 @@ const decryptsTo = (content: Bundle) => ({ sops: `echo '${JSON.stringify(content
 test("a SOPS file with the same secrets is used instead of a plaintext copy", async () => {
   const { stdout, ...result } = await importBeside(files, decryptsTo(bundle));
   expect(result).toEqual({ secrets: "talos/talsecret.sops.yaml", hasPlaintext: false });
-  expect(stdout).not.toContain("Back it up");
+  expect(stdout).not.toContain("Back up");
 });
 
 const rotated = { ...bundle, trustdinfo: (await generateSecrets("v1.6")).trustdinfo };
@@ -55,4 +55,11 @@ test("an import from files says that tuppr upgrades the cluster too", async () =
   const upgrade = "apiVersion: tuppr.home-operations.com/v1alpha1\nkind: TalosUpgrade";
   const { stdout } = await importBeside({ "upgrade.yaml": upgrade });
   expect(stdout).toContain("upgrade.yaml: tuppr upgrades this cluster too");
+});
+
+test("an import beside talhelper's files says that they are no longer read", async () => {
+  const { stdout } = await importBeside({ "talconfig.yaml": "", "patches/worker/a.yaml": "" });
+  expect(stdout).toMatch(
+    /No longer read: talconfig.yaml, patches\/.*\nFrom now on, edit Pulumi.home.yaml and stacks\/home/,
+  );
 });
