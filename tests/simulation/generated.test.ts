@@ -1,6 +1,6 @@
 /**
  * Runs 1000 random sequences of edits, faults and commands on simulated clusters. Each must keep
- * the safety guarantees in docs/architecture.md. Everyday work must complete, and anything else may
+ * the safety guarantees in docs/guarantees.md. Everyday work must complete, and anything else may
  * only stop with a step that works. Without `CI=true`, only the first 100 run.
  */
 

@@ -90,7 +90,7 @@ function findViolations(file: string, source: string): string[] {
       const targetLayer = layerOf(target) ?? layer;
       const reason =
         layers.indexOf(targetLayer) < layers.indexOf(layer)
-          ? `${targetLayer} is above ${layer}. See docs/architecture.md#source-layout`
+          ? `${targetLayer} is above ${layer}. See contributing/architecture.md#source-layout`
           : forbidden.find((rule) => rule.layer === layer && rule.imports.test(target))?.reason;
       return reason ? [`${file} imports ${target}: ${reason}`] : [];
     });

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
 import { captures, pages, proseOf, read, sourceFiles } from "./pages.ts";
 
-const pagePath = /(?<![\w/])((?:docs\/[\w/-]+|CONTRIBUTING)\.md(?:#[\w-]+)?)/g;
+const pagePath = /(?<![\w/])((?:(?:docs|contributing)\/[\w/-]+|CONTRIBUTING)\.md(?:#[\w-]+)?)/g;
 
 /** Returns the anchors that GitHub generates for a page's headings. */
 const anchorsOf = (page: string) =>
@@ -39,6 +39,11 @@ test("the index links to every page", () => {
   expect(globSync("docs/**/*.md").filter((page) => !listed.includes(page))).toEqual([]);
 });
 
+test("CONTRIBUTING.md links to every page for contributors", () => {
+  const listed = linksOf("CONTRIBUTING.md");
+  expect(globSync("contributing/*.md").filter((page) => !listed.includes(page))).toEqual([]);
+});
+
 test("messages name pages and headings that exist", () => {
   const targets = sourceFiles.flatMap((file) => captures(read(file), /docLink\(\s*"(.*?)"/g));
   expect(targets.length).toBeGreaterThan(20);
@@ -61,9 +66,11 @@ test("pages name source files that exist", () => {
   expect(files.flatMap((page) => captures(read(page), path)).filter(isBroken)).toEqual([]);
 });
 
-test("each guarantee in docs/architecture.md cites tests that exist", () => {
-  const guarantees = captures(read("docs/architecture.md"), /^(\| \d+ \|.*)$/gm);
+test("the architecture cites tests that exist for each guarantee", () => {
+  const rowsOf = (page: string) => captures(read(page), /^(\| \d+ \|.*)$/gm);
+  const guarantees = rowsOf("contributing/architecture.md");
   expect(guarantees.length).toBeGreaterThanOrEqual(14);
+  expect(guarantees).toHaveLength(rowsOf("docs/guarantees.md").length);
 
   for (const guarantee of guarantees) {
     const citations = [...guarantee.matchAll(/\[([^\]]+)\]\(\.\.\/(tests\/\S+?\.test\.ts)\)/g)];

@@ -2,7 +2,7 @@
 import { globSync, readFileSync } from "node:fs";
 
 /** The paths of all Markdown pages. */
-export const pages = globSync(["*.md", "lab/*.md", "docs/**/*.md"]).sort();
+export const pages = globSync(["*.md", "lab/*.md", "{docs,contributing}/**/*.md"]).sort();
 
 /** The paths of the code that users run, without tests and maintainers' scripts. */
 export const sourceFiles = globSync([
