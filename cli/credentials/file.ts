@@ -191,12 +191,15 @@ function checkReplaced(
       return loss ? { entry, line: `  ${entry.name}: ${loss}` } : [];
     });
     if (lost.length === 0) return replaced;
-    const toKeep = lost.some(({ entry }) => hasOurName(entry)) ? "rename them" : "add --merge";
+    const toKeep = [
+      ...(lost.some(({ entry }) => hasOurName(entry)) ? ["rename them"] : []),
+      ...(keepsOtherNames ? [] : ["add --merge"]),
+    ].join(" and ");
     throw new UserError(
       [
-        `${where} has credentials that would be lost:`,
+        `Nothing was written, because ${where} has credentials that would be lost:`,
         ...new Set(lost.map(({ line }) => line)),
-        `Nothing was written. To keep them, ${toKeep}, or name another file with --out.`,
+        `To keep them, ${toKeep}, or name another file with --out.`,
         "To replace them, as after a CA rotation, add --force.",
       ].join("\n"),
     );
