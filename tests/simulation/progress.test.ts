@@ -1,61 +1,18 @@
 /** The reported progress agrees with what happens to the cluster. */
 import { describe, expect, test } from "vitest";
-import { applyStep } from "../../lib/rollout/apply.ts";
 import { formatOtherSteps, formatPlan, formatWork } from "../../lib/rollout/format/plan.ts";
-import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
 import { stepsOf } from "../../lib/rollout/plan/steps.ts";
-import { formatEnding } from "../../lib/rollout/progress/ending.ts";
-import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
-import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
-import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";
+import { formatCount } from "../../lib/rollout/progress/format.ts";
+import type { RunProgress } from "../../lib/rollout/progress/state.ts";
 import { converge, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
 import { brokenReleases } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
-import { planRun } from "./plan-run.ts";
+import { recordUp } from "./record-up.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
 
 const nodeIn = (progress: RunProgress | undefined, hostname: string) =>
   progress?.nodes.find((node) => node.hostname === hostname);
-
-/** Simulates `pulumi up`, and returns the progress after each event. */
-async function recordUp(sim: Simulation, allow: string[] = []) {
-  const declared = sim.stack.declare();
-  const history: RunProgress[] = [];
-  /** Each status that a waiting node has shown. */
-  const waits = new Set<string>();
-  const latest = () => history.at(-1) as RunProgress;
-
-  await sim.command(
-    async (context) => {
-      const planned = await planRun(context, declared, "up");
-      const startedAt = context.clock.now();
-      const id = `run-${startedAt}`;
-      history.push({
-        id,
-        command: `${allow.length > 0 ? `PHOEBE_ALLOW=${allow} ` : ""}pulumi up`,
-        operator: "ada",
-        startedAt,
-        ...plannedProgress(declared, planned),
-      });
-      const report = (event: ProgressEvent) => {
-        const at = context.clock.now();
-        history.push(applyEvent(latest(), { ...event, at }));
-        for (const { hostname, activity } of latest().nodes)
-          if (activity?.waitingFor) waits.add(`${hostname}  ${formatActivity(activity, at)}`);
-      };
-      for (const { input, approval } of stepsOf(declared, planned.plan, id))
-        if (approval) await applyStep({ ...context, report }, input, approval, undefined);
-    },
-    { allow },
-  );
-  return {
-    history,
-    state: stateOf(latest()),
-    waits,
-    summary: formatEnding(latest(), sim.cluster.scheduler.now).join("\n"),
-  };
-}
 
 /** Returns a cluster of c1, w1 and w2 on Talos v1.14.1, whose stack declares v1.14.2. */
 async function beforeUpgrade(setup?: Setup): Promise<Simulation> {

@@ -1,0 +1,53 @@
+/** Simulates `pulumi up`, and records the progress that its steps report. */
+import { allowSetting } from "../../lib/config/allow.ts";
+import { applyStep } from "../../lib/rollout/apply.ts";
+import { formatPlan } from "../../lib/rollout/format/plan.ts";
+import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
+import { stepsOf } from "../../lib/rollout/plan/steps.ts";
+import { formatEnding } from "../../lib/rollout/progress/ending.ts";
+import { formatActivity } from "../../lib/rollout/progress/format.ts";
+import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
+import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";
+import { planRun } from "./plan-run.ts";
+import type { Simulation } from "./simulation.ts";
+
+/** Simulates `pulumi up`, and returns its plan, the progress after each event, and its summary. */
+export async function recordUp(sim: Simulation, allow: readonly string[] = []) {
+  const declared = sim.stack.declare();
+  const command = `${allow.length > 0 ? `${allowSetting(allow)} ` : ""}pulumi up`;
+  const planLines: string[] = [];
+  /** The progress at the start and after each event, with its virtual time. */
+  const history: (RunProgress & { readonly at: number })[] = [];
+  /** Each status that a waiting node has shown. */
+  const waits = new Set<string>();
+  const latest = () => history.at(-1) as RunProgress;
+
+  const { nextSteps } = await sim.command(
+    async (context) => {
+      const planned = await planRun(context, declared, "up");
+      planLines.push(...formatPlan(planned.plan));
+      const startedAt = context.clock.now();
+      const id = `run-${startedAt}`;
+      const start = { id, command, operator: "ada", startedAt, at: startedAt };
+      history.push({ ...start, ...plannedProgress(declared, planned) });
+      const report = (event: ProgressEvent) => {
+        const at = context.clock.now();
+        history.push({ ...applyEvent(latest(), { ...event, at }), at });
+        for (const { hostname, activity } of latest().nodes)
+          if (activity?.waitingFor) waits.add(`${hostname}  ${formatActivity(activity, at)}`);
+      };
+      for (const { input, approval } of stepsOf(declared, planned.plan, id))
+        if (approval) await applyStep({ ...context, report }, input, approval, undefined);
+    },
+    { allow },
+  );
+  return {
+    command,
+    planLines,
+    history,
+    state: stateOf(latest()),
+    waits,
+    summary: formatEnding(latest(), sim.cluster.scheduler.now).join("\n"),
+    nextSteps,
+  };
+}
