@@ -1,4 +1,4 @@
-/** The verdict and the diff of the pull request comment. The README quotes `comment.md`. */
+/** The verdict and the diff of the pull request comment. A guide quotes `comment.md`. */
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
