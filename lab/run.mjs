@@ -68,7 +68,12 @@ if (needsLab && process.platform !== "linux")
   fail("The lab needs Linux. Use a container or virtual machine.");
 if (!["linux", "darwin"].includes(process.platform))
   fail("phoebe runs on Linux and macOS. On Windows, use WSL.");
-if (Number.parseInt(process.versions.node, 10) < 20)
+// Only Linux gets its Node.js from npm. Elsewhere this Node.js has to run TypeScript itself.
+const isNewEnough =
+  process.platform === "linux"
+    ? Number.parseInt(process.versions.node, 10) >= 20
+    : process.features.typescript;
+if (!isNewEnough)
   fail(`Node.js ${process.versions.node} is too old. Install version 24 from https://nodejs.org`);
 
 if (!arePackagesInstalled()) installPackages();
