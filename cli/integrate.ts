@@ -65,7 +65,7 @@ function generateWorkflows(): GeneratedFile[] {
     preview.set("on", preview.createNode({ pull_request: { paths: [...paths, fileOf(name)] } }));
     upgrade.setIn(["on", "push", "paths"], paths);
   }
-  const nextStep = `It is off until you follow ${docLink("guides/upgrade-on-merge.md")}`;
+  const nextStep = `It is off until you follow ${docLink("guides/ci.md#upgrade-on-merge")}`;
   return [toFile(name, preview), { ...toFile(`${name}-upgrade`, upgrade), nextStep }];
 }
 

@@ -1,5 +1,5 @@
 # Comments on a pull request what it would do to the cluster.
-# Setup and risks: docs/guides/preview-in-pull-requests.md in phoebe's repository.
+# Setup and risks: docs/guides/ci.md in phoebe's repository.
 name: Preview
 on: pull_request
 

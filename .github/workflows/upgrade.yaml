@@ -1,5 +1,5 @@
 # Runs pulumi up after a merge. It is off until the repository variable UPGRADE_STACK is set.
-# Setup and risks: docs/guides/upgrade-on-merge.md in phoebe's repository.
+# Setup and risks: docs/guides/ci.md#upgrade-on-merge in phoebe's repository.
 name: Upgrade
 # Add no pull request event: a fork could then start the job that has the cluster's keys.
 on:

@@ -25,7 +25,7 @@ const refusal = (cause: string) =>
   new UserError(
     `Nothing was changed, because ${cause}.\nSet --snapshots (in the GitHub workflow, the ` +
       "variable UPGRADE_SNAPSHOTS) to the absolute path of a\nfolder that outlives the job, or to " +
-      `an age public key.\nSee ${docLink("guides/upgrade-on-merge.md#keep-the-etcd-snapshots")}`,
+      `an age public key.\nSee ${docLink("guides/ci.md#keep-the-etcd-snapshots")}`,
   );
 
 /**

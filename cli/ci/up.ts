@@ -136,7 +136,7 @@ function formatReport({ status, hadPlan }: Outcome, ending: string | undefined):
     "To run `pulumi up`, merge a change, or run the job again.",
     ...(hadPlan ? ["A saved plan bound this run. To run without it, start the job by hand."] : []),
     ...(hadPlan === false ? [withoutPlan] : []),
-    `See ${docLink("guides/upgrade-on-merge.md#get-out-of-a-halt")}.`,
+    `See ${docLink("guides/ci.md#get-out-of-a-halt")}.`,
   ];
   const title = status === "failed" ? "pulumi up has stopped" : "The job did not finish";
   return [`### ❌ ${title}`, ...quoted, advice.join(" ")].join("\n\n");

@@ -49,7 +49,7 @@ const argoCdNote: Note = {
   path: "Argo CD",
   detail:
     "its Applications are not read. Declare what a rebuild needs before Argo CD runs, including " +
-    `its credentials and decryption keys: ${docLink("guides/use-argo-cd.md")}`,
+    `its credentials and decryption keys: ${docLink("guides/add-an-app.md#use-argo-cd")}`,
 };
 
 /** Kinds that a controller decrypts, with a key that is usually only in the cluster. */

@@ -20,7 +20,7 @@ export function runSecretsCommand(root: string, command: readonly string[]): str
   if (allowed !== undefined && !isDeepStrictEqual(parseYaml(allowedVariable, allowed), command))
     throw failure(
       `was not run, because it differs from ${allowedVariable}. ` +
-        `See ${docLink("guides/preview-in-pull-requests.md")}`,
+        `See ${docLink("guides/ci.md#enable-pulumi-preview")}`,
     );
 
   const [program = "", ...args] = command;

@@ -90,7 +90,7 @@ function describeDoubt({ source, daemonSets, isCertain }: Candidate): Finding[] 
 function describeAbsence(sources: readonly Source[]): Finding {
   const remedy =
     "Add a release with cni: true, or enable Talos's Flannel: " +
-    docLink("guides/check-a-rebuild.md#the-cni");
+    docLink("guides/add-an-app.md#the-cni");
   const possible = sources.filter((source) => source.state !== "known" || mayInstallCni(source));
   if (possible.length > 0) {
     const names = [...new Set(possible.map(({ name }) => name))];

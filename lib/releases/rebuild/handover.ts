@@ -35,7 +35,7 @@ const hasUnreadChart = (sources: readonly Source[], name: RegExp) =>
 export function checkGitOps(all: readonly Source[]): Finding[] {
   const sources = installedOf(all);
   const objects = sources.flatMap(objectsOf);
-  const guide = docLink("guides/check-a-rebuild.md#gitops");
+  const guide = docLink("guides/add-an-app.md#gitops");
   const hasController =
     kindsDefinedBy(objects).some((kind) => syncKinds.test(kind)) ||
     controllerImages.test(objects.flatMap(imagesOf).join()) ||

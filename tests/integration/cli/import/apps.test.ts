@@ -72,5 +72,5 @@ test("apps that validate would reject are written, but not used", async () => {
 test("a repository with Applications is pointed to the guide for Argo CD", async () => {
   const files = { "argo/root.yaml": "apiVersion: argoproj.io/v1alpha1\nkind: Application\n" };
   const { rebuildFile } = await importIn(files, noCni);
-  expect(rebuildFile).toMatch(/- Argo CD: .*guides\/use-argo-cd.md/s);
+  expect(rebuildFile).toMatch(/- Argo CD: .*guides\/add-an-app.md#use-argo-cd/s);
 });

@@ -108,10 +108,7 @@ describe("the stack file", () => {
 
 describe("the guide's check", () => {
   const checks: HealthCheck[] = codeBlocks
-    .filter(
-      ({ location, language }) =>
-        location.includes("guides/health-checks.md") && language === "yaml",
-    )
+    .filter(({ text }) => text.startsWith("phoebe:healthChecks:"))
     .flatMap(({ text }) => parse(text)["phoebe:healthChecks"]);
   const conditions = (statuses: Record<string, string>) => ({
     conditions: Object.entries(statuses).map(([type, status]) => ({ type, status })),
