@@ -1,6 +1,6 @@
 /**
  * Tests that phoebe believes each writer only about what that writer has authority over. See "Who is
- * believed" in docs/security.md.
+ * believed" in docs/security.md, and contributing/trust.md.
  */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { KubernetesUpgrade } from "../../lib/clients/talos/api.ts";

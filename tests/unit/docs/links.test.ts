@@ -39,6 +39,13 @@ test("the index links to every page", () => {
   expect(globSync("docs/**/*.md").filter((page) => !listed.includes(page))).toEqual([]);
 });
 
+test("the package's pages link to no source file, because the package has none", () => {
+  const outside = globSync("docs/**/*.md")
+    .flatMap(linksOf)
+    .filter((to) => !to.startsWith("docs/"));
+  expect(outside.filter((target) => !/\.md(#|$)/.test(target))).toEqual([]);
+});
+
 test("CONTRIBUTING.md links to every page for contributors", () => {
   const listed = linksOf("CONTRIBUTING.md");
   expect(globSync("contributing/*.md").filter((page) => !listed.includes(page))).toEqual([]);
