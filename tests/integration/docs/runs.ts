@@ -1,5 +1,5 @@
 /** The runs whose output the documentation quotes. Those of a cluster use the simulation. */
-import { globSync, readFileSync } from "node:fs";
+import { globSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import { expect } from "vitest";
@@ -87,7 +87,10 @@ async function init(): Promise<string> {
 async function runImport() {
   const configs = await talhelperConfigs("flannel");
   const files = configs.map(({ source, text }) => [`clusterconfig/${source}`, text]);
-  const { root, run } = cliProject({ "Pulumi.home.yaml": undefined, ...Object.fromEntries(files) });
+  const { root, run } = cliProject({ ...Object.fromEntries(files), "talconfig.yaml": "" });
+  // A talhelper user's folder has none of a project's files yet.
+  for (const name of ["Pulumi.yaml", "Pulumi.home.yaml", "patches", "schematic.yaml"])
+    rmSync(join(root, name), { recursive: true });
   const args = ["clusterconfig/", "--address", "spade=10.26.0.2"];
   const { stdout, stderr, exitCode } = await run("import", ...args);
   expect(exitCode, stderr).toBe(0);
