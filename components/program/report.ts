@@ -3,8 +3,8 @@ import * as pulumi from "@pulumi/pulumi";
 import { signPlan } from "../../lib/operations/binding.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import {
-  formatOtherSteps,
   formatRefusals,
+  formatUnchangedNodes,
   formatWork,
   warningsAndStopsOf,
 } from "../../lib/rollout/format/plan.ts";
@@ -34,7 +34,7 @@ export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
     throw new UserError(formatRefusals(isJob() ? refusals.map(adviseForJob) : refusals));
   // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
   const work = pulumi.runtime.isDryRun()
-    ? [...formatWork(plan), ...formatOtherSteps(plan, steps)]
+    ? [...formatWork(plan), ...formatUnchangedNodes(plan, steps)]
     : [];
   if (work.length > 0) log("info", work.join("\n"));
   // No "Warning:" prefix is needed, because Pulumi labels each message as a warning.

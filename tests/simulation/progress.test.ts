@@ -1,6 +1,6 @@
 /** The reported progress agrees with what happens to the cluster. */
 import { describe, expect, test } from "vitest";
-import { formatOtherSteps, formatPlan, formatWork } from "../../lib/rollout/format/plan.ts";
+import { formatPlan, formatUnchangedNodes, formatWork } from "../../lib/rollout/format/plan.ts";
 import { stepsOf } from "../../lib/rollout/plan/steps.ts";
 import { formatCount } from "../../lib/rollout/progress/format.ts";
 import type { RunProgress } from "../../lib/rollout/progress/state.ts";
@@ -256,19 +256,24 @@ test.each<[string, (sim: Simulation) => unknown]>([
       return sim.up().then(() => sim.wait(300));
     },
   ],
-])("the preview of %s has a line for each step that runs", async (_, edit) => {
-  const sim = await smallCluster();
-  await edit(sim);
-  const plan = await sim.preview();
-  const { steps } = await sim.up();
-  const inputs = stepsOf(sim.stack.declare(), plan, "run")
-    .filter(({ name }) => steps.includes(name))
-    .map(({ input }) => input);
-  const text = [...formatPlan(plan), ...formatOtherSteps(plan, inputs)].join("\n");
-  expect(inputs).not.toEqual([]);
-  for (const input of inputs)
-    expect(text).toContain("node" in input ? input.node.hostname : `${input.kind}: `);
-});
+])(
+  "the preview of %s has a line for each node whose step runs, and no other step",
+  async (_, edit) => {
+    const sim = await smallCluster();
+    await edit(sim);
+    const plan = await sim.preview();
+    const { steps } = await sim.up();
+    const inputs = stepsOf(sim.stack.declare(), plan, "run")
+      .filter(({ name }) => steps.includes(name))
+      .map(({ input }) => input);
+    const text = [...formatPlan(plan), ...formatUnchangedNodes(plan, inputs)].join("\n");
+    expect(inputs).not.toEqual([]);
+    for (const input of inputs) {
+      if ("node" in input) expect(text).toContain(input.node.hostname);
+      else expect(text).not.toMatch(new RegExp(`^${input.kind}: `, "m"));
+    }
+  },
+);
 
 test("the ending of a failed run has its error", async () => {
   const sim = await beforeUpgrade();

@@ -44,19 +44,12 @@ export function formatWork(plan: Plan): string[] {
   return plan.shown.comparedWith === "record" ? [heading, "No changes."] : [];
 }
 
-const checkSteps: Partial<Record<StepInput["kind"], string>> = {
-  repair: "makes the repairs and reverts above, before anything else",
-  preflight: "pulls the images and checks the cluster, before the first node",
-  bootstrap: "checks that etcd and the Kubernetes API are up",
-  ready: "checks the cluster's health, after the last node",
-};
-
 /**
- * Explains the rows of Pulumi's tree that `formatWork` has no line for.
+ * Names the nodes that Pulumi's tree shows as updated although nothing is done to them.
  *
  * @param steps - The steps that Pulumi is going to run.
  */
-export function formatOtherSteps(plan: Plan, steps: readonly StepInput[]): string[] {
+export function formatUnchangedNodes(plan: Plan, steps: readonly StepInput[]): string[] {
   const listed = [
     ...hostnamesIn(plan),
     ...plan.prevented.blocked.flatMap(({ hostnames }) => hostnames),
@@ -64,13 +57,8 @@ export function formatOtherSteps(plan: Plan, steps: readonly StepInput[]): strin
   const unlisted = steps
     .flatMap((step) => ("node" in step ? step.node.hostname : []))
     .filter((hostname) => !listed.includes(hostname));
-  const checks = steps.filter(({ kind }) => kind !== "bootstrap" || !plan.work.bootstrapsOn);
-  return [
-    ...(unlisted.length > 0
-      ? [`${unlisted.join(", ")}: no change; Pulumi only records what is declared`]
-      : []),
-    ...checks.flatMap(({ kind }) => (checkSteps[kind] ? `${kind}: ${checkSteps[kind]}` : [])),
-  ];
+  if (unlisted.length === 0) return [];
+  return [`${[...new Set(unlisted)].join(", ")}: no change; Pulumi only records what is declared`];
 }
 
 /** The nodes that have a line in the plan. */
