@@ -2,6 +2,7 @@ import { basename, dirname } from "node:path";
 import { checkTools } from "../lib/config/check-tools.ts";
 import type { DeclaredNode, Stack } from "../lib/config/load.ts";
 import { isoUrl, pxeUrl } from "../lib/config/machines/boot-images.ts";
+import { schematicItemsOf } from "../lib/config/machines/schematic-contents.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
 import { writeFiles } from "../lib/util/files.ts";
@@ -63,9 +64,15 @@ async function renderStack(ref: StackRef): Promise<RenderedConfig[]> {
   return stack.nodes.map((node) => ({
     path: `${ref.name}/${node.hostname}.yaml`,
     header: formatBootImages(stack, node),
-    text: stack.configs.get(node.hostname) ?? "",
+    text: formatSchematic(node) + (stack.configs.get(node.hostname) ?? ""),
   }));
 }
+
+/** Lists a node's schematic as YAML comments, because its machine config has only the ID. */
+const formatSchematic = ({ schematic }: DeclaredNode) =>
+  schematicItemsOf(schematic.text)
+    .map(({ kind, name }) => `# Schematic: ${kind} ${name}\n`)
+    .join("");
 
 function formatBootImages(stack: Stack, node: DeclaredNode): string {
   const images = { ...stack, ...node };

@@ -58,12 +58,20 @@ const products = [
   ["Kubernetes", /\/(kubelet|kube-(apiserver|controller-manager|scheduler|proxy))$/],
 ] as const;
 
-/** Describes an edit, if it changes nothing but a product's version. */
+/** Removes the schematic's ID from the name of an installer image. */
+const withoutSchematic = (image = "") => image.replace(/\/[0-9a-f]{64}$/, "");
+
+/** Describes an edit, if it changes nothing but a product's version or the schematic. */
 function describeUpgrade({ removed, added }: ConfigEdit): string | undefined {
+  if ([...removed, ...added].every((line) => line.startsWith("# Schematic: ")))
+    return "New schematic";
   const [before, after] = [removed, added].map((lines) => imageLine.exec(lines.join("\n")));
-  if (!before || !after || before[1] !== after[1]) return undefined;
+  if (!before || !after || withoutSchematic(before[1]) !== withoutSchematic(after[1]))
+    return undefined;
   const [product] = products.find(([, image]) => image.test(before[1] as string)) ?? [];
-  return product && `${product} ${before[2]} → ${after[2]}`;
+  if (!product) return undefined;
+  if (before[2] === after[2]) return "New schematic";
+  return `${product} ${before[2]} → ${after[2]}`;
 }
 
 /**

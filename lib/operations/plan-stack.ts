@@ -12,6 +12,7 @@ import { isNewCluster } from "../rollout/observe/observe.ts";
 import { observeRun } from "../rollout/observe-run.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
 import { type PlannedRun, plan } from "../rollout/plan/plan.ts";
+import { findRunningSchematics } from "./running-schematics.ts";
 
 /** The plan for a stack's nodes and apps, with its inputs. */
 export interface PlannedStack extends PlannedRun {
@@ -60,12 +61,13 @@ export async function planStack(
   const { observed } = nodes;
   const { api } = observed;
   const client = api.state === "ready" ? context.kubernetes(api.address) : undefined;
-  const [apps, flux] = await Promise.all([
+  const [apps, flux, runningSchematics] = await Promise.all([
     isNewCluster(observed) ? absentApps(stack) : observeApps(client, stack),
     client && observeFlux(client, stack, context.clock.now()),
+    findRunningSchematics(stack, observed),
   ]);
   const warnings = [...apps.warnings, ...(flux?.warnings ?? [])];
-  const sources = { ...nodes, apps: { ...apps, warnings } };
+  const sources = { ...nodes, runningSchematics, apps: { ...apps, warnings } };
   const planned = { ...sources, plan: plan(sources) };
   return { ...planned, stack, flux, cniState: await readCniState(context, planned) };
 }

@@ -100,6 +100,7 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
     installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
     ...(hasImageNetwork(stack, node) && { hasImageNetwork: true }),
     imageTraits: imageTraitsOf(node.platform ?? stack.platform, node.schematic.text),
+    schematic: node.schematic.text,
     machineConfig,
   };
 }

@@ -2,6 +2,7 @@
  * Tests how previews and updates refuse unsafe edits and order their steps. Clusters start at Talos
  * v1.14.1 and Kubernetes v1.35.1. `smallCluster` has the control plane node c1 and the worker w1.
  */
+import { otherSchematic } from "./stack.ts";
 import { describe, expect, test } from "vitest";
 import { formatRefusals } from "../../lib/rollout/format/plan.ts";
 import {
@@ -410,6 +411,14 @@ describe("a paused node", () => {
 });
 
 describe("a preview without access to the cluster", () => {
+  test("lists what a new schematic changes, once for all nodes", async () => {
+    const sim = await offlineCluster();
+    sim.stack.schematicId = otherSchematic;
+    expect(await previewText(sim)).toMatch(
+      /c1 +new schematic: reboots.*\n {2}\+ extension other\n.*w1 +new schematic: reboots; same as c1/s,
+    );
+  });
+
   async function offlineCluster() {
     const sim = await smallCluster();
     for (const hostname of ["c1", "w1"]) sim.inject("unreachable", hostname);
@@ -480,4 +489,18 @@ describe("the steps that run", () => {
     sim.stack.patch("label", "c1");
     expect((await sim.up()).steps).toEqual(["c1-apply", "ready"]);
   });
+});
+
+test("a plan lists what a node loses with its schematic, or says that this is unknown", async () => {
+  const sim = await smallCluster();
+  sim.stack.schematicId = otherSchematic;
+  await converge(sim);
+  sim.stack.schematicId = "plain";
+  expect(await previewText(sim)).toMatch(/c1 +new schematic: reboots.*\n {2}- extension other\n/);
+
+  const machine = sim.machine("w1");
+  machine.image = { ...machine.image, schematicId: "unheard" };
+  expect(formatPlan(await sim.preview({ allow: ["drift/w1"] })).join("\n")).toMatch(
+    /w1 +new schematic: reboots\n {2}changes unknown/,
+  );
 });

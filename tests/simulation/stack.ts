@@ -126,6 +126,10 @@ export class Stack {
       talosVersion,
       schematicId,
       installerImage,
+      schematic:
+        schematicId === "plain"
+          ? ""
+          : `customization: { systemExtensions: { officialExtensions: [${schematicId}] } }`,
       imageTraits: ["platform metal"],
       machineConfig,
       kexec: false,

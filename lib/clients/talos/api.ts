@@ -25,6 +25,8 @@ export interface MachineConfigs {
 export interface SystemState extends MachineConfigs {
   readonly talosVersion: string;
   readonly schematicId: string;
+  /** The schematic's YAML, if the image includes it. It has not been checked against the ID. */
+  readonly reportedSchematic?: string;
 }
 
 /** The result of a TLS handshake. `trusted` means that the cluster's CA issued the certificate. */

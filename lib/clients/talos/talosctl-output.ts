@@ -29,7 +29,11 @@ export interface Resource<T> {
 
 /** The spec of an installed system extension, from `talosctl get extensions`. */
 export interface ExtensionSpec {
-  readonly metadata: { readonly name: string; readonly version: string };
+  readonly metadata: {
+    readonly name: string;
+    readonly version: string;
+    readonly extraInfo?: string;
+  };
 }
 
 const splitResources = (output: string) =>

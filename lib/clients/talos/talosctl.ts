@@ -180,6 +180,8 @@ export class Talosctl implements TalosClient {
     return perNode(addresses, (forNode) => ({
       ...configsIn(forNode(configs)),
       schematicId: schematicIn(forNode(extensions)),
+      reportedSchematic: forNode(extensions).find(({ spec }) => spec.metadata.name === "schematic")
+        ?.spec.metadata.extraInfo,
       talosVersion: required(forNode(versions)[0], "Talos version").version,
     }));
   }

@@ -1,7 +1,8 @@
-/** Turns a change of a machine config into text. */
+/** Turns a change of a machine config or a schematic into text. */
 
 import { diff } from "node:util";
 import { stringify } from "yaml";
+import type { SchematicChange, SchematicItem } from "../../config/machines/schematic-contents.ts";
 import type { ShownChange } from "../model/plan.ts";
 
 const maxValueLength = 160;
@@ -26,6 +27,25 @@ export function formatChange({ path, before, after, effect }: ShownChange): stri
     return [`${path}:${effectNotes[effect]}`, ...diffAsYaml(before, after)];
   const [from, to] = [abbreviateValue(before), abbreviateValue(after)];
   return [`${path}: ${excerpt(from, to)} → ${excerpt(to, from)}${effectNotes[effect]}`];
+}
+
+/** A worker chooses which schematic it reports, and must not push the plan off the screen. */
+const maxSchematicItems = 20;
+
+/** Formats a schematic's change as lines, such as `- extension siderolabs/iscsi-tools`. */
+export function formatSchematicChange(change: SchematicChange | "unknown"): string[] {
+  if (change === "unknown")
+    return ["changes unknown: could not read the old schematic from the node or Image Factory"];
+  const list = (sign: string, items: readonly SchematicItem[]) => [
+    ...items.slice(0, maxSchematicItems).map(({ kind, name }) => `${sign} ${kind} ${name}`),
+    ...(items.length > maxSchematicItems
+      ? [`${sign} ${items.length - maxSchematicItems} more`]
+      : []),
+  ];
+  const lines = [...list("-", change.removed), ...list("+", change.added)];
+  return lines.length > 0
+    ? lines
+    : ["the same extensions and kernel arguments, listed differently"];
 }
 
 function diffAsYaml(before: string | undefined, after: string | undefined): string[] {

@@ -14,7 +14,7 @@ import {
 } from "../model/plan.ts";
 import type { StepInput } from "../model/step.ts";
 import { describeStepsInline } from "../stop/stop-text.ts";
-import { formatChange } from "./change.ts";
+import { formatChange, formatSchematicChange } from "./change.ts";
 import { formatSummary } from "./summary.ts";
 
 /** Something in a plan that needs the user's attention. */
@@ -208,17 +208,25 @@ function formatActions(
   const firstWithChanges = new Map<string, string>();
   return actions.flatMap((action) => {
     const summary = describeOperation(action) + quorumNote(action, plan);
-    if (action.type !== "configure") return [row(action.hostname, summary)];
+    const changes = formatChanges(action, plan).map((line) => `  ${line}`);
+    const hasList = action.type === "configure" || changes.length > 0;
+    if (!hasList) return [row(action.hostname, summary)];
 
-    const changes = action.changes
-      .filter((change) => !isImpliedByUpgrade(change, action.hostname, plan))
-      .flatMap(formatChange)
-      .map((line) => `  ${line}`);
     const first = firstWithChanges.get(changes.join());
     if (first) return [row(action.hostname, `${summary}; same as ${first}`)];
     firstWithChanges.set(changes.join(), action.hostname);
     return [row(action.hostname, summary), ...changes];
   });
+}
+
+/** Formats the lines below an action: the changes of its machine config or of its schematic. */
+function formatChanges(action: Action, plan: Plan): string[] {
+  if (action.type === "upgrade" && action.schematicChange)
+    return formatSchematicChange(action.schematicChange);
+  if (action.type !== "configure") return [];
+  return action.changes
+    .filter((change) => !isImpliedByUpgrade(change, action.hostname, plan))
+    .flatMap(formatChange);
 }
 
 const configModes = {
@@ -244,10 +252,10 @@ export function describeOperation(operation: Operation): string {
       return `retries installing Talos, erasing ${operation.disk}${cause}`;
     }
     case "upgrade": {
-      const { from, to, newSchematic } = operation;
+      const { from, to, schematicChange } = operation;
       const parts = [
         from !== to && `Talos ${formatVersions(operation)}`,
-        newSchematic && "new schematic",
+        schematicChange && "new schematic",
       ];
       return `${parts.filter(Boolean).join(", ") || "replaces an unfinished Talos upgrade"}: reboots`;
     }

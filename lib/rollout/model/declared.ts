@@ -46,6 +46,8 @@ export interface NodeSpec extends NodeImage {
    * (`imageTraitsOf`). They are compared with those of the image that a new machine has booted.
    */
   readonly imageTraits?: readonly string[];
+  /** The schematic's YAML. A later plan compares the next schematic with it. */
+  readonly schematic: string;
   /** YAML, with secrets. */
   readonly machineConfig: string;
 }

@@ -1,6 +1,7 @@
 /** The plan: plain data, which can be serialized as JSON. */
 
 import type { Image } from "../../clients/talos/api.ts";
+import type { SchematicChange } from "../../config/machines/schematic-contents.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
 import type { RestrictedKey } from "../../machine-config/node-metadata.ts";
 import type { NextStep } from "../stop/next-step.ts";
@@ -46,7 +47,8 @@ export type Operation =
       readonly from: string;
       readonly to: string;
       readonly isDowngrade?: boolean;
-      readonly newSchematic: boolean;
+      /** Absent if the schematic stays. `unknown` if the running schematic's YAML was not found. */
+      readonly schematicChange?: SchematicChange | "unknown";
       /**
        * The IDs of the volumes, kernel modules and sysctls that the declared config removes or
        * changes. They need not work with the new image.

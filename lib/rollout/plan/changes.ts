@@ -22,7 +22,7 @@ import { planKubernetesUpgrade } from "./kubernetes.ts";
 import { configBeforeKubernetesUpgrade, type PlannedNode, planNode } from "./node.ts";
 import { orderActions } from "./order.ts";
 import { generationsIn } from "./recorded.ts";
-import { allowedNamesOf, type PlanSources } from "./sources.ts";
+import { allowedNamesOf, knownSchematicsOf, type PlanSources } from "./sources.ts";
 
 /** The differences between the declared and the observed nodes, and what prevents changing them. */
 export interface Changes extends Prevented {
@@ -58,6 +58,7 @@ export function planChanges(sources: PlanSources): Changes {
   const inputs = {
     findPatch: declared.findPatch,
     isoUrls: declared.isoUrls,
+    schematics: knownSchematicsOf(sources),
     observed,
     outdatedKubernetes,
     postponed,

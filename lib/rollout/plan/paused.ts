@@ -29,7 +29,6 @@ export function describePaused(
             type: "upgrade",
             from,
             to,
-            newSchematic: false,
             ...(isOlder(to, from) && { isDowngrade: true }),
           },
         ]

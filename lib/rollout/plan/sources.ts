@@ -24,6 +24,8 @@ export interface PlanSources {
   readonly observed: Observed;
   /** Further facts, which are only read if `observed` shows that there is work. */
   readonly workFacts?: WorkFacts;
+  /** The YAML of the schematics that nodes run and the stack does not declare, by ID. */
+  readonly runningSchematics?: ReadonlyMap<string, string>;
   /** What was found about the Helm releases. */
   readonly apps?: Readonly<Record<"refusals" | "warnings", readonly string[]>>;
   /** The steps in Pulumi's state, which only the end of a preview can read. */
@@ -54,3 +56,13 @@ export const allowedNamesOf = ({ declared, allowedForRun }: PlanSources) => [
   ...declared.cluster.allow,
   ...allowedForRun,
 ];
+
+/** Returns the YAML of the schematics that are declared, recorded or running, by ID. */
+export function knownSchematicsOf(sources: PlanSources): Map<string, string> {
+  const { declared, runningSchematics = [], record = [] } = sources;
+  const recorded = record.flatMap(({ input }) => (input.kind === "config" ? input.node : []));
+  return new Map([
+    ...[...declared.nodes, ...recorded].map((node) => [node.schematicId, node.schematic] as const),
+    ...runningSchematics,
+  ]);
+}

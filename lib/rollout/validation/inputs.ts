@@ -16,6 +16,8 @@ export interface PlanInputs extends Pick<Declared, "findPatch" | "isoUrls"> {
   readonly allowedForRun: readonly string[];
   /** The versions, on any node, that need a `downgrade/` entry. Each message lists them all. */
   readonly revertible?: readonly string[];
+  /** The YAML of the known schematics, by ID. Only a plan that is shown needs them. */
+  readonly schematics?: ReadonlyMap<string, string>;
   /** The node's generation, as Pulumi last recorded it. */
   readonly recordedGeneration?: number;
 }

@@ -36,6 +36,36 @@ test("a typical comment", async () => {
   await expect(`${stdout}\n`).toMatchFileSnapshot("comment.md");
 });
 
+test("the diff and the comment list what a new schematic changes, without secrets", async () => {
+  const schematicWith = (extension: string, ...args: string[]) =>
+    `customization:\n  extraKernelArgs: [${args.join()}]\n` +
+    `  systemExtensions: { officialExtensions: [siderolabs/${extension}] }\n`;
+  const { root, run } = cliProject({
+    "Pulumi.home.yaml": stackFile({ apps: [] }),
+    "schematic.yaml": schematicWith("iscsi-tools"),
+  });
+  await commitAll(root);
+  const after = schematicWith("zfs", "iommu=pt", "talos.config=https://a.example/hunter2");
+  writeFileSync(join(root, "schematic.yaml"), after);
+
+  const diff = await run("render", "--diff", "HEAD");
+  await run("ci", "check", "out", "--base", "HEAD");
+  const comment = await run("ci", "comment", "out");
+  for (const { stdout } of [diff, comment]) {
+    expect(stdout).toContain(
+      [
+        "-# Schematic: extension siderolabs/iscsi-tools",
+        "+# Schematic: extension siderolabs/zfs",
+        "+# Schematic: kernel argument iommu=pt",
+        "+# Schematic: kernel argument talos.config=(redacted)",
+      ].join("\n"),
+    );
+    expect(stdout).not.toContain("hunter2");
+  }
+  expect(comment.stdout).toMatch(/New schematic on \d+ node/);
+  expect(comment.stdout).not.toContain("config change");
+});
+
 test.each([
   [["c1"], ["c1", "w1"], { after: "home/w1" }],
   [["c1", "w1"], ["c1"], { before: "home/w1" }],

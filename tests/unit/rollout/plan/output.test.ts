@@ -46,7 +46,7 @@ describe("a plan", () => {
       work: {
         kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] },
         actions: [
-          { ...upgrade, newSchematic: true, hostname: "c1", phase: "talos" },
+          { ...upgrade, schematicChange: "unknown", hostname: "c1", phase: "talos" },
           configure("c1", "version"),
           configure("w1", "now"),
           configure("w2", "now"),
@@ -56,6 +56,7 @@ describe("a plan", () => {
     expect(formatPlan(plan).slice(2)).toEqual([
       "etcd snapshot",
       "c1   Talos 1.14.1 → 1.14.2, new schematic: reboots (etcd keeps 2 of 3)",
+      "  changes unknown: could not read the old schematic from the node or Image Factory",
       "Kubernetes 1.35.1 → 1.36.0: API servers one by one",
       "w1   config: applied live, may restart services, in try mode first",
       "  a.b: (unset) → 1",

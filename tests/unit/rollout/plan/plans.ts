@@ -8,7 +8,6 @@ export const upgrade = {
   type: "upgrade",
   from: "v1.14.1",
   to: "v1.14.2",
-  newSchematic: false,
 } as const;
 
 /** A plan that is empty except for these fields. */

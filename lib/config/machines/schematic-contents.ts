@@ -1,0 +1,71 @@
+/** Lists what is in a schematic, for the plan and for the differences between two commits. */
+import { parse } from "yaml";
+import { oneLine } from "../../util/lines.ts";
+import { redacted, truncate } from "../../util/redact.ts";
+import { isMapping, stringsIn, valueAt } from "../../util/yaml.ts";
+import { seemsToContainSecret } from "../secrets/detection.ts";
+
+/** One part of a schematic. `name` is a single line without secrets, and so can be printed. */
+export interface SchematicItem {
+  readonly kind: "extension" | "kernel argument" | "overlay" | "setting";
+  readonly name: string;
+}
+
+/** The items that a new schematic removes and adds. Both are empty if only the order differs. */
+export type SchematicChange = Readonly<Record<"removed" | "added", readonly SchematicItem[]>>;
+
+/** An item, with its complete value, which may be secret. */
+type Entry = SchematicItem & { readonly value: string };
+
+const maxNameLength = 72;
+
+/** The values that are shown: a small number or size, a lowercase word, or a console. */
+const plainValue = /^(\d{1,4}[KMG]?|[a-z]{1,12}|tty[A-Za-z]*\d*(,\d+[noe]?\d?)?)$/;
+
+/**
+ * Hides a kernel argument's value unless the value is plain. A URL can hold a token, and
+ * `talos.config.inline` holds a whole machine config.
+ */
+function withoutSecretValue(argument: string): string {
+  const [, name, value = ""] = /^([^=]*)=(.*)$/s.exec(argument) ?? [];
+  if (name === undefined) return argument;
+  const isPlain = plainValue.test(value) && !/pass|pw|psk|key/i.test(name);
+  return isPlain && !seemsToContainSecret(argument) ? argument : `${name}=${redacted}`;
+}
+
+function entriesOf(text: string): Entry[] {
+  const content = parse(text);
+  const customization = valueAt(content, "customization");
+  const { systemExtensions, extraKernelArgs, ...settings } = isMapping(customization)
+    ? customization
+    : {};
+  const overlay = valueAt(content, "overlay");
+  const entry = (kind: Entry["kind"], name: string, value: unknown): Entry => ({
+    kind,
+    name: truncate(oneLine(name), maxNameLength),
+    value: JSON.stringify([kind, name, value]),
+  });
+  return [
+    ...stringsIn(valueAt(overlay, "name")).map((name) => entry("overlay", name, overlay)),
+    ...stringsIn(systemExtensions).map((name) => entry("extension", name, name)),
+    ...stringsIn(extraKernelArgs).map((argument) =>
+      entry("kernel argument", withoutSecretValue(argument), argument),
+    ),
+    ...Object.entries(settings).map(([name, value]) => entry("setting", name, value)),
+  ];
+}
+
+const withoutValue = ({ kind, name }: Entry): SchematicItem => ({ kind, name });
+
+/** Lists the items of a schematic, given as valid YAML. */
+export const schematicItemsOf = (text: string) => entriesOf(text).map(withoutValue);
+
+/** Compares two schematics. An item whose hidden value changes is both removed and added. */
+export function compareSchematics(before: string, after: string): SchematicChange {
+  const onlyIn = (entries: Entry[], others: Entry[]) => {
+    const values = new Set(others.map(({ value }) => value));
+    return entries.filter(({ value }) => !values.has(value)).map(withoutValue);
+  };
+  const [old, current] = [entriesOf(before), entriesOf(after)];
+  return { removed: onlyIn(old, current), added: onlyIn(current, old) };
+}
