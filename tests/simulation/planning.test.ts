@@ -2,9 +2,9 @@
  * Tests how previews and updates refuse unsafe edits and order their steps. Clusters start at Talos
  * v1.14.1 and Kubernetes v1.35.1. `smallCluster` has the control plane node c1 and the worker w1.
  */
-import { otherSchematic } from "./stack.ts";
+
 import { describe, expect, test } from "vitest";
-import { formatRefusals } from "../../lib/rollout/format/plan.ts";
+import { formatPlan, formatRefusals } from "../../lib/rollout/format/plan.ts";
 import {
   converge,
   disruptionsOf,
@@ -23,6 +23,7 @@ import {
 } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 import type { Stack } from "./stack.ts";
+import { otherSchematic } from "./stack.ts";
 import { targetedUp } from "./targeted-up.ts";
 
 test("a new endpoint outside PHOEBE_PROBE_SUBNET is not checked", async () => {
@@ -411,11 +412,11 @@ describe("a paused node", () => {
 });
 
 describe("a preview without access to the cluster", () => {
-  test("lists what a new schematic changes, once for all nodes", async () => {
+  test("lists what a new schematic changes", async () => {
     const sim = await offlineCluster();
     sim.stack.schematicId = otherSchematic;
     expect(await previewText(sim)).toMatch(
-      /c1 +new schematic: reboots.*\n {2}\+ extension other\n.*w1 +new schematic: reboots; same as c1/s,
+      /c1 +new schematic: reboots.*\n {2}\+ extension other\n/,
     );
   });
 

@@ -164,13 +164,21 @@ describe("parsing output", () => {
     mockTalosctl({
       "get machineconfig":
         resources({ v1alpha1: "b" }, c2) + resources({ persistent: "staged", v1alpha1: "a" }),
-      "get extensions": resources({ 0: { metadata: { name: "schematic", version: "abc", extraInfo: "a:\n  b: c\n" } } }),
+      "get extensions": resources({
+        0: { metadata: { name: "schematic", version: "abc", extraInfo: "a:\n  b: c\n" } },
+      }),
       version:
         `Client:\n\tTag:         v1.14.9\nServer:\n\tNODE:        ${c2}\n\tTag:         v1.14.0\n` +
         `\tNODE:        ${c1}\n\tTag:         v1.14.1\n`,
     });
     expect(await talos.systemStates([c1, c2])).toEqual([
-      { active: "a", persisted: "staged", schematicId: "abc", reportedSchematic: "a:\n  b: c\n", talosVersion: "v1.14.1" },
+      {
+        active: "a",
+        persisted: "staged",
+        schematicId: "abc",
+        reportedSchematic: "a:\n  b: c\n",
+        talosVersion: "v1.14.1",
+      },
       { active: "b", persisted: "b", schematicId: plainSchematic, talosVersion: "v1.14.0" },
     ]);
     await expect(talos.systemStates([c1, "192.0.2.3"])).rejects.toThrow("has not reported");
