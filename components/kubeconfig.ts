@@ -116,7 +116,7 @@ function verifyAnswer(
  * Selects the control plane node that issues the certificate. Sorts by hostname, as the etcd
  * bootstrap does, so that every run picks the same node.
  */
-function selectIssuer(nodes: readonly NodeSpec[]): NodeSpec {
+export function selectIssuer(nodes: readonly NodeSpec[]): NodeSpec {
   const controlPlane = sortByHostname(nodes.filter(isControlPlane));
   return (controlPlane.find(({ paused }) => !paused) ?? controlPlane[0]) as NodeSpec;
 }

@@ -80,11 +80,14 @@ export class Step extends Command {
     const token = runTokenOf(trigger);
     const stdin = pulumi.secret(request).apply((resolved) => JSON.stringify(resolved));
     const reader = lastRunReader(name);
+    const script = trigger.when === "planned" ? `[ -z "$RUN" ] || ${command}` : command;
     super(
       name,
       {
-        // The command plugin also runs `create` for an update.
-        create: trigger.when === "planned" ? `[ -z "$RUN" ] || ${command}` : command,
+        // The command plugin appends `create` to the interpreter's arguments, also for an update,
+        // and quotes `create` in the error of a failed step. The shell takes it as its own name.
+        interpreter: ["/bin/sh", "-c", script],
+        create: "phoebe step",
         stdin,
         environment: {
           // An approval quotes settings, whose values may come from secret references.

@@ -24,6 +24,10 @@
  * the stack has no CNI, the user's resources may install a CNI, so the provider waits only for what
  * the CNI's release would wait for.
  *
+ * In a running cluster the kubeconfig waits for no step, and so neither do the stack's outputs.
+ * Pulumi registers the outputs only once all of them are known. If a run ends before that, Pulumi
+ * keeps the outputs, but prints them as deleted.
+ *
  * With `--target`, Pulumi fails with "Duplicate resource URN" if an untargeted resource is
  * registered before one that it depended on in the last update. So a preview must have the same
  * dependencies as an update, and dropping a dependency between runs can cause that error.
@@ -34,18 +38,13 @@ import * as pulumi from "@pulumi/pulumi";
 import { kubeconfigFor, talosconfigFor } from "../lib/clients/credentials.ts";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
 import { hasTalosCni } from "../lib/rollout/declare.ts";
-import {
-  type ClusterSettings,
-  isControlPlane,
-  sortByHostname,
-} from "../lib/rollout/model/declared.ts";
+import { isControlPlane, sortByHostname } from "../lib/rollout/model/declared.ts";
 import { entryOf, workerBatchesOf } from "../lib/rollout/plan/steps.ts";
-import { snapshotsIn } from "../lib/rollout/snapshot-store.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { Bootstrap } from "./bootstrap.ts";
 import { ClusterApps, type ClusterAppsArgs } from "./cluster-apps.ts";
 import { ClusterSecrets } from "./cluster-secrets.ts";
-import { Kubeconfig } from "./kubeconfig.ts";
+import { Kubeconfig, selectIssuer } from "./kubeconfig.ts";
 import { connectionSettings, KubernetesProvider } from "./kubernetes-provider.ts";
 import { pluginProviders } from "./plugin-providers.ts";
 import { awaitOutput } from "./program/await-output.ts";
@@ -56,7 +55,6 @@ import { followRun } from "./program/progress.ts";
 import { reportPreview } from "./program/report.ts";
 import { type Rollout, RolloutStep, rolloutOf } from "./rollout-step.ts";
 import { Schematic } from "./schematic.ts";
-import type { Step } from "./step.ts";
 import { secretsToHide } from "./step-secrets.ts";
 import { TalosNode } from "./talos-node.ts";
 import { Versions } from "./versions.ts";
@@ -75,7 +73,6 @@ interface Created {
   readonly clusterId: string;
   readonly kubeconfig: pulumi.Input<string>;
   readonly talosconfig: pulumi.Input<string>;
-  readonly etcdSnapshot: pulumi.Input<string>;
   readonly providerKubeconfig: pulumi.Input<string>;
   readonly providerWaitsFor: pulumi.Resource[];
 }
@@ -98,14 +95,13 @@ export class TalosCluster extends pulumi.ComponentResource {
    */
   readonly clusterId: pulumi.Output<string>;
   /**
-   * An administrator's kubeconfig, which points to the cluster's endpoint. Secret. For Kubernetes
-   * resources in the same program, use `provider` instead.
+   * An administrator's kubeconfig, which points to the cluster's endpoint. Secret. In a running
+   * cluster it does not wait for the nodes' changes, so for Kubernetes resources in the same
+   * program, use `provider` instead.
    */
   readonly kubeconfig: pulumi.Output<string>;
   /** An administrator's talosconfig. Secret. */
   readonly talosconfig: pulumi.Output<string>;
-  /** The path of the newest etcd snapshot, relative to the project. */
-  readonly etcdSnapshot: pulumi.Output<string>;
 
   readonly #created: Promise<Created>;
   #provider: Provider | undefined;
@@ -130,7 +126,6 @@ export class TalosCluster extends pulumi.ComponentResource {
     this.clusterId = pulumi.output(created.then(({ clusterId }) => clusterId));
     this.kubeconfig = pulumi.secret(created.then(({ kubeconfig }) => kubeconfig));
     this.talosconfig = pulumi.secret(created.then(({ talosconfig }) => talosconfig));
-    this.etcdSnapshot = pulumi.output(created.then(({ etcdSnapshot }) => etcdSnapshot));
   }
 
   /**
@@ -192,6 +187,9 @@ export class TalosCluster extends pulumi.ComponentResource {
     );
 
     const apiAvailable = planned.cniState === "missing-or-unhealthy" ? [] : [bootstrap];
+    const isIssuerRunning =
+      observed.api.state === "ready" &&
+      observed.nodes.get(selectIssuer(nodes).hostname)?.state === "configured";
     const kubeconfig = new Kubeconfig(
       "kubeconfig",
       {
@@ -203,7 +201,7 @@ export class TalosCluster extends pulumi.ComponentResource {
         talosCredentials: secrets.talosCredentials,
         previewCredentials: secrets.kubernetesCredentials,
       },
-      { parent: this, dependsOn: apiAvailable },
+      { parent: this, dependsOn: isIssuerRunning ? [] : apiAvailable },
     );
 
     const provider = new KubernetesProvider(
@@ -214,7 +212,7 @@ export class TalosCluster extends pulumi.ComponentResource {
         clusterId: bundle.cluster.id,
         kubeconfig: kubeconfig.forStack,
       },
-      { parent: this },
+      { parent: this, dependsOn: apiAvailable },
     );
     const createApps = (waitsFor: ClusterAppsArgs["waitsFor"]) =>
       new ClusterApps(
@@ -256,14 +254,15 @@ export class TalosCluster extends pulumi.ComponentResource {
     if (pulumi.runtime.isDryRun()) reportPreview(planned, allSteps);
     else followRun(planned, { cluster: this, nodes: [...controlPlane, ...workers] });
 
-    const mayTakeSnapshot = [backup, ...allSteps.filter(({ hasWork }) => hasWork)];
     return {
       clusterId: bundle.cluster.id,
       kubeconfig: kubeconfig.forUsers,
       talosconfig: secrets.talosconfig,
-      etcdSnapshot: newestSnapshotAfter(mayTakeSnapshot, cluster),
       providerKubeconfig: kubeconfig.forStack,
-      providerWaitsFor: network ? [network, ...waitsFor.others] : waitsFor.cni,
+      providerWaitsFor: [
+        ...apiAvailable,
+        ...(network ? [network, ...waitsFor.others] : waitsFor.cni),
+      ],
     };
   }
 
@@ -365,18 +364,9 @@ function placeholdersFor({ clusterName, endpoint }: LoadedStack): Created {
     clusterId: "mocked",
     kubeconfig,
     talosconfig: talosconfigFor(clusterName, [], [], credentials),
-    etcdSnapshot: "",
     providerKubeconfig: kubeconfig,
     providerWaitsFor: [],
   };
 }
 
 const configStepsOf = (nodes: readonly TalosNode[]) => nodes.map(({ configured }) => configured);
-
-/** Returns the newest etcd snapshot's path. In a preview, it is unknown if any step will run. */
-function newestSnapshotAfter(steps: readonly Step[], cluster: ClusterSettings) {
-  const results = pulumi.all(steps.map(({ stdout }) => stdout));
-  return pulumi
-    .unsecret(results)
-    .apply(() => snapshotsIn(cluster.backupDir, cluster).newest()?.path ?? "");
-}

@@ -8,4 +8,4 @@ const { loadStack, TalosCluster }: typeof import("../components/index.ts") = awa
 const stack = await loadStack();
 const cluster = new TalosCluster("cluster", { stack });
 
-export const { kubeconfig, talosconfig, etcdSnapshot } = cluster;
+export const { kubeconfig, talosconfig } = cluster;

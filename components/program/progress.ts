@@ -104,13 +104,13 @@ function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     if (row && (activity || shown.has(row))) show(row, activity ? statusOf(activity) : idle);
   };
 
-  let waitsShown = 0;
+  let linesShown = 0;
   return (run) => {
-    // Without a terminal, Pulumi prints each wait message. In a terminal, the short status below
-    // replaces the message at once.
-    for (const { hostname = "", line } of run.waitLog?.slice(waitsShown) ?? [])
+    // Without a terminal, Pulumi prints each line of the steps. In a terminal, the short status
+    // below replaces the line at once.
+    for (const { hostname = "", line } of run.logged?.slice(linesShown) ?? [])
       show(nodeRows.get(hostname) ?? rows.cluster, line);
-    waitsShown = run.waitLog?.length ?? 0;
+    linesShown = run.logged?.length ?? 0;
     if (!hasWork(run)) return;
     const { activity } = run.cluster;
     show(rows.cluster, activity ? statusOf(activity) : formatCount(run.nodes));

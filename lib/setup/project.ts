@@ -29,7 +29,7 @@ const programSource = `import { loadStack, TalosCluster } from "phoebe";
 const stack = await loadStack();
 const cluster = new TalosCluster("cluster", { stack });
 
-export const { kubeconfig, talosconfig, etcdSnapshot } = cluster;
+export const { kubeconfig, talosconfig } = cluster;
 `;
 
 const ignorePatterns = [

@@ -21,7 +21,7 @@ export async function runRolloutStep(
   );
   try {
     return await applyStep(
-      journal ? withoutWaitOutput(withJournal(context, journal), journal, input) : context,
+      journal ? withoutOutput(context, journal, input) : context,
       input,
       token && JSON.parse(token),
       lastResult && JSON.parse(lastResult),
@@ -33,12 +33,13 @@ export async function runRolloutStep(
   }
 }
 
-/** Pulumi repeats all of a failed step's output in its error, so the program displays the waits. */
-function withoutWaitOutput(context: Context, journal: Journal, input: StepInput): Context {
+/**
+ * Returns a context that logs to the journal instead of printing. The program displays the lines,
+ * because Pulumi would repeat all of a failed step's output in its error, next to the summary.
+ */
+function withoutOutput(context: Context, journal: Journal, input: StepInput): Context {
   const hostname = "node" in input ? input.node.hostname : undefined;
-  const logWait = (line: string) => {
-    journal.log(line);
-    context.report({ type: "logged", hostname, line });
-  };
-  return { ...context, logWait };
+  const log = (line: string) =>
+    journal.record({ type: "logged", hostname, line, at: context.clock.now() });
+  return withJournal({ ...context, log }, journal);
 }

@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 
@@ -42,6 +43,7 @@ type Command struct{}
 type Inputs struct {
 	Create      *string            `pulumi:"create,optional"`
 	Update      *string            `pulumi:"update,optional"`
+	Interpreter *[]string          `pulumi:"interpreter,optional"`
 	Stdin       *string            `pulumi:"stdin,optional"`
 	Logging     *string            `pulumi:"logging,optional"`
 	Environment *map[string]string `pulumi:"environment,optional"`
@@ -90,8 +92,13 @@ func (o *Outputs) run(ctx context.Context, script *string) error {
 	if script == nil {
 		return nil
 	}
+	interpreter := []string{"/bin/sh", "-c"}
+	if o.Interpreter != nil && len(*o.Interpreter) > 0 {
+		interpreter = *o.Interpreter
+	}
+	arguments := slices.Concat(interpreter[1:], []string{*script})
 	// On Ctrl-C this sends SIGKILL. The official plugin gives no chance to clean up either.
-	command := exec.CommandContext(ctx, "/bin/sh", "-c", *script)
+	command := exec.CommandContext(ctx, interpreter[0], arguments...)
 	command.Env = o.environment()
 	if o.Stdin != nil {
 		command.Stdin = strings.NewReader(*o.Stdin)

@@ -305,8 +305,7 @@ function reportObstacle(
 ) {
   const { name, message: reason, pods } = obstacle;
   if (isAllowed) return context.log(`deleting ${pods.map(idOf).join(", ")}, as ${name} allows`);
-  const { log, logWait = log } = context;
-  logWait(`the drain of ${node.hostname} may not finish: ${reason}`);
+  context.log(`the drain of ${node.hostname} may not finish: ${reason}`);
   const endsAt = context.clock.now() + context.cluster.drainTimeoutSeconds;
   const wait = { condition: "evictions", reason, topic: "drain", endsAt };
   context.report({ type: "waiting", wait });

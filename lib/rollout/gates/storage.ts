@@ -110,7 +110,7 @@ const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
 
 /** Returns a function that logs the current problems, and throws when it is time to give up. */
 function trackProgress(context: ReadContext, node: NodeRef) {
-  const { clock, log, logWait = log, report, cluster } = context;
+  const { clock, log, report, cluster } = context;
   const limit = cluster.storageTimeoutSeconds;
   const start = clock.now();
   const trendsOf = trendTracker();
@@ -133,7 +133,7 @@ function trackProgress(context: ReadContext, node: NodeRef) {
     if (stalled.length > 0 || now - start >= limit)
       throw await degradedError(context, node, problems, stalled);
     if (summary === logged.summary && now - logged.at < 60) return;
-    logWait(`waiting for healthy storage: ${summary}`);
+    log(`waiting for healthy storage: ${summary}`);
     logged = { summary, at: now };
   };
 }

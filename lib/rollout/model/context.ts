@@ -68,8 +68,6 @@ export interface ReadContext {
   readonly clock: Clock;
   /** Prints one line of progress. */
   log(line: string): void;
-  /** Prints a line about a wait. The default is `log`. */
-  logWait?(line: string): void;
   /** Records progress as data. It neither throws nor waits. */
   report(event: ProgressEvent): void;
   /** Aborted when the process has to exit. */

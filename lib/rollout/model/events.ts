@@ -65,7 +65,7 @@ export type ProgressEvent = { readonly hostname?: string } & (
   | { readonly type: "cordon"; readonly cordoned: boolean }
   /** The rollout has stopped, because this node became unhealthy after the rollout changed it. */
   | { readonly type: "damaged" }
-  /** A line about a wait that a step's process has logged, for the Pulumi program to display. */
+  /** A line that a step's process has logged, for the Pulumi program to display. */
   | { readonly type: "logged"; readonly line: string }
   | { readonly type: "skipped" }
   /**

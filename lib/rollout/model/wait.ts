@@ -30,7 +30,7 @@ export interface WaitOptions {
 }
 
 /** The clock, logger, abort signal and default timeout that a wait needs. */
-export type WaitContext = Pick<ReadContext, "log" | "logWait" | "report" | "signal"> & {
+export type WaitContext = Pick<ReadContext, "log" | "report" | "signal"> & {
   readonly clock: Clock;
   readonly cluster: { readonly nodeTimeoutSeconds: number };
 };
@@ -54,7 +54,6 @@ export async function waitFor<T>(
     code = "no-answer",
     explain,
   } = options;
-  const { log, logWait = log } = context;
   const start = context.clock.now();
   const loggedAt = new Map<string, number>();
   let explanation = { at: 0, lines: [] as readonly string[] };
@@ -88,7 +87,7 @@ export async function waitFor<T>(
       elapsed - (loggedAt.get(cause) ?? -Infinity) >=
       Math.max(logIntervalSeconds, elapsed / 20)
     ) {
-      logWait(`waiting for ${what}: ${reason}`);
+      context.log(`waiting for ${what}: ${reason}`);
       loggedAt.set(cause, elapsed);
     }
     await sleep(context, Math.min(Math.max(0.5, elapsed / 20), 15));

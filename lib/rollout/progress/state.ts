@@ -56,8 +56,8 @@ export interface RunProgress {
   readonly startedAt: number;
   /** True while a command has only made checks, and may still be refused or declined. */
   readonly isTentative?: boolean;
-  /** The lines about waits that steps have logged, oldest first. */
-  readonly waitLog?: readonly { readonly hostname?: string; readonly line: string }[];
+  /** The lines that steps have logged, oldest first. */
+  readonly logged?: readonly { readonly hostname?: string; readonly line: string }[];
   /** What the plan leaves out until the user has decided. */
   readonly blocked?: readonly Finding[];
   readonly nodes: readonly NodeProgress[];
@@ -74,7 +74,7 @@ export function initialProgress(outcome: Progress["outcome"]): Progress {
 
 /** Returns the progress after an event. Events about nodes outside the run are ignored. */
 export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
-  if (event.type === "logged") return { ...run, waitLog: [...(run.waitLog ?? []), event] };
+  if (event.type === "logged") return { ...run, logged: [...(run.logged ?? []), event] };
   // The end of the cluster-wide `ready` step also completes the new nodes that it waited for.
   const isAffected = (node: NodeProgress) =>
     event.hostname === undefined

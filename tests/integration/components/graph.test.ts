@@ -93,8 +93,26 @@ describe("the order", () => {
   });
 
   test("apps wait for the control plane", () => {
-    expectChain("bootstrap", "kubeconfig", "kubernetes (provider)", "web");
+    expectChain("bootstrap", "kubernetes (provider)", "web");
     expectChain("web", "kube-system/cilium", "web/site", "s");
+  });
+
+  test("a running cluster's kubeconfig waits for no step, so a failed run shows it", async () => {
+    onTestFinished(() => register());
+    await register(observedCluster("c1"), undefined, "healthy");
+    expect(waitsFor("kubeconfig", "repair")).toBe(false);
+  });
+
+  test.each<[string, (running: Observed) => Observed]>([
+    ["no API server is ready", (all) => ({ ...all, api: { state: "unknown", reason: "" } })],
+    [
+      "the node that issues it is not installed",
+      (all) => ({ ...all, nodes: new Map([...all.nodes, ["c1", { state: "maintenance" }]]) }),
+    ],
+  ])("the kubeconfig waits for the control plane if %s", async (_, change) => {
+    onTestFinished(() => register());
+    await register(change(observedCluster()));
+    expectChain("c1-apply", "bootstrap", "kubeconfig");
   });
 
   test("is the same in a preview, which fails with --target otherwise", async () => {
@@ -273,6 +291,11 @@ describe("the state of an adopted object", () => {
   test("shows declared content, from which a diff takes its old values", () => {
     expect(readableOutputs("m", {})).toContain("shown");
   });
+});
+
+test("the text that Pulumi quotes for a failed step is no shell command", () => {
+  for (const name of ["c1-upgrade", "c1-apply"])
+    expect(JSON.parse(registrationOf(name).inputs).create).toBe("phoebe step");
 });
 
 test("a step's log is encrypted in the state", () => {

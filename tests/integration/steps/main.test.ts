@@ -71,7 +71,7 @@ describe("a step of the rollout", () => {
     expect(code).toBe(1);
   });
 
-  test("leaves its waits and its stop to the run's journal, and only refers to the summary", async () => {
+  test("leaves its log and its stop to the run's journal, and only refers to the summary", async () => {
     const cwd = project();
     const run = { command: "up", operator: "", startedAt: 0, nodes: [] };
     const journal = createJournal(cwd, "home", { ...run, cluster: initialProgress("unchanged") });
@@ -83,7 +83,7 @@ describe("a step of the rollout", () => {
     expect(openSharedJournal(cwd, cluster)?.read().cluster.failure).toMatchObject({
       code: "nodes-not-ready",
     });
-    expect(openSharedJournal(cwd, cluster)?.read().waitLog?.[0]?.line).toMatch(/^waiting for /);
+    expect(openSharedJournal(cwd, cluster)?.read().logged?.[0]?.line).toMatch(/^waiting for /);
   });
 
   test("hides the secrets that it was given", async () => {
