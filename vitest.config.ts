@@ -1,8 +1,9 @@
 import { globSync, readFileSync, realpathSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename } from "node:path";
-import { defineConfig } from "vitest/config";
+import { configDefaults, defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
+import { durationReporter } from "./tests/durations.ts";
 
 // On macOS, the temporary folder is behind a symbolic link, and tests compare paths.
 process.env.TMPDIR = realpathSync(tmpdir());
@@ -43,23 +44,24 @@ const labTests = {
 };
 
 /** These run only with the official Kubernetes plugin, because they are too slow for every run. */
-const officialPluginTests = "tests/e2e/{stacks,acceptance,rehearse}.test.ts";
+const officialPluginTests = "tests/e2e/{acceptance,rehearse}.test.ts";
 
 /** The end-to-end files that take longest, in descending order. */
 const longestFiles = [
-  "bring-up",
+  "homelab",
   "upgrade",
   "package",
   "apps",
-  "stacks",
+  "phoebe",
   "rehearse",
-  "nodes",
   "flux",
   "storage",
-  "reboot",
-  "preview",
-  "acceptance",
   "lab",
+  "talos-contract",
+  "preview",
+  "edits",
+  "proxy",
+  "acceptance",
 ];
 
 /**
@@ -94,11 +96,11 @@ export default defineConfig({
         },
       },
       {
-        // The tests of apps, Flux and the package also run in `e2e`, with the stand-in plugin.
+        // The tests of apps, Flux, the package and the stacks also run in `e2e`, with the stand-in plugin.
         extends: true,
         test: {
           name: "plugins",
-          include: [officialPluginTests, "tests/e2e/{apps,flux,package}.test.ts"],
+          include: [officialPluginTests, "tests/e2e/{apps,flux,package,phoebe,homelab}.test.ts"],
           ...labTests,
           env: { ...labTests.env, LAB_KUBERNETES_PLUGIN: "official" },
         },
@@ -122,6 +124,7 @@ export default defineConfig({
     },
     // The tests must pass on two cores, where more than two labs at once time out.
     maxWorkers: 2,
+    reporters: [...configDefaults.reporters, ...(process.env.CI ? [durationReporter] : [])],
     chaiConfig: { truncateThreshold: 1200 },
     sequence: { sequencer: LongestFirst },
   },

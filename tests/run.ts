@@ -123,17 +123,19 @@ async function prepareTools(stages: readonly Stage[]): Promise<void> {
   if (!isBuilt) process.exit(1);
 }
 
+const summaryLine = (name: string, outcome: string, start: number) =>
+  `${name.padEnd(13)}${outcome.padEnd(9)}${Math.round((Date.now() - start) / 1000)} s`;
+
 /** Runs a stage and returns its line of the summary. */
 async function runStage(name: string, stage: Stage): Promise<string> {
-  const label = name.padEnd(13);
   if (stage.requires && !process.env[stage.requires])
-    return `${label}skipped  ${stage.requires} is not set`;
+    return `${name.padEnd(13)}skipped  ${stage.requires} is not set`;
 
   console.log(`\n── ${name}: ${stage.command.join(" ")}`);
   const start = Date.now();
   const passed = await execute(stage);
   if (!passed) process.exitCode = 1;
-  return `${label}${passed ? "passed" : "FAILED"}   ${Math.round((Date.now() - start) / 1000)} s`;
+  return summaryLine(name, passed ? "passed" : "FAILED", start);
 }
 
 function lookUp<T>(table: Record<string, T>, name: string): T {
@@ -148,15 +150,18 @@ const suite = lookUp(suites, suiteName);
 const names = requested.length > 0 ? requested : Object.keys(suite);
 // Build the plugin now, rather than within a test's timeout.
 if (suiteName === "plugins") process.env.LAB_KUBERNETES_PLUGIN = "official";
-await prepareTools(names.map((name) => lookUp(suite, name)));
+const stages = names.map((name) => lookUp(suite, name));
+const startedAt = Date.now();
+await prepareTools(stages);
+const setup = stages.some(({ tools }) => tools) ? [summaryLine("tools", "ready", startedAt)] : [];
 
 const summary = new Map<string, string>();
-async function runInOrder(stages: readonly string[]): Promise<void> {
-  for (const name of stages)
+async function runInOrder(lane: readonly string[]): Promise<void> {
+  for (const name of lane)
     if (!received) summary.set(name, await runStage(name, lookUp(suite, name)));
 }
 const lanes = Map.groupBy(names, (name) => lookUp(suite, name).background);
 await Promise.all([...lanes.values()].map(runInOrder));
 exitIfSignaled();
-console.log(`\n${names.map((name) => summary.get(name)).join("\n")}`);
+console.log(`\n${[...setup, ...names.map((name) => summary.get(name))].join("\n")}`);
 if (suiteName === "fast") console.log(notRunByFastSuite);

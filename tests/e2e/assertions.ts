@@ -1,6 +1,25 @@
 /** Checks that rely on the simulator's records and the cluster, not on phoebe's output. */
+import { globSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect } from "vitest";
-import type { Lab, Machine } from "./lab.ts";
+import { parseAllDocuments } from "yaml";
+import { type Lab, type Machine, root } from "./lab.ts";
+
+const documentsIn = (text: string): Record<string, unknown>[] =>
+  parseAllDocuments(text).map((document) => document.toJS());
+
+/** Checks that a control plane node's config has every value that its patches in `folder` set. */
+export async function expectPatches(lab: Lab, folder: string, hostname: string): Promise<void> {
+  const config = documentsIn(await lab.machineConfig((await lab.machine(hostname)).address));
+  const files = globSync(join(root, folder, `{global,controller,nodes/${hostname}}/*.yaml`));
+  expect(files).not.toEqual([]);
+  for (const file of files) {
+    for (const patch of documentsIn(readFileSync(file, "utf8"))) {
+      const target = config.find(({ kind, name }) => kind === patch.kind && name === patch.name);
+      expect(target, file).toMatchObject(patch);
+    }
+  }
+}
 
 /**
  * Lists the pairs of nodes that were down at the same time.

@@ -100,7 +100,7 @@ async function bootstrapWithTalosctl(lab: Lab): Promise<void> {
   await lab.kubectl("create", "configmap", "kept", "--namespace=default");
 }
 
-test("a cluster created with talosctl is adopted unchanged, then upgraded", async () => {
+test("a cluster created with talosctl is adopted unchanged", async () => {
   const endpoint = "https://10.150.0.11:6443";
   const lab = await Lab.start("import", { endpoint, nodes: declared });
   const stackFile = ".lab/tests/import/Pulumi.lab.yaml";
@@ -171,21 +171,6 @@ test("a cluster created with talosctl is adopted unchanged, then upgraded", asyn
   expect(
     await lab.kubectl("get", "configmap", "kept", "--namespace=default", "--output=name"),
   ).toContain("kept");
-
-  await step("upgrades it", async () => {
-    // Pulumi's Talos plugin drops `enrollKeys` from a schematic, so this also checks that phoebe
-    // registers the complete schematic.
-    writeFileSync(
-      join(root, "stacks/hand/schematic.yaml"),
-      "customization: { secureboot: { enrollKeys: force } }",
-    );
-    await lab.configure({ talosVersion: "v1.14.2", schematic: "stacks/hand/schematic.yaml" });
-    await lab.up();
-    expect((await lab.machines()).map(({ talosVersion }) => talosVersion)).toEqual(
-      declared.map(() => "v1.14.2"),
-    );
-    expect(await lab.nodeStatuses()).toEqual(allReady);
-  });
 });
 
 const onFirstNode = (...args: string[]) => [

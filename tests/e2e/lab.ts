@@ -115,7 +115,7 @@ export class Lab {
   #defaultSettings(): Record<string, unknown> {
     return {
       clusterName: this.name,
-      // Generate configs for an older Talos, as most existing clusters do. stacks.test.ts covers
+      // Generate configs for an older Talos, as most existing clusters do. homelab.test.ts covers
       // the newest config format.
       talosContract: "v1.13",
       talosVersion: "v1.14.1",

@@ -1,5 +1,9 @@
-/** The user's program creates the machines and passes them to the cluster in `dependsOn`. */
+/**
+ * The user's program creates the machines and passes them to the cluster in `dependsOn`. phoebe
+ * manages only the nodes, and the user installs the CNI.
+ */
 import { expect, onTestFinished, test, vi } from "vitest";
+import { workload } from "./fixtures.ts";
 import { Lab, type LabNode, nodes, root, step } from "./lab.ts";
 import { keepToPreview } from "./scenarios/prompt.ts";
 
@@ -25,6 +29,7 @@ test("a cluster waits for the machines that the same program creates", async () 
     endpoint: "https://10.153.0.11:6443",
     allowSchedulingOnControlPlanes: true,
     nodes: allNodes.slice(0, 1),
+    apps: [],
   });
   lab.write("index.ts", program(lab));
   vi.stubEnv("LAB_PROGRAM", lab.path("index.ts"));
@@ -41,8 +46,23 @@ test("a cluster waits for the machines that the same program creates", async () 
   });
 
   await step("one up, with its preview, creates the machine and then the cluster", async () => {
-    await upWithPreview();
+    expect(await upWithPreview()).toContain("will be Ready once you install a CNI");
     await lab.expectEmptyPreview();
+    await lab.writeCredentials();
+    expect(await lab.nodeStatuses()).toEqual({ "vm-c1": "NotReady" });
+  });
+
+  const expectStatuses = (statuses: object) =>
+    expect.poll(() => lab.nodeStatuses(), { timeout: 60_000 }).toEqual(statuses);
+
+  await step("the node becomes Ready once the user installs a CNI", async () => {
+    const daemonSet = workload("DaemonSet", "network", {
+      hostNetwork: true,
+      tolerations: [{ operator: "Exists" }],
+      volumes: [{ name: "cni", hostPath: { path: "/etc/cni/net.d" } }],
+    });
+    await lab.apply({ ...daemonSet, metadata: { name: "network", namespace: "kube-system" } });
+    await expectStatuses({ "vm-c1": "Ready" });
   });
 
   await step("a refused edit is reported once, and deletes nothing", async () => {
@@ -60,8 +80,7 @@ test("a cluster waits for the machines that the same program creates", async () 
     await lab.configure({ nodes: allNodes });
     await lab.power("vm-w1", "off");
     expect(await upWithPreview()).toMatch(/vm-w1 +not read; at most: new: installs Talos/);
-    await lab.writeCredentials();
-    expect(await lab.nodeStatuses()).toEqual({ "vm-c1": "Ready", "vm-w1": "Ready" });
+    await expectStatuses({ "vm-c1": "Ready", "vm-w1": "Ready" });
   });
 
   await keepToPreview(lab, allNodes[1] as LabNode);

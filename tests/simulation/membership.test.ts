@@ -328,6 +328,36 @@ describe("without Pulumi's state, a wiped machine is not mistaken for a new one"
   });
 });
 
+describe("a new control plane node is not installed", () => {
+  const expectNotInstalled = (sim: Simulation) =>
+    expect(sim.machine("c4").stage).toBe("maintenance");
+
+  test("while its disk has another cluster's data", async () => {
+    const sim = await Simulation.running();
+    sim.addNode("c4").etcdData = "otherCluster";
+    sim.preinstallTalos("c4");
+    expectStopped(await sim.up(), /has a cluster's data.*wipe disk sda6 .*--drop-partition/s);
+    expectNotInstalled(sim);
+  });
+
+  test("while an etcd member is down", async () => {
+    const sim = await Simulation.running();
+    sim.inject("powerOff", "c3");
+    sim.addNode("c4");
+    expectStopped(await sim.up(), "c3");
+    expectNotInstalled(sim);
+  });
+
+  test("while the lost member that it replaces is still in etcd", async () => {
+    const sim = await Simulation.running();
+    sim.inject("powerOff", "c3");
+    sim.stack.remove("c3");
+    sim.addNode("c4");
+    expectStopped(await sim.up(), ["undeclared-members", "c3"]);
+    expectNotInstalled(sim);
+  });
+});
+
 describe("an older Talos on the disk is not started", () => {
   test("on a worker that still has a cluster's data", async () => {
     const sim = await smallCluster({ workers: 0 });

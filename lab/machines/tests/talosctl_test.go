@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -71,7 +70,6 @@ func TestTalosctlWorkflows(t *testing.T) {
 		{"inspects, snapshots and defragments etcd", l.etcd},
 		{"applies live and staged config changes", l.configuration},
 		{"upgrades Talos", l.upgrade},
-		{"upgrades the Kubernetes control plane", l.upgradeKubernetes},
 		{"recovers from a network outage", l.networkOutage},
 		{"resets nodes", l.reset},
 		{"removes etcd members", l.memberRemoval},
@@ -271,24 +269,8 @@ func (l *lab) upgrade(machines map[string]*machine.Machine) {
 	require.Equal(l.t, newerTalos, machines[w1].Snapshot().TalosVersion)
 }
 
-func (l *lab) upgradeKubernetes(map[string]*machine.Machine) {
-	versions := func() []string {
-		return slices.Compact(
-			strings.Fields(
-				l.kubectl(
-					"get", "nodes", "-o", "jsonpath={.items[*].status.nodeInfo.kubeletVersion}",
-				),
-			),
-		)
-	}
-
-	l.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=60s")
-	l.talosctl("upgrade-k8s", "--to", newKubernetes, "--upgrade-kubelet=false")
-	require.Contains(l.t, l.kubectl("version"), "Server Version: v"+newKubernetes)
-	require.Equal(l.t, []string{"v" + oldKubernetes}, versions())
-}
-
 func (l *lab) networkOutage(machines map[string]*machine.Machine) {
+	l.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=60s")
 	require.NoError(l.t, machines[c3].InjectFault("drop"))
 	l.kubectl("wait", "--for=condition=Ready=unknown", "node/c3", "--timeout=60s")
 	l.talosctlFails("-n", c3, "version")

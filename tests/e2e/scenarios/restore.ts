@@ -6,7 +6,7 @@ import { verifySnapshot } from "../../../lib/operations/restore/snapshot-file.ts
 import { type Lab, step } from "../lab.ts";
 import { waitForOutput } from "../processes.ts";
 
-/** Needs the nodes first-c1 to first-c3 and first-w1. */
+/** Needs the nodes of the stack `homelab`, and the node `worker`. */
 export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
   await lab.kubectl("create", "secret", "generic", "kept", "--from-literal=answer=42");
   const volume = {
@@ -23,7 +23,7 @@ export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
   await lab.kubectl("create", "--filename", lab.path("volume.json"));
 
   const snapshot = await step("a backup works with one node off", async () => {
-    await lab.power("first-c1", "off");
+    await lab.power("ryzen", "off");
     return (await lab.run("phoebe", "backup")).trim();
   });
   const restore = () => lab.spawn("phoebe", ["restore", snapshot, "--yes"]);
@@ -34,30 +34,30 @@ export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
   });
 
   await step("after two disks are lost, restore refuses to erase a local volume", async () => {
-    for (const name of ["first-c1", "first-c2"]) await lab.power(name, "wipe");
-    const photo = join(lab.folder, "machines/first-c3/ephemeral/photos/1.jpg");
+    for (const name of ["ryzen", "intel"]) await lab.power(name, "wipe");
+    const photo = join(lab.folder, "machines/m1/ephemeral/photos/1.jpg");
     mkdirSync(dirname(photo));
     writeFileSync(photo, "a photo");
-    expect((await restore()).all).toMatch(/Nothing was erased.*first-c3.*\/var\/photos/s);
+    expect((await restore()).all).toMatch(/Nothing was erased.*m1.*\/var\/photos/s);
     rmSync(photo);
   });
 
   await step("the surviving node's etcd data was saved, and is usable", async () => {
     const folder = join(lab.folder, "backups");
-    const rescued = readdirSync(folder).find((name) => name.endsWith("rescued-first-c3.db"));
+    const rescued = readdirSync(folder).find((name) => name.endsWith("rescued-m1.db"));
     expect((await verifySnapshot(join(folder, `${rescued}`))).members).toHaveLength(3);
   });
 
   await step("the restore is killed after etcd has started, and resumes", async () => {
-    const { bootID } = await lab.machine("first-w1");
+    const { bootID } = await lab.machine("worker");
     const killed = restore();
     await waitForOutput(killed, /waiting for (the Kubernetes API|.* to be healthy)/);
     killed.kill("SIGKILL");
-    expect((await killed).all).toMatch(/first-c3.*\n +erases \/dev\/\w+ \(EPHEMERAL\)\n/);
+    expect((await killed).all).toMatch(/m1.*\n +erases \/dev\/\w+ \(EPHEMERAL\)\n/);
 
     const { exitCode, all } = await restore();
     expect(exitCode, all).toBe(0);
-    expect((await lab.machine("first-w1")).bootID).not.toBe(bootID);
+    expect((await lab.machine("worker")).bootID).not.toBe(bootID);
   });
 
   await step("the data is back, and pulumi up changes no node", async () => {

@@ -1,4 +1,4 @@
-/** Edits that Talos rejects, that crash the API server, or that would lock the user out. */
+/** Edits that crash the API server, or that would lock the user out. */
 
 import { expect } from "vitest";
 import { oneLine } from "../assertions.ts";
@@ -12,13 +12,6 @@ export async function makeBadEdits(lab: Lab): Promise<void> {
     lab.write("patches/worker/edit.yaml", documents.join("---\n"));
   const workerConfig = () => lab.machineConfig(address);
   const original = await workerConfig();
-
-  await step("an edit that Talos rejects needs no rollback", async () => {
-    edit(configDocument("VolumeConfig", { name: "LOG", provisioning: { maxSize: "1GiB" } }));
-    const output = oneLine(await lab.expectUpFails(60));
-    expect(output).toMatch(/rejects the config: .*"LOG" system volume cannot be changed/);
-    expect(output).not.toContain("Rolling back");
-  });
 
   await step("an edit that cuts the connection is reverted", async () => {
     const portSelector = { ports: [50000], protocol: "tcp" };

@@ -1,0 +1,63 @@
+/** Removing nodes. Only `phoebe remove-node` wipes a node, never a Pulumi deletion. */
+import { mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect } from "vitest";
+import { exitCodes } from "../../../cli/exit-codes.ts";
+import { type Lab, type LabNode, root, step } from "../lab.ts";
+
+const ready = (...names: string[]) => Object.fromEntries(names.map((name) => [name, "Ready"]));
+const removeNode = (lab: Lab, ...args: string[]) =>
+  lab.spawn("phoebe", ["remove-node", "--yes", ...args]);
+
+/** Needs the `declared` nodes of the stack `homelab`, and the node `worker`. */
+export async function removeWorker(lab: Lab, declared: readonly LabNode[]): Promise<void> {
+  await step("a node that is no longer declared keeps running", async () => {
+    await lab.configure({ nodes: declared, nodeTimeout: 180 });
+    await lab.upWithoutCheck();
+    expect(await lab.nodeStatuses()).toMatchObject(ready("worker"));
+    const status = await lab.spawn("phoebe", ["status"]);
+    expect([status.exitCode, status.all]).toEqual([
+      exitCodes.different,
+      expect.stringContaining("worker is in the cluster and not declared"),
+    ]);
+  });
+
+  await step("remove-node --reset wipes it, but not a declared node", async () => {
+    expect((await removeNode(lab, "intel", "--reset")).all).toContain("intel is declared");
+    expect((await removeNode(lab, "worker", "--lost")).all).toContain("is not lost");
+    const photos = join(lab.folder, "machines/worker/ephemeral/mnt/my photos");
+    mkdirSync(photos);
+    writeFileSync(join(photos, "1.jpg"), Buffer.alloc(5e6));
+    const name = "worker:/var/mnt/my photos";
+    const dryRun = await removeNode(lab, "worker", "--reset", "--dry-run");
+    expect(dryRun.all).toMatch(/^Cluster.*\(EPHEMERAL\)\n.*lost:\n {2}\S+ photos \(5 MB\)$/s);
+    expect((await removeNode(lab, "worker", "--reset")).all).toContain(`--erase-data '${name}'`);
+
+    const { exitCode, all } = await removeNode(lab, "worker", "--reset", "--erase-data", name);
+    expect(exitCode, all).toBe(0);
+    expect(await lab.nodeStatuses()).toEqual(ready("ryzen", "intel", "m1"));
+    expect(await lab.machine("worker")).toMatchObject({ stage: "maintenance" });
+  });
+}
+
+/** Needs only the `declared` nodes of the stack `homelab`, with its patches in `stack/`. */
+export async function replaceLostNode(lab: Lab, declared: readonly LabNode[]): Promise<void> {
+  await step("after remove-node --lost, a replacement joins etcd", async () => {
+    await lab.power("m1", "off");
+    const patchesOf = (hostname: string) => join(root, lab.path("stack/nodes"), hostname);
+    renameSync(patchesOf("m1"), patchesOf("m2"));
+    const replacement = { hostname: "m2", address: "192.168.1.104" };
+    await lab.configure({
+      nodes: declared.map((node) => (node.hostname === "m1" ? { ...node, ...replacement } : node)),
+    });
+    // Requests fail while the virtual IP moves to another node.
+    await expect
+      .poll(() => lab.nodeStatuses().catch(() => ({})), { timeout: 180_000, interval: 1000 })
+      .toMatchObject({ m1: "NotReady" });
+    const { exitCode, all } = await removeNode(lab, "m1", "--lost");
+    expect(exitCode, all).toBe(0);
+    await lab.up();
+    expect(await lab.nodeStatuses()).toEqual(ready("ryzen", "intel", "m2"));
+    await lab.expectHealthy();
+  });
+}
