@@ -157,7 +157,10 @@ async function watchAndInterrupt(lab: Lab, storage: SimulatedStorage): Promise<v
     await waitForOutput(run, /installing Talos v1.14.1 on data-w1/);
     run.kill("SIGINT");
     const { all } = await run;
-    expect(all).toContain("signal: killed");
+    expect(all, "the step's error has neither its command nor its log").toMatch(
+      /signal: killed: running "phoebe step":\s*\n\s*\n/,
+    );
+    expect(all).toMatch(/^Outputs:\n {4}kubeconfig *: \[secret\]$/m);
     expect(all).toMatch(/Still cordoned: data-w1\..*\s+To resume, run pulumi up again/);
     expect((await lab.nodeStatuses())["data-w1"]).toContain("cordoned");
     watcher.kill("SIGINT");
