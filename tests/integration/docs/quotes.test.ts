@@ -42,3 +42,11 @@ test("every run is quoted", () => {
   const sources = pages.flatMap(sourcesOf);
   expect(Object.keys(runs).filter((name) => !sources.includes(name))).toEqual([]);
 });
+
+// To renew the screen, follow the tutorial in tmux at 100 columns, and run `tmux capture-pane -pS-`.
+test("the tutorial's screen, which is captured from a lab, has the current plan", async () => {
+  const screen = read("tests/integration/docs/upgrade-screen.txt")
+    .replace(/lab-k-(c)trl-0|lab-k-(w)ork-0/g, "$1$2")
+    .replace(/^ {4}/gm, "");
+  expect(screen).toContain(`(phoebe-lab):\n${await runs.upgrade?.()}\nwarning: `);
+});
