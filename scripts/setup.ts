@@ -2,9 +2,17 @@
  * `npm run setup -- <folder>`: installs this clone's phoebe in a folder of the user's repository,
  * or updates it there. The tarball is kept in that folder, so that `npm ci` works in every clone.
  */
-import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  globSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { join, relative, resolve } from "node:path";
 import { execa } from "execa";
 import { formatNextSteps } from "../cli/next-steps.ts";
 import { runCommand } from "../cli/run-command.ts";
@@ -38,7 +46,7 @@ async function setUp([target, ...rest]: readonly string[]): Promise<void> {
   await install(folder, tarball, content);
 
   console.log(`\nInstalled phoebe in ${target}. Commit ${tarball} with the other files.\n`);
-  console.log(formatNextSteps(nextCommands(target, folder)));
+  console.log(formatNextSteps(await nextCommands(target, folder)));
 }
 
 /** Builds the package, and returns its tarball. */
@@ -67,19 +75,25 @@ async function install(folder: string, tarball: string, content: Buffer): Promis
   for (const name of earlier) if (name !== tarball) rmSync(join(folder, name));
 }
 
-/** Runs npm as if the user had typed the command in a folder. */
-async function npm(cwd: string, ...args: string[]): Promise<void> {
+/** Runs npm as if the user had typed the command in a folder, and returns its standard output. */
+async function npm(cwd: string, ...args: string[]): Promise<string> {
   // `npm run` exports the clone's own npm settings, which do not belong in the user's project.
   const ofClone = /^npm_config_(local_prefix|save_exact|omit_lockfile_registry_resolved)$/;
   const env = Object.fromEntries(Object.entries(process.env).filter(([key]) => !ofClone.test(key)));
   const options = { cwd, env, extendEnv: false, reject: false, all: true } as const;
-  const { failed, all } = await execa("npm", args, options);
+  const { failed, all, stdout } = await execa("npm", args, options);
   if (failed) throw new UserError(`${all}\n\nnpm ${args[0]} failed in ${cwd}.`);
+  return stdout;
 }
 
-function nextCommands(target: string, folder: string): string[] {
+async function nextCommands(target: string, folder: string): Promise<string[]> {
+  // In an npm workspace, the packages are above the project.
+  const programs = join(
+    relative(realpathSync(folder), await npm(folder, "prefix")),
+    "node_modules/.bin",
+  );
   const quoted = /^[\w./-]+$/.test(target) ? target : `'${target.replaceAll("'", `'\\''`)}'`;
-  const enter = [`cd ${quoted}`, 'export PATH="$PWD/node_modules/.bin:$PATH"'];
+  const enter = [`cd ${quoted}`, `export PATH="$PWD/${programs}:$PATH"`];
   if (globSync("Pulumi.*.yaml", { cwd: folder }).length > 0) return [...enter, "pulumi preview"];
   return [
     ...enter,

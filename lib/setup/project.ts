@@ -5,6 +5,7 @@ import { UserError } from "../util/errors.ts";
 import { addIgnorePatterns, writeAtomically } from "../util/files.ts";
 import { packageRoot } from "../util/paths.ts";
 import { readExternalFile, readOptionalText } from "../util/reader.ts";
+import { parseYaml, valueAt } from "../util/yaml.ts";
 import { hasOwnBackend } from "./backend.ts";
 
 const projectFile = `name: phoebe
@@ -56,8 +57,16 @@ function readManifest(root: string): { type?: string } {
  * @throws {UserError} If a new project would overwrite or break code that is in the folder.
  */
 export function assertProjectFits(root: string): void {
-  if (existsSync(join(root, "Pulumi.yaml"))) return;
   const remedy = "Install phoebe in a folder of its own, and run the command there.";
+  const existing = readOptionalText(root, "Pulumi.yaml");
+  if (existing !== undefined) {
+    const runtime = valueAt(parseYaml("Pulumi.yaml", existing), "runtime");
+    const language = valueAt(runtime, "name") ?? runtime ?? "nodejs";
+    if (language === "nodejs") return;
+    throw new UserError(
+      `${root} has a Pulumi project in ${language}, not in TypeScript. ${remedy}`,
+    );
+  }
   if ((readOptionalText(root, "index.ts") ?? programSource) !== programSource)
     throw new UserError(`${join(root, "index.ts")} already exists. ${remedy}`);
 

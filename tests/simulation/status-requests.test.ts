@@ -13,7 +13,7 @@ vi.mock("../../lib/operations/plan-stack.ts", { spy: true });
 
 test("a status reads only what it shows", async () => {
   const sim = await smallCluster();
-  const stack = { releases: [], manifests: [] } as unknown as OpenedStack;
+  const stack = { nodes: [], releases: [], manifests: [] } as unknown as OpenedStack;
   const paths = new Set<string>();
   sim.onEveryCall((call) => /^[A-Z]+ \//.test(call) && paths.add(call));
 

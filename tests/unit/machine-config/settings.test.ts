@@ -90,6 +90,8 @@ describe("Talos paths outside the table", () => {
       "lib/config/secrets/bundle-checks.ts": ["cluster.secret"],
       "lib/config/secrets/bundle.ts": ["cluster.id"],
       "lib/setup/import/write.ts": ["cluster"],
+      // The key of talhelper's and TOPF's own files.
+      "lib/setup/import/old-files.ts": [expect.stringContaining("clusterName")],
       // It is looked for in talosctl's error, to add advice.
       "lib/config/machines/generate.ts": ["extraMounts"],
       // The example patches that `phoebe init` writes for the user to edit.

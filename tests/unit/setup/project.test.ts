@@ -41,6 +41,11 @@ describe("writeProject", () => {
     expect(readFileSync(file, "utf8")).toContain(body);
   });
 
+  test.each(["python", "{ name: go }"])("refuses a project whose runtime is %s", (runtime) => {
+    const root = project({ "Pulumi.yaml": `name: mine\nruntime: ${runtime}` });
+    expect(() => writeProject(root)).toThrow("a folder of its own");
+  });
+
   test("keeps the program of an existing project", () => {
     const root = project({ "Pulumi.yaml": "name: mine", "index.ts": "// mine" });
     writeProject(root);
