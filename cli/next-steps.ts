@@ -1,15 +1,11 @@
 /** What `phoebe init` and `phoebe import` tell the user to do next. */
-import { stackFiles } from "../lib/config/settings.ts";
 import { hasBackend } from "../lib/setup/project.ts";
 
-/** Returns the commands that bring up a stack which Pulumi does not have yet. */
+/** Returns the commands that bring up a stack, whether or not Pulumi has it yet. */
 export function firstRunCommands(root: string, stack: string): string[] {
-  // `pulumi up --stack` offers to create the stack, but does not select it. Beside another stack
-  // that is selected, the commands in later advice would then go to that other stack.
-  const up =
-    stackFiles(root).size > 1
-      ? [`pulumi stack init ${stack}`, "pulumi up"]
-      : [`pulumi up --stack ${stack}`];
+  // `pulumi up --stack` can create a stack, but does not select it. Later advice, which is a plain
+  // `pulumi up`, would then open a menu or go to another stack.
+  const up = [`pulumi stack select --create ${stack}`, "pulumi up"];
   return hasBackend(root) ? up : ["pulumi login --local", ...up];
 }
 

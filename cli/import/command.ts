@@ -101,7 +101,7 @@ export async function importCluster(sources: string[], options: Options): Promis
     rebuildFile: isNew ? writeRebuildFile(name, verified, added.rebuildNotes) : undefined,
     oldFiles: findOldFiles(projectRoot, clusterNameOf(source), pathsThatStacksName()),
     keyFiles: isNew ? listKeyFiles(name, imported, "secrets" in added.settings) : [],
-    nextCommands: isNew ? firstRunCommands(projectRoot, name) : [`pulumi up --stack ${name}`],
+    nextCommands: firstRunCommands(projectRoot, name),
   };
   console.log(formatReport(name, imported, ending));
   if (imported.missingSchematics.length > 0) return exitCodes.error;

@@ -270,7 +270,7 @@ async function importAndUpgrade(lab: Shell, cwd: string): Promise<void> {
       /^config:\n/m,
       "config:\n  phoebe:chartMirror: charts\n  phoebe:minReadySeconds: 1\n",
     );
-    await user.run("pulumi", "stack", "init", "copy");
+    await user.run("pulumi", "stack", "select", "--create", "copy");
     await user.run("pulumi", "up", "--yes", "--skip-preview");
     expect(await machines()).toMatchObject([{ talosVersion: "v1.14.3", boots: boots + 1 }]);
     await user.expectUnchanged();

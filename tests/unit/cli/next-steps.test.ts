@@ -23,11 +23,11 @@ function startProject(files: Record<string, string> = {}) {
 test.each([
   ["has never logged in", () => {}],
   ["has logged out", () => logIn('{ "accessTokens": { "s3://old": "" } }')],
-])("a user who %s gets a local backend, and needs one command", (_, arrange) => {
+])("a user who %s gets a local backend, and need not log in", (_, arrange) => {
   arrange();
   expect(startProject()).toEqual({
     projectFile: expect.stringContaining("url: file://~"),
-    commands: ["pulumi up --stack home"],
+    commands: ["pulumi stack select --create home", "pulumi up"],
   });
 });
 
@@ -41,20 +41,13 @@ test.each([
   arrange();
   expect(startProject()).toEqual({
     projectFile: expect.not.stringContaining("backend"),
-    commands: ["pulumi up --stack home"],
+    commands: ["pulumi stack select --create home", "pulumi up"],
   });
 });
 
 test("an existing project without any backend is not changed, and the user logs in", () => {
   expect(startProject({ "Pulumi.yaml": "name: mine\n" })).toEqual({
     projectFile: "name: mine\n",
-    commands: ["pulumi login --local", "pulumi up --stack home"],
+    commands: ["pulumi login --local", "pulumi stack select --create home", "pulumi up"],
   });
-});
-
-test("a second stack is selected, so that later commands do not go to the first", () => {
-  expect(startProject({ "Pulumi.other.yaml": stackFile() }).commands).toEqual([
-    "pulumi stack init home",
-    "pulumi up",
-  ]);
 });

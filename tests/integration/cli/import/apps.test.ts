@@ -45,7 +45,7 @@ test("add-ons that Talos deploys get no release, and what a rebuild needs is one
     expect.stringContaining("stacks/home/REBUILD.md"),
   ]);
   expect(stdout).toMatch(
-    /^Back up stacks\/home\/talsecret.yaml: .*\nNext: .*\n.*pulumi up --stack home$/m,
+    /^Back up stacks\/home\/talsecret.yaml: .*\nNext: (.*\n)+ +pulumi up$/m,
   );
 });
 
