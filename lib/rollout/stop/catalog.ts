@@ -282,8 +282,6 @@ const gates = {
   }),
 } satisfies Catalog;
 
-const repairNode = (hostnames: readonly string[]) => repair(`Repair ${hostnames.join(", ")}.`);
-
 /** The stops during and after a change of a running node. */
 const changes = {
   "config-rejected": ({ node }) => ({
@@ -313,7 +311,11 @@ const changes = {
   }),
   "verification-failed": ({ node, hostnames }) => ({
     headline: `${node} failed verification`,
-    steps: [repairNode(hostnames), fixConfig, { action: "pause", hostnames }],
+    steps: [
+      repair(`Repair ${hostnames.join(", ")}. If it is only slow, raise phoebe:nodeTimeout.`),
+      fixConfig,
+      { action: "pause", hostnames },
+    ],
     topic: "unhealthy",
   }),
   "cannot-start": ({ node }) => ({

@@ -116,3 +116,10 @@ test("an error keeps only the name and address of a declared node, which has sec
     "secret",
   );
 });
+
+test("a node that has failed verification may only be slow, so the advice names its timeout", () => {
+  const nodes = [{ hostname: "c1", address: "10.0.0.11", role: "controlplane" as const }];
+  expect(nextStepsOf({ code: "verification-failed", nodes })[0]).toMatchObject({
+    instruction: expect.stringContaining("raise phoebe:nodeTimeout"),
+  });
+});
