@@ -16,6 +16,7 @@ import { join, relative, resolve } from "node:path";
 import { execa } from "execa";
 import { formatNextSteps } from "../cli/next-steps.ts";
 import { runCommand } from "../cli/run-command.ts";
+import { abortOnSignals } from "../lib/clients/system.ts";
 import { assertProjectFits } from "../lib/setup/project.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { addIgnorePatterns, explainFailure, makeFolder } from "../lib/util/files.ts";
@@ -28,6 +29,9 @@ const usage = "Name a folder of your own repository, as in: npm run setup -- ../
 
 /** Matches the tarballs that this script writes. */
 const tarballPattern = `phoebe-*-${"[0-9a-f]".repeat(8)}.tgz`;
+
+/** Stops npm after Ctrl-C, so that the temporary files are still removed. */
+const interrupt = abortOnSignals();
 
 async function setUp([target, ...rest]: readonly string[]): Promise<void> {
   if (!target || target.startsWith("-") || rest.length > 0) throw new UserError(usage);
@@ -80,8 +84,16 @@ async function npm(cwd: string, ...args: string[]): Promise<string> {
   // `npm run` exports the clone's own npm settings, which do not belong in the user's project.
   const ofClone = /^npm_config_(local_prefix|save_exact|omit_lockfile_registry_resolved)$/;
   const env = Object.fromEntries(Object.entries(process.env).filter(([key]) => !ofClone.test(key)));
-  const options = { cwd, env, extendEnv: false, reject: false, all: true } as const;
+  const options = {
+    cwd,
+    env,
+    extendEnv: false,
+    cancelSignal: interrupt,
+    reject: false,
+    all: true,
+  } as const;
   const { failed, all, stdout } = await execa("npm", args, options);
+  interrupt.throwIfAborted();
   if (failed) throw new UserError(`${all}\n\nnpm ${args[0]} failed in ${cwd}.`);
   return stdout;
 }
