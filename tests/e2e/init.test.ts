@@ -64,7 +64,10 @@ test("new machines become a cluster", async () => {
 
   await step("it selects a disk and extensions for each machine", async () => {
     const { exitCode, all } = await init(...answers);
-    expect([exitCode, all]).toEqual([0, expect.stringContaining("pulumi stack select --create table")]);
+    expect([exitCode, all]).toEqual([
+      0,
+      expect.stringContaining("pulumi stack select --create table"),
+    ]);
     const { config } = parse(readFileSync(stackFile, "utf8")) as {
       config: Record<string, { installDisk: string; pin?: object }[]>;
     };
