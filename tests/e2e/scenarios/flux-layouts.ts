@@ -9,6 +9,7 @@ import { stringify } from "yaml";
 import { packStandIn } from "../../../lab/chart-mirror.ts";
 import type { Release } from "../../../lib/config/apps/types.ts";
 import { writeFiles } from "../../../lib/util/files.ts";
+import { readText } from "../../../lib/util/reader.ts";
 import { Lab, root, step } from "../lab.ts";
 import { copyRepository } from "../repository.ts";
 
@@ -309,7 +310,7 @@ export async function importAndRebuild(layout: Layout): Promise<void> {
     const { stdout } = await run("node", [...command, `--address=${name}=${address}`]);
     expect(stdout).toContain("0 differences");
     for (const [phrase, files] of Object.entries(layout.todo ?? {})) {
-      expect(stdout).toContain(phrase);
+      expect(readText(project, `stacks/${name}/REBUILD.md`)).toContain(phrase);
       writeFiles(project, Object.entries(files));
     }
   });
