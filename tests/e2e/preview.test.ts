@@ -27,8 +27,10 @@ async function expectPlanApplied(lab: Lab, ...patterns: RegExp[]): Promise<void>
   expect(preview).toContain(heading);
   const plan = preview.slice(preview.lastIndexOf(heading));
   for (const pattern of patterns) expect(plan).toMatch(pattern);
-  for (const [, row = ""] of preview.matchAll(/~ +command:local:Command +(\S+)/g))
-    expect(plan, "a row without a line").toContain(row.replace(/-(upgrade|apply)$/, ""));
+  // The other steps, such as preflight, are phoebe's own checks, which the plan leaves out.
+  const nodeRows = preview.matchAll(/~ +command:local:Command +(\S+)-(?:upgrade|apply) /g);
+  for (const [, hostname = ""] of nodeRows)
+    expect(plan, "a node's row without a line").toContain(hostname);
 
   const expected = (await lab.machines()).map(({ name, boots, upgrades }) => {
     const planned = countPlanned(plan, name);
