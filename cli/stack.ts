@@ -36,7 +36,7 @@ export function namedOrAllStacks(name: string | undefined): StackRef[] {
  * @param tools - Other required tools. If Pulumi is missing, one error lists all missing tools.
  */
 export async function selectedStack(tools: readonly ToolName[] = []): Promise<string> {
-  const fromEnvironment = process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK;
+  const fromEnvironment = stackInEnvironment();
   if (fromEnvironment) return fromEnvironment;
 
   const names = namedOrAllStacks(undefined).map(({ name }) => name);
@@ -51,6 +51,10 @@ export async function selectedStack(tools: readonly ToolName[] = []): Promise<st
     );
   }
 }
+
+/** Returns the stack that a variable selects, as Pulumi reads it. */
+export const stackInEnvironment = () =>
+  process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK || undefined;
 
 async function requirePulumi(tools: readonly ToolName[]): Promise<void> {
   if (!findTool("pulumi")) await checkTools(["pulumi", "talosctl", ...tools]);

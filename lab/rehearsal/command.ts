@@ -1,6 +1,11 @@
 import type { StackOptions } from "../../cli/command.ts";
 import { exitCodes } from "../../cli/exit-codes.ts";
-import { namedOrAllStacks, openSelectedStack, selectedStack } from "../../cli/stack.ts";
+import {
+  namedOrAllStacks,
+  openSelectedStack,
+  selectedStack,
+  stackInEnvironment,
+} from "../../cli/stack.ts";
 import { abortOnSignals } from "../../lib/clients/system.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
 import { connectStack } from "../../lib/operations/plan-stack.ts";
@@ -50,8 +55,7 @@ export async function rehearse(options: RehearseOptions): Promise<number> {
  * @throws {UserError} If the project has several stacks, and no variable selects one.
  */
 function selectedStackOffline(): string {
-  const selected = process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK || undefined;
-  const names = namedOrAllStacks(selected).map(({ name }) => name);
+  const names = namedOrAllStacks(stackInEnvironment()).map(({ name }) => name);
   if (names.length > 1) throw new UserError(`Add --stack with one of: ${names.join(", ")}.`);
   return names[0] as string;
 }
