@@ -38,7 +38,7 @@ test("a folder that is no project is named", async () => {
   expect((await rehearse(root)).all).toContain(`${root} has no Pulumi.yaml`);
 });
 
-test("a project without its packages is told to install them", async () => {
+test("if the project has not installed phoebe, the error says to run npm ci", async () => {
   const root = project({ "Pulumi.yaml": "name: infra\n" });
   expect((await rehearse(root)).all).toContain(`not installed in ${root}. Run npm ci there.`);
 });
