@@ -6,6 +6,7 @@ import { assertPinnedMachine } from "../rollout/gates/pin.ts";
 import { retryUnlessMet, unansweredBy } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
+import { refusedStopOf } from "../rollout/model/finding.ts";
 import { repairScopeOf, skippedGates, skipSteps } from "../rollout/model/skips.ts";
 import { attempt, waitFor } from "../rollout/model/wait.ts";
 import {
@@ -18,7 +19,7 @@ import { isUp } from "../rollout/observe/etcd.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
 import type { PinnedNode } from "../rollout/observe/pin.ts";
 import { StopError } from "../rollout/stop/error.ts";
-import { describeAmbiguity } from "../rollout/validation/addresses.ts";
+import { refuseAmbiguity } from "../rollout/validation/addresses.ts";
 import { otherClusterStop, otherNodeFact } from "../rollout/validation/identity.ts";
 import { RetryableError } from "../util/errors.ts";
 
@@ -120,8 +121,7 @@ export async function readIdentifiedMachine(
 export async function maintenanceAddressOf(context: Context, node: NodeRef): Promise<string> {
   const observedNode = await findMachine(context, node);
   if (observedNode.state !== "maintenance") return node.address;
-  if (observedNode.isAmbiguous)
-    throw new StopError({ code: "refused", nodes: [node], facts: [describeAmbiguity(node)] });
+  if (observedNode.isAmbiguous) throw new StopError(refusedStopOf(node, [refuseAmbiguity(node)]));
   return observedNode.address ?? node.address;
 }
 

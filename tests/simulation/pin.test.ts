@@ -46,7 +46,7 @@ describe("a new machine", () => {
   test("that differs from its pin is refused in the preview", async () => {
     const sim = newCluster();
     swapHardware(sim, "c1");
-    expect((await sim.preview()).prevented.refusals).toEqual([
+    expect((await sim.preview()).prevented.refusals).toMatchObject([
       { hostnames: ["c1"], message: expect.stringContaining(mismatch("c1")) },
     ]);
   });

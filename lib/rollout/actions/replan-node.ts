@@ -4,10 +4,11 @@
  */
 
 import { RetryableError } from "../../util/errors.ts";
-import { describeOperation, describeProblem } from "../format/plan.ts";
+import { describeFinding, describeOperation } from "../format/plan.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeSpec, nameOf } from "../model/declared.ts";
-import { blockedStopOf, exceeds, impactOf, type Phase } from "../model/plan.ts";
+import { aboutNodes, blockedStopOf, refusedStopOf, withSeverity } from "../model/finding.ts";
+import { exceeds, impactOf, type Phase } from "../model/plan.ts";
 import type { Approval } from "../model/step.ts";
 import { waitFor } from "../model/wait.ts";
 import { type ConfiguredNode, type Observed, observe } from "../observe/observe.ts";
@@ -77,9 +78,9 @@ export async function planRound(context: Context, step: NodeStep): Promise<Round
 
 function assertObservationComplete(
   { details }: ConfiguredNode,
-  { tasks, refusals, observed }: Round,
+  { tasks, findings, observed }: Round,
 ): void {
-  if (!details || tasks.length + refusals.length === 0) return;
+  if (!details || tasks.length + withSeverity("refusal", findings).length === 0) return;
   if (details.joined === undefined) throw new RetryableError("it is unknown whether it has joined");
   // The API server is briefly down after a boot, which must not be treated as an outage.
   if (details.joined && observed.api.state !== "ready")
@@ -125,14 +126,13 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
 
   const tasks = plan.tasks.filter((task) => isTaskOfStep(step, task));
   // The config step handles machines in maintenance mode.
-  const blocked =
+  const findings =
     step.kind === "talos" && observedNode?.state === "maintenance" && !approvedImpactOf(step)
-      ? []
-      : plan.blocked;
+      ? plan.findings.filter(({ severity }) => severity !== "blocker")
+      : plan.findings;
   return {
-    ...plan,
     tasks,
-    blocked,
+    findings,
     node,
     observed,
     awaitsKubernetesUpgrade: Boolean(outdatedKubernetes) && !postponed.kubernetes,
@@ -157,16 +157,15 @@ function isTaskOfStep(step: NodeStep, { operation, phase }: Task): boolean {
 export function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
   const limit = approvedImpactOf(step);
   const nodes = [step.node];
-  if (round.refusals.length > 0)
-    throw new StopError({ code: "refused", nodes, facts: round.refusals });
-  if (round.blocked.length > 0) {
+  const refusals = withSeverity("refusal", round.findings);
+  if (refusals.length > 0) throw new StopError(refusedStopOf(step.node, refusals));
+  const blockers = withSeverity("blocker", round.findings);
+  if (blockers.length > 0) {
     const hostnames = [step.node.hostname];
     if (!step.approval?.blocked.length)
-      throw new StopError(
-        blockedStopOf(round.blocked.map((problem) => ({ ...problem, hostnames }))),
-      );
+      throw new StopError(blockedStopOf(blockers.map((each) => aboutNodes(hostnames, each))));
     context.report({ type: "skipped" });
-    context.log(`skipping ${step.node.hostname}: ${round.blocked.map(describeProblem).join(" ")}`);
+    context.log(`skipping ${step.node.hostname}: ${blockers.map(describeFinding).join(" ")}`);
     return false;
   }
 

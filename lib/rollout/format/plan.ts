@@ -2,13 +2,12 @@
 
 import { imageSettings } from "../../machine-config/kubernetes-images.ts";
 import { pathsOf } from "../../machine-config/lookup.ts";
+import type { Finding } from "../model/finding.ts";
 import {
   type Action,
-  type Finding,
   type Operation,
   type Plan,
   type PlannedKubernetesUpgrade,
-  type Problem,
   reboots,
   type ShownChange,
 } from "../model/plan.ts";
@@ -98,15 +97,17 @@ export function formatRefusals(refusals: readonly Finding[]): string {
 }
 
 /** Formats a finding as a sentence, prefixed with its hostnames. */
-export function formatFinding({ hostnames, ...problem }: Finding): string {
+export function formatFinding(finding: Finding): string {
+  const { hostnames, steps } = finding;
   const subject = hostnames.length > 0 ? `${hostnames.join(", ")}: ` : "";
-  const text = describeProblem(problem);
+  const text = describeFinding(finding);
   // A text may end with a question, with a patch to copy, or with a command.
-  return `${subject}${text}${problem.steps || /[.?}]$/.test(text) ? "" : "."}`;
+  return `${subject}${text}${steps.length > 0 || /[.?}]$/.test(text) ? "" : "."}`;
 }
 
-export const describeProblem = ({ message, steps }: Problem) =>
-  steps ? `${message}. ${describeStepsInline(steps)}` : message;
+/** Describes a finding and its next steps, without its hostnames. */
+export const describeFinding = ({ message, steps }: Finding) =>
+  steps.length > 0 ? `${message}. ${describeStepsInline(steps)}` : message;
 
 function formatSteps(plan: Plan): string[] {
   const { actions, kubernetesUpgrade } = plan.work;
@@ -141,7 +142,7 @@ function formatSteps(plan: Plan): string[] {
         [
           "paused",
           ...missing.map((operation) => `pending: ${describeOperation(operation)}`),
-          ...notes.map(describeProblem),
+          ...notes.map(describeFinding),
         ].join("; "),
       ),
     ),

@@ -1,7 +1,7 @@
 import type { ReadContext } from "../model/context.ts";
 import { type FoundMachine, type PinnedNode, readPinnedHardware } from "../observe/pin.ts";
 import { StopError } from "../stop/error.ts";
-import { findPinRefusal } from "../validation/pin.ts";
+import { checkPin } from "../validation/pin.ts";
 
 /**
  * Reads a machine's identifiers (MAC address, serial number or UUID), and compares them with the
@@ -16,6 +16,6 @@ export async function assertPinnedMachine(
   machine: FoundMachine,
 ): Promise<void> {
   const hardware = await readPinnedHardware(context, node, machine);
-  const refusal = findPinRefusal(node, { ...machine, hardware });
-  if (refusal) throw new StopError({ code: "wrong-machine", nodes: [node], facts: [refusal] });
+  const facts = checkPin(node, { ...machine, hardware }).map(({ message }) => message);
+  if (facts.length > 0) throw new StopError({ code: "wrong-machine", nodes: [node], facts });
 }

@@ -4,9 +4,9 @@ import type { Image } from "../../clients/talos/api.ts";
 import type { SchematicChange } from "../../config/machines/schematic-contents.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
 import type { RestrictedKey } from "../../machine-config/node-metadata.ts";
-import type { NextStep } from "../stop/next-step.ts";
 import type { Stop } from "../stop/stop.ts";
 import type { NodeRef } from "./declared.ts";
+import type { Finding } from "./finding.ts";
 import type { Awaited } from "./stall.ts";
 
 /**
@@ -71,18 +71,6 @@ export type Operation =
 
 /** An operation, with its node and the phase in which it runs. */
 export type Action = Operation & { readonly hostname: string; readonly phase: Phase };
-
-/** A problem, and what the user can do about it. */
-export interface Problem {
-  readonly message: string;
-  /** Absent for an error in the user's files, whose message says how to correct it. */
-  readonly steps?: readonly NextStep[];
-}
-
-/** An entry of a plan's `refusals`, `blocked` or `warnings`. No hostnames means the cluster. */
-export interface Finding extends Problem {
-  readonly hostnames: readonly string[];
-}
 
 /** The images that a node pulls in the `preflight` step. */
 export interface NodePulls {
@@ -236,7 +224,7 @@ export interface PausedNode {
   readonly hostname: string;
   readonly missing: readonly Operation[];
   /** What is unknown about the node, or would prevent its operations once it is unpaused. */
-  readonly notes?: readonly Problem[];
+  readonly notes?: readonly Finding[];
 }
 
 /**
@@ -295,16 +283,3 @@ export function kubernetesScopeOf({
   if (!kubernetesUpgrade) return "none";
   return kubernetesUpgrade.onlyKubeProxy ? "kube-proxy" : "control-plane";
 }
-
-/** Creates a finding that concerns no particular node. */
-export const aboutCluster = (problem: string | Problem): Finding => ({
-  hostnames: [],
-  ...(typeof problem === "string" ? { message: problem } : problem),
-});
-
-/** Builds the `Stop` for a run whose plan has these blocked findings. */
-export const blockedStopOf = (blocked: readonly Finding[]): Stop => ({
-  code: "blocked",
-  facts: blocked.map(({ hostnames, message }) => `${hostnames.join(", ")}: ${message}`),
-  steps: blocked.flatMap(({ steps = [] }) => steps),
-});

@@ -3,8 +3,8 @@
 import { faultsOf } from "../health/verification.ts";
 import { type Condition, failing, isBroken, messagesOf } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
+import { aboutNodes, type Finding, warning } from "../model/finding.ts";
 import { healthBeforeChangeOf } from "../model/node-state.ts";
-import type { Finding } from "../model/plan.ts";
 import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import type { PlanInputs } from "../validation/inputs.ts";
@@ -46,6 +46,9 @@ export function findBrokenNodes(
     // Removing a member needs the other members to have quorum, which a working API proves.
     if (faults.some(({ subject }) => subject.part === "etcd") && observed.api.state === "ready")
       steps.push({ action: "remove-node", because: "beyond-repair", hostnames });
-    return { hostnames, message: `it is broken: ${messagesOf(faults).join("; ")}`, steps };
+    return aboutNodes(
+      hostnames,
+      warning(`it is broken: ${messagesOf(faults).join("; ")}`, ...steps),
+    );
   });
 }

@@ -6,14 +6,17 @@ import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
 import { type Declared, isControlPlane } from "../model/declared.ts";
-import type { PlannedKubernetesUpgrade, Problem } from "../model/plan.ts";
+import { type Finding, warning } from "../model/finding.ts";
+import type { PlannedKubernetesUpgrade } from "../model/plan.ts";
 import type { Observed } from "../observe/observe.ts";
 import { runningKubernetesVersions, runningNodes } from "../observe/running.ts";
+import { command } from "../stop/next-step.ts";
 import { allowDowngrade, mayDowngrade } from "../validation/downgrade.ts";
 
-const unreadKubeProxy =
-  "kube-proxy's version cannot be read while the API is down. If this run repairs the API, run " +
-  "pulumi up again to finish the Kubernetes upgrade";
+const unreadKubeProxy = warning(
+  "kube-proxy's version cannot be read while the API is down",
+  command("If this run repairs the API, run pulumi up again to finish the Kubernetes upgrade."),
+);
 
 /** Whether an upgrade may have stopped before kube-proxy, which precedes the kubelets. */
 const mayHaveOldKubeProxy = (config: string, version: string) =>
@@ -26,7 +29,7 @@ export function planKubernetesUpgrade(
   allow: readonly string[],
 ): {
   readonly upgrade?: PlannedKubernetesUpgrade;
-  readonly warnings: readonly (string | Problem)[];
+  readonly warnings: readonly Finding[];
 } {
   const { nodes, kubernetesVersion: to } = declared;
   const members = runningNodes(declared, observed).filter(({ node }) => isControlPlane(node));
@@ -44,15 +47,19 @@ export function planKubernetesUpgrade(
   const isMidway = members.some(({ observedNode }) => mayHaveOldKubeProxy(observedNode.active, to));
   if (api.state === "down" && isMidway) return { warnings: [unreadKubeProxy] };
   if (kubeProxy?.state === "unknown")
-    return { warnings: [`kube-proxy's version is unknown (${kubeProxy.reason}), so it is kept`] };
+    return {
+      warnings: [warning(`kube-proxy's version is unknown (${kubeProxy.reason}), so it is kept`)],
+    };
   if (!kubeProxy || kubeProxy.version === to) return { warnings: [] };
   const { version } = kubeProxy;
   if (nodes.some((node) => node.paused && isControlPlane(node)))
-    return { warnings: [`kube-proxy stays at ${version} while a control plane node is paused`] };
+    return {
+      warnings: [warning(`kube-proxy stays at ${version} while a control plane node is paused`)],
+    };
   if (isOlder(to, version) && !mayDowngrade(version, to, allow)) {
     const message = `kube-proxy stays at ${version}, which is newer than ${to}`;
-    const steps = isPatchDowngrade(version, to) ? allowDowngrade([version], []) : undefined;
-    return { warnings: [{ message, steps }] };
+    const steps = isPatchDowngrade(version, to) ? allowDowngrade([version], []) : [];
+    return { warnings: [warning(message, ...steps)] };
   }
   return { upgrade: { ...upgradeFrom(version), onlyKubeProxy: true }, warnings: [] };
 }

@@ -5,10 +5,9 @@
 
 import { docLink } from "../../util/paths.ts";
 import { describeKubernetesUpgrade, describeOperation } from "../format/plan.ts";
+import { aboutNodes, type Finding, refusal } from "../model/finding.ts";
 import {
-  aboutCluster,
   exceeds,
-  type Finding,
   type Impact,
   impactOf,
   type KubernetesScope,
@@ -59,18 +58,20 @@ export function findExcess(
     .filter((action) =>
       confirmed.some(({ nodes }) => exceeds(impactOf(action), nodes[action.hostname] ?? "none")),
     )
-    .map((action) => ({
-      hostnames: [action.hostname],
-      message: `it needs more than the preview showed (${describeOperation(action)})`,
-    }));
+    .map((action) =>
+      aboutNodes(
+        [action.hostname],
+        refusal(`it needs more than the preview showed (${describeOperation(action)})`),
+      ),
+    );
 
   const rank = (scope: KubernetesScope) => kubernetesScopes.indexOf(scope);
   const needed = rank(kubernetesScopeOf(work));
   if (work.kubernetesUpgrade && confirmed.some(({ kubernetes }) => needed > rank(kubernetes))) {
     const upgrade = describeKubernetesUpgrade(work.kubernetesUpgrade);
-    excess.push(aboutCluster(`The preview did not show this upgrade (${upgrade})`));
+    excess.push(refusal(`The preview did not show this upgrade (${upgrade})`));
   }
-  return excess.length > 0 ? [...excess, aboutCluster(previewAgain)] : [];
+  return excess.length > 0 ? [...excess, refusal(previewAgain)] : [];
 }
 
 /** What to do when an update does not keep to its preview. */

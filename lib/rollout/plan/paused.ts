@@ -3,6 +3,7 @@
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { isOlder } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
+import { prevents, warning } from "../model/finding.ts";
 import type { Operation, PausedNode } from "../model/plan.ts";
 import { reportedVersionsOf } from "../observe/kubernetes.ts";
 import { nodeObjectOf, type Observed } from "../observe/observe.ts";
@@ -11,14 +12,14 @@ import type { NodePlan } from "./node.ts";
 
 /** Lists a paused node's pending operations, and what would prevent them once it is unpaused. */
 export function describePaused(
-  { node, tasks, refusals, blocked }: NodePlan & { readonly node: NodeSpec },
+  { node, tasks, findings }: NodePlan & { readonly node: NodeSpec },
   observed: Observed,
 ): PausedNode {
   const { hostname, talosVersion: to } = node;
   if (observed.nodes.get(hostname)?.state !== "unreachable") {
     // `missing` lists the operations that would run if the node were not paused.
     const missing = tasks.map(({ operation }) => operation);
-    return { hostname, missing, notes: [...refusals.map((message) => ({ message })), ...blocked] };
+    return { hostname, missing, notes: findings.filter(prevents) };
   }
 
   const from = runningTalosVersion(node, observed);
@@ -42,6 +43,6 @@ export function describePaused(
   return {
     hostname,
     missing,
-    notes: [...notes, "unreachable, so its config is unknown"].map((message) => ({ message })),
+    notes: [...notes, "unreachable, so its config is unknown"].map((message) => warning(message)),
   };
 }

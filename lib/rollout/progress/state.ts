@@ -7,7 +7,7 @@ import type {
   ProgressPhase,
   Wait,
 } from "../model/events.ts";
-import type { Finding } from "../model/plan.ts";
+import type { Finding } from "../model/finding.ts";
 import type { StepInput } from "../model/step.ts";
 
 /** What is happening to a node, or to the whole cluster. */

@@ -6,7 +6,7 @@
 
 import { currentSecretsAdvice } from "../../machine-config/immutable.ts";
 import { docLink } from "../../util/paths.ts";
-import type { NextStep } from "./next-step.ts";
+import { command, edit, type NextStep, repair } from "./next-step.ts";
 
 /** The section of the documentation for each topic. */
 export const runbook = {
@@ -54,9 +54,6 @@ const waitForStorage: NextStep = { action: "wait", limit: "phoebe:storageTimeout
 const fixEdit: NextStep = { action: "fix-edit" };
 const fixConfig: NextStep = { action: "fix-config" };
 const restore: NextStep = { action: "restore" };
-const repair = (instruction: string): NextStep => ({ action: "repair", instruction });
-const edit = (instruction: string): NextStep => ({ action: "edit", instruction });
-const command = (instruction: string): NextStep => ({ action: "command", instruction });
 
 /** Returns `steps`, or an empty list if the stop names no node. */
 const forNodes = (hostnames: readonly string[], ...steps: NextStep[]) =>

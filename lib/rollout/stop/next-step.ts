@@ -74,6 +74,15 @@ export type NextStep =
     }
   | AllowStep;
 
+/** The advice to repair something by hand. */
+export const repair = (instruction: string): NextStep => ({ action: "repair", instruction });
+
+/** The advice to edit the stack file or a patch. */
+export const edit = (instruction: string): NextStep => ({ action: "edit", instruction });
+
+/** The advice to run a command that phoebe does not check, or that erases a machine. */
+export const command = (instruction: string): NextStep => ({ action: "command", instruction });
+
 /** Why a node would be removed. `gone` and `waiting-to-join` need `--lost`, the rest `--reset`. */
 export type RemovalReason = "gone" | "waiting-to-join" | "beyond-repair" | "undeclared";
 

@@ -165,6 +165,8 @@ const risks: readonly (readonly [RegExp, string])[] = [
   [/^quorum\//, "takes the Kubernetes API down at each reboot"],
   [/^downgrade\//, "downgrades the nodes"],
   [/^drift\//, "overwrites what was changed by hand"],
+  [/^machine\//, "can leave a machine that has to be reset"],
+  [/^node\/[^/]+\/virtual-ip$/, "can take the cluster's endpoint down"],
   [/^node\/[^/]+\/disk\//, "can cost every other node that disk too"],
 ];
 

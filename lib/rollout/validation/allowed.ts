@@ -6,9 +6,10 @@
 
 import { didYouMean } from "../../util/config-error.ts";
 import type { Declared, NodeRef } from "../model/declared.ts";
-import { aboutCluster, type Finding } from "../model/plan.ts";
+import { type Finding, refusal, warning } from "../model/finding.ts";
 import { covers, type Skip, type SkipScope, skipFor, skipsIn, stateIdOf } from "../model/skips.ts";
 import { type ConfiguredNode, isObservedBroken, type Observed } from "../observe/observe.ts";
+import { edit } from "../stop/next-step.ts";
 
 /**
  * Describes a change to a running node, for matching against `skip/` entries. The change counts as
@@ -33,14 +34,16 @@ export const kubernetesSkipScopeOf = ({ hostname }: NodeRef, activeConfig: strin
 });
 
 /** Refuses the allow entries that name an undeclared node. */
-export function findUnknownNodes(allow: readonly string[], { nodes }: Declared): string[] {
+export function findUnknownNodes(allow: readonly string[], { nodes }: Declared): Finding[] {
   const hostnames = nodes.map(({ hostname }) => hostname);
   return allow.flatMap((name) => {
     const [kind = "", hostname = ""] = name.split("/");
     // `skip/` entries are not checked: they may be for `phoebe remove-node`, whose node is
     // undeclared.
     if (!["drift", "machine", "node"].includes(kind) || hostnames.includes(hostname)) return [];
-    return `${name} names no declared node${didYouMean(hostname, hostnames, ". Remove it")}`;
+    const suggestion = didYouMean(hostname, hostnames, "");
+    const steps = suggestion ? [] : [edit("Remove it.")];
+    return refusal(`${name} names no declared node${suggestion}`, ...steps);
   });
 }
 
@@ -58,7 +61,7 @@ export function describeAllowed(
   // The nodes that are downgraded have a warning of their own.
   const others = allowedForRun.filter((name) => !/^(skip|downgrade)\//.test(name));
   const rest = others.length > 0 ? [`PHOEBE_ALLOW allows ${others.join(", ")}`] : [];
-  return [...skips, ...rest].map(aboutCluster);
+  return [...skips, ...rest].map((message) => warning(message));
 }
 
 function describeEffect(skip: Skip, node: NodeRef, observed: Observed): string {

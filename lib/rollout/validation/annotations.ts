@@ -1,8 +1,8 @@
 /** Finds the nodes whose annotations someone has altered (model/node-annotations.ts). */
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { NodeRef } from "../model/declared.ts";
+import type { Finding } from "../model/finding.ts";
 import { alteredAnnotationsOf } from "../model/node-annotations.ts";
-import type { Finding } from "../model/plan.ts";
 import { allowForRun } from "../stop/allow-steps.ts";
 import type { NextStep } from "../stop/next-step.ts";
 
@@ -27,5 +27,5 @@ export function findAnnotationDrift(
     `its Node's annotations were edited or removed outside phoebe (${keys.join(", ")}), which can ` +
     "hide a failed or a manual change. Unless an administrator did that, the node may be compromised";
   const steps: NextStep[] = [{ action: "pause", hostnames }, ...allowForRun([name], allowedForRun)];
-  return [{ hostnames, message, steps }];
+  return [{ severity: "refusal", hostnames, message, steps }];
 }

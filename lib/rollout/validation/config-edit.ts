@@ -1,14 +1,8 @@
-/** The input and the result of the checks that compare a node's new config with the whole stack. */
+/** The input of the checks that compare a node's new config with the whole stack. */
 
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { internalAddressesOf } from "../observe/kubernetes.ts";
 import { mayHaveJoined, nodeObjectOf, type Observed } from "../observe/observe.ts";
-
-/** What a check has found. What is certain to break is refused, and the rest is a warning. */
-export interface Findings {
-  readonly refusals?: readonly string[];
-  readonly warnings?: readonly string[];
-}
 
 /** A declared node before and after the run. */
 export interface NodeConfigs {
@@ -59,9 +53,3 @@ function configsOf(node: NodeSpec, observed: Observed): NodeConfigs {
     addresses: [node.address, ...(kubeNode ? internalAddressesOf(kubeNode) : [])],
   };
 }
-
-/** Combines the findings of several checks. */
-export const mergeFindings = (all: readonly Findings[]): Required<Findings> => ({
-  refusals: all.flatMap(({ refusals = [] }) => refusals),
-  warnings: all.flatMap(({ warnings = [] }) => warnings),
-});

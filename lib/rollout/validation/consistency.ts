@@ -1,4 +1,5 @@
 /** Finds declared machine configs that contradict the stack's versions, or each other. */
+
 import { findClusterMismatches } from "../../machine-config/immutable.ts";
 import {
   controlPlaneVersionsIn,
@@ -8,18 +9,24 @@ import {
 } from "../../machine-config/kubernetes-versions.ts";
 import { minorOf } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
+import { type Finding, refusal } from "../model/finding.ts";
 import { mayHaveJoined, type Observed } from "../observe/observe.ts";
+import { edit } from "../stop/next-step.ts";
 import { maxKubeletSkew } from "./version-checks.ts";
 
+/** The advice for a patch that pins a Kubernetes image. */
+export const useVersionTag = edit("Use <kubernetesVersion> as the image's tag.");
+
 /** Refuses control plane images whose version is not `kubernetesVersion`. */
-export function findControlPlanePins({ nodes, kubernetesVersion }: Declared): string[] {
+export function findControlPlanePins({ nodes, kubernetesVersion }: Declared): Finding[] {
   const configs = nodes.filter(isControlPlane).map(({ machineConfig }) => machineConfig);
   return controlPlaneVersionsIn(configs)
     .filter((version) => version !== kubernetesVersion)
-    .map(
-      (version) =>
-        `a patch pins a control plane image to ${version}, but kubernetesVersion is ` +
-        `${kubernetesVersion}. Make them agree`,
+    .map((version) =>
+      refusal(
+        `a patch pins a control plane image to ${version}, but kubernetesVersion is ${kubernetesVersion}`,
+        edit("Make them agree."),
+      ),
     );
 }
 
@@ -32,7 +39,7 @@ export function findKubeletPin(
   { machineConfig }: NodeSpec,
   active: string | undefined,
   kubernetesVersion: string,
-): string[] {
+): Finding[] {
   const pinned = versionIn(machineConfig, "kubelet");
   if (!pinned || pinned === kubernetesVersion) return [];
 
@@ -42,18 +49,20 @@ export function findKubeletPin(
     : skew >= 0 && skew <= maxKubeletSkew;
   if (isAllowed) return [];
   return [
-    `a patch pins the kubelet to ${pinned}, but kubernetesVersion is ${kubernetesVersion}. ` +
-      "Use <kubernetesVersion> as the image's tag",
+    refusal(
+      `a patch pins the kubelet to ${pinned}, but kubernetesVersion is ${kubernetesVersion}`,
+      useVersionTag,
+    ),
   ];
 }
 
 /** Refuses new images whose tags have no version, because no version check could apply to them. */
-export function findUnversionedImages({ machineConfig }: NodeSpec, active: string): string[] {
+export function findUnversionedImages({ machineConfig }: NodeSpec, active: string): Finding[] {
   return [...staticPodComponents, "kubelet" as const].flatMap((component) => {
     const image = imageIn(machineConfig, component);
     if (!image || image === imageIn(active, component) || versionIn(machineConfig, component))
       return [];
-    return [`the new image of ${component} has no version. Use <kubernetesVersion> as its tag`];
+    return [refusal(`the new image of ${component} has no version`, useVersionTag)];
   });
 }
 
@@ -62,7 +71,11 @@ export function findUnversionedImages({ machineConfig }: NodeSpec, active: strin
  * key, differ from the members'. Once the node had joined, correcting those settings would be
  * refused too.
  */
-export function findJoinRefusals(node: NodeSpec, declared: Declared, observed: Observed): string[] {
+export function findJoinRefusals(
+  node: NodeSpec,
+  declared: Declared,
+  observed: Observed,
+): Finding[] {
   if (!isControlPlane(node)) return [];
   const controlPlane = declared.nodes.filter(isControlPlane);
   const members = controlPlane.filter(({ hostname }) =>
@@ -76,10 +89,12 @@ export function findJoinRefusals(node: NodeSpec, declared: Declared, observed: O
   };
   // The members of an imported cluster may disagree with each other. Matching one is enough.
   const comparisons = (members.length > 0 ? members : controlPlane.slice(0, 1)).map((other) =>
-    findClusterMismatches(configOf(other), node.machineConfig).map(
-      (path) =>
-        `its ${path} differs from that of ${other.hostname}, and must be the same on all control ` +
-        `plane nodes. Declare the value that ${other.hostname} has for all of them`,
+    findClusterMismatches(configOf(other), node.machineConfig).map((path) =>
+      refusal(
+        `its ${path} differs from that of ${other.hostname}, and must be the same on all ` +
+          "control plane nodes",
+        edit(`Declare the value that ${other.hostname} has for all of them.`),
+      ),
     ),
   );
   return comparisons.some(({ length }) => length === 0) ? [] : (comparisons[0] ?? []);

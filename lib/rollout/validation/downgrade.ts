@@ -1,7 +1,7 @@
 import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { isOlder, isPatchDowngrade, minorOf, sortVersions } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
-import type { Problem } from "../model/plan.ts";
+import { blocker, type Finding, warning } from "../model/finding.ts";
 import { type ConfiguredNode, mayHaveJoined } from "../observe/observe.ts";
 import { allowForRun } from "../stop/allow-steps.ts";
 import { runbook } from "../stop/catalog.ts";
@@ -56,11 +56,11 @@ export function findNewerVersions(
     revertible = [],
     outdatedKubernetes,
   }: Partial<PlanInputs> & Pick<PlanInputs, "allow">,
-): Problem[] {
+): Finding[] {
   const own = listRevertible(node, machine);
   return listNewerVersions(node, machine)
     .filter(({ running, declared }) => !mayDowngrade(running, declared, allow))
-    .map(({ product, running, declared }): Problem => {
+    .map(({ product, running, declared }) => {
       const fact = `it runs ${product} ${running}, which is newer than the declared ${declared}`;
       // The node is ahead of the control plane. Declaring its version would not help, because the
       // node holds back the control plane's upgrade in the meantime.
@@ -70,19 +70,16 @@ export function findNewerVersions(
         minorOf(running) > Math.max(minorOf(outdatedKubernetes), minorOf(declared));
       if (isAhead && node.role === "worker") {
         const message = `${fact}, and than the control plane, which has to catch up first`;
-        return { message, steps: [{ action: "pause", hostnames: [node.hostname] }] };
+        return blocker(message, { action: "pause", hostnames: [node.hostname] });
       }
       const key = product === "Talos" ? "talosVersion" : "kubernetesVersion";
       const keep: NextStep = { action: "set-version", key, version: running };
       if (isPatchDowngrade(running, declared))
-        return {
-          message: fact,
-          steps: [keep, ...allowDowngrade([...own, ...revertible], allowedForRun)],
-        };
-      return {
-        message: `${fact}. phoebe does not go back a minor version: see ${runbook.goBack}`,
-        steps: [keep],
-      };
+        return blocker(fact, keep, ...allowDowngrade([...own, ...revertible], allowedForRun));
+      return blocker(
+        `${fact}. phoebe does not go back a minor version: see ${runbook.goBack}`,
+        keep,
+      );
     });
 }
 
@@ -94,7 +91,8 @@ export const listRevertible = (node: NodeSpec, machine: ConfiguredNode) =>
 
 /** Says from which versions an unblocked node is downgraded. */
 export const describeDowngrades = (node: NodeSpec, machine: ConfiguredNode) =>
-  listNewerVersions(node, machine).map(
-    ({ product, running, declared }) =>
+  listNewerVersions(node, machine).map(({ product, running, declared }) =>
+    warning(
       `downgrade/${running} allows the downgrade of ${product} from ${running} to ${declared}`,
+    ),
   );

@@ -13,7 +13,9 @@ import { isWithin } from "../../machine-config/lookup.ts";
 import { changesBetween, documentsIn, type SettingChange } from "../../machine-config/parse.ts";
 import { docLink } from "../../util/paths.ts";
 import { isControlPlane } from "../model/declared.ts";
-import type { ConfigEdit, Findings } from "./config-edit.ts";
+import { type Finding, refusal, warning } from "../model/finding.ts";
+import { edit, repair } from "../stop/next-step.ts";
+import type { ConfigEdit } from "./config-edit.ts";
 
 const guide = docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key");
 
@@ -23,27 +25,25 @@ const unreadable = (writer: string, reader: string) =>
   missing(writer, reader).filter(({ isPrimary }) => isPrimary);
 
 /** Compares a control plane node's new keys with its old ones, and with the other nodes'. */
-export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): Findings {
-  if (!isControlPlane(node)) return {};
+export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): Finding[] {
+  if (!isControlPlane(node)) return [];
   const declared = node.machineConfig;
   const others = peers.filter((peer) => isControlPlane(peer.node));
   const before = isMember ? active : undefined;
   // Skip an edit that leaves the keys alone, even if the nodes already disagree, as after an
   // import.
   const changesKeys = ({ path }: SettingChange) => isWithin(path, "secretEncryption");
-  if (before && !changesBetween(before, declared).some(changesKeys)) return {};
+  if (before && !changesBetween(before, declared).some(changesKeys)) return [];
 
   const describe = ({ resource, key }: MissingKey, writer: string, reader: string) =>
     `${reader} cannot read the ${describeResource(resource)} that ${writer} writes, because it ` +
     `lacks ${describeKey(key)}`;
-  const refusals = others.flatMap(({ node: { hostname }, config }) => [
+  const [conflict] = others.flatMap(({ node: { hostname }, config }) => [
     ...unreadable(declared, config).map((key) => describe(key, "this node", hostname)),
     ...unreadable(config, declared).map((key) => describe(key, hostname, "this node")),
   ]);
-  if (refusals.length > 0)
-    return {
-      refusals: [`${refusals[0]}. All control plane nodes need the same keys. See ${guide}`],
-    };
+  if (conflict)
+    return [refusal(conflict, edit(`All control plane nodes need the same keys. See ${guide}.`))];
 
   const usedTooEarly = others.flatMap((peer) =>
     peer.isMember && peer.active ? unreadable(declared, peer.active) : [],
@@ -54,20 +54,22 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
     ({ isPrimary, resource, key }) =>
       !isPrimary && !(resource === "secrets" && key.provider === "identity"),
   );
-  return {
-    warnings: [
-      ...usedTooEarly
-        .slice(0, 1)
-        .map(
-          ({ resource, key }) =>
-            `it writes ${describeResource(resource)} with ${describeKey(key)} before all API ` +
-            `servers can read them. Add it after the current key first. See ${guide}`,
+  return [
+    ...usedTooEarly
+      .slice(0, 1)
+      .map(({ resource, key }) =>
+        warning(
+          `it writes ${describeResource(resource)} with ${describeKey(key)} before all API ` +
+            "servers can read them",
+          edit(`Add it after the current key first. See ${guide}.`),
         ),
-      ...dropped.map(
-        ({ resource, key }) =>
-          `${describeKey(key)} is removed. ${describeResource(resource)} that were last written ` +
-          `with it become unreadable, also in snapshots. See ${guide}`,
       ),
-    ],
-  };
+    ...dropped.map(({ resource, key }) =>
+      warning(
+        `${describeKey(key)} is removed. ${describeResource(resource)} that were last written ` +
+          "with it become unreadable, also in snapshots",
+        repair(`Rewrite them first. See ${guide}.`),
+      ),
+    ),
+  ];
 }

@@ -11,7 +11,9 @@ import { isIPv6 } from "node:net";
 import { accessTo, type Port } from "../../machine-config/firewall.ts";
 import { staticAddressesIn, usesKubeSpan } from "../../machine-config/network.ts";
 import { isControlPlane } from "../model/declared.ts";
-import type { ConfigEdit, Findings, NodeConfigs } from "./config-edit.ts";
+import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
+import { edit } from "../stop/next-step.ts";
+import type { ConfigEdit, NodeConfigs } from "./config-edit.ts";
 
 type Nodes = "controlplane" | "worker" | "all";
 
@@ -76,17 +78,16 @@ const kubeSpanNeeds: readonly Need[] = [
  * Reports the connections that a node's new firewall blocks. For a joining node, also reports the
  * connections from that node that the other nodes' firewalls block.
  */
-export function checkFirewall(edit: ConfigEdit): Findings {
-  const own = checkOwnAccess(edit);
-  const all = [edit, ...edit.peers];
+export function checkFirewall(own: ConfigEdit): Finding[] {
+  const all = [own, ...own.peers];
   // A peer whose config changes reports its own firewall.
-  const unchanged = edit.isMember
+  const unchanged = own.isMember
     ? []
-    : edit.peers.filter(({ isMember, active, config }) => isMember && active === config);
+    : own.peers.filter(({ isMember, active, config }) => isMember && active === config);
   const blocked = [
-    ...findBlocked(edit, edit.peers, all).map((found) => ({ ...found, owner: "its firewall" })),
+    ...findBlocked(own, own.peers, all).map((found) => ({ ...found, owner: "its firewall" })),
     ...unchanged.flatMap((peer) =>
-      findBlocked(peer, [edit], all).map((found) => ({
+      findBlocked(peer, [own], all).map((found) => ({
         ...found,
         owner: `the firewall of ${peer.node.hostname}`,
       })),
@@ -95,19 +96,19 @@ export function checkFirewall(edit: ConfigEdit): Findings {
 
   const describe = ({ need, owner, sources, isClosed, blocksAll }: (typeof blocked)[number]) => {
     const ports = `${formatPorts(need.ports)} (${need.purpose})`;
-    if (isClosed) return `${owner} closes ${ports} to the other nodes. ${advice}`;
+    if (isClosed) return `${owner} closes ${ports} to the other nodes`;
     // Name no node here, so that the identical warnings of several nodes are merged.
-    if (blocksAll) return `${owner} admits no other node's address to ${ports}. ${advice}`;
+    if (blocksAll) return `${owner} admits no other node's address to ${ports}`;
     const names = sources.map(({ node }) => `${node.hostname} (${node.address})`).join(", ");
-    return `${owner} does not admit ${names} to ${ports}. ${advice}`;
+    return `${owner} does not admit ${names} to ${ports}`;
   };
-  return {
-    refusals: [...(own.refusals ?? []), ...blocked.filter(({ isFatal }) => isFatal).map(describe)],
-    warnings: [...(own.warnings ?? []), ...blocked.filter(({ isFatal }) => !isFatal).map(describe)],
-  };
+  return [
+    ...checkOwnAccess(own),
+    ...blocked.map((found) => refusalIf(found.isFatal, describe(found), addRule)),
+  ];
 }
 
-const advice = "Allow that in a NetworkRuleConfig";
+const addRule = edit("Allow that in a NetworkRuleConfig.");
 
 const formatPorts = (ports: readonly Port[]) =>
   `${ports[0]?.protocol.toUpperCase()} port ${ports.map(({ number }) => number).join(" or ")}`;
@@ -116,24 +117,28 @@ const formatPorts = (ports: readonly Port[]) =>
  * Checks that a node's firewall admits phoebe itself. phoebe connects to each node directly, from
  * an address that is unknown, because of NAT or a proxy.
  */
-function checkOwnAccess({ node, active, config }: ConfigEdit): Findings {
+function checkOwnAccess({ node, active, config }: ConfigEdit): Finding[] {
   const isClosed = (text: string | undefined, port: Port) =>
     text !== undefined && accessTo(text, port).from === "nowhere";
   const refusals = (isControlPlane(node) ? [talosApi, kubernetesApi] : [talosApi])
     .filter((port) => isClosed(config, port) && !isClosed(active, port))
-    .map(
-      (port) => `its firewall closes ${formatPorts([port])}, at which phoebe connects. ${advice}`,
+    .map((port) =>
+      refusal(`its firewall closes ${formatPorts([port])}, at which phoebe connects`, addRule),
     );
 
   // Warn only for a first config. Try mode reverts any later config that locks phoebe out.
   const access = accessTo(config, talosApi);
   const everywhere = isIPv6(node.address) ? "::/0" : "0.0.0.0/0";
-  if (active || access.from !== "subnets" || access.subnets.includes(everywhere))
-    return { refusals };
-  const warning =
-    `its firewall admits only ${access.subnets.join(", ")} to the Talos API. Check that this ` +
-    "computer connects from there, because a first config cannot be reverted";
-  return { refusals, warnings: [warning] };
+  if (active || access.from !== "subnets" || access.subnets.includes(everywhere)) return refusals;
+  return [
+    ...refusals,
+    warning(
+      `its firewall admits only ${access.subnets.join(", ")} to the Talos API`,
+      edit(
+        "Check that this computer connects from there, because a first config cannot be reverted.",
+      ),
+    ),
+  ];
 }
 
 const isAmong = (nodes: Nodes, { node }: NodeConfigs) => nodes === "all" || nodes === node.role;

@@ -1,31 +1,38 @@
 /** Checks that the machine at a node's address is that node, and may be installed. */
+
 import { currentSecretsAdvice, roleChangeRefusal } from "../../machine-config/immutable.ts";
 import { nodeNameIn } from "../../machine-config/node-name.ts";
 import { roleIn } from "../../machine-config/parse.ts";
 import type { Declared, NodeRef, NodeSpec } from "../model/declared.ts";
+import { blocker, type Finding, refusal } from "../model/finding.ts";
 import { findNode, findUndeclaredNodes, nodeNameOf } from "../model/node-names.ts";
-import type { Problem } from "../model/plan.ts";
 import { internalAddressesOf } from "../observe/kubernetes.ts";
 import type { ConfiguredNode, Observed } from "../observe/observe.ts";
-import type { NextStep } from "../stop/next-step.ts";
+import { command, edit, type NextStep } from "../stop/next-step.ts";
 import type { Stop } from "../stop/stop.ts";
-import { describeStaleDhcpLease } from "./addresses.ts";
+import { warnOfStaleDhcpLease } from "./addresses.ts";
 
 /** Describes a machine whose certificate is from another CA. */
 export const otherClusterFact =
   "its certificate is from another CA, so the machine belongs to another cluster, or the CA was rotated";
 
-const checkSecrets = `Check the address and phoebe:secrets. After a rotation, ${currentSecretsAdvice}.`;
+const checkSecrets = edit(
+  `Check the address and phoebe:secrets. After a rotation, ${currentSecretsAdvice}.`,
+);
 
 /** The plan's refusal for a machine whose certificate is from another CA. */
-export const otherClusterMessage = `${otherClusterFact}. ${checkSecrets} To reuse another cluster's machine, reset it there`;
+export const otherClusterRefusal = refusal(
+  otherClusterFact,
+  checkSecrets,
+  command("To reuse another cluster's machine, reset it there."),
+);
 
 /** The error of a command that finds a machine whose certificate is from another CA. */
 export const otherClusterStop = (node: NodeRef): Stop => ({
   code: "wrong-machine",
   nodes: [node],
   facts: [otherClusterFact],
-  steps: [{ action: "edit", instruction: checkSecrets }],
+  steps: [checkSecrets],
 });
 
 /** Says that another node of this cluster was found at an address. */
@@ -36,25 +43,32 @@ export const otherNodeFact = (address: string, hostname: string) =>
  * The plan's refusal for an address at which another node was found. The user may have renamed the
  * node in its entry.
  */
-export const describeWrongMachine = (address: string, hostname: string) =>
-  `${otherNodeFact(address, hostname)}, and a node keeps its name. Correct the ` +
-  `hostname or the address, or wipe it first: phoebe remove-node ${hostname} --reset`;
+export const refuseWrongMachine = (address: string, hostname: string) =>
+  refusal(
+    `${otherNodeFact(address, hostname)}, and a node keeps its name`,
+    edit("Correct the hostname or the address."),
+    command(`Or wipe it first: phoebe remove-node ${hostname} --reset.`),
+  );
 
 /** Refuses a config for another role than the one with which the node runs. */
-export function findRoleChange(node: NodeSpec, { active }: ConfiguredNode): string[] {
+export function findRoleChange(node: NodeSpec, { active }: ConfiguredNode): Finding[] {
   const role = roleIn(active);
-  return role === node.role ? [] : [`it runs with the role ${role}, and ${roleChangeRefusal}`];
+  return role === node.role
+    ? []
+    : [refusal(`it runs with the role ${role}, and ${roleChangeRefusal}`)];
 }
 
 /**
  * Refuses a config that gives a member's Node another name. Its pods would stay on the old Node.
  */
-export function findNodeRename(node: NodeRef, { active }: ConfiguredNode): string[] {
+export function findNodeRename(node: NodeRef, { active }: ConfiguredNode): Finding[] {
   const running = nodeNameIn(active, node.hostname) ?? node.hostname;
   if (running === nodeNameOf(node)) return [];
   return [
-    `its Node is named ${running}, and the declared config names it ${nodeNameOf(node)}. Keep the ` +
-      "kubelet's hostname-override as it runs, or remove the node and add it again",
+    refusal(
+      `its Node is named ${running}, and the declared config names it ${nodeNameOf(node)}`,
+      edit("Keep the kubelet's hostname-override as it runs, or remove the node and add it again."),
+    ),
   ];
 }
 
@@ -66,16 +80,17 @@ export function findUnmatchedNode(
   node: NodeRef,
   { nodes }: Declared,
   { api, nodes: machines }: Observed,
-): string[] {
+): Finding[] {
   const isRead = api.state === "ready" && machines.get(node.hostname)?.state !== "unreachable";
   if (!isRead || findNode(api.nodes, node)) return [];
   return findUndeclaredNodes(api.nodes, nodes)
     .filter((other) => internalAddressesOf(other).includes(node.address))
-    .map(
-      ({ metadata: { name } }) =>
-        `it has no Node named ${nodeNameOf(node)}, and the undeclared Node ${name} reports its ` +
-        `address. If that Node is left over, run phoebe remove-node ${name} --lost. Otherwise ` +
-        "correct the node's hostname or address",
+    .map(({ metadata: { name } }) =>
+      refusal(
+        `it has no Node named ${nodeNameOf(node)}, and the undeclared Node ${name} reports its address`,
+        edit("If that Node is this machine, correct the node's hostname or address."),
+        command(`If that Node is left over, run phoebe remove-node ${name} --lost.`),
+      ),
     );
 }
 
@@ -90,15 +105,14 @@ export function findUnapprovedReinstall(
   node: NodeSpec,
   address: string,
   installedGeneration: number,
-): Problem[] {
+): Finding[] {
   if (node.generation > installedGeneration) return [];
-  const state =
-    installedGeneration > 0 && address !== node.address
-      ? `but ${describeStaleDhcpLease(node)}`
-      : "and is now in maintenance mode";
   const steps: NextStep[] = [
     { action: "check-boot-order", hostnames: [node.hostname] },
     { action: "reinstall", address, generation: installedGeneration + 1 },
   ];
-  return [{ message: `it was installed before, ${state}`, steps }];
+  if (installedGeneration === 0 || address === node.address)
+    return [blocker("it was installed before, and is now in maintenance mode", ...steps)];
+  const doubt = warnOfStaleDhcpLease(node);
+  return [blocker(`it was installed before, but ${doubt.message}`, ...doubt.steps, ...steps)];
 }

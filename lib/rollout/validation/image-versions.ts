@@ -10,7 +10,10 @@ import {
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import { isControlPlane } from "../model/declared.ts";
-import { type ConfigEdit, type Findings, mergeFindings } from "./config-edit.ts";
+import { type Finding, refusal, warning } from "../model/finding.ts";
+import { edit } from "../stop/next-step.ts";
+import type { ConfigEdit } from "./config-edit.ts";
+import { useVersionTag } from "./consistency.ts";
 
 const digestOf = (image: string | undefined) => image?.split("@")[1];
 
@@ -20,19 +23,19 @@ const digestOf = (image: string | undefined) => image?.split("@")[1];
  * @param upgradesKubernetes - Whether the control plane runs another version than `version`.
  */
 export function checkImageVersions(
-  edit: ConfigEdit,
+  own: ConfigEdit,
   version: string,
   upgradesKubernetes: boolean,
-): Findings {
+): Finding[] {
   const components: Component[] = ["kubelet"];
-  if (isControlPlane(edit.node)) {
+  if (isControlPlane(own.node)) {
     components.push(...staticPodComponents);
-    if (deploysKubeProxy(documentsIn(edit.config))) components.push("kube-proxy");
+    if (deploysKubeProxy(documentsIn(own.config))) components.push("kube-proxy");
   }
-  return mergeFindings([
-    ...components.map((name) => checkComponent(edit, name, version, upgradesKubernetes)),
-    checkInstaller(edit),
-  ]);
+  return [
+    ...components.flatMap((name) => checkComponent(own, name, version, upgradesKubernetes)),
+    ...checkInstaller(own),
+  ];
 }
 
 function checkComponent(
@@ -40,11 +43,11 @@ function checkComponent(
   component: Component,
   version: string,
   upgradesKubernetes: boolean,
-): Findings {
+): Finding[] {
   const image = imageIn(config, component);
   const [tag, digest] = [versionOfImage(image), digestOf(image)];
   const running = isMember && active ? imageIn(active, component) : undefined;
-  if (!image || (image === running && !upgradesKubernetes)) return {};
+  if (!image || (image === running && !upgradesKubernetes)) return [];
 
   const known = [running, ...peers.map((peer) => peer.active && imageIn(peer.active, component))];
   const actual = known
@@ -54,41 +57,35 @@ function checkComponent(
   // Refuse only an image that changes. After an interrupted run, a peer may have the stale digest
   // under the new tag, which would make this node's correct image look wrong.
   if (actual && image !== running) {
-    const refusal =
+    const message =
       `the image of ${component} is tagged ${tag}, but keeps the digest of ${actual}, which ` +
-      "would run instead. Update the digest, or remove it";
-    return { refusals: [refusal] };
+      "would run instead";
+    return [refusal(message, edit("Update the digest, or remove it."))];
   }
 
   if (tag === version) {
-    if (!digest || image === running) return {};
-    return {
-      warnings: [`the digest of ${component}'s image decides its version. Check that it is ${tag}`],
-    };
+    if (!digest || image === running) return [];
+    const message = `the digest of ${component}'s image decides its version`;
+    return [warning(message, edit(`Check that it is ${tag}.`))];
   }
   // consistency.ts refuses other versions of the static pods, and new images without a version.
   const pinned = `a patch pins ${component} to ${tag ?? "an image without a version"}`;
-  const fix = "Use <kubernetesVersion> as the image's tag";
   const isStaticPod = staticPodComponents.some((name) => name === component);
   return isStaticPod && !tag && image === running
-    ? { refusals: [`${pinned}, which would undo its upgrade to ${version}. ${fix}`] }
-    : { warnings: [`${pinned}, while kubernetesVersion is ${version}. ${fix}`] };
+    ? [refusal(`${pinned}, which would undo its upgrade to ${version}`, useVersionTag)]
+    : [warning(`${pinned}, while kubernetesVersion is ${version}`, useVersionTag)];
 }
 
 /**
  * Checks a new node's installer image. An installation uses the image in the config, whereas an
  * upgrade is given its image directly.
  */
-function checkInstaller({ node, config, active }: ConfigEdit): Findings {
+function checkInstaller({ node, config, active }: ConfigEdit): Finding[] {
   const image = readSetting(documentsIn(config), "installerImage");
-  if (active || typeof image !== "string" || image === node.installerImage) return {};
+  if (active || typeof image !== "string" || image === node.installerImage) return [];
   const tag = versionOfImage(image);
-  const fix = "Remove the installer image from the patch";
+  const fix = edit("Remove the installer image from the patch.");
   return tag && tag !== node.talosVersion
-    ? {
-        refusals: [
-          `a patch installs Talos ${tag}, but talosVersion is ${node.talosVersion}. ${fix}`,
-        ],
-      }
-    : { warnings: [`a patch installs ${image}, which may not be the declared Talos. ${fix}`] };
+    ? [refusal(`a patch installs Talos ${tag}, but talosVersion is ${node.talosVersion}`, fix)]
+    : [warning(`a patch installs ${image}, which may not be the declared Talos`, fix)];
 }

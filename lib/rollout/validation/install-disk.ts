@@ -4,7 +4,9 @@ import type { Disk } from "../../clients/talos/api.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll } from "../../machine-config/read.ts";
 import type { NodeSpec } from "../model/declared.ts";
+import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
+import { command, edit } from "../stop/next-step.ts";
 
 /** The command that empties a disk, such as `sda`, of a machine in maintenance mode. */
 export const wipeCommand = (address: string, disk: string) =>
@@ -20,32 +22,28 @@ export function checkInstallDisk(
   node: NodeSpec,
   address: string,
   disks: InstallDisks | undefined,
-): { refusal?: string; warning?: string } {
-  if (!disks) return {};
+): Finding[] {
+  if (!disks) return [];
   if (disks.talosOn) return checkExisting(node, address, disks.talosOn, disks);
 
   const { installDisk } = node;
   const { all, selected, declared } = disks;
   if (!selected)
-    return { warning: `phoebe cannot tell which disk its config selects. It has ${list(all)}` };
+    return [warning(`phoebe cannot tell which disk its config selects. It has ${list(all)}`)];
   const [first, ...others] = selected;
   if (!first) {
     const message = `its config selects no disk (installDisk is ${installDisk}). It has ${list(all)}`;
-    return mayAddDisks(node) ? { warning: message } : { refusal: message };
+    return [refusalIf(!mayAddDisks(node), message)];
   }
 
   if (declared && !declared.includes(first)) {
-    const refusal =
-      `a patch overrides installDisk (${installDisk}), and would erase ${first}. Remove the disk ` +
-      "from the patch, or make them agree";
-    return { refusal };
+    const message = `a patch overrides installDisk (${installDisk}), and would erase ${first}`;
+    return [refusal(message, edit("Remove the disk from the patch, or make them agree."))];
   }
   if (!all.filter(isWritable).some(({ dev_path }) => dev_path === first))
-    return { refusal: `installDisk selects ${first}, which is read-only. It has ${list(all)}` };
-  if (others.length === 0) return {};
-  return {
-    warning: `installDisk matches ${selected.join(", ")}. Talos erases the first, ${first}`,
-  };
+    return [refusal(`installDisk selects ${first}, which is read-only. It has ${list(all)}`)];
+  if (others.length === 0) return [];
+  return [warning(`installDisk matches ${selected.join(", ")}. Talos erases the first, ${first}`)];
 }
 
 function checkExisting(
@@ -53,15 +51,21 @@ function checkExisting(
   address: string,
   talosOn: string,
   { declared }: InstallDisks,
-) {
-  if (declared?.includes(talosOn)) return {};
+): Finding[] {
+  if (declared?.includes(talosOn)) return [];
   const fact = `Talos is already on ${talosOn}, and would stay there`;
-  if (!declared) return { warning: `${fact}. Check that installDisk means that disk` };
-  const refusal =
-    `${fact}, although installDisk is ${installDisk}. To keep it, set installDisk: ${talosOn}. ` +
-    `Otherwise remove that disk, or erase it (${wipeCommand(address, talosOn.slice("/dev/".length))}), ` +
-    "and boot the machine from an ISO image, the network or the declared disk";
-  return { refusal };
+  if (!declared) return [warning(fact, edit("Check that installDisk means that disk."))];
+  const wipe = wipeCommand(address, talosOn.slice("/dev/".length));
+  return [
+    refusal(
+      `${fact}, although installDisk is ${installDisk}`,
+      edit(`To keep it, set installDisk: ${talosOn}.`),
+      command(
+        `Otherwise remove that disk, or erase it (${wipe}), and boot the machine from an ISO ` +
+          "image, the network or the declared disk.",
+      ),
+    ),
+  ];
 }
 
 /** A RAID array or a disk's driver may appear only once the machine has its config. */

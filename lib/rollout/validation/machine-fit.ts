@@ -4,7 +4,6 @@
  * working. A running node's links are compared with its edit in the same way.
  */
 
-import { allowSetting } from "../../config/allow.ts";
 import {
   clusterSubnetsIn,
   describeOverlap,
@@ -38,10 +37,12 @@ import { subnetsOverlap } from "../../util/address.ts";
 import { findIncompatibility, minorOf } from "../../util/versions.ts";
 import { valueAt } from "../../util/yaml.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
+import { type Finding, prevents, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
 import { type ObservedFacts, systemDiskOf } from "../observe/machine-facts.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
-import { type Findings, mergeFindings } from "./config-edit.ts";
+import { allowForRun } from "../stop/allow-steps.ts";
+import { edit, repair } from "../stop/next-step.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { mayAddDisks } from "./install-disk.ts";
 import { findUnmatchedFilters } from "./removals.ts";
@@ -53,17 +54,17 @@ export function checkMachineFit(
   node: NodeSpec,
   { facts, disks }: { readonly facts?: ObservedFacts; readonly disks?: InstallDisks },
   inputs: Pick<PlanInputs, "allow" | "allowedForRun" | "isoUrls">,
-): Required<Findings> {
-  if (!facts) return mergeFindings([]);
-  const network = mergeFindings([checkLinks(node, facts), checkAddresses(node, facts)]);
-  const findings = mergeFindings([
-    mayGainLinks(node, facts) ? asWarnings(network) : network,
-    disks ? checkVolumes(node, facts, disks) : {},
+): Finding[] {
+  if (!facts) return [];
+  const network = [...checkLinks(node, facts), ...checkAddresses(node, facts)];
+  const findings = [
+    ...(mayGainLinks(node, facts) ? asWarnings(network) : network),
+    ...(disks ? checkVolumes(node, facts, disks) : []),
     // actions/install.ts deals with an older Talos on the disk.
-    disks?.talosOn ? {} : checkBootedVersion(node, facts, inputs.isoUrls?.[node.hostname]),
-    checkBoot(node, facts, disks),
-    checkMemory(node, facts),
-  ]);
+    ...(disks?.talosOn ? [] : checkBootedVersion(node, facts, inputs.isoUrls?.[node.hostname])),
+    ...checkBoot(node, facts, disks),
+    ...checkMemory(node, facts),
+  ];
   return unlessAllowed(`machine/${node.hostname}`, findings, inputs);
 }
 
@@ -73,21 +74,18 @@ export function checkMachineFit(
  */
 function unlessAllowed(
   name: string,
-  { refusals, warnings }: Required<Findings>,
+  findings: readonly Finding[],
   { allow, allowedForRun }: Pick<PlanInputs, "allow" | "allowedForRun">,
-): Required<Findings> {
-  if (allow.includes(name)) return asWarnings({ refusals, warnings });
-  const consent = `If you know that it will work, set ${allowSetting([name], allowedForRun)}`;
-  return { refusals: refusals.map((message) => `${message}. ${consent}`), warnings };
+): Finding[] {
+  if (allow.includes(name)) return asWarnings(findings);
+  const consent = allowForRun([name], allowedForRun);
+  return findings.map((finding) =>
+    prevents(finding) ? { ...finding, steps: [...finding.steps, ...consent] } : finding,
+  );
 }
 
-const asWarnings = ({ refusals, warnings }: Required<Findings>) => ({
-  refusals: [],
-  warnings: [...refusals, ...warnings],
-});
-
-const finding = (isCertain: boolean, message: string): Findings =>
-  isCertain ? { refusals: [message] } : { warnings: [message] };
+const asWarnings = (findings: readonly Finding[]) =>
+  findings.map(({ message, steps }) => warning(message, ...steps));
 
 /** Whether the installed system may have links, or names for them, that the booted one lacks. */
 function mayGainLinks({ machineConfig, imageTraits }: NodeSpec, facts: ObservedFacts): boolean {
@@ -110,7 +108,7 @@ export function checkEditedLinks(
   node: NodeSpec,
   machine: ConfiguredNode,
   inputs: Pick<PlanInputs, "allow" | "allowedForRun">,
-): Required<Findings> {
+): Finding[] {
   const { links = [], before = [], after = [] } = machine.details?.editedLinks ?? {};
   const lost = virtualIpsIn(node.machineConfig).filter(
     (ip) => hasNoLink(after, ip) && !hasNoLink(before, ip),
@@ -120,10 +118,7 @@ export function checkEditedLinks(
   const reported = after.filter(
     (use) => isFatal(use) || use.missing.some((name) => !known.includes(name)),
   );
-  const byMessage = Map.groupBy(reported, (use) => describeMissingLink(use, links));
-  const findings = mergeFindings(
-    [...byMessage].map(([message, uses]) => finding(uses.some(isFatal), message)),
-  );
+  const findings = reportMissingLinks(reported, links, isFatal);
   return mayEditAddLinks(node, machine)
     ? asWarnings(findings)
     : unlessAllowed(`node/${node.hostname}/virtual-ip`, findings, inputs);
@@ -152,6 +147,17 @@ function hasNoLink(uses: readonly LinkUse[], address: string): boolean {
   return holders.length > 0 && holders.every(isDead);
 }
 
+/** Reports each missing link once, as a refusal if any of its uses is fatal. */
+function reportMissingLinks(
+  uses: readonly LinkUse[],
+  links: ObservedFacts["links"],
+  isFatal: (use: LinkUse) => boolean,
+): Finding[] {
+  return [...Map.groupBy(uses, (use) => describeMissingLink(use, links))].map(([message, group]) =>
+    refusalIf(group.some(isFatal), message, edit("Correct the patch.")),
+  );
+}
+
 function describeMissingLink({ name, missing }: LinkUse, links: ObservedFacts["links"]): string {
   const present = links
     .filter(isPhysical)
@@ -159,7 +165,7 @@ function describeMissingLink({ name, missing }: LinkUse, links: ObservedFacts["l
   const owner = missing.includes(name) ? "" : `, for ${name}`;
   return (
     `its config names the link ${missing.join(" and ")}${owner}, which matches no single link of ` +
-    `the machine. It has ${present.join(", ") || "no physical link"}. Correct the patch`
+    `the machine. It has ${present.join(", ") || "no physical link"}`
   );
 }
 
@@ -168,7 +174,7 @@ function describeMissingLink({ name, missing }: LinkUse, links: ObservedFacts["l
  * models often names spare links, so a missing link is only refused if the node would lack its
  * address or a virtual IP.
  */
-function checkLinks({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Findings {
+function checkLinks({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Finding[] {
   const { linkUses, links } = facts;
   const needed = [address, ...virtualIpsIn(machineConfig)];
   const hasNeeded = ({ addresses }: LinkUse) =>
@@ -180,30 +186,28 @@ function checkLinks({ address, machineConfig }: NodeSpec, facts: ObservedFacts):
     isDead(use) && (hasNeeded(use) || (use.usesDhcp && !hasAddress));
 
   const incomplete = linkUses.filter(({ missing }) => missing.length > 0);
-  const byMessage = Map.groupBy(incomplete, (use) => describeMissingLink(use, links));
   const unplugged = linkUses.filter(
     (use) =>
       use.addresses.some((each) => needed.includes(each)) &&
       !isDead(use) &&
       use.carriers?.every(({ linkState }) => !linkState),
   );
-  const warnings = unplugged.map(
-    ({ name }) => `the link ${name} has no carrier. Check its cable, or name another link`,
-  );
-  return mergeFindings([
-    ...[...byMessage].map(([message, uses]) => finding(uses.some(isFatal), message)),
-    { warnings: [...new Set(warnings)] },
+  return [
+    ...reportMissingLinks(incomplete, links, isFatal),
+    ...[...new Set(unplugged.map(({ name }) => name))].map((name) =>
+      warning(`the link ${name} has no carrier`, repair("Check its cable, or name another link.")),
+    ),
     ...findBondsOfOwnVlan(machineConfig).map((name) =>
-      finding(
-        false,
-        `the selectors of ${name} also match its own VLAN. Add physical: true to them`,
+      warning(
+        `the selectors of ${name} also match its own VLAN`,
+        edit("Add physical: true to them."),
       ),
     ),
-  ]);
+  ];
 }
 
 /** Checks that etcd and the kubelet will find an address to use. */
-function checkAddresses({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Findings {
+function checkAddresses({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Finding[] {
   const reported = facts.addresses.map(addressOfCidr);
   const all = [...new Set([address, ...staticAddressesIn(machineConfig), ...reported])];
   const usable = all.filter((each) => !findClusterSubnet(machineConfig, each));
@@ -211,9 +215,10 @@ function checkAddresses({ address, machineConfig }: NodeSpec, facts: ObservedFac
   const isComplete = !usesKubeSpan(machineConfig) && !facts.linkUses.some(mayGetNewLease(facts));
 
   const subnet = findClusterSubnet(machineConfig, address);
-  if (subnet) return finding(isComplete && usable.length === 0, describeOverlap(address, subnet));
+  if (subnet)
+    return [refusalIf(isComplete && usable.length === 0, describeOverlap(address, subnet))];
   const unmatched = findUnmatchedFilters(machineConfig, usable).map(({ path }) =>
-    finding(
+    refusalIf(
       isComplete,
       `${path} matches none of its addresses (${usable.join(", ")}), so the node does not start`,
     ),
@@ -221,9 +226,9 @@ function checkAddresses({ address, machineConfig }: NodeSpec, facts: ObservedFac
   const warnings = clusterSubnetsIn(machineConfig).flatMap(({ kind, cidr }) =>
     facts.addresses
       .filter((network) => subnetsOverlap(network, cidr))
-      .map((network) => `its network ${network} overlaps the ${kind} subnet ${cidr}`),
+      .map((network) => warning(`its network ${network} overlaps the ${kind} subnet ${cidr}`)),
   );
-  return mergeFindings([...unmatched, { warnings }]);
+  return [...unmatched, ...warnings];
 }
 
 const mayGetNewLease =
@@ -237,7 +242,7 @@ const minEphemeralBytes = 2 * gibibyte;
 /** @see https://docs.siderolabs.com/talos/v1.14/getting-started/system-requirements */
 const minDiskBytes = 10e9;
 
-function checkVolumes(node: NodeSpec, facts: ObservedFacts, disks: InstallDisks): Findings {
+function checkVolumes(node: NodeSpec, facts: ObservedFacts, disks: InstallDisks): Finding[] {
   const systemDisk = systemDiskOf(disks);
   const { ephemeral, others } = volumeLayoutIn(node.machineConfig);
   // Talos finds a volume by its label. An installation erases only the system disk's volumes.
@@ -251,19 +256,21 @@ function checkVolumes(node: NodeSpec, facts: ObservedFacts, disks: InstallDisks)
     .filter((volume) => !exists(volume) && disksOf(volume)?.length === 0)
     // A data disk can be added later, but a node does not start without EPHEMERAL.
     .map((volume) =>
-      finding(
+      refusalIf(
         volume === ephemeral && !mayAddDisks(node),
         `the volume ${volume.id} selects none of its disks, so it cannot be created`,
       ),
     );
   const [path, ...alternatives] = disksOf(ephemeral) ?? [];
-  if (!path || alternatives.length > 0 || exists(ephemeral)) return mergeFindings(unmatched);
+  if (!path || alternatives.length > 0 || exists(ephemeral)) return unmatched;
 
   const neighbors = wanted.filter((volume) => disksOf(volume)?.join() === path);
   if (neighbors.length > 0 && fillsDisk(ephemeral)) {
     const isCertain = (volume: WantedVolume) => needsSystemDisk(volume) || !mayAddDisks(node);
-    const homeless = neighbors.map((volume) => finding(isCertain(volume), describeNoRoom(volume)));
-    return mergeFindings([...unmatched, ...homeless]);
+    const homeless = neighbors.map((volume) =>
+      refusalIf(isCertain(volume), describeNoRoom(volume)),
+    );
+    return [...unmatched, ...homeless];
   }
 
   // EPHEMERAL takes its maximum size before the other volumes get any space.
@@ -274,17 +281,17 @@ function checkVolumes(node: NodeSpec, facts: ObservedFacts, disks: InstallDisks)
       (maximum ?? (ephemeral.minBytes || minEphemeralBytes)),
   );
   const size = disks.all.find(({ dev_path }) => dev_path === path)?.size;
-  return mergeFindings([...unmatched, size ? checkSize(path, size, neededBytes) : {}]);
+  return [...unmatched, ...(size ? checkSize(path, size, neededBytes) : [])];
 }
 
-function checkSize(path: string, size: number, neededBytes: number): Findings {
+function checkSize(path: string, size: number, neededBytes: number): Finding[] {
   const format = (bytes: number) => `${(bytes / gibibyte).toFixed(1)} GiB`;
   const has = `${path} has ${format(size)}`;
   if (size < neededBytes) {
-    const advice = "Use a larger disk, or lower the volumes' sizes";
-    return finding(true, `${has}, and its volumes need ${format(neededBytes)}. ${advice}`);
+    const fix = edit("Use a larger disk, or lower the volumes' sizes.");
+    return [refusal(`${has}, and its volumes need ${format(neededBytes)}`, fix)];
   }
-  return size < minDiskBytes ? finding(false, `${has}, which is below Talos's minimum`) : {};
+  return size < minDiskBytes ? [warning(`${has}, which is below Talos's minimum`)] : [];
 }
 
 /**
@@ -292,9 +299,9 @@ function checkSize(path: string, size: number, neededBytes: number): Findings {
  * An older Talos can install the declared version if it accepts the config, as it often does with
  * an older `talosContract`.
  */
-function checkBootedVersion(node: NodeSpec, facts: ObservedFacts, isoUrl?: string): Findings {
+function checkBootedVersion(node: NodeSpec, facts: ObservedFacts, isoUrl?: string): Finding[] {
   const booted = facts.talosVersion;
-  if (!booted || minorOf(booted) >= minorOf(node.talosVersion)) return {};
+  if (!booted || minorOf(booted) >= minorOf(node.talosVersion)) return [];
   const documents = documentsIn(node.machineConfig);
   const hasNewerDocument = settingsWith("forms").some(
     (name) =>
@@ -304,43 +311,47 @@ function checkBootedVersion(node: NodeSpec, facts: ObservedFacts, isoUrl?: strin
   const kubernetesVersion = versionIn(node.machineConfig, "kubelet");
   const isCertain =
     hasNewerDocument || !!(kubernetesVersion && findIncompatibility(booted, kubernetesVersion));
-  return finding(
-    isCertain,
-    `it has booted Talos ${booted}, which ${isCertain ? "rejects" : "may reject"} its config. ` +
-      `Boot it from the ISO of ${node.talosVersion}${isoUrl ? ` (${isoUrl})` : ""}`,
-  );
+  return [
+    refusalIf(
+      isCertain,
+      `it has booted Talos ${booted}, which ${isCertain ? "rejects" : "may reject"} its config`,
+      repair(`Boot it from the ISO of ${node.talosVersion}${isoUrl ? ` (${isoUrl})` : ""}.`),
+    ),
+  ];
 }
 
 /** Checks that the firmware will start the installed image, and that it can unlock its volumes. */
-function checkBoot(node: NodeSpec, facts: ObservedFacts, disks?: InstallDisks): Findings {
+function checkBoot(node: NodeSpec, facts: ObservedFacts, disks?: InstallDisks): Finding[] {
   const isSigned = node.installerImage.includes("-installer-secureboot/");
-  const refusals =
-    facts.secureBoot && !isSigned && !disks?.talosOn
-      ? ["its firmware enforces SecureBoot, and would not start this image. Set secureBoot: true"]
-      : [];
+  const findings: Finding[] = [];
+  if (facts.secureBoot && !isSigned && !disks?.talosOn) {
+    const message = "its firmware enforces SecureBoot, and would not start this image";
+    findings.push(refusal(message, edit("Set secureBoot: true.")));
+  }
 
   const overlay = imageTraitsOf(facts.platform, facts.schematic).find(isOverlay);
-  const lacksOverlay = overlay && node.imageTraits && !node.imageTraits.some(isOverlay);
+  if (overlay && node.imageTraits && !node.imageTraits.some(isOverlay)) {
+    const message = `it has booted with the ${overlay}, which its schematic lacks`;
+    findings.push(warning(message, edit("Add it, or the board may not start again.")));
+  }
+
   const usesTpm = [...volumeKeysIn(documentsIn(node.machineConfig)).values()]
     .flat()
     .some((key) => valueAt(key, "tpm"));
-  const warnings = [
-    lacksOverlay &&
-      `it has booted with the ${overlay}, which its schematic lacks. Add it, or the board may ` +
-        "not start again",
-    usesTpm &&
-      !(isSigned && facts.secureBoot) &&
+  if (usesTpm && !(isSigned && facts.secureBoot)) {
+    const message =
       "a volume is encrypted with a TPM key, which needs a TPM 2.0 and the SecureBoot image. It " +
-        "has not booted with SecureBoot, or secureBoot is not set",
-  ];
-  return { refusals, warnings: warnings.filter((warning) => typeof warning === "string") };
+      "has not booted with SecureBoot, or secureBoot is not set";
+    findings.push(warning(message));
+  }
+  return findings;
 }
 
 const isOverlay = (trait: string) => trait.startsWith("overlay ");
 
 /** @see pkg/minimal in Talos */
-function checkMemory(node: NodeSpec, { memoryMebibytes }: ObservedFacts): Findings {
+function checkMemory(node: NodeSpec, { memoryMebibytes }: ObservedFacts): Finding[] {
   const minimum = isControlPlane(node) ? 1848 : 1024;
-  if (!memoryMebibytes || memoryMebibytes >= minimum) return {};
-  return finding(false, `it has ${memoryMebibytes} MiB of memory, and Talos needs ${minimum}`);
+  if (!memoryMebibytes || memoryMebibytes >= minimum) return [];
+  return [warning(`it has ${memoryMebibytes} MiB of memory, and Talos needs ${minimum}`)];
 }

@@ -11,6 +11,8 @@ import { hostOf, subnetContains } from "../../util/address.ts";
 import { docLink } from "../../util/paths.ts";
 import { valueAt } from "../../util/yaml.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
+import { type Finding, refusal, warning } from "../model/finding.ts";
+import { edit, repair } from "../stop/next-step.ts";
 import { moveGuide } from "./addresses.ts";
 
 const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
@@ -21,15 +23,16 @@ const volumesIn = (config: string) => readAll(documentsIn(config), "dataVolumeNa
  * Returns a refusal for each encrypted volume whose keys would all be replaced. Talos needs one
  * unchanged key to open a volume, before it can replace the others.
  */
-export function findLostVolumeKeys(active: string, declared: string): string[] {
+export function findLostVolumeKeys(active: string, declared: string): Finding[] {
   const declaredKeys = volumeKeysIn(documentsIn(declared));
   return [...volumeKeysIn(documentsIn(active))].flatMap(([volume, keys]) => {
     const kept = declaredKeys.get(volume)?.filter((key) => keys.some((old) => isSameKey(old, key)));
     if (!kept || kept.length > 0) return [];
-    return [
-      `${volume} would lose every key that opens it. Add the new key in another slot first. ` +
-        `See ${docLink("guides/rotate-credentials.md#rotate-a-disk-encryption-key")}`,
-    ];
+    const guide = docLink("guides/rotate-credentials.md#rotate-a-disk-encryption-key");
+    return refusal(
+      `${volume} would lose every key that opens it`,
+      edit(`Add the new key in another slot first. See ${guide}.`),
+    );
   });
 }
 
@@ -62,12 +65,14 @@ function changedVolumes(active: string, declared: string, name: SettingName, uns
  * that, and then cannot open the volume at the next boot. See format.go and encrypt.go in Talos's
  * internal/app/machined/pkg/controllers/block/internal/volumes.
  */
-export function findVolumeFormatChanges(active: string, declared: string): string[] {
+export function findVolumeFormatChanges(active: string, declared: string): Finding[] {
   const refuse = (subject: string, name: SettingName, unset: string) =>
-    changedVolumes(active, declared, name, unset).map(
-      ({ id, from, to }) =>
+    changedVolumes(active, declared, name, unset).map(({ id, from, to }) =>
+      refusal(
         `the ${subject} of ${id} cannot change from ${from} to ${to}, because ` +
-        "Talos could not open the existing volume. Declare a new volume, and copy the data",
+          "Talos could not open the existing volume",
+        edit("Declare a new volume, and copy the data."),
+      ),
     );
   return [
     ...refuse("filesystem", "dataVolumeFilesystem", "xfs"),
@@ -75,10 +80,11 @@ export function findVolumeFormatChanges(active: string, declared: string): strin
   ];
 }
 
-function findProvisioningWarnings(active: string, declared: string): string[] {
-  return changedVolumes(active, declared, "volumeProvisioning").map(
-    ({ id }) =>
+function findProvisioningWarnings(active: string, declared: string): Finding[] {
+  return changedVolumes(active, declared, "volumeProvisioning").map(({ id }) =>
+    warning(
       `the provisioning of ${id} changes, but Talos neither moves nor shrinks an existing volume`,
+    ),
   );
 }
 
@@ -101,29 +107,28 @@ function kubePrismPortIn(config: string): number | undefined {
 export function checkKubePrism(
   edits: readonly { active: string; declared: string }[],
   clients: Declared["localApiClients"],
-) {
+): Finding[] {
   const closedPorts = new Set(
     edits.flatMap(({ active, declared }) => {
       const port = kubePrismPortIn(active);
       return port === undefined || port === kubePrismPortIn(declared) ? [] : [port];
     }),
   );
-  return {
-    refusals: clients
-      .filter(({ port }) => closedPorts.has(port))
-      .map(
-        ({ release, port }) =>
-          `${release} reaches the Kubernetes API through KubePrism at localhost:${port}, which ` +
-          "would be closed. Keep it until a pulumi up has changed the release's k8sServiceHost",
+  return [...closedPorts].flatMap((port) => {
+    const users = clients.filter((client) => client.port === port);
+    if (users.length === 0)
+      return warning(
+        `KubePrism no longer listens on localhost:${port}`,
+        repair("Check that no running pod, such as the CNI, uses it."),
+      );
+    return users.map(({ release }) =>
+      refusal(
+        `${release} reaches the Kubernetes API through KubePrism at localhost:${port}, which ` +
+          "would be closed",
+        edit("Keep it until a pulumi up has changed the release's k8sServiceHost."),
       ),
-    warnings: [...closedPorts]
-      .filter((closed) => !clients.some(({ port }) => port === closed))
-      .map(
-        (port) =>
-          `KubePrism no longer listens on localhost:${port}. Check that no running pod, such as ` +
-          "the CNI, uses it",
-      ),
-  };
+    );
+  });
 }
 
 const addressesIn = (config: string) => [...virtualIpsIn(config), ...staticAddressesIn(config)];
@@ -150,28 +155,24 @@ export function providesEndpoint(
  * endpoint, and otherwise as a warning. It compares the configs of all nodes at once, since any one
  * control plane node can hold a virtual IP.
  */
-export function checkVirtualIps(active: readonly string[], declared: readonly string[]) {
+export function checkVirtualIps(active: readonly string[], declared: readonly string[]): Finding[] {
   const kept = declared.flatMap(addressesIn);
   const removed = [...new Set(active.flatMap(virtualIpsIn))].filter(
     (address) => !kept.includes(address),
   );
   const endpoints = [...active, ...declared].map((config) => hostOf(endpointIn(config) ?? ""));
 
-  return {
-    refusals: removed
-      .filter((address) => endpoints.includes(address))
-      .map(
-        (address) =>
-          `the virtual IP ${address} is the cluster's endpoint, and no node would hold it any ` +
-          "more. Keep its patch until a pulumi up has moved the endpoint to another address",
-      ),
-    warnings: removed
-      .filter((address) => !endpoints.includes(address))
-      .map(
-        (address) =>
-          `the virtual IP ${address} is removed. Check that no DNS name or client uses it`,
-      ),
-  };
+  return removed.map((address) =>
+    endpoints.includes(address)
+      ? refusal(
+          `the virtual IP ${address} is the cluster's endpoint, and no node would hold it any more`,
+          edit("Keep its patch until a pulumi up has moved the endpoint to another address."),
+        )
+      : warning(
+          `the virtual IP ${address} is removed`,
+          repair("Check that no DNS name or client uses it."),
+        ),
+  );
 }
 
 /**
@@ -184,7 +185,7 @@ export function findRemovalWarnings(
   node: NodeSpec,
   active: string,
   addresses: readonly string[],
-): string[] {
+): Finding[] {
   const declared = node.machineConfig;
   const [staticBefore, staticAfter] = [staticAddressesIn(active), staticAddressesIn(declared)];
   const lostAddresses = addresses.filter(
@@ -193,15 +194,17 @@ export function findRemovalWarnings(
   const lostVolumes = volumesIn(active).filter((volume) => !volumesIn(declared).includes(volume));
 
   return [
-    ...[...new Set(lostAddresses)].map(
-      (address) =>
-        `its config no longer assigns ${address}, which the node uses. ` +
-        `To move a node, see ${moveGuide}`,
+    ...[...new Set(lostAddresses)].map((address) =>
+      warning(
+        `its config no longer assigns ${address}, which the node uses`,
+        edit(`To move a node, see ${moveGuide}.`),
+      ),
     ),
-    ...lostVolumes.map(
-      (volume) =>
+    ...lostVolumes.map((volume) =>
+      warning(
         `the volume ${volume} is removed or renamed. Its data stays on the disk, but is no ` +
-        "longer mounted, and a new name gets a new, empty volume",
+          "longer mounted, and a new name gets a new, empty volume",
+      ),
     ),
     ...findProvisioningWarnings(active, declared),
     ...findSubnetWarnings(active, declared, [...addresses, ...staticAfter]),
@@ -212,11 +215,11 @@ function findSubnetWarnings(
   active: string,
   declared: string,
   addresses: readonly string[],
-): string[] {
+): Finding[] {
   return findUnmatchedFilters(declared, addresses)
     .filter(({ name }) => filterIn(declared, name).join() !== filterIn(active, name).join())
-    .map(
-      ({ path }) => `${path} matches none of the node's known addresses, such as ${addresses[0]}`,
+    .map(({ path }) =>
+      warning(`${path} matches none of the node's known addresses, such as ${addresses[0]}`),
     );
 }
 

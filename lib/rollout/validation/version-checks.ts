@@ -1,4 +1,5 @@
 /** Checks the declared Talos and Kubernetes versions against those that run. */
+
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { pathOf } from "../../machine-config/lookup.ts";
 import {
@@ -13,7 +14,7 @@ import {
   minorOf,
 } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
-import type { Problem } from "../model/plan.ts";
+import { type Finding, refusal } from "../model/finding.ts";
 import { reportedVersionsOf } from "../observe/kubernetes.ts";
 import {
   type ConfiguredNode,
@@ -27,6 +28,7 @@ import {
   runningKubernetesVersions,
   runningTalosVersion,
 } from "../observe/running.ts";
+import { edit } from "../stop/next-step.ts";
 import { mayDowngrade } from "./downgrade.ts";
 
 /** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
@@ -37,61 +39,66 @@ export function findUpgradeRefusals(
   node: NodeSpec,
   observedNode: ConfiguredNode,
   allow: readonly string[],
-): string[] {
+): Finding[] {
   const [from, to] = [observedNode.talosVersion, node.talosVersion];
   const isBlocked = isOlder(to, from) && !mayDowngrade(from, to, allow);
   if (!runsOtherImage(node, observedNode) || isBlocked) return [];
   // A machine that has not joined a cluster has no data to migrate, and may skip a version.
-  const refusals = mayHaveJoined(observedNode) ? [findVersionPathProblem("Talos", from, to)] : [];
-  refusals.push(...findRejectedByUpgrade(observedNode.active, from, to));
+  const pathProblem = mayHaveJoined(observedNode) && findVersionPathProblem("Talos", from, to);
+  const refusals = pathProblem ? [refusal(pathProblem)] : [];
+  for (const rejected of findRejectedByUpgrade(observedNode.active, from, to))
+    refusals.push(refusal(rejected));
 
   // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
   const kubelet = versionIn(observedNode.active, "kubelet");
-  if (kubelet && minorOf(observedNode.talosVersion) !== minorOf(node.talosVersion)) {
+  const incompatibility =
+    kubelet && minorOf(from) !== minorOf(to) && findIncompatibility(to, kubelet);
+  if (incompatibility)
     refusals.push(
-      findIncompatibility(node.talosVersion, kubelet)?.concat(
-        `, and ${kubelet} runs: upgrade Kubernetes first`,
-      ),
+      refusal(`${incompatibility}, and ${kubelet} runs`, edit("Upgrade Kubernetes first.")),
     );
-  }
 
   // Skip the platform check in an offline preview. Pulumi's state has only the previously declared
   // platform, so comparing with that value would refuse a correction.
   const { secureBoot, platform } = observedNode.details ?? {};
   if (platform !== undefined && !node.installerImage.includes(`/${platform}-installer`)) {
     refusals.push(
-      `it runs on the platform ${platform}, and the upgrade would install another platform's ` +
-        `image. Set platform to ${platform}, or reinstall the machine`,
+      refusal(
+        `it runs on the platform ${platform}, and the upgrade would install another platform's image`,
+        edit(`Set platform to ${platform}, or reinstall the machine.`),
+      ),
     );
   }
   if (secureBoot !== undefined && secureBoot !== node.installerImage.includes("-secureboot/")) {
     refusals.push(
-      `it was installed ${secureBoot ? "with" : "without"} SecureBoot, which no upgrade changes. ` +
-        `Set secureBoot to ${secureBoot}, or reinstall the machine`,
+      refusal(
+        `it was installed ${secureBoot ? "with" : "without"} SecureBoot, which no upgrade changes`,
+        edit(`Set secureBoot to ${secureBoot}, or reinstall the machine.`),
+      ),
     );
   }
-  return refusals.filter((refusal) => refusal !== undefined);
+  return refusals;
 }
 
 /**
  * Refuses an older minor version of Talos for all nodes. If only some nodes are newer, they are
  * blocked, and the others can still be repaired.
  */
-export function findTalosDowngrade(running: readonly RunningNode[]): string[] {
+export function findTalosDowngrade(running: readonly RunningNode[]): Finding[] {
   const isMinorAhead = ({ node, observedNode }: RunningNode) =>
     minorOf(node.talosVersion) < minorOf(observedNode.talosVersion);
   const [first] = running;
   if (!first || !running.every(isMinorAhead)) return [];
   const { node, observedNode } = first;
   const problem = findVersionPathProblem("Talos", observedNode.talosVersion, node.talosVersion);
-  return problem ? [problem] : [];
+  return problem ? [refusal(problem)] : [];
 }
 
 /** Refuses an unsupported Kubernetes upgrade, and one that leaves a kubelet too far behind. */
 export function findKubernetesRefusals(
   { nodes, kubernetesVersion }: Declared,
   observed: Observed,
-): (string | Problem)[] {
+): Finding[] {
   const [oldest, ...newer] = runningKubernetesVersions(nodes, observed);
   if (!oldest || oldest === kubernetesVersion) return [];
   const tooNew = newer.find((version) => minorOf(version) - minorOf(oldest) > 1);
@@ -100,14 +107,11 @@ export function findKubernetesRefusals(
     const { hostname } = behind;
     const message = `${hostname} runs Kubernetes ${oldest} beside ${tooNew}, and no upgrade closes that gap`;
     return [
-      {
-        message,
-        steps: [{ action: "remove-node", because: "beyond-repair", hostnames: [hostname] }],
-      },
+      refusal(message, { action: "remove-node", because: "beyond-repair", hostnames: [hostname] }),
     ];
   }
   const pathProblem = findVersionPathProblem("Kubernetes", oldest, kubernetesVersion);
-  if (pathProblem) return [pathProblem];
+  if (pathProblem) return [refusal(pathProblem)];
 
   // Paused and unreachable nodes count, too.
   return nodes.flatMap((node) => {
@@ -118,8 +122,11 @@ export function findKubernetesRefusals(
         : reportedVersionsOf(nodeObjectOf(observed, node)).kubelet;
     if (!kubelet || minorOf(kubernetesVersion) - minorOf(kubelet) <= maxKubeletSkew) return [];
     return [
-      `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor ` +
-        `versions behind ${kubernetesVersion}. Upgrade that node first`,
+      refusal(
+        `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor ` +
+          `versions behind ${kubernetesVersion}`,
+        edit("Upgrade that node first."),
+      ),
     ];
   });
 }
@@ -128,7 +135,7 @@ export function findKubernetesRefusals(
  * Refuses Talos versions that would put the control plane nodes too far apart. Each minor version
  * of Talos may bring a new minor version of etcd, which limits their skew.
  */
-export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Observed): string[] {
+export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Observed): Finding[] {
   const controlPlane = nodes.filter(isControlPlane);
   const members = controlPlane.flatMap((node) => {
     const version = runningTalosVersion(node, observed);
@@ -156,15 +163,19 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
       minorOf(talosVersion) < oldestMemberMinor,
   );
   return [
-    ...leftBehind.map(
-      ({ hostname, version }) =>
+    ...leftBehind.map(({ hostname, version }) =>
+      refusal(
         `${hostname} is paused at Talos ${version}, and would fall more than one minor version ` +
-        "behind the other control plane nodes. Upgrade it first",
+          "behind the other control plane nodes",
+        edit("Upgrade it first."),
+      ),
     ),
-    ...tooOld.map(
-      ({ hostname, talosVersion }) =>
+    ...tooOld.map(({ hostname, talosVersion }) =>
+      refusal(
         `${hostname} cannot join etcd with Talos ${talosVersion}, an older minor version than ` +
-        "that of all members. Raise its talosVersion",
+          "that of all members",
+        edit("Raise its talosVersion."),
+      ),
     ),
   ];
 }
@@ -174,7 +185,7 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
  * version whose certificate fails that check. The worker could not renew its own Talos API
  * certificate through that node.
  */
-export function findTrustdRefusals(nodes: readonly NodeSpec[], observed: Observed): string[] {
+export function findTrustdRefusals(nodes: readonly NodeSpec[], observed: Observed): Finding[] {
   const turnsOn = ({ hostname, paused, machineConfig }: NodeSpec) => {
     const machine = observed.nodes.get(hostname);
     if (paused || machine?.state === "unreachable" || !checksTrustdUsage(machineConfig))
@@ -188,7 +199,9 @@ export function findTrustdRefusals(nodes: readonly NodeSpec[], observed: Observe
   if (behind.length === 0 || !nodes.some((node) => !isControlPlane(node) && turnsOn(node)))
     return [];
   return [
-    `${pathOf("checksTrustdUsage", "legacy")} needs Talos 1.15 on every control plane node. ` +
-      `Upgrade ${behind.map(({ hostname }) => hostname).join(", ")} first`,
+    refusal(
+      `${pathOf("checksTrustdUsage", "legacy")} needs Talos 1.15 on every control plane node`,
+      edit(`Upgrade ${behind.map(({ hostname }) => hostname).join(", ")} first.`),
+    ),
   ];
 }

@@ -15,6 +15,7 @@ import {
   keepKubernetesVersions,
 } from "../../../lib/machine-config/kubernetes-versions.ts";
 import { changesBetween } from "../../../lib/machine-config/parse.ts";
+import { prevents } from "../../../lib/rollout/model/finding.ts";
 import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
 import { checkKubePrism } from "../../../lib/rollout/validation/removals.ts";
 import { runTool } from "../../programs.ts";
@@ -58,7 +59,7 @@ describe.each(["v1.13", "v1.14"])(
     test("has the KubePrism port that a release may rely on", () => {
       const cilium = { release: "kube-system/cilium", port: 7445 };
       const refusalsFor = (declared: string) =>
-        checkKubePrism([{ active, declared }], [cilium]).refusals;
+        checkKubePrism([{ active, declared }], [cilium]).filter(prevents);
       expect(refusalsFor(active + firewall)).toEqual([]);
       expect(refusalsFor(active.replace("port: 7445", "port: 7446"))).toHaveLength(1);
     });

@@ -3,7 +3,7 @@
  * and that step must work.
  */
 
-import type { Finding } from "../../../lib/rollout/model/plan.ts";
+import type { Finding } from "../../../lib/rollout/model/finding.ts";
 import type { NextStep } from "../../../lib/rollout/stop/next-step.ts";
 import type { Stop } from "../../../lib/rollout/stop/stop.ts";
 import type { Cluster } from "../model/cluster.ts";
@@ -218,7 +218,7 @@ function wayToRemove(
 
 /**
  * Corrects what a refusal has found in the user's files: a skipped minor version, or a changed pod
- * subnet. Such a refusal has no steps.
+ * subnet. Such a refusal has no steps, or only written instructions.
  */
 function correctFiles(sim: Simulation, { hostnames }: Finding): void {
   const { stack } = sim;
@@ -286,7 +286,9 @@ export async function runWithAdvice(
 }
 
 function choose(sim: Simulation, run: RunResult, excluded: readonly Action[]) {
-  const refusal = run.plan?.prevented.refusals.find(({ steps }) => !steps);
+  const refusal = run.plan?.prevented.refusals.find(({ steps }) =>
+    steps.every((step) => "instruction" in step),
+  );
   if (refusal) return { name: "correct the files", take: () => correctFiles(sim, refusal) };
   for (const step of run.nextSteps) {
     const take = !excluded.includes(step.action) && wayToTake(sim, step, run);

@@ -37,7 +37,9 @@ describe("a change to an address or volume that the cluster depends on", () => {
     nodeIP: { validSubnets },
   });
   const warningsFor = (before: object, after: object) =>
-    findRemovalWarnings(nodeWith(after), yaml(before), [address, "2001:db8::1"]);
+    findRemovalWarnings(nodeWith(after), yaml(before), [address, "2001:db8::1"]).map(
+      ({ message }) => message,
+    );
 
   test.each([
     ["a document", { kind: "Layer2VIPConfig", name: "192.0.2.100" }],
@@ -47,12 +49,11 @@ describe("a change to an address or volume that the cluster depends on", () => {
       const cluster = { kind: "KubeClusterConfig", endpoint: `https://${host}:6443` };
       return checkVirtualIps([yaml(cluster, vip)], [yaml(cluster), yaml(cluster, ...remaining)]);
     };
-    expect(check("192.0.2.100").refusals).toHaveLength(1);
-    expect(check("192.0.2.100", vip)).toEqual({ refusals: [], warnings: [] });
-    expect(check("example.org")).toEqual({
-      refusals: [],
-      warnings: [expect.stringContaining("DNS")],
-    });
+    expect(check("192.0.2.100")).toMatchObject([{ severity: "refusal" }]);
+    expect(check("192.0.2.100", vip)).toEqual([]);
+    expect(check("example.org")).toMatchObject([
+      { severity: "warning", message: "the virtual IP 192.0.2.100 is removed" },
+    ]);
   });
 
   test.each([
@@ -85,8 +86,10 @@ describe("a change to an address or volume that the cluster depends on", () => {
   });
 
   test("an initial config that moves a machine away from its address gets a warning", () => {
-    expect(checkFirstAddress(nodeWith(link("192.0.2.12")), address)).toHaveProperty("warning");
-    expect(checkFirstAddress(nodeWith(link(address)), address)).toEqual({});
+    expect(checkFirstAddress(nodeWith(link("192.0.2.12")), address)).toMatchObject([
+      { severity: "warning" },
+    ]);
+    expect(checkFirstAddress(nodeWith(link(address)), address)).toEqual([]);
   });
 });
 
@@ -94,6 +97,6 @@ test("an IPv6 virtual IP is recognized as the endpoint in any spelling", () => {
   const base =
     "version: v1alpha1\ncluster: { controlPlane: { endpoint: 'https://[fd00::8]:6443' } }\n";
   const withVip = (name: string) => `${base}---\nkind: Layer2VIPConfig\nname: ${name}\n`;
-  expect(checkVirtualIps([withVip("FD00:0::8")], [base]).refusals).toHaveLength(1);
-  expect(checkVirtualIps([withVip("FD00:0::8")], [withVip("fd00::8")]).refusals).toEqual([]);
+  expect(checkVirtualIps([withVip("FD00:0::8")], [base])).toMatchObject([{ severity: "refusal" }]);
+  expect(checkVirtualIps([withVip("FD00:0::8")], [withVip("fd00::8")])).toEqual([]);
 });

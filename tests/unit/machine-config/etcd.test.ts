@@ -65,7 +65,9 @@ const edits = [
 const allEdits = Object.assign({}, ...edits);
 
 const warningsFor = (active: string, machineConfig: string) =>
-  findRemovalWarnings({ machineConfig } as NodeSpec, active, ["192.0.2.1"]);
+  findRemovalWarnings({ machineConfig } as NodeSpec, active, ["192.0.2.1"]).map(
+    ({ message }) => message,
+  );
 
 describe.each(bothForms.flatMap((from) => bothForms.map((to) => [from, to] as const)))(
   "from the %s form to the %s form",

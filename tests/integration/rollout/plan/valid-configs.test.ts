@@ -9,12 +9,9 @@ import { codeBlocks } from "../../../unit/docs/pages.ts";
 import { findingsOf, root } from "../../../unit/rollout/plan/valid-configs.fixtures.ts";
 
 const configsOf = (stack: Stack) => [...stack.configs.values()];
-const none = { refusals: [], warnings: [] };
 
 test.each(globSync("Pulumi.*.yaml", { cwd: root }))("the example stack %s", async (file) => {
-  expect(findingsOf(configsOf(await readStack(root, file, readStackFile(root, file))))).toEqual(
-    none,
-  );
+  expect(findingsOf(configsOf(await readStack(root, file, readStackFile(root, file))))).toEqual([]);
 });
 
 // A quote is the output of a run, and can hold several files.
@@ -31,7 +28,7 @@ test.each(patches.map(({ location, text }) => [location, text]))(
     };
     const folder = project({ "patches/controller/example.yaml": text });
     expect(findingsOf(configsOf(await readStack(folder, "Pulumi.home.yaml", settings)))).toEqual(
-      none,
+      [],
     );
   },
 );

@@ -7,6 +7,7 @@ import { parse } from "yaml";
 import { newestTalosVersion } from "../../../../cli/ci/command.ts";
 import { formatComment } from "../../../../cli/ci/comment.ts";
 import { postComment } from "../../../../cli/ci/github.ts";
+import { aboutNodes, refusal } from "../../../../lib/rollout/model/finding.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
 import { project, stackFile } from "../../../project.ts";
 import { listen } from "../../../proxies.ts";
@@ -98,7 +99,7 @@ describe("the pull request comment", () => {
 
   test("shows why a change is refused", () => {
     const plan = planWith({
-      prevented: { refusals: [{ hostnames: ["c1"], message: "a node keeps its role" }] },
+      prevented: { refusals: [aboutNodes(["c1"], refusal("a node keeps its role"))] },
     });
     expect(commentOn(JSON.stringify(plan))).toMatch(/Refused.*\n- c1: a node keeps its role/);
   });

@@ -5,6 +5,7 @@ import { createPlanner } from "../../../../components/program/planner.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { type PlannedStack, planStack } from "../../../../lib/operations/plan-stack.ts";
 import { checkRebuild, type Rebuild } from "../../../../lib/releases/rebuild/check.ts";
+import { aboutNodes, refusal } from "../../../../lib/rollout/model/finding.ts";
 import { defaultSettings } from "../../../project.ts";
 import { planWith } from "../../rollout/plan/plans.ts";
 
@@ -30,7 +31,7 @@ test.each(["preview", "up --skip-preview"])(
     const mocks = { newResource: vi.fn(), call: vi.fn() };
     await pulumi.runtime.setMocks(mocks, "phoebe", "test", command === "preview");
     const refused = planWith({
-      prevented: { refusals: [{ hostnames: ["c1"], message: "it keeps its role" }] },
+      prevented: { refusals: [aboutNodes(["c1"], refusal("it keeps its role"))] },
     });
     vi.mocked(planStack).mockResolvedValue({ plan: refused } as PlannedStack);
 

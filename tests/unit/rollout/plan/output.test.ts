@@ -3,7 +3,8 @@
 import { describe, expect, test } from "vitest";
 import { formatChange } from "../../../../lib/rollout/format/change.ts";
 import { formatPlan } from "../../../../lib/rollout/format/plan.ts";
-import { type Action, aboutCluster } from "../../../../lib/rollout/model/plan.ts";
+import { refusal, warning } from "../../../../lib/rollout/model/finding.ts";
+import type { Action } from "../../../../lib/rollout/model/plan.ts";
 import {
   hideOldValues,
   hideQuotedValues,
@@ -103,7 +104,7 @@ describe("a plan", () => {
   });
 
   test("says a warning once", () => {
-    const plan = planWith({ shown: { warnings: ["a", "a"].map(aboutCluster) } });
+    const plan = planWith({ shown: { warnings: [warning("a"), warning("a")] } });
     expect(formatPlan(plan)).toEqual(["Warning: a."]);
   });
 
@@ -114,7 +115,7 @@ describe("a plan", () => {
       api: { state: "unknown", reason: "" },
     });
     const plan = planFrom({ ...sources, apps: { refusals: ["no"], warnings: ["is it right?"] } });
-    expect(plan.prevented.refusals).toEqual([{ hostnames: [], message: "no" }]);
+    expect(plan.prevented.refusals).toEqual([refusal("no")]);
     expect(formatPlan(plan)).toEqual(["Warning: is it right?"]);
   });
 });

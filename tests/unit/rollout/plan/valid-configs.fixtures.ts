@@ -6,7 +6,7 @@ import { staticAddressesIn } from "../../../../lib/machine-config/network.ts";
 import { roleIn } from "../../../../lib/machine-config/parse.ts";
 import type { NodeSpec } from "../../../../lib/rollout/model/declared.ts";
 import { checkAddressSource } from "../../../../lib/rollout/validation/addresses.ts";
-import { configEditOf, mergeFindings } from "../../../../lib/rollout/validation/config-edit.ts";
+import { configEditOf } from "../../../../lib/rollout/validation/config-edit.ts";
 import { checkEncryption } from "../../../../lib/rollout/validation/encryption.ts";
 import { checkFirewall } from "../../../../lib/rollout/validation/firewall.ts";
 import { Simulation } from "../../../simulation/simulation.ts";
@@ -31,5 +31,5 @@ export function findingsOf(configs: readonly string[]) {
   const edits = nodes.flatMap((node) => configEditOf(node, { ...declared, nodes }, observed) ?? []);
   expect(edits.length).toBeGreaterThan(0);
   const checks = [checkAddressSource, checkEncryption, checkFirewall];
-  return mergeFindings(edits.flatMap((edit) => checks.map((check) => check(edit))));
+  return edits.flatMap((edit) => checks.flatMap((check) => check(edit)));
 }

@@ -23,8 +23,8 @@ describe.each(Object.entries(configFormats))("in the %s format", (_, config) => 
     [nodeId, "{ slot: 0, tpm: {} }"],
     ["{ slot: 0, static: { passphrase: a } }", "{ slot: 0, static: { passphrase: b } }"],
   ])("replacing the only key %s by %s is refused", (before, after) => {
-    expect(findLostVolumeKeys(config(before), config(after))).toEqual([
-      expect.stringContaining("STATE would lose every key"),
+    expect(findLostVolumeKeys(config(before), config(after))).toMatchObject([
+      { severity: "refusal", message: expect.stringContaining("STATE would lose every key") },
     ]);
   });
 

@@ -1,6 +1,8 @@
 /** The ending of a run fits a terminal of 24 lines and 100 columns, also in a large cluster. */
+
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
+import { aboutNodes, blocker } from "../../../../lib/rollout/model/finding.ts";
 import { formatEnding, formatJobEnding } from "../../../../lib/rollout/progress/ending.ts";
 import { initialProgress, type Progress } from "../../../../lib/rollout/progress/state.ts";
 import type { NextStep } from "../../../../lib/rollout/stop/next-step.ts";
@@ -119,7 +121,7 @@ describe("the ending of a CI job", () => {
 
   test.each([0, 20, 40, 60])("keeps a blocked node's setting on one line (%i)", (length) => {
     const names = ["downgrade/v1.14.2", "downgrade/v1.37.2"];
-    const blocked = [{ hostnames: ["w1"], message: "x".repeat(length), steps: [allow(...names)] }];
+    const blocked = [aboutNodes(["w1"], blocker("x".repeat(length), allow(...names)))];
     const cluster = failedWith({ code: "stale" }, "checking");
     expect(settingsIn(formatJobEnding({ ...run, blocked, cluster }, 1).join("\n"))).toEqual([
       names,
