@@ -3,6 +3,7 @@
 import pMap from "p-map";
 import type { KubernetesNode } from "../clients/kubernetes/types.ts";
 import { changesBetween } from "../machine-config/parse.ts";
+import { maxListed } from "../rollout/health/facts.ts";
 import {
   type Condition,
   condition,
@@ -21,7 +22,7 @@ import type { Plan } from "../rollout/model/plan.ts";
 import { isContainerCrashLooping } from "../rollout/model/pods.ts";
 import { hideQuotedValues } from "../rollout/model/show-changes.ts";
 import { attempt, orUnknown } from "../rollout/model/wait.ts";
-import { explainNode } from "../rollout/observe/causes.ts";
+import { explainNode, quoteError } from "../rollout/observe/causes.ts";
 import { checkControlPlane } from "../rollout/observe/control-plane.ts";
 import { readEndpoint } from "../rollout/observe/endpoint.ts";
 import {
@@ -174,8 +175,13 @@ async function readNodeStatus(
     };
   }
 
-  const [{ conditions: own }, otherDisk] = await Promise.all([
+  const [{ conditions: own }, diagnostics, otherDisk] = await Promise.all([
     readNodeHealth(context, node, inKubernetes(context, observed, node)),
+    readDiagnostics(context, node, [
+      observedNode.active,
+      observedNode.persisted,
+      node.machineConfig,
+    ]),
     findUndeclaredSystemDisk(context, node),
   ]);
   const etcd = isControlPlane(node)
@@ -189,12 +195,33 @@ async function readNodeStatus(
       // Leave out the other Unknown conditions. The column `kubernetes` shows whether the
       // Kubernetes API has answered.
       ...own.filter(({ type, status }) => type === "Reachable" || status === "False"),
+      ...diagnostics,
       ...(kubeNode ? [schedulableCondition(node, kubeNode)] : []),
       ...(etcd?.conditions ?? []),
     ],
     causes: failing(own).length > 0 ? await explainNode(context, node, [node.machineConfig]) : [],
     notes: otherDisk ? [`Talos is on ${otherDisk}, but installDisk is ${node.installDisk}`] : [],
   };
+}
+
+/**
+ * Returns a False condition for each of Talos's diagnostics. A node that has one may pass every
+ * other check.
+ */
+async function readDiagnostics(
+  { talos }: ReadContext,
+  node: NodeSpec,
+  configs: readonly string[],
+): Promise<Condition[]> {
+  const diagnostics = await attempt(talos.diagnostics(node.address));
+  if (diagnostics instanceof RetryableError)
+    return [condition(nodeSubject(node), "Reachable", requestFailed(diagnostics.message))];
+  return diagnostics.slice(0, maxListed).map((diagnostic) =>
+    condition(nodeSubject(node, diagnostic.component), "TalosCheckPassed", {
+      reason: "Diagnostic",
+      message: quoteError(diagnostic, configs),
+    }),
+  );
 }
 
 function kubernetesStateOf(kubeNode: KubernetesNode | undefined): NodeStatus["kubernetes"] {

@@ -1,8 +1,9 @@
 /** After a change, a node has to be able to do what it could before, not only to keep running. */
 
 import { describe, expect, test } from "vitest";
-import { ClientError } from "../../lib/util/errors.ts";
-import { converge, recordCalls, smallCluster, throwing } from "./helpers.ts";
+import { ApiError, ClientError } from "../../lib/util/errors.ts";
+import { converge, recordCalls, rewriteApi, smallCluster, throwing } from "./helpers.ts";
+import type { Patch } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 import { defaultTimeouts } from "./stack.ts";
 
@@ -200,5 +201,76 @@ describe("with the default timeout of ten minutes", () => {
       sim.later(400, () => sim.machine("w1").faults.clear());
     });
     await converge(sim);
+  });
+});
+
+describe("the API server has to reach the kubelet", () => {
+  const cluster = (patches: Patch[] = []) =>
+    Simulation.running({ controlPlane: 1, workers: 2, patches, stack: defaultTimeouts });
+  const logPath = /\/pods\/phoebe-probe-\d+\/log/;
+
+  test("serving certificates that nothing approves are rolled back on the first worker", async () => {
+    const sim = await cluster();
+    const before = sim.cluster.machines.map(({ active }) => active);
+    sim.stack.patch("servingCertificates", "w1", "w2");
+    const { error, changes } = await sim.up();
+    expect(error).toMatch(/w1 .* was rolled back.*logs and exec fail.*approver.*internal error/s);
+    expect(changes.join()).not.toContain("w2");
+    expect(sim.cluster.machines.map(({ active }) => active)).toEqual(before);
+
+    expect(error).toContain("PHOEBE_ALLOW=node/w1/kubelet-api");
+    await converge(sim, { allow: ["node/w1/kubelet-api", "node/w2/kubelet-api"] });
+  });
+
+  test("an approver may take a minute", async () => {
+    const sim = await cluster();
+    sim.stack.patch("servingCertificates", "w1");
+    sim.after("applyConfig w1 no-reboot", () =>
+      sim.later(60, () => Object.assign(sim.machine("w1"), { hasServingCertificate: true })),
+    );
+    await converge(sim);
+  });
+
+  test.each(["kubelet", "needsReboot"] as const)(
+    "the edit %s completes where logs have never worked",
+    async (patch) => {
+      const sim = await cluster(["servingCertificates"]);
+      sim.stack.patch(patch);
+      expect((await converge(sim)).log.join("\n")).toMatch(
+        /w1 .* that check is skipped: the API server cannot reach its kubelet/,
+      );
+    },
+  );
+
+  test.each([
+    ["is too slow to answer", new ClientError("unavailable", "timed out")],
+    ["cannot authorize requests", new ApiError(500, "Authorization error (user=apiserver)")],
+  ])("a kubelet that %s for four minutes is waited for", async (_, error) => {
+    const sim = await cluster();
+    const { scheduler } = sim.cluster;
+    let recoversAt = 0;
+    sim.stack.patch("kubelet", "w1");
+    sim.after("applyConfig w1 no-reboot", () => {
+      recoversAt = scheduler.now + 240;
+    });
+    rewriteApi(logPath, (answer) => (scheduler.now < recoversAt ? throwing(error)() : answer));
+    await converge(sim);
+    expect(scheduler.now).toBeGreaterThan(recoversAt);
+  });
+
+  test("a kubelet that restarts after it has passed is probed again", async () => {
+    const sim = await cluster();
+    const w1 = sim.machine("w1");
+    sim.stack.patch("servingCertificates", "w1");
+    // Until its restart, the kubelet still has the certificate that it had before the edit.
+    w1.hasServingCertificate = true;
+    sim.after(
+      (call) => logPath.test(call) && !!w1.persisted?.text.includes("serverTLSBootstrap"),
+      () => {
+        w1.hasServingCertificate = false;
+        w1.startedAt.kubelet += 5;
+      },
+    );
+    expect((await sim.up()).error).toMatch(/was rolled back.*logs and exec fail/s);
   });
 });

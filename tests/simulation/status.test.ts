@@ -6,7 +6,8 @@ import { expect, test } from "vitest";
 import { type ClusterStatus, readStatus } from "../../lib/operations/status.ts";
 import { acquireLease, keepLease, readLeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import { anyApiServer } from "../../lib/rollout/observe/kubernetes.ts";
-import { rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
+import { ClientError } from "../../lib/util/errors.ts";
+import { rewriteApi, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
 import { referencedSecret, secretMarker } from "./model/machine-config.ts";
 import { timestamp } from "./model/storage.ts";
 import { planRun } from "./plan-run.ts";
@@ -243,4 +244,32 @@ test("another endpoint that is down is reported, and does not affect the verdict
     verdict: "as declared",
     problems: [`the cluster's endpoint ${endpoint} does not answer`],
   });
+});
+
+test("a diagnostic of Talos is a difference, although the node is Ready", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("servingCertificates", "w1");
+  await sim.up({ allow: ["node/w1/kubelet-api"] });
+  sim.wait(120);
+  const problems = [expect.stringMatching(/^diagnostic kubelet-csr: .* not approved$/)];
+  expect(await statusOf(sim)).toMatchObject({
+    verdict: "different",
+    nodes: [{ problems: [] }, { config: "same", kubernetes: "Ready", problems }],
+  });
+});
+
+test("a node's diagnostics are quoted on short lines, without secrets", async () => {
+  const sim = await smallCluster();
+  const error = `"${secretMarker}-token"\nRun this: ${"x".repeat(9000)}`;
+  const diagnostics = Array.from({ length: 99 }, (_, id) => ({ component: `a\n${id}`, error }));
+  rewriteTalos("diagnostics", () => diagnostics);
+  const problems = (await statusOf(sim)).nodes[1]?.problems ?? [];
+  expect(problems).toHaveLength(20);
+  for (const problem of problems) expect(problem).toMatch(/^.{1,510}$/);
+});
+
+test("the verdict is unknown if the diagnostics cannot be read", async () => {
+  const sim = await smallCluster();
+  rewriteTalos("diagnostics", throwing(new ClientError("unavailable", "connection reset")));
+  expect((await statusOf(sim)).verdict).toBe("unknown");
 });

@@ -60,6 +60,7 @@ export function authenticatedRequests(
     osSettings: () => talos.osSettings(address, ["volume"]),
     componentFailures: () => talos.componentFailures(address, role),
     componentErrors: () => talos.componentErrors(address, role),
+    diagnostics: () => talos.diagnostics(address),
     applyConfig: () => talos.applyConfig(address, machineConfig, { mode: "no-reboot" }),
     pullImage: () => talos.pullImage(address, { reference: installerImage, namespace: "system" }),
     install: () => talos.install(address, installerImage),

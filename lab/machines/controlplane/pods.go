@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// renderAPIServer follows Talos, but configures no auditing, aggregation or kubelet connections.
+// renderAPIServer follows Talos, but configures no auditing, aggregation or kubelet credentials.
 func (c *ControlPlane) renderAPIServer(cfg config.Config, dir string) (*renderedPod, error) {
 	server, account := cfg.K8sAPIServerConfig(), cfg.K8sServiceAccountConfig()
 
@@ -29,6 +29,7 @@ func (c *ControlPlane) renderAPIServer(cfg config.Config, dir string) (*rendered
 
 	args := c.apiServerArguments(cfg, dir)
 	args.merge(server.ExtraArgs(), c.Address)
+	args["kubelet-preferred-address-types"] = []string{"InternalIP"} // no hostname resolves here
 
 	kubernetesCA, etcdCA := cfg.K8sAPIServerCAConfig().IssuingCA(), cfg.Cluster().Etcd().CA()
 	user := User{Name: "kube-apiserver"}

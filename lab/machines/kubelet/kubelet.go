@@ -43,7 +43,7 @@ type Options struct {
 	Address                    netip.Addr
 	Config                     config.Config
 	BootID, TalosVersion, Arch string
-	LogDir                     string
+	LogDir, CertificateDir     string
 	// NewClient returns a Kubernetes client for a user. It fails while no API server is available.
 	NewClient func(controlplane.User) (*controlplane.Client, error)
 	// StaticPods returns the statuses of the node's control plane pods. It is nil on a worker.
@@ -66,12 +66,13 @@ type Options struct {
 type Kubelet struct {
 	Options
 
-	client         *controlplane.Client
-	nodes          controlplane.Cache[corev1.Node, *corev1.Node]
-	pods           controlplane.Cache[corev1.Pod, *corev1.Pod]
-	networkReady   bool // a CNI's pod has run on the node
-	lastPodIP      netip.Addr
-	leaseRenewedAt time.Time
+	client            *controlplane.Client
+	nodes             controlplane.Cache[corev1.Node, *corev1.Node]
+	pods              controlplane.Cache[corev1.Pod, *corev1.Pod]
+	networkReady      bool // a CNI's pod has run on the node
+	lastPodIP         netip.Addr
+	leaseRenewedAt    time.Time
+	approvalCheckedAt time.Time
 
 	config atomic.Pointer[config.Config]
 	status atomic.Pointer[controlplane.Status]
@@ -163,6 +164,12 @@ func (k *Kubelet) Run(ctx context.Context, exited func()) {
 
 // serve returns nil once ctx is canceled, or an error at the end of the kubelet's lifetime.
 func (k *Kubelet) serve(ctx context.Context, log io.Writer) error {
+	server, err := k.listen()
+	if err != nil {
+		return err
+	}
+	defer server.Close()
+
 	fmt.Fprintf(log, `{"ts":%d,"msg":"Started kubelet"}`+"\n", time.Now().UnixMilli())
 	// Talos checks the kubelet's local /healthz, which needs no API server.
 	k.setStatus(controlplane.Running, true, "Health check successful")
@@ -227,7 +234,7 @@ func (k *Kubelet) sync(ctx context.Context) error {
 
 	return errors.Join(
 		k.renewLease(ctx, node), k.syncPods(ctx, node), k.syncStaticPods(ctx, node),
-		k.syncNode(ctx, node),
+		k.syncNode(ctx, node), k.syncCertificate(ctx),
 	)
 }
 

@@ -99,6 +99,7 @@ func (t *runningTalos) startKubelet() {
 		TalosVersion:   t.build.Version,
 		Arch:           t.Arch,
 		LogDir:         t.logDir(),
+		CertificateDir: filepath.Join(t.disk.ephemeral(), "lib/kubelet/pki"),
 		NewClient:      t.kubernetesClient,
 		IsDeviceLost:   func() bool { return t.bootedWithFault(faultLoseDevice) },
 		DaemonSetsFail: func() bool { return t.bootedWithFault(faultDaemonSetsFail) },

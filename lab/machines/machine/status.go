@@ -37,7 +37,7 @@ func (t *runningTalos) runStatusLoop(ctx context.Context) {
 		if t.config() != nil {
 			if err := errors.Join(
 				t.syncDiscovery(), t.syncAvailability(), t.publishServices(),
-				t.publishStaticPodStatuses(),
+				t.publishStaticPodStatuses(), t.publishCertificateDiagnostic(),
 			); err != nil {
 				t.logLab("updating the status: %v", err)
 			}
@@ -70,6 +70,28 @@ func (t *runningTalos) runStatusLoop(ctx context.Context) {
 			})
 		}
 	}
+}
+
+// publishCertificateDiagnostic maintains the diagnostic of a kubelet whose serving certificate is
+// not approved. Real Talos takes more than a minute to report it.
+func (t *runningTalos) publishCertificateDiagnostic() error {
+	diagnostic := runtime.NewDiagnostic(runtime.NamespaceName, "kubelet-csr")
+
+	_, kubelet := t.controlPlaneAndKubelet()
+	if kubelet == nil || kubelet.PendingRequest() == "" {
+		return t.unpublish(diagnostic)
+	}
+
+	*diagnostic.TypedSpec() = runtime.DiagnosticSpec{
+		Message: "kubelet server certificate rotation is enabled, but CSR is not approved",
+		Details: []string{
+			"kubelet API error: remote error: tls: internal error",
+			"pending CSRs: " + kubelet.PendingRequest(),
+		},
+	}
+	_, err := t.publish(diagnostic)
+
+	return err
 }
 
 // setDisconnected simulates losing or regaining the network: it suspends the control plane and

@@ -289,6 +289,8 @@ export interface TalosQueries {
   componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentError[]>;
   /** Quotes each service and control plane pod that does not work at the moment. */
   componentErrors(address: string, role: "controlplane" | "worker"): Promise<ComponentError[]>;
+  /** Lists the faults that Talos itself has recognized, such as an unapproved certificate. */
+  diagnostics(address: string): Promise<ComponentError[]>;
   /** Lists the controllers that have failed, also those that have recovered since. */
   controllerFailures(address: string): Promise<ControllerFailure[]>;
   apiServerState(address: string): Promise<"running" | "down" | "unknown">;

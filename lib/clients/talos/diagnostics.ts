@@ -226,7 +226,7 @@ export async function readComponentErrors(
     return { component: name, error: logged ? `${logged} (${event})` : event };
   });
   const errors = await Promise.all([
-    readDiagnostics(talos, address),
+    readDiagnostics(talos, address).catch(() => []),
     hasKubelet ? [] : readBootFailure(talos, address),
     Promise.all(errorsOfServices),
     role === "controlplane" ? readPodErrors(talos, address) : [],
@@ -235,13 +235,17 @@ export async function readComponentErrors(
 }
 
 /**
- * Reads the faults that Talos has recognized, such as `address-overlap`.
+ * Reads the faults that Talos has recognized, such as `address-overlap` or `kubelet-csr`. Rejects
+ * if the node does not answer.
  *
  * @see https://talos.dev/diagnostic/address-overlap
  */
-async function readDiagnostics(talos: TalosReader, address: string): Promise<ComponentError[]> {
+export async function readDiagnostics(
+  talos: TalosReader,
+  address: string,
+): Promise<ComponentError[]> {
   type Spec = { message: string; details?: string[] | null };
-  const diagnostics = await talos.get<Spec>(address, "diagnostics").catch(() => []);
+  const diagnostics = await talos.get<Spec>(address, "diagnostics");
   return diagnostics.map(({ metadata, spec }) => {
     const details = spec.details?.join("; ").replaceAll('"', "");
     const error = details ? `${spec.message} (${details})` : spec.message;

@@ -31,6 +31,7 @@ import {
   readComponentErrors,
   readComponentFailures,
   readControlPlaneContainers,
+  readDiagnostics,
   readOsSettings,
 } from "./diagnostics.ts";
 import { findControllerFailures } from "./logs.ts";
@@ -391,6 +392,10 @@ export class Talosctl implements TalosClient {
 
   componentErrors(address: string, role: "controlplane" | "worker") {
     return readComponentErrors(this, address, role);
+  }
+
+  diagnostics(address: string) {
+    return readDiagnostics(this, address);
   }
 
   async controllerFailures(address: string) {

@@ -1,18 +1,23 @@
-/** Starts one short-lived pod on a node, to learn whether it can start pods and pull images. */
+/**
+ * Starts one short-lived pod on a node, to learn whether the node can start pods, pull images, and
+ * serve a pod's log to the API server.
+ */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
 import { ApiError, RetryableError } from "../../util/errors.ts";
+import { truncate } from "../../util/redact.ts";
 import type { Fault } from "../model/conditions.ts";
 import { requestFailed } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { attempt, orUnknown, sleep } from "../model/wait.ts";
-import { listItems } from "../observe/kubernetes.ts";
+import { listItems, readyApiServer } from "../observe/kubernetes.ts";
 
-/** The result of a test pod. An absent field means that the start, or the pull, has worked. */
+/** The result of a test pod. An absent field means that this part has not failed. */
 export interface PodOutcome {
   readonly start?: Fault;
   readonly pull?: Fault;
+  readonly log?: Fault;
 }
 
 /** Where the pod runs. */
@@ -23,6 +28,8 @@ export interface ProbeTarget {
    * can add an image to that list.
    */
   readonly sandboxImage: string | undefined;
+  /** The addresses of the API servers that are asked for the pod's log. Empty to leave that out. */
+  readonly logServers: readonly string[];
 }
 
 const pods = "/api/v1/namespaces/kube-system/pods";
@@ -41,7 +48,7 @@ const usualStartSeconds = 3;
  * finishes at once and then expires. If this process is killed, Kubernetes therefore deletes both
  * the Job and the pod.
  *
- * @param timeoutSeconds - How long the pod may take to start.
+ * @param timeoutSeconds - How long the pod may take to start, and then its log to arrive.
  * @throws {ClientError} If the pod cannot be created or read.
  * @see https://kubernetes.io/docs/concepts/workloads/controllers/ttlafterfinished/
  */
@@ -67,7 +74,9 @@ export async function runProbePod(
     });
     const ownerReferences = [{ apiVersion: "batch/v1", kind: "Job", ...job }];
     const pod = await create(pods, { metadata: { ...metadata, ownerReferences }, spec });
-    return await watchPod(context, api, pod.name, timeoutSeconds);
+    const outcome = await watchPod(context, api, pod.name, timeoutSeconds);
+    const log = await requestLog(context, target.logServers, pod.name, timeoutSeconds);
+    return { ...outcome, log };
   } finally {
     // By default, deleting a Job orphans its pods.
     const body = { propagationPolicy: "Background" };
@@ -76,7 +85,7 @@ export async function runProbePod(
   }
 }
 
-/** The outcome if the pod could not be created or read. Both faults are Unknown. */
+/** The outcome if the pod could not be created or read. All faults are Unknown. */
 export function outcomeOfError(error: Error): PodOutcome {
   // An admission webhook that is down refuses with the status 500.
   const isRefusal =
@@ -85,7 +94,7 @@ export function outcomeOfError(error: Error): PodOutcome {
   const fault: Fault = isRefusal
     ? { ...requestFailed("a test pod was refused"), reason: "Refused", error: error.message }
     : requestFailed(`no test pod could be run: ${error.message}`);
-  return { start: fault, pull: fault };
+  return { start: fault, pull: fault, log: fault };
 }
 
 /** A pod that the `restricted` Pod Security Standard admits, and that runs on a cordoned node. */
@@ -180,4 +189,67 @@ export function judgeProbePod(
   if (!isOverdue) return undefined;
   if (has("Pulling") && !has("Pulled")) return cannotPull("the registry does not answer");
   return cannotStart(seen.at(-1)?.message ?? "the kubelet has not reported on it");
+}
+
+/**
+ * Asks API servers for the pod's log, which they get from the kubelet. Returns a fault unless one
+ * of the servers reaches the kubelet. The log's content is ignored.
+ */
+async function requestLog(
+  context: Context,
+  servers: readonly string[],
+  name: string,
+  timeoutSeconds: number,
+): Promise<Fault | undefined> {
+  const request = async (address: string): Promise<Fault | undefined> => {
+    const api = await attempt(readyApiServer(context, address));
+    if (api instanceof RetryableError) return logUnread(api.message);
+    const answer = await attempt(
+      api.get(`${pods}/${name}/log?limitBytes=1`, timeoutSeconds * 1000),
+    );
+    return answer instanceof RetryableError ? judgeLogError(answer) : undefined;
+  };
+  const faults: Fault[] = [];
+  // The first success decides, so that a server which is switched off causes no delay.
+  return new Promise((resolve, reject) => {
+    if (servers.length === 0) resolve(undefined);
+    const collect = (fault: Fault | undefined) => {
+      if (!fault) resolve(undefined);
+      else if (faults.push(fault) === servers.length)
+        resolve(faults.find(({ status }) => status !== "Unknown") ?? fault);
+    };
+    for (const address of servers) request(address).then(collect, reject);
+  });
+}
+
+const logUnread = (error: string): Fault => ({
+  ...requestFailed("the log of a test pod could not be read"),
+  error,
+});
+
+const maxErrorLength = 300;
+
+/**
+ * Reads the outcome from the error of a request for a log. The kubelet may have written the error.
+ *
+ * @returns Undefined if the error shows that the API server has reached the kubelet.
+ */
+export function judgeLogError(failure: Error): Fault | undefined {
+  const status = failure instanceof ApiError ? failure.status : 0;
+  // These are the kubelet's answers if the container has not started, or if logs are turned off.
+  if ([400, 404, 405].includes(status)) return undefined;
+
+  const cause = failure.message.replace(/^\S+ answers \d+: (Get "[^"]*": )?/, "");
+  const error = truncate(cause, maxErrorLength);
+  // A kubelet answers "Authorization error" while it cannot reach an API server itself. On Talos
+  // 1.14, that has lasted for two minutes after the only API server restarted.
+  if (![401, 403, 500].includes(status) || cause.includes("Authorization error"))
+    return logUnread(error);
+
+  const message = "the API server cannot reach its kubelet, so kubectl logs and exec fail";
+  if (!cause.includes("tls: internal error")) return { reason: "Unreachable", message, error };
+  const advice =
+    "The kubelet has no serving certificate. Install an approver for such certificates before " +
+    "you turn on serverTLSBootstrap or rotate-server-certificates";
+  return { reason: "NoCertificate", message: `${message}. ${advice}`, error };
 }

@@ -1,7 +1,7 @@
 /**
  * Probes: active tests of a node, such as starting a pod. Some edits break nothing that is running,
- * but only what comes next: the next pod, the next pull, the next boot, or the next client of the
- * cluster's endpoint.
+ * but only what comes next: the next pod, the next pull, the next `kubectl logs`, the next boot, or
+ * the next client of the cluster's endpoint.
  *
  * A probe creates a pod, so probes run only during a change, and never during planning. A probe
  * that did not pass before the change, as in an air-gapped cluster or under an admission policy, is
@@ -24,6 +24,9 @@ import { outcomeOfError, runProbePod } from "./probe-pod.ts";
 /** How long the test pod may take. It gets longer after a change, so that a slow node passes. */
 const podSeconds = { before: 15, after: 45 };
 
+/** The probes that use the test pod. */
+const podProbes: readonly ConditionType[] = ["PodStarts", "ImagePulls", "KubeletAnswers"];
+
 /** Runs all probes before a change. Returns the probes that pass, and logs the others. */
 export async function findPassingProbes(
   context: Context,
@@ -32,7 +35,7 @@ export async function findPassingProbes(
 ): Promise<ConditionType[]> {
   const run = (types: readonly ConditionType[]) =>
     runProbes(context, node, config, types, podSeconds.before);
-  const first = await run(["PodStarts", "ImagePulls", "TimeServerAnswers", "EndpointAnswers"]);
+  const first = await run([...podProbes, "TimeServerAnswers", "EndpointAnswers"]);
   // Retry the probes whose request failed. Otherwise one lost request would turn a probe off for
   // this change.
   const lost = first.filter(
@@ -55,7 +58,7 @@ export async function findPassingProbes(
 /**
  * The probes that a node has to pass after its change: those that passed before. A new node has
  * already pulled its images and set its clock, so it only has to start a pod and pass the endpoint
- * probe.
+ * probe. Its kubelet is not probed, because a new cluster gets its certificate approver later.
  */
 export const probesAfter = (before: HealthSnapshot | undefined): readonly ConditionType[] =>
   before?.isNew ? ["PodStarts", "EndpointAnswers"] : (before?.probes ?? []);
@@ -69,8 +72,8 @@ export async function runProbes(
   podTimeoutSeconds = podSeconds.after,
 ): Promise<Condition[]> {
   const conditions = await Promise.all([
-    types.includes("PodStarts") || types.includes("ImagePulls")
-      ? probePod(context, node, podTimeoutSeconds)
+    podProbes.some((type) => types.includes(type))
+      ? probePod(context, node, types, podTimeoutSeconds)
       : [],
     types.includes("TimeServerAnswers") ? probeTimeServer(context, node) : [],
     types.includes("EndpointAnswers") && isControlPlane(node)
@@ -80,13 +83,21 @@ export async function runProbes(
   return conditions.flat().filter(({ type }) => types.includes(type));
 }
 
-async function probePod(context: Context, node: NodeRef, timeoutSeconds: number) {
+async function probePod(
+  context: Context,
+  node: NodeRef,
+  types: readonly ConditionType[],
+  timeoutSeconds: number,
+) {
+  // A control plane node's change may affect its own API server, so no other server may answer.
+  const servers = isControlPlane(node) ? [node] : context.cluster.controlPlane;
+  const logServers = types.includes("KubeletAnswers") ? servers.map(({ address }) => address) : [];
   const run = async () => {
     const api = await anyApiServer(context);
     const kubeNode = await getNode(api, node);
     if (kubeNode && isNodeReady(kubeNode)) {
       const sandboxImage = await context.talos.sandboxImage(node.address);
-      const target = { nodeName: kubeNode.metadata.name, sandboxImage };
+      const target = { nodeName: kubeNode.metadata.name, sandboxImage, logServers };
       return runProbePod(context, api, target, timeoutSeconds);
     }
     // Without a CNI, no pod gets a network.
@@ -95,10 +106,11 @@ async function probePod(context: Context, node: NodeRef, timeoutSeconds: number)
   };
   const answer = await attempt(run());
   if (!answer) return [];
-  const { start, pull } = answer instanceof RetryableError ? outcomeOfError(answer) : answer;
+  const { start, pull, log } = answer instanceof RetryableError ? outcomeOfError(answer) : answer;
   return [
     condition(nodeSubject(node, "pod-start"), "PodStarts", start),
     condition(nodeSubject(node, "image-pull"), "ImagePulls", pull),
+    condition(nodeSubject(node, "kubelet-api"), "KubeletAnswers", log),
   ];
 }
 

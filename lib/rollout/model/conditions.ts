@@ -9,7 +9,7 @@
  * |--------------------|----------------------------------------------------------------------|
  * | Reachable          | no request has failed                                                |
  * | MachineRunning     | Talos is in the stage `running`                                      |
- * | TalosCheckPassed   | Talos lists no unmet condition                                       |
+ * | TalosCheckPassed   | Talos lists no unmet condition. `status` adds its diagnostics        |
  * | ServiceRunning     | a service runs, or has finished                                      |
  * | ServiceHealthy     | it passes Talos's health check                                       |
  * | ControllerHealthy  | no Talos controller keeps failing                                    |
@@ -34,6 +34,7 @@
  *
  * | PodStarts          | a new pod starts                                                     |
  * | ImagePulls         | that pod's image can be pulled again                                 |
+ * | KubeletAnswers     | an API server reaches the kubelet, for that pod's log                |
  * | TimeServerAnswers  | it reaches a time server, as its next boot has to                    |
  * | EndpointAnswers    | the cluster's endpoint accepts connections. `status` reads it too    |
  *
@@ -98,6 +99,7 @@ export type ConditionType =
   | "Stable"
   | "PodStarts"
   | "ImagePulls"
+  | "KubeletAnswers"
   | "TimeServerAnswers"
   | "EndpointAnswers"
   | "Schedulable"

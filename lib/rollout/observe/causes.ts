@@ -1,6 +1,7 @@
 /** Quotes the errors of a node's failing components, so that a failure names its cause. */
 
 import pMap from "p-map";
+import type { ComponentError } from "../../clients/talos/diagnostics.ts";
 import { blamesDependency } from "../../clients/talos/logs.ts";
 import { oneLine } from "../../util/lines.ts";
 import { truncate } from "../../util/redact.ts";
@@ -36,7 +37,7 @@ export async function explainNode(
     ...components,
     ...controllerConditions(node, controllers, clock.now())
       .filter(keepsFailing)
-      .map(({ subject, error = "" }) => ({ component: subject.part, error })),
+      .map(({ subject, error = "" }) => ({ component: subject.part ?? "", error })),
   ].filter(
     ({ component }) => !quoted.some(({ subject, error }) => error && subject.part === component),
   );
@@ -46,10 +47,14 @@ export async function explainNode(
 
   // An error that blames another component is more likely a consequence, so it comes last.
   errors.sort((a, b) => Number(blamesDependency(a.error)) - Number(blamesDependency(b.error)));
-  return errors.map(({ component, error }) => {
-    const text = hideQuotedValues(error, [configs.active, configs.persisted, ...otherConfigs]);
-    return `${component}: ${truncate(oneLine(text), maxErrorLength)}`;
-  });
+  return errors.map((each) =>
+    quoteError(each, [configs.active, configs.persisted, ...otherConfigs]),
+  );
+}
+
+/** Returns a component's error as one line of limited length, without the configs' secrets. */
+export function quoteError({ component, error }: ComponentError, configs: readonly string[]) {
+  return truncate(oneLine(`${component}: ${hideQuotedValues(error, configs)}`), maxErrorLength);
 }
 
 /** Like `explainNode`, for several nodes. Each line names its node. */

@@ -65,6 +65,7 @@ export const patches = {
     name: "runtime",
     content: 'BinaryName = "/usr/bin/crun"',
   },
+  servingCertificates: { machine: { kubelet: { extraConfig: { serverTLSBootstrap: true } } } },
   deadNameserver: { machine: { network: { nameservers: [deadServer] } } },
   deadTimeServer: { machine: { time: { servers: [deadServer] } } },
   virtualIpOnMissingLink: {

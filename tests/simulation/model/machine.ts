@@ -101,6 +101,8 @@ export class Machine {
   etcdData: "thisCluster" | "otherCluster" | undefined;
   isBootstrapping = false;
   hasKubeletCertificate = false;
+  /** Whether a serving certificate of its kubelet was approved. The kubelet keeps it on the disk. */
+  hasServingCertificate = false;
   hasDataDisk = true;
   /** Whether the second disk is /dev/sda, as after the system disk has failed. */
   isDataDiskFirst = false;
@@ -130,6 +132,8 @@ export class Machine {
   readonly apiServer: Lagging<boolean>;
   /** The Node's Ready condition, which lags behind the kubelet's state. */
   readonly reportedReady: Lagging<boolean>;
+  /** Whether Talos has the diagnostic `kubelet-csr`, which takes over a minute to appear. */
+  readonly reportsPendingCertificate: Lagging<boolean>;
   readonly mayJoinEtcd: Lagging<boolean>;
   readonly replicaSynced: Lagging<boolean>;
   /** What its `harm` has broken by now. A reboot heals that for a moment. */
@@ -166,6 +170,7 @@ export class Machine {
     this.kubelet = lagging(false);
     this.apiServer = lagging(false);
     this.reportedReady = lagging(false);
+    this.reportsPendingCertificate = lagging(false);
     this.mayJoinEtcd = lagging(false);
     this.replicaSynced = lagging(false);
   }
@@ -193,6 +198,12 @@ export class Machine {
   get lacksNodeIp(): boolean {
     const subnets: string[] = this.active?.documents[0].cluster.network?.serviceSubnets ?? [];
     return subnets.some((subnet) => subnetContains(subnet, this.address));
+  }
+
+  /** Whether its kubelet refuses TLS connections until a certificate is approved. */
+  get awaitsServingCertificate(): boolean {
+    const settings = this.reconciledConfig.value?.machine.kubelet?.extraConfig;
+    return this.kubelet.value && !!settings?.serverTLSBootstrap && !this.hasServingCertificate;
   }
 
   get etcdCrashes(): boolean {
@@ -297,6 +308,8 @@ export class Machine {
       this.faults.has("kubeletDown") || this.lacksNodeIp || this.damage.value === "kubelet";
     const kubeletWorks = !!config && !lacksImage && !config.breaks.kubelet && !isKubeletDown;
     this.#reconcileService("kubelet", this.kubelet, config, kubeletWorks);
+    const isPending = this.awaitsServingCertificate;
+    this.reportsPendingCertificate.follow(isPending, isPending ? 100 : 0);
 
     // Static pods outlive the kubelet, but only the kubelet replaces them.
     if (!runsServices) this.staticPodConfig.follow(undefined, 0);
@@ -418,6 +431,7 @@ export class Machine {
     this.erasures++;
     this.#images.clear();
     this.hasKubeletCertificate = false;
+    this.hasServingCertificate = false;
   }
 
   wipe({ keepTalos }: { keepTalos: boolean }): void {

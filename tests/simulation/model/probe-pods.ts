@@ -44,13 +44,26 @@ export class ProbePods {
     return {};
   }
 
-  /** Reads a pod, or lists its events. */
+  /** Reads a pod, its log or its events. */
   read(path: string): Json {
-    const pod = this.#objects.get(path.split(/\/|%3D/).at(-1) as string);
+    const [podPath = "", logQuery] = path.split("/log?");
+    const pod = this.#objects.get(podPath.split(/\/|%3D/).at(-1) as string);
     if (!pod) throw new ApiError(404, "not found");
+    if (logQuery) return this.#readLog(pod.spec);
     const { state, events = [] } = this.#start(pod.spec);
     if (path.includes("/events")) return { items: events };
     return { ...pod, status: { containerStatuses: [{ name: "probe", state }] } };
+  }
+
+  /** The API server gets a log from the kubelet. */
+  #readLog(spec: Json): string {
+    const machine = this.#cluster.machines.find(({ hostname }) => hostname === spec.nodeName);
+    if (!machine?.kubelet.value) throw new ApiError(500, "connect: connection refused");
+    if (machine.awaitsServingCertificate)
+      throw new ApiError(500, "remote error: tls: internal error");
+    if (!this.#start(spec).state?.terminated)
+      throw new ApiError(400, 'container "probe" is waiting to start');
+    return "p";
   }
 
   /** As on Talos 1.14, a sandbox's failure shows only in an event. */

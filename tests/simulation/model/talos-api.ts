@@ -302,6 +302,10 @@ class FakeTalosQueries implements TalosQueries {
     return this.query("componentErrors", address, status.errorsOf);
   }
 
+  diagnostics(address: string) {
+    return this.query("diagnostics", address, status.diagnosticsOf);
+  }
+
   controllerFailures(address: string) {
     return this.query("controllerFailures", address, ({ controllers }) => controllers.failures);
   }

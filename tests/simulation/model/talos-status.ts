@@ -154,14 +154,25 @@ export function failuresOf({
 export function errorsOf(machine: Machine): ComponentError[] {
   const { faults, isControlPlane, runsServices } = machine;
   const injected = [
+    faults.has("kubeletDown") && { component: "kubelet", error: "cgroup mount is read-only" },
+    isControlPlane && faults.has("etcdDown") && { component: "etcd", error: "wal: crc mismatch" },
+  ].filter((found) => found !== false);
+  return [...failuresOf(machine), ...diagnosticsOf(machine), ...(runsServices ? injected : [])];
+}
+
+/** The faults that Talos has recognized. */
+export function diagnosticsOf(machine: Machine): ComponentError[] {
+  if (!machine.runsServices) return [];
+  return [
     machine.lacksNodeIp && {
       component: "diagnostic address-overlap",
       error: "host and Kubernetes pod/service CIDR addresses overlap",
     },
-    faults.has("kubeletDown") && { component: "kubelet", error: "cgroup mount is read-only" },
-    isControlPlane && faults.has("etcdDown") && { component: "etcd", error: "wal: crc mismatch" },
+    machine.reportsPendingCertificate.value && {
+      component: "diagnostic kubelet-csr",
+      error: "kubelet server certificate rotation is enabled, but CSR is not approved",
+    },
   ].filter((found) => found !== false);
-  return [...failuresOf(machine), ...(runsServices ? injected : [])];
 }
 
 /** The status of a config's volumes, kernel modules and sysctls. */

@@ -1,7 +1,11 @@
 /** What the status and the events of a probe's pod say about its node. */
 import { expect, test } from "vitest";
 import type { ContainerStatus, Pod } from "../../../lib/clients/kubernetes/types.ts";
-import { judgeProbePod, outcomeOfError } from "../../../lib/rollout/actions/probe-pod.ts";
+import {
+  judgeLogError,
+  judgeProbePod,
+  outcomeOfError,
+} from "../../../lib/rollout/actions/probe-pod.ts";
 import { ApiError } from "../../../lib/util/errors.ts";
 
 const container = (state: ContainerStatus["state"]) => ({
@@ -43,4 +47,22 @@ test.each([
     status: "Unknown",
     reason,
   });
+});
+
+test.each([
+  [400, 'container "probe" in pod "p" is waiting to start', "True"],
+  [405, "Debug endpoints are disabled.", "True"],
+  [500, 'Get "https://192.0.2.7:10250/containerLogs": dial tcp: i/o timeout', "False"],
+  [401, "the server has asked for the client to provide credentials", "False"],
+  [500, "Internal error occurred: Authorization error (user=apiserver, verb=get)", "Unknown"],
+  [429, "too many requests", "Unknown"],
+])("a request for the log that gets %i %s is %s", (status, message, expected) => {
+  const fault = judgeLogError(new ApiError(status, `https://c1/log answers ${status}: ${message}`));
+  expect(fault ? (fault.status ?? "False") : "True").toBe(expected);
+});
+
+test("a kubelet's long answer is shortened, and stays out of the message", () => {
+  const fault = judgeLogError(new ApiError(500, "run this ".repeat(999)));
+  expect(fault?.error?.length).toBeLessThan(310);
+  expect(fault?.message).not.toContain("run this");
 });
