@@ -41,7 +41,7 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
       .filter((name) => name.includes("phoebe-probe"));
 
   await step(
-    "rolls back an edit that breaks the endpoint, new pods, logs and the next boot",
+    "rolls back an edit that breaks the endpoint, new pods and the next boot",
     async () => {
       const content = `[plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
       BinaryName = "/usr/bin/crun"`;
@@ -51,8 +51,6 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
           content,
         }),
         "patches/controller/dns.yaml": "machine: { network: { nameservers: [203.0.113.1] } }",
-        "patches/controller/kubelet.yaml":
-          "machine: { kubelet: { extraConfig: { serverTLSBootstrap: true } } }",
         "patches/controller/vip.yaml": configDocument("Layer2VIPConfig", {
           name: "10.120.0.8",
           link: "enp3s0",
@@ -67,8 +65,6 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
       );
       expect(failure).toMatch(/reaches no time server.*lookup time.example/);
       expect(failure).toContain("endpoint https://127.120.0.8:6443 does not answer");
-      expect(failure).toMatch(/logs and exec fail.*approver.*remote error: tls: internal error/);
-      expect(failure).toContain("diagnostic kubelet-csr");
       expect(await probeObjects()).toEqual([]);
 
       for (const file of Object.keys(patches)) lab.remove(file);

@@ -237,7 +237,7 @@ describe("the API server has to reach the kubelet", () => {
       const sim = await cluster(["servingCertificates"]);
       sim.stack.patch(patch);
       expect((await converge(sim)).log.join("\n")).toMatch(
-        /w1 .* that check is skipped: the API server cannot reach its kubelet/,
+        /w1 .* that check is skipped: its kubelet has no serving certificate/,
       );
     },
   );

@@ -2,6 +2,9 @@ package tests
 
 import (
 	"context"
+	"errors"
+	"io"
+	"net/http"
 	"net/netip"
 	"os"
 	"strings"
@@ -23,6 +26,7 @@ import (
 
 const (
 	daemonSetsPath = "/apis/apps/v1/namespaces/kube-system/daemonsets"
+	requestsPath   = "/apis/certificates.k8s.io/v1/certificatesigningrequests/"
 	jobsPath       = "/apis/batch/v1/namespaces/default/jobs"
 )
 
@@ -78,6 +82,7 @@ func TestKubeletLifecycle(t *testing.T) {
 	t.Run("injected faults zero an extended resource and make DaemonSet pods unready", s.testFaults)
 	t.Run("a powered-off node becomes Unknown, and recovers", s.testPowerCut)
 	t.Run("labels and taints follow the machine config", s.testMetadata)
+	t.Run("logs fail until a serving certificate is approved", s.testServingCertificate)
 }
 
 func (s *kubeletSuite) testRegistration(t *testing.T) {
@@ -256,6 +261,31 @@ func (s *kubeletSuite) testMetadata(t *testing.T) {
 	})
 }
 
+func (s *kubeletSuite) testServingCertificate(t *testing.T) {
+	cfg := s.cluster.Config(machine.TypeWorker, func(cfg *v1alpha1.Config) {
+		cfg.MachineConfig.MachineKubelet.KubeletExtraConfig.Object = map[string]any{
+			"serverTLSBootstrap": true,
+		}
+	})
+	w2, _ := startKubelet(t, s.c1, "w2", "127.202.2.22", cfg, "boot 1")
+	createDeployment(t, s.client, "logs", corev1.PodSpec{NodeName: "w2"})
+	pod := awaitPod(t, s.client, "logs", kubelet.IsReady)
+	readLog := func() error {
+		path := "/api/v1/namespaces/default/pods/" + pod.Name + "/log"
+
+		return s.client.Do(t.Context(), "GET", path, nil, nil)
+	}
+
+	failure := readLog()
+	require.ErrorContains(t, failure, "remote error: tls: internal error")
+	require.True(t, controlplane.HasStatusCode(failure, http.StatusInternalServerError))
+	require.NoError(t, s.client.Do(t.Context(), "GET", requestsPath+w2.PendingRequest(), nil, nil))
+
+	createDeployment(t, s.client, "approver", corev1.PodSpec{NodeName: "w2"})
+	Await(t, func() bool { return errors.Is(readLog(), io.EOF) }, "an empty log")
+	require.Empty(t, w2.PendingRequest())
+}
+
 // faultsActive turns on the device and DaemonSet faults of every kubelet.
 var faultsActive atomic.Bool
 
@@ -273,6 +303,7 @@ func startKubelet(
 		TalosVersion:   "v1.14.1",
 		Arch:           "amd64",
 		LogDir:         t.TempDir(),
+		CertificateDir: t.TempDir(),
 		NewClient:      controlPlane.NewClient,
 		IsDeviceLost:   faultsActive.Load,
 		DaemonSetsFail: faultsActive.Load,

@@ -246,10 +246,12 @@ export function judgeLogError(failure: Error): Fault | undefined {
   if (![401, 403, 500].includes(status) || cause.includes("Authorization error"))
     return logUnread(error);
 
-  const message = "the API server cannot reach its kubelet, so kubectl logs and exec fail";
-  if (!cause.includes("tls: internal error")) return { reason: "Unreachable", message, error };
-  const advice =
-    "The kubelet has no serving certificate. Install an approver for such certificates before " +
-    "you turn on serverTLSBootstrap or rotate-server-certificates";
-  return { reason: "NoCertificate", message: `${message}. ${advice}`, error };
+  if (!cause.includes("tls: internal error")) {
+    const message = "the API server cannot reach its kubelet, so kubectl logs and exec fail";
+    return { reason: "Unreachable", message, error };
+  }
+  const message =
+    "its kubelet has no serving certificate, so kubectl logs and exec fail. Install an approver " +
+    "of such certificates before you turn on serverTLSBootstrap. The API server reports";
+  return { reason: "NoCertificate", message, error };
 }
