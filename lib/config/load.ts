@@ -20,7 +20,11 @@ import { identityOf } from "./apps/types.ts";
 import { clusterWarnings, parseCluster } from "./cluster.ts";
 import { assertChecksCompile } from "./health-checks.ts";
 import { checkTalosApps } from "./machines/addon-checks.ts";
-import { checkCreatedFiles, contradictionWarnings } from "./machines/boot-checks.ts";
+import {
+  checkCreatedFiles,
+  checkInstallExtensions,
+  contradictionWarnings,
+} from "./machines/boot-checks.ts";
 import { checkLayouts } from "./machines/layout-checks.ts";
 import { installerWarnings } from "./machines/patch-checks.ts";
 import { type Patch, patchWarnings, readPatches } from "./machines/patches.ts";
@@ -29,7 +33,7 @@ import {
   checkRemovedSettings,
   versionWarnings,
 } from "./machines/removed-settings.ts";
-import { fillConfig, renderConfigs } from "./machines/render.ts";
+import { fillConfig, renderNodes } from "./machines/render.ts";
 import {
   type DeclaredSchematic,
   extensionWarnings,
@@ -159,20 +163,22 @@ async function readReferencedFiles(
   errors.collect(() => secretsWarnings.push(...checkValuesFiles(root, cluster, allReferences)));
   // The CEL library, if it is needed, loads while talosctl renders the configs.
   const compiling = errors.collectAsync(assertChecksCompile(cluster.healthChecks));
-  const configs = references && (await errors.collectAsync(renderConfigs(cluster, patches)));
+  const rendered = references && (await errors.collectAsync(renderNodes(cluster, patches)));
+  const configs = rendered?.configs;
   await compiling;
-  if (configs)
+  if (configs && patches) {
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
-  if (configs) errors.collect(() => checkCreatedFiles(configs, patches));
-  if (configs && apps)
-    errors.collect(() => checkTalosApps(cluster.nodes, configs, patches, apps.releases));
+    errors.collect(() => checkCreatedFiles(configs, patches));
+    errors.collect(() => checkInstallExtensions(cluster, configs, patches));
+    if (apps) errors.collect(() => checkTalosApps(cluster.nodes, configs, patches, apps.releases));
+  }
   const layoutWarnings = (configs && errors.collect(() => checkLayouts(cluster, configs))) ?? [];
   if (apps) errors.collect(() => checkRemovedApis(cluster.kubernetesVersion, apps.locations));
   errors.throwIfAny();
-  if (!schematics || !patches || !apps || !configs)
+  if (!schematics || !patches || !apps || !rendered)
     throw new Error("a file failed to load without reporting an error");
-  const fileWarnings = [...layoutWarnings, ...secretsWarnings];
-  return { schematics, images, patches, apps, configs, fileWarnings };
+  const fileWarnings = [...rendered.warnings, ...layoutWarnings, ...secretsWarnings];
+  return { schematics, images, patches, apps, configs: rendered.configs, fileWarnings };
 }
 
 /**

@@ -47,6 +47,33 @@ export function checkCreatedFiles(
 }
 
 /**
+ * Refuses `machine.install.extensions`. Talos accepts the key, and has ignored it since v1.10, so a
+ * run would succeed without the extensions. Both maps are by hostname.
+ *
+ * @throws {ConfigError} Names each such patch, and the schematic that its extensions belong in.
+ */
+export function checkInstallExtensions(
+  cluster: Cluster,
+  configs: ReadonlyMap<string, string>,
+  patches: ReadonlyMap<string, readonly Patch[]>,
+): void {
+  const problems = new Map<string, Problem>();
+  for (const { hostname, schematic = cluster.schematic } of cluster.nodes) {
+    const documents = documentsIn(configs.get(hostname) ?? "");
+    for (const extension of readAll(documents, "systemExtensions").flat()) {
+      const image = String(valueAt(extension, "image"));
+      const path = patches.get(hostname)?.findLast(({ text }) => text.includes(image))?.file;
+      const detail =
+        `Talos ignores ${pathOf("systemExtensions", "legacy")}. Remove the key, and list the ` +
+        "extensions under customization.systemExtensions.officialExtensions in " +
+        (schematic ?? "a schematic, which phoebe:schematic names");
+      problems.set(`${path} ${schematic}`, { path: path ?? hostname, detail });
+    }
+  }
+  if (problems.size > 0) throw new ConfigError("patches", [...problems.values()]);
+}
+
+/**
  * Kernel modules that only a system extension provides. The extension's name contains the module's.
  *
  * @see https://github.com/siderolabs/extensions

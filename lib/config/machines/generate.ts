@@ -60,19 +60,28 @@ const withoutUnknownValues = (message: string) =>
 /**
  * Runs `talosctl validate`.
  *
+ * @param onWarning - Gets each of talosctl's warnings, even if Talos then refuses the config.
  * @throws {UserError} Talos refuses the config.
  */
-export async function validateConfig(config: string, platform: string): Promise<void> {
+export async function validateConfig(
+  config: string,
+  platform: string,
+  onWarning?: (warning: string) => void,
+): Promise<void> {
   const mode = platform === "metal" ? "metal" : "cloud";
   try {
     await runProgram("talosctl", argv`validate --config=/dev/stdin --mode=${mode}`, {
       inputs: [config],
+      onLine: (line) =>
+        line.startsWith(warningPrefix) && onWarning?.(line.slice(warningPrefix.length)),
     });
   } catch (error) {
     const reason = withoutExcerpts((error as Error).message).replace(/\s+/g, " ");
     throw new UserError(withAdvice(`talosctl validate refuses the machine config: ${reason}`));
   }
 }
+
+const warningPrefix = "WARNING: ";
 
 const adviceByError: readonly [RegExp, string][] = [
   [/'auto' and 'hostname'/, "The hostname is set in the stack file: remove it from the patch"],

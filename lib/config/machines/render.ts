@@ -19,7 +19,7 @@ import {
 import { endpointIn, rawDocumentsIn } from "../../machine-config/parse.ts";
 import { type Documents, valueAtPath } from "../../machine-config/read.ts";
 import type { Form } from "../../machine-config/settings/row.ts";
-import { ErrorCollector } from "../../util/config-error.ts";
+import { ErrorCollector, type Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";
 import { docLink, packageScript, projectRoot } from "../../util/paths.ts";
@@ -60,38 +60,71 @@ interface RenderOptions extends GenerateOptions {
   readonly validateFor?: string;
 }
 
+/** A machine config without secrets, and what `talosctl validate` warns of. */
+interface Rendered {
+  readonly config: string;
+  readonly warnings: readonly string[];
+}
+
 /**
- * Renders every node's machine config without secrets, by hostname.
+ * Renders every node's machine config without secrets, by hostname. The warnings are those that
+ * talosctl has about the user's patches, each with the hostnames that it concerns.
  *
  * @throws {UserError} Names each patch that Talos refuses.
  */
-export async function renderConfigs(
+export async function renderNodes(
   cluster: Cluster,
   patches: ReadonlyMap<string, readonly Patch[]>,
   { validate = true } = {},
-): Promise<Map<string, string>> {
+): Promise<{ configs: Map<string, string>; warnings: Problem[] }> {
   const renderNode = async (node: Node) => {
-    const options = { ...cluster, ...node };
+    const settings = { ...cluster, ...node };
+    const options = { ...settings, validateFor: validate ? settings.platform : undefined };
     const nodePatches = patches.get(node.hostname) ?? [];
     const [stackFilePatch] = nodePatches;
-    const defaultsPatches = await convertDefaults(options, stackFilePatch?.forms ?? {});
-    const validateFor = validate ? options.platform : undefined;
-    return renderCached({ ...options, validateFor }, [...defaultsPatches, ...nodePatches]);
+    const defaultsPatches = await convertDefaults(settings, stackFilePatch?.forms ?? {});
+    const { config, warnings } = await renderCached(options, [...defaultsPatches, ...nodePatches]);
+    const generated = [...defaultsPatches, ...nodePatches.filter(({ forms }) => forms)];
+    const own = warnings.length > 0 ? await warningsWithOnly(options, generated) : [];
+    const ofUser = warnings.filter((warning) => !own.includes(warning));
+    return { hostname: node.hostname, config, warnings: ofUser };
   };
 
   const errors = new ErrorCollector();
-  const configs = await pMap(
-    cluster.nodes,
-    async (node) => [node.hostname, (await errors.collectAsync(renderNode(node))) ?? ""] as const,
-    { concurrency: 4 },
-  );
+  const results = await pMap(cluster.nodes, (node) => errors.collectAsync(renderNode(node)), {
+    concurrency: 4,
+  });
   errors.throwIfAny();
-  return new Map(configs);
+  const nodes = results.filter((node) => node !== undefined);
+  return {
+    configs: new Map(nodes.map(({ hostname, config }) => [hostname, config])),
+    warnings: [...new Set(nodes.flatMap(({ warnings }) => warnings))].map((warning) => ({
+      path: nodes
+        .filter(({ warnings }) => warnings.includes(warning))
+        .map(({ hostname }) => hostname)
+        .join(", "),
+      detail: `talosctl warns of a patch: ${warning}`,
+    })),
+  };
+}
+
+/** Like `renderNodes`, without the warnings. */
+export const renderConfigs = async (...args: Parameters<typeof renderNodes>) =>
+  (await renderNodes(...args)).configs;
+
+/** Returns the warnings about a config with only these patches. Empty if Talos refuses that config. */
+async function warningsWithOnly(options: RenderOptions, patches: readonly Patch[]) {
+  try {
+    return (await renderCached(options, patches)).warnings;
+  } catch (error) {
+    if (error instanceof UserError) return [];
+    throw error;
+  }
 }
 
 /** Returns what talosctl generates without any patch. */
 export const renderDefaults = async (options: RenderOptions): Promise<Documents> =>
-  rawDocumentsIn(await renderCached(options, []));
+  rawDocumentsIn((await renderCached(options, [])).config);
 
 /**
  * Returns a patch that rewrites Talos's defaults in the form in which the user's patches have each
@@ -137,21 +170,21 @@ const rendererDigest = once(() => {
 });
 
 /** Renders a config through a disk cache, because most nodes do not change between previews. */
-async function renderCached(options: RenderOptions, patches: readonly Patch[]): Promise<string> {
+async function renderCached(options: RenderOptions, patches: readonly Patch[]): Promise<Rendered> {
   const { clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor } = options;
   const inputs = [clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor];
   const key = digestOf([rendererDigest(), inputs, patches.map(({ text }) => text)]);
   const file = join(projectRoot, "node_modules/.cache/configs", key);
-  if (existsSync(file)) return readExternalFile(file).toString();
+  if (existsSync(file)) return JSON.parse(readExternalFile(file).toString());
 
   await Promise.all([checkTools(["talosctl"], options.talosVersion), throwawaySecrets()]);
-  const config = await render(options, patches).catch(async (error) => {
+  const rendered = await render(options, patches).catch(async (error) => {
     if (!(error instanceof UserError) || patches.length === 0) throw error;
     throw new UserError(`${await findFailingPatch(options, patches)}: ${error.message}`);
   });
   // It has the decrypted values of `secure:` settings.
-  writeAtomically(file, config, 0o600);
-  return config;
+  writeAtomically(file, JSON.stringify(rendered), 0o600);
+  return rendered;
 }
 
 /**
@@ -181,7 +214,7 @@ function withAescbcKey(bundle: Bundle): Bundle {
   return { ...bundle, secrets: { bootstraptoken, aescbcencryptionsecret } };
 }
 
-async function render(options: RenderOptions, patches: readonly Patch[]): Promise<string> {
+async function render(options: RenderOptions, patches: readonly Patch[]): Promise<Rendered> {
   const throwaway = await throwawaySecrets();
   const aescbc = withAescbcKey(throwaway);
   // talosctl gets either the secretbox or the AES-CBC key, but patches may refer to both.
@@ -201,15 +234,23 @@ async function render(options: RenderOptions, patches: readonly Patch[]): Promis
 
   const usesAescbc = minorOf(options.talosContract) < minorOf("v1.3");
   const config = await generateConfig(options, usesAescbc ? aescbc : throwaway, texts);
-  // A config with references is validated once their values are known.
-  if (options.validateFor && references.size === 0)
-    await validateConfig(config, options.validateFor);
+  const warnings: string[] = [];
+  const addWarning = (warning: string) =>
+    warnings.push(
+      [...references].reduce((text, [dummy, name]) => text.replaceAll(dummy, () => name), warning),
+    );
+  if (options.validateFor) {
+    await validateConfig(config, options.validateFor, addWarning).catch((error) => {
+      // The error may be about a dummy value. `fillConfig` validates again with the real values.
+      if (references.size === 0) throw error;
+    });
+  }
 
   const placeholders = new Map([...placeholdersBySecret(bundle), ...references]);
   const rendered = replaceValues(config, (value) => placeholders.get(value));
   assertReplaced(rendered, placeholders);
   assertSecretsInPlace(rendered);
-  return rendered;
+  return { config: rendered, warnings };
 }
 
 /** Checks that no throwaway value remains: it would reach the node instead of the real secret. */

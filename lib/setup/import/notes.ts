@@ -4,6 +4,8 @@ import { seemsToContainSecret } from "../../config/secrets/detection.ts";
 import { deploysKubeProxy } from "../../machine-config/addons.ts";
 import { customInstallerAdvice } from "../../machine-config/installer.ts";
 import { imageSettings, versionOfImage } from "../../machine-config/kubernetes-images.ts";
+import { pathOf } from "../../machine-config/lookup.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { findSupportWarning } from "../../util/versions.ts";
@@ -54,6 +56,11 @@ function* talosNotes(
   if (!readSetting(node.documents, "install"))
     yield "a patch deletes the install section, so installDisk has no effect";
   else if (image !== declaredImage && !customInstaller) yield installerNote;
+
+  if (readSetting(documentsIn(node.text), "systemExtensions")) {
+    yield `pulumi up removes ${pathOf("systemExtensions", "legacy")}, which Talos ignores. If you ` +
+      "need those extensions, add them to the schematic";
+  }
 
   if (!readSetting(node.documents, "hostname")) {
     yield "its config does not set the hostname, so a reinstall may change it. To pin it, remove " +

@@ -171,7 +171,9 @@ function withoutValues(message: string, config: string): string {
 
 function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): SourceNode {
   const placeholders = placeholdersBySecret(bundle);
-  const documents = rawDocumentsIn(replaceValues(found.text, (value) => placeholders.get(value)));
+  const documents = withoutInstallExtensions(
+    rawDocumentsIn(replaceValues(found.text, (value) => placeholders.get(value))),
+  );
   if (readSetting(documents, "machineToken") !== "<trustdinfo.token>")
     throw new UserError(`${found.source} belongs to another cluster: its secrets differ.`);
 
@@ -185,6 +187,15 @@ function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): So
     documents,
     forms: { ...inheritedForms, ...formsOf(usages) },
   };
+}
+
+/** Leaves out `machine.install.extensions`, which Talos ignores and a stack refuses. */
+function withoutInstallExtensions(documents: Documents): Documents {
+  if (readSetting(documents, "systemExtensions") === undefined) return documents;
+  const main = structuredClone(documents.get(""));
+  const keys = pathOf("systemExtensions", "legacy").split(".");
+  Reflect.deleteProperty(valueAt(main, ...keys.slice(0, -1)) as object, keys.at(-1) as string);
+  return new Map(documents).set("", main);
 }
 
 /** Returns the cluster's name as a stack file allows it. A patch keeps the original spelling. */

@@ -85,3 +85,12 @@ test.each([true, false])(
     expect(warnings.includes("a patch overrides")).toBe(!allowSchedulingOnControlPlanes);
   },
 );
+
+test("an extension under machine.install is refused, and the schematic is named", async () => {
+  const patch = "machine: { install: { extensions: [{ image: example.org/nut:v1 }] } }";
+  const refusal = /controller\/a.yaml: Talos ignores machine.install.extensions.* in own.yaml/s;
+  const files = { "own.yaml": "customization: {}" };
+  await expect(read(patch, { schematic: "own.yaml" }, files)).rejects.toThrow(refusal);
+  await expect(read(patch, { schematic: undefined })).rejects.toThrow("phoebe:schematic");
+  await expect(read("machine: { install: { extensions: [] } }")).resolves.toBeDefined();
+});

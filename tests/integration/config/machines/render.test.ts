@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { readStack } from "../../../../lib/config/load.ts";
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
-import { fillConfig, renderConfigs } from "../../../../lib/config/machines/render.ts";
+import { fillConfig, renderConfigs, renderNodes } from "../../../../lib/config/machines/render.ts";
 import type { Cluster } from "../../../../lib/config/schema.ts";
 import { bundleValues } from "../../../../lib/config/secrets/bundle.ts";
 import { readStackFile, stackFiles } from "../../../../lib/config/settings.ts";
@@ -293,4 +293,28 @@ test("a talosctl that is older than the declared Talos is refused", async () => 
   );
   await expect(newer).rejects.toThrow(/talosctl v\d\S+ is too old. Install v1\.99 or newer/);
   await expect(newer).rejects.toThrow("talosVersion v1.99.0 may be a typo");
+});
+
+describe("a warning of talosctl", () => {
+  const text = "machine: { network: { interfaces: [{ interface: eth7, cidr: 192.0.2.7/24 }] } }\n";
+  const read = (patch: string) =>
+    readStack(project({ "patches/global/link.yaml": patch }), "Pulumi.home.yaml", defaultSettings);
+
+  test.each([
+    ["a patch", text],
+    [
+      "a patch with a reference",
+      text.replace("network:", 'env: { A: "op://vault/item/a" }, network:'),
+    ],
+  ])("about %s is shown once, also from the cache", async (_, patch) => {
+    const warning = expect.stringMatching(/^c1, w1: talosctl warns of a patch: "eth7".*deprecated/);
+    expect((await read(patch)).warnings).toEqual([warning]);
+    expect((await read(patch)).warnings).toEqual([warning]);
+  });
+
+  test("about what phoebe generates is not shown", async () => {
+    const generated = new Map([["c1", [{ file: "the stack file", text, forms: {} }]]]);
+    expect((await renderNodes(cluster, generated)).warnings).toEqual([]);
+    expect((await renderNodes(cluster, patches(text))).warnings).toHaveLength(1);
+  });
 });

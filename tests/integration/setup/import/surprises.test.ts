@@ -52,3 +52,11 @@ test("the default device beside a disk selector is marked as unused", async () =
   const { files } = await importFixture({ configs });
   expect([...files.values()].join("")).toContain("disk: /dev/sda # Unused while installDisk");
 });
+
+test("extensions under machine.install are left out, with a note", async () => {
+  const install = { image: installer(), extensions: [{ image: "example.org/nut:v1" }] };
+  const configs = [await nodeConfig("c1", "v1.13", { machine: { install } })];
+  const { files, notes } = await importFixture({ configs });
+  expect([...files.values()].join()).not.toContain("example.org/nut");
+  expect(notes.join()).toContain("removes machine.install.extensions, which Talos ignores");
+});
