@@ -1,8 +1,10 @@
 /**
- * Quotes why the pods of a release or of the CNI do not start, from their statuses and events. Logs
- * are not read, because they could contain app secrets that phoebe does not know to redact.
+ * Quotes why the pods of a release or of the CNI are not created or do not start, from statuses and
+ * events. Logs are not read, because they could contain app secrets that phoebe does not know to
+ * redact.
  */
 
+import pMap from "p-map";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Metadata, Pod } from "../../clients/kubernetes/types.ts";
 import { truncate } from "../../util/redact.ts";
@@ -15,7 +17,8 @@ type Reader = Pick<KubernetesClient, "get">;
 /** A Deployment, StatefulSet, DaemonSet or Job. */
 interface WorkloadRef {
   readonly kind: string;
-  readonly metadata: Pick<Metadata, "name" | "namespace">;
+  readonly metadata: Pick<Metadata, "name" | "namespace" | "uid">;
+  readonly status?: { readonly conditions?: readonly { type: string; message?: string }[] };
 }
 
 const maxPods = 3;
@@ -24,12 +27,14 @@ const maxLineLength = 600;
 const listOrNone = async <T>(api: Reader, path: string) =>
   (await orUnknown(api.get<{ items: T[] }>(path)))?.items ?? [];
 
-/** Returns one line for each of these workloads that has a pod that is not ready. */
+const keyOf = ({ kind, metadata }: WorkloadRef) => `${kind}/${metadata.namespace}/${metadata.name}`;
+
+/** Returns one line for each of these workloads that cannot create a pod, or has an unready one. */
 export async function explainWorkloads(
   api: Reader,
   workloads: readonly WorkloadRef[],
 ): Promise<string[]> {
-  const owners = workloads.map(({ kind, metadata: m }) => `${kind}/${m.namespace}/${m.name}`);
+  const owners = workloads.map(keyOf);
   const namespaces = [...new Set(workloads.map(({ metadata }) => metadata.namespace))];
   const pods = await Promise.all(
     namespaces.map((namespace) => listOrNone<Pod>(api, `/api/v1/namespaces/${namespace}/pods`)),
@@ -41,7 +46,44 @@ export async function explainWorkloads(
     // Failed pods come first. A pod that only waits is more likely a consequence than the cause.
     .toSorted((a, b) => Number(hasFailed(b)) - Number(hasFailed(a)));
   const examples = [...Map.groupBy(failing, ownerOf).values()].flatMap((all) => all.slice(0, 1));
-  return Promise.all(examples.slice(0, maxPods).map((pod) => explainPod(api, pod)));
+  const refusals = await pMap(workloads, (each) => explainRefusal(api, each, pods.flat()), {
+    concurrency: 4,
+  });
+  return [
+    ...refusals.flat().slice(0, maxPods),
+    ...(await Promise.all(examples.slice(0, maxPods).map((pod) => explainPod(api, pod)))),
+  ];
+}
+
+/**
+ * Quotes why the API server refuses a workload's pods, for example because of Pod Security, a quota
+ * or a missing ServiceAccount. Empty if it does not.
+ */
+async function explainRefusal(api: Reader, workload: WorkloadRef, pods: readonly Pod[]) {
+  const refusal = await readRefusal(api, workload, pods);
+  if (!refusal) return [];
+  const { kind, metadata } = workload;
+  const line = `${kind} ${metadata.namespace}/${metadata.name} cannot create a pod: ${refusal}`;
+  const [, violated] = /violates PodSecurity "(baseline|restricted):/.exec(refusal) ?? [];
+  if (!violated) return [truncate(line, maxLineLength)];
+  const level = violated === "baseline" ? "privileged" : "baseline (or privileged)";
+  return [
+    `${truncate(line, maxLineLength)}. To admit the pod, give the namespace ${metadata.namespace} ` +
+      `the label pod-security.kubernetes.io/enforce: ${level}, in its namespace.yaml`,
+  ];
+}
+
+/** Returns the error of a controller's latest attempt to create a pod, if that attempt failed. */
+async function readRefusal(api: Reader, workload: WorkloadRef, pods: readonly Pod[]) {
+  // A Deployment's events are those of its ReplicaSets, but its status has their error.
+  if (workload.kind === "Deployment")
+    return workload.status?.conditions?.find(({ type }) => type === "ReplicaFailure")?.message;
+
+  const event = await readLastEvent(api, workload.metadata, "reason=FailedCreate");
+  const isOutdated = pods
+    .filter((pod) => ownerOf(pod) === keyOf(workload))
+    .some(({ metadata }) => (metadata.creationTimestamp ?? "") > (event?.lastTimestamp ?? ""));
+  return isOutdated ? undefined : event?.message;
 }
 
 /** Like `explainWorkloads`, for the workloads of a Helm release and the Jobs of Helm's hooks. */
@@ -53,8 +95,8 @@ export async function explainRelease(
     const group = kind === "Job" ? "batch" : "apps";
     const path = `/apis/${group}/v1/namespaces/${namespace}/${kind.toLowerCase()}s`;
     // Include all hooks in the namespace, because Helm does not record a hook's release.
-    return (await listOrNone<{ metadata: Metadata }>(api, path))
-      .map(({ metadata }) => ({ kind, metadata }))
+    return (await listOrNone<Pick<WorkloadRef, "status"> & { metadata: Metadata }>(api, path))
+      .map(({ metadata, status }) => ({ kind, metadata, status }))
       .filter(
         ({ metadata: { annotations = {} } }) =>
           annotations["meta.helm.sh/release-name"] === name || "helm.sh/hook" in annotations,
@@ -70,22 +112,23 @@ const hasFailed = (pod: Pod) =>
   );
 
 async function explainPod(api: Reader, pod: Pod): Promise<string> {
-  const event = hasFailed(pod) ? undefined : await readLastWarning(api, pod);
-  const line = `pod ${pod.metadata.namespace}/${describePod(pod)}${event ? ` (${event})` : ""}`;
-  return truncate(line, maxLineLength);
+  // Only an event says why a volume, a sandbox or a probe fails.
+  const event = hasFailed(pod) ? undefined : await readLastEvent(api, pod.metadata, "type=Warning");
+  const cause = event?.message ? ` (${event.message})` : "";
+  return truncate(`pod ${pod.metadata.namespace}/${describePod(pod)}${cause}`, maxLineLength);
 }
 
 /**
- * Returns a pod's last warning, because only an event says why a volume, a sandbox or a probe
- * fails. It selects by UID: any kubelet can write an event about a pod whose name it can guess.
+ * Returns an object's last event that matches a field selector. It selects by UID: any kubelet can
+ * write an event about an object whose name it can guess.
  */
-async function readLastWarning(api: Reader, { metadata }: Pod): Promise<string | undefined> {
-  const selector = encodeURIComponent(`involvedObject.uid=${metadata.uid},type=Warning`);
+async function readLastEvent(api: Reader, metadata: WorkloadRef["metadata"], fields: string) {
+  const selector = encodeURIComponent(`involvedObject.uid=${metadata.uid},${fields}`);
   const events = await listOrNone<{ message?: string; lastTimestamp?: string | null }>(
     api,
     `/api/v1/namespaces/${metadata.namespace}/events?fieldSelector=${selector}`,
   );
   return events
     .toSorted((a, b) => (a.lastTimestamp ?? "").localeCompare(b.lastTimestamp ?? ""))
-    .at(-1)?.message;
+    .at(-1);
 }

@@ -271,4 +271,48 @@ describe("a release that times out", () => {
       message: `context deadline exceeded\npod system/agent-x on c1: ${cause}`,
     });
   });
+
+  describe("because its pods are refused", () => {
+    const refusal = 'pods "agent-x" is forbidden: violates PodSecurity "baseline:latest": hostPort';
+    const selector = encodeURIComponent("involvedObject.uid=agent-uid,reason=FailedCreate");
+    const failure = async (collection: string, message: string, pods: object[] = []) => {
+      const agent = {
+        metadata: { ...metadata("agent", "app").metadata, uid: "agent-uid" },
+        status: { conditions: [{ type: "ReplicaFailure", message }] },
+      };
+      const event = { message, lastTimestamp: "2026-01-01T10:00:00Z" };
+      const clients = fakeClients([], {
+        [`/apis/${collection.replace("/", "/v1/namespaces/system/")}`]: { items: [agent] },
+        "/api/v1/namespaces/system/pods": { items: pods },
+        [`/api/v1/namespaces/system/events?fieldSelector=${selector}`]: {
+          items: collection === "apps/deployments" ? [] : [event],
+        },
+      });
+      clients.helm.install.mockRejectedValue(new ProgramError("context deadline exceeded"));
+      return String(await runAppTask(clients, task).catch(({ message }) => message));
+    };
+    const podFrom = (creationTimestamp: string) => {
+      const pod = podOf("agent", { conditions: [{ type: "Ready", status: "True" }] });
+      return { ...pod, metadata: { ...pod.metadata, creationTimestamp } };
+    };
+
+    test.each(["apps/daemonsets", "apps/deployments", "apps/statefulsets", "batch/jobs"])(
+      "quotes the controller of %s, and names Pod Security's label",
+      async (collection) => {
+        const message = await failure(collection, refusal);
+        expect(message).toContain(`system/agent cannot create a pod: ${refusal}`);
+        expect(message).toMatch(/pod-security.kubernetes.io\/enforce: privileged.*namespace.yaml/);
+      },
+    );
+
+    test("quotes a quota without naming the label", async () => {
+      expect(await failure("apps/daemonsets", "exceeded quota: cpu")).toMatch(/quota: cpu$/);
+    });
+
+    test("quotes a refusal only if no pod was created after it", async () => {
+      const [older, newer] = [podFrom("2026-01-01T09:00:00Z"), podFrom("2026-01-01T11:00:00Z")];
+      expect(await failure("apps/daemonsets", refusal, [older])).toContain(refusal);
+      expect(await failure("apps/daemonsets", refusal, [older, newer])).not.toContain(refusal);
+    });
+  });
 });
