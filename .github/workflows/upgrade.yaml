@@ -25,6 +25,7 @@ jobs:
     timeout-minutes: 360
     environment: upgrade
     permissions: { contents: read, actions: read, pull-requests: read }
+    # A fork's workflow can join this group and cancel the job, so require approval for forks' runs.
     concurrency:
       group: ${{ github.workflow }}-${{ vars.UPGRADE_STACK }}
       cancel-in-progress: false

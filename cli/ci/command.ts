@@ -173,6 +173,7 @@ export async function runAndShow(
   program: string,
   args: readonly string[],
   env?: Record<string, string>,
+  cancelSignal?: AbortSignal,
 ): Promise<{ output: string; errors: string; exitCode: number | undefined }> {
   // The output arrives in chunks, which may end within a secret.
   function* redactLine(line: unknown) {
@@ -181,6 +182,9 @@ export async function runAndShow(
   const child = execa(program, args, {
     cwd: projectRoot,
     env,
+    // Send SIGTERM, and then let the program end by itself, so that Pulumi can unlock its state.
+    cancelSignal,
+    forceKillAfterDelay: false,
     all: true,
     reject: false,
     stdin: "ignore",

@@ -8,6 +8,7 @@ import {
   mkdtempSync,
   realpathSync,
   rmSync,
+  truncateSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
@@ -32,7 +33,7 @@ const refusal = (cause: string) =>
  * Calls `run` with the folder for its snapshots, and keeps the snapshots.
  *
  * @param place - A folder, or an age public key. With a key, each snapshot is encrypted to
- *   `<resultsFolder>/snapshots/<name>.sops`, and the unencrypted file is deleted in the end.
+ *   `<resultsFolder>/snapshots/<name>.sops`, and the unencrypted file is emptied at once.
  * @throws {UserError} Before `run`, if `place` is missing or cannot be used. After `run`, if a
  *   snapshot could not be encrypted.
  */
@@ -70,7 +71,7 @@ async function encryptDuring<T>(
   recipient: string,
   target: string,
 ): Promise<T> {
-  // A cancelled job is killed before it can delete this folder, but GitHub empties RUNNER_TEMP.
+  // After SIGKILL, this folder may hold a snapshot that was being taken. GitHub empties RUNNER_TEMP.
   const backupDir = mkdtempSync(join(process.env.RUNNER_TEMP || tmpdir(), "phoebe-snapshots-"));
   const encrypt = (name: string, output: string) => {
     // A .sops.yaml could add recipients, or exempt the content from encryption.
@@ -85,6 +86,8 @@ async function encryptDuring<T>(
       mkdirSync(target, { recursive: true });
       await encrypt(name, join(target, `${name}.sops`));
       encrypted.add(name);
+      // Keep the empty file, because its name tells the later steps that a recent snapshot exists.
+      truncateSync(join(backupDir, name));
     }
   };
 

@@ -2,6 +2,7 @@
 
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { abortOnSignals } from "../../lib/clients/system.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { readIfPresent } from "../../lib/util/files.ts";
 import { assertNoCommittedLinkIn, lastCommitIn, locateInRepository } from "../../lib/util/git.ts";
@@ -85,11 +86,13 @@ export async function up(
   // The preview stays, because only a preview can read the nodes' generations in Pulumi's state.
   const args = ["up", "--yes", "--non-interactive", "--color=never", "--suppress-outputs"];
   if (stack) args.push(`--stack=${stack}`);
+  // If the job is cancelled, stop Pulumi instead of this process, which still has to clean up.
+  const cancelled = abortOnSignals();
   try {
     const { exitCode } = await keepSnapshots(snapshots, resultsFolder, async (backupDir) => {
       await registerSecureSettings(stack);
       const env = { PHOEBE_SAVE_ENDING: ending, PHOEBE_BACKUP_DIR: backupDir };
-      return runAndShow("pulumi", args, env);
+      return runAndShow("pulumi", args, env, cancelled);
     });
     saveOutcome(exitCode === 0 ? "passed" : "failed");
     return exitCode === 0 ? exitCodes.success : exitCodes.error;

@@ -55,6 +55,25 @@ describe("the snapshots of ci up", () => {
     expect(existsSync(readFileSync(join(root, "ran"), "utf8").trim())).toBe(false);
   });
 
+  test.each(["INT", "TERM"])("are kept, and leave no plaintext, after SIG%s", async (signal) => {
+    const pulumi = `${takesSnapshot}; kill -${signal} $PPID; exec /bin/sleep 60`;
+    const { root, run } = cliProject({}, { pulumi, sops });
+    expect((await run("ci", "up", "out", "--snapshots", "age1key")).exitCode).not.toBe(0);
+    expect(globSync("out/snapshots/*", { cwd: root })).toEqual(["out/snapshots/a.db.sops"]);
+    expect(existsSync(readFileSync(join(root, "ran"), "utf8").trim())).toBe(false);
+  });
+
+  test("are emptied once they are encrypted, so that SIGKILL leaves no plaintext", async () => {
+    const RUNNER_TEMP = project();
+    const awaitsEmpty = 'while [ -s "$PHOEBE_BACKUP_DIR/a.db" ]; do /bin/sleep 0.1; done';
+    const pulumi = `${takesSnapshot}; ${awaitsEmpty}; kill -9 $PPID`;
+    const { root, run } = cliProject({}, { pulumi, sops }, { RUNNER_TEMP });
+    await run("ci", "up", "out", "--snapshots", "age1key");
+    const left = globSync(join(RUNNER_TEMP, "*/a.db"));
+    expect(left.map((file) => readFileSync(file, "utf8"))).toEqual([""]);
+    expect(existsSync(join(root, "out/snapshots/a.db.sops"))).toBe(true);
+  });
+
   test("are unencrypted only in the folder that GitHub empties after a killed job", async () => {
     const [RUNNER_TEMP, pulumi] = [project(), `${takesSnapshot}; kill -9 $PPID`];
     const { run } = cliProject({}, { pulumi, sops }, { RUNNER_TEMP });
