@@ -52,6 +52,16 @@ function memoize<Value>(parse: (text: string) => Value): (text: string) => Value
 /** Parses and normalizes a machine config. The result is cached, so callers must not modify it. */
 export const documentsIn = memoize((config: string) => normalizeDocuments(rawDocumentsIn(config)));
 
+/** Whether `documentsIn` can read a config. Talos accepts some YAML that this parser rejects. */
+export function isParsable(config: string): boolean {
+  try {
+    documentsIn(config);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 /** Removes the empty values that mean nothing to Talos. */
 export function normalizeDocuments(documents: Documents): Documents {
   return new Map(

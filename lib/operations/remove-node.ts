@@ -4,7 +4,7 @@ import pMap from "p-map";
 import type { EtcdMember } from "../clients/talos/api.ts";
 import { staticAddressesIn } from "../machine-config/network.ts";
 import { nodeNameIn } from "../machine-config/node-name.ts";
-import { roleIn } from "../machine-config/parse.ts";
+import { isParsable, roleIn } from "../machine-config/parse.ts";
 import { tryTransition } from "../rollout/actions/pending-change.ts";
 import { compareAfterRemoval } from "../rollout/gates/baseline.ts";
 import { Gates, withGates } from "../rollout/gates/gates.ts";
@@ -141,18 +141,17 @@ async function isEndpoint(
   peers: readonly NodeRef[],
 ): Promise<boolean> {
   if (!isControlPlane(node)) return false;
-  const readConfigs = async () => {
+  const readConfigs = async (nodes: readonly NodeRef[]) => {
     const read = ({ address }: NodeRef) => orUnknown(context.talos.configs(address));
-    const others = [
-      ...context.cluster.controlPlane,
-      ...peers.filter((peer) => !isControlPlane(peer)),
-    ];
-    const configs = (await pMap(others, read, { concurrency: 8 })).filter((each) => !!each);
-    if (configs.length === 0) throw new RetryableError("no node answers");
-    return configs.map(({ active }) => active);
+    const configs = await pMap(nodes, read, { concurrency: 8 });
+    return configs.flatMap((each) => each?.active ?? []).filter(isParsable);
   };
-  const remaining = await waitFor(context, "the other nodes' configs", readConfigs);
-  return providesEndpoint(node.address, config, remaining);
+  return waitFor(context, "the other nodes' configs", async () => {
+    const controlPlane = await readConfigs(context.cluster.controlPlane);
+    const workers = await readConfigs(peers.filter((peer) => !isControlPlane(peer)));
+    if (controlPlane.length + workers.length === 0) throw new RetryableError("no node answers");
+    return providesEndpoint(node.address, config, controlPlane, workers);
+  });
 }
 
 async function findKubeNode(context: Context, node: Pick<NodeRef, "hostname" | "nodeName">) {

@@ -154,7 +154,7 @@ test.each([
   expectStopped(await sim.up(), "(redacted)");
 });
 
-test("a virtual IP is kept while a paused worker uses it as its endpoint", async () => {
+test("a worker that still uses a removed virtual IP is refused, or warned of if paused", async () => {
   const sim = await smallCluster();
   const issuer = { "service-account-issuer": "https://192.0.2.100:6443" };
   sim.stack.node("w1").paused = true;
@@ -162,7 +162,10 @@ test("a virtual IP is kept while a paused worker uses it as its endpoint", async
   sim.stack.patch({ cluster: { controlPlane: { endpoint: "https://192.0.2.11:6443" } } });
   await converge(sim);
   sim.stack.patch("removeVirtualIp", "c1");
-  expectStopped(await sim.up(), "is the cluster's endpoint");
+  const uses = "w1: its endpoint is the virtual IP 192.0.2.100";
+  expect(await previewText(sim)).toContain(`Warning: ${uses}`);
+  sim.stack.node("w1").paused = false;
+  expectStopped(await sim.up(), uses);
 });
 
 test("a config change does not depend on the platform", async () => {
@@ -400,15 +403,21 @@ describe("a paused node", () => {
     expect(error).not.toContain("paused");
   });
 
-  test.each(["running", "off"])("counts for version skew while it is %s", async (state) => {
-    const sim = await smallCluster();
-    sim.drift("w1", kubeletImage("v1.32.0"));
-    sim.wait(60);
-    if (state === "off") sim.inject("powerOff", "w1");
-    sim.stack.node("w1").paused = true;
-    sim.stack.kubernetesVersion = "v1.36.0";
-    expectStopped(await sim.up(), "the kubelet of w1 runs v1.32.0");
-  });
+  test.each(["running", "off"])(
+    "is only warned of for version skew while it is %s",
+    async (state) => {
+      const sim = await smallCluster();
+      sim.drift("w1", kubeletImage("v1.32.0"));
+      sim.wait(60);
+      if (state === "off") sim.inject("powerOff", "w1");
+      sim.stack.node("w1").paused = true;
+      sim.stack.kubernetesVersion = "v1.36.0";
+      const skew = "the kubelet of w1 runs v1.32.0";
+      expect(await previewText(sim)).toContain(`Warning: ${skew}`);
+      sim.stack.node("w1").paused = false;
+      expectStopped(await sim.up(), skew);
+    },
+  );
 });
 
 describe("a preview without access to the cluster", () => {

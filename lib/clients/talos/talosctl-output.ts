@@ -146,15 +146,23 @@ export function readLongListing(output: string): FileEntry[] {
 export const readUsage = (output: string) =>
   Number(required(/(?:^| )(\d+) {3,}\S.*\n$/m.exec(output)?.[1], "disk usage"));
 
-/** The server versions in the output of `talosctl version`. */
+/**
+ * Parses the server versions in the output of `talosctl version`.
+ *
+ * @throws {ClientError} If a node appears twice. talosctl 1.13 prints a node's line breaks as they
+ *   are, so one node can add an entry for another.
+ */
 export function readVersions(output: string): { node: string; version: string }[] {
   const servers = output
     .split(/^Server:$/m)
     .slice(1)
     .join("");
-  return [...servers.matchAll(/(?:NODE:\s+(\S+)\s+)?Tag:\s+(\S+)/g)].map(
+  const versions = [...servers.matchAll(/\n(?:\tNODE: +(\S+)\n)?\tTag: +(\S*)/g)].map(
     ([, node = "", version = ""]) => ({ node, version }),
   );
+  if (new Set(versions.map(({ node }) => node)).size < versions.length)
+    throw new ClientError("unavailable", "talosctl reports two versions for one node");
+  return versions;
 }
 
 const isEtcdId = (text: string) => /^[0-9a-f]{16}$/.test(text);

@@ -7,7 +7,7 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { hasManualCordon } from "../model/node-state.ts";
-import { controllerOf, isPodReady } from "../model/pods.ts";
+import { controllerOf, isMirrorPod, isPodReady } from "../model/pods.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { listActivePods, listItems, listPodsOn } from "../observe/kubernetes.ts";
 import type { DrainBlocker } from "../observe/storage/system.ts";
@@ -65,7 +65,7 @@ export async function planDrain(
 
 const isDrained = (pod: Pod) =>
   controllerOf(pod)?.kind !== "DaemonSet" &&
-  !pod.metadata.annotations?.["kubernetes.io/config.mirror"] &&
+  !isMirrorPod(pod) &&
   !["Succeeded", "Failed"].includes(pod.status.phase ?? "");
 
 /** A reason why some pods cannot be evicted now. */

@@ -12,6 +12,13 @@ import {
 export const isPodReady = (pod: Pod) =>
   pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;
 
+/**
+ * Whether a pod is the mirror of a static pod. A kubelet can create one in any namespace, with any
+ * labels, but not without this annotation.
+ */
+export const isMirrorPod = ({ metadata }: Pod) =>
+  metadata.annotations?.["kubernetes.io/config.mirror"] !== undefined;
+
 /** The owner reference of the controller that would replace a pod. Undefined if there is none. */
 export const controllerOf = ({ metadata }: Pod) =>
   metadata.ownerReferences?.find(({ controller }) => controller);

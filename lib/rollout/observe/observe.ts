@@ -5,7 +5,7 @@
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts";
-import { changesBetween, endpointIn, roleIn } from "../../machine-config/parse.ts";
+import { changesBetween, endpointIn, isParsable, roleIn } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Baseline } from "../model/baseline.ts";
@@ -166,9 +166,7 @@ async function observeNodes(
       const system = systems?.[batch.indexOf(node)];
       return [
         node.hostname,
-        system
-          ? { state: "configured", ...system }
-          : await findMachine(context, node, probes[index]),
+        system ? asConfigured(system) : await findMachine(context, node, probes[index]),
       ];
     },
     { concurrency },
@@ -219,13 +217,24 @@ export async function identify(
   if (typeof stage === "string") return unreachable(`it is ${stage}`);
 
   const systems = await attempt(talos.systemStates([address]));
-  if (!(systems instanceof RetryableError))
-    return { state: "configured", ...(systems[0] as SystemState) };
+  if (!(systems instanceof RetryableError)) return asConfigured(systems[0] as SystemState);
   if (failedAs(stage, "untrusted") && failedAs(systems, "untrusted")) return { state: "foreign" };
   if (failedAs(stage, "unsupported")) return unreachable(tooOldToRead);
 
   const isCertificate = failedAs(systems, "certificate");
   return unreachable(systems.message + (isCertificate ? " (is its clock right?)" : ""));
+}
+
+/**
+ * Classifies a machine that has answered. If its answer cannot be parsed, the machine counts as
+ * unreachable, so that the plan names the node instead of failing on its answer.
+ */
+function asConfigured(system: SystemState): ObservedNode {
+  if (!/^v\d+\.\d+\.\d+/.test(system.talosVersion))
+    return unreachable("its Talos version cannot be parsed");
+  if (!isParsable(system.active) || !isParsable(system.persisted))
+    return unreachable("its machine config cannot be parsed");
+  return { state: "configured", ...system };
 }
 
 const tooOldToRead =

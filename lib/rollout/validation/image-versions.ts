@@ -49,7 +49,9 @@ function checkComponent(
   const running = isMember && active ? imageIn(active, component) : undefined;
   if (!image || (image === running && !upgradesKubernetes)) return [];
 
-  const known = [running, ...peers.map((peer) => peer.active && imageIn(peer.active, component))];
+  // Ask only the control plane what a digest stands for. A worker is believed about itself only.
+  const trusted = peers.filter(({ node }) => isControlPlane(node));
+  const known = [running, ...trusted.map((peer) => peer.active && imageIn(peer.active, component))];
   const actual = known
     .filter((other) => digest && digestOf(other) === digest)
     .map((other) => versionOfImage(other))

@@ -138,31 +138,37 @@ const addressesIn = (config: string) => [...virtualIpsIn(config), ...staticAddre
  * a virtual IP that no other node can hold.
  *
  * @param config - The node's active config. Empty if it is unknown.
- * @param remaining - The active configs of the other nodes.
+ * @param controlPlane - The active configs of the other control plane nodes.
+ * @param workers - The workers' active configs. They may use the endpoint, but cannot provide it.
  */
 export function providesEndpoint(
   address: string,
   config: string,
-  remaining: readonly string[],
+  controlPlane: readonly string[],
+  workers: readonly string[],
 ): boolean {
-  const kept = remaining.flatMap(addressesIn);
+  const kept = controlPlane.flatMap(addressesIn);
   const lost = [address, ...addressesIn(config)].filter((each) => !kept.includes(each));
-  return remaining.some((other) => lost.includes(hostOf(endpointIn(other) ?? "")));
+  return [...controlPlane, ...workers].some((other) => lost.includes(endpointHostIn(other)));
+}
+
+/** The address or name at which a node reaches the Kubernetes API. */
+export const endpointHostIn = (config: string) => hostOf(endpointIn(config) ?? "");
+
+/** Lists the virtual IPs that the control plane's active configs have, and its declared ones lack. */
+export function removedVirtualIps(active: readonly string[], declared: readonly string[]) {
+  const kept = declared.flatMap(addressesIn);
+  return [...new Set(active.flatMap(virtualIpsIn))].filter((address) => !kept.includes(address));
 }
 
 /**
  * Reports the virtual IPs that the declared configs remove: as a refusal if the IP is the cluster's
- * endpoint, and otherwise as a warning. It compares the configs of all nodes at once, since any one
- * control plane node can hold a virtual IP.
+ * endpoint, and otherwise as a warning. It compares the configs of all control plane nodes at once,
+ * since any one of them can hold a virtual IP.
  */
 export function checkVirtualIps(active: readonly string[], declared: readonly string[]): Finding[] {
-  const kept = declared.flatMap(addressesIn);
-  const removed = [...new Set(active.flatMap(virtualIpsIn))].filter(
-    (address) => !kept.includes(address),
-  );
-  const endpoints = [...active, ...declared].map((config) => hostOf(endpointIn(config) ?? ""));
-
-  return removed.map((address) =>
+  const endpoints = [...active, ...declared].map(endpointHostIn);
+  return removedVirtualIps(active, declared).map((address) =>
     endpoints.includes(address)
       ? refusal(
           `the virtual IP ${address} is the cluster's endpoint, and no node would hold it any more`,

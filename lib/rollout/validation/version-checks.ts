@@ -14,7 +14,7 @@ import {
   minorOf,
 } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
-import { type Finding, refusal } from "../model/finding.ts";
+import { type Finding, refusal, refusalIf } from "../model/finding.ts";
 import { reportedVersionsOf } from "../observe/kubernetes.ts";
 import {
   type ConfiguredNode,
@@ -87,8 +87,9 @@ export function findUpgradeRefusals(
 export function findTalosDowngrade(running: readonly RunningNode[]): Finding[] {
   const isMinorAhead = ({ node, observedNode }: RunningNode) =>
     minorOf(node.talosVersion) < minorOf(observedNode.talosVersion);
-  const [first] = running;
-  if (!first || !running.every(isMinorAhead)) return [];
+  const unpaused = running.filter(({ node }) => !node.paused);
+  const [first] = unpaused;
+  if (!first || !unpaused.every(isMinorAhead)) return [];
   const { node, observedNode } = first;
   const problem = findVersionPathProblem("Talos", observedNode.talosVersion, node.talosVersion);
   return problem ? [refusal(problem)] : [];
@@ -113,7 +114,8 @@ export function findKubernetesRefusals(
   const pathProblem = findVersionPathProblem("Kubernetes", oldest, kubernetesVersion);
   if (pathProblem) return [refusal(pathProblem)];
 
-  // Paused and unreachable nodes count, too.
+  // Unreachable nodes count too. A paused node only gets a warning, so that a worker cannot stop
+  // the run. A paused control plane node holds the upgrade back anyway.
   return nodes.flatMap((node) => {
     const observedNode = observed.nodes.get(node.hostname);
     const kubelet =
@@ -122,10 +124,14 @@ export function findKubernetesRefusals(
         : reportedVersionsOf(nodeObjectOf(observed, node)).kubelet;
     if (!kubelet || minorOf(kubernetesVersion) - minorOf(kubelet) <= maxKubeletSkew) return [];
     return [
-      refusal(
+      refusalIf(
+        !node.paused,
         `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor ` +
           `versions behind ${kubernetesVersion}`,
         edit("Upgrade that node first."),
+        ...(node.paused || isControlPlane(node)
+          ? []
+          : [{ action: "pause", hostnames: [node.hostname] } as const]),
       ),
     ];
   });

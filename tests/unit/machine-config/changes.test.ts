@@ -9,7 +9,11 @@ import { stringify } from "yaml";
 import { needsTry } from "../../../lib/machine-config/impact.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import { checkFirstAddress } from "../../../lib/rollout/validation/addresses.ts";
-import { checkVirtualIps, findRemovalWarnings } from "../../../lib/rollout/validation/removals.ts";
+import {
+  checkVirtualIps,
+  findRemovalWarnings,
+  providesEndpoint,
+} from "../../../lib/rollout/validation/removals.ts";
 
 const yaml = (...contents: object[]) => contents.map((content) => stringify(content)).join("---\n");
 
@@ -99,4 +103,11 @@ test("an IPv6 virtual IP is recognized as the endpoint in any spelling", () => {
   const withVip = (name: string) => `${base}---\nkind: Layer2VIPConfig\nname: ${name}\n`;
   expect(checkVirtualIps([withVip("FD00:0::8")], [base])).toMatchObject([{ severity: "refusal" }]);
   expect(checkVirtualIps([withVip("FD00:0::8")], [withVip("fd00::8")])).toEqual([]);
+});
+
+test("only a control plane node can take over the endpoint of a node that is removed", () => {
+  const user = yaml({ kind: "KubeClusterConfig", endpoint: "https://192.0.2.100:6443" });
+  const holder = `${user}\n---\nkind: Layer2VIPConfig\nname: 192.0.2.100\n`;
+  expect(providesEndpoint("192.0.2.11", holder, [holder], [user])).toBe(false);
+  expect(providesEndpoint("192.0.2.11", holder, [user], [holder])).toBe(true);
 });

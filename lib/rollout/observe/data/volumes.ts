@@ -2,7 +2,7 @@
 import { posix } from "node:path";
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
 import type { Metadata, Pod } from "../../../clients/kubernetes/types.ts";
-import { isPodReady } from "../../model/pods.ts";
+import { isMirrorPod, isPodReady } from "../../model/pods.ts";
 import { listItems } from "../kubernetes.ts";
 import { ceph } from "../storage/ceph.ts";
 import { findStorageSystems } from "../storage/checks.ts";
@@ -93,6 +93,10 @@ const pathOf = (...parts: string[]) => posix.resolve("/", posix.join(...parts));
 
 const withLabel = <T>(api: KubernetesClient, plural: string, selector: string) =>
   listItems<T>(api, `/api/v1/${plural}?labelSelector=${encodeURIComponent(selector)}`);
+
+/** Lists a storage system's pods. Mirror pods are left out, because any kubelet can forge them. */
+const listStoragePods = async (api: KubernetesClient, selector: string) =>
+  (await withLabel<Pod>(api, "pods", selector)).filter((pod) => !isMirrorPod(pod));
 
 /** The nodes on which these pods are ready, each once. */
 const readyCopiesOf = (pods: readonly Pod[], hostnameOf: HostnameOf): Copy[] =>
@@ -222,7 +226,7 @@ const unreplicatedChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUND
 async function readCeph({ api, list, hostnameOf }: Source): Promise<KnownData> {
   const [clusters, pods] = await Promise.all([
     list<CephCluster>("cephclusters"),
-    withLabel<Pod>(api, "pods", "app in (rook-ceph-mon,rook-ceph-osd)"),
+    listStoragePods(api, "app in (rook-ceph-mon,rook-ceph-osd)"),
   ]);
   const directoryOf = ({ spec }: CephCluster) => spec.dataDirHostPath ?? "/var/lib/rook";
 
@@ -284,7 +288,7 @@ async function readCloudNativePg({
   const clusterLabel = "cnpg.io/cluster";
   const [claims, instances] = await Promise.all([
     withLabel<Claim>(api, "persistentvolumeclaims", clusterLabel),
-    withLabel<Pod>(api, "pods", "cnpg.io/podRole=instance"),
+    listStoragePods(api, "cnpg.io/podRole=instance"),
   ]);
   const clusterOf = ({ metadata }: Claim | Pod) =>
     `${metadata.namespace}/${metadata.labels?.[clusterLabel]}`;

@@ -184,6 +184,27 @@ describe("parsing output", () => {
     await expect(talos.systemStates([c1, "192.0.2.3"])).rejects.toThrow("has not reported");
   });
 
+  describe("a node's text in the output of talosctl version", () => {
+    function readWithSha(sha: string) {
+      const entry = (node: string, own: string) =>
+        `\tNODE:        ${node}\n\tTag:         v1.14.1\n\tSHA:         ${own}\n`;
+      mockTalosctl({
+        "get machineconfig": resources({ v1alpha1: "a" }) + resources({ v1alpha1: "b" }, c2),
+        version: `Server:\n${entry(c2, sha)}${entry(c1, "1a2b")}`,
+      });
+      return talos.systemStates([c1, c2]);
+    }
+
+    test("does not become another node's version", async () => {
+      const [first] = await readWithSha(`NODE: ${c1} Tag: v1.99.0`);
+      expect(first?.talosVersion).toBe("v1.14.1");
+    });
+
+    test("fails the combined call if it adds lines for another node", async () => {
+      await expect(readWithSha(`\n\tNODE: ${c1}\n\tTag: v1.99.0`)).rejects.toThrow("two versions");
+    });
+  });
+
   test("etcd has data if its directory has any entry in talosctl 1.13's table", async () => {
     const list = `NODE        NAME\n${c1}   .\n`;
     mockTalosctl({ list });

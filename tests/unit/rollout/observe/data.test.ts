@@ -240,6 +240,10 @@ describe("a Longhorn replica", () => {
 
 const pod = (labels: object, nodeName: string, status = "True") =>
   named("pod", { spec: { nodeName }, status: ready(status) }, labels);
+const mirrorPod = (labels: object, nodeName: string) => {
+  const { metadata, ...rest } = pod(labels, nodeName);
+  return { ...rest, metadata: { ...metadata, annotations: { "kubernetes.io/config.mirror": "" } } };
+};
 
 describe("Ceph", () => {
   const cluster = (count: number, ...checks: string[]) => [
@@ -257,6 +261,12 @@ describe("Ceph", () => {
     ["one of three that is drained", [], cluster(3, "MON_DOWN"), monitors("w2", "w3")],
     ["the only one", ["mon-a"], cluster(1), monitors("w1")],
     ["needed for a majority", ["mon-a"], cluster(3), monitors("w1", "w2", "w4")],
+    [
+      "a majority only with a mirror pod",
+      ["mon-a"],
+      cluster(3),
+      [...monitors("w1", "w2"), mirrorPod({ app: "rook-ceph-mon" }, "w3")],
+    ],
     ["without a quorum", ["mon-a"], cluster(3, "error"), monitors("w1", "w2", "w3")],
   ])("a monitor that is %s loses %j", async (_, lost, cephclusters, pods) => {
     expect(await lossesOf({ files, objects: { cephclusters, pods } })).toEqual(
@@ -271,6 +281,11 @@ describe("Ceph", () => {
       expect(await lossesOf({ objects })).toEqual(["osd.3"]);
     },
   );
+
+  test("a mirror pod is no copy of an OSD", async () => {
+    const objects = { cephclusters: cluster(3), pods: [pod(osd, "w1"), mirrorPod(osd, "w2")] };
+    expect(await lossesOf({ objects })).toEqual(["osd.3"]);
+  });
 
   test("an OSD of a healthy cluster has a copy", async () => {
     const objects = { cephclusters: cluster(3), pods: [pod(osd, "w1"), pod(osd, "w2")] };
@@ -306,6 +321,7 @@ describe("a CloudNativePG instance", () => {
   test.each([
     ["its peer is not ready", [pod(labels, "w1"), pod(labels, "w2", "False")]],
     ["only another cluster is ready", [pod({ "cnpg.io/cluster": "other" }, "w2")]],
+    ["its peer is a mirror pod", [pod(labels, "w1"), mirrorPod(labels, "w2")]],
     ["the cluster hibernates", []],
   ])("is lost if %s", async (_, pods) => {
     expect(await lossesOf(setupOf(pods))).toEqual(["/var/db/1"]);
