@@ -16,7 +16,7 @@ import { readStackFile, type Settings } from "../lib/config/settings.ts";
 import { pathOf } from "../lib/machine-config/lookup.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { readText } from "../lib/util/reader.ts";
-import { scalarsIn } from "../lib/util/yaml.ts";
+import { scalarsIn } from "../lib/util/yaml-scalars.ts";
 
 /** The stack that needs secrets. */
 export interface SecretsRequest {

@@ -7,7 +7,8 @@ import { assertKeptOutOfGit } from "../../lib/config/secrets/plaintext-files.ts"
 import { UserError } from "../../lib/util/errors.ts";
 import { writeAtomically } from "../../lib/util/files.ts";
 import { assertNoCommittedLink } from "../../lib/util/git.ts";
-import { parseYaml, valueAt } from "../../lib/util/yaml.ts";
+import { valueAt } from "../../lib/util/values.ts";
+import { parseYaml } from "../../lib/util/yaml.ts";
 import { type Client, type Entry, findLonger, findLoss } from "./replacement.ts";
 
 /** The file format of kubectl, or that of talosctl. */

@@ -21,8 +21,8 @@ import { tupprAdvice } from "../../lib/setup/tuppr.ts";
 import { normalizeAddress } from "../../lib/util/address.ts";
 import { ErrorCollector, type Problem } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { quoteIfUnusual } from "../../lib/util/quote.ts";
 import { dnsLabel } from "../../lib/util/strings.ts";
-import { quoteIfUnusual } from "../../lib/util/yaml.ts";
 
 /** What a node reports about itself. */
 export interface ReportedNode extends FoundConfig {

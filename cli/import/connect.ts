@@ -14,7 +14,8 @@ import { changesBetween } from "../../lib/machine-config/parse.ts";
 import { secretsOf } from "../../lib/setup/import/read.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { readArgument } from "../../lib/util/files.ts";
-import { parseYaml, valueAt } from "../../lib/util/yaml.ts";
+import { valueAt } from "../../lib/util/values.ts";
+import { parseYaml } from "../../lib/util/yaml.ts";
 import type { ClusterReader, ListedNode, ReportedNode } from "./cluster.ts";
 
 /**

@@ -10,7 +10,7 @@ import { formatKeyPath } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
 import { projectRoot } from "../util/paths.ts";
 import { registerSecrets } from "../util/redact.ts";
-import { isMapping } from "../util/yaml.ts";
+import { isMapping } from "../util/values.ts";
 import {
   readStackConfig,
   type Settings,

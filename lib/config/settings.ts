@@ -8,7 +8,8 @@ import { ConfigError, didYouMean, type Problem } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
 import { adviceWithoutStack } from "../util/paths.ts";
 import { exists, listFolder, readExternalFile, readOptionalText } from "../util/reader.ts";
-import { isMapping, parseYaml, stringsIn } from "../util/yaml.ts";
+import { isMapping, stringsIn } from "../util/values.ts";
+import { parseYaml } from "../util/yaml.ts";
 import { decodeSetting, isSettingKey } from "./schema.ts";
 
 /** Cluster settings have this prefix, whatever the project is called. */

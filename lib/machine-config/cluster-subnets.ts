@@ -5,7 +5,7 @@
  * @see https://talos.dev/diagnostic/address-overlap
  */
 import { subnetContains } from "../util/address.ts";
-import { stringsIn } from "../util/yaml.ts";
+import { stringsIn } from "../util/values.ts";
 import { pathsOf } from "./lookup.ts";
 import { documentsIn, usesKubeDocuments } from "./parse.ts";
 import { readSetting } from "./read.ts";

@@ -8,7 +8,7 @@
  * @see https://github.com/siderolabs/talos/blob/v1.14.1/pkg/machinery/config/types/v1alpha1
  */
 
-import { isMapping } from "../util/yaml.ts";
+import { isMapping } from "../util/values.ts";
 import { factAbout, isStatedAt, type KeyPath } from "./lookup.ts";
 import { anywhere } from "./settings.ts";
 

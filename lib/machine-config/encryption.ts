@@ -4,7 +4,7 @@
  *
  * @see https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/
  */
-import { isMapping, stringsIn, valueAt } from "../util/yaml.ts";
+import { isMapping, stringsIn, valueAt } from "../util/values.ts";
 import { type Documents, readAll, readSetting } from "./read.ts";
 
 /** One key of an `EncryptionConfiguration`. It holds a secret. */

@@ -4,8 +4,8 @@
  * gen config --talos-version`).
  */
 
+import { deepMerge, valueAt } from "../util/values.ts";
 import { minorOf } from "../util/versions.ts";
-import { deepMerge, valueAt } from "../util/yaml.ts";
 import { bothForms, isStatedAt, pathOf, pathsOf, settingsWith } from "./lookup.ts";
 import { documentId } from "./parse.ts";
 import type { Form } from "./settings/row.ts";

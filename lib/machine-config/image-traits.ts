@@ -1,6 +1,6 @@
 /** What in a Talos image decides whether a machine boots, and which links it has. */
 import { parse } from "yaml";
-import { stringsIn, valueAt } from "../util/yaml.ts";
+import { stringsIn, valueAt } from "../util/values.ts";
 
 /** The extensions that are known to bring neither a network driver nor a link of their own. */
 const withoutLinks =

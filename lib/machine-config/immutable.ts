@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { normalizeAddress } from "../util/address.ts";
 import { docLink } from "../util/paths.ts";
-import { stringsIn } from "../util/yaml.ts";
+import { stringsIn } from "../util/values.ts";
 import {
   describeKey,
   describeResource,

@@ -4,7 +4,7 @@
  * @see `DiskMatchExpression` and `celenv.DiskLocator` in Talos's pkg/machinery
  */
 import type { Disk } from "../clients/talos/api.ts";
-import { isMapping } from "../util/yaml.ts";
+import { isMapping } from "../util/values.ts";
 import { documentsIn } from "./parse.ts";
 import { readSetting } from "./read.ts";
 

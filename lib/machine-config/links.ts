@@ -6,7 +6,7 @@
  */
 import type { NetworkLink } from "../clients/talos/api.ts";
 import { normalizeAddress } from "../util/address.ts";
-import { isMapping, stringsIn, valueAt } from "../util/yaml.ts";
+import { isMapping, stringsIn, valueAt } from "../util/values.ts";
 import { glob } from "./install-disk.ts";
 import { addressOfCidr } from "./network.ts";
 import { documentsIn } from "./parse.ts";

@@ -1,6 +1,6 @@
 /** Reads the network settings of a machine config, from both v1alpha1 keys and documents. */
 import { normalizeAddress } from "../util/address.ts";
-import { valueAt } from "../util/yaml.ts";
+import { valueAt } from "../util/values.ts";
 import { documentsIn } from "./parse.ts";
 import { readAll, readSetting } from "./read.ts";
 

@@ -1,6 +1,6 @@
 /** The name under which a machine's kubelet registers its Node. */
 
-import { valueAt } from "../util/yaml.ts";
+import { valueAt } from "../util/values.ts";
 import { documentsIn } from "./parse.ts";
 import { readSetting } from "./read.ts";
 

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import type { OsSettingKind, OsSettingsStatus } from "../clients/talos/diagnostics.ts";
-import { valueAt } from "../util/yaml.ts";
+import { valueAt } from "../util/values.ts";
 import { documentsIn } from "./parse.ts";
 import { type Documents, readAll, readByDocument } from "./read.ts";
 import { declaredVolumes, volumeIdOf, volumeKeysIn } from "./volumes.ts";

@@ -2,7 +2,7 @@
 import { type Document, parseAllDocuments, visit } from "yaml";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { oneLine } from "../util/lines.ts";
-import { isMapping } from "../util/yaml.ts";
+import { isMapping } from "../util/values.ts";
 import { withoutUnsetFields } from "./empty-values.ts";
 import { type Documents, readSetting } from "./read.ts";
 

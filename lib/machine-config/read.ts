@@ -1,5 +1,5 @@
 /** Reads settings from a parsed machine config, by their names in `settings.ts`. */
-import { valueAt } from "../util/yaml.ts";
+import { valueAt } from "../util/values.ts";
 import { matchesKey, pathsOf } from "./lookup.ts";
 import type { Form } from "./settings/row.ts";
 import type { SettingName } from "./settings.ts";

@@ -3,8 +3,9 @@
  *
  * @see https://github.com/siderolabs/talos/blob/main/hack/release.toml
  */
+
+import { valueAt } from "../util/values.ts";
 import { minorOf } from "../util/versions.ts";
-import { valueAt } from "../util/yaml.ts";
 import { deploysKubeProxy } from "./addons.ts";
 import { pathOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";

@@ -4,7 +4,7 @@
  *
  * @see internal/volumes in Talos's controllers/block
  */
-import { valueAt } from "../util/yaml.ts";
+import { valueAt } from "../util/values.ts";
 import { bytesOf } from "./install-disk.ts";
 import { documentsIn } from "./parse.ts";
 import { readByDocument } from "./read.ts";

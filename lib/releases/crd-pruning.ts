@@ -6,7 +6,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import type { KubernetesObject } from "../config/apps/types.ts";
-import { quoteIfUnusual } from "../util/yaml.ts";
+import { quoteIfUnusual } from "../util/quote.ts";
 import type { ApiReader } from "./api.ts";
 
 interface Schema {

@@ -2,7 +2,7 @@
 
 import type { KubernetesObject } from "../config/apps/types.ts";
 import { ApiError, RetryableError } from "../util/errors.ts";
-import { isMapping } from "../util/yaml.ts";
+import { isMapping } from "../util/values.ts";
 import { type ApiContext, type ApiReader, type AppsApi, waitForApi } from "./api.ts";
 import { handOverFields, type LiveObject } from "./managed-fields.ts";
 

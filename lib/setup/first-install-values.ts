@@ -2,7 +2,7 @@
 import { relative } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import type { Repository } from "../config/apps/flux/repository.ts";
-import { deepMerge, isMapping, valueAt } from "../util/yaml.ts";
+import { deepMerge, isMapping, valueAt } from "../util/values.ts";
 import type { HelmfileValues } from "./helmfile.ts";
 
 type Values = Record<string, unknown>;

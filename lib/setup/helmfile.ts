@@ -3,7 +3,8 @@ import { basename, dirname, join, matchesGlob, resolve } from "node:path";
 import { fieldAt, listAt, mappingAt, stringAt } from "../config/apps/documents.ts";
 import type { Repository } from "../config/apps/flux/repository.ts";
 import { releaseKeyOf } from "../config/apps/types.ts";
-import { isMapping, parseDocuments } from "../util/yaml.ts";
+import { isMapping } from "../util/values.ts";
+import { parseDocuments } from "../util/yaml.ts";
 
 /** The values that a helmfile passes to a release. */
 export type HelmfileValues =

@@ -5,7 +5,8 @@ import { UserError } from "../util/errors.ts";
 import { addIgnorePatterns, writeAtomically } from "../util/files.ts";
 import { packageRoot } from "../util/paths.ts";
 import { readExternalFile, readOptionalText } from "../util/reader.ts";
-import { parseYaml, valueAt } from "../util/yaml.ts";
+import { valueAt } from "../util/values.ts";
+import { parseYaml } from "../util/yaml.ts";
 import { hasOwnBackend } from "./backend.ts";
 
 const projectFile = `name: phoebe

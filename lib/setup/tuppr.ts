@@ -8,7 +8,7 @@ import { type Problem, parseWith } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
 import { pluralize } from "../util/strings.ts";
-import { valueAt } from "../util/yaml.ts";
+import { valueAt } from "../util/values.ts";
 
 /** What the user has to do about an upgrade object of tuppr. */
 export const tupprAdvice =

@@ -4,7 +4,7 @@ import { connectApps } from "../releases/connect.ts";
 import { type AppTask, runAppTask } from "../releases/task.ts";
 import { safeMessageOf } from "../rollout/model/events.ts";
 import { registerSecrets } from "../util/redact.ts";
-import { stringsIn } from "../util/yaml.ts";
+import { stringsIn } from "../util/values.ts";
 import type { AppRequest, StepHost } from "./protocol.ts";
 
 /** Adds a release, its CRDs or objects to the cluster, if they are absent. */

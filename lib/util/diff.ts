@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from "node:util";
-import { isMapping } from "./yaml.ts";
+import { isMapping } from "./values.ts";
 
 /** A value in which two trees differ. It is `undefined` on the side that lacks it. */
 export interface Difference {

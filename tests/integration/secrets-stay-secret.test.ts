@@ -25,8 +25,9 @@ import { plan } from "../../lib/rollout/plan/plan.ts";
 import { createJournal } from "../../lib/rollout/progress/journal.ts";
 import { initialProgress } from "../../lib/rollout/progress/state.ts";
 import { UserError } from "../../lib/util/errors.ts";
+import { quoteScalar } from "../../lib/util/quote.ts";
 import { resetFilter } from "../../lib/util/redact.ts";
-import { quoteScalar, replaceScalars, scalarsIn } from "../../lib/util/yaml.ts";
+import { replaceScalars, scalarsIn } from "../../lib/util/yaml-scalars.ts";
 import { defaultSettings, project, stackFile } from "../project.ts";
 import { sourcesOf } from "../unit/rollout/plan/plans.ts";
 

@@ -2,7 +2,8 @@
 import { relative, resolve } from "node:path";
 import { ConfigError } from "../../util/config-error.ts";
 import { readText } from "../../util/reader.ts";
-import { isMapping, parseDocuments, valueAt } from "../../util/yaml.ts";
+import { isMapping, valueAt } from "../../util/values.ts";
+import { parseDocuments } from "../../util/yaml.ts";
 import { withoutSopsMetadata } from "../secrets/references.ts";
 
 /** One document of a YAML file. */

@@ -5,7 +5,8 @@ import { ConfigError } from "../../util/config-error.ts";
 import { UnreadableError } from "../../util/files.ts";
 import { exists, isFolder, readText } from "../../util/reader.ts";
 import { dnsLabel } from "../../util/strings.ts";
-import { isMapping, parseYaml } from "../../util/yaml.ts";
+import { isMapping } from "../../util/values.ts";
+import { parseYaml } from "../../util/yaml.ts";
 import { referencesIn } from "../secrets/references.ts";
 import { findPulumiValues } from "./pulumi-syntax.ts";
 

@@ -3,7 +3,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { isFolder, listFolder } from "../../util/reader.ts";
-import { isMapping } from "../../util/yaml.ts";
+import { isMapping } from "../../util/values.ts";
 import {
   fieldError,
   kindOf,

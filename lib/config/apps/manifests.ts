@@ -2,7 +2,7 @@
 
 import { UserError } from "../../util/errors.ts";
 import { matchesAny } from "../../util/strings.ts";
-import { isMapping } from "../../util/yaml.ts";
+import { isMapping } from "../../util/values.ts";
 import { isReference, type SecretsByReference } from "../secrets/references.ts";
 import { fieldError, type SourceDocument, stringAt } from "./documents.ts";
 import { findPulumiSyntax } from "./pulumi-syntax.ts";

@@ -3,7 +3,7 @@
 import { join, relative, resolve } from "node:path";
 import { ConfigError, parseWith } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
-import { deepMerge } from "../../util/yaml.ts";
+import { deepMerge } from "../../util/values.ts";
 import { type Declaration, fluxContextOf, type Reading } from "./declarations.ts";
 import { assertNamedLike, assertPlainData, existsIn, readPlainYaml, resolvePath } from "./files.ts";
 import { readHelmRelease } from "./flux/helm-release.ts";

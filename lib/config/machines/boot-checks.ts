@@ -7,7 +7,7 @@ import { pathOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll, readSetting } from "../../machine-config/read.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
-import { valueAt } from "../../util/yaml.ts";
+import { valueAt } from "../../util/values.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { diskExpression, type Patch } from "./patches.ts";
 import type { DeclaredSchematic } from "./schematic.ts";

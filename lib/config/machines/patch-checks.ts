@@ -12,7 +12,8 @@ import { pathOf, pathsOf, settingsWith } from "../../machine-config/lookup.ts";
 import { type SettingName, settings } from "../../machine-config/settings.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
-import { isMapping, parseDocuments } from "../../util/yaml.ts";
+import { isMapping } from "../../util/values.ts";
+import { parseDocuments } from "../../util/yaml.ts";
 import type { Node } from "../schema.ts";
 
 /** A setting that a patch writes or deletes, with the file of that patch. */

@@ -27,7 +27,7 @@ import { readExternalFile } from "../../util/reader.ts";
 import { redacted } from "../../util/redact.ts";
 import { sha256 } from "../../util/strings.ts";
 import { minorOf } from "../../util/versions.ts";
-import { replaceScalars } from "../../util/yaml.ts";
+import { replaceScalars } from "../../util/yaml-scalars.ts";
 import { checkTools } from "../check-tools.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { type Bundle, bundleValues } from "../secrets/bundle.ts";

@@ -2,7 +2,7 @@
 import { parse } from "yaml";
 import { oneLine } from "../../util/lines.ts";
 import { redacted, truncate } from "../../util/redact.ts";
-import { isMapping, stringsIn, valueAt } from "../../util/yaml.ts";
+import { isMapping, stringsIn, valueAt } from "../../util/values.ts";
 import { seemsToContainSecret } from "../secrets/detection.ts";
 
 /** One part of a schematic. `name` is a single line without secrets, and so can be printed. */

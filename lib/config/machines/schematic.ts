@@ -7,7 +7,9 @@ import { ConfigError, didYouMean, ErrorCollector, parseWith } from "../../util/c
 import { writeAtomically } from "../../util/files.ts";
 import { exists, readExternalFile, readOptionalText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
-import { isMapping, parseYaml, scalarsIn } from "../../util/yaml.ts";
+import { isMapping } from "../../util/values.ts";
+import { parseYaml } from "../../util/yaml.ts";
+import { scalarsIn } from "../../util/yaml-scalars.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { isEncrypted, locationOf } from "../secrets/references.ts";
 

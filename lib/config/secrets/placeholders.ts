@@ -8,7 +8,7 @@ import { rawDocumentsIn } from "../../machine-config/parse.ts";
 import { anywhere } from "../../machine-config/settings.ts";
 import { UserError } from "../../util/errors.ts";
 import { docLink } from "../../util/paths.ts";
-import { quoteScalar } from "../../util/yaml.ts";
+import { quoteScalar } from "../../util/quote.ts";
 import { type Bundle, bundleValues, isPublicValue } from "./bundle.ts";
 
 /** Stands for the declared Kubernetes version anywhere in a patch, such as in an image's tag. */

@@ -2,7 +2,7 @@
 
 import { ConfigError, type Problem } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
-import { type Scalar, scalarsIn } from "../../util/yaml.ts";
+import { type Scalar, scalarsIn } from "../../util/yaml-scalars.ts";
 
 /** One occurrence of a secret reference. */
 export interface Reference {

@@ -2,7 +2,7 @@
 import { dirname, resolve } from "node:path";
 import type { Problem } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
-import { type Scalar, scalarsIn } from "../../util/yaml.ts";
+import { type Scalar, scalarsIn } from "../../util/yaml-scalars.ts";
 import { kindOf, listAt, locate, mappingAt, type SourceDocument } from "../apps/documents.ts";
 import type { DeclaredSchematic } from "../machines/schematic.ts";
 import { seemsToContainSecret } from "./detection.ts";

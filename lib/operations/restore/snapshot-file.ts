@@ -12,7 +12,7 @@ import { hostOf } from "../../util/address.ts";
 import { UserError } from "../../util/errors.ts";
 import { explainFailure } from "../../util/files.ts";
 import { pluralize } from "../../util/strings.ts";
-import { stringsIn, valueAt } from "../../util/yaml.ts";
+import { stringsIn, valueAt } from "../../util/values.ts";
 import { canDecrypt, type EncryptedValue, parseEncryptedValue } from "./encryption.ts";
 import { DatabaseError, EtcdDatabase } from "./etcd-database.ts";
 

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { fieldAt, listAt } from "../../config/apps/documents.ts";
 import type { KubernetesObject, Release } from "../../config/apps/types.ts";
-import { isMapping } from "../../util/yaml.ts";
+import { isMapping } from "../../util/values.ts";
 import type { ApiReader } from "../api.ts";
 import type { Fields } from "../managed-fields.ts";
 import { encodeStringData, type LiveManifest } from "../objects.ts";

@@ -3,7 +3,7 @@ import { fieldAt, listAt, stringAt } from "../../config/apps/documents.ts";
 import { type KubernetesObject, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
 import { docLink } from "../../util/paths.ts";
-import { isMapping } from "../../util/yaml.ts";
+import { isMapping } from "../../util/values.ts";
 import { isCrd } from "../objects.ts";
 import { type Finding, unlessUnread, warning } from "./finding.ts";
 import { builtInKinds, kindsDefinedBy, qualifiedKindOf } from "./kinds.ts";

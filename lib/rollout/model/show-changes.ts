@@ -13,7 +13,7 @@ import { rawDocumentsIn, type SettingChange } from "../../machine-config/parse.t
 import { anywhere } from "../../machine-config/settings.ts";
 import { oneLine } from "../../util/lines.ts";
 import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
-import { isMapping, stringsIn } from "../../util/yaml.ts";
+import { isMapping, stringsIn } from "../../util/values.ts";
 import type { Operation, ShownChange } from "./plan.ts";
 
 /** Combines patterns into one that matches if any of them does. */

@@ -34,8 +34,8 @@ import {
 } from "../../machine-config/volume-layout.ts";
 import { volumeKeysIn } from "../../machine-config/volumes.ts";
 import { subnetsOverlap } from "../../util/address.ts";
+import { valueAt } from "../../util/values.ts";
 import { findIncompatibility, minorOf } from "../../util/versions.ts";
-import { valueAt } from "../../util/yaml.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import { type Finding, prevents, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";

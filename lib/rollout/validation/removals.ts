@@ -9,7 +9,7 @@ import type { SettingName } from "../../machine-config/settings.ts";
 import { volumeKeysIn } from "../../machine-config/volumes.ts";
 import { hostOf, subnetContains } from "../../util/address.ts";
 import { docLink } from "../../util/paths.ts";
-import { valueAt } from "../../util/yaml.ts";
+import { valueAt } from "../../util/values.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
 import { edit, repair } from "../stop/next-step.ts";

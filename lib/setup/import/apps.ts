@@ -5,7 +5,7 @@ import { releaseKeyOf } from "../../config/apps/types.ts";
 import { isReference } from "../../config/secrets/references.ts";
 import { deploysCni, deploysCoreDns } from "../../machine-config/addons.ts";
 import type { Documents } from "../../machine-config/read.ts";
-import { isMapping } from "../../util/yaml.ts";
+import { isMapping } from "../../util/values.ts";
 import type { FluxProposal } from "../discover-flux.ts";
 import { fluxApps } from "../new-apps.ts";
 import { schemaComment } from "../project.ts";

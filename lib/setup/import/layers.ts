@@ -18,7 +18,7 @@ import { normalizeDocuments } from "../../machine-config/parse.ts";
 import { type Documents, kindInKey, readByDocument } from "../../machine-config/read.ts";
 import type { Form } from "../../machine-config/settings/row.ts";
 import { diffTrees } from "../../util/diff.ts";
-import { isMapping } from "../../util/yaml.ts";
+import { isMapping } from "../../util/values.ts";
 import { type Groups, groupsOf, nameGroups, type SharedValue } from "./groups.ts";
 import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sharing.ts";
 

@@ -19,7 +19,7 @@ import { factAbout, pathOf, pathsOf } from "../../machine-config/lookup.ts";
 import { documentId } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import { type SettingName, settings } from "../../machine-config/settings.ts";
-import { valueAt } from "../../util/yaml.ts";
+import { valueAt } from "../../util/values.ts";
 import type { ComparedNode, Layer } from "./layers.ts";
 
 /** The header comments of clear.yaml and forms.yaml, which sort and apply before the topics. */

@@ -21,8 +21,11 @@ import { documentsIn, type Role, rawDocumentsIn, roleIn } from "../../machine-co
 import { type Documents, readSetting } from "../../machine-config/read.ts";
 import { parseWith } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
+import { toPortableJson } from "../../util/quote.ts";
 import { redacted, registerSecrets } from "../../util/redact.ts";
-import { parseDocuments, scalarsIn, toPortableJson, valueAt } from "../../util/yaml.ts";
+import { valueAt } from "../../util/values.ts";
+import { parseDocuments } from "../../util/yaml.ts";
+import { scalarsIn } from "../../util/yaml-scalars.ts";
 
 /** A machine config with its secrets. The optional facts are known only from a running node. */
 export interface FoundConfig {

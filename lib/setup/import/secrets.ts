@@ -13,7 +13,7 @@ import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { anywhere } from "../../machine-config/settings.ts";
 import { registerSecrets } from "../../util/redact.ts";
 import { matchesAny } from "../../util/strings.ts";
-import { isMapping, stringsIn } from "../../util/yaml.ts";
+import { isMapping, stringsIn } from "../../util/values.ts";
 
 const secretPaths = [
   /(pass(word|wd|phrase)|token|secret|credentials?|auth(key|orization)?)$/i,

@@ -13,8 +13,8 @@ import { normalizeAddress } from "../../util/address.ts";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { mostCommon } from "../../util/strings.ts";
+import { valueAt } from "../../util/values.ts";
 import { findIncompatibility, sortVersions } from "../../util/versions.ts";
-import { valueAt } from "../../util/yaml.ts";
 import { mainSchematic, talosImageOf } from "./images.ts";
 import { clusterNameOf, type ImportSource, type SourceNode } from "./read.ts";
 

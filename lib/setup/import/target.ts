@@ -9,7 +9,8 @@ import { readStackFile, stackFiles } from "../../config/settings.ts";
 import { UserError } from "../../util/errors.ts";
 import { readOptionalText, readText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
-import { isMapping, parseYaml, stringsIn, valueAt } from "../../util/yaml.ts";
+import { isMapping, stringsIn, valueAt } from "../../util/values.ts";
+import { parseYaml } from "../../util/yaml.ts";
 
 /** What an import finds under the stack's name. */
 export type Target = "new" | "same-cluster";

@@ -2,7 +2,8 @@
 import { dirname, join, resolve, sep } from "node:path";
 import { attempt } from "../../../util/errors.ts";
 import { exists } from "../../../util/reader.ts";
-import { isMapping, parseYaml } from "../../../util/yaml.ts";
+import { isMapping } from "../../../util/values.ts";
+import { parseYaml } from "../../../util/yaml.ts";
 import { fieldAt, listAt, mappingAt, type SourceDocument, stringAt } from "../documents.ts";
 import { isKustomizationFile } from "../kustomize.ts";
 import { runKustomize } from "../run-kustomize.ts";

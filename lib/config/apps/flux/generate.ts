@@ -5,7 +5,7 @@
  */
 import { join, relative, resolve } from "node:path";
 import { exists, isFolder } from "../../../util/reader.ts";
-import { isMapping } from "../../../util/yaml.ts";
+import { isMapping } from "../../../util/values.ts";
 import {
   fieldAt,
   fieldError,

@@ -1,6 +1,6 @@
 /** Looks up a variable in a Flux Kustomization's `postBuild`. */
 import { attempt, UserError } from "../../../util/errors.ts";
-import { valueAt } from "../../../util/yaml.ts";
+import { valueAt } from "../../../util/values.ts";
 import {
   fieldAt,
   kindOf,

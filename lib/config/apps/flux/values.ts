@@ -4,7 +4,8 @@
  * @see https://fluxcd.io/flux/components/helm/helmreleases/#values
  */
 
-import { deepMerge, isMapping, parseYaml } from "../../../util/yaml.ts";
+import { deepMerge, isMapping } from "../../../util/values.ts";
+import { parseYaml } from "../../../util/yaml.ts";
 import {
   fieldAt,
   fieldError,

@@ -8,7 +8,8 @@
 import { dirname } from "node:path";
 import { ConfigError, type Problem } from "../../../util/config-error.ts";
 import { isInside } from "../../../util/git.ts";
-import { isMapping, parseYaml } from "../../../util/yaml.ts";
+import { isMapping } from "../../../util/values.ts";
+import { parseYaml } from "../../../util/yaml.ts";
 import { locate, mappingAt, type SourceDocument } from "../documents.ts";
 import type { Repository } from "./repository.ts";
 

@@ -5,7 +5,7 @@
 import { posix } from "node:path";
 import { documentsIn } from "../../../machine-config/parse.ts";
 import { readAll } from "../../../machine-config/read.ts";
-import { valueAt } from "../../../util/yaml.ts";
+import { valueAt } from "../../../util/values.ts";
 
 const disposable = [
   // Talos, images and logs. /var/system has the writable layer of /opt, whose files are checked

@@ -12,7 +12,7 @@ import type { Partition } from "../../../clients/talos/api.ts";
 import { documentsIn } from "../../../machine-config/parse.ts";
 import { volumeIdOf, volumeKeysIn } from "../../../machine-config/volumes.ts";
 import { RetryableError } from "../../../util/errors.ts";
-import { valueAt } from "../../../util/yaml.ts";
+import { valueAt } from "../../../util/values.ts";
 import type { ReadContext } from "../../model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../../model/declared.ts";
 import { hostnameOfNode } from "../../model/node-names.ts";

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import type { Bundle } from "../../../../lib/config/secrets/bundle.ts";
-import { replaceScalars } from "../../../../lib/util/yaml.ts";
+import { replaceScalars } from "../../../../lib/util/yaml-scalars.ts";
 
 /** The secrets that talhelper/render.sh redacts from the fixtures, and their replacements. */
 const secretsByPath: [RegExp, (bundle: Bundle, key: "crt" | "key") => string | undefined][] = [

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { writeScript } from "../../../../lab/shell.ts";
 import { buildManifests } from "../../../../lib/config/apps/kustomize.ts";
-import { valueAt } from "../../../../lib/util/yaml.ts";
+import { valueAt } from "../../../../lib/util/values.ts";
 import { project } from "../../../project.ts";
 
 /** Prints an object with its arguments, its environment and the files that it was given. */

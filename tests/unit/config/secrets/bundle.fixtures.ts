@@ -1,7 +1,7 @@
 /** Shared by the unit and integration tests named bundle.test.ts. */
 
 import { stringify } from "yaml";
-import { replaceScalars } from "../../../../lib/util/yaml.ts";
+import { replaceScalars } from "../../../../lib/util/yaml-scalars.ts";
 
 /** Returns a file in the format of SOPS, and `<path>.decrypted` for the fake `sops` to print. */
 export function encrypted(path: string, content: object, secrets = /./): Record<string, string> {
