@@ -260,7 +260,9 @@ async function resetMachine(
     });
     if (gates.baseline) await compareAfterRemoval(context, peers, gates.baseline);
   } catch (error) {
-    if (!context.signal.aborted) await tryTransition(context, node, uncordon);
+    if (context.signal.aborted) throw error;
+    await gates.assertLeaseNotTaken();
+    await tryTransition(context, node, uncordon);
     throw error;
   } finally {
     await gates.releaseLease();

@@ -10,7 +10,7 @@ import {
   fluxReleaseSchema,
 } from "../../lib/config/apps/schemas.ts";
 import { stackFileSchema } from "../../lib/config/schema.ts";
-import { annotations } from "./annotations.ts";
+import { clusterObjects } from "./cluster-objects.ts";
 import { documentCommand } from "./commands.ts";
 import { documentExports } from "./exports.ts";
 import { documentKeys, type JsonSchema } from "./keys.ts";
@@ -72,7 +72,7 @@ const pages: Record<string, string[]> = {
     "A name allows one fact, up to the size after its `=`, which is 1 by default.",
     nameTable(),
   ],
-  annotations: ["# Annotations", ...documentSections(annotations)],
+  "cluster-objects": ["# Objects in the cluster", ...documentSections(clusterObjects)],
 };
 
 /** Returns the text of each page, by its path in the repository. */

@@ -340,6 +340,19 @@ export class Lab {
     await vi.waitFor(wait, { timeout: 60_000, interval: 500 });
   }
 
+  /** Returns the name of the ConfigMap that is phoebe's record of a node. */
+  async recordNameOf(hostname: string): Promise<string> {
+    const uid = await this.kubectl("get", `node/${hostname}`, "--output=jsonpath={.metadata.uid}");
+    return `phoebe-node-${uid}`;
+  }
+
+  /** Returns the values of phoebe's record of a node. */
+  async recordOf(hostname: string): Promise<Record<string, string>> {
+    const name = await this.recordNameOf(hostname);
+    return JSON.parse(await this.kubectl("get", "-nkube-system", `configmap/${name}`, "-ojson"))
+      .data;
+  }
+
   /** Returns a node's active machine config as YAML. */
   machineConfig(address: string): Promise<string> {
     return this.talosctl(address, "get", "machineconfig", "v1alpha1", "--output=jsonpath={.spec}");

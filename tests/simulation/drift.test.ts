@@ -5,7 +5,7 @@
 import { describe, expect, test } from "vitest";
 import { plainSchematic } from "../../lib/clients/talos/api.ts";
 import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
-import { kubeletImage, type Patch } from "./model/machine-config.ts";
+import { kubeletImage, type Patch, patches } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
 import { targetedUp } from "./targeted-up.ts";
@@ -71,15 +71,54 @@ describe("drift", () => {
   });
 
   test.each<[string, Patch]>([
-    ["a volume", "volume"],
-    ["a key", { cluster: { secret: "s3cr3t-by-hand" } }],
-    ["a CA", { machine: { acceptedCAs: [{ crt: "other" }] } }],
+    ["an accepted CA", { machine: { acceptedCAs: [{ crt: "other" }] } }],
     ["a setting that needs a reboot", "needsReboot"],
-  ])("a manual change to %s is undone only with consent by node name", async (_, patch) => {
+  ])("%s that was added by hand is reverted like any edit", async (_, patch) => {
     const sim = await smallCluster();
     sim.drift("w1", patch);
-    expectStopped(await sim.up({ allow: ["drift/c1"] }), "PHOEBE_ALLOW=drift/c1,drift/w1");
-    await converge(sim, { allow: ["drift/w1"] });
+    expect(await previewText(sim)).toMatch(/^w1 /m);
+    await converge(sim);
+  });
+
+  test.each<[string, Patch]>([
+    ["data", "volume"],
+    ["media", "lockedVolume"],
+    ["swap", { apiVersion: "v1alpha1", kind: "SwapVolumeConfig", name: "swap" }],
+  ])("the plan names the volume %s that it removes", async (name, patch) => {
+    const sim = await smallCluster();
+    sim.drift("w1", patch);
+    expect(await previewText(sim)).toContain(`Warning: w1: the volume ${name} is removed`);
+  });
+
+  const kubernetesCa = (crt: string) => ({ cluster: { ca: { crt } } });
+  const lockedWith = (passphrase: string) => ({
+    ...patches.volume,
+    encryption: { provider: "luks2", keys: [{ slot: 0, static: { passphrase } }] },
+  });
+  test.each<[string, Patch, Patch, string]>([
+    ["the Talos CA", {}, { machine: { ca: { crt: "new" } } }, "the Talos API CA differs"],
+    ["the Kubernetes CA", kubernetesCa("old"), kubernetesCa("new"), "the Kubernetes CA differs"],
+    ["a volume's only key", lockedWith("old"), lockedWith("new"), "would lose every key"],
+  ])("no node changes if %s was replaced by hand", async (_, declared, manual, refusal) => {
+    const sim = await smallCluster({ workers: 2, patches: [declared] });
+    sim.drift("w2", manual);
+    sim.stack.patch("label");
+    expectStopped(await sim.up(), refusal);
+  });
+
+  test("no node changes if a node no longer trusts the stack's Talos CA", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.machine("w2").isInOtherCluster = true;
+    sim.stack.patch("label");
+    expectStopped(await sim.up(), "or the CA was rotated");
+  });
+
+  test("no node changes if the API servers no longer trust the stack's Kubernetes CA", async () => {
+    const sim = await smallCluster({ patches: [kubernetesCa("old")] });
+    for (const hostname of ["c1", "w1"]) sim.drift(hostname, kubernetesCa("new"));
+    sim.inject("apiUnauthorized");
+    sim.stack.patch("label");
+    expectStopped(await sim.up(), "the Kubernetes CA differs");
   });
 
   test.each(["c1", "w1"])("a manual Talos rollback of %s needs consent to undo", async (name) => {
@@ -151,16 +190,6 @@ describe("drift", () => {
     expect((await converge(sim)).changes).toEqual([]);
     sim.stack.revert("volume");
     await converge(sim);
-  });
-
-  test("declaring a manual change gives one warning that it may need a reboot", async () => {
-    const sim = await smallCluster();
-    sim.drift("w1", "needsReboot");
-    sim.stack.patch("needsReboot", "w1");
-    expect(await previewText(sim)).toMatch(/Warning: w1: .* run phoebe reboot w1/);
-    await sim.up();
-    await sim.reboot("w1");
-    expect((await converge(sim)).plan?.shown.warnings).toEqual([]);
   });
 
   test("an edit that was killed half way and then reverted needs no consent", async () => {

@@ -190,7 +190,8 @@ test("a drain that times out says what the pods of the budget are waiting for", 
 
 describe("a timeout is named by its setting, and raising that setting lets the run finish", () => {
   test("storage that rebuilds slowly", async () => {
-    const sim = await smallCluster({ storage: "longhorn", stack: { storageTimeoutSeconds: 600 } });
+    const sim = await smallCluster({ storage: "longhorn", stack: { storageTimeoutSeconds: 300 } });
+    // A rebuild takes at least half of this time.
     sim.cluster.storage.rebuildSeconds = 900;
     declareUpgrade(sim);
     expect((await sim.up()).error).toContain("raise phoebe:storageTimeout");

@@ -20,11 +20,11 @@ test("a Node's condition is quoted in the preview and in the stop", async () => 
   expectOnlyQuoted((await sim.up()).error);
 });
 
-test("JSON in a Node's annotation is quoted in the stop", async () => {
+test("JSON in a node's record is quoted in the stop", async () => {
   const sim = await smallCluster();
   const hardware = { disks: { serial: forged }, resources: [] };
   const healthBefore = { bootId: "earlier", configId: "", faults: [], hardware };
-  const change = JSON.stringify({ kind: "config", processId: "1", healthBefore });
+  const change = JSON.stringify({ kind: "config", healthBefore });
   recordAsOtherRun(sim, "w1", { unverified: change });
   expectOnlyQuoted((await sim.up()).error);
 });

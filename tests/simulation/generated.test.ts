@@ -5,9 +5,7 @@
  */
 
 import { expect, test } from "vitest";
-import { play, start } from "./generated/play.ts";
 import { playNumber } from "./generated/property.ts";
-import type { Round } from "./generated/scenario.ts";
 import { surveyInThreads } from "./generated/threads.ts";
 import { isFullRun, sampled } from "./sample.ts";
 
@@ -70,34 +68,3 @@ test.each([
   [3804000045, "a worker loses its disk while the rollout is idle"],
   [3908000614, "a downgrade past broken kubelets during a restore"],
 ])("the printed steps work in scenario %i: %s", (number) => playNumber(number));
-
-// Random scenarios reach this case only about once in a thousand.
-test("a scenario tracks a manual change that follows a successful run", async () => {
-  const round: Round = {
-    edits: [],
-    incidents: [],
-    waitSeconds: 120,
-    command: "up",
-    allowsDowngrade: false,
-    interruptions: [],
-  };
-  const drift = { type: "drift", patch: "volume", node: 0, isStaged: false } as const;
-  const tallies: string[] = [];
-  const cluster = {
-    controlPlane: 1,
-    workers: 0,
-    storage: "none",
-    start: "running",
-    seed: 0,
-  } as const;
-  const options = {
-    locksSecondDisks: false,
-    allowQuorumLoss: false,
-    maxUnavailableWorkers: 1,
-    revertsAtEnd: false,
-  };
-  const rounds = [round, { ...round, incidents: [drift] }];
-  const scenario = { ...cluster, ...options, rounds };
-  await play(await start(scenario), scenario, (what) => tallies.push(what));
-  expect(tallies).toContain("protected drift: before round 2");
-});

@@ -100,9 +100,10 @@ test("the plan warns if an unhealthy node gets its config before its upgrade", a
   expect(await previewText(sim)).toMatch(/w1.*old Talos and schematic.*upgrade alone first/);
 });
 
-test("a manual change is not overwritten if the API was unreachable during planning", async () => {
+test("a manual rollback is not undone if the API was unreachable during planning", async () => {
   const sim = await smallCluster();
-  sim.drift("w1", "volume");
+  sim.upgradeByHand("w1", "v1.14.0");
+  sim.wait(120);
   sim.injectFor(60, "apiUnreachable");
   expectStopped(await sim.up(), "changed outside phoebe");
 });

@@ -93,7 +93,8 @@ test("the rerun after a kill gives the old version no new gate", async () => {
 test("a blocked node that would keep the gate stops the run before the upgrade", async () => {
   const sim = await upgradingCluster();
   sim.stack.revert(dropped);
-  sim.drift("c2", "needsReboot");
+  sim.upgradeByHand("c2", "v1.14.0");
+  sim.wait(120);
   expect((await sim.up()).changes).toEqual([]);
   await converge(sim, { allow: ["drift/c2"] });
 });

@@ -1,18 +1,25 @@
-/** The oracle's rules for halts and names, tried on a client that passes no gate. */
+/** The oracle's rules for halts, names and the lease, tried on a client that passes no gate. */
 
 import { describe, expect, test } from "vitest";
-import type { Overrides } from "../../lib/rollout/model/context.ts";
+import { withLeaseIfAvailable } from "../../lib/rollout/gates/lease.ts";
+import type { Context, Overrides } from "../../lib/rollout/model/context.ts";
+import type { NodeSpec } from "../../lib/rollout/model/declared.ts";
 import { smallCluster } from "./helpers.ts";
 import type { Simulation } from "./simulation.ts";
 
 const violation = /^baseline: w2 .* agent on w1 is broken/;
 
-/** Gives a node its declared config, without any check. */
+/** Runs `work` with the lease, and without any other check. */
+function runUnchecked(sim: Simulation, work: (context: Context) => Promise<void>) {
+  return sim.command((context) => withLeaseIfAvailable(context, "a test", () => work(context)));
+}
+
+/** Gives a node its declared config. */
 function applyUnchecked(sim: Simulation, hostname: string, exported: Partial<Overrides> = {}) {
   const node = sim.stack.declare().nodes.find((each) => each.hostname === hostname);
   if (!node) throw new Error(`${hostname} is not declared`);
   sim.user.exported = exported;
-  return sim.command(async ({ talos }) => {
+  return runUnchecked(sim, async ({ talos }) => {
     await talos.applyConfig(node.address, node.machineConfig, { mode: "no-reboot" });
   });
 }
@@ -37,7 +44,7 @@ test("an unrelated edit of a changed node is a violation", async () => {
 test("so is a drain", async () => {
   const sim = await withRegression();
   const { address } = sim.machine("c1");
-  const drain = sim.command(({ kubernetes }) => kubernetes(address).drain("w2", 60));
+  const drain = runUnchecked(sim, ({ kubernetes }) => kubernetes(address).drain("w2", 60));
   await expect(drain).rejects.toThrow(violation);
 });
 
@@ -122,7 +129,9 @@ describe("deleting a pod", () => {
     sim.cordonByHand("w1");
     const path = `/api/v1/namespaces/apps/pods/${pod?.name}`;
     const { address } = sim.machine("c1");
-    return sim.command(({ kubernetes }) => kubernetes(address).request(path, { method: "DELETE" }));
+    return runUnchecked(sim, ({ kubernetes }) =>
+      kubernetes(address).request(path, { method: "DELETE" }),
+    );
   }
 
   test.each([
@@ -142,7 +151,7 @@ describe("a drain while a Ceph pool is undersized", () => {
     prepare?.(sim);
     sim.wait(600);
     const { address } = sim.machine("c1");
-    return sim.command(({ kubernetes }) => kubernetes(address).drain("w2", 60));
+    return runUnchecked(sim, ({ kubernetes }) => kubernetes(address).drain("w2", 60));
   }
 
   test("is excused by the pool's name", async () => {
@@ -163,4 +172,20 @@ describe("a drain while a Ceph pool is undersized", () => {
   ])("is not excused by %s", async (_, size, prepare) => {
     await expect(drainUnchecked(size, prepare)).rejects.toThrow(/^storage: w2/);
   });
+});
+
+test.each<[string, (context: Context, sim: Simulation) => Promise<void>]>([
+  ["a drain", ({ kubernetes }, sim) => kubernetes(sim.machine("c1").address).drain("w1", 60)],
+  ["a worker's reboot", ({ talos }, sim) => talos.reboot(sim.machine("w1").address)],
+  [
+    "a worker's live edit",
+    async ({ talos }, sim) => {
+      sim.stack.patch("label", "w1");
+      const [, { address, machineConfig }] = sim.stack.declare().nodes as [NodeSpec, NodeSpec];
+      await talos.applyConfig(address, machineConfig, { mode: "no-reboot" });
+    },
+  ],
+])("%s without the lease is a violation", async (_, change) => {
+  const sim = await smallCluster();
+  await expect(sim.command((context) => change(context, sim))).rejects.toThrow(/^lease:/);
 });

@@ -311,7 +311,8 @@ test.each([
   ["the last step", false],
 ])("a run that fails in %s ends with its blocked node, once and first", async (_, isBroken) => {
   const sim = await smallCluster({ workers: 2 });
-  sim.drift("w2", "volume");
+  sim.upgradeByHand("w2", "v1.14.0");
+  sim.wait(120);
   if (isBroken) sim.inject("kubeletDown", "w2");
   sim.wait(120);
   sim.stack.patch("needsReboot", "w1");

@@ -50,11 +50,11 @@ test("a manual rollback is noticed after restoring a pre-upgrade snapshot", asyn
   expectStopped(await sim.up(), "PHOEBE_ALLOW=drift/w1");
 });
 
-test("a manual config change is still drift after a restore", async () => {
+test("a restore leaves a manual config change to the next run", async () => {
   const sim = await clusterWithoutQuorum();
   sim.drift("w1", "volume");
   await expectSuccess(sim, sim.restore());
-  expectStopped(await sim.up(), "PHOEBE_ALLOW=drift/w1");
+  expect((await converge(sim)).changes).toEqual(["applyConfig w1 no-reboot"]);
 });
 
 describe("restore succeeds", () => {

@@ -27,6 +27,7 @@ test("a status reads only what it shows", async () => {
   expect([...paths].sort()).toEqual([
     "GET /api/v1/namespaces/default/services/kubernetes",
     "GET /api/v1/namespaces/kube-system/configmaps/phoebe-baseline",
+    "GET /api/v1/namespaces/kube-system/configmaps?labelSelector=phoebe.dev/node-record",
     "GET /api/v1/nodes",
     "GET /apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy",
     "GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases",

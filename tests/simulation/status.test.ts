@@ -42,7 +42,7 @@ test("the lease's holder and its node are named until it is released", async () 
     const look = async (laterSeconds = 0) =>
       seen.push(await readLeaseHolder(api, context.clock.now() + laterSeconds));
     await look();
-    await acquireLease(context, "w1");
+    await acquireLease(context, "w1", undefined);
     const release = keepLease(context);
     await look();
     await look(600);

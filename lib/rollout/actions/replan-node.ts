@@ -41,7 +41,7 @@ export const approvedImpactOf = ({ approval, node }: NodeStep) =>
 export async function planRound(context: Context, step: NodeStep): Promise<Round> {
   const { hostname } = step.node;
   // The rest of the control plane is only needed for its Kubernetes version and its API servers.
-  const needsPeers = step.kind !== "talos" && Boolean(step.approval?.peers.length);
+  const needsPeers = step.kind !== "talos" && step.approval?.isNewCluster === false;
   const peers = needsPeers
     ? context.cluster.controlPlane.filter((peer) => peer.hostname !== hostname)
     : [];
@@ -142,7 +142,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
 function isTaskOfStep(step: NodeStep, { operation, phase }: Task): boolean {
   if (step.kind === "talos") return operation.type === "upgrade" || phase === "talos";
   // If the run's plan could not read the Node, it approved no `label` task. The labels are then set
-  // by whichever step records the node's config.
+  // by whichever step updates the node's record.
   if (operation.type === "label" && !approvedImpactOf(step)) return false;
   return step.kind === "config" || phase === "repair";
 }

@@ -9,19 +9,19 @@ import { isControlPlane, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
 import { waitFor } from "../model/wait.ts";
 import { readMembership } from "../observe/etcd.ts";
-import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
+import { runsOtherImage } from "../observe/observe.ts";
 import { StalePlanError, StopError } from "../stop/error.ts";
 import type { Stop } from "../stop/stop.ts";
 import { readSystemState, waitForReboot } from "./await-reboot.ts";
+import type { ChangeTarget } from "./change-target.ts";
 import { type Installation, installAndReboot } from "./install-upgrade.ts";
-import type { ChangeTarget } from "./pending-change.ts";
 import { tryTransition } from "./pending-change.ts";
 import { pullInstaller } from "./pull-images.ts";
 
 /** Checks that etcd has no undeclared member, and that the node has the installer's image. */
 export async function prepareUpgrade(context: Context, target: ChangeTarget): Promise<void> {
-  const { node, observedNode } = target;
-  if (isControlPlane(node) && mayHaveJoined(observedNode)) {
+  const { node, situation } = target;
+  if (isControlPlane(node) && situation !== "not-joined") {
     const membership = await waitFor(
       context,
       "etcd's members",
@@ -60,18 +60,18 @@ const notInstalled = (node: NodeSpec, cause: string): Stop => ({
 });
 
 /**
- * Checks that a node has booted the declared image, and records the image on its Node.
+ * Checks that a node has booted the declared image, and records the image.
  *
  * @throws {StopError} If the node has booted its previous image.
  */
 export async function assertUpgraded(
   context: Context,
-  { node, observedNode }: ChangeTarget,
+  { node, situation }: ChangeTarget,
   installation: Installation,
 ): Promise<void> {
   const system = await readSystemState(context, node);
   if (!runsOtherImage(node, system)) {
-    if (mayHaveJoined(observedNode)) await tryTransition(context, node, recordImage(node));
+    if (situation !== "not-joined") await tryTransition(context, node, recordImage(node));
     return;
   }
   if (installation.outcome === "installed-earlier")

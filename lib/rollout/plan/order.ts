@@ -1,6 +1,12 @@
-/** Puts the nodes' tasks into the order in which a run carries them out. */
+/**
+ * Puts the nodes' tasks into the order in which a run carries them out: first the repairs, then the
+ * Talos upgrades of the control plane, and then everything else. Within each of those phases, the
+ * control plane precedes the workers, and the nodes keep the order of the stack file.
+ *
+ * Repairs have an order of their own (`repairOrder`), because the gates of one repair may wait for
+ * a node that another repair has yet to fix.
+ */
 
-import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { isFailing } from "../model/conditions.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { hasOurCordon, isUnverified } from "../model/node-state.ts";
@@ -12,75 +18,80 @@ import type { PlannedNode } from "./node.ts";
 
 /** Lists the tasks of these nodes as actions, in the order of the run. */
 export function orderActions(planned: readonly PlannedNode[], inputs: PlanInputs): Action[] {
-  const changes = baselineIn(inputs.observed)?.changes ?? [];
-  const ranked = planned.flatMap(({ node, tasks }) =>
-    tasks.map(({ operation, phase }) => {
-      const action: Action = { ...operation, hostname: node.hostname, phase };
-      const category = categoryOf(action, node, inputs);
-      return {
-        action,
-        rank: actionOrder.indexOf(category),
-        // Reverts undo the most recent change first, because the safety checks before the other
-        // reverts may only pass after that.
-        recency:
-          category === "other repair"
-            ? changes.findLastIndex(({ hostname }) => hostname === node.hostname)
-            : 0,
-        roleRank: isControlPlane(node) ? 0 : 1,
-      };
-    }),
+  const controlPlaneFirst = planned.toSorted(
+    (a, b) => Number(isControlPlane(b.node)) - Number(isControlPlane(a.node)),
   );
-  return ranked
-    .sort((a, b) => a.rank - b.rank || b.recency - a.recency || a.roleRank - b.roleRank)
-    .map(({ action }) => action);
+  const all = controlPlaneFirst.flatMap(({ node, tasks }) =>
+    tasks.map(({ operation, phase }) => ({
+      node,
+      action: { ...operation, hostname: node.hostname, phase },
+    })),
+  );
+  const inPhase = (phase: Action["phase"]) => all.filter(({ action }) => action.phase === phase);
+
+  const repairs = inPhase("repair")
+    .map(({ node, action }) => ({ action, ...rankRepair(action, node, inputs) }))
+    .sort(
+      (a, b) =>
+        a.rank - b.rank ||
+        // A node that phoebe has cordoned keeps replicated storage degraded, and every other reboot
+        // waits for storage.
+        Number(b.isCordoned) - Number(a.isCordoned) ||
+        b.recency - a.recency,
+    );
+  return [...repairs, ...inPhase("talos"), ...inPhase("config")].map(({ action }) => action);
 }
 
-/** The order of a run's actions. Each repair precedes the repairs that depend on its success. */
-const actionOrder = [
-  // Verifying a healthy node needs nothing else, and removes its cordon.
-  "verify healthy",
-  // Reinstalls and the other repairs need a healthy etcd. Cordoned nodes keep storage degraded.
-  "repair etcd and cordoned",
-  "repair etcd",
-  "reinstall",
-  // Other nodes wait for a faulty node if its last change is unverified, or its kubelet does not
-  // work. See gates/peers.ts.
-  "repair unhealthy and cordoned",
-  "repair awaited",
-  "repair cordoned",
-  "repair unhealthy",
-  "verify unhealthy",
-  "other repair",
-  // The Talos upgrades of the control plane.
-  "talos",
-  // Config changes, new nodes, and the Talos upgrades of the workers.
-  "config",
+/** The order of the repairs. Among repairs of the same kind, a cordoned node comes first. */
+const repairOrder = [
+  // A killed run has left a healthy node unverified. Verifying the node waits for no other node,
+  // and removes its cordon.
+  "verify a healthy node",
+  // No other control plane node may be disrupted, and no new member can join, while a member of
+  // etcd is down.
+  "repair a node whose etcd is down",
+  // A machine in maintenance mode counts as down, and no working node is disrupted meanwhile.
+  "reinstall a node",
+  // No working node is disrupted while another node's kubelet is down, or while another node is
+  // still unhealthy after its last change (gates/peers.ts).
+  "repair a node that holds up the others",
+  // Its fault or its cordon may be what has halted the rollout.
+  "repair another unhealthy or cordoned node",
+  // What remains are the reverts of healthy nodes, and the verification of a node that is unhealthy
+  // and gets no new config. The latest change is undone first, because the gates of the earlier
+  // reverts may only pass after that.
+  "undo the rest of the rollout",
 ] as const;
-type ActionCategory = (typeof actionOrder)[number];
+type RepairKind = (typeof repairOrder)[number];
 
-function categoryOf({ phase, type }: Action, node: NodeRef, inputs: PlanInputs): ActionCategory {
-  if (phase !== "repair") return phase;
-  if (type === "install" || type === "finish-install") return "reinstall";
-  const hasFault = observedFaultsOf(node, inputs).length > 0;
-  if (type === "verify") return hasFault ? "verify unhealthy" : "verify healthy";
-  const observedNode = inputs.observed.nodes.get(node.hostname) as ConfiguredNode;
-  return repairCategoryOf(observedNode, nodeObjectOf(inputs.observed, node), hasFault);
+/** Returns what decides a repair's place. `recency` is higher for a more recently changed node. */
+function rankRepair(action: Action, node: NodeRef, inputs: PlanInputs) {
+  const kind = kindOfRepair(action, node, inputs);
+  const changes = baselineIn(inputs.observed)?.changes ?? [];
+  const lastChange = changes.findLastIndex(({ hostname }) => hostname === node.hostname);
+  return {
+    rank: repairOrder.indexOf(kind),
+    isCordoned: hasOurCordon(nodeObjectOf(inputs.observed, node)),
+    recency: kind === "undo the rest of the rollout" ? lastChange : 0,
+  };
 }
 
-function repairCategoryOf(
-  { details }: ConfiguredNode,
-  kubeNode: KubernetesNode | undefined,
-  hasFault: boolean,
-): ActionCategory {
+function kindOfRepair({ type }: Action, node: NodeRef, inputs: PlanInputs): RepairKind {
+  if (type === "install" || type === "finish-install") return "reinstall a node";
+  const isUnhealthy = observedFaultsOf(node, inputs).length > 0;
+  if (type === "verify")
+    return isUnhealthy ? "undo the rest of the rollout" : "verify a healthy node";
+
+  const kubeNode = nodeObjectOf(inputs.observed, node);
+  const { details } = inputs.observed.nodes.get(node.hostname) as ConfiguredNode;
   const { conditions = [] } = details ?? {};
-  const isCordoned = hasOurCordon(kubeNode);
-  if (isFailing(conditions, "ServiceRunning", "etcd"))
-    return isCordoned ? "repair etcd and cordoned" : "repair etcd";
-  if (isCordoned) return hasFault ? "repair unhealthy and cordoned" : "repair cordoned";
-  if (!hasFault) return "other repair";
-  const isAwaited =
-    isUnverified(kubeNode) ||
-    isFailing(conditions, "ServiceHealthy", "kubelet") ||
-    isFailing(conditions, "NodeReady");
-  return isAwaited ? "repair awaited" : "repair unhealthy";
+  if (isFailing(conditions, "ServiceRunning", "etcd")) return "repair a node whose etcd is down";
+
+  const isKubeletDown =
+    isFailing(conditions, "ServiceHealthy", "kubelet") || isFailing(conditions, "NodeReady");
+  if (isUnhealthy && (isKubeletDown || isUnverified(kubeNode)))
+    return "repair a node that holds up the others";
+  return isUnhealthy || hasOurCordon(kubeNode)
+    ? "repair another unhealthy or cordoned node"
+    : "undo the rest of the rollout";
 }

@@ -3,6 +3,7 @@ import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { exitCodes } from "../../../cli/exit-codes.ts";
+import { cordonLabel } from "../../../lib/rollout/model/node-state.ts";
 import { type Lab, type LabNode, root, step } from "../lab.ts";
 
 const ready = (...names: string[]) => Object.fromEntries(names.map((name) => [name, "Ready"]));
@@ -11,6 +12,24 @@ const removeNode = (lab: Lab, ...args: string[]) =>
 
 /** Needs the `declared` nodes of the stack `homelab`, and the node `worker`. */
 export async function removeWorker(lab: Lab, declared: readonly LabNode[]): Promise<void> {
+  const record = `configmap/${await lab.recordNameOf("worker")}`;
+  const inKubeSystem = (...args: string[]) => lab.spawn("kubectl", ["-nkube-system", ...args]);
+
+  await step("a kubelet can write neither its record nor the mark of a cordon", async () => {
+    const asKubelet = async (...args: string[]) =>
+      (await inKubeSystem(...args, "--as=system:node:worker", "--as-group=system:nodes")).all;
+    expect(await asKubelet("annotate", "node/worker", "a=b")).toContain("annotated");
+    const path = `/api/v1/namespaces/kube-system/${record.replace("/", "s/")}`;
+    lab.write("record.json", await lab.kubectl("get", `--raw=${path}`));
+    for (const args of [
+      ["replace", `--raw=${path}`, `--filename=${lab.path("record.json")}`],
+      ["delete", `--raw=${path}`],
+      ["create", "configmap", "phoebe-node-other"],
+      ["label", "node/worker", `${cordonLabel}=true`],
+    ])
+      expect(await asKubelet(...args), args[0]).toMatch(/forbidden/i);
+  });
+
   await step("a node that is no longer declared keeps running", async () => {
     await lab.configure({ nodes: declared, nodeTimeout: 180 });
     await lab.upWithoutCheck();
@@ -38,6 +57,12 @@ export async function removeWorker(lab: Lab, declared: readonly LabNode[]): Prom
     expect(await lab.nodeStatuses()).toEqual(ready("ryzen", "intel", "m1"));
     expect(await lab.machine("worker")).toMatchObject({ stage: "maintenance" });
   });
+
+  await step("Kubernetes deletes the record of the deleted Node", () =>
+    expect
+      .poll(async () => (await inKubeSystem("get", record)).all, { timeout: 60_000 })
+      .toContain("NotFound"),
+  );
 }
 
 /** Needs only the `declared` nodes of the stack `homelab`, with its patches in `stack/`. */

@@ -6,7 +6,7 @@ import { verifySnapshot } from "../../../lib/operations/restore/snapshot-file.ts
 import { type Lab, step } from "../lab.ts";
 import { waitForOutput } from "../processes.ts";
 
-/** Needs the nodes of the stack `homelab`, and the node `worker`. */
+/** Needs the nodes of the stack `homelab`, with its patches in `stack/`, and the node `worker`. */
 export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
   await lab.kubectl("create", "secret", "generic", "kept", "--from-literal=answer=42");
   const volume = {
@@ -70,5 +70,13 @@ export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
     await lab.run("pulumi", "up", "--refresh", "--yes", "--skip-preview");
     expect(await lab.machines()).toEqual(before);
     await lab.expectEmptyPreview();
+  });
+
+  await step("the records are back with their Nodes, and an edit needs no consent", async () => {
+    for (const hostname of ["ryzen", "worker"])
+      expect(await lab.recordOf(hostname)).toMatchObject({ generation: "1" });
+    lab.write("stack/worker/sysctl.yaml", "machine: { sysctls: { vm.swappiness: '10' } }");
+    await lab.upWithoutCheck();
+    expect(await lab.machineConfig((await lab.machine("worker")).address)).toContain("swappiness");
   });
 }

@@ -32,6 +32,11 @@ export async function rotateCas(lab: Lab): Promise<void> {
     );
   });
 
+  await step("with the old secrets, a run is refused", async () => {
+    const { exitCode, all } = await lab.spawn("pulumi", ["up", "--yes", "--non-interactive"]);
+    expect([exitCode === 0, all]).toEqual([false, expect.stringMatching(/CA\s+was\s+rotated/)]);
+  });
+
   await step("pulumi up accepts the new secrets without a reboot", async () => {
     const options = ["--talosconfig", talosconfig, "--output", "jsonpath={.spec}"];
     writeFileSync(
@@ -50,7 +55,7 @@ export async function rotateCas(lab: Lab): Promise<void> {
       "--force",
     );
     const boots = (await lab.machines()).map(({ bootID }) => bootID);
-    expect((await lab.up()).text).not.toContain("phoebe reboot");
+    await lab.up();
     expect((await lab.machines()).map(({ bootID }) => bootID)).toEqual(boots);
     await lab.writeCredentials();
     expect(await lab.nodeStatuses()).toEqual({ "edit-c1": "Ready", "edit-w1": "Ready" });

@@ -9,7 +9,7 @@ import { stringify } from "yaml";
 import { parseCluster } from "../../../lib/config/cluster.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { type Bundle, bundleValues } from "../../../lib/config/secrets/bundle.ts";
-import { hashesOfConfig, livePartOf } from "../../../lib/machine-config/impact.ts";
+import { livePartOf } from "../../../lib/machine-config/impact.ts";
 import {
   controlPlaneVersionsIn,
   keepKubernetesVersions,
@@ -21,8 +21,6 @@ import { checkKubePrism } from "../../../lib/rollout/validation/removals.ts";
 import { runTool } from "../../programs.ts";
 import { defaultSettings } from "../../project.ts";
 import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";
-
-const hashProtectedSettings = (config: string) => hashesOfConfig(config)[0];
 
 const yaml = (...contents: object[]) => contents.map((content) => stringify(content)).join("---\n");
 
@@ -96,26 +94,6 @@ describe.each(["v1.13", "v1.14"])(
       for (const [path, secret] of bundleValues(bundle))
         expect(shown.includes(secret), path).toBe(false);
       expect(shown).not.toContain("PRIVATE KEY");
-    });
-
-    test("has CAs that are protected, but need no reboot", () => {
-      const { os, k8s } = bundle.certs;
-      const replace = (text: string, old: string) => text.replaceAll(old, "bmV3");
-      const rotated = [os.crt, os.key, k8s.crt, k8s.key].reduce(replace, active);
-      const rebootHash = (config: string) => hashesOfConfig(config)[2];
-      expect(hashProtectedSettings(rotated)).not.toBe(hashProtectedSettings(active));
-      expect(rebootHash(rotated)).toBe(rebootHash(active));
-      expect(rebootHash(active + environment)).not.toBe(rebootHash(active));
-    });
-
-    test("has protected environment variables, but unprotected versions and firewall", () => {
-      const hash = hashProtectedSettings(active);
-      expect(
-        hashProtectedSettings(
-          active.replaceAll(defaultSettings.kubernetesVersion, "v1.36.1") + firewall,
-        ),
-      ).toBe(hash);
-      expect(hashProtectedSettings(active + environment)).not.toBe(hash);
     });
   },
 );

@@ -234,7 +234,7 @@ function correctFiles(sim: Simulation, { hostnames }: Finding): void {
     const reachable = limit(declared, machine.image.talosVersion);
     if (reachable !== declared) node.talosVersion = reachable;
 
-    const isJoining = node.role !== "worker" && !machine.etcdData;
+    const isJoining = node.role !== "worker" && !machine.etcdData && !sim.nodeObject(node.hostname);
     const running = (isJoining ? (members[0] ?? machine) : machine).active;
     stack.revert("podSubnet", node.hostname);
     if (running?.text.includes("172.20.")) stack.patch("podSubnet", node.hostname);

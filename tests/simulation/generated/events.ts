@@ -115,12 +115,4 @@ function drift(
     patch,
     isStaged ? "staged" : patch === "needsReboot" ? "reboot" : "no-reboot",
   );
-
-  // Undoing this change would reboot the node or touch a volume, so the oracle requires the user's
-  // consent. That applies only if the node matched the stack after the last run: otherwise phoebe
-  // cannot distinguish the change from a stack edit.
-  const isProtected = !isStaged && (patch === "needsReboot" || patch === "volume");
-  const isDeclared = sim.stack.node(machine.hostname).patches.includes(patch);
-  if (isProtected && !isDeclared && sim.oracle.matchedAfterLastRun.has(machine))
-    sim.oracle.protectedDrift.set(machine, config);
 }

@@ -31,8 +31,8 @@ export async function play(sim: Simulation, scenario: Scenario, tally: Tally): P
     sim.user.exported = { allow };
   }
   if (scenario.hasUnknownDriver) sim.cluster.addons.driver = "new.example.com";
-  for (const [index, round] of scenario.rounds.entries()) {
-    const run = await playRound(sim, round, index + 1, tally);
+  for (const round of scenario.rounds) {
+    const run = await playRound(sim, round, tally);
     if (scenario.followsAdvice) await followAdvice(sim, run, tally);
   }
   if (scenario.revertsAtEnd) applyEdit(sim, { type: "revert" });
@@ -51,8 +51,7 @@ async function followAdvice(sim: Simulation, run: RunResult, tally: Tally): Prom
   };
   if (allow.length === 0 || !allow.every(isSkip)) return;
   sim.user.exported = { allow };
-  const { log, outcome } = await upAndCheck(sim, [], false);
-  resetDriftTracking(sim, outcome === "succeeded");
+  const { log } = await upAndCheck(sim, [], false);
   if (log.some((line) => line.includes("skipping the"))) tally("feature: a gate is skipped");
 }
 
@@ -77,11 +76,10 @@ export async function start(scenario: Scenario): Promise<Simulation> {
   return sim;
 }
 
-async function playRound(sim: Simulation, round: Round, number: number, tally: Tally) {
+async function playRound(sim: Simulation, round: Round, tally: Tally) {
   for (const edit of round.edits) applyEdit(sim, edit);
   for (const incident of round.incidents) applyIncident(sim, incident);
   sim.wait(round.waitSeconds);
-  if (sim.oracle.protectedDrift.size > 0) tally(`protected drift: before round ${number}`);
 
   const { command } = round;
   const wipe = typeof command === "object" && "volumes" in command ? command : undefined;
@@ -103,8 +101,6 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
   if (result.stops.some(({ code }) => code === "rolled-back")) tally("run: rolled back");
   for (const type of injected) tally(`during a run: ${type}`);
   for (const change of result.changes) tally(`call: ${change.replace(/ \w+/, "")}`);
-  const hasConverged = round.command === "up" && result.outcome === "succeeded" && !injected.length;
-  resetDriftTracking(sim, hasConverged);
   return result;
 }
 
@@ -112,19 +108,6 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
 function interruptionsOf({ interruptions }: Round, wipe: Wipe | undefined) {
   const runsAlone = ["reset", "restore", "replace"].includes(wipe?.type ?? "");
   return interruptions.filter(({ incident }) => !runsAlone || incident.type !== "concurrentUp");
-}
-
-/** Records the machines on which the next run must tell a manual change from a stack edit. */
-function resetDriftTracking(sim: Simulation, hasConverged: boolean): void {
-  const { matchedAfterLastRun, protectedDrift } = sim.oracle;
-  matchedAfterLastRun.clear();
-  protectedDrift.clear();
-  if (!hasConverged) return;
-  for (const node of sim.stack.declare().nodes) {
-    const machine = sim.machine(node.hostname);
-    const matchesStack = machine.active?.text === node.machineConfig;
-    if (matchesStack && !node.paused && machine.isReachable) matchedAfterLastRun.add(machine);
-  }
 }
 
 function runCommand(

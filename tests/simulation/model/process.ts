@@ -55,6 +55,8 @@ export class Process {
   readonly startedAt: number;
   exitedAt: number | undefined;
   hasSucceeded = false;
+  /** Whether an API server has failed to serve one of its requests. */
+  hasMissedApi = false;
   /** When it last read the health of storage. */
   storageCheckedAt: number | undefined;
   /** Its last reading of a machine's active config. */

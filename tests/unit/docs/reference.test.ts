@@ -2,7 +2,7 @@ import { globSync } from "node:fs";
 import { expect, test } from "vitest";
 import { skippableGates } from "../../../lib/config/allow.ts";
 import { markPrefix } from "../../../lib/machine-config/node-metadata.ts";
-import { annotations } from "../../../scripts/reference/annotations.ts";
+import { clusterObjects } from "../../../scripts/reference/cluster-objects.ts";
 import { referencePages } from "../../../scripts/reference/pages.ts";
 import { variables } from "../../../scripts/reference/variables.ts";
 import { captures, read, sourceFiles } from "./pages.ts";
@@ -35,10 +35,11 @@ test("the reference and the lab's README list exactly the variables that the cod
   );
 });
 
-test("scripts/reference/annotations.ts lists exactly the keys that the code uses", () => {
+test("scripts/reference/cluster-objects.ts lists exactly the labels and annotations in use", () => {
   // Go import paths have the same domain, but more segments.
   const used = sources.flatMap((source) => captures(source, /(phoebe\.dev\/[\w-]+)(?![\w/-])/g));
-  expect(namesIn(annotations)).toEqual(new Set([...used, `${markPrefix}*`]));
+  const listed = Object.keys(clusterObjects["Labels and annotations"] ?? {});
+  expect(new Set(listed)).toEqual(new Set([...used, `${markPrefix}*`]));
 });
 
 test.each(skippableGates)("the reference explains the %s safety check", (gate) => {

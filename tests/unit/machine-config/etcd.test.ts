@@ -12,13 +12,7 @@ import {
   findClusterMismatches,
   findImmutableChanges,
 } from "../../../lib/machine-config/immutable.ts";
-import {
-  hashesOfConfig,
-  livePartOf,
-  modeOf,
-  needsTry,
-  protectedChanges,
-} from "../../../lib/machine-config/impact.ts";
+import { livePartOf, modeOf, needsTry } from "../../../lib/machine-config/impact.ts";
 import { bothForms, factAbout } from "../../../lib/machine-config/lookup.ts";
 import { changesBetween, rawDocumentsIn } from "../../../lib/machine-config/parse.ts";
 import type { Form } from "../../../lib/machine-config/settings/row.ts";
@@ -26,8 +20,6 @@ import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
 import { findRemovalWarnings } from "../../../lib/rollout/validation/removals.ts";
 import { SecretExtractor } from "../../../lib/setup/import/secrets.ts";
-
-const hashProtectedSettings = (config: string) => hashesOfConfig(config)[0];
 
 const talos = "v1.15.0";
 const pem = (label: string, body: string) =>
@@ -81,7 +73,6 @@ describe.each(bothForms.flatMap((from) => bothForms.map((to) => [from, to] as co
       ]) {
         expect(modeOf(changes, talos)).toBe("reboot");
         expect(needsTry(changes, talos)).toBe(false);
-        expect(protectedChanges(changes, talos)).toEqual(changes);
       }
     });
 
@@ -126,10 +117,6 @@ describe.each(bothForms.flatMap((from) => bothForms.map((to) => [from, to] as co
 );
 
 describe.each(bothForms)("in the %s form", (form) => {
-  test.each([...edits, { ca: "theirs" }])("a manual change of %j is noticed as drift", (edit) => {
-    expect(hashProtectedSettings(config(form, edit))).not.toBe(hashProtectedSettings(config(form)));
-  });
-
   test("an import keeps the CA's key out of the patches", () => {
     const extractor = new SecretExtractor("vault", [], new Map());
     extractor.extract(rawDocumentsIn(config(form)), new Map());

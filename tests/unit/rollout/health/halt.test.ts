@@ -72,7 +72,6 @@ describe("going back", () => {
     changes: hostnames.map((hostname) => ({
       hostname,
       kind,
-      processId: "",
       replaced: ["old"],
       set: ["new"],
     })),
@@ -102,7 +101,7 @@ describe("going back", () => {
 
 test("a rollout is reverted only once every node has gone back", () => {
   const edit = (hostname: string, from: string, to: string) =>
-    ({ hostname, kind: "config", processId: "", replaced: [from], set: [to] }) as const;
+    ({ hostname, kind: "config", replaced: [from], set: [to] }) as const;
   const changes = [edit("c1", "old", "new"), edit("c2", "old", "new"), edit("c2", "new", "old")];
   expect(isReverted({ ...emptyBaseline, changes })).toBe(false);
   changes.push(edit("c1", "new", "old"));

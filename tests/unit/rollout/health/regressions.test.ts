@@ -301,7 +301,6 @@ const fault = (hostname: string, part: string, rest: Partial<Condition> = {}): C
 const upgradeOfW1 = {
   hostname: "w1",
   kind: "talos",
-  processId: "",
   replaced: [],
   set: [],
 } as const;

@@ -7,7 +7,6 @@ const subject = { kind: "node", name: "w1" } as const;
 const change = {
   hostname: "w1",
   kind: "config",
-  processId: "a",
   replaced: ["b"],
   set: ["c"],
 } as const;

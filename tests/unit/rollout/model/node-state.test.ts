@@ -1,267 +1,168 @@
-/** Parses a Node's annotations into states, and applies each transition to a fake API server. */
+/** Reads a node's state from its Node and its record, and applies each transition to a fake API. */
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
-import { hashesOfConfig } from "../../../../lib/machine-config/impact.ts";
-import { annotationPatch } from "../../../../lib/rollout/model/node-annotations.ts";
 import {
   applyTransition,
   beginChange,
   cancelChange,
+  cancelDrain,
   completeChange,
   cordon,
+  cordonLabel,
   discardRestoredChange,
-  failChange,
   failUnrecordedChange,
   forgetImage,
-  hasConfigDrifted,
-  isChangingInRun,
+  generationOf,
+  hasManualCordon,
+  isNewNode,
   isUnverified,
-  nodeStateOf,
-  type OwnChange,
+  pendingChangeOf,
+  recordGeneration,
   recordImage,
-  recordOutageRepair,
   recordReinstall,
-  recordRunning,
   type Transition,
   uncordon,
 } from "../../../../lib/rollout/model/node-state.ts";
 
-/** Annotations, without their prefix. An object stands for its JSON. */
-type Annotations = Record<string, string | object | null>;
+/** The values of a record, and whether phoebe has cordoned the Node. An object stands for its JSON. */
+type Values = { cordoned?: boolean } & Record<string, string | boolean | object | null | undefined>;
 
-const prefix = "phoebe.dev/";
-
-function nodeWith(values: Annotations): KubernetesNode {
+function nodeWith({ cordoned, ...values }: Values): KubernetesNode {
   const entries = Object.entries(values).map(([key, value]) => [
-    key === "config-hashes" ? "configHashes" : key,
+    key,
     typeof value === "string" ? value : JSON.stringify(value),
   ]);
-  const metadata = { name: "w1", ...annotationPatch(undefined, Object.fromEntries(entries)) };
   return {
-    metadata: metadata as KubernetesNode["metadata"],
-    spec: {},
+    record: Object.fromEntries(entries),
+    metadata: { name: "w1", uid: "1", labels: cordoned ? { [cordonLabel]: "true" } : {} },
+    spec: { unschedulable: cordoned },
     status: { nodeInfo: { bootID: "this-boot", kubeletVersion: "v1.36.0" } },
   };
 }
 
-/** Applies a transition, and returns its result and the bodies of its requests. */
-async function send(before: Annotations, transition: Transition) {
-  const bodies: { metadata: { annotations: Record<string, string | null> }; spec?: object }[] = [];
-  const request = async (_: string, { body }: { body: never }) => void bodies.push(body);
-  const api = { request } as unknown as KubernetesClient;
-  return { ...(await applyTransition(api, nodeWith(before), transition)), bodies };
+interface Patch {
+  readonly spec?: { readonly unschedulable: true | null };
+  readonly data?: Record<string, string | null>;
 }
 
-const oldConfig = "machine: { token: a, ca: { crt: a }, nodeLabels: { a: b } }";
-const newConfig = "machine: { token: b, ca: { crt: a }, sysctls: { vm.swappiness: '1' } }";
-const [oldHash, newHash] = [hashesOfConfig(oldConfig).join(), hashesOfConfig(newConfig).join()];
+/** Applies a transition, and returns the bodies of its requests. */
+async function send(before: Values, transition: Transition): Promise<Patch[]> {
+  const bodies: Patch[] = [];
+  const request = async (_: string, { body }: { body: Patch }) => void bodies.push(body);
+  await applyTransition({ request } as unknown as KubernetesClient, nodeWith(before), transition);
+  return bodies;
+}
+
 const image = { schematicId: "abc", talosVersion: "v1.14.1" };
 const hardware = { disks: {}, resources: [] };
 const healthBefore = { bootId: "this-boot", configId: "old", faults: [], hardware };
-const rebooted = { ...healthBefore, bootId: "last-boot" };
+const edit = { kind: "config", healthBefore } as const;
+const upgrade = { kind: "upgrade", healthBefore } as const;
+const rebootedEdit = { ...edit, healthBefore: { ...healthBefore, bootId: "last-boot" } };
 
-const pendingBy = (processId: string, runId?: string) => ({
-  kind: "config" as const,
-  processId,
-  runId,
-});
-const [ours, theirs, theirFailure] = [
-  pendingBy("us", "run"),
-  pendingBy("them", "other"),
-  pendingBy("them"),
-];
+const settled = { image: "abc:v1.14.0", generation: "2" };
+const draining = { ...settled, cordoned: true };
+const changing = { ...draining, unverified: edit };
+const rebooted = { ...draining, unverified: rebootedEdit };
 
-const settled = { "config-hashes": oldHash, image: "abc:v1.14.0", generation: "2" };
-const draining = { ...settled, cordoned: "noon" };
-const changing = { ...draining, "config-hashes": `${oldHash},${newHash}`, unverified: ours };
-const takenOver = { ...changing, unverified: theirs };
-
-describe("parsing", () => {
-  test.each<[string, Annotations, string, boolean]>([
-    ["no annotations", {}, "unrecorded", false],
-    ["an image alone", { image: "abc:v1.14.0" }, "unrecorded", false],
-    ["a config hash", settled, "settled", false],
-    ["a cordon", draining, "draining", true],
-    ["a cordon and no hash", { cordoned: "noon" }, "draining", true],
-    ["a change with a run", changing, "changing", true],
-    ["a change and no hash", { unverified: ours }, "changing", true],
-    ["a change without a run", { ...draining, unverified: theirFailure }, "failed", true],
-    ["a change that is not JSON", { ...settled, unverified: "{" }, "failed", true],
-    ["an empty change", { ...settled, unverified: "" }, "failed", true],
-    ["a null change", { ...settled, unverified: "null" }, "failed", true],
-  ])("a Node with %s", (_, annotations, state, unverified) => {
-    const node = nodeWith(annotations);
-    expect([nodeStateOf(node).state, isUnverified(node)]).toEqual([state, unverified]);
+describe("reading", () => {
+  test.each<[string, Values, boolean]>([
+    ["an empty record", {}, false],
+    ["a generation and an image", settled, false],
+    ["phoebe's cordon", draining, true],
+    ["a change, and no cordon", { ...settled, unverified: edit }, true],
+  ])("whether a Node with %s is unverified", (_, values, expected) => {
+    expect(isUnverified(nodeWith(values))).toBe(expected);
   });
 
-  test("a node without a Node is unrecorded, in its first generation", () => {
-    expect(nodeStateOf(undefined)).toMatchObject({ state: "unrecorded", generation: 1 });
+  test("a node without a Node is new, and not unverified", () => {
+    expect([isNewNode(undefined), isUnverified(undefined)]).toEqual([true, false]);
+  });
+
+  test("a node is new until its generation is recorded", () => {
+    const nodes = [{ unverified: edit }, { generation: "1" }].map(nodeWith);
+    expect(nodes.map(isNewNode)).toEqual([true, false]);
   });
 
   test.each([
+    "",
+    "{",
+    "null",
     { kind: "other" },
-    { processId: 1 },
-    { runId: {} },
-    { healthBefore: null },
-    { healthBefore: { bootId: "a" } },
-    { healthBefore: { ...healthBefore, faults: [null] } },
-    { healthBefore: { ...healthBefore, etcdLinks: [1] } },
-    { healthBefore: { ...healthBefore, hardware: { ...hardware, resources: "a" } } },
-  ])("a change with %j is an unknown change that has failed", (fields) => {
-    expect(nodeStateOf(nodeWith({ unverified: { ...ours, ...fields } }))).toMatchObject({
-      state: "failed",
-      change: { kind: "config", processId: "" },
-    });
+    { ...upgrade, healthBefore: null },
+    { ...upgrade, healthBefore: { bootId: "a" } },
+    { ...upgrade, healthBefore: { ...healthBefore, faults: [null] } },
+    { ...upgrade, healthBefore: { ...healthBefore, etcdLinks: [1] } },
+    { ...upgrade, healthBefore: { ...healthBefore, hardware: { ...hardware, resources: "a" } } },
+  ])("the malformed change %j is still pending", (unverified) => {
+    expect(pendingChangeOf(nodeWith({ unverified }))).toEqual({ kind: "config" });
   });
 
-  test.each(["-1", "0.5", "Infinity", "a"])("the generation %s counts as absent", (generation) => {
-    expect(nodeStateOf(nodeWith({ generation })).generation).toBe(1);
+  test.each(["-1", "0", "0.5", "Infinity", "a"])("the generation %s counts as 1", (generation) => {
+    expect(generationOf(nodeWith({ generation }))).toBe(1);
   });
 
-  test("every annotation is read", () => {
-    expect(nodeStateOf(nodeWith(changing))).toEqual({
-      state: "changing",
-      change: ours,
-      configHashes: [oldConfig, newConfig].flatMap(hashesOfConfig),
-      imageId: "abc:v1.14.0",
-      generation: 2,
-      cordonTime: "noon",
-      hasRebooted: false,
-    });
-  });
-
-  test.each<[string, Annotations, boolean]>([
-    ["an adopted node", {}, false],
-    ["a node that was given it", changing, false],
-    ["a node that was given another", settled, true],
-  ])("whether a config is drift on %s", (_, annotations, expected) => {
-    expect(hasConfigDrifted(nodeWith(annotations), newConfig)).toBe(expected);
-  });
-
-  test("a change belongs only to its own run, until it fails", () => {
-    const nodes = [ours, theirs, pendingBy("us")].map((unverified) => nodeWith({ unverified }));
-    expect(nodes.map((node) => isChangingInRun(node, "run"))).toEqual([true, false, false]);
+  test("a cordon without phoebe's label is a manual one", () => {
+    const manual = { ...nodeWith(settled), spec: { unschedulable: true } };
+    expect([manual, nodeWith(draining)].map(hasManualCordon)).toEqual([true, false]);
   });
 });
 
 describe("transitions", () => {
-  const edit: OwnChange = {
-    kind: "config",
-    processId: "us",
-    active: oldConfig,
-    configs: [newConfig],
-  };
-  const upgrade: OwnChange = { ...edit, kind: "upgrade", configs: [] };
-  const begun = { kind: "config", processId: "us", runId: "run" };
-  const bothHashes = { "config-hashes": `${oldHash},${newHash}` };
-  const ended = { unverified: null, cordoned: null };
-  const cancel = (attempt: Omit<Parameters<typeof cancelChange>[1], "drains">, exited = "") =>
-    cancelChange({ id: "us", hasExited: (id) => id === exited }, { ...attempt, drains: true });
-  const running = { config: newConfig, image: undefined, generation: 1 };
-
   // biome-ignore format: a table
-  const rows: [name: string, before: Annotations, transition: Transition, written: Annotations, state: string][] = [
-    ["cordon", settled, cordon("noon"), { cordoned: "noon" }, "draining"],
-    ["uncordon", draining, uncordon, { cordoned: null }, "settled"],
-    ["uncordon keeps a change", changing, uncordon, { cordoned: null }, "changing"],
+  const rows: [name: string, before: Values, transition: Transition, written: Values][] = [
+    ["cordon", settled, cordon, { cordoned: true }],
+    ["cordon undoes kubectl uncordon", draining, cordon, { cordoned: true }],
+    ["uncordon keeps a change", changing, uncordon, { cordoned: false }],
+    ["uncordon leaves a manual cordon", settled, uncordon, {}],
+    ["cancelDrain", changing, cancelDrain, { cordoned: false }],
+    ["cancelDrain keeps the cordon of a node that has rebooted", rebooted, cancelDrain, {}],
 
-    ["beginChange adds the new hash", draining, beginChange(edit, "run"),
-      { unverified: begun, ...bothHashes }, "changing"],
-    ["beginChange records an adopted node's config too", {}, beginChange(edit, "run"),
-      { unverified: begun, ...bothHashes }, "changing"],
-    ["beginChange does not legitimize drift", { "config-hashes": "x" },
-      beginChange(edit, "run"),
-      { unverified: begun, "config-hashes": `x,${newHash}` }, "changing"],
-    ["beginChange of an upgrade forgets the image, and records no config", { image: "old" },
-      beginChange({ ...upgrade, healthBefore }, "run"),
-      { unverified: { ...begun, kind: "upgrade", healthBefore }, image: null },
-      "changing"],
+    ["beginChange", draining, beginChange(edit), { unverified: edit }],
+    ["beginChange of an upgrade forgets the image", draining, beginChange(upgrade),
+      { unverified: upgrade, image: null }],
+    ["cancelChange", changing, cancelChange(undefined), { unverified: null }],
+    ["cancelChange restores an earlier change", changing, cancelChange(rebootedEdit),
+      { unverified: rebootedEdit }],
+    ["completeChange", changing, completeChange, { cordoned: false, unverified: null }],
+    ["completeChange leaves a manual cordon", { unverified: edit }, completeChange,
+      { unverified: null }],
+    ["failUnrecordedChange", settled, failUnrecordedChange(edit), { unverified: edit }],
+    ["failUnrecordedChange keeps the health before an earlier change", rebooted,
+      failUnrecordedChange(upgrade),
+      { unverified: { ...rebootedEdit, kind: "upgrade" }, image: null }],
 
-    ["completeChange keeps only the current hash", takenOver, completeChange(newConfig),
-      { ...ended, "config-hashes": newHash }, "settled"],
-    ["completeChange does not legitimize drift", draining, completeChange(newConfig),
-      { cordoned: null }, "settled"],
+    ["recordGeneration", {}, recordGeneration(1, image), { image: "abc:v1.14.1", generation: "1" }],
+    ["recordGeneration never lowers the generation", settled, recordGeneration(1, undefined), {}],
+    ["recordImage", { ...settled, installed: "this-boot abc:v1.14.1" }, recordImage(image),
+      { image: "abc:v1.14.1", installed: null }],
+    ["forgetImage", settled, forgetImage, { image: null }],
+    ["recordReinstall drops the old health", changing, recordReinstall(3),
+      { unverified: { kind: "config" }, generation: "3" }],
 
-    ["failChange", changing, failChange("us"), { unverified: pendingBy("us") }, "failed"],
-    ["failChange keeps another's change", takenOver, failChange("us"), {}, "changing"],
-    ["failChange does not undo a verification", settled, failChange("us"), {}, "settled"],
-    ["failUnrecordedChange", settled, failUnrecordedChange(edit),
-      { unverified: { ...begun, runId: undefined }, ...bothHashes }, "failed"],
-    ["failUnrecordedChange keeps another's change", takenOver, failUnrecordedChange(edit),
-      {}, "changing"],
-
-    ["cancelChange", changing, cancel({ wasRecorded: true }), ended, "settled"],
-    ["cancelChange after a drain", draining, cancel({ wasRecorded: false }),
-      { cordoned: null }, "settled"],
-    ["cancelChange after a takeover", takenOver, cancel({ wasRecorded: true }), {}, "changing"],
-    ["cancelChange keeps a cordon that was set after a takeover", draining,
-      cancel({ wasRecorded: true }), {}, "draining"],
-    ["cancelChange keeps the cordon of a change that it did not replace",
-      { ...changing, unverified: theirFailure }, cancel({ wasRecorded: false }), {}, "failed"],
-    ["cancelChange restores a failed change", changing,
-      cancel({ wasRecorded: true, earlierChange: theirFailure }),
-      { unverified: theirFailure, cordoned: null }, "failed"],
-    ["cancelChange keeps the cordon of a live run", changing,
-      cancel({ wasRecorded: true, earlierChange: theirs }), { unverified: theirs }, "changing"],
-    ["cancelChange removes the cordon of a killed run", changing,
-      cancel({ wasRecorded: true, earlierChange: theirs }, "them"),
-      { unverified: theirs, cordoned: null }, "changing"],
-    ["cancelChange keeps the cordon of a node that has rebooted",
-      { ...changing, unverified: { ...ours, healthBefore: rebooted } },
-      cancel({ wasRecorded: true, earlierChange: theirFailure }),
-      { unverified: theirFailure }, "failed"],
-
-    ["recordRunning", {}, recordRunning({ ...running, image }),
-      { "config-hashes": newHash, image: "abc:v1.14.1", generation: "1" }, "settled"],
-    ["recordRunning replaces the hash, and never lowers the generation", settled,
-      recordRunning(running), { "config-hashes": newHash }, "settled"],
-    ["recordRunning keeps an unverified node's hashes", draining, recordRunning(running),
-      bothHashes, "draining"],
-    ["recordOutageRepair", settled, recordOutageRepair(newConfig),
-      { "config-hashes": newHash }, "settled"],
-    ["recordImage", settled, recordImage(image), { image: "abc:v1.14.1" }, "settled"],
-    ["forgetImage", settled, forgetImage, { image: null }, "settled"],
-    ["recordReinstall drops the old health", { ...changing, unverified: { ...theirs, healthBefore } },
-      recordReinstall({ processId: "us", generation: 3, firstConfig: oldConfig }),
-      { unverified: { ...begun, runId: undefined }, generation: "3", "config-hashes": oldHash },
-      "failed"],
-
-    ["discardRestoredChange", { ...changing, unverified: { ...theirs, healthBefore: rebooted } },
-      discardRestoredChange("this-boot"), { ...ended, image: null }, "settled"],
-    ["discardRestoredChange keeps the restore's own reboot",
-      { ...changing, unverified: { ...theirs, healthBefore } }, discardRestoredChange("this-boot"),
-      { cordoned: null, image: null }, "changing"],
+    ["discardRestoredChange", rebooted, discardRestoredChange("this-boot"),
+      { cordoned: false, unverified: null, image: null }],
+    ["discardRestoredChange keeps the restore's own reboot", changing,
+      discardRestoredChange("this-boot"), { cordoned: false, image: null }],
   ];
 
-  test.each(rows)("%s", async (_, before, transition, expected, state) => {
-    const { bodies } = await send(before, transition);
-    const written = Object.fromEntries(
-      Object.entries(bodies[0]?.metadata.annotations ?? {}).map(([key, value]) => [
-        key.slice(prefix.length),
-        value?.startsWith("{") ? JSON.parse(value) : value,
-      ]),
+  test.each(rows)("%s", async (_, before, transition, expected) => {
+    const written = (await send(before, transition)).flatMap(({ spec, data = {} }) =>
+      spec
+        ? [["cordoned", spec.unschedulable === true]]
+        : Object.entries(data).map(([key, value]) => [
+            key,
+            value?.startsWith("{") ? JSON.parse(value) : value,
+          ]),
     );
-    const after = Object.entries({ ...before, ...written }).filter(([, value]) => value !== null);
-
-    expect(written).toEqual(expected);
-    expect(nodeStateOf(nodeWith(Object.fromEntries(after) as Annotations)).state).toBe(state);
+    expect(Object.fromEntries(written)).toEqual(expected);
   });
-});
 
-test.each<[string, Annotations, Transition, unknown[], boolean]>([
-  ["cordon makes a Node unschedulable", settled, cordon("noon"), [{ unschedulable: true }], false],
-  ["cordon undoes kubectl uncordon", draining, cordon("noon"), [{ unschedulable: true }], false],
-  ["uncordon makes it schedulable", draining, uncordon, [{ unschedulable: null }], true],
-  ["uncordon sends nothing without phoebe's cordon", settled, uncordon, [], false],
-  [
-    "a manual cordon outlasts a change",
-    { unverified: ours },
-    completeChange(oldConfig),
-    [undefined],
-    false,
-  ],
-])("%s", async (_, before, transition, specs, expected) => {
-  const { bodies, uncordoned } = await send(before, transition);
-  expect([bodies.map(({ spec }) => spec), uncordoned]).toEqual([specs, expected]);
+  test("one request removes the cordon and its label, and a later one the change", async () => {
+    expect(await send(changing, completeChange)).toEqual([
+      { metadata: { labels: { [cordonLabel]: null } }, spec: { unschedulable: null } },
+      { data: { unverified: null } },
+    ]);
+  });
 });

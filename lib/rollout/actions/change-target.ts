@@ -1,0 +1,50 @@
+/** The node that is about to be changed, and the situation in which its change was planned. */
+
+import type { NodeRef, NodeSpec } from "../model/declared.ts";
+import { isUnverified } from "../model/node-state.ts";
+import type { NodePulls } from "../model/plan.ts";
+import type { Batch, ConfigAfterUpgrade } from "../model/step.ts";
+import type { ConfiguredNode, Observed } from "../observe/observe.ts";
+import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
+
+/** The situation in which a node is changed. change.ts says what follows from each. */
+export type Situation =
+  /** The Kubernetes API is ready, and the node's last change has passed verification. */
+  | "settled"
+  /** The Kubernetes API is ready, and an earlier run has left the node unverified. */
+  | "unverified"
+  /** No API server is known to be ready. The cause may be this computer's connection. */
+  | "api-unreachable"
+  /** Talos itself reports every API server as down. */
+  | "api-down"
+  /** The machine has not joined the cluster, so nothing depends on it. */
+  | "not-joined";
+
+/** The node to change, and its state at the time when the change was planned. */
+export interface ChangeTarget {
+  readonly node: NodeSpec;
+  readonly observedNode: ConfiguredNode;
+  readonly situation: Situation;
+  /** Present if the run upgrades the node, and then changes its config. */
+  readonly configAfterUpgrade?: ConfigAfterUpgrade;
+  /** The images that the `preflight` step was to pull on the node. */
+  readonly pulls?: NodePulls;
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  /** Whether the run creates the cluster. */
+  readonly isNewCluster?: boolean;
+  /** Undefined outside a rollout: in a new cluster, and during a restore. */
+  readonly batch: Batch | undefined;
+}
+
+/** Determines a configured node's situation from an observation. */
+export function situationOf(node: NodeRef, observed: Observed): Situation {
+  if (!mayHaveJoined(observed.nodes.get(node.hostname))) return "not-joined";
+  if (observed.api.state === "down") return "api-down";
+  if (observed.api.state !== "ready") return "api-unreachable";
+  return isUnverified(nodeObjectOf(observed, node)) ? "unverified" : "settled";
+}
+
+/** Whether a change can use the Kubernetes API, for the lease, the baseline and the node's record. */
+export const hasApi = (situation: Situation) =>
+  situation === "settled" || situation === "unverified";
