@@ -174,6 +174,38 @@ describe("a rollback", () => {
     expect(sim.differences()).toEqual([]);
   });
 
+  test("begins within 90 seconds if a kubelet keeps exiting with an unrecognized error", async () => {
+    const sim = await smallCluster({ stack: { nodeTimeoutSeconds: 600 } });
+    rewriteTalos("componentFailures", () => []);
+    sim.stack.patch("crashKubelet", "w1");
+    const times: number[] = [];
+    sim.onEveryCall((call, mutates) => {
+      if (mutates && call.startsWith("applyConfig w1")) times.push(sim.cluster.scheduler.now);
+    });
+    expect((await sim.up()).error).toMatch(/was rolled back.*unknown flag.*kubelet has exited/s);
+    expect((times.at(-1) ?? 0) - (times.at(-2) ?? 0)).toSatisfy(
+      (gap: number) => gap > 70 && gap < 90,
+    );
+  });
+
+  test("begins after three minutes if a disk is gone after the reboot", async () => {
+    const sim = await smallCluster({ stack: { nodeTimeoutSeconds: 1800 } });
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("applyConfig w1 staged", () => {
+      const endFault = sim.inject("losesDiskOnReboot", "w1");
+      sim.after("reboot w1", () => sim.before("reboot w1", endFault));
+    });
+    const { error, seconds } = await sim.up();
+    expect([error, seconds < 400]).toEqual([expect.stringContaining("was rolled back"), true]);
+  });
+
+  test("does not begin early for a kubelet that is only slow to start", async () => {
+    const sim = await smallCluster({ stack: { nodeTimeoutSeconds: 600 } });
+    sim.stack.patch("kubelet", "w1");
+    sim.after("applyConfig w1", () => sim.injectFor(400, "kubeletDown", "w1"));
+    await converge(sim);
+  });
+
   test("allows for five minutes of the kubelet's back-off", async () => {
     const sim = await smallCluster();
     const { staticPodConfig } = sim.machine("c1");

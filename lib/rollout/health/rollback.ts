@@ -3,8 +3,8 @@
  * previous config is the better one:
  *
  * - A config is rolled back if one of its node's conditions was True before the change, and is
- *   False when verification gives up: at the timeout, at a new crash loop, or when a probe keeps
- *   failing.
+ *   False when verification gives up: at the timeout, at a new crash loop, or when a probe or a
+ *   service keeps failing.
  * - A volume, key, module, sysctl or extension that the change edits counts as having been True.
  * - If there is only one control plane node, its API server counts as False if it does not answer.
  * - If the node was already broken before the change, only a new crash loop counts.

@@ -93,11 +93,22 @@ const isOrdinaryWhenNew = ({ subject, type, reason }: Condition) =>
   (type === "PodStarts" && reason === "Refused") ||
   (type === "EndpointAnswers" && reason !== "VirtualIpDown");
 
+const isMissingDisk = ({ type, subject }: KnownFault) =>
+  type === "HardwarePresent" && subject.part?.startsWith("disk/") === true;
+
 /**
  * Whether a fault can end without a repair. A registry or a time server may have an outage, and a
  * device plugin may be slow to advertise its resource. A missing disk does not come back.
  */
-export const mayClearByItself = ({ type, subject }: KnownFault) =>
-  type === "ImagePulls" ||
-  type === "TimeServerAnswers" ||
-  (type === "HardwarePresent" && !subject.part?.startsWith("disk/"));
+export const mayClearByItself = (fault: KnownFault) =>
+  fault.type === "ImagePulls" ||
+  fault.type === "TimeServerAnswers" ||
+  (fault.type === "HardwarePresent" && !isMissingDisk(fault));
+
+/**
+ * Whether a fault shows that something has failed, as opposed to being slow to start: a service has
+ * exited, or a disk is gone. A crashing static pod does not count, because the scheduler and the
+ * controller manager crash for minutes whenever the only API server restarts.
+ */
+export const isDefiniteFailure = (fault: Condition) =>
+  fault.status === "False" && (fault.reason === "Exited" || isMissingDisk(fault));

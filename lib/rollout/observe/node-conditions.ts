@@ -103,9 +103,12 @@ export function serviceConditions(
  * finishes booting once every service has started, and reboots if that takes 70 minutes.
  *
  * @see `StartAllServices` and `BootTimeout` in Talos's v1alpha1_sequencer_tasks.go
+ * @see The events in Talos's internal/app/machined/pkg/system/runner/restart/restart.go
  */
 function serviceFault({ name, state, lastEvent = "" }: Service, isBooting: boolean): Fault {
   const message = `its ${name} is unhealthy (${state})`;
+  if (lastEvent.includes("going to restart"))
+    return { reason: "Exited", message: `its ${name} has exited` };
   if (!isExtension(name) || !lastEvent.startsWith("Waiting for "))
     return { reason: state, message };
   return {

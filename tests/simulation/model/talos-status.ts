@@ -56,13 +56,21 @@ const serviceProblemsOf = ({ isControlPlane, isEtcdHealthy, etcd, kubelet }: Mac
     !kubelet.value && "kubelet not running",
   ].filter(Boolean);
 
+const kubeletExit =
+  'Error running Containerd(kubelet), going to restart forever: task "kubelet" failed: exit code 1';
+
 /** The state of the container runtime, the kubelet and, on the control plane, etcd. */
 export function servicesOf(machine: Machine, { scheduler }: Cluster): Service[] {
   if (!machine.runsServices) return [];
   const { kubelet, etcd } = machine;
   const services = [
     { name: "cri", state: "Running", healthy: true },
-    { name: "kubelet", state: kubelet.value ? "Running" : "Waiting", healthy: kubelet.value },
+    {
+      name: "kubelet",
+      state: kubelet.value ? "Running" : "Waiting",
+      healthy: kubelet.value,
+      ...(!kubelet.value && machine.active?.breaks.kubelet && { lastEvent: kubeletExit }),
+    },
     {
       name: "etcd",
       state: etcdStateOf(machine),
