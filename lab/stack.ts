@@ -67,13 +67,15 @@ export function deriveStack(folder: string, lab: Lab, original: Settings): Deriv
     ...Object.fromEntries(Object.entries(node).filter(([key]) => !realNodeKeys.includes(key))),
     address: toLoopback(String(node.address)),
   }));
-  // A machine without a model stands for any hardware, so it lacks the real one's links and disks.
+  // A machine without a model stands for any hardware, so it lacks the real one's links, addresses and
+  // disks.
   const hasModel = (address: string) =>
     lab.machines.some((machine) => machine.address === toLoopback(address) && machine.hardware);
   const invented = declared.nodes.filter(({ address }) => !hasModel(address));
   const misfits = invented.flatMap(({ hostname }) => [
     `machine/${hostname}`,
     `node/${hostname}/virtual-ip`,
+    `node/${hostname}/address`,
   ]);
   settings.allow = [...new Set([...declared.allow, ...misfits])];
 

@@ -1,4 +1,4 @@
-/** What a machine reports in maintenance mode is compared with its config, before it is erased. */
+/** What a machine reports is compared with its config, before it is erased or edited. */
 import { describe, expect, test } from "vitest";
 import type { MachineFacts } from "../../lib/clients/talos/api.ts";
 import { formatFinding } from "../../lib/rollout/format/plan.ts";
@@ -196,6 +196,73 @@ describe("addresses", () => {
   test("the kubelet may use a second link", async () => {
     reports({ addresses: ["192.0.2.11/24", "198.51.100.11/24"] });
     expect(await findingsOf(newCluster(other))).toBe("");
+  });
+
+  describe("of a running node", () => {
+    const first = document("LinkConfig", "eth0", { addresses: [{ address: "192.0.2.21/24" }] });
+    const second = document("LinkConfig", "eth1", { addresses: [{ address: "198.51.100.7/24" }] });
+    const dhcp = (name: string) => document("DHCPv4Config", name);
+    const [typo, ipv6] = [validSubnets("198.51.10.0/24"), validSubnets("2001:db8::/64")];
+    const kubeSpan = { machine: { network: { kubespan: { enabled: true } } } };
+    const cluster = async (...patches: Patch[]) => {
+      const sim = await smallCluster();
+      sim.machine("w1").links.push({ id: "eth1", type: "ether", linkState: true });
+      for (const patch of patches) {
+        sim.stack.patch(patch, "w1");
+        sim.drift("w1", patch);
+      }
+      return sim;
+    };
+
+    test("a typo in validSubnets is refused, because it only shows at the next boot", async () => {
+      const sim = await smallCluster();
+      sim.stack.patch(other, "w1");
+      expectStopped(await sim.up(), /validSubnets matches none.*PHOEBE_ALLOW=node\/w1\/address/s);
+
+      await converge(sim, { allow: ["node/w1/address"] });
+      sim.stack.patch("needsReboot", "w1");
+      expect((await sim.up()).error).toContain("no suitable node IP found");
+      sim.stack.revert(other, "w1");
+      await converge(sim);
+    });
+
+    test("a typo in etcd's subnets is refused", async () => {
+      const sim = await smallCluster();
+      sim.stack.patch({ cluster: { etcd: { listenSubnets: ["198.51.100.0/24"] } } });
+      expect(await findingsOf(sim)).toMatch(/^refused c1.*listenSubnets matches none.*etcd/);
+    });
+
+    test.each<[string, Patch[], Patch[], RegExp]>([
+      ["its own subnet", [], [validSubnets("192.0.2.0/24")], nothing],
+      ["a subnet together with an address in it", [dhcp("eth0")], [second, other], nothing],
+      ["a subnet together with DHCP", [dhcp("eth0")], [dhcp("eth1"), other], /^warned.*matches/],
+      ["a typo together with a static address", [first], [second, typo], /^refused/],
+      ["an IPv6 subnet together with a link", [first], [second, ipv6], /^warned.*matches none/],
+      ["a subnet together with KubeSpan", [], [kubeSpan, other], /^warned.*matches none/],
+      ["a typo, where DHCP has run", [dhcp("eth0"), dhcp("eth1")], [other], /^refused/],
+      ["a typo, where KubeSpan runs", [kubeSpan], [other], /^refused/],
+      ["a link, beside an earlier typo", [other], [dhcp("eth0")], /^warned.*matches none/],
+      ["a label, beside an earlier typo", [other], ["label"], nothing],
+    ])("an edit adds %s", async (_, patches, edit, expected) => {
+      const sim = await cluster(...patches);
+      for (const patch of edit) sim.stack.patch(patch, "w1");
+      expect(await findingsOf(sim)).toMatch(expected);
+    });
+
+    test("the kubelet may move to an address that only the machine knows", async () => {
+      const sim = await smallCluster();
+      sim.machine("w1").otherAddresses = ["198.51.100.7/24", "172.16.3.1/32"];
+      sim.stack.patch(other, "w1");
+      expect(await findingsOf(sim)).toBe("");
+    });
+
+    test("the only address in the kubelet's subnet is not removed", async () => {
+      const sim = await cluster(first, second, other);
+      sim.stack.revert(second, "w1");
+      expect(await findingsOf(sim)).toMatch(/^refused.*validSubnets matches none/);
+      sim.stack.patch(dhcp("eth1"), "w1");
+      expect(await findingsOf(sim)).toMatch(/^warned.*validSubnets matches none/);
+    });
   });
 });
 

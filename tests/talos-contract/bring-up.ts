@@ -87,6 +87,7 @@ export const bringUp: Clauses = {
   async "a configured node describes its hardware"({ talos, c1: { address } }) {
     expect(await talos.platform(address)).toBe("metal");
     expect(await talos.usesSecureBoot(address)).toBe(false);
+    expect(await talos.addresses(address, "configured")).toContain(`${address}/24`);
     expect(await talos.links(address, "configured")).toEqual(having({ type: "ether" }));
     expect(Object.values(await talos.disks(address)).join()).toContain("/dev/sda");
     expect(await talos.systemDisk(address)).toMatchObject({ dev_path: "/dev/sda" });

@@ -55,6 +55,7 @@ type runningTalos struct {
 	servicesMutex                 sync.Mutex
 	stopControlPlane, stopKubelet func()
 	isDisconnected                bool // a network outage is being simulated
+	awaitsNodeIP                  bool // the kubelet has not started, because it has no address
 
 	mutex             sync.Mutex
 	stage             runtime.MachineStage

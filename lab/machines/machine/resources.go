@@ -39,7 +39,7 @@ var resourceTypes = []meta.ResourceWithRD{
 	&hardware.SystemInformation{},
 	&k8s.APIServerConfig{}, &k8s.ControllerManagerConfig{}, &k8s.SchedulerConfig{}, &k8s.Endpoint{},
 	&k8s.KubeletSpec{}, &k8s.Manifest{}, &k8s.Nodename{}, &k8s.NodeStatus{}, &k8s.StaticPod{},
-	&k8s.StaticPodStatus{},
+	&k8s.StaticPodStatus{}, &k8s.NodeIP{},
 	&network.AddressStatus{}, &network.HostnameStatus{}, &network.LinkStatus{},
 	&network.RouteStatus{}, &network.ResolverStatus{}, &network.TimeServerStatus{},
 	&runtime.ExtensionStatus{}, &runtime.KernelParamStatus{}, &runtime.MachineStatus{},

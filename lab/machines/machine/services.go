@@ -51,9 +51,12 @@ func (t *runningTalos) startServices(cfg config.Provider) error {
 		}
 	}
 
-	t.startKubelet()
+	hasNodeIP, err := t.selectNodeIP(cfg)
+	if t.awaitsNodeIP = !hasNodeIP; hasNodeIP {
+		t.startKubelet()
+	}
 
-	return nil
+	return err
 }
 
 func (t *runningTalos) startControlPlane(cfg config.Provider) error {
@@ -181,7 +184,7 @@ func (t *runningTalos) applyLive(cfg config.Provider) error {
 	}
 
 	controlPlane, nodeKubelet := t.controlPlaneAndKubelet()
-	if nodeKubelet == nil { // the boot has not reached the services
+	if nodeKubelet == nil && !t.awaitsNodeIP { // the boot has not reached the services
 		return nil
 	}
 
@@ -191,7 +194,16 @@ func (t *runningTalos) applyLive(cfg config.Provider) error {
 		}
 	}
 
-	if restartKubelet && !t.isDisconnected {
+	hasNodeIP, err := t.selectNodeIP(cfg)
+	if err != nil {
+		return err
+	}
+
+	if t.awaitsNodeIP {
+		if t.awaitsNodeIP = !hasNodeIP; hasNodeIP {
+			t.startKubelet()
+		}
+	} else if restartKubelet && !t.isDisconnected {
 		t.stopKubelet()
 
 		// `talosctl rotate-ca` expects the API server to accept a new CA once the kubelet is back.

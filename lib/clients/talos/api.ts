@@ -305,6 +305,8 @@ export interface TalosQueries {
   machineFacts(address: string): Promise<MachineFacts>;
   /** Lists a machine's network links. */
   links(address: string, state: "configured" | "maintenance"): Promise<NetworkLink[]>;
+  /** Lists a machine's global addresses, with their prefix lengths. */
+  addresses(address: string, state: "configured" | "maintenance"): Promise<string[]>;
   /** Lists all block devices of a machine, in the order of their names. */
   blockDevices(address: string, state: "configured" | "maintenance"): Promise<Disk[]>;
   /** Lists all disks and partitions of a machine, including those that Talos does not use. */

@@ -228,10 +228,19 @@ export async function readComponentErrors(
   const errors = await Promise.all([
     readDiagnostics(talos, address).catch(() => []),
     hasKubelet ? [] : readBootFailure(talos, address),
+    hasKubelet ? [] : readNodeIpError(talos, address).catch(() => []),
     Promise.all(errorsOfServices),
     role === "controlplane" ? readPodErrors(talos, address) : [],
   ]);
   return errors.flat();
+}
+
+/** Quotes why Talos has no address for the kubelet, which Talos only logs as a warning. */
+async function readNodeIpError(talos: TalosReader, address: string): Promise<ComponentError[]> {
+  if ((await talos.get(address, "nodeips")).length > 0) return [];
+  const log = await readLog(talos, address, argv`controller-runtime`);
+  const [error] = /no suitable node IP found[^{\t\n]*/.exec(log) ?? [];
+  return error ? [{ component: "node IP", error: error.trim() }] : [];
 }
 
 /**

@@ -432,7 +432,7 @@ export class Talosctl implements TalosClient {
     const [links, addresses, [security], [metadata], extensions, memory, [version]] =
       await Promise.all([
         this.links(address, "maintenance"),
-        specs<{ address: string; scope?: string }>("addresses"),
+        this.addresses(address, "maintenance"),
         specs<{ secureBoot?: boolean }>("securitystate"),
         specs<{ platform?: string }>("platformmetadata"),
         specs<{ metadata: { name: string; extraInfo?: string } }>("extensions"),
@@ -442,7 +442,7 @@ export class Talosctl implements TalosClient {
     const schematic = extensions.find(({ metadata }) => metadata.name === "schematic");
     return {
       links,
-      addresses: addresses.filter(({ scope }) => scope === "global").map((each) => each.address),
+      addresses,
       secureBoot: security?.secureBoot ?? false,
       talosVersion: version?.version ?? "",
       platform: metadata?.platform ?? "",
@@ -455,6 +455,11 @@ export class Talosctl implements TalosClient {
     const links = await this.#getIn<Omit<NetworkLink, "id">>(state, address, "links");
     required(links[0], "network links");
     return links.map(({ metadata, spec }) => ({ ...spec, id: metadata.id }));
+  }
+
+  async addresses(address: string, state: "configured" | "maintenance") {
+    const all = await this.#getIn<{ address: string; scope?: string }>(state, address, "addresses");
+    return all.filter(({ spec }) => spec.scope === "global").map(({ spec }) => spec.address);
   }
 
   async blockDevices(address: string, state: "configured" | "maintenance") {

@@ -1,6 +1,6 @@
 /**
- * Reads the hardware of a machine in maintenance mode, and evaluates its config's selectors against
- * it.
+ * Reads the hardware of a machine in maintenance mode, or the network of a running machine, and
+ * evaluates the selectors of the machine's config against what it has read.
  */
 
 import type { MachineFacts, NetworkLink } from "../../clients/talos/api.ts";
@@ -8,13 +8,20 @@ import { selectDisks } from "../../machine-config/install-disk.ts";
 import { findLinkUses, type LinkUse } from "../../machine-config/links.ts";
 import { overlaps } from "../../machine-config/lookup.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
+import { subnetFilters } from "../../machine-config/subnet-filters.ts";
 import { volumeLayoutIn } from "../../machine-config/volume-layout.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { InstallDisks } from "./install-disk.ts";
 
-/** A machine's facts, compared with its config. */
-export interface ObservedFacts extends MachineFacts {
+/** The links and addresses of a blank or running machine, and how its config uses the links. */
+export interface ObservedNetwork extends Pick<MachineFacts, "links" | "addresses"> {
   readonly linkUses: readonly LinkUse[];
+  /** The config that the machine runs, and how that config uses the links. Absent if it is blank. */
+  readonly active?: { readonly config: string; readonly linkUses: readonly LinkUse[] };
+}
+
+/** A machine's facts, compared with its config. */
+export interface ObservedFacts extends MachineFacts, ObservedNetwork {
   /** The paths of the disks that each volume selects, by its ID. Absent if that is unknown. */
   readonly volumeDisks: ReadonlyMap<string, readonly string[]>;
 }
@@ -46,29 +53,26 @@ export async function readMachineFacts(
   return { ...facts, linkUses: await findLinkUses(config, facts.links), volumeDisks };
 }
 
-/** A running node's links, and how its config uses them before and after an edit. */
-export interface EditedLinks {
-  readonly links: readonly NetworkLink[];
-  readonly before: readonly LinkUse[];
-  readonly after: readonly LinkUse[];
-}
-
 /**
- * Reads a running node's links. Undefined unless the edit is about links or virtual IPs.
+ * Reads a running node's network. Undefined unless the edit is about links, virtual IPs or subnet
+ * filters.
  *
- * @throws {ClientError} If the request fails.
+ * @throws {ClientError} If a request fails.
  */
-export async function readEditedLinks(
+export async function readEditedNetwork(
   { talos }: ReadContext,
   address: string,
   active: string,
   declared = active,
-): Promise<EditedLinks | undefined> {
-  const editsLinks = changesBetween(active, declared).some(
-    ({ path }) => overlaps(path, "links") || overlaps(path, "virtualIps"),
+): Promise<ObservedNetwork | undefined> {
+  const editsNetwork = changesBetween(active, declared).some(({ path }) =>
+    (["links", "virtualIps", ...subnetFilters] as const).some((name) => overlaps(path, name)),
   );
-  if (!editsLinks) return undefined;
-  const links = await talos.links(address, "configured");
+  if (!editsNetwork) return undefined;
+  const [links, addresses] = await Promise.all([
+    talos.links(address, "configured"),
+    talos.addresses(address, "configured"),
+  ]);
   const before = await findLinkUses(active, links);
   // The active config's bonds, bridges and VLANs only stay if the declared one creates them too.
   // A link that the config merely uses comes from the kernel arguments or the platform, and stays.
@@ -79,5 +83,6 @@ export async function readEditedLinks(
     isLogical(link) &&
     usesWithoutLogical.some(({ name, missing }) => name === link.id && !missing.includes(name));
   const lasting = links.filter((link) => !isCreated(link));
-  return { links, before, after: await findLinkUses(declared, lasting) };
+  const linkUses = await findLinkUses(declared, lasting);
+  return { links, addresses, linkUses, active: { config: active, linkUses: before } };
 }

@@ -21,9 +21,9 @@ import { holdsEtcdData, isUp } from "./etcd.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
 import {
-  type EditedLinks,
   type ObservedFacts,
-  readEditedLinks,
+  type ObservedNetwork,
+  readEditedNetwork,
   readMachineFacts,
 } from "./machine-facts.ts";
 import { readPinnedHardware } from "./pin.ts";
@@ -51,8 +51,8 @@ interface NodeDetails {
   readonly platform?: string;
   /** Whether the declared Kubernetes API endpoint accepts connections. Set only if it changes. */
   readonly newEndpointAnswers?: boolean;
-  /** Set only if the declared config changes a link or a virtual IP. */
-  readonly editedLinks?: EditedLinks;
+  /** Set only if the declared config changes a link, a virtual IP or a subnet filter. */
+  readonly network?: ObservedNetwork;
 }
 
 /** A machine that has a config, and accepts this cluster's credentials. */
@@ -471,7 +471,7 @@ async function readDetails(
     installation,
     ...variant,
     newEndpointAnswers,
-    editedLinks: await readEditedLinks(context, address, observedNode.active, node.machineConfig),
+    network: await readEditedNetwork(context, address, observedNode.active, node.machineConfig),
   };
 }
 

@@ -1,27 +1,14 @@
 /**
- * Compares what a machine reports in maintenance mode with what its config and its image assume,
- * before its disk is erased. A mismatch is refused if it would certainly keep the node from
- * working. A running node's links are compared with its edit in the same way.
+ * Compares what a machine reports with what its config and its image assume, before its disk is
+ * erased or its config is edited. A mismatch is refused if it would certainly keep the node from
+ * working.
  */
 
-import {
-  clusterSubnetsIn,
-  describeOverlap,
-  findClusterSubnet,
-} from "../../machine-config/cluster-subnets.ts";
 import { imageTraitsOf } from "../../machine-config/image-traits.ts";
 import { unknownKindsIn } from "../../machine-config/impact.ts";
 import { bytesOf } from "../../machine-config/install-disk.ts";
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
-import { findBondsOfOwnVlan, isPhysical, type LinkUse } from "../../machine-config/links.ts";
 import { isKnownKind, overlaps, settingsWith } from "../../machine-config/lookup.ts";
-import {
-  addressOfCidr,
-  endsDefaultDhcp,
-  staticAddressesIn,
-  usesKubeSpan,
-  virtualIpsIn,
-} from "../../machine-config/network.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
 import { kindInKey, readAll, readByDocument } from "../../machine-config/read.ts";
 import { settings } from "../../machine-config/settings.ts";
@@ -33,39 +20,63 @@ import {
   type WantedVolume,
 } from "../../machine-config/volume-layout.ts";
 import { volumeKeysIn } from "../../machine-config/volumes.ts";
-import { subnetsOverlap } from "../../util/address.ts";
 import { valueAt } from "../../util/values.ts";
 import { findIncompatibility, minorOf } from "../../util/versions.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import { type Finding, prevents, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
 import { type ObservedFacts, systemDiskOf } from "../observe/machine-facts.ts";
-import type { ConfiguredNode } from "../observe/observe.ts";
+import type { ConfiguredNode, ObservedNode } from "../observe/observe.ts";
 import { allowForRun } from "../stop/allow-steps.ts";
 import { edit, repair } from "../stop/next-step.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { mayAddDisks } from "./install-disk.ts";
-import { findUnmatchedFilters } from "./removals.ts";
+import { checkAddresses, checkLinks } from "./network-fit.ts";
 
 const gibibyte = 2 ** 30;
 
-/** @param machine - Without `facts`, as in a preview that reaches no node, nothing is found. */
+/**
+ * Checks that a node's declared config fits its machine. Nothing is found without the machine's
+ * facts, as in a preview that reaches no node, or for an edit that leaves the network alone.
+ */
 export function checkMachineFit(
   node: NodeSpec,
-  { facts, disks }: { readonly facts?: ObservedFacts; readonly disks?: InstallDisks },
+  machine: Extract<ObservedNode, { state: "maintenance" | "configured" }>,
   inputs: Pick<PlanInputs, "allow" | "allowedForRun" | "isoUrls">,
 ): Finding[] {
+  const isBlank = machine.state === "maintenance";
+  const network = isBlank ? machine.facts : machine.details?.network;
+  if (!network) return [];
+  const isUncertain = isBlank
+    ? machine.facts && mayGainLinks(node, machine.facts)
+    : mayEditAddLinks(node, machine);
+  const soften = (findings: Finding[]) => (isUncertain ? asWarnings(findings) : findings);
+  // A name for a blank machine may stay in the stack file, and must not allow a later edit.
+  const nameFor = (part: string) =>
+    isBlank ? `machine/${node.hostname}` : `node/${node.hostname}/${part}`;
+  return [
+    ...unlessAllowed(nameFor("virtual-ip"), soften(checkLinks(node, network)), inputs),
+    ...unlessAllowed(nameFor("address"), soften(checkAddresses(node, network)), inputs),
+    ...(isBlank
+      ? unlessAllowed(`machine/${node.hostname}`, checkInstallation(node, machine, inputs), inputs)
+      : []),
+  ];
+}
+
+/** Checks what only an installation needs: the disks, the booted Talos, the firmware and memory. */
+function checkInstallation(
+  node: NodeSpec,
+  { facts, disks }: { readonly facts?: ObservedFacts; readonly disks?: InstallDisks },
+  { isoUrls }: Pick<PlanInputs, "isoUrls">,
+): Finding[] {
   if (!facts) return [];
-  const network = [...checkLinks(node, facts), ...checkAddresses(node, facts)];
-  const findings = [
-    ...(mayGainLinks(node, facts) ? asWarnings(network) : network),
+  return [
     ...(disks ? checkVolumes(node, facts, disks) : []),
     // actions/install.ts deals with an older Talos on the disk.
-    ...(disks?.talosOn ? [] : checkBootedVersion(node, facts, inputs.isoUrls?.[node.hostname])),
+    ...(disks?.talosOn ? [] : checkBootedVersion(node, facts, isoUrls?.[node.hostname])),
     ...checkBoot(node, facts, disks),
     ...checkMemory(node, facts),
   ];
-  return unlessAllowed(`machine/${node.hostname}`, findings, inputs);
 }
 
 /**
@@ -100,31 +111,6 @@ function mayGainLinks({ machineConfig, imageTraits }: NodeSpec, facts: ObservedF
 }
 
 /**
- * Reports the links that an edit names and a running node lacks. Most missing links only cause a
- * warning, because a failed edit is rolled back. A missing link for a virtual IP is refused: the IP
- * answers while any other node holds it, so the health checks would only fail on the last node.
- */
-export function checkEditedLinks(
-  node: NodeSpec,
-  machine: ConfiguredNode,
-  inputs: Pick<PlanInputs, "allow" | "allowedForRun">,
-): Finding[] {
-  const { links = [], before = [], after = [] } = machine.details?.editedLinks ?? {};
-  const lost = virtualIpsIn(node.machineConfig).filter(
-    (ip) => hasNoLink(after, ip) && !hasNoLink(before, ip),
-  );
-  const isFatal = ({ addresses }: LinkUse) => addresses.some((each) => lost.includes(each));
-  const known = before.flatMap(({ missing }) => missing);
-  const reported = after.filter(
-    (use) => isFatal(use) || use.missing.some((name) => !known.includes(name)),
-  );
-  const findings = reportMissingLinks(reported, links, isFatal);
-  return mayEditAddLinks(node, machine)
-    ? asWarnings(findings)
-    : unlessAllowed(`node/${node.hostname}/virtual-ip`, findings, inputs);
-}
-
-/**
  * Whether an edit may give a running node new links, like `mayGainLinks` for a new machine. A
  * running node already has the links of its present modules and extensions.
  */
@@ -138,103 +124,6 @@ function mayEditAddLinks(node: NodeSpec, { active, schematicId }: ConfiguredNode
     )
   );
 }
-
-const isDead = ({ carriers }: LinkUse) => carriers?.length === 0;
-
-/** Whether the config assigns this address only to links that the machine lacks. */
-function hasNoLink(uses: readonly LinkUse[], address: string): boolean {
-  const holders = uses.filter(({ addresses }) => addresses.includes(address));
-  return holders.length > 0 && holders.every(isDead);
-}
-
-/** Reports each missing link once, as a refusal if any of its uses is fatal. */
-function reportMissingLinks(
-  uses: readonly LinkUse[],
-  links: ObservedFacts["links"],
-  isFatal: (use: LinkUse) => boolean,
-): Finding[] {
-  return [...Map.groupBy(uses, (use) => describeMissingLink(use, links))].map(([message, group]) =>
-    refusalIf(group.some(isFatal), message, edit("Correct the patch.")),
-  );
-}
-
-function describeMissingLink({ name, missing }: LinkUse, links: ObservedFacts["links"]): string {
-  const present = links
-    .filter(isPhysical)
-    .map(({ id, hardwareAddr }) => (hardwareAddr ? `${id} (${hardwareAddr})` : id));
-  const owner = missing.includes(name) ? "" : `, for ${name}`;
-  return (
-    `its config names the link ${missing.join(" and ")}${owner}, which matches no single link of ` +
-    `the machine. It has ${present.join(", ") || "no physical link"}`
-  );
-}
-
-/**
- * Checks that a new machine has the links that its config names. A patch for several hardware
- * models often names spare links, so a missing link is only refused if the node would lack its
- * address or a virtual IP.
- */
-function checkLinks({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Finding[] {
-  const { linkUses, links } = facts;
-  const needed = [address, ...virtualIpsIn(machineConfig)];
-  const hasNeeded = ({ addresses }: LinkUse) =>
-    addresses.some((each) => needed.includes(each) && hasNoLink(linkUses, each));
-  const hasAddress =
-    !endsDefaultDhcp(machineConfig) ||
-    linkUses.some((use) => !isDead(use) && (use.usesDhcp || use.addresses.includes(address)));
-  const isFatal = (use: LinkUse) =>
-    isDead(use) && (hasNeeded(use) || (use.usesDhcp && !hasAddress));
-
-  const incomplete = linkUses.filter(({ missing }) => missing.length > 0);
-  const unplugged = linkUses.filter(
-    (use) =>
-      use.addresses.some((each) => needed.includes(each)) &&
-      !isDead(use) &&
-      use.carriers?.every(({ linkState }) => !linkState),
-  );
-  return [
-    ...reportMissingLinks(incomplete, links, isFatal),
-    ...[...new Set(unplugged.map(({ name }) => name))].map((name) =>
-      warning(`the link ${name} has no carrier`, repair("Check its cable, or name another link.")),
-    ),
-    ...findBondsOfOwnVlan(machineConfig).map((name) =>
-      warning(
-        `the selectors of ${name} also match its own VLAN`,
-        edit("Add physical: true to them."),
-      ),
-    ),
-  ];
-}
-
-/** Checks that etcd and the kubelet will find an address to use. */
-function checkAddresses({ address, machineConfig }: NodeSpec, facts: ObservedFacts): Finding[] {
-  const reported = facts.addresses.map(addressOfCidr);
-  const all = [...new Set([address, ...staticAddressesIn(machineConfig), ...reported])];
-  const usable = all.filter((each) => !findClusterSubnet(machineConfig, each));
-  // DHCP has already run on each physical link, but not on a VLAN or a bond.
-  const isComplete = !usesKubeSpan(machineConfig) && !facts.linkUses.some(mayGetNewLease(facts));
-
-  const subnet = findClusterSubnet(machineConfig, address);
-  if (subnet)
-    return [refusalIf(isComplete && usable.length === 0, describeOverlap(address, subnet))];
-  const unmatched = findUnmatchedFilters(machineConfig, usable).map(({ path }) =>
-    refusalIf(
-      isComplete,
-      `${path} matches none of its addresses (${usable.join(", ")}), so the node does not start`,
-    ),
-  );
-  const warnings = clusterSubnetsIn(machineConfig).flatMap(({ kind, cidr }) =>
-    facts.addresses
-      .filter((network) => subnetsOverlap(network, cidr))
-      .map((network) => warning(`its network ${network} overlaps the ${kind} subnet ${cidr}`)),
-  );
-  return [...unmatched, ...warnings];
-}
-
-const mayGetNewLease =
-  ({ links }: ObservedFacts) =>
-  ({ name, usesDhcp }: LinkUse) =>
-    usesDhcp && !links.some(({ id, linkState }) => id === name && linkState);
 
 /** The least that the boot partitions, META, STATE and EPHEMERAL take, in Talos 1.12 and later. */
 const systemBytes = 2 * gibibyte;

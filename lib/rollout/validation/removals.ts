@@ -1,21 +1,18 @@
-/** Finds edits that remove an address, a port, a subnet or a volume that the cluster relies on. */
+/** Finds edits that remove an address, a port or a volume that the cluster relies on. */
 
 import { isDeepStrictEqual } from "node:util";
-import { pathsOf } from "../../machine-config/lookup.ts";
 import { staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts";
 import { documentsIn, endpointIn } from "../../machine-config/parse.ts";
-import { readAll, readByDocument, readSetting, valueAtPath } from "../../machine-config/read.ts";
+import { readAll, readByDocument, readSetting } from "../../machine-config/read.ts";
 import type { SettingName } from "../../machine-config/settings.ts";
 import { volumeKeysIn } from "../../machine-config/volumes.ts";
-import { hostOf, subnetContains } from "../../util/address.ts";
+import { hostOf } from "../../util/address.ts";
 import { docLink } from "../../util/paths.ts";
 import { valueAt } from "../../util/values.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
 import { edit, repair } from "../stop/next-step.ts";
 import { moveGuide } from "./addresses.ts";
-
-const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
 
 const volumesIn = (config: string) => readAll(documentsIn(config), "dataVolumeNames").map(String);
 
@@ -182,8 +179,7 @@ export function checkVirtualIps(active: readonly string[], declared: readonly st
 }
 
 /**
- * Warns if the declared config removes an address or a volume, changes a volume's provisioning, or
- * has a kubelet or etcd subnet filter that matches none of the node's addresses.
+ * Warns if the declared config removes an address or a volume, or changes a volume's provisioning.
  *
  * @param addresses - The addresses that the node is known to have.
  */
@@ -213,45 +209,5 @@ export function findRemovalWarnings(
       ),
     ),
     ...findProvisioningWarnings(active, declared),
-    ...findSubnetWarnings(active, declared, [...addresses, ...staticAfter]),
   ];
-}
-
-function findSubnetWarnings(
-  active: string,
-  declared: string,
-  addresses: readonly string[],
-): Finding[] {
-  return findUnmatchedFilters(declared, addresses)
-    .filter(({ name }) => filterIn(declared, name).join() !== filterIn(active, name).join())
-    .map(({ path }) =>
-      warning(`${path} matches none of the node's known addresses, such as ${addresses[0]}`),
-    );
-}
-
-const subnetFilters = ["nodeIpSubnets", "etcdAdvertisedSubnets", "etcdListenSubnets"] as const;
-
-const filterIn = (config: string, name: (typeof subnetFilters)[number]) =>
-  listOf(readSetting(documentsIn(config), name)).map(String);
-
-/** Lists the subnet filters of the kubelet and of etcd that match none of these addresses. */
-export function findUnmatchedFilters(config: string, addresses: readonly string[]) {
-  return subnetFilters
-    .filter((name) => !addresses.some((address) => selects(filterIn(config, name), address)))
-    .map((name) => {
-      const path = pathsOf(name).find((each) => valueAtPath(documentsIn(config), each));
-      return { name, path };
-    });
-}
-
-/** Whether a subnet filter matches an address. Entries that begin with "!" are exclusions. */
-function selects(subnets: readonly string[], address: string): boolean {
-  const included = subnets.filter((subnet) => !subnet.startsWith("!"));
-  const isExcluded = subnets.some(
-    (subnet) => subnet.startsWith("!") && subnetContains(subnet.slice(1), address),
-  );
-  return (
-    !isExcluded &&
-    (included.length === 0 || included.some((subnet) => subnetContains(subnet, address)))
-  );
 }

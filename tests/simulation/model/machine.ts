@@ -57,6 +57,8 @@ export class Machine {
   readonly address: string;
   /** If set, the machine answers at this address instead of `address` until it has a config. */
   dhcpAddress?: string;
+  /** What it has besides `address` and its static addresses, such as a second DHCP lease. */
+  otherAddresses: string[] = [];
   /** Its serial number. A test changes it to put other hardware at the address. */
   serial?: string;
   links: NetworkLink[] = [
@@ -103,6 +105,8 @@ export class Machine {
   hasKubeletCertificate = false;
   /** Whether a serving certificate of its kubelet was approved. The kubelet keeps it on the disk. */
   hasServingCertificate = false;
+  /** Whether Talos has chosen an address for the kubelet. The choice lasts until the next boot. */
+  hasChosenNodeIp = false;
   hasDataDisk = true;
   /** Whether the second disk is /dev/sda, as after the system disk has failed. */
   isDataDiskFirst = false;
@@ -192,6 +196,22 @@ export class Machine {
     return (
       (this.stage === "running" || this.isShuttingDown) && this.bootConfig?.breaks.boot === false
     );
+  }
+
+  /** Its addresses, with their prefix lengths. */
+  get addresses(): string[] {
+    const links = this.active?.ofKind("LinkConfig") ?? [];
+    const assigned = links.flatMap(({ addresses = [] }) =>
+      addresses.map((each: Json) => each.address),
+    );
+    return [...new Set([`${this.address}/24`, ...this.otherAddresses, ...assigned])];
+  }
+
+  get #matchesValidSubnets(): boolean {
+    const subnets: string[] = this.active?.machine.kubelet?.nodeIP?.validSubnets ?? [];
+    const contains = (subnet: string) =>
+      this.addresses.some((cidr) => subnetContains(subnet, cidr.replace(/\/.*/, "")));
+    return subnets.length === 0 || subnets.some(contains);
   }
 
   /** Talos ignores an address in the Service subnet, and then starts neither etcd nor the kubelet. */
@@ -304,8 +324,10 @@ export class Machine {
     const config = this.reconciledConfig.value;
     // Talos stops the old kubelet before it pulls the new one's image.
     const lacksImage = this.#cluster.unpublishedImages.has(config?.machine.kubelet?.image);
+    this.hasChosenNodeIp = runsServices && (this.hasChosenNodeIp || this.#matchesValidSubnets);
+    const hasAddress = this.hasChosenNodeIp && !this.lacksNodeIp;
     const isKubeletDown =
-      this.faults.has("kubeletDown") || this.lacksNodeIp || this.damage.value === "kubelet";
+      this.faults.has("kubeletDown") || !hasAddress || this.damage.value === "kubelet";
     const kubeletWorks = !!config && !lacksImage && !config.breaks.kubelet && !isKubeletDown;
     this.#reconcileService("kubelet", this.kubelet, config, kubeletWorks);
     const isPending = this.awaitsServingCertificate;

@@ -337,6 +337,10 @@ class FakeTalosQueries implements TalosQueries {
     return this.#queryIn(state, "links", address, ({ links }) => links);
   }
 
+  addresses(address: string, state: "configured" | "maintenance") {
+    return this.#queryIn(state, "addresses", address, ({ addresses }) => addresses);
+  }
+
   blockDevices(address: string, state: "configured" | "maintenance") {
     return this.#queryIn(state, "blockDevices", address, ({ systemDisk }) =>
       [...new Set([systemDisk, "sda", "sdb"])]

@@ -162,6 +162,7 @@ export function failuresOf({
 export function errorsOf(machine: Machine): ComponentError[] {
   const { faults, isControlPlane, runsServices } = machine;
   const injected = [
+    !machine.hasChosenNodeIp && { component: "node IP", error: "no suitable node IP found" },
     faults.has("kubeletDown") && { component: "kubelet", error: "cgroup mount is read-only" },
     isControlPlane && faults.has("etcdDown") && { component: "etcd", error: "wal: crc mismatch" },
   ].filter((found) => found !== false);

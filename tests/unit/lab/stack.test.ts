@@ -50,8 +50,10 @@ describe("the lab's stack file", () => {
       "quorum/two-nodes",
       "machine/c1",
       "node/c1/virtual-ip",
+      "node/c1/address",
       "machine/w1",
       "node/w1/virtual-ip",
+      "node/w1/address",
     ]);
   });
 

@@ -7,6 +7,7 @@
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { needsTry } from "../../../lib/machine-config/impact.ts";
+import { findUnmatchedFilters } from "../../../lib/machine-config/subnet-filters.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import { checkFirstAddress } from "../../../lib/rollout/validation/addresses.ts";
 import {
@@ -67,12 +68,6 @@ describe("a change to an address or volume that the cluster depends on", () => {
       { machine: { disks: [{ partitions: [{ mountpoint: "/var/a" }] }] } },
       {},
     ],
-    ["validSubnets matches none", {}, subnets("192.0.2.0/24", `!${address}`)],
-    [
-      "advertisedSubnets matches none",
-      {},
-      { cluster: { etcd: { advertisedSubnets: ["198.51.100.0/24"] } } },
-    ],
   ])("gets a warning: %s", (warning, before, after) => {
     expect(warningsFor(before, after)).toEqual([expect.stringContaining(warning)]);
   });
@@ -83,10 +78,20 @@ describe("a change to an address or volume that the cluster depends on", () => {
       device({ addresses: [`${address}/24`] }),
       link(address),
     ],
-    ["a matching subnet", {}, subnets("2001:db8::/32")],
-    ["an exclusion of other addresses", {}, subnets("!198.51.100.0/24")],
   ])("gets no warning for %s", (_, before, after) => {
     expect(warningsFor(before, after)).toEqual([]);
+  });
+
+  test.each([
+    [[], true],
+    [["2001:db8::/32"], true],
+    [[address], true],
+    [["192.0.2.0/24", `!${address}`], false],
+    [[`!${address}`, "192.0.2.0/24"], true],
+    [["!198.51.100.0/24"], false],
+  ])("as in Talos, whether the filter %j matches is %s", (filter, matches) => {
+    const unmatched = findUnmatchedFilters(yaml(subnets(...filter)), [address, "2001:db8::1"]);
+    expect(unmatched).toHaveLength(matches ? 0 : 1);
   });
 
   test("an initial config that moves a machine away from its address gets a warning", () => {

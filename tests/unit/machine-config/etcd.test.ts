@@ -16,6 +16,7 @@ import { livePartOf, modeOf, needsTry } from "../../../lib/machine-config/impact
 import { bothForms, factAbout } from "../../../lib/machine-config/lookup.ts";
 import { changesBetween, rawDocumentsIn } from "../../../lib/machine-config/parse.ts";
 import type { Form } from "../../../lib/machine-config/settings/row.ts";
+import { findUnmatchedFilters } from "../../../lib/machine-config/subnet-filters.ts";
 import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import { showChanges } from "../../../lib/rollout/model/show-changes.ts";
 import { findRemovalWarnings } from "../../../lib/rollout/validation/removals.ts";
@@ -98,11 +99,11 @@ describe.each(bothForms.flatMap((from) => bothForms.map((to) => [from, to] as co
       expect(warningsFor(before, after)).toEqual([]);
     });
 
-    test("subnets without the node's address get a warning", () => {
+    test("subnets without the node's address are found", () => {
       const section = to === "legacy" ? "cluster.etcd" : "EtcdMemberConfig";
-      expect(warningsFor(active, config(to, allEdits))).toEqual([
-        expect.stringContaining(`${section}.advertisedSubnets matches none`),
-        expect.stringContaining(`${section}.listenSubnets matches none`),
+      expect(findUnmatchedFilters(config(to, allEdits), ["192.0.2.1"])).toMatchObject([
+        { path: `${section}.advertisedSubnets` },
+        { path: `${section}.listenSubnets` },
       ]);
     });
 

@@ -224,3 +224,12 @@ test("quotes Talos's own diagnostics first", async () => {
     error: "addresses overlap (host addresses: [10.100.0.11/24])",
   });
 });
+
+test("quotes that no node IP was found, but only while the node has none", async () => {
+  const error = "no suitable node IP found, please make sure .machine.kubelet.nodeIP filters";
+  const booting = { service: [], dmesg: "-", "logs controller-runtime": log(`WARN ${error} {}`) };
+  const errorsWith = (nodeips: object) =>
+    readComponentErrors(talosWith({ ...booting, nodeips }), address, "worker");
+  expect(await errorsWith({})).toEqual([{ component: "node IP", error }]);
+  expect(await errorsWith({ kubelet: { addresses: [address] } })).toEqual([]);
+});
