@@ -88,7 +88,7 @@ export type ObservedNode =
   | { readonly state: "foreign" };
 
 /** The state of the Kubernetes API, with the Node objects if it is ready. */
-export type ObservedApi =
+type ObservedApi =
   /** `address` is that of the first control plane node whose API server is ready. */
   | {
       readonly state: "ready";
