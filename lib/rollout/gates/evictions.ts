@@ -6,6 +6,7 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import type { ReadContext } from "../model/context.ts";
 import { hasManualCordon } from "../model/node-state.ts";
 import { controllerOf, isMirrorPod, isPodReady } from "../model/pods.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
@@ -82,6 +83,10 @@ export interface EvictionObstacle {
     | "during the drain";
   readonly pods: readonly Pod[];
 }
+
+/** How long an obstacle that may clear by itself is waited for, before a rollout and in a drain. */
+export const obstacleSecondsOf = (cluster: ReadContext["cluster"]) =>
+  Math.max(cluster.nodeTimeoutSeconds, cluster.drainTimeoutSeconds);
 
 /** Lists the obstacles to evicting these pods, each once. */
 export function findEvictionObstacles(

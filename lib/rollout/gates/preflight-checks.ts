@@ -30,6 +30,7 @@ import { allowLastingOrForRun } from "../stop/allow-steps.ts";
 import type { Stop } from "../stop/stop.ts";
 import {
   findEvictionObstacles,
+  obstacleSecondsOf,
   obstaclesBlockDrain,
   planDrain,
   storageBlocksDrain,
@@ -177,8 +178,6 @@ async function checkDrain(
     ({ name }) => !isAllowed(allowedIn(context), name),
   );
 
-  const { nodeTimeoutSeconds, drainTimeoutSeconds } = context.cluster;
-  const podsSeconds = Math.max(nodeTimeoutSeconds, drainTimeoutSeconds);
   const uncertain = obstacles.filter(({ clears }) => clears === "during the drain");
   return {
     stops: [
@@ -189,7 +188,7 @@ async function checkDrain(
           id: `${hostname} ${obstacle.name}`,
           stop: obstaclesBlockDrain({ hostname }, [obstacle], context.overrides.allow),
           name: obstacle.name,
-          waitSeconds: obstacle.clears === "never" ? 0 : podsSeconds,
+          waitSeconds: obstacle.clears === "never" ? 0 : obstacleSecondsOf(context.cluster),
         })),
     ],
     warnings: [
