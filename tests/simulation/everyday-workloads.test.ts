@@ -117,6 +117,76 @@ describe("an app that needs 12 minutes to start", () => {
   });
 });
 
+describe("a label that returns 13 minutes after each boot", () => {
+  async function withLateLabel(seconds = 780) {
+    const { sim, workloads } = await ordinaryCluster();
+    const hasDevice = ({ bootedAt }: Machine) => sim.cluster.scheduler.now - bootedAt > seconds;
+    sim.wait(seconds);
+    workloads.add("DaemonSet", "tpu-plugin", { hasDevice });
+    declareUpgrade(sim);
+    return { sim, workloads, hasDevice };
+  }
+
+  test("is given more time, and the next run gets further", async () => {
+    const { sim } = await withLateLabel();
+    expect(actionsOf(await sim.up()).slice(0, 2)).toEqual(["wait", "go-back"]);
+    expect(upgradedIn(await sim.up())).toEqual(["c2"]);
+  });
+
+  test("is given more time beside an app that waits for the device", async () => {
+    const { sim, workloads, hasDevice } = await withLateLabel();
+    workloads.add("Deployment", "frigate", { on: ["c1"], pinnedBy: "volume", hasDevice });
+    sim.wait(600);
+    expect(actionsOf(await sim.up())[0]).toBe("wait");
+  });
+
+  test("is given more time only once, if it stays away", async () => {
+    const { sim } = await withLateLabel(86_400);
+    await sim.up();
+    expect(actionsOf(await sim.up())[0]).toBe("go-back");
+  });
+});
+
+describe("a driver that the upgrade breaks, and whose pods all restarted before the run", () => {
+  async function upgradeAfterRestart(secondsAgo: number) {
+    const { sim, workloads } = await ordinaryCluster();
+    const failsOn = ({ image }: Machine) => image.talosVersion === "v1.14.2";
+    const driver = workloads.add("DaemonSet", "nfs-driver", { failsOn });
+    declareUpgrade(sim);
+    const { machines, scheduler } = sim.cluster;
+    for (const machine of machines) driver.crashedAt.set(machine, scheduler.now - secondsAgo);
+    return sim.up();
+  }
+
+  test("halts at the first node if they have run for minutes since", async () => {
+    const run = await upgradeAfterRestart(180);
+    expect([upgradedIn(run), actionsOf(run)[0]]).toEqual([["c1"], "go-back"]);
+  });
+
+  test("is warned of if they had only just restarted", async () => {
+    const { outcome, log } = await upgradeAfterRestart(5);
+    expect(outcome).toBe("succeeded");
+    expect(log.join("\n")).toMatch(/warning: worse than before.*apps\/nfs-driver lacks 3 of 3/);
+  });
+});
+
+test("an update that is Ready for a minute, and then crashes, only gets a warning", async () => {
+  const { sim, workloads } = await ordinaryCluster();
+  const feed = workloads.add("Deployment", "feed", { on: ["c1"], pinnedBy: "nodeSelector" });
+  // The update arrives just before the comparison that precedes c2.
+  sim.after("upgrade c1", () => {
+    const update = () => {
+      if (sim.isCordoned("c1")) return sim.later(1, update);
+      Object.assign(feed, { version: 2, startSeconds: 0 });
+      feed.crashes = { afterSeconds: 55, on: () => true };
+      workloads.reconcile();
+    };
+    update();
+  });
+  const { log } = await expectOneRun(sim);
+  expect(log.join("\n")).toMatch(/warning: worse than before.*apps\/feed/);
+});
+
 describe("a fault that only a reboot reveals", () => {
   async function withVault(replicas: number) {
     const { sim, workloads } = await ordinaryCluster();
@@ -399,5 +469,26 @@ describe("what operators run", () => {
     const step = workloads.add("Pod", "wp-01jd3", { on: ["c2"], restartPolicy: "Never" });
     sim.later(120, () => Object.assign(step, { replicas: 0 }));
     await converge(sim);
+  });
+
+  async function upgradeWithStepOf(seconds: number) {
+    const { sim, workloads } = await ordinaryCluster();
+    sim.after("upgrade c1", () => {
+      const step = workloads.add("Pod", "wp-7kq2m", { on: ["c2"], restartPolicy: "Never" });
+      sim.cluster.scheduler.after(seconds, () => Object.assign(step, { replicas: 0 }));
+    });
+    declareUpgrade(sim);
+    return { sim, run: await sim.up() };
+  }
+
+  test("a CI step that starts during the run is waited for by its node's drain", async () => {
+    const { run } = await upgradeWithStepOf(540);
+    expect([run.error, deletedIn(run)]).toEqual(["", []]);
+  });
+
+  test("a CI step that outlasts that wait stops its node, and is not deleted", async () => {
+    const { sim, run } = await upgradeWithStepOf(7200);
+    expect([lastingNamesOf(run), deletedIn(run)]).toEqual([["pod/apps/wp-7kq2m"], []]);
+    expect([actionsOf(run)[0], sim.isCordoned("c2")]).toEqual(["wait", false]);
   });
 });

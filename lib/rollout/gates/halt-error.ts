@@ -92,10 +92,14 @@ export async function haltError(
     return new StopError({ ...stop, code: "storage-recovering", nodes: [] });
   // Advise waiting only for pods that have been starting for less than two node timeouts. By the
   // end of the next run, that time has passed, so the advice is not repeated.
-  const areStarting = stalled.every(
-    ({ startingSince = -Infinity }) =>
-      context.clock.now() - startingSince < 2 * context.cluster.nodeTimeoutSeconds,
-  );
+  const isStarting = ({ startingSince = -Infinity }: Regression) =>
+    context.clock.now() - startingSince < 2 * context.cluster.nodeTimeoutSeconds;
+  // A pod without a node may be waiting for a starting pod, such as the plugin of its device.
+  const areStarting =
+    stalled.some(isStarting) &&
+    stalled.every(
+      (each) => isStarting(each) || (each.hasUnscheduledPod && !each.hostnames?.length),
+    );
   const needsRoom = stalled.some(
     (each) => each.subject.kind === "storage" || each.hasUnscheduledPod,
   );

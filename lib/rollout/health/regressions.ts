@@ -17,6 +17,9 @@
  *    help from ending the halt. Once the rollout has been reverted, this rule applies only while
  *    the workload fails on a changed node.
  *
+ * A pod that had crashed shortly before the baseline may fail again. Only if it had been running
+ * for minutes since, its failure counts for rules 2 and 3.
+ *
  * Any other workload that is worse only gets a warning (`findWorsened`). On a changed node, a pod
  * that keeps crashing counts as failed even if it runs for minutes (workloads.ts). If a DaemonSet
  * no longer has a pod on a node whose Talos was upgraded, that pod counts as failed too.
@@ -33,7 +36,7 @@
  * they apply: more time for pods that are still starting, and uncordoning a node to make room.
  */
 
-import { type Baseline, isReverted, type KnownWorkload } from "../model/baseline.ts";
+import { type Baseline, failingIn, isReverted, type KnownWorkload } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
 import { condition, conditionId, hostnameIn, isEssential } from "../model/conditions.ts";
 import { keyOf, mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
@@ -127,7 +130,6 @@ function findNewFaults(
 
 /** Applies the three rules for workloads at the top of this file. */
 function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
-  const changed = changedNodes(baseline);
   // A Kubernetes upgrade leaves the kubelets alone, so pods that work after it still show that
   // their revision is sound. Without this, a cluster without workers would have no unchanged node.
   const unchanged = comparedNodes(baseline, health).filter((node) =>
@@ -135,17 +137,29 @@ function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Work
   );
   return comparedWorkloads(baseline, health).filter((workload) => {
     const before = baseline.workloads[workloadIdOf(workload)];
-    if (!isWorse(before, workload)) return false;
-    if (before?.revision === workload.revision && before.working.length > 0) return true;
+    const hadWorked = before?.revision === workload.revision && before.working.length > 0;
+    if (hadWorked && isWorse(before, workload)) return true;
+    if (!isWorse(before, workload, ["recovered"])) return false;
 
-    const { pods } = workload;
-    const failsOnChanged = pods.some((pod) => !isAvailable(pod) && isOn(changed, pod));
-    const worksOnUnchanged = pods.some((pod) => pod.state === "working" && isOn(unchanged, pod));
+    const worksOnUnchanged = workload.pods.some(
+      (pod) => ["working", "recovered"].includes(pod.state) && isOn(unchanged, pod),
+    );
     const wasRegression = keyOf(workloadCondition(workload)) in baseline.regressions;
-    if (failsOnChanged) return worksOnUnchanged || wasRegression;
+    if (failsOnChangedNode(baseline, workload)) return worksOnUnchanged || wasRegression;
     return wasRegression && !isReverted(baseline);
   });
 }
+
+/** Whether one of a workload's pods is unavailable on a node that the rollout has changed. */
+export const failsOnChangedNode = (baseline: Baseline, { pods }: Workload) =>
+  pods.some((pod) => !isAvailable(pod) && isOn(changedNodes(baseline), pod));
+
+/** The states of a pod that is Ready, but has crashed recently. */
+export const flakyStates = ["restarted", "recovered"] as const;
+
+/** Lists the pods that a workload lacked in the baseline, except those in these states. */
+const lackingExcept = (before: KnownWorkload | undefined, states: readonly string[]) =>
+  before?.lacking.filter(({ state }) => !states.includes(state)) ?? [];
 
 /**
  * Whether a workload has lost a pod that worked, or has more unavailable scheduled pods than it
@@ -153,11 +167,18 @@ function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Work
  * make the workload worse.
  *
  * @param before - Undefined for a workload that was created since the baseline.
+ * @param unexcused - The states in the baseline that do not excuse a pod's failure.
  */
-export function isWorse(before: KnownWorkload | undefined, workload: Workload): boolean {
+export function isWorse(
+  before: KnownWorkload | undefined,
+  workload: Workload,
+  unexcused: readonly (typeof flakyStates)[number][] = [],
+): boolean {
   const { kind, desired, unavailable, pods } = workload;
-  const { working = [], lacking = 0, failing = [] } = before ?? {};
   if (unavailable === 0) return false;
+  const working = before?.working ?? [];
+  const lacking = lackingExcept(before, unexcused);
+  const failing = failingIn({ lacking });
   const down = pods.filter((pod) => !isAvailable(pod));
   // A pod that was failing in the baseline and is available for now does not offset a lost pod.
   const flaky = pods.filter((pod) => isAvailable(pod) && failing.includes(pod.id)).length;
@@ -168,15 +189,16 @@ export function isWorse(before: KnownWorkload | undefined, workload: Workload): 
       ? down.some((pod) => isOn(working, pod))
       : desired - unavailable - flaky < working.length;
   const downOnNodes = down.filter(({ hostname }) => hostname !== undefined).length;
-  return hasLostPod || Math.min(unavailable, downOnNodes) > lacking - flaky;
+  return hasLostPod || Math.min(unavailable, downOnNodes) > lacking.length - flaky;
 }
 
 /** Converts a regressed workload into a `Regression`, with its progress and the first advice. */
 function asRegression(baseline: Baseline, workload: Workload): Regression {
   const down = workload.pods.filter((pod) => !isAvailable(pod));
   const before = baseline.workloads[workloadIdOf(workload)];
+  const failing = failingIn({ lacking: lackingExcept(before, ["recovered"]) });
   const newlyDown = down.filter(
-    ({ id, hostname }) => hostname !== undefined && !before?.failing.includes(id),
+    ({ id, hostname }) => hostname !== undefined && !failing.includes(id),
   );
   const changed = changedNodes(baseline);
   // Do not blame the rollout for a new revision or for a failed pull. A bad update of the workload
@@ -234,11 +256,11 @@ export function findDamage(
 export function findWorsened(baseline: Baseline, health: ClusterHealth): Condition[] {
   const workloads = comparedWorkloads(baseline, health).flatMap((workload) => {
     const before = baseline.workloads[workloadIdOf(workload)];
-    if (!before) return [];
+    if (!before) return workload.pods.some(hasFailed) ? workloadCondition(workload) : [];
     // An autoscaler may scale a workload to zero if the change has broken what the workload needs.
     if (workload.desired === 0 && before.working.length > 0)
       return workloadCondition(workload, "was scaled to zero");
-    const lacksMore = workload.unavailable > before.lacking;
+    const lacksMore = workload.unavailable > lackingExcept(before, flakyStates).length;
     return lacksMore ? workloadCondition(workload) : [];
   });
   const all = [...findRegressions(baseline, health, { isLast: true }), ...workloads];
@@ -263,18 +285,27 @@ export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Wo
     if (workload.kind !== "DaemonSet") return workload;
     const working = baseline.workloads[workloadIdOf(workload)]?.working ?? [];
     const workedOn = upgraded.filter((node) => working.includes(node));
-    return withVanishedPods(workload, workedOn);
+    return withVanishedPods(workload, workedOn, baseline.updatedAt);
   });
 }
 
 /**
  * Adds a failed pod to a DaemonSet for each of these nodes on which it no longer has a pod. When a
  * node loses the label of a device, the DaemonSet shrinks, and would otherwise look complete.
+ *
+ * @param changedAt - When a node was last changed. The label may only be late, so the pod counts as
+ *   starting since then.
  */
-function withVanishedPods(daemonSet: Workload, hostnames: readonly string[]): Workload {
+function withVanishedPods(
+  daemonSet: Workload,
+  hostnames: readonly string[],
+  changedAt: number,
+): Workload {
   const left = hostnames.filter((node) => !daemonSet.pods.some((pod) => pod.hostname === node));
   if (left.length === 0) return daemonSet;
-  const vanished = left.map((hostname) => ({ id: hostname, hostname, state: "failed" }) as const);
+  const vanished = left.map(
+    (hostname) => ({ id: hostname, hostname, state: "failed", startingSince: changedAt }) as const,
+  );
   const pods = [...daemonSet.pods, ...vanished];
   return {
     ...daemonSet,

@@ -4,11 +4,18 @@
  */
 
 import type { Baseline, KnownWorkload } from "../model/baseline.ts";
-import { emptyBaseline } from "../model/baseline.ts";
+import { emptyBaseline, failingIn } from "../model/baseline.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
 import { asKnownFault, hostnameIn, isEssential } from "../model/conditions.ts";
 import { keyOf, severitiesOf } from "./faults.ts";
-import { type ClusterHealth, comparedWorkloads, isWorse, workloadIdOf } from "./regressions.ts";
+import {
+  type ClusterHealth,
+  comparedWorkloads,
+  failsOnChangedNode,
+  flakyStates,
+  isWorse,
+  workloadIdOf,
+} from "./regressions.ts";
 import type { Workload, WorkloadPod } from "./workloads.ts";
 
 /** Whether a rollout has changed a node, even if it then rolled the node back. */
@@ -69,7 +76,7 @@ export function refreshBaseline(baseline: Baseline, health: ClusterHealth): Base
   const hasHealed = (fault: KnownFault) =>
     fault.subject.kind === "storage" && isGone(fault) && !mayBeHidden(fault, health);
   const settled = comparedWorkloads(baseline, health).filter((workload) =>
-    isSettled(baseline.workloads[workloadIdOf(workload)], workload, health.readAt),
+    isSettled(baseline, workload, health.readAt),
   );
   return {
     ...baseline,
@@ -85,17 +92,31 @@ const mayBeHidden = ({ subject: { part = "" } }: KnownFault, health: ClusterHeal
   health.faults.some(({ subject, type }) => subject.kind === "storage" && type === "Reachable") ||
   health.unknownStorage.some((unknown) => `${part}/`.startsWith(`${unknown}/`));
 
+/** How long the pods of a revision that appears during a rollout must be Ready to count. */
+const probationSeconds = 300;
+
 /**
  * Whether a workload is stable enough for its entry in the baseline to be updated. Normally that
  * means that all its pods work. A revision that had failing pods may only be between two failures,
- * so it counts as stable only while the same number of pods are failing, and all others work.
+ * so it counts as stable only while the same number of pods are failing, and all others work. A new
+ * revision is stable only once all its pods have worked for minutes, because a bad update can be
+ * Ready for a while before it crashes.
  */
-function isSettled(before: KnownWorkload | undefined, workload: Workload, now: number): boolean {
-  const { lacking, failing } = entryOf(workload, now);
-  const expected = before?.revision === workload.revision ? before.failing.length : 0;
-  const isAsExpected = lacking === expected && failing.length === expected;
+function isSettled(baseline: Baseline, workload: Workload, now: number): boolean {
+  const before = baseline.workloads[workloadIdOf(workload)];
+  const isKnown = before?.revision === workload.revision;
+  const isProven = ({ state, readySince = -Infinity }: WorkloadPod) =>
+    state === "working" && now - readySince >= probationSeconds;
+  if (!isKnown && !workload.pods.every(isProven)) return false;
+
+  const entry = entryOf(workload, now);
+  const expected = isKnown ? failingIn(before).length : 0;
+  const isAsExpected = entry.lacking.length === expected && failingIn(entry).length === expected;
+  // A flaky pod that has failed on a changed node keeps its entry, which shows that it was Ready.
+  const hasLostFlakyPod =
+    failsOnChangedNode(baseline, workload) && isWorse(before, workload, flakyStates);
   // A workload that was scaled to zero keeps its entry, so that the end of the run lists it.
-  return workload.desired > 0 && isAsExpected && !isWorse(before, workload);
+  return workload.desired > 0 && isAsExpected && !isWorse(before, workload) && !hasLostFlakyPod;
 }
 
 const entriesOf = (workloads: readonly Workload[], now: number) =>
@@ -106,18 +127,22 @@ const progressDeadlineSeconds = 600;
 
 function entryOf({ revision, desired, pods }: Workload, now: number): KnownWorkload {
   const working = pods.filter(({ state }) => state === "working").slice(0, desired);
-  const lacking = desired - working.length;
   const isInTransit = ({ state, startingSince = -Infinity }: WorkloadPod) =>
     state === "terminating" || now - startingSince <= progressDeadlineSeconds;
-  // An unscheduled pod may be replacing an evicted pod, so count it instead of tracking its ID.
-  const ids = pods
+  const failing = pods
     .filter((pod) => pod.state !== "working" && !isInTransit(pod))
-    .map(({ id, hostname }) => (hostname === undefined ? "" : id));
+    .map(({ id, hostname, state }) => ({
+      // An unscheduled pod may be replacing an evicted pod, so count it instead of tracking its ID.
+      id: hostname === undefined ? "" : id,
+      state: flakyStates.find((flaky) => flaky === state) ?? ("failed" as const),
+    }));
   return {
     revision,
     working: working.map(({ hostname = "" }) => hostname),
-    lacking,
     // Ignore failing pods beyond the desired number, such as the extra pod of a stuck update.
-    failing: ids.slice(0, lacking),
+    lacking: Array.from(
+      { length: desired - working.length },
+      (_, index) => failing[index] ?? { id: "", state: "pending" },
+    ),
   };
 }

@@ -10,9 +10,11 @@ import {
   containersOf,
   controllerOf,
   hasCrashedRecently,
+  hasOutlivedCrashes,
   isCrashLooping,
   isPodReady,
   keepsCrashing,
+  readySince,
   startingSince,
 } from "../model/pods.ts";
 
@@ -38,14 +40,18 @@ export interface WorkloadPod {
   /** The hostname of the pod's node. Undefined for an unscheduled pod that may run anywhere. */
   readonly hostname: string | undefined;
   readonly state: PodState;
-  /** For a pod that is `starting`: when it began, in seconds since the Unix epoch. */
+  /** For a pod that may only need time: when it began, in seconds since the Unix epoch. */
   readonly startingSince?: number;
+  /** For an available pod: when it became Ready. Undefined if the pod is not judged by its age. */
+  readonly readySince?: number;
 }
 
 type PodState =
   /** Ready, and has not crashed recently. A pod on a node outside the rollout counts as working. */
   | "working"
-  /** Ready, but has crashed recently. Counts as available, unlike all the states below. */
+  /** Ready, and has crashed recently, but has been running for minutes since. */
+  | "recovered"
+  /** Ready, but has only just crashed. Counts as available, unlike all the states below. */
   | "restarted"
   /** Ready, but only between two crashes. */
   | "between crashes"
@@ -57,7 +63,8 @@ type PodState =
   | "failed";
 
 /** Whether a pod counts as one of its workload's replicas. */
-export const isAvailable = ({ state }: WorkloadPod) => state === "working" || state === "restarted";
+export const isAvailable = ({ state }: WorkloadPod) =>
+  state === "working" || state === "recovered" || state === "restarted";
 
 /** A Deployment, StatefulSet or DaemonSet. */
 export interface Controller {
@@ -165,7 +172,7 @@ function stateOf(
   pod: Pod,
   hostname: string | undefined,
   scope: Scope,
-): Pick<WorkloadPod, "state" | "startingSince"> {
+): Pick<WorkloadPod, "state" | "startingSince" | "readySince"> {
   const { changed, now } = scope;
   if (isOutside(hostname, scope)) return { state: "working" };
   if (isTerminating(pod)) return { state: "terminating" };
@@ -174,11 +181,16 @@ function stateOf(
     const isOnChanged = changed.includes(hostname ?? "");
     if (isOnChanged ? keepsCrashing(pod, now) : isCrashLooping(pod, now))
       return { state: "between crashes" };
-    return { state: hasCrashedRecently(pod, now) ? "restarted" : "working" };
+    return { state: availableStateOf(pod, now), readySince: readySince(pod) };
   }
   const since = startingSince(pod, now);
   if (since !== undefined) return { state: "starting", startingSince: since };
   return { state: cannotPullImage(pod) ? "cannot pull" : "failed" };
+}
+
+function availableStateOf(pod: Pod, now: number): PodState {
+  if (!hasCrashedRecently(pod, now)) return "working";
+  return hasOutlivedCrashes(pod, now) ? "recovered" : "restarted";
 }
 
 const isOutside = (hostname: string | undefined, { compared }: Scope) =>

@@ -5,6 +5,7 @@ import {
   type Crashes,
   crashesRepeatedly,
   crashMemorySeconds,
+  hasRecovered,
   isCrashLoop,
 } from "../../util/crash-loop.ts";
 
@@ -18,6 +19,13 @@ export const isPodReady = (pod: Pod) =>
  */
 export const isMirrorPod = ({ metadata }: Pod) =>
   metadata.annotations?.["kubernetes.io/config.mirror"] !== undefined;
+
+/** When a pod last became Ready, in seconds since the Unix epoch. Undefined if it is not Ready. */
+export function readySince(pod: Pod): number | undefined {
+  const ready = pod.status.conditions?.find(({ type }) => type === "Ready");
+  const time = ready?.status === "True" ? ready.lastTransitionTime : undefined;
+  return time === undefined ? undefined : secondsOf(time);
+}
 
 /** The owner reference of the controller that would replace a pod. Undefined if there is none. */
 export const controllerOf = ({ metadata }: Pod) =>
@@ -51,6 +59,18 @@ export const cannotPullImage = (pod: Pod) =>
 
 /** Whether one of a pod's containers has crashed soon after its start, in the last ten minutes. */
 export const hasCrashedRecently = (pod: Pod, now: number) => crashesIn(pod, now).length > 0;
+
+/** How long a container has to run after a crash before the crash counts as a single incident. */
+const recoverySeconds = 120;
+
+/**
+ * Whether each container that has crashed recently has since run for minutes, and clearly longer
+ * than before its crash.
+ */
+export const hasOutlivedCrashes = (pod: Pod, now: number) =>
+  crashesIn(pod, now).every(
+    (crashes) => hasRecovered(crashes) && (crashes.upSeconds ?? 0) >= recoverySeconds,
+  );
 
 /** Whether a pod is in a crash loop, even if it is Ready, as a running pod without probes is. */
 export const isCrashLooping = (pod: Pod, now: number) => crashesIn(pod, now).some(isCrashLoop);

@@ -433,6 +433,33 @@ describe("after the upgrade of w1, but not of w2", () => {
     expect(regressionsOf(before, after)[0]?.firstAdvice).toBe(advice);
   });
 
+  const recovered = exited("Error", 10, 240);
+
+  test("a pod that had recovered from a crash halts only beside one that still runs", () => {
+    const pair = daemons(recovered, { ...recovered, ...onW2 });
+    expect(regressionsOf(pair, daemons(down, { ...recovered, ...onW2 }))).toHaveLength(1);
+    expect(regressionsOf({ pods: [recovered] }, { pods: [down] })).toEqual([]);
+    expect(
+      findWorsened(baselineOf({ pods: [recovered] }), readingOf({ pods: [down] })),
+    ).toHaveLength(1);
+  });
+
+  test("a pod that recovers from a crash during the rollout stays known to work", () => {
+    const baseline = refreshBaseline(baselineOf({ pods: [up] }), readingOf({ pods: [recovered] }));
+    expect(findRegressions(baseline, readingOf({ pods: [down] }))).toHaveLength(1);
+  });
+
+  test.each<[string, boolean, PodState[]]>([
+    ["has been Ready for a minute", false, [{ since: ago(60) }]],
+    ["has not replaced the old pod yet", false, [{ since: ago(9000) }, { ...down, since: ago(5) }]],
+    ["has been Ready for six minutes", true, [{ since: ago(360) }]],
+  ])("an update that %s is known to work: %s", (_, expected, pods) => {
+    const seen = readingOf(updated({ desired: 1, pods }));
+    const baseline = refreshBaseline(baselineOf({ pods: [up] }), seen);
+    const regressions = findRegressions(baseline, readingOf(updated({ pods: [down] })));
+    expect(regressions.length > 0).toBe(expected);
+  });
+
   test("a DaemonSet may leave a node that only got a new config", () => {
     const changes = [{ ...upgradeOfW1, kind: "config" } as const];
     const baseline = { ...baselineOf(daemons(up, onW2)), changes };

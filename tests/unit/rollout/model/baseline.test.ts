@@ -14,7 +14,7 @@ const valid: Baseline = {
   ...emptyBaseline,
   joined: ["w1"],
   faults: [{ subject, type: "NodeReady", status: "False" }],
-  workloads: { a: { revision: "b", working: ["w1"], lacking: 1, failing: ["c"] } },
+  workloads: { a: { revision: "b", working: ["w1"], lacking: [{ id: "c", state: "failed" }] } },
   updatedAt: 1,
   changes: [change],
 };
