@@ -11,9 +11,17 @@ import {
   trackOutage,
 } from "./everyday.ts";
 import { runWithAdvice } from "./generated/advice.ts";
-import { converge, expectStopped, previewText, rewriteApi } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectFailed,
+  expectStopped,
+  previewText,
+  rewriteApi,
+} from "./helpers.ts";
+import type { Machine } from "./model/machine.ts";
 import type { Simulation } from "./simulation.ts";
-import { actionsOf, lastingNamesOf } from "./stops.ts";
+import { actionsOf, codesOf, lastingNamesOf } from "./stops.ts";
 
 /** Returns a function for the most replicas that were missing or behind at once. */
 const trackDegraded = (sim: Simulation) =>
@@ -248,5 +256,78 @@ describe("CloudNativePG", () => {
     const outage = trackOutage(sim, database);
     await expectOneDecision(sim, "cloudnativepg/apps/pg=1");
     expect(outage()).toBe(2);
+  });
+});
+
+describe.each([
+  ["CloudNativePG", "none", /apps\/pg: 2 of 3 .*\(pg-\d on c2: CrashLoopBackOff/],
+  ["Longhorn", "longhorn", /not rebuilding \(its replica on c2 has failed\)/],
+  ["Ceph", "ceph", /Degraded data .*\(osd-c2 on c2: it is not ready/],
+] as const)("%s, whose copy fails on c2", (_, kind, quote) => {
+  const isUpgraded = ({ image }: Machine) => image.talosVersion === "v1.14.2";
+  const withUpgrade = (machine: Machine) => machine.hostname === "c2" && isUpgraded(machine);
+
+  async function withStorage() {
+    const { sim, storage } = await ordinaryCluster({ storage: kind });
+    const data = kind === "none" ? storage.addDatabase("pg", ["c1", "c2", "c3"]) : storage;
+    declareUpgrade(sim);
+    return { sim, data };
+  }
+
+  async function halted() {
+    const { sim, data } = await withStorage();
+    data.failsOn = withUpgrade;
+    return { sim, data, halt: await sim.up() };
+  }
+
+  function revert(sim: Simulation) {
+    sim.stack.talosVersion = "v1.14.1";
+    sim.user.exported = { allow: ["downgrade/v1.14.2"] };
+  }
+
+  test("after its upgrade halts the rollout, in the next run too", async () => {
+    const { sim, halt } = await halted();
+    for (const run of [halt, await sim.up()]) {
+      expectFailed(run, ["halted", quote]);
+      expect(run.error).toContain("because c2 became unhealthy");
+      expect(actionsOf(run)).toEqual(["go-back", "allow"]);
+    }
+  });
+
+  test("after its upgrade is repaired by the revert", async () => {
+    const { sim } = await halted();
+    revert(sim);
+    expect(await previewText(sim)).not.toContain("changes no healthy node");
+    await converge(sim);
+  });
+
+  test("for good lets c2 go back, but not c1, which holds a working copy", async () => {
+    const { sim, data } = await halted();
+    data.failsOn = ({ hostname }) => hostname === "c2";
+    revert(sim);
+    const run = await sim.up();
+    expect(disruptionsOf(run)).toEqual(["drain c2", "upgrade c2"]);
+    expect(codesOf(run)).toEqual(["storage-degraded"]);
+  });
+
+  test("only after c3's upgrade goes back first while c3 is paused", async () => {
+    const { sim, data } = await withStorage();
+    sim.after("upgrade c3", () => Object.assign(data, { failsOn: withUpgrade }));
+    expect(codesOf(await sim.up())).toEqual(["halted"]);
+    revert(sim);
+    sim.stack.node("c3").paused = true;
+    await converge(sim);
+    sim.stack.node("c3").paused = false;
+    await converge(sim);
+  });
+
+  test("before its upgrade is not blamed on the rollout first", async () => {
+    const { sim, data } = await withStorage();
+    sim.after("upgrade c1", () => {
+      data.failsOn = ({ hostname }) => hostname === "c2";
+    });
+    const run = await sim.up();
+    expect(actionsOf(run).slice(0, 2)).toEqual(["wait", "repair"]);
+    expect(disruptionsOf(run)).toEqual(["drain c1", "upgrade c1"]);
   });
 });

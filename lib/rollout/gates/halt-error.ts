@@ -1,21 +1,29 @@
 /** Builds errors that say what a rollout has changed, what has broken, and how to undo it. */
 
+import pMap from "p-map";
+import { abbreviate } from "../../util/strings.ts";
 import { describeFault, maxListed } from "../health/facts.ts";
-import { allowFaults } from "../health/faults.ts";
+import { allowFaults, nameOfFault } from "../health/faults.ts";
 import { findChanged, goBackStepsOf, haltSituationOf, stepsAgainst } from "../health/halt-stop.ts";
-import { type Damage, findDamage, type Regression } from "../health/regressions.ts";
+import {
+  type Damage,
+  findDamage,
+  findRegressions,
+  type Regression,
+} from "../health/regressions.ts";
 import { baselineFor } from "../health/take-baseline.ts";
 import { type Baseline, isReverted } from "../model/baseline.ts";
-import { hostnamesIn } from "../model/conditions.ts";
+import { conditionId, hostnamesIn } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
-import { findNode } from "../model/node-names.ts";
+import { findNode, hostnameOfNode } from "../model/node-names.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { orUnknown } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
 import { explainNodes } from "../observe/causes.ts";
 import { readClusterHealth } from "../observe/cluster-health.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
+import { findCopies } from "../observe/storage/checks.ts";
 import { StopError } from "../stop/error.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import { type NodeChanged, type Stop, withSteps } from "../stop/stop.ts";
@@ -63,7 +71,7 @@ export async function readRolloutSoFar(
 export async function haltError(
   context: Context,
   peers: readonly NodeRef[],
-  regressions: readonly Regression[],
+  found: readonly Regression[],
   recovering: readonly Regression[],
 ): Promise<StopError> {
   const [kubeNodes = [], baseline] = await Promise.all([
@@ -71,6 +79,8 @@ export async function haltError(
     orUnknown(anyApiServer(context).then(readBaseline)),
   ]);
   const { changed, goBack } = await readRolloutSoFar(context, peers, baseline);
+  const locate = (regression: Regression) => withFailedCopies(context, peers, changed, regression);
+  const regressions = await pMap(found, locate, { concurrency: 4 });
   const situation = haltSituationOf(regressions, changed);
   for (const { hostname } of situation.nodes ?? []) context.report({ type: "damaged", hostname });
 
@@ -87,7 +97,9 @@ export async function haltError(
   ];
   const stop = { ...situation, facts, changed: hasGoneBack ? [] : changed };
 
-  const stalled = regressions.filter((regression) => !recovering.includes(regression));
+  const stalled = regressions.filter(
+    (each) => !recovering.map(conditionId).includes(conditionId(each)),
+  );
   if (stalled.length === 0)
     return new StopError({ ...stop, code: "storage-recovering", nodes: [] });
   // Advise waiting only for pods that have been starting for less than two node timeouts. By the
@@ -119,24 +131,60 @@ export async function haltError(
   );
 }
 
+/**
+ * Adds to a regression of storage which copies have failed, and on which nodes. Any other regression
+ * is returned as it is.
+ */
+async function withFailedCopies(
+  context: Context,
+  peers: readonly NodeRef[],
+  changed: readonly NodeChanged[],
+  regression: Regression,
+): Promise<Regression> {
+  if (regression.subject.kind !== "storage") return regression;
+  const copies = await orUnknown(anyApiServer(context).then((api) => findCopies(api, regression)));
+  const failed = copies?.filter(({ fault }) => fault) ?? [];
+  if (failed.length === 0) return regression;
+
+  const hostnames = failed.flatMap(({ nodeName }) =>
+    nodeName ? hostnameOfNode(peers, nodeName) : [],
+  );
+  const isElsewhere =
+    hostnames.length === failed.length &&
+    !changed.some(({ hostname }) => hostnames.includes(hostname));
+  return {
+    ...regression,
+    hostnames,
+    message: `${regression.message} (${abbreviate(
+      failed.flatMap(({ fault }) => fault ?? []),
+      "; ",
+    )})`,
+    firstAdvice: isElsewhere ? "wait or repair" : regression.firstAdvice,
+  };
+}
+
 const repairAfterRevert: NextStep = {
   action: "repair",
   instruction: "Every change of this rollout has been undone, so repair this by hand.",
 };
 
+interface RolloutScope {
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  /** Whether the work is a repair, which may be meant to fix the failed workloads or storage. */
+  readonly isRepair?: boolean;
+}
+
 /**
  * Runs a part of a rollout. If `work` throws a `StopError`, adds the nodes that were already
  * changed, and puts the workloads that have failed on those nodes first among the facts. Such a
  * workload may be the real cause: it can exhaust a disruption budget or fail a health check, and so
- * stop the run before the next comparison with the baseline.
- *
- * @param options.peers - The declared nodes that are not paused.
- * @param options.isRepair - Whether the work is a repair. Failed workloads are then not added,
- *   because the repair may be meant to fix them.
+ * stop the run before the next comparison with the baseline. The storage gate precedes that
+ * comparison too, so storage that has broken during the rollout is reported as a halt.
  */
 export async function explainingFailure<T>(
   context: Context,
-  { peers, isRepair }: { readonly peers: readonly NodeRef[]; readonly isRepair?: boolean },
+  scope: RolloutScope,
   work: () => Promise<T>,
 ): Promise<T> {
   try {
@@ -144,17 +192,46 @@ export async function explainingFailure<T>(
   } catch (error) {
     if (!(error instanceof StopError) || error.stop.code === "halted" || context.signal.aborted)
       throw error;
-    const baseline = await orUnknown(anyApiServer(context).then(readBaseline));
-    if (!baseline?.changes.length) throw error;
-    const { changed, goBack } = await readRolloutSoFar(context, peers, baseline);
-    const damage = isRepair
-      ? []
-      : ((await orUnknown(reportDamage(context, peers, baseline))) ?? []);
-    const facts = [...damage.map(describeDamage), ...(error.stop.facts ?? [])];
-    const stop: Stop = { ...error.stop, changed, facts };
-    const mayGoBack = damage.length > 0 && !isReverted(baseline);
-    throw new StopError(withSteps(stop, mayGoBack ? stepsAgainst(damage, goBack) : []));
+    throw await explainStop(context, scope, error);
   }
+}
+
+async function explainStop(
+  context: Context,
+  { peers, isRepair }: RolloutScope,
+  error: StopError,
+): Promise<StopError> {
+  const baseline = await orUnknown(anyApiServer(context).then(readBaseline));
+  if (!baseline?.changes.length) return error;
+  if (error.stop.code === "storage-degraded" && !isRepair) {
+    const halt = await orUnknown(findStorageHalt(context, peers, baseline, error.stop));
+    if (halt) return halt;
+  }
+  const { changed, goBack } = await readRolloutSoFar(context, peers, baseline);
+  const damage = isRepair ? [] : ((await orUnknown(reportDamage(context, peers, baseline))) ?? []);
+  const facts = [...damage.map(describeDamage), ...(error.stop.facts ?? [])];
+  const stop: Stop = { ...error.stop, changed, facts };
+  const mayGoBack = damage.length > 0 && !isReverted(baseline);
+  return new StopError(withSteps(stop, mayGoBack ? stepsAgainst(damage, goBack) : []));
+}
+
+/**
+ * Builds the error of a halted rollout, if a problem at which the storage gate has stopped is a
+ * regression. The gate offers to allow exactly the problems that have stalled.
+ */
+async function findStorageHalt(
+  context: Context,
+  peers: readonly NodeRef[],
+  baseline: Baseline,
+  { steps = [] }: Stop,
+): Promise<StopError | undefined> {
+  const health = await readClusterHealth(context, await anyApiServer(context), peers);
+  const regressions = findRegressions(baseline, health, { allow: allowedIn(context) });
+  const stalled = steps.flatMap((step) => (step.action === "allow" ? step.names : []));
+  const ofStorage = regressions.filter(({ subject }) => subject.kind === "storage");
+  const recovering = ofStorage.filter((each) => !stalled.includes(nameOfFault(each)));
+  if (recovering.length === ofStorage.length) return undefined;
+  return haltError(context, peers, regressions, recovering);
 }
 
 /**

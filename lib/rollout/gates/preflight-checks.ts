@@ -10,7 +10,7 @@ import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { isAllowed } from "../../config/allow.ts";
 import { timeoutSecondsOf } from "../../config/health-checks.ts";
 import { abbreviate } from "../../util/strings.ts";
-import { nameOfFault } from "../health/faults.ts";
+import { nameOfFault, severitiesOf, worseThan } from "../health/faults.ts";
 import { ownerOf } from "../health/workloads.ts";
 import { unmet } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
@@ -21,6 +21,7 @@ import { hasOurCordon } from "../model/node-state.ts";
 import type { EtcdMembers, ExpectedStop, PreflightResult, PreflightScope } from "../model/plan.ts";
 import { controllerOf } from "../model/pods.ts";
 import { skipsIn } from "../model/skips.ts";
+import { readBaseline } from "../observe/baseline.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
 import { isNodeReady, listNodes } from "../observe/kubernetes.ts";
@@ -125,20 +126,31 @@ async function findAbsentNodes(
   return (await Promise.all(absent.map(stopFor))).flat();
 }
 
+/**
+ * Returns a stop for each storage problem, except those that have appeared during an unfinished
+ * rollout. Those are regressions, which halt the rollout with other advice.
+ */
 async function findStorageStops(
   context: ReadContext,
   api: KubernetesClient,
 ): Promise<ExpectedStop[]> {
-  return awaitedIn(await readStorage(context, api)).map((problem) => {
-    const name = nameOfFault(problem);
-    const steps = allowLastingOrForRun(name, context.overrides.allow);
-    return {
-      ...asAwaited(problem, context.cluster.storageTimeoutSeconds),
-      stop: { code: "storage-degraded", facts: [problem.message], steps },
-      name,
-      mayBeRecovering: problem.mayBeRecovering,
-    };
-  });
+  const problems = awaitedIn(await readStorage(context, api));
+  const baseline = problems.length > 0 ? await readBaseline(api) : undefined;
+  const regressions = baseline?.changes.length
+    ? worseThan(severitiesOf(baseline.faults), problems)
+    : [];
+  return problems
+    .filter((problem) => !regressions.includes(problem))
+    .map((problem) => {
+      const name = nameOfFault(problem);
+      const steps = allowLastingOrForRun(name, context.overrides.allow);
+      return {
+        ...asAwaited(problem, context.cluster.storageTimeoutSeconds),
+        stop: { code: "storage-degraded", facts: [problem.message], steps },
+        name,
+        mayBeRecovering: problem.mayBeRecovering,
+      };
+    });
 }
 
 async function findFailingChecks(

@@ -1,20 +1,24 @@
 /** Waits for replicated storage to be healthy. */
 
+import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { allowFaults, withoutAllowed } from "../health/faults.ts";
+import { isRevert, type RolloutChange } from "../health/halt.ts";
 import { condition, conditionId, messagesOf, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { trendTracker } from "../model/stall.ts";
 import { attempt, orUnknown, sleep } from "../model/wait.ts";
-import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
+import { readBaseline } from "../observe/baseline.ts";
+import { anyApiServer, getNode, listNodes } from "../observe/kubernetes.ts";
 import {
   asAwaited,
   awaitedIn,
+  findCopies,
   findRecovering,
   findUnrefreshed,
   readStorage,
@@ -43,24 +47,33 @@ const refreshSeconds = 120;
  * which shows that a recovery is under way. With degraded objects, the observations are five
  * minutes apart, because a recovery can pause.
  *
+ * A revert does not wait for data of which its node holds no working copy. The reboot costs that
+ * data nothing, and the revert may be what brings the node's copy back.
+ *
+ * @param change - Undefined for a change outside a rollout.
  * @throws {StopError} After the storage timeout, or once a problem has stalled.
  */
-export async function waitForHealthyStorage(context: ReadContext, node: NodeRef): Promise<void> {
+export async function waitForHealthyStorage(
+  context: ReadContext,
+  node: NodeRef,
+  change: RolloutChange | undefined,
+): Promise<void> {
   const assertProgress = trackProgress(context, node);
   let healthyReport: StorageReport | undefined;
 
   for (;;) {
-    const report = await attempt(anyApiServer(context).then((api) => readStorage(context, api)));
-    if (report instanceof RetryableError) {
+    const reading = await attempt(readProblems(context, node, change));
+    if (reading instanceof RetryableError) {
       const subject = { kind: "storage", name: "all" } as const;
-      const unknown = condition(subject, "Reachable", requestFailed(report.message));
+      const unknown = condition(subject, "Reachable", requestFailed(reading.message));
       await assertProgress([{ ...unknown, waitPolicy: "until-stalled" }]);
       await sleep(context, retrySeconds);
       continue;
     }
 
+    const { report } = reading;
     const recovering = healthyReport ? findRecovering(healthyReport, report) : [];
-    const problems = [...problemsIn(context, report), ...recovering];
+    const problems = [...reading.problems, ...recovering];
     if (problems.length === 0 && healthyReport) {
       const stale = findStale(healthyReport, report);
       // A "waiting" event without `wait` reports that the wait has ended.
@@ -93,13 +106,35 @@ function secondsUntilNextCheck({ cluster }: ReadContext, healthy: StorageReport 
 }
 
 /** Reads storage once, and returns whether it is healthy. False if a request fails. */
-export async function isStorageHealthy(context: ReadContext): Promise<boolean> {
-  const report = await orUnknown(anyApiServer(context).then((api) => readStorage(context, api)));
-  return report !== undefined && problemsIn(context, report).length === 0;
+export async function isStorageHealthy(
+  context: ReadContext,
+  node: NodeRef,
+  change: RolloutChange | undefined,
+): Promise<boolean> {
+  const reading = await orUnknown(readProblems(context, node, change));
+  return reading?.problems.length === 0;
 }
 
-const problemsIn = (context: ReadContext, report: StorageReport) =>
-  withoutAllowed(awaitedIn(report), allowedIn(context));
+/** Reads storage, and selects the problems that keep this node from going down. */
+async function readProblems(
+  context: ReadContext,
+  node: NodeRef,
+  change: RolloutChange | undefined,
+): Promise<{ readonly report: StorageReport; readonly problems: Problems }> {
+  const api = await anyApiServer(context);
+  const report = await readStorage(context, api);
+  const problems = withoutAllowed(awaitedIn(report), allowedIn(context));
+  const baseline = change && problems.length > 0 && (await readBaseline(api));
+  if (!baseline || !isRevert(baseline, change)) return { report, problems };
+
+  const nodeName = (await getNode(api, node))?.metadata.name;
+  const mayNeedNode = async (problem: StorageCondition) => {
+    const copies = await findCopies(api, problem);
+    const isNeeded = copies.some((copy) => !copy.fault && copy.nodeName === nodeName);
+    return isNeeded || !nodeName || copies.length === 0 ? [problem] : [];
+  };
+  return { report, problems: (await pMap(problems, mayNeedNode, { concurrency: 4 })).flat() };
+}
 
 const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
   findUnrefreshed(earlier.refreshedAt, later.refreshedAt).map((stale) => ({

@@ -66,19 +66,23 @@ export function judgeChange<T extends Condition>(
   baseline: Baseline,
   health: ClusterHealth,
   regressions: readonly T[],
-  { kind, hostnames, sets, batch }: RolloutChange,
+  change: RolloutChange,
 ): HaltDecision<T> {
+  const { kind, hostnames, batch } = change;
   const [hostname = ""] = hostnames;
   if (kind !== "kubernetes") {
     if (health.unverified.includes(hostname)) return { type: "repair", of: "unverified" };
     if (isBroken(faultsOfNode(health, hostname))) return { type: "repair", of: "broken" };
   }
 
-  const goesBack = hostnames.every((each) => findUndoneChange(baseline, each, sets) >= 0);
   const start = baseline.atRunStart?.find(({ runId }) => runId === batch.runId);
-  const tolerated = goesBack ? start?.regressions : undefined;
+  const tolerated = isRevert(baseline, change) ? start?.regressions : undefined;
   return { type: "wait", regressions: worseThan(tolerated ?? {}, regressions) };
 }
+
+/** Whether a change restores something that the rollout has replaced, on each of its nodes. */
+export const isRevert = (baseline: Baseline, { hostnames, sets }: RolloutChange) =>
+  hostnames.every((hostname) => findUndoneChange(baseline, hostname, sets) >= 0);
 
 /**
  * Returns a node's faults. `health` leaves out a node that has no Node object, so the missing Node

@@ -29,7 +29,7 @@
  * - A workload has the same revision, newly fails on changed nodes only, and can pull its image.
  * - A changed node, or its part of the control plane, has a fault.
  * - Storage or etcd as a whole has a fault, and no unchanged node has broken or stopped answering.
- *   Such a node would explain the fault.
+ *   Such a node would explain the fault, as would failed copies that are all on unchanged nodes.
  *
  * Otherwise the first advice is to wait or repair, because undoing the rollout costs reboots and
  * may not help. In both cases, the error (gates/halt-error.ts) puts two cheaper steps first where
@@ -66,7 +66,7 @@ export type FirstAdvice = "go back" | "wait or repair";
 /** A condition that is worse than in the baseline. */
 export interface Regression extends Condition {
   readonly firstAdvice: FirstAdvice;
-  /** For a workload: the nodes on which its pods are unavailable. */
+  /** The nodes on which a workload's pods are unavailable, or copies of data have failed. */
   readonly hostnames?: readonly string[];
   /** For a workload: how many of its unavailable pods are not Ready. A decrease is progress. */
   readonly remaining?: number;

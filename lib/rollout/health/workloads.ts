@@ -259,7 +259,9 @@ export function ownerOf(pod: Pod): string {
  * The name of a pod's Node. For a pending pod, the only Node that it can run on, if there is just
  * one, as for a DaemonSet's pod or a Ceph OSD.
  */
-function nodeNameIn({ spec: { nodeName, nodeSelector, affinity } }: Pod): string | undefined {
+export function nodeNameIn({
+  spec: { nodeName, nodeSelector, affinity },
+}: Pod): string | undefined {
   const required = affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution;
   const [term, ...alternatives] = required?.nodeSelectorTerms ?? [];
   // The only field that a term can match is the Node's name, with exactly one value.

@@ -24,6 +24,8 @@ export class Storage {
   readonly persistentVolumes: Json[] = [];
   /** The longest time that a replica takes to catch up. */
   rebuildSeconds = 90;
+  /** Whether a machine's replica fails, for example with the Talos that the machine runs. */
+  failsOn: (machine: Machine) => boolean = () => false;
   /** When the fault `storageError` was injected. */
   faultedAt = 0;
   /** The placement groups of a Ceph pool that wants more replicas than there are nodes. */
@@ -138,11 +140,7 @@ export class Storage {
     this.#refreshCephStatus();
 
     for (const machine of machines) {
-      const isIntact =
-        machine.hasDataDisk &&
-        !machine.faults.has("replicaFailed") &&
-        machine.damage.value !== "storage";
-      const serves = isIntact && machine.stage === "running" && !machine.isDrained;
+      const serves = this.#serves(machine);
       machine.replicaSynced.follow(serves, serves ? this.rebuildSeconds : 0);
     }
     const holds = (machine: Machine) =>
@@ -151,6 +149,26 @@ export class Storage {
     this.#holders = machines.filter(holds);
     const syncedAt = this.degraded.map(({ replicaSynced }) => replicaSynced.changesAt);
     this.#state = { syncedAt, hasError: faults.has("storageError") };
+  }
+
+  /** Whether a machine's replica runs, although it may be behind. */
+  #serves(machine: Machine): boolean {
+    const hasFailed = machine.faults.has("replicaFailed") || machine.damage.value === "storage";
+    const isIntact = machine.hasDataDisk && !hasFailed && !this.failsOn(machine);
+    return isIntact && machine.stage === "running" && !machine.isDrained;
+  }
+
+  /** The pods of Ceph's OSDs. */
+  get osdPods(): Json[] {
+    return (this.kind === "ceph" ? this.#holders : []).map((machine) => ({
+      metadata: {
+        name: `osd-${machine.hostname}`,
+        namespace: "storage",
+        labels: { app: "rook-ceph-osd" },
+      },
+      spec: { nodeName: machine.hostname },
+      status: { conditions: [{ type: "Ready", status: this.#serves(machine) ? "True" : "False" }] },
+    }));
   }
 
   #refreshCephStatus(): void {

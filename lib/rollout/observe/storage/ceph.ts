@@ -34,6 +34,13 @@ const waits: Readonly<Record<string, Partial<StorageProblem>>> = {
   MGR_MODULE_ERROR: { waitPolicy: "no-wait" },
 };
 
+/** The label `app` of the daemons whose loss a health check reports. */
+const daemonsByCheck: Readonly<Record<string, string>> = {
+  PG_DEGRADED: "rook-ceph-osd",
+  PG_AVAILABILITY: "rook-ceph-osd",
+  MON_DOWN: "rook-ceph-mon",
+};
+
 /** The checks for Ceph clusters that Rook manages. External clusters are ignored. */
 export const ceph: StorageSystem = {
   name: "Ceph",
@@ -56,6 +63,13 @@ export const ceph: StorageSystem = {
         ]),
       ),
     };
+  },
+
+  async findCopies({ listPodsIn }, { part, reason }) {
+    const [namespace = ""] = part.split("/");
+    const app = daemonsByCheck[reason];
+    const pods = app ? await listPodsIn(namespace) : [];
+    return pods.filter(({ metadata }) => metadata.labels?.app === app).map((pod) => ({ pod }));
   },
 };
 

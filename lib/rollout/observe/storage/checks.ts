@@ -8,14 +8,22 @@
 
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
 import type { Pod } from "../../../clients/kubernetes/types.ts";
+import { describePod, nodeNameIn } from "../../health/workloads.ts";
 import { type Condition, condition, conditionId, unmet } from "../../model/conditions.ts";
 import type { ReadContext } from "../../model/context.ts";
+import { isPodReady } from "../../model/pods.ts";
 import { type Awaited, hasProgressed } from "../../model/stall.ts";
 import { listItems } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
 import { longhorn } from "./longhorn.ts";
-import type { DrainBlocker, ListResources, StorageProblem, StorageSystem } from "./system.ts";
+import type {
+  DataCopy,
+  DrainBlocker,
+  ListResources,
+  StorageProblem,
+  StorageSystem,
+} from "./system.ts";
 
 /** The supported storage systems. */
 export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
@@ -122,6 +130,43 @@ export const findRecovering = (earlier: StorageReport, later: StorageReport) =>
 export function secondsToRuleOutRecovery(report: StorageReport, timeoutSeconds: number): number {
   const degraded = awaitedIn(report).filter(({ total }) => total !== undefined);
   return Math.max(0, ...degraded.map((each) => asAwaited(each, timeoutSeconds).waitSeconds));
+}
+
+/** One copy of the data that a storage problem is about. */
+export interface LocatedCopy {
+  /** Undefined for a copy that waits for a node. */
+  readonly nodeName: string | undefined;
+  /** Says why the copy does not work. Undefined if it works. */
+  readonly fault: string | undefined;
+}
+
+/**
+ * Lists the copies of the data that a storage problem is about. Empty if they are not known, as for
+ * a problem of a whole system.
+ *
+ * @throws {RetryableError} If a request fails.
+ */
+export async function findCopies(
+  api: KubernetesClient,
+  { subject: { kind, name, part }, reason }: Condition,
+): Promise<LocatedCopy[]> {
+  const system = storageSystems.find((each) => kind === "storage" && each.name === name);
+  if (!system || !part) return [];
+  const listPodsIn = (namespace: string) =>
+    listItems<Pod>(api, `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods`);
+  const source = { list: listerFor(api, system), listPodsIn };
+  return (await system.findCopies(source, { part, reason })).flatMap(locate);
+}
+
+function locate(copy: DataCopy): LocatedCopy[] {
+  if (!("pod" in copy)) {
+    const { nodeName, works } = copy;
+    return [{ nodeName, fault: works ? undefined : `its replica on ${nodeName} has failed` }];
+  }
+  const { pod } = copy;
+  // A database's finished jobs have the same label as its instances.
+  if (pod.status.phase === "Succeeded") return [];
+  return [{ nodeName: nodeNameIn(pod), fault: isPodReady(pod) ? undefined : describePod(pod) }];
 }
 
 /** Lists the reasons why storage would block a node's drain indefinitely. */

@@ -28,6 +28,13 @@ export const cloudNativePg: StorageSystem = {
     return { problems: (await list<Cluster>("clusters")).flatMap(findProblems) };
   },
 
+  async findCopies({ listPodsIn }, { part }) {
+    const [namespace = "", name = ""] = part.split("/");
+    return podsOf({ metadata: { namespace, name } }, await listPodsIn(namespace)).map((pod) => ({
+      pod,
+    }));
+  },
+
   async findDrainBlockers(list, _, pods) {
     return (await list<Cluster>("clusters"))
       .filter(
@@ -48,7 +55,7 @@ const isHibernated = ({ metadata }: Cluster) =>
   metadata.annotations?.["cnpg.io/hibernation"] === "on";
 
 /** Selects a cluster's database pods, without its connection poolers, which have the same label. */
-const podsOf = (cluster: Cluster, pods: readonly Pod[]) =>
+const podsOf = (cluster: StorageObject, pods: readonly Pod[]) =>
   pods.filter(
     ({ metadata }) =>
       metadata.namespace === cluster.metadata.namespace &&

@@ -64,6 +64,19 @@ export const longhorn: StorageSystem = {
     return { problems, unknown: unknown.map(volumeName) };
   },
 
+  async findCopies({ list }, { part }) {
+    const [volumes, replicas] = await Promise.all([
+      list<Volume>("volumes"),
+      list<Replica>("replicas"),
+    ]);
+    const names = volumes
+      .filter((volume) => volumeName(volume) === part)
+      .map(({ metadata }) => metadata.name);
+    return replicas
+      .filter(({ spec }) => names.includes(spec.volumeName))
+      .map(({ spec }) => ({ nodeName: spec.nodeID || undefined, works: !spec.failedAt }));
+  },
+
   async findDrainBlockers(list, nodeName) {
     const settings = await list<{ value: string }>("settings");
     const setting = settings.find(({ metadata }) => metadata.name === "node-drain-policy");

@@ -38,6 +38,16 @@ export interface DrainBlocker {
   readonly remedy: string;
 }
 
+/** A replica, a database instance or a Ceph daemon. */
+export type DataCopy =
+  { readonly pod: Pod } | { readonly nodeName: string | undefined; readonly works: boolean };
+
+/** Where `findCopies` reads from. */
+export interface CopySource {
+  readonly list: ListResources;
+  readonly listPodsIn: (namespace: string) => Promise<Pod[]>;
+}
+
 /** The health of one storage system. */
 interface StorageHealth {
   readonly problems: readonly StorageProblem[];
@@ -63,6 +73,11 @@ export interface StorageSystem {
   readonly pdbNamespacesFrom: string;
   /** @param now - Seconds since the Unix epoch. */
   readHealth(list: ListResources, now: number): Promise<StorageHealth>;
+  /** Lists the copies of the data that a problem is about. Empty if they are not known. */
+  findCopies(
+    source: CopySource,
+    problem: { readonly part: string; readonly reason: string },
+  ): Promise<DataCopy[]>;
   /** What would block a drain forever, and how to permit it. */
   findDrainBlockers?(
     list: ListResources,

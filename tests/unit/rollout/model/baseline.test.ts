@@ -40,7 +40,7 @@ test.each([
     { faults: [{}] },
     { faults: [{ subject, type: "NodeReady", status: "False", count: "many" }] },
     { workloads: { a: null } },
-    { workloads: { a: { revision: "b", working: 2, lacking: 0, failing: [] } } },
+    { workloads: { a: { revision: "b", working: 2, lacking: [] } } },
     { updatedAt: "tomorrow" },
     { hasDisrupted: "no" },
     { changes: {} },
