@@ -114,21 +114,23 @@ function formatSteps(plan: Plan): string[] {
   const width = Math.max(0, ...hostnamesIn(plan).map(({ length }) => length));
   const row = (subject: string, text: string) => `${subject.padEnd(width)}   ${text}`;
   const shown = withOwnLine(actions);
-  const upgrades = kubernetesUpgrade || actions.some(({ type }) => type === "upgrade");
+  const linesOf = (some: readonly Action[]) =>
+    formatActions(some, plan, row).map((lines, index) => ({
+      lines,
+      changesVersion: changesVersion(some[index] as Action),
+    }));
+  const work = [
+    ...linesOf(shown.filter(({ phase }) => phase !== "config")),
+    ...(kubernetesUpgrade
+      ? [{ lines: formatKubernetesUpgrade(kubernetesUpgrade), changesVersion: true }]
+      : []),
+    ...linesOf(shown.filter(({ phase }) => phase === "config")),
+  ];
+  // The snapshot is taken right before the first change of a version.
+  const first = plan.shown.hasRecentSnapshot ? undefined : work.find((each) => each.changesVersion);
 
   return [
-    ...(upgrades && !plan.shown.hasRecentSnapshot ? ["etcd snapshot"] : []),
-    ...formatActions(
-      shown.filter(({ phase }) => phase !== "config"),
-      plan,
-      row,
-    ),
-    ...(kubernetesUpgrade ? formatKubernetesUpgrade(kubernetesUpgrade) : []),
-    ...formatActions(
-      shown.filter(({ phase }) => phase === "config"),
-      plan,
-      row,
-    ),
+    ...work.flatMap((each) => (each === first ? ["etcd snapshot", ...each.lines] : each.lines)),
     ...(plan.work.bootstrapsOn
       ? [row(plan.work.bootstrapsOn, "bootstraps etcd: a new, empty cluster")]
       : []),
@@ -153,6 +155,17 @@ function formatSteps(plan: Plan): string[] {
   ];
 }
 
+/** Whether an action brings a new version of Talos, the kubelet or etcd. */
+function changesVersion(action: Action): boolean {
+  if (action.type !== "configure") return action.type === "upgrade";
+  const tagOf = (image = "") => image.split(":").at(-1);
+  return action.changes.some(
+    ({ path, before, after }) =>
+      pathsOf("etcdImage").includes(path) ||
+      (pathsOf("kubeletImage").includes(path) && tagOf(before) !== tagOf(after)),
+  );
+}
+
 /**
  * Selects the actions that get their own line. A config change that only updates the installer
  * image is covered by the line of the node's upgrade.
@@ -166,7 +179,11 @@ function formatUnread(plan: Plan, row: (subject: string, text: string) => string
   const actions = plan.shown.unread.flatMap((node) => node.actions);
   const atMost = (hostname: string, text: string) => row(hostname, `not read; at most: ${text}`);
   return [
-    ...formatActions(withOwnLine(actions), { ...plan, work: { ...plan.work, actions } }, atMost),
+    ...formatActions(
+      withOwnLine(actions),
+      { ...plan, work: { ...plan.work, actions } },
+      atMost,
+    ).flat(),
     ...plan.shown.unread
       .filter((node) => node.actions.length === 0)
       .map(({ hostname, impact }) =>
@@ -201,13 +218,14 @@ function isImpliedByUpgrade(change: ShownChange, hostname: string, plan: Plan): 
   return before?.replace(upgrade.from, upgrade.to) === after;
 }
 
+/** Returns the lines of each action. */
 function formatActions(
   actions: readonly Action[],
   plan: Plan,
   row: (subject: string, text: string) => string,
-): string[] {
+): string[][] {
   const firstWithChanges = new Map<string, string>();
-  return actions.flatMap((action) => {
+  return actions.map((action) => {
     const summary = describeOperation(action) + quorumNote(action, plan);
     const changes = formatChanges(action, plan).map((line) => `  ${line}`);
     const hasList = action.type === "configure" || changes.length > 0;
