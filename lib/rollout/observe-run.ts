@@ -1,6 +1,7 @@
 /** Reads the cluster for the plan of a run, for both Pulumi and the CLI. It changes nothing. */
 
 import { RetryableError } from "../util/errors.ts";
+import { describeFinding } from "./format/plan.ts";
 import { runPreflightChecks } from "./gates/preflight-checks.ts";
 import { hasRecentSnapshot } from "./gates/snapshot.ts";
 import type { ReadContext } from "./model/context.ts";
@@ -15,7 +16,7 @@ import { readRemovedApiUses } from "./observe/removed-apis.ts";
 import { listDrivers } from "./observe/storage/drivers.ts";
 import { dependsOnDrivers } from "./plan/batch-size.ts";
 import { type Changes, planChanges } from "./plan/changes.ts";
-import { findEtcdMembers } from "./plan/etcd.ts";
+import { findEtcdMembers, findQuorumWarnings } from "./plan/etcd.ts";
 import type { Limits } from "./plan/limits.ts";
 import { preflightScopeOf } from "./plan/preflight.ts";
 import { apisRemovedBy } from "./plan/removed-apis.ts";
@@ -146,12 +147,16 @@ function findReasonsToWait(
   const { api, kubeProxy } = observed;
   const awaited = declared.nodes.flatMap((node) => {
     const observedNode = observed.nodes.get(node.hostname);
-    if (node.paused || observedNode?.state !== "unreachable") return [];
+    // A node that DHCP has moved does not come back by itself.
+    if (node.paused || observedNode?.state !== "unreachable" || observedNode.movedTo) return [];
     const kubeNode = nodeObjectOf(observed, node);
-    const hint = kubeNode ? " (to go on without it, set paused: true)" : "";
+    const hint = kubeNode ? " (switch it on, or set paused: true to go on without it)" : "";
     const isAwaited = inGracePeriod.nodes || !kubeNode || isUnverified(kubeNode);
     return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
   });
+  // Put what would end the wait first, because a long reason is cut off.
+  if (awaited.length > 0)
+    awaited.unshift(...findQuorumWarnings(declared, observed).map(describeFinding));
   if (inGracePeriod.api && kubeProxy?.state === "unknown")
     awaited.push(`kube-proxy: ${kubeProxy.reason}`);
   // Only the API knows which nodes an earlier run left unverified.

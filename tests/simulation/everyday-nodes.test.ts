@@ -3,10 +3,18 @@
 import { describe, expect, test } from "vitest";
 import { declareUpgrade, expectOneRun, ordinaryCluster } from "./everyday.ts";
 import { runWithAdvice } from "./generated/advice.ts";
-import { converge, expectStopped, rewriteNode, rewriteTalos } from "./helpers.ts";
+import {
+  converge,
+  expectStopped,
+  killUpAfter,
+  previewText,
+  rewriteNode,
+  rewriteTalos,
+} from "./helpers.ts";
 import { backupCheck } from "./model/addons.ts";
 import type { Simulation } from "./simulation.ts";
 import { actionsOf, lastingNamesOf } from "./stops.ts";
+import type { RunResult } from "./user.ts";
 
 describe("a worker that is switched off", () => {
   test.each<[string, (sim: Simulation) => void]>([
@@ -43,6 +51,79 @@ describe("a worker that is switched off", () => {
     declareUpgrade(sim);
     sim.before("drain c1", () => sim.injectFor(300, "powerOff", "w1"));
     await converge(sim);
+  });
+});
+
+describe("two of three control plane nodes that are switched off", () => {
+  async function afterPowerCut() {
+    const { sim } = await ordinaryCluster({ workers: 1 });
+    const switchesOn = ["c1", "c3"].map((hostname) => sim.inject("powerOff", hostname));
+    sim.wait(300);
+    return { sim, switchOn: () => switchesOn.map((each) => each()) };
+  }
+  const advice = "Bring c1, c3 back online.";
+
+  test("are named by the preview, which does not promise the API", async () => {
+    const preview = await previewText((await afterPowerCut()).sim);
+    expect(preview).toContain(advice);
+    expect(preview).not.toContain("stays up");
+  });
+
+  test.each<[string, (sim: Simulation) => void]>([
+    ["no edit", () => {}],
+    ["an upgrade", declareUpgrade],
+  ])("are the first advice of the wait and of the stop, with %s", async (_, edit) => {
+    const { sim, switchOn } = await afterPowerCut();
+    edit(sim);
+    const run = await sim.up();
+    expect(run.log[0]).toContain(advice);
+    expect(run.nextSteps[0]).toEqual({ action: "repair", instruction: advice });
+    switchOn();
+    sim.wait(300);
+    await converge(sim);
+  });
+
+  test("let the run go on if they are switched on while it waits", async () => {
+    const { sim, switchOn } = await afterPowerCut();
+    declareUpgrade(sim);
+    sim.later(240, switchOn);
+    await converge(sim);
+  });
+});
+
+describe("a worker that DHCP has moved", () => {
+  const address = "192.0.2.87";
+  const advice = `Correct the address of w1 to ${address}`;
+
+  function move(sim: Simulation) {
+    Object.assign(sim.machine("w1"), { address });
+    sim.cluster.patchNode("w1", { status: { addresses: [{ type: "InternalIP", address }] } });
+  }
+
+  async function expectAdviceToWork(sim: Simulation, run: RunResult) {
+    expect([actionsOf(run), run.error]).toEqual([["edit"], expect.stringContaining(advice)]);
+    sim.stack.node("w1").address = address;
+    await converge(sim);
+  }
+
+  test.each<[string, (sim: Simulation) => void]>([
+    ["an upgrade", declareUpgrade],
+    ["an edit of labels", ({ stack }) => stack.patch("label")],
+  ])("stops %s at once, with its new address", async (_, edit) => {
+    const { sim } = await ordinaryCluster({ workers: 1 });
+    move(sim);
+    edit(sim);
+    expect(await previewText(sim)).toContain(advice);
+    const run = await sim.up();
+    expect(run.seconds).toBeLessThan(60);
+    await expectAdviceToWork(sim, run);
+  });
+
+  test("during its reboot is found at its new address", async () => {
+    const { sim } = await ordinaryCluster({ workers: 1 });
+    declareUpgrade(sim);
+    sim.after("upgrade w1", () => move(sim));
+    await expectAdviceToWork(sim, await sim.up());
   });
 });
 
@@ -159,6 +240,30 @@ test("a control plane of two nodes needs one line", async () => {
 });
 
 describe("a run that is killed", () => {
+  test("while a node boots is not called halted by the preview, until the node is overdue", async () => {
+    const { sim } = await ordinaryCluster({ workers: 1 });
+    declareUpgrade(sim);
+    await killUpAfter(sim, "upgrade w1");
+    const switchOn = sim.inject("powerOff", "w1");
+    sim.wait(60);
+    expect(await previewText(sim)).toContain("pulumi up waits for w1 to be healthy");
+    expect(await previewText(sim)).not.toContain("halted");
+    sim.wait(600);
+    expect(await previewText(sim)).toContain("The rollout is halted");
+    switchOn();
+    await converge(sim);
+  });
+
+  test("after a drain is not called halted for the pods that wait for that node", async () => {
+    const { sim, workloads } = await ordinaryCluster({ workers: 1 });
+    workloads.add("StatefulSet", "mqtt", { on: ["w1"], pinnedBy: "volume" });
+    declareUpgrade(sim);
+    await killUpAfter(sim, "drained w1");
+    sim.wait(3600);
+    expect(await previewText(sim)).not.toContain("halted");
+    await converge(sim);
+  });
+
   test("every ten minutes by CI gets to the end", async () => {
     const { sim } = await ordinaryCluster({ storage: "ceph" });
     declareUpgrade(sim);

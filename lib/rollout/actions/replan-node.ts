@@ -5,6 +5,7 @@
 
 import { RetryableError } from "../../util/errors.ts";
 import { describeFinding, describeOperation } from "../format/plan.ts";
+import { absenceStopOf } from "../gates/absent-nodes.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeSpec, nameOf } from "../model/declared.ts";
 import { aboutNodes, blockedStopOf, refusedStopOf, withSeverity } from "../model/finding.ts";
@@ -54,6 +55,8 @@ export async function planRound(context: Context, step: NodeStep): Promise<Round
       const observed = await observe(context, [step.node, ...peers]);
       const observedNode = observed.nodes.get(hostname);
       if (observedNode?.state === "unreachable") {
+        if (observedNode.movedTo)
+          throw new StopError(absenceStopOf([{ ...observedNode, node: step.node }]));
         answeredAt = undefined;
         throw new RetryableError(observedNode.reason);
       }

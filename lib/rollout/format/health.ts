@@ -5,7 +5,7 @@ import { describeFault } from "../health/facts.ts";
 import { severitiesOf, worseThan } from "../health/faults.ts";
 import { haltSituationOf } from "../health/halt-stop.ts";
 import type { ClusterHealth } from "../health/regressions.ts";
-import { findRegressions, findWorkloadFaults } from "../health/regressions.ts";
+import { findRegressions, findWorkloadFaults, mayClear } from "../health/regressions.ts";
 import { baselineFor } from "../health/take-baseline.ts";
 import type { Baseline } from "../model/baseline.ts";
 import type { ExpectedStop } from "../model/plan.ts";
@@ -20,7 +20,11 @@ import { describeChanged, describeSituation } from "../stop/stop-text.ts";
  *   unfinished rollout. `changed` lists the nodes that this rollout has changed.
  */
 export function describeHealth(
-  rollout: { readonly stored: Baseline | undefined; readonly changed: readonly NodeChanged[] },
+  rollout: {
+    readonly stored: Baseline | undefined;
+    readonly changed: readonly NodeChanged[];
+    readonly nodeTimeoutSeconds: number;
+  },
   health: ClusterHealth,
   stops: readonly ExpectedStop[],
   allow: readonly string[] | undefined,
@@ -36,6 +40,9 @@ export function describeHealth(
     // Leave out degraded storage if it delays the reboots, because that has its own warning.
     .filter(({ subject }) => subject.kind !== "storage" || !awaitsStorage);
 
+  const isHalted = !mayClear(baseline, health, regressions, rollout.nodeTimeoutSeconds);
+  const awaited = health.unverified.length > 0 ? health.unverified.join(", ") : "the cluster";
+
   const messages = [
     stored !== undefined &&
       regressions.length === 0 &&
@@ -44,6 +51,13 @@ export function describeHealth(
         ...describeChanged(changed),
       ].join(" "),
     regressions.length > 0 &&
+      !isHalted &&
+      [
+        `An earlier rollout is unfinished. pulumi up waits for ${awaited} to be healthy, and then ` +
+          `continues it: ${abbreviate([...new Set(regressions.map(describeFault))], "; ")}.`,
+        ...describeChanged(changed),
+      ].join(" "),
+    isHalted &&
       [
         ...describeSituation(haltSituationOf(regressions, changed), { maxFacts: 5 }),
         "Until that clears, only a revert or the repair of a broken node goes ahead.",

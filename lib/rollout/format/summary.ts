@@ -61,6 +61,8 @@ function describeInterruption({ cause, hostnames }: ApiInterruption): string {
     case "only-api-server":
     case "quorum":
       return "The Kubernetes API is interrupted.";
+    case "no-answer":
+      return "The Kubernetes API does not answer now.";
     case "node-address":
       return `The Kubernetes API is interrupted at its endpoint, which is ${hostnames.join(", ")}.`;
     case "virtual-ip":

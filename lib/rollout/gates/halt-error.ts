@@ -27,6 +27,7 @@ import { findCopies } from "../observe/storage/checks.ts";
 import { StopError } from "../stop/error.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import { type NodeChanged, type Stop, withSteps } from "../stop/stop.ts";
+import { withAbsentNodes } from "./absent-nodes.ts";
 import { uncordonSteps } from "./storage.ts";
 
 /** What a rollout has changed, and the advice on how to undo the changes, if they can be undone. */
@@ -176,7 +177,7 @@ interface RolloutScope {
 }
 
 /**
- * Runs a part of a rollout. If `work` throws a `StopError`, adds the nodes that were already
+ * Runs a part of a rollout. If `work` throws a `StopError`, adds the nodes that are absent or already
  * changed, and puts the workloads that have failed on those nodes first among the facts. Such a
  * workload may be the real cause: it can exhaust a disruption budget or fail a health check, and so
  * stop the run before the next comparison with the baseline. The storage gate precedes that
@@ -190,9 +191,10 @@ export async function explainingFailure<T>(
   try {
     return await work();
   } catch (error) {
-    if (!(error instanceof StopError) || error.stop.code === "halted" || context.signal.aborted)
-      throw error;
-    throw await explainStop(context, scope, error);
+    if (!(error instanceof StopError) || context.signal.aborted) throw error;
+    const stop = await withAbsentNodes(context, scope.peers, error.stop);
+    const explained = stop === error.stop ? error : new StopError(stop);
+    throw error.stop.code === "halted" ? explained : await explainStop(context, scope, explained);
   }
 }
 

@@ -14,7 +14,7 @@ import { nameOfFault, severitiesOf, worseThan } from "../health/faults.ts";
 import { ownerOf } from "../health/workloads.ts";
 import { unmet } from "../model/conditions.ts";
 import { allowedIn, type ReadContext } from "../model/context.ts";
-import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
+import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import type { Gate } from "../model/gate-table.ts";
 import { findNode } from "../model/node-names.ts";
 import { hasOurCordon } from "../model/node-state.ts";
@@ -25,10 +25,15 @@ import { readBaseline } from "../observe/baseline.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
 import { isNodeReady, listNodes } from "../observe/kubernetes.ts";
-import { findMachine } from "../observe/observe.ts";
 import { asAwaited, awaitedIn, findDrainBlockers, readStorage } from "../observe/storage/checks.ts";
 import { allowLastingOrForRun } from "../stop/allow-steps.ts";
 import type { Stop } from "../stop/stop.ts";
+import {
+  type AbsentNode,
+  absenceStopOf,
+  describeAbsence,
+  findAbsentNodes,
+} from "./absent-nodes.ts";
 import {
   findEvictionObstacles,
   obstacleSecondsOf,
@@ -65,7 +70,7 @@ export async function runPreflightChecks(
     checkDrain(context, api, { node, nodes, budgets, checksStorage: applies("storage") });
   const [drains, ...others] = await Promise.all([
     pMap(guardedBy("drain"), readDrain, { concurrency: 8 }),
-    skips.some(({ gate }) => gate === "peers") ? [] : findAbsentNodes(context, scope, nodes),
+    skips.some(({ gate }) => gate === "peers") ? [] : findAbsenceStops(context, scope, nodes),
     scope.twoMembers && applies("etcd") ? [quorumStop(context, scope.twoMembers)] : [],
     // Skip storage while phoebe has a node cordoned. That cordon keeps storage degraded, and the
     // run removes the cordon before it checks storage.
@@ -99,16 +104,16 @@ function quorumStop({ overrides }: ReadContext, source: EtcdMembers["source"]): 
 
 /**
  * Returns a stop for each required node that is still unreachable. A node whose Node has been
- * NotReady for a whole node timeout is not waited for again.
+ * NotReady for a whole node timeout is not waited for again, nor is a node that DHCP has moved.
  */
-async function findAbsentNodes(
+async function findAbsenceStops(
   context: ReadContext,
   { absent, reboots, upgradesKubernetes }: PreflightScope,
   nodes: readonly KubernetesNode[],
 ): Promise<ExpectedStop[]> {
-  const stopFor = async (node: NodeRef) => {
-    const machine = await findMachine(context, node);
-    if (machine.state !== "unreachable") return [];
+  const stopFor = (absence: AbsentNode): ExpectedStop => {
+    const { node } = absence;
+    if (absence.movedTo) return lasting(absenceStopOf([absence]));
     const ready = findNode(nodes, node)?.status.conditions?.find(({ type }) => type === "Ready");
     const since = ready?.status === "True" ? undefined : ready?.lastTransitionTime;
     const { nodeTimeoutSeconds } = context.cluster;
@@ -119,11 +124,11 @@ async function findAbsentNodes(
     const stop: Stop = {
       code: isNeededMember ? "member-absent" : "node-absent",
       nodes: [node],
-      facts: [`${nameOf(node)} is unreachable (${machine.reason})`],
+      facts: [describeAbsence(absence)],
     };
     return { id: node.hostname, stop, waitSeconds: isOverdue ? 0 : nodeTimeoutSeconds };
   };
-  return (await Promise.all(absent.map(stopFor))).flat();
+  return (await findAbsentNodes(context, absent, nodes)).map(stopFor);
 }
 
 /**

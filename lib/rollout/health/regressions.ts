@@ -99,6 +99,30 @@ export function findRegressions(
   return withoutAllowed([...faults, ...workloads], options.allow);
 }
 
+/**
+ * Whether all regressions may only be what an interrupted run has left: a node that is still booting
+ * or cordoned, pods that are starting, or storage that is catching up. This only chooses a preview's
+ * words. The gates wait either way.
+ *
+ * @param timeoutSeconds - How long a node or a pod may take to start.
+ */
+export function mayClear(
+  { updatedAt }: Baseline,
+  { unverified, readAt }: ClusterHealth,
+  regressions: readonly Regression[],
+  timeoutSeconds: number,
+): boolean {
+  const isRecent = (time = -Infinity) => readAt - time < timeoutSeconds;
+  return regressions.every((regression) => {
+    const { subject, isPermanent, hostnames = [], startingSince } = regression;
+    const hostname = hostnameIn(subject);
+    if (hostname) return unverified.includes(hostname) && isRecent(updatedAt) && !isPermanent;
+    if (isRecent(startingSince) || ("mayBeRecovering" in regression && regression.mayBeRecovering))
+      return true;
+    return unverified.length > 0 && hostnames.every((each) => unverified.includes(each));
+  });
+}
+
 /** The regressions of the nodes, the control plane and storage. */
 function findNewFaults(
   baseline: Baseline,

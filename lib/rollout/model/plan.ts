@@ -129,6 +129,8 @@ export interface EtcdMembers {
 export interface ApiInterruption {
   readonly cause:
     | "only-api-server"
+    /** No API server is ready before the run. */
+    | "no-answer"
     /** One of two etcd members reboots. */
     | "quorum"
     /** The endpoint is a node's own address. */

@@ -8,6 +8,7 @@
  */
 
 import type { Service } from "../../clients/talos/api.ts";
+import type { NodeRef } from "../model/declared.ts";
 
 const statesByRule = {
   /**
@@ -56,3 +57,15 @@ export const etcdServiceIn = (services: readonly Service[]): Service =>
 /** Whether the state of an etcd service satisfies a rule. */
 export const etcdSatisfies = ({ state }: Service, rule: EtcdRule) =>
   statesByRule[rule].includes(state);
+
+/**
+ * Returns the control plane nodes that are absent, if etcd can have no quorum without them. Otherwise
+ * returns an empty list.
+ */
+export function findMissingQuorum(
+  controlPlane: readonly NodeRef[],
+  isAbsent: (node: NodeRef) => boolean,
+): NodeRef[] {
+  const absent = controlPlane.filter(isAbsent);
+  return 2 * absent.length >= controlPlane.length ? absent : [];
+}

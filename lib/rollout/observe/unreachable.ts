@@ -11,6 +11,8 @@ export interface UnreachableNode {
   readonly reason: string;
   /** The node's old address, if it still answers there and a new static address is declared. */
   readonly movesFrom?: string;
+  /** The node's new address, if DHCP has moved it there and its Node has reported that. */
+  readonly movedTo?: string;
 }
 
 /** Looks for an unreachable node at its other known addresses, to report the likely cause. */
@@ -29,9 +31,12 @@ export async function explainUnreachable(
     if ((await talos.probe(other)) !== "trusted") continue;
     if ((await orUnknown(talos.hostname(other))) !== node.hostname) continue;
     const configs = await orUnknown(talos.configs(other));
-    const isMove = isStatic && configs && !assignsAddress(configs.active);
     const reason = `${observedNode.reason}; it answers at ${other}`;
-    return { ...observedNode, reason, movesFrom: isMove ? other : undefined };
+    const found = { ...observedNode, reason };
+    if (!configs || assignsAddress(configs.active)) return found;
+    return isStatic
+      ? { ...found, movesFrom: other }
+      : { ...found, movedTo: registered.find((each) => each === other) };
   }
 
   if (kubeNode || node.maintenanceAddress || !isStatic) return observedNode;

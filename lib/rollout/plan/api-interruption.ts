@@ -6,6 +6,7 @@ import { staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts
 import { changesBetween, endpointIn, type SettingChange } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
 import { type ApiInterruption, reboots } from "../model/plan.ts";
+import { isOffline, type Observed } from "../observe/observe.ts";
 import type { RunningNode } from "../observe/running.ts";
 import type { Changes } from "./changes.ts";
 
@@ -53,6 +54,12 @@ export function findApiInterruption(
   const [cause, nodes = []] = candidates.find(([, { length }]) => length > 0) ?? [];
   return cause && { cause, hostnames: nodes.map(({ hostname }) => hostname) };
 }
+
+/** Returns the interruption that has already begun, if nodes answer but no API server does. */
+export const findApiOutage = (observed: Observed): ApiInterruption | undefined =>
+  observed.api.state === "ready" || isOffline(observed)
+    ? undefined
+    : { cause: "no-answer", hostnames: [] };
 
 /** The Kubernetes settings that the API server's pod does not depend on. */
 const unrelatedSettings = [

@@ -59,9 +59,20 @@ const restore: NextStep = { action: "restore" };
 const forNodes = (hostnames: readonly string[], ...steps: NextStep[]) =>
   hostnames.length > 0 ? steps : [];
 
+/** The advice for nodes that are off. */
+export const switchOn = (hostnames: readonly string[]) =>
+  repair(`Bring ${hostnames.join(", ") || "the node"} back online.`);
+
+/** The advice for a node that answers at another address than the declared one. */
+export const correctAddress = (hostname: string, address: string) =>
+  edit(
+    `Correct the address of ${hostname} to ${address} in the stack file, or have DHCP give it the ` +
+      "declared one again.",
+  );
+
 /** The advice for nodes that do not answer. Without the Talos API, only the console is left. */
 const bringBack = (hostnames: readonly string[]): NextStep[] => [
-  repair(`Bring ${hostnames.join(", ") || "the node"} back online.`),
+  switchOn(hostnames),
   ...forNodes(hostnames, { action: "reset-at-console", hostnames }),
 ];
 
@@ -96,6 +107,12 @@ const waits = {
       ...bringBack(hostnames),
       ...forNodes(hostnames, { action: "remove-node", because: "gone", hostnames }),
     ],
+    topic: "unreachable",
+  }),
+  // The reason for the absence is known, and decides the advice (gates/absent-nodes.ts).
+  unreachable: ({ node }) => ({
+    headline: `${node} cannot be reached`,
+    steps: [],
     topic: "unreachable",
   }),
   "node-not-back": () => ({

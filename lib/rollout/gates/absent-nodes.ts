@@ -1,0 +1,111 @@
+/**
+ * Explains a stop by the nodes that do not answer, so that the end of a run knows as much about them
+ * as its plan's warnings did.
+ */
+
+import pMap from "p-map";
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import type { ReadContext } from "../model/context.ts";
+import { type NodeRef, nameOf } from "../model/declared.ts";
+import { findNode } from "../model/node-names.ts";
+import { orUnknown } from "../model/wait.ts";
+import { findMissingQuorum } from "../observe/etcd-rules.ts";
+import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
+import { findMachine } from "../observe/observe.ts";
+import { explainUnreachable, type UnreachableNode } from "../observe/unreachable.ts";
+import { correctAddress, switchOn } from "../stop/catalog.ts";
+import { factsOf } from "../stop/error.ts";
+import { nextStepsOf, type Stop, type StopNode } from "../stop/stop.ts";
+
+/** A node that does not answer at its declared address. */
+export type AbsentNode = UnreachableNode & { readonly node: NodeRef };
+
+/** Lists those of these nodes that do not answer, each with its likely cause. */
+export async function findAbsentNodes(
+  context: ReadContext,
+  nodes: readonly NodeRef[],
+  kubeNodes: readonly KubernetesNode[],
+): Promise<AbsentNode[]> {
+  const read = async (node: NodeRef) => {
+    const machine = await findMachine(context, node);
+    if (machine.state !== "unreachable") return [];
+    return {
+      ...(await explainUnreachable(context, node, machine, findNode(kubeNodes, node))),
+      node,
+    };
+  };
+  return (await pMap(nodes, read, { concurrency: 8 })).flat();
+}
+
+export const describeAbsence = ({ node, reason }: AbsentNode) =>
+  `${nameOf(node)} is unreachable (${reason})`;
+
+/** Builds the `Stop` for nodes that do not answer, with the advice that ends each absence. */
+export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
+  const off = absent.filter(({ movedTo }) => !movedTo).map(({ node }) => node.hostname);
+  return {
+    code: "unreachable",
+    nodes: absent.map(({ node }) => node),
+    facts: absent.map(describeAbsence),
+    steps: [
+      ...(off.length > 0 ? [switchOn(off)] : []),
+      ...absent.flatMap(({ node, movedTo }) =>
+        movedTo ? correctAddress(node.hostname, movedTo) : [],
+      ),
+    ],
+  };
+}
+
+/**
+ * Adds the nodes that do not answer to a wait's timeout or to a halt. Their absence becomes the stop
+ * itself if it is certainly the cause: the stop's nodes have moved, or etcd has no quorum.
+ *
+ * @param peers - The declared nodes that are not paused. Empty for a new cluster.
+ */
+export async function withAbsentNodes(
+  context: ReadContext,
+  peers: readonly NodeRef[],
+  stop: Stop,
+): Promise<Stop> {
+  if (peers.length === 0 || !(stop.waited || stop.code === "halted")) return stop;
+  const kubeNodes = await orUnknown(anyApiServer(context).then(listNodes));
+  const { controlPlane } = context.cluster;
+  // Pausing a control plane node does not take it out of etcd.
+  const paused = kubeNodes ? [] : controlPlane.filter((node) => !isAmong(peers, node));
+  const absent = await findAbsentNodes(context, [...peers, ...paused], kubeNodes ?? []);
+  const { nodes: named = [], facts = [], changed } = stop;
+
+  const moved = absent.filter(({ movedTo }) => movedTo).map(({ node }) => node);
+  if (named.length > 0 && named.every((node) => isAmong(moved, node)))
+    return { ...absenceStopOf(absent), changed };
+
+  const absentNodes = absent.map(({ node }) => node);
+  const quorum = findMissingQuorum(controlPlane, (node) => isAmong(absentNodes, node));
+  if (!kubeNodes && named.length === 0 && quorum.length > 0) {
+    const absence = absenceStopOf(absent);
+    const others = nextStepsOf(stop).filter(({ action }) => !["wait", "repair"].includes(action));
+    const hostnames = quorum.map(({ hostname }) => hostname).join(", ");
+    return {
+      ...absence,
+      facts: [
+        ...(absence.facts ?? []),
+        `etcd has no quorum without ${hostnames}`,
+        ...factsOf(stop).slice(-1),
+      ],
+      steps: [...(absence.steps ?? []), ...others],
+    };
+  }
+
+  // A stop already has advice for the nodes that it names.
+  const further = absenceStopOf(
+    absent.filter(({ node, movedTo }) => movedTo || !isAmong(named, node)),
+  );
+  return {
+    ...stop,
+    facts: [...facts, ...(further.facts ?? [])],
+    steps: [...(stop.steps ?? []), ...(further.steps ?? [])],
+  };
+}
+
+const isAmong = (nodes: readonly StopNode[], { hostname }: StopNode) =>
+  nodes.some((node) => node.hostname === hostname);
