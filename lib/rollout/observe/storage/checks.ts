@@ -11,7 +11,7 @@ import type { Pod } from "../../../clients/kubernetes/types.ts";
 import { describePod, nodeNameIn } from "../../health/workloads.ts";
 import { type Condition, condition, conditionId, unmet } from "../../model/conditions.ts";
 import type { ReadContext } from "../../model/context.ts";
-import { isPodReady } from "../../model/pods.ts";
+import { isMirrorPod, isPodReady } from "../../model/pods.ts";
 import { type Awaited, hasProgressed } from "../../model/stall.ts";
 import { listItems } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
@@ -164,8 +164,9 @@ function locate(copy: DataCopy): LocatedCopy[] {
     return [{ nodeName, fault: works ? undefined : `its replica on ${nodeName} has failed` }];
   }
   const { pod } = copy;
-  // A database's finished jobs have the same label as its instances.
-  if (pod.status.phase === "Succeeded") return [];
+  // A database's finished jobs have the same label as its instances, and any kubelet can forge a
+  // mirror pod.
+  if (pod.status.phase === "Succeeded" || isMirrorPod(pod)) return [];
   return [{ nodeName: nodeNameIn(pod), fault: isPodReady(pod) ? undefined : describePod(pod) }];
 }
 
