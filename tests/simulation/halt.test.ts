@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from "vitest";
 import {
-  advisedSkips,
   converge,
   disruptionsOf,
   expectStopped,
@@ -72,15 +71,13 @@ describe("the revert of a bad edit", () => {
     await expectRevertedFirst(sim);
   });
 
-  test("still waits for the storage that the edit broke, and prints the way past it", async () => {
+  test("does not wait for the replica that the edit broke", async () => {
     const sim = await smallCluster({ workers: 3, storage: "longhorn" });
     const edits = ["breakReplication", "needsReboot"] as const;
     for (const patch of edits) sim.stack.patch(patch, "w1");
     expect((await sim.up()).error).toContain("Longhorn");
     for (const patch of edits) sim.stack.revert(patch);
-    const run = await sim.up();
-    expectStopped(run, "Longhorn");
-    await converge(sim, { allow: advisedSkips(run) });
+    await converge(sim);
   });
 });
 

@@ -60,14 +60,14 @@ export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
  * Adds the nodes that do not answer to a wait's timeout or to a halt. Their absence becomes the stop
  * itself if it is certainly the cause: the stop's nodes have moved, or etcd has no quorum.
  *
- * @param peers - The declared nodes that are not paused. Empty for a new cluster.
+ * @param peers - The nodes to look for. Empty for a new cluster.
  */
 export async function withAbsentNodes(
   context: ReadContext,
   peers: readonly NodeRef[],
   stop: Stop,
 ): Promise<Stop> {
-  if (peers.length === 0 || !(stop.waited || stop.code === "halted")) return stop;
+  if (peers.length === 0) return stop;
   const kubeNodes = await orUnknown(anyApiServer(context).then(listNodes));
   const { controlPlane } = context.cluster;
   // Pausing a control plane node does not take it out of etcd.

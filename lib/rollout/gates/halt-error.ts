@@ -124,12 +124,11 @@ export async function haltError(
     affected.length > 0 && { action: "pause", hostnames: affected.map(({ hostname }) => hostname) },
     ...allowFaults(stalled, context.overrides.allow),
   ];
-  return new StopError(
-    withSteps(
-      stop,
-      steps.filter((step) => step !== false),
-    ),
+  const advised = withSteps(
+    stop,
+    steps.filter((step) => step !== false),
   );
+  return new StopError(await withAbsentNodes(context, affected, advised));
 }
 
 /**
@@ -191,10 +190,12 @@ export async function explainingFailure<T>(
   try {
     return await work();
   } catch (error) {
-    if (!(error instanceof StopError) || context.signal.aborted) throw error;
-    const stop = await withAbsentNodes(context, scope.peers, error.stop);
-    const explained = stop === error.stop ? error : new StopError(stop);
-    throw error.stop.code === "halted" ? explained : await explainStop(context, scope, explained);
+    if (!(error instanceof StopError) || error.stop.code === "halted" || context.signal.aborted)
+      throw error;
+    const explained = error.stop.waited
+      ? new StopError(await withAbsentNodes(context, scope.peers, error.stop))
+      : error;
+    throw await explainStop(context, scope, explained);
   }
 }
 
