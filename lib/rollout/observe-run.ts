@@ -110,15 +110,18 @@ async function awaitBootingNodes(
   const start = context.clock.now();
   const { nodeTimeoutSeconds } = context.cluster;
   let controlPlaneDownAt = start;
+  let quorumLostAt = start;
   const reasonsToWait = () => {
     const { declared, observed } = sources;
     const now = context.clock.now();
     const isDown = ({ hostname }: NodeRef) => observed.nodes.get(hostname)?.state === "unreachable";
     if (declared.nodes.some((node) => isControlPlane(node) && !node.paused && isDown(node)))
       controlPlaneDownAt = now;
+    // The nodes that the user switches on do not all boot equally fast.
+    if (findQuorumWarnings(declared, observed).length > 0) quorumLostAt = now;
     const isRecent = (time: number) => now - time < nodeTimeoutSeconds / 10;
     const reasons = findReasonsToWait(sources, {
-      nodes: isRecent(start),
+      nodes: isRecent(quorumLostAt),
       api: isRecent(controlPlaneDownAt),
     });
     // A refusal stops the run anyway.

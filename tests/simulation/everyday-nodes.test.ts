@@ -59,7 +59,7 @@ describe("two of three control plane nodes that are switched off", () => {
     const { sim } = await ordinaryCluster({ workers: 1 });
     const switchesOn = ["c1", "c3"].map((hostname) => sim.inject("powerOff", hostname));
     sim.wait(300);
-    return { sim, switchOn: () => switchesOn.map((each) => each()) };
+    return { sim, switchesOn };
   }
   const advice = "Bring c1, c3 back online.";
 
@@ -73,20 +73,21 @@ describe("two of three control plane nodes that are switched off", () => {
     ["no edit", () => {}],
     ["an upgrade", declareUpgrade],
   ])("are the first advice of the wait and of the stop, with %s", async (_, edit) => {
-    const { sim, switchOn } = await afterPowerCut();
+    const { sim, switchesOn } = await afterPowerCut();
     edit(sim);
     const run = await sim.up();
     expect(run.log[0]).toContain(advice);
     expect(run.nextSteps[0]).toEqual({ action: "repair", instruction: advice });
-    switchOn();
+    for (const switchOn of switchesOn) switchOn();
     sim.wait(300);
     await converge(sim);
   });
 
   test("let the run go on if they are switched on while it waits", async () => {
-    const { sim, switchOn } = await afterPowerCut();
+    const { sim, switchesOn } = await afterPowerCut();
+    sim.cluster.rebootSeconds = 10;
     declareUpgrade(sim);
-    sim.later(240, switchOn);
+    for (const [index, switchOn] of switchesOn.entries()) sim.later(240 + 40 * index, switchOn);
     await converge(sim);
   });
 });
