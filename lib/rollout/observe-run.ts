@@ -13,6 +13,7 @@ import { readMembership } from "./observe/etcd.ts";
 import { addKubeProxy } from "./observe/kube-proxy.ts";
 import { mayHaveJoined, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
 import { readRemovedApiUses } from "./observe/removed-apis.ts";
+import { findStorageSystems } from "./observe/storage/checks.ts";
 import { listDrivers } from "./observe/storage/drivers.ts";
 import { dependsOnDrivers } from "./plan/batch-size.ts";
 import { type Changes, planChanges } from "./plan/changes.ts";
@@ -72,8 +73,11 @@ async function readWorkFacts(
   const peers = declared.nodes.filter(({ paused }) => !paused);
   const members = findEtcdMembers(declared, observed, etcdMembers);
   const scope = looksAhead ? preflightScopeOf(sources, changes, members, "preview") : undefined;
-  const [drivers, removedApiUses, health, preflightResult] = await Promise.all([
-    dependsOnDrivers(sources, changes.actions) ? attempt(listDrivers(api)) : undefined,
+  const needsDrivers = dependsOnDrivers(sources, changes.actions);
+  const hasBatches = declared.maxUnavailableWorkers > 1;
+  const [drivers, systems, removedApiUses, health, preflightResult] = await Promise.all([
+    needsDrivers ? attempt(listDrivers(api)) : undefined,
+    needsDrivers && hasBatches ? orUnknown(findStorageSystems(api)) : undefined,
     readRemovedApiUses(api, apisRemovedBy(changes.kubernetesUpgrade)),
     looksAhead ? orUnknown(readClusterHealth(context, api, peers)) : undefined,
     scope && orUnknown(runPreflightChecks(context, api, scope)),
@@ -81,6 +85,7 @@ async function readWorkFacts(
   return {
     etcdMembers,
     drivers: drivers instanceof RetryableError ? { error: drivers.message } : drivers,
+    hasReplicatedStorage: systems && systems.length > 0,
     removedApiUses,
     health,
     preflightResult,

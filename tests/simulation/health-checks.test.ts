@@ -94,8 +94,9 @@ describe("a health check", () => {
   test("is passed by one worker at a time", async () => {
     const sim = await withCheck({ workers: 2, stack: { maxUnavailableWorkers: 2 } });
     sim.stack.patch("needsReboot", "w1", "w2");
-    const verbs = disruptionsOf(await converge(sim)).map((change) => change.split(" ")[0]);
-    expect(verbs).toEqual(["drain", "reboot", "drain", "reboot"]);
+    const run = await converge(sim);
+    expect(disruptionsOf(run)).toEqual(oneAtATime);
+    expect(run.log.join("\n")).not.toContain("waiting for the lease");
   });
 });
 

@@ -100,13 +100,21 @@ export function applyLive(
 /**
  * Makes the next boot use the active config. This discards a staged config, or confirms one in try
  * mode; the two cases are indistinguishable. Confirming is safe because the node is reachable.
+ *
+ * @param recheckSafety - Only runs if a config has to be sent. Pass it after a long wait, during
+ *   which another run may have taken the lease, and staged that config.
  */
-export async function persistActiveConfig(context: Context, node: NodeRef): Promise<void> {
+export async function persistActiveConfig(
+  context: Context,
+  node: NodeRef,
+  recheckSafety?: RecheckSafety,
+): Promise<void> {
   await waitFor(context, nameOf(node), async () => {
     const { active, persisted } = await context.talos.configs(node.address);
     if (changesBetween(active, persisted).length === 0) return;
 
     await sleep(context, settleSeconds);
+    await recheckSafety?.();
     if (!(await isActive(context, node, active)))
       throw new RetryableError("its config is changing");
     context.log(`replacing the config that ${node.hostname} would use at its next boot`);

@@ -55,8 +55,9 @@ export function dependsOnDrivers(
 }
 
 /**
- * Returns the declared batch size, or 1 if a storage driver has no check, or the drivers are
- * unknown. The warnings say why.
+ * Returns the declared batch size, or 1 if the workers have to reboot one at a time: they wait for
+ * replicated storage or health checks, a storage driver has no check, or the drivers are unknown.
+ * The warnings name the last two reasons.
  */
 export function planBatchSize(
   { declared, observed, workFacts }: PlanSources,
@@ -75,5 +76,9 @@ export function planBatchSize(
       `Nothing checks the storage driver ${driver} (${pluralize(volumes, "volume")}) before a ` +
       `reboot, so workers go one at a time. To add a check, see ${runbook.checks}`,
   );
-  return { size: warnings.length > 0 ? 1 : declared.maxUnavailableWorkers, warnings };
+  // In one batch, these workers would queue for the lease. The last worker's wait could time out,
+  // and each worker would still get a change that had failed on the previous worker.
+  const takeTurns =
+    actions.some(reboots) && (healthChecks.length > 0 || workFacts?.hasReplicatedStorage);
+  return { size: takeTurns || warnings.length > 0 ? 1 : declared.maxUnavailableWorkers, warnings };
 }

@@ -2,6 +2,8 @@
  * Puts the nodes' tasks into the order in which a run carries them out: first the repairs, then the
  * Talos upgrades of the control plane, and then everything else. Within each of those phases, the
  * control plane precedes the workers, and the nodes keep the order of the stack file.
+ * node.ts assigns the phases. steps.ts adds the Kubernetes upgrade before the last phase, and lets
+ * the workers of a batch go together.
  *
  * Repairs have an order of their own (`repairOrder`), because the gates of one repair may wait for
  * a node that another repair has yet to fix.

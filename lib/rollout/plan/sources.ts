@@ -37,6 +37,8 @@ export interface WorkFacts {
   readonly etcdMembers?: readonly EtcdMember[];
   /** The drivers of the PersistentVolumes, or why the volumes could not be listed. */
   readonly drivers?: readonly DriverUse[] | { readonly error: string };
+  /** Whether the cluster has a storage system that the `storage` gate waits for. */
+  readonly hasReplicatedStorage?: boolean;
   /** Who uses each API that the run's Kubernetes upgrade removes. */
   readonly removedApiUses?: readonly RemovedApiUse[];
   /** Only read for a preview. */
