@@ -191,3 +191,36 @@ test.each<[string, Objects]>([
 ])("%s states its size", async (name, objects) => {
   expect((await awaited(apiWith(objects))).map(nameOfFault)).toEqual([name]);
 });
+
+describe("whether storage holds up a reboot", () => {
+  const withoutStatus = (spec: object) => [named("a", { spec })];
+
+  // biome-ignore format: a table
+  test.each<[string, boolean, Objects]>([
+    ["a healthy Longhorn volume",                  false, { volumes: [volume("a", "healthy")] }],
+    ["a degraded Longhorn volume",                 true,  { volumes: [volume("a", "degraded")] }],
+    // Longhorn reports no health for a detached volume, which is a documented limit. The drain still
+    // refuses a volume's last replica.
+    ["a Longhorn volume of unknown health",        false, { volumes: [volume("a", "unknown")] }],
+    ["a Longhorn volume that is being created",    false, { volumes: withoutStatus({}) }],
+    ["a healthy Ceph",                             false, ceph({ health: "HEALTH_OK" })],
+    ["a degraded Ceph",                            true,  cephCheck("PG_DEGRADED")],
+    ["a Ceph that Rook cannot query",              true,  cephCheck("error")],
+    ["a Ceph without a status",                    true,  { cephclusters: withoutStatus({}) }],
+    ["a PostgreSQL cluster that is ready",         false, postgres(2, 2)],
+    ["a PostgreSQL cluster that lacks an instance", true, postgres(2, 1)],
+    ["a PostgreSQL cluster without a status",      true,  { clusters: withoutStatus({ instances: 2 }) }],
+  ])("%s: %s", async (_, expected, objects) => {
+    expect((await problemsIn(apiWith(objects))).length > 0).toBe(expected);
+  });
+
+  test.each(["/apis", "volumes", "cephclusters", "clusters"])(
+    "no answer for %s is an error, and not a healthy system",
+    async (suffix) => {
+      const api = apiWith({ volumes: [], cephclusters: [], clusters: [] });
+      const get = (path: string) =>
+        path.endsWith(suffix) ? Promise.reject(new Error("no answer")) : api.get(path);
+      await expect(problemsIn({ get } as KubernetesClient)).rejects.toThrow("no answer");
+    },
+  );
+});
