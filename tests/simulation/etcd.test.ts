@@ -32,7 +32,7 @@ const ask = (sim: Simulation, disruption: "reboot" | "restart" = "reboot") =>
 
 /** Until the test ends, a request that includes c2 gets no answer. */
 const silenceC2 = (sim: Simulation, method: "etcdStatuses" | "machineStatuses") =>
-  rewriteTalos<typeof method, never>(method, (answer, addresses) => {
+  rewriteTalos<typeof method, never>(method, (answer, ...[addresses]) => {
     if (addresses.includes(sim.machine("c2").address)) throw noAnswer;
     return answer;
   });

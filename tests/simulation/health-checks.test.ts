@@ -1,6 +1,8 @@
 /** The user's health checks, and storage drivers that nothing checks. */
 import { describe, expect, test } from "vitest";
+import { doHealthChecksPass, waitForHealthChecks } from "../../lib/rollout/gates/health-checks.ts";
 import { ApiError } from "../../lib/util/errors.ts";
+import { answerOf, declaredNode, ignoreCalls, outcomeOf, rowsOf } from "./decisions.ts";
 import {
   advisedSkips,
   converge,
@@ -155,3 +157,20 @@ test("a removal waits for the checks although every other node is paused", async
   sim.inject("backupRunning");
   expectStopped(await sim.removeNode("w1", "reset"), "your health checks");
 });
+
+test.each(rowsOf(true, false, false, false))(
+  "a check that is %s passes: %s",
+  async (input, expected) => {
+    const sim = await smallCluster();
+    sim.stack.healthChecks = [input === "absent" ? { ...backupCheck, kind: "Other" } : backupCheck];
+    if (input === "False") sim.inject("backupRunning");
+    const node = declaredNode(sim, "w1");
+    const arrange = () => input === "Unknown" && ignoreCalls(sim, "GET /apis/backup");
+
+    arrange();
+    expect(await answerOf(sim, doHealthChecksPass)).toBe(expected);
+    arrange();
+    const outcome = await outcomeOf(sim, (context) => waitForHealthChecks(context, node));
+    expect(outcome).toBe(expected ? "permits" : "stops");
+  },
+);

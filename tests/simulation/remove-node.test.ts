@@ -1,6 +1,7 @@
 /** What `phoebe remove-node` checks before it wipes a machine or deletes its records. */
 import { describe, expect, test } from "vitest";
 import { removeNode } from "../../lib/operations/remove-node.ts";
+import { ignoreCalls, rowsOf, setNodeReady } from "./decisions.ts";
 import {
   disruptionsOf,
   expectStopped,
@@ -49,6 +50,26 @@ describe("--lost", () => {
     arrange(sim);
     expectStopped(await sim.removeNode(hostname, "lost"), reason);
   });
+
+  // Kubernetes sets the status Unknown once the kubelet has stopped reporting.
+  test.each(rowsOf("failed", "succeeded", "succeeded", "succeeded"))(
+    "of a silent machine whose Node's Ready is %s has %s",
+    async (input, expected) => {
+      const { sim } = await withLostMember();
+      setNodeReady("c3", input);
+      expect((await sim.removeNode("c3", "lost")).outcome).toBe(expected);
+    },
+  );
+
+  test.each(["GET /api/v1/nodes", "etcdMembers"])(
+    "keeps a silent node if %s gets no answer",
+    async (call) => {
+      const { sim } = await withLostMember();
+      ignoreCalls(sim, call);
+      expectStopped(await sim.removeNode("c3", "lost"), "no answer");
+      expect(sim.nodeObject("c3")).toBeDefined();
+    },
+  );
 
   test("keeps a NotReady node that answers, although --address is mistyped", async () => {
     const sim = await smallCluster();

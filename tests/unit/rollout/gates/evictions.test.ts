@@ -67,3 +67,12 @@ test.each<[string, Pod, Budget[]]>([
 ])("%s is no obstacle", (_, evicted, budgets) => {
   expect(findEvictionObstacles([evicted], budgets)).toEqual([]);
 });
+
+// A budget that is no obstacle is still enforced by the eviction API. It only gets no early stop.
+test.each([
+  [0, 1],
+  [1, 0],
+  [undefined, 0],
+])("a budget that allows %s disruptions is %i obstacles", (disruptionsAllowed, count) => {
+  expect(findEvictionObstacles([pod()], [budget({}, { disruptionsAllowed })])).toHaveLength(count);
+});

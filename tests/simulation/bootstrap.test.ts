@@ -1,0 +1,31 @@
+/** Tests when etcd is bootstrapped: only if nothing says, or may say, that the cluster exists. */
+import { expect, test } from "vitest";
+import { ignoreCalls, setService } from "./decisions.ts";
+import { rewriteTalos } from "./helpers.ts";
+import { Simulation } from "./simulation.ts";
+
+type Arrange = (sim: Simulation) => unknown;
+
+const discovers = (hostname: string) => () =>
+  rewriteTalos("discoveredControlPlane", () => [{ hostname, addresses: ["192.0.2.99"] }]);
+const hasData: Arrange = (sim) =>
+  rewriteTalos("hasEtcdData", (has, address) => has || address === sim.machine("c3").address);
+
+// biome-ignore format: a table
+test.each<[string, boolean, Arrange]>([
+  ["no node has etcd's data",                  true,  () => {}],
+  ["a node has etcd's data",                   false, hasData],
+  ["a node's directory cannot be read",        false, (sim) => ignoreCalls(sim, "hasEtcdData c3")],
+  ["a node's services cannot be read",         false, (sim) => ignoreCalls(sim, "services c3")],
+  ["a node does not list etcd yet",            false, (sim) => setService(sim, "c3", "etcd", "absent")],
+  ["a node does not answer",                   false, (sim) => sim.inject("unreachable", "c3")],
+  ["discovery lists a declared node",          true,  discovers("c2")],
+  ["discovery lists an undeclared node",       false, discovers("c9")],
+  ["discovery cannot be read",                 false, (sim) => ignoreCalls(sim, "discoveredControlPlane c3")],
+])("if %s, a new cluster is bootstrapped: %s", async (_, expected, arrange) => {
+  const sim = new Simulation({ controlPlane: 3, workers: 0 });
+  // The plan and the installations see an ordinary new cluster.
+  let installations = 0;
+  sim.after((call, mutates) => mutates && call.startsWith("applyConfig") && ++installations === 3, () => arrange(sim));
+  expect((await sim.up()).changes.includes("bootstrap c1")).toBe(expected);
+});
