@@ -173,7 +173,7 @@ test("a storage timeout names the cordoned nodes before it offers a name", async
   await sim.up();
   sim.wait(300);
   sim.stack.node("w1").paused = true;
-  expect(actionsOf(await sim.up())).toEqual(["uncordon", "repair", "allow"]);
+  expect(actionsOf(await sim.up())).toEqual(["uncordon", "go-back", "allow"]);
 });
 
 test("the old pod's error does not reveal a secret of the replaced config", async () => {

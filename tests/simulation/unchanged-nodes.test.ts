@@ -29,7 +29,7 @@ async function expectHalt(sim: Simulation, upgraded: string[], name: string) {
 
 /** Whether a stop advises to wait or repair before it advises to go back. */
 function advisesToWait({ nextSteps }: RunResult): boolean {
-  const actions = nextSteps.map(({ action }) => action);
+  const actions = [...new Set(nextSteps.map(({ action }) => action))];
   expect(actions).toContain("go-back");
   return actions.slice(0, actions.indexOf("go-back")).join() === "wait,repair";
 }
@@ -136,7 +136,7 @@ describe("a halt first advises to wait or repair", () => {
     sim.stack.patch("sysctl");
     sim.after("applyConfig c1", () => sim.inject("powerOff", "w3"));
     const run = await sim.up();
-    expect(run.error).toMatch(/is halted.*Ceph/s);
+    expect(run.error).toMatch(/is halted.*Ceph.*Bring w3 back online/s);
     expect(advisesToWait(run)).toBe(true);
   });
 

@@ -43,7 +43,7 @@ export type DataCopy =
   { readonly pod: Pod } | { readonly nodeName: string | undefined; readonly works: boolean };
 
 /** Where `findCopies` reads from. */
-export interface CopySource {
+interface CopySource {
   readonly list: ListResources;
   readonly listPodsIn: (namespace: string) => Promise<Pod[]>;
 }

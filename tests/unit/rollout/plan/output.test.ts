@@ -76,12 +76,15 @@ describe("a plan", () => {
   test.each<[string, Action, string | undefined]>([
     ["an upgrade", { ...upgrade, hostname: "w1", phase: "config" }, "w1"],
     ["a new kubelet", setsKubelet("k:v1.35.2"), "w1"],
-    ["no kubelet of the same version", setsKubelet("mirror/k:v1.35.1"), undefined],
-  ])("lists the snapshot after an earlier config change, right before %s", (_, action, next) => {
-    const lines = formatPlan(planWith({ work: { actions: [configure("c1", "now"), action] } }));
-    const afterSnapshot = lines.find((_, index) => lines[index - 1] === "etcd snapshot");
-    expect(afterSnapshot?.slice(0, 2)).toBe(next);
-  });
+    ["a kubelet from another registry", setsKubelet("mirror/k:v1.35.1"), undefined],
+  ])(
+    "lists a snapshot only where it is taken, for a config change and then %s",
+    (_, action, next) => {
+      const lines = formatPlan(planWith({ work: { actions: [configure("c1", "now"), action] } }));
+      const afterSnapshot = lines.find((_, index) => lines[index - 1] === "etcd snapshot");
+      expect(afterSnapshot?.slice(0, 2)).toBe(next);
+    },
+  );
 
   const reboot = (hostname: string): Action => ({ ...upgrade, hostname, phase: "talos" });
   const install = (hostname: string, disk: string): Action => ({
