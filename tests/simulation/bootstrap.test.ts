@@ -1,7 +1,7 @@
 /** Tests when etcd is bootstrapped: only if nothing says, or may say, that the cluster exists. */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { ignoreCalls, setService } from "./decisions.ts";
-import { rewriteTalos } from "./helpers.ts";
+import { expectStopped, rewriteService, rewriteTalos } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
 
 type Arrange = (sim: Simulation) => unknown;
@@ -28,4 +28,23 @@ test.each<[string, boolean, Arrange]>([
   let installations = 0;
   sim.after((call, mutates) => mutates && call.startsWith("applyConfig") && ++installations === 3, () => arrange(sim));
   expect((await sim.up()).changes.includes("bootstrap c1")).toBe(expected);
+});
+
+test("pausing a node whose etcd is starting bootstraps no other node", async () => {
+  const sim = new Simulation();
+  sim.before("bootstrap c1", () => sim.kill());
+  await sim.up();
+  sim.machine("c1").isBootstrapping = true;
+  sim.stack.node("c1").paused = true;
+  expectStopped(await sim.up(), ["paused", "bootstrapped"]);
+});
+
+describe("etcd is not bootstrapped", () => {
+  test.each(["c1", "c2"])("while the data directory of %s may not be mounted", async (hostname) => {
+    const sim = new Simulation({ controlPlane: 2 });
+    rewriteService(sim.machine(hostname), "etcd", { state: "Waiting" });
+    const { error, changes } = await sim.up();
+    expect(error).toContain("its etcd is Waiting and has no data");
+    expect(changes).not.toContain("bootstrap c1");
+  });
 });

@@ -378,3 +378,12 @@ test("a label from during an API outage is set by the run that repairs the API",
 
   expect(sim.nodeObject("w1").metadata.labels.rack).toBe("a");
 });
+
+test("a rollback restores the last config read, without a later manual change", async () => {
+  const sim = await smallCluster();
+  sim.stack.kubernetesVersion = "v1.35.2";
+  sim.stack.patch("unmatchedVolume", "w1");
+  const isApply = (call: string, mutates: boolean) => mutates && call.startsWith("applyConfig w1");
+  sim.before(isApply, () => sim.drift("w1", "label"));
+  expect((await sim.up()).error).toContain("was rolled back");
+});

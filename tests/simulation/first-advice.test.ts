@@ -1,11 +1,13 @@
 /** Stops whose obvious advice does harm or leads nowhere, and runs that must not be silent. */
 import { describe, expect, test } from "vitest";
+import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import { declareUpgrade, ordinaryCluster } from "./everyday.ts";
 import {
   converge,
   disruptionsOf,
   expectSuccess,
   previewText,
+  rewriteApi,
   rewriteTalos,
   smallCluster,
 } from "./helpers.ts";
@@ -13,6 +15,7 @@ import { backupCheck } from "./model/addons.ts";
 import type { Machine } from "./model/machine.ts";
 import { brokenReleases } from "./model/machine-config.ts";
 import type { AppOptions } from "./model/workloads.ts";
+import type { Simulation } from "./simulation.ts";
 import { actionsOf, codesOf } from "./stops.ts";
 
 test.each([
@@ -213,5 +216,45 @@ describe("a timeout is named by its setting, and raising that setting lets the r
     expect((await sim.up()).error).toContain("raise phoebe:drainTimeout");
     sim.stack.drainTimeoutSeconds = 600;
     await converge(sim);
+  });
+});
+
+describe("every failed wait names its cause and a troubleshooting section", () => {
+  const holdLease = (sim: Simulation) => {
+    sim.cluster.lease = { object: {}, holders: [], renewedAt: 0 };
+    rewriteApi(/leases\/phoebe/, () => ({
+      metadata: { resourceVersion: sim.cluster.nextId() },
+      spec: { holderIdentity: "bob" },
+    }));
+  };
+  const rebuildForever = (sim: Simulation) => {
+    sim.cluster.storage.rebuildSeconds = 1e7;
+    const startRebuild = sim.inject("replicaFailed", "w1");
+    startRebuild();
+  };
+  const loseCpu = (sim: Simulation) =>
+    sim.cluster.patchNode("c1", { status: { allocatable: { cpu: "0" } } });
+
+  test.each<[string, keyof typeof runbook, (sim: Simulation) => unknown]>([
+    ["held by bob", "lease", holdLease],
+    ["1 volume is rebuilding", "storage", rebuildForever],
+    ["default/app: Cannot evict", "drain", (sim) => sim.inject("drainBlocked", "c1")],
+    ["checksum is wrong", "etcd", (sim) => sim.inject("snapshotFails")],
+    ["to come back:\n- no answer", "unreachable", (sim) => sim.inject("hangsOnReboot", "c1")],
+    ["its previous system", "unhealthy", (sim) => sim.inject("upgradeFallsBack", "c1")],
+    ["lacks the resource cpu", "unhealthy", (sim) => sim.after("upgrade c1", () => loseCpu(sim))],
+    ["Unauthorized", "api", (sim) => sim.after("drained", () => sim.inject("apiUnauthorized"))],
+    ["is unreachable", "peers", (sim) => sim.inject("unreachable", "w1")],
+  ])("%s", async (cause, section, injectFault) => {
+    const sim = await smallCluster({ storage: "longhorn" });
+    sim.stack.talosVersion = "v1.14.2";
+    sim.user.looksForStops = false;
+    injectFault(sim);
+    sim.stack.storageTimeoutSeconds = 600;
+    const { error, seconds, changes } = await sim.up();
+    expect(error).toContain(cause);
+    expect(error).toContain(runbook[section]);
+    expect(seconds).toBeLessThan(1800);
+    expect(changes).not.toContain("drain w1");
   });
 });

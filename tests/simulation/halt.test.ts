@@ -1,5 +1,4 @@
 /** What may change while there is a regression: a repair, or a change that goes back. */
-
 import { describe, expect, test } from "vitest";
 import {
   converge,
@@ -207,4 +206,15 @@ test("a halt that outlasts the revert does not advise it again", async () => {
   const { error } = await sim.up({ allow: ["downgrade/v1.14.2"] });
   expect(error).toContain("Every change of this rollout has been undone");
   expect(error).not.toMatch(/To go back|Changed so far/);
+});
+
+test("a node that got a second edit during a halt can go back to the first", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("needsReboot", "c1");
+  sim.after("applyConfig c1 staged", () => sim.kill());
+  await sim.up();
+  sim.stack.patch("breakPodsAtBoot");
+  expect((await sim.up()).error).toContain("The rollout is halted");
+  sim.stack.revert("breakPodsAtBoot");
+  await converge(sim);
 });

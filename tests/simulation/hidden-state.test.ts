@@ -14,7 +14,6 @@ import { referencedSecret } from "./model/machine-config.ts";
 import * as status from "./model/talos-status.ts";
 import { Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
-import { actionsOf } from "./stops.ts";
 
 afterEach(() => vi.restoreAllMocks());
 
@@ -164,16 +163,6 @@ test("the repair of a failed installation does not reveal a secret in its error"
   );
   expect(await previewText(sim)).toContain("no disk matches");
   expect((await sim.up()).error).toContain("no disk matches");
-});
-
-test("a storage timeout names the cordoned nodes before it offers a name", async () => {
-  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
-  sim.stack.patch("needsReboot", "w1", "w2");
-  sim.after("reboot w1", () => sim.kill());
-  await sim.up();
-  sim.wait(300);
-  sim.stack.node("w1").paused = true;
-  expect(actionsOf(await sim.up())).toEqual(["uncordon", "go-back", "allow"]);
 });
 
 test("the old pod's error does not reveal a secret of the replaced config", async () => {

@@ -455,3 +455,55 @@ test("a running node does not get another role", async () => {
   sim.stack.node("c3").role = "worker";
   expectStopped(await sim.up(), "it runs with the role controlplane");
 });
+
+describe("a node's initial config", () => {
+  test.each([
+    { hostname: "c1", isUsed: false },
+    { hostname: "c1", isUsed: true },
+    { hostname: "w1", isUsed: true },
+  ])(
+    "that halts the boot of $hostname can be corrected (used: $isUsed)",
+    async ({ hostname, isUsed }) => {
+      const sim = new Simulation({ controlPlane: 1, workers: 1 });
+      if (isUsed) sim.preinstallTalos(hostname);
+      sim.stack.patch("haltBoot", hostname);
+      await sim.up();
+      sim.stack.revert("haltBoot");
+      await converge(sim);
+    },
+  );
+
+  test("that halts the boot can be corrected while a peer is in maintenance mode", async () => {
+    const sim = new Simulation({ patches: ["haltBoot"] });
+    sim.stack.patch("rejected", "c2");
+    await sim.up();
+    sim.wait(60);
+    sim.stack.revert("haltBoot");
+    sim.stack.revert("rejected");
+    await converge(sim);
+  });
+
+  test("is not rolled back once a used worker has joined with it", async () => {
+    const sim = await smallCluster({ workers: 0 });
+    sim.addNode("w1");
+    sim.preinstallTalos("w1", "v1.13.0");
+    sim.stack.patch("unknownSysctl", "w1");
+    expect((await sim.up()).error).toContain("vm.unknown has no effect");
+    expect(sim.machine("w1").active?.isIneffective).toBe(true);
+  });
+
+  test("that crashes one of the API servers fails the run", async () => {
+    const sim = new Simulation();
+    sim.stack.patch("crashApiServer", "c3");
+    expect((await sim.up()).outcome).toBe("failed");
+  });
+
+  test("that has no effect on a reinstalled node fails the run", async () => {
+    const sim = await smallCluster();
+    sim.wipe("w1");
+    sim.wait(60);
+    sim.stack.node("w1").generation++;
+    sim.stack.patch("unmatchedVolume", "w1");
+    expect((await sim.up()).error).toContain("no disks matched");
+  });
+});

@@ -1,6 +1,7 @@
 /** Tests the `peers` gate: which states of the other nodes let w1 be disrupted. */
 import { describe, expect, test } from "vitest";
 import { assertPeersAllow } from "../../lib/rollout/gates/peers.ts";
+import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import {
   declaredNode,
   type Input,
@@ -12,8 +13,16 @@ import {
   setService,
   setServiceHealth,
 } from "./decisions.ts";
-import { recordAsOtherRun, rewriteMachineStatus, rewriteTalos } from "./helpers.ts";
+import {
+  converge,
+  expectStopped,
+  recordAsOtherRun,
+  rewriteMachineStatus,
+  rewriteTalos,
+  smallCluster,
+} from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
+import { targetedUp } from "./targeted-up.ts";
 
 type Scope = Parameters<typeof assertPeersAllow>[1];
 
@@ -231,5 +240,51 @@ describe("while another node is down, a node is repaired only if it is known to 
     markAsChanging(sim, "w1");
     failController(sim, "dial tcp: connection refused");
     expect(await ask(sim, { wasUnverified: true })).toBe("permits");
+  });
+});
+
+describe("a control plane node whose kubelet failed without a record", () => {
+  async function withFailedKubelet(): Promise<Simulation> {
+    const sim = await smallCluster();
+    sim.stack.patch("crashKubelet", "c1");
+    sim.drift("c1", "crashKubelet");
+    sim.wait(120);
+    return sim;
+  }
+
+  test("halts a Kubernetes upgrade", async () => {
+    const sim = await withFailedKubelet();
+    sim.stack.kubernetesVersion = "v1.35.2";
+    expectStopped(await sim.up(), "c1 (192.0.2.11): its kubelet");
+  });
+
+  test("halts another node's reboot", async () => {
+    const sim = await withFailedKubelet();
+    expectStopped(await sim.reboot("w1"), "c1 (192.0.2.11): its kubelet");
+  });
+});
+
+describe("a halted rollout", () => {
+  test("disrupts no healthy node while another is unreachable, until that is paused", async () => {
+    const sim = await smallCluster();
+    sim.inject("powerOff", "w1");
+    sim.stack.patch("needsReboot", "c1");
+    expectStopped(await sim.up(), /w1 .* is unreachable.*paused: true/s);
+    sim.stack.node("w1").paused = true;
+    await converge(sim);
+  });
+
+  test("stays halted while a failed step's node is unverified", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    const restoreDisk = sim.inject("losesDiskOnReboot", "w1");
+    sim.stack.talosVersion = "v1.14.2";
+    expect((await sim.up()).error).toContain("lacks the disk /dev/sdb");
+
+    sim.stack.patch("needsReboot", "c1");
+    expectStopped(await sim.up(), "lacks the disk /dev/sdb");
+    expectStopped(await targetedUp(sim, "c1"), runbook.peers);
+    expect(sim.isCordoned("w1")).toBe(true);
+    restoreDisk();
+    await converge(sim);
   });
 });

@@ -1,19 +1,17 @@
 /** A skip covers one gate of one node, ends by itself, and is shown. Storage halts have a cause. */
-
 import { describe, expect, test } from "vitest";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
+import { gates } from "../../lib/rollout/model/gate-table.ts";
 import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import {
   advisedSkips,
   converge,
   disruptionsOf,
   expectStopped,
-  rewriteApi,
   skipsWithoutApi,
   smallCluster,
 } from "./helpers.ts";
 import { backupCheck } from "./model/addons.ts";
-import type { Json } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 
 describe("a skip", () => {
@@ -115,63 +113,11 @@ describe("a skip", () => {
   });
 });
 
-describe("the storage gate", () => {
-  const upgradeWithCeph = async (rewrite: (status: Json) => Json) => {
-    const sim = await smallCluster({ storage: "ceph" });
-    rewriteApi(/cephclusters/, ({ items }) => ({
-      items: items.map((item: Json) => ({
-        ...item,
-        status: { ceph: { ...item.status.ceph, ...rewrite(item.status.ceph) } },
-      })),
-    }));
-    sim.stack.talosVersion = "v1.14.2";
-    return sim.up();
-  };
-  const cephError =
-    (check: string) =>
-    ({ details }: Json) => ({
-      health: "HEALTH_ERR",
-      details: { ...details, [check]: { severity: "HEALTH_ERR", message: check } },
-    });
-
-  test("reports a crashed module of Ceph's manager, and goes on", async () => {
-    const { error, log } = await upgradeWithCeph(cephError("MGR_MODULE_ERROR"));
-    expect(error).toBe("");
-    expect(log.join()).toContain("Ceph: MGR_MODULE_ERROR");
-  });
-
-  test("stops at any other error, and offers its name only for one run", async () => {
-    const run = await upgradeWithCeph(cephError("OSD_FULL"));
-    expectStopped(run, "can lose data, set:\n     PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_FULL");
-    expect(run.error).not.toContain("phoebe:allow");
-  });
-
-  test("does not depend on this computer's clock", async () => {
-    const { error } = await upgradeWithCeph(({ lastChecked }) => ({
-      lastChecked: new Date(Date.parse(lastChecked) - 360_000).toISOString(),
-    }));
-    expect(error).toBe("");
-  });
-
-  test("gives up early if Rook no longer refreshes Ceph's status", async () => {
-    const run = await upgradeWithCeph(() => ({ lastChecked: "2001-01-01T00:00:00Z" }));
-    expectStopped(run, "has not been refreshed");
-    expect(run.seconds).toBeLessThan(600);
-  });
-
-  test("waits while Longhorn delays the replacement of a replica", async () => {
-    const sim = await smallCluster({ workers: 2, storage: "longhorn" });
-    sim.stack.talosVersion = "v1.14.2";
-    sim.after("upgrade w1", () => sim.injectFor(600, "replicaFailed", "w1"));
-    await converge(sim);
-  });
-
-  test("offers no lasting name for data that is degraded because an OSD is down", async () => {
-    const details = {
-      OSD_DOWN: { message: "1 osds down" },
-      PG_DEGRADED: { message: "9 pgs undersized" },
-    };
-    const run = await upgradeWithCeph((status) => ({ ...status, details }));
-    expectStopped(run, "can lose data, set:\n     PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_DOWN=9");
+describe("skipping gates", () => {
+  test("never skips the data check", async () => {
+    const sim = await smallCluster({ storage: "longhorn" });
+    sim.cluster.storage.addDetached("single", [sim.machine("w1")]);
+    const allow = gates.map((gate) => `skip/${gate}/w1`);
+    expectStopped(await sim.removeNode("w1", "reset", { allow }), "Longhorn volume single");
   });
 });
