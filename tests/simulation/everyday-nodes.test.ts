@@ -103,6 +103,8 @@ describe("a worker that DHCP has moved", () => {
 
   async function expectAdviceToWork(sim: Simulation, run: RunResult) {
     expect([actionsOf(run), run.error]).toEqual([["edit"], expect.stringContaining(advice)]);
+    expect(run.error).toContain("cannot be reached");
+    expect(run.error).not.toContain("is unreachable");
     sim.stack.node("w1").address = address;
     await converge(sim);
   }
@@ -126,6 +128,34 @@ describe("a worker that DHCP has moved", () => {
     sim.after("upgrade w1", () => move(sim));
     await expectAdviceToWork(sim, await sim.up());
   });
+});
+
+test("a worker with two addresses is waited for while its declared one does not answer", async () => {
+  const { sim } = await ordinaryCluster({ workers: 1 });
+  const { cluster } = sim;
+  const [worker, address] = [sim.machine("w1"), "198.51.100.4"];
+  worker.otherAddresses = [`${address}/24`];
+  cluster.patchNode("w1", { status: { addresses: [{ type: "InternalIP", address }] } });
+  const machineAt = cluster.machineAt.bind(cluster);
+  const backAt = cluster.scheduler.now + 100;
+  cluster.machineAt = (each) => {
+    if (each === worker.address && cluster.scheduler.now < backAt) return undefined;
+    return each === address ? worker : machineAt(each);
+  };
+  sim.stack.patch("kubelet", "c1");
+  expect((await sim.up()).error).toBe("");
+});
+
+test("a computer that loses its network during a run is told to check its connection", async () => {
+  const { sim } = await ordinaryCluster({ workers: 1 });
+  declareUpgrade(sim);
+  sim.after("drained c2", () => {
+    sim.inject("apiUnreachable");
+    for (const { hostname } of sim.cluster.machines) sim.inject("unreachable", hostname);
+  });
+  const { error } = await sim.up();
+  expect(error).toContain("Check this computer's connection");
+  expect(error).not.toMatch(/no quorum|back online/);
 });
 
 describe("a registry", () => {

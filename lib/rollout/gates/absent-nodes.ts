@@ -15,6 +15,7 @@ import { findMachine } from "../observe/observe.ts";
 import { explainUnreachable, type UnreachableNode } from "../observe/unreachable.ts";
 import { correctAddress, switchOn } from "../stop/catalog.ts";
 import { factsOf } from "../stop/error.ts";
+import { repair } from "../stop/next-step.ts";
 import { nextStepsOf, type Stop, type StopNode } from "../stop/stop.ts";
 
 /** A node that does not answer at its declared address. */
@@ -46,7 +47,9 @@ export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
   return {
     code: "unreachable",
     nodes: absent.map(({ node }) => node),
-    facts: absent.map(describeAbsence),
+    facts: absent.map(({ node, reason }) =>
+      absent.length > 1 ? `${node.hostname}: ${reason}` : reason,
+    ),
     steps: [
       ...(off.length > 0 ? [switchOn(off)] : []),
       ...absent.flatMap(({ node, movedTo }) =>
@@ -80,6 +83,11 @@ export async function withAbsentNodes(
     return { ...absenceStopOf(absent), changed };
 
   const absentNodes = absent.map(({ node }) => node);
+  // If nothing answers, the cluster may well be healthy, and only this computer cut off.
+  const isCutOff = !kubeNodes && absent.length === peers.length + paused.length;
+  if (isCutOff && !absentNodes.every((node) => isAmong(named, node)))
+    return { ...stop, steps: [checkConnection, ...(stop.steps ?? [])] };
+
   const quorum = findMissingQuorum(controlPlane, (node) => isAmong(absentNodes, node));
   if (!kubeNodes && named.length === 0 && quorum.length > 0) {
     const absence = absenceStopOf(absent);
@@ -97,15 +105,17 @@ export async function withAbsentNodes(
   }
 
   // A stop already has advice for the nodes that it names.
-  const further = absenceStopOf(
-    absent.filter(({ node, movedTo }) => movedTo || !isAmong(named, node)),
-  );
+  const further = absent.filter(({ node, movedTo }) => movedTo || !isAmong(named, node));
   return {
     ...stop,
-    facts: [...facts, ...(further.facts ?? [])],
-    steps: [...(stop.steps ?? []), ...(further.steps ?? [])],
+    facts: [...facts, ...further.map(describeAbsence)],
+    steps: [...(stop.steps ?? []), ...(absenceStopOf(further).steps ?? [])],
   };
 }
+
+const checkConnection = repair(
+  "No node answers. Check this computer's connection to the nodes, and that they are switched on.",
+);
 
 const isAmong = (nodes: readonly StopNode[], { hostname }: StopNode) =>
   nodes.some((node) => node.hostname === hostname);

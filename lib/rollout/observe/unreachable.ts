@@ -1,5 +1,5 @@
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
-import { staticAddressesIn } from "../../machine-config/network.ts";
+import { addressOfCidr, staticAddressesIn } from "../../machine-config/network.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { orUnknown } from "../model/wait.ts";
@@ -34,12 +34,26 @@ export async function explainUnreachable(
     const reason = `${observedNode.reason}; it answers at ${other}`;
     const found = { ...observedNode, reason };
     if (!configs || assignsAddress(configs.active)) return found;
-    return isStatic
-      ? { ...found, movesFrom: other }
-      : { ...found, movedTo: registered.find((each) => each === other) };
+    if (isStatic) return { ...found, movesFrom: other };
+    return { ...found, movedTo: await findNewAddress(talos, node, other, registered) };
   }
 
   if (kubeNode || node.maintenanceAddress || !isStatic) return observedNode;
   const hint = "if it is a new machine, set maintenanceAddress to its DHCP address";
   return { ...observedNode, reason: `${observedNode.reason}; ${hint}` };
+}
+
+/**
+ * Returns the address at which a node answers, if its Node has reported that address and the machine
+ * no longer has the declared one. Otherwise only the route may be down, and may come back.
+ */
+async function findNewAddress(
+  talos: ReadContext["talos"],
+  node: NodeRef,
+  answersAt: string,
+  registered: readonly string[],
+): Promise<string | undefined> {
+  if (!registered.includes(answersAt)) return undefined;
+  const addresses = await orUnknown(talos.addresses(answersAt, "configured"));
+  return addresses?.every((cidr) => addressOfCidr(cidr) !== node.address) ? answersAt : undefined;
 }
