@@ -321,6 +321,18 @@ describe.each([
     await converge(sim);
   });
 
+  test("only after c3's upgrade stops c3's revert, which says how c2 goes back first", async () => {
+    const { sim, data } = await withStorage();
+    sim.after("upgrade c3", () => Object.assign(data, { failsOn: withUpgrade }));
+    await sim.up();
+    revert(sim);
+    expect((await sim.up()).error).toMatch(/failed on c2\. .*paused: true for c1, c3 /);
+    for (const paused of [true, false]) {
+      for (const hostname of ["c1", "c3"]) sim.stack.node(hostname).paused = paused;
+      await converge(sim);
+    }
+  });
+
   test("before its upgrade is not blamed on the rollout first", async () => {
     const { sim, data } = await withStorage();
     sim.after("upgrade c1", () => {

@@ -23,9 +23,9 @@ import { readBaseline } from "../observe/baseline.ts";
 import { explainNodes } from "../observe/causes.ts";
 import { readClusterHealth } from "../observe/cluster-health.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
-import { findCopies } from "../observe/storage/checks.ts";
+import { awaitedIn, findCopies, readStorage } from "../observe/storage/checks.ts";
 import { StopError } from "../stop/error.ts";
-import type { NextStep } from "../stop/next-step.ts";
+import { edit, type NextStep } from "../stop/next-step.ts";
 import { type NodeChanged, type Stop, withSteps } from "../stop/stop.ts";
 import { withAbsentNodes } from "./absent-nodes.ts";
 import { uncordonSteps } from "./storage.ts";
@@ -214,8 +214,39 @@ async function explainStop(
   const damage = isRepair ? [] : ((await orUnknown(reportDamage(context, peers, baseline))) ?? []);
   const facts = [...damage.map(describeDamage), ...(error.stop.facts ?? [])];
   const stop: Stop = { ...error.stop, changed, facts };
+  if (stop.code === "storage-degraded" && isRepair) {
+    const steps = await orUnknown(stepsToRevertFirst(context, peers, stop));
+    return new StopError(withSteps(stop, steps ?? []));
+  }
   const mayGoBack = damage.length > 0 && !isReverted(baseline);
   return new StopError(withSteps(stop, mayGoBack ? stepsAgainst(damage, goBack) : []));
+}
+
+/**
+ * Returns the advice for a revert that storage has stopped, if copies have failed on other changed
+ * nodes. Nodes go back newest first, so those nodes would never get their turn.
+ */
+async function stepsToRevertFirst(
+  context: Context,
+  peers: readonly NodeRef[],
+  { nodes = [], changed = [] }: Stop,
+): Promise<NextStep[]> {
+  const api = await anyApiServer(context);
+  const problems = awaitedIn(await readStorage(context, api));
+  const copies = await pMap(problems, (problem) => findCopies(api, problem), { concurrency: 4 });
+  const failedOn = copies
+    .flat()
+    .flatMap(({ fault, nodeName }) => (fault && nodeName ? hostnameOfNode(peers, nodeName) : []));
+  const hostnames = [...new Set(changed.map(({ hostname }) => hostname))];
+  const first = hostnames.filter((hostname) => failedOn.includes(hostname));
+  const others = hostnames.filter((hostname) => !first.includes(hostname));
+  if (first.length === 0 || !nodes.some(({ hostname }) => others.includes(hostname))) return [];
+  return [
+    edit(
+      `A copy has failed on ${abbreviate(first)}. To go back there first, set paused: true for ` +
+        `${others.join(", ")} during one run.`,
+    ),
+  ];
 }
 
 /**
