@@ -5,33 +5,26 @@ import {
   type RolloutChange,
   replacedValuesOf,
 } from "../../../../lib/rollout/health/halt.ts";
+import type { ClusterHealth } from "../../../../lib/rollout/health/regressions.ts";
 import {
   type Baseline,
   emptyBaseline,
   isReverted,
 } from "../../../../lib/rollout/model/baseline.ts";
-import {
-  type Condition,
-  condition,
-  nodeSubject,
-  requestFailed,
-} from "../../../../lib/rollout/model/conditions.ts";
+import type { Condition } from "../../../../lib/rollout/model/conditions.ts";
+import { faultsWith, healthOf, type Input, nodeFault, outcomesOf } from "./conditions.ts";
 
-const fault = { reason: "Waiting", message: "" };
 const failingService = (hostname: string, service: string) =>
-  condition(nodeSubject({ hostname }, service), "ServiceRunning", fault);
+  nodeFault(hostname, "ServiceRunning", service);
 
 /** Judges a change, by default of c1's config, while these faults are the regressions. */
-function judge(faults: Condition[], change: Partial<RolloutChange> = {}, baseline = emptyBaseline) {
-  const health = {
-    readAt: 0,
-    joined: ["c1", "c2", "w1"],
-    unverified: [],
-    faults,
-    workloads: { controllers: [], apiServices: [], nodes: [], pods: [] },
-    refreshedAt: {},
-    unknownStorage: [],
-  };
+function judge(
+  faults: Condition[],
+  change: Partial<RolloutChange> = {},
+  baseline = emptyBaseline,
+  cluster: Partial<ClusterHealth> = {},
+) {
+  const health = healthOf({ joined: ["c1", "c2", "w1"], faults, ...cluster });
   return judgeChange(baseline, health, faults, {
     kind: "config",
     hostnames: ["c1"],
@@ -43,29 +36,49 @@ function judge(faults: Condition[], change: Partial<RolloutChange> = {}, baselin
   });
 }
 
-test("an upgrade of Kubernetes is no repair, even if its only node is broken", () => {
-  const faults = [failingService("c1", "kubelet")];
-  expect(judge(faults).type).toBe("repair");
-  expect(judge(faults, { kind: "kubernetes" }).type).toBe("wait");
+function outcomeOf(decision: ReturnType<typeof judge>) {
+  if (decision.type === "repair") return `repairs ${decision.of}`;
+  return decision.regressions.length > 0 ? "waits" : "passes";
+}
+
+const [waits, passes, repairs] = ["waits", "passes", "repairs broken"];
+const regression = failingService("w1", "ext-ups");
+
+describe("during a halt, a change of c1 beside a condition that is True, False, Unknown or absent", () => {
+  const onlyIfFalse = [waits, repairs, waits, waits];
+  const never = [waits, waits, waits, waits];
+
+  test.each([
+    ["its kubelet", failingService("c1", "kubelet"), onlyIfFalse],
+    ["its Node", nodeFault("c1", "NodeReady"), onlyIfFalse],
+    [
+      "its API server, which only this computer may be unable to reach",
+      nodeFault("c1", "ApiServerReady", "kube-apiserver"),
+      never,
+    ],
+    ["its extension", failingService("c1", "ext-ups"), never],
+    ["another node's kubelet", failingService("c2", "kubelet"), never],
+  ])("%s", (_, condition, expected) => {
+    const decide = (input: Input) => judge([regression, ...faultsWith(condition, input)]);
+    expect(outcomesOf(decide).map(outcomeOf)).toEqual(expected);
+  });
 });
 
-test.each([
-  [
-    "does not answer",
-    condition(nodeSubject({ hostname: "c1" }), "Reachable", requestFailed("timed out")),
-  ],
-  [
-    "has an API server that only this computer cannot reach",
-    condition(nodeSubject({ hostname: "c1" }, "kube-apiserver"), "ApiServerReady", fault),
-  ],
-  ["has a failing extension", failingService("c1", "ext-ups")],
-  ["has a broken peer", failingService("c2", "kubelet")],
-])("the change of a node that merely %s is no repair", (_, regression) => {
-  expect(judge([regression])).toEqual({ type: "wait", regressions: [regression] });
+test.each<[string, Partial<ClusterHealth>, string]>([
+  ["is unverified", { unverified: ["c1"] }, "repairs unverified"],
+  ["is broken", { faults: [failingService("c1", "kubelet")] }, repairs],
+  ["has lost its Node", { joined: ["c2", "w1"] }, repairs],
+  ["has an unverified peer", { unverified: ["c2"] }, waits],
+  ["has a peer that has lost its Node", { joined: ["c1", "w1"] }, waits],
+])("during a halt, a node that %s never gets a Kubernetes upgrade", (_, cluster, ofOthers) => {
+  const outcomes = (["kubernetes", "config", "talos", "reboot"] as const).map((kind) =>
+    outcomeOf(judge([regression], { kind }, emptyBaseline, cluster)),
+  );
+  expect(outcomes).toEqual([waits, ofOthers, ofOthers, ofOthers]);
 });
 
 describe("going back", () => {
-  const faults = [failingService("w1", "ext-ups")];
+  const faults = [regression];
   const [held, passed] = [faults, []].map((regressions) => ({ type: "wait", regressions }));
   const afterChangeOf = (kind: "config" | "kubernetes", ...hostnames: string[]): Baseline => ({
     ...emptyBaseline,
@@ -79,6 +92,32 @@ describe("going back", () => {
       { runId: "early", regressions: {} },
       { runId: "run", regressions: severitiesOf(faults) },
     ],
+  });
+
+  test.each([
+    ["True", [passes, waits, waits, passes]],
+    ["False", [passes, passes, passes, passes]],
+    ["Unknown", [passes, waits, passes, passes]],
+  ] as const)(
+    "beside a condition that was %s when the run began, and is True, False, Unknown or absent",
+    (atStart, expected) => {
+      const regressions = severitiesOf(faultsWith(regression, atStart));
+      const atRunStart = [{ runId: "run", regressions }];
+      const baseline = { ...afterChangeOf("config", "c1"), atRunStart };
+      const decide = (input: Input) => judge(faultsWith(regression, input), {}, baseline);
+      expect(outcomesOf(decide).map(outcomeOf)).toEqual(expected);
+    },
+  );
+
+  test("tolerates nothing if the start of its run is not recorded", () => {
+    const baseline = { ...afterChangeOf("config", "c1"), atRunStart: undefined };
+    expect(judge(faults, {}, baseline)).toEqual(held);
+  });
+
+  test("needs to restore only one of the values that were replaced", () => {
+    const changes = [{ hostname: "c1", kind: "config", replaced: ["a", "old"], set: [] } as const];
+    const baseline = { ...afterChangeOf("config"), changes };
+    expect(judge(faults, { sets: ["b", "old"] }, baseline)).toEqual(passed);
   });
 
   test("is tolerated by the start of its own run, not by that of another", () => {

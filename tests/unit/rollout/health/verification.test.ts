@@ -1,112 +1,142 @@
-/** What fails a node after a change, and when its config is then rolled back. */
-import { expect, test } from "vitest";
-import { decideRollback, type FailedConfig } from "../../../../lib/rollout/health/rollback.ts";
-import { findFaults, selectEarlierFaults } from "../../../../lib/rollout/health/verification.ts";
+/** What fails a node after a change. */
+import { describe, expect, test } from "vitest";
 import {
-  type Condition,
-  type ConditionType,
-  condition,
-  nodeSubject,
-} from "../../../../lib/rollout/model/conditions.ts";
+  faultsOf,
+  findFaults,
+  isDefiniteFailure,
+  mayClearByItself,
+  selectEarlierFaults,
+} from "../../../../lib/rollout/health/verification.ts";
+import type { Condition } from "../../../../lib/rollout/model/conditions.ts";
+import { newNodeHealth } from "../../../../lib/rollout/model/health-snapshot.ts";
+import { stateIdOf } from "../../../../lib/rollout/model/skips.ts";
+import { faultsWith, nodeFault, outcomesOf, withStatus } from "./conditions.ts";
 
-const fault = (type: ConditionType, part?: string) =>
-  condition(nodeSubject({ hostname: "n1" }, part), type, { reason: "", message: "" });
-const unknown = (each: Condition): Condition => ({ ...each, status: "Unknown" });
-const readingWith = (...faults: Condition[]) => ({ bootId: "1", configId: "old", faults });
+type Options = Parameters<typeof findFaults>[1];
 
-const kubelet = fault("ServiceHealthy", "kubelet");
-const kubeletLoop = fault("ComponentsStart", "kubelet");
-const extension = fault("ServiceRunning", "ext-ups");
-const apiServer = fault("ApiServerReady", "kube-apiserver");
+const kubelet = nodeFault("n1", "ServiceHealthy", "kubelet");
+const kubeletLoop = nodeFault("n1", "ComponentsStart", "kubelet");
+const extension = nodeFault("n1", "ServiceRunning", "ext-ups");
+const volume = nodeFault("n1", "OsSettingEffective", "volume/data");
 
-test.each([
-  ["an extension", "controlplane", "reboot", extension, false],
-  ["a kubelet", "worker", "restart", kubelet, false],
-  ["a kubelet", "worker", "reboot", kubelet, true],
-  ["a kubelet", "controlplane", "restart", kubelet, true],
-  ["a kubelet", "controlplane", "label", kubelet, false],
-  ["a crash loop", "worker", "restart", kubeletLoop, true],
-  ["an unread Node", "worker", "restart", unknown(fault("NodeReady")), true],
-  ["an unread Node", "worker", "label", unknown(fault("NodeReady")), false],
-] as const)("the old fault of %s on a %s fails a %s", (_, role, change, old, fails) => {
-  const earlier = selectEarlierFaults(
-    { role },
-    { hasRebooted: change === "reboot", affectsNoService: change === "label" },
-  );
-  const faults = findFaults([old], { before: readingWith(old), earlier, allow: [] });
-  expect(faults.length > 0).toBe(fails);
+const snapshotWith = (...faults: Condition[]) => ({
+  bootId: "1",
+  configId: stateIdOf("old"),
+  faults,
 });
 
-test.each([
-  ["k8s.ManifestApplyController", 0],
-  ["k8s.RenderConfigsStaticPodController", 1],
-])("a new node whose %s fails has %i faults", (controller, count) => {
-  const options = {
-    before: { ...readingWith(), isNew: true },
-    earlier: "inessential",
-    allow: [],
-  } as const;
-  expect(findFaults([fault("ControllerHealthy", controller)], options)).toHaveLength(count);
+/** Verifies a node, which by default was healthy before its reboot. */
+function verify(conditions: Condition[], options: Partial<Options> = {}) {
+  const defaults = { before: snapshotWith(), earlier: "inessential", allow: [] } as const;
+  return findFaults(conditions, { ...defaults, ...options }).length > 0 ? "fails" : "passes";
+}
+
+const [passes, fails] = ["passes", "fails"] as const;
+const unlessMet = [passes, fails, fails, passes];
+const never = [passes, passes, passes, passes];
+
+describe("a condition that is True, False, Unknown or absent after the change", () => {
+  const unchanged = { before: undefined };
+
+  test.each<[string, Condition, Partial<Options>, string[]]>([
+    ["an essential service", kubelet, {}, unlessMet],
+    ["an essential service, after a harmless edit", kubelet, { earlier: "all" }, unlessMet],
+    ["an extension", extension, {}, unlessMet],
+    ["an extension that was False", extension, { before: snapshotWith(extension) }, never],
+    [
+      "an extension that was Unknown",
+      extension,
+      { before: snapshotWith({ ...extension, status: "Unknown" }) },
+      [passes, fails, passes, passes],
+    ],
+    ["an extension that is allowed", extension, { allow: ["node/n1/ext-ups"] }, never],
+    ["beside one that is allowed", extension, { allow: ["node/n1/ext-other"] }, unlessMet],
+    ["an essential service, without a record", kubelet, unchanged, unlessMet],
+    ["the same, if it is allowed", kubelet, { ...unchanged, allow: ["node/n1/kubelet"] }, never],
+    ["an extension, without a record", extension, unchanged, never],
+  ])("%s", (_, condition, options, expected) => {
+    expect(outcomesOf((input) => verify(withStatus(condition, input), options))).toEqual(expected);
+  });
+});
+
+describe("a condition that is True, False, Unknown or absent both before and after", () => {
+  test.each([
+    ["an extension", "controlplane", "reboot", extension, never],
+    ["a kubelet", "worker", "restart", kubelet, [passes, passes, fails, passes]],
+    ["a kubelet", "worker", "reboot", kubelet, unlessMet],
+    ["a kubelet", "worker", "label and reboot", kubelet, unlessMet],
+    ["a kubelet", "controlplane", "restart", kubelet, unlessMet],
+    ["a kubelet", "controlplane", "label", kubelet, never],
+    ["a crash loop", "worker", "restart", kubeletLoop, unlessMet],
+    ["a crash loop", "worker", "label", kubeletLoop, never],
+  ] as const)("%s of a %s node, after a %s", (_, role, change, condition, expected) => {
+    const earlier = selectEarlierFaults(
+      { role },
+      { hasRebooted: change.includes("reboot"), affectsNoService: change.includes("label") },
+    );
+    const outcomes = outcomesOf((input) => {
+      const before = snapshotWith(...faultsWith(condition, input));
+      return verify(withStatus(condition, input), { before, earlier });
+    });
+    expect(outcomes).toEqual(expected);
+  });
 });
 
 test("an old fault excuses only its own part", () => {
-  const others = [fault("Stable", "ext-ups"), fault("Stable", "ext-other"), kubeletLoop];
-  const before = readingWith(extension, kubelet);
+  const others = [
+    nodeFault("n1", "Stable", "ext-ups"),
+    nodeFault("n1", "Stable", "ext-other"),
+    kubeletLoop,
+  ];
+  const before = snapshotWith(extension, kubelet);
   expect(findFaults(others, { before, earlier: "all", allow: [] })).toEqual(others.slice(1));
 });
 
-const leader = condition({ kind: "control plane", name: "kube-scheduler" }, "LeaderElected", {
-  reason: "",
-  message: "",
+test("an old fault of a node that is not being changed counts only if it is essential", () => {
+  const before = snapshotWith(extension, kubelet);
+  expect(faultsOf([extension, kubelet], { before, allow: [] })).toEqual([kubelet]);
 });
 
-test.each<[string, Partial<FailedConfig>, string]>([
-  ["a condition that was True", { faults: [extension] }, "roll-back"],
-  ["a condition that is Unknown", { faults: [unknown(apiServer)] }, "not-this-node"],
-  [
-    "the only API server's silence",
-    { faults: [unknown(apiServer)], isOnlyControlPlaneNode: true },
-    "roll-back",
-  ],
-  ["a fault of the cluster", { faults: [leader] }, "not-this-node"],
-  ["the repair of an outage", { faults: [extension], wasApiDown: true }, "api-was-down"],
-  [
-    "another fault of a broken node",
-    { before: readingWith(kubelet), faults: [extension] },
-    "was-broken",
-  ],
-  [
-    "a new crash loop of a broken node",
-    { before: readingWith(kubelet), faults: [kubeletLoop] },
-    "roll-back",
-  ],
-  [
-    "the fault of a part while another part had the same",
-    { before: readingWith(extension), faults: [fault(extension.type, "ext-other")] },
-    "roll-back",
-  ],
-  ["an old crash loop", { before: readingWith(kubeletLoop), faults: [kubeletLoop] }, "was-broken"],
-  [
-    "the crash loop of a pod that was not ready",
-    {
-      before: readingWith(fault("StaticPodReady", "kube-apiserver")),
-      faults: [fault("ComponentsStart", "kube-apiserver")],
-    },
-    "was-broken",
-  ],
-  [
-    "a config that no reading has seen",
-    { faults: [extension], previousConfigId: "other" },
-    "was-unverified",
-  ],
-])("%s decides the rollback", (_, differences, expected) => {
-  const failed = {
-    hostname: "n1",
-    before: readingWith(),
-    previousConfigId: "old",
-    faults: [],
-    wasApiDown: false,
-    isOnlyControlPlaneNode: false,
-  };
-  expect(decideRollback({ ...failed, ...differences })).toBe(expected);
+test.each([
+  ["edits it", "volume/data", "new", fails],
+  ["edits another volume", "volume/logs", "new", passes],
+  ["edits it, and has been rolled back", "volume/data", "old", passes],
+])("a volume that failed before a change that %s: %s, %s", (_, part, active, expected) => {
+  const before = { ...snapshotWith(volume), edited: [part] };
+  expect(verify([volume], { before, active })).toBe(expected);
+});
+
+test.each([
+  ["ControllerHealthy", "k8s.ManifestApplyController", "Failing", passes],
+  ["ControllerHealthy", "k8s.RenderConfigsStaticPodController", "Failing", fails],
+  ["ServiceRunning", "ext-ups", "Unconfigured", passes],
+  ["ServiceRunning", "ext-ups", "Waiting", fails],
+  ["PodStarts", "pod-start", "Refused", passes],
+  ["PodStarts", "pod-start", "RequestFailed", fails],
+  ["KubeletAnswers", "kubelet-api", "Refused", fails],
+  ["EndpointAnswers", "endpoint", "NoAnswer", passes],
+  ["EndpointAnswers", "endpoint", "VirtualIpDown", fails],
+] as const)("with %s of %s at %s, a new node %s, and any other fails", (...row) => {
+  const [type, part, reason, expected] = row;
+  const faults = [nodeFault("n1", type, part, reason)];
+  expect([verify(faults, { before: newNodeHealth }), verify(faults)]).toEqual([expected, fails]);
+});
+
+const disk = nodeFault("n1", "HardwarePresent", "disk/nvme0n1");
+const gpu = nodeFault("n1", "HardwarePresent", "nvidia.com/gpu");
+
+test.each([
+  ["a service that has exited", { ...extension, reason: "Exited" }, true],
+  ["a missing disk", disk, true],
+  ["a service that waits", { ...extension, reason: "Waiting" }, false],
+  ["a missing GPU", gpu, false],
+  ["a volume that is named like a disk", { ...disk, type: volume.type }, false],
+])("%s can end the wait early, and only if it is False", (_, condition, expected) => {
+  const outcomes = outcomesOf((input) => withStatus(condition, input).some(isDefiniteFailure));
+  expect(outcomes).toEqual([false, expected, false, false]);
+});
+
+test("only a pull, the time and a device may recover without a repair", () => {
+  const passing = [nodeFault("n1", "ImagePulls"), nodeFault("n1", "TimeServerAnswers"), gpu];
+  expect([...passing, disk, kubelet].filter(mayClearByItself)).toEqual(passing);
 });
