@@ -109,6 +109,6 @@ export function goBackStepsOf(
   const instruction =
     `phoebe does not go back a minor version (${runbook.goBack}), so correct the cause, in the ` +
     "patches or by hand.";
-  const hasOtherEdit = changes.some(({ kind }) => kind !== "kubernetes");
+  const hasOtherEdit = changes.some(({ kind }) => kind === "config" || kind === "talos");
   return [{ action: "repair", instruction }, ...(hasOtherEdit ? [goBack] : [])];
 }

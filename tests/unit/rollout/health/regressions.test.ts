@@ -1,126 +1,57 @@
+/** Which faults and workloads halt a rollout, and what the first advice is. */
 import { describe, expect, test } from "vitest";
-import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
 import { isName } from "../../../../lib/config/allow.ts";
-import { writeBaseline } from "../../../../lib/rollout/gates/write-baseline.ts";
 import { allowFaults, nameOfFault, severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
   type ClusterHealth,
+  findDamage,
   findRegressions,
+  findWorkloadFaults,
   findWorsened,
   firstAdviceFor,
+  mayClear,
+  type Regression,
 } from "../../../../lib/rollout/health/regressions.ts";
-import { baselineFor, refreshBaseline } from "../../../../lib/rollout/health/take-baseline.ts";
-import type { Controller, WorkloadObjects } from "../../../../lib/rollout/health/workloads.ts";
-import { emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
+import { baselineFor } from "../../../../lib/rollout/health/take-baseline.ts";
+import type { RecordedChange } from "../../../../lib/rollout/model/baseline.ts";
+import type { Condition } from "../../../../lib/rollout/model/conditions.ts";
 import {
-  type Condition,
-  condition,
-  nodeSubject,
-  requestFailed,
-} from "../../../../lib/rollout/model/conditions.ts";
-
-const now = 1_800_000_000;
-const ago = (seconds: number) => new Date((now - seconds) * 1000).toISOString();
-
-type Kind = "Deployment" | "StatefulSet" | "DaemonSet";
-interface PodState {
-  /** The end of its name. The default is its index. */
-  readonly id?: number;
-  readonly on?: string;
-  readonly ready?: boolean;
-  /** When its readiness last changed. */
-  readonly since?: string;
-  readonly container?: ContainerStatus;
-  readonly init?: ContainerStatus;
-  readonly isTerminating?: boolean;
-  /** Replaces `on`, for a pod that is not scheduled. */
-  readonly pending?: Partial<Pod["spec"]>;
-}
-interface App {
-  readonly kind?: Kind;
-  readonly name?: string;
-  readonly desired?: number;
-  readonly template?: Controller["spec"]["template"];
-  readonly status?: object;
-  readonly pods: readonly PodState[];
-}
-
-function objectsOf(apps: readonly App[]): WorkloadObjects {
-  const complete = apps.map((app) => ({
-    kind: "Deployment" as Kind,
-    name: "web",
-    desired: app.pods.length,
-    ...app,
-  }));
-  return {
-    apiServices: [],
-    nodes: [],
-    controllers: complete.map(({ kind, name, desired, template, status }) => ({
-      kind,
-      object: {
-        metadata: { name, namespace: "apps", uid: name },
-        spec: { replicas: desired, template: template ?? {} },
-        status: { desiredNumberScheduled: desired, ...status },
-      },
-    })),
-    pods: complete.flatMap(({ kind, name, pods }) =>
-      pods.map((pod, index) => podOf(kind, name, pod.id ?? index, pod)),
-    ),
-  };
-}
-
-function podOf(
-  kind: Kind,
-  name: string,
-  id: number,
-  { on = "w1", ready = true, since, container = {}, init = {}, isTerminating, pending }: PodState,
-): Pod {
-  const owner =
-    kind === "Deployment" ? { kind: "ReplicaSet", name: `${name}-7d4b` } : { kind, name };
-  return {
-    metadata: {
-      name: `${name}-${id}`,
-      namespace: "apps",
-      labels: { "pod-template-hash": "7d4b" },
-      ownerReferences: [{ ...owner, controller: true }],
-      deletionTimestamp: isTerminating ? ago(1000) : undefined,
-    },
-    spec: { ...(pending ?? { nodeName: on }), containers: [] },
-    status: {
-      conditions: [{ type: "Ready", status: ready ? "True" : "False", lastTransitionTime: since }],
-      initContainerStatuses: [init],
-      containerStatuses: [container],
-    },
-  };
-}
-
-const healthOf = (parts: Partial<ClusterHealth>): ClusterHealth => ({
-  readAt: now,
-  joined: ["w1", "w2"],
-  unverified: [],
-  faults: [],
-  workloads: objectsOf([]),
-  refreshedAt: {},
-  unknownStorage: [],
-  ...parts,
-});
+  type App,
+  ago,
+  baselineOf,
+  cannotPull,
+  daemons,
+  down,
+  downOnW2,
+  exited,
+  type Kind,
+  objectsOf,
+  onW2,
+  type PodState,
+  podOf,
+  readingOf,
+  recovered,
+  unscheduled,
+  up,
+  updated,
+  upgradeOfW1,
+} from "./apps.ts";
+import {
+  faultOf,
+  faultsWith,
+  healthOf,
+  type Input,
+  nodeFault,
+  now,
+  outcomesOf,
+} from "./conditions.ts";
 
 const compare = (before: Partial<ClusterHealth>, after: Partial<ClusterHealth>) =>
   findRegressions(baselineFor(undefined, healthOf(before)), healthOf(after));
 
-const [up, down, unscheduled] = [{}, { ready: false }, { ready: false, pending: {} }];
 const completed = { reason: "Completed", exitCode: 0, startedAt: ago(15), finishedAt: ago(14) };
 const annotated = (key: string) => ({ metadata: { annotations: { [key]: "1" } } });
-const exited = (reason: string, ran: number, secondsAgo: number): PodState => ({
-  container: {
-    restartCount: 4,
-    state: { running: { startedAt: ago(secondsAgo) } },
-    lastState: {
-      terminated: { reason, startedAt: ago(secondsAgo + ran), finishedAt: ago(secondsAgo) },
-    },
-  },
-});
 
 test.each<[string, boolean, App, App]>([
   [
@@ -291,100 +222,92 @@ test("an APIService that becomes unavailable is a regression, with Kubernetes's 
   ]);
 });
 
-const fault = (hostname: string, part: string, rest: Partial<Condition> = {}): Condition => ({
-  ...condition(nodeSubject({ hostname }, part), "ServiceRunning", {
-    reason: "Waiting",
-    message: "",
-  }),
-  ...rest,
-});
-const upgradeOfW1 = {
-  hostname: "w1",
-  kind: "talos",
-  replaced: [],
-  set: [],
-} as const;
+const fault = (hostname: string, part: string) => nodeFault(hostname, "ServiceRunning", part);
 const ups = fault("w1", "ext-ups");
-
-test.each<[string, boolean, Condition[], Condition]>([
-  ["is new", true, [], ups],
-  ["is new and Unknown", true, [], { ...ups, status: "Unknown" }],
-  ["was there in other words", false, [ups], { ...ups, reason: "Failed", message: "other" }],
-  ["was Unknown", true, [{ ...ups, status: "Unknown" }], ups],
-  ["was about another part", true, [fault("w1", "ext-other")], ups],
-  ["was about another node", true, [fault("w2", "ext-ups")], ups],
-  ["affects more than before", true, [{ ...ups, count: 1 }], { ...ups, count: 2 }],
-])("a fault that %s is a regression: %s", (_, expected, before, after) => {
-  expect(compare({ faults: before }, { faults: [after] }).length > 0).toBe(expected);
-});
-
-describe("a broken kubelet stays in the baseline", () => {
-  const running = fault("w1", "kubelet");
-  const healthy = fault("w1", "kubelet", { type: "ServiceHealthy" });
-  const unreachable = condition(nodeSubject({ hostname: "w1" }), "Reachable", requestFailed(""));
-  const keptAfter = (faults: Condition[]) =>
-    refreshBaseline(
-      baselineFor(undefined, healthOf({ faults: [running, healthy] })),
-      healthOf({ faults }),
-    ).faults;
-
-  test("while its node does not answer", () => expect(keptAfter([unreachable])).toHaveLength(2));
-  test("while it runs between two crashes", () => expect(keptAfter([healthy])).toHaveLength(2));
-  test("until it works", () => expect(keptAfter([ups])).toEqual([]));
-});
-
-test("storage that could not be read is tolerated only until it answers", () => {
-  const unread = condition({ kind: "storage", name: "storage" }, "Reachable", requestFailed(""));
-  const baseline = baselineFor(undefined, healthOf({ faults: [unread] }));
-  const keptAfter = (faults: Condition[]) =>
-    refreshBaseline(baseline, healthOf({ faults })).faults.length;
-  expect([keptAfter([unread]), keptAfter([])]).toEqual([1, 0]);
-});
 
 test("the faults of a node that has joined since are left to the ready step", () => {
   expect(compare({ joined: ["w2"] }, { faults: [ups] })).toEqual([]);
 });
 
-test("an unverified node's faults do not enter a new baseline", () => {
-  expect(compare({ faults: [ups], unverified: ["w1"] }, { faults: [ups] })).toMatchObject([ups]);
-});
+const storage = faultOf({ kind: "storage", name: "Longhorn", part: "pvc-1" }, "VolumeReplicated");
+const leader = faultOf({ kind: "control plane", name: "kube-scheduler" }, "LeaderElected");
 
-test("between an upgrade and its config, an extension may wait, but the kubelet may not", () => {
-  const baseline = {
-    ...baselineFor(undefined, healthOf({})),
-    changes: [{ ...upgradeOfW1, awaitsConfig: true }],
+describe("whether True, False, Unknown and absent halt a rollout", () => {
+  const withFault = (condition: Condition) => (input: Input) => ({
+    faults: faultsWith(condition, input),
+  });
+  const withPod = (ready: Input) => readingOf({ pods: [{ ready }] });
+  const withApiService = (status: Input) => {
+    const other = { type: "Other", status: "True" };
+    const conditions = status === "absent" ? [other] : [other, { type: "Available", status }];
+    const service = { metadata: { name: "metrics", uid: "1" }, spec: { service: {} } };
+    return {
+      workloads: { ...objectsOf([]), apiServices: [{ ...service, status: { conditions } }] },
+    };
   };
-  const kubelet = fault("w1", "kubelet");
-  expect(findRegressions(baseline, healthOf({ faults: [ups, kubelet] }))).toMatchObject([kubelet]);
+  const halts = (healthWith: (input: Input) => Partial<ClusterHealth>, before: Input) =>
+    outcomesOf((input) => compare(healthWith(before), healthWith(input)).length > 0);
+
+  test.each([
+    ["a node", ups],
+    ["the control plane", leader],
+    ["storage", storage],
+  ])("for a condition of %s, by its status in the baseline", (_, condition) => {
+    expect(outcomesOf((before) => halts(withFault(condition), before))).toEqual([
+      [false, true, true, false],
+      [false, false, false, false],
+      [false, true, false, false],
+      [false, true, true, false],
+    ]);
+  });
+
+  test.each([
+    ["a pod's Ready", withPod],
+    ["an APIService's Available", withApiService],
+  ])("for %s, only if it was True in the baseline", (_, healthWith) => {
+    const never = [false, false, false, false];
+    expect(outcomesOf((before) => halts(healthWith, before))).toEqual([
+      [false, true, true, true],
+      never,
+      never,
+      never,
+    ]);
+  });
 });
 
-test("a baseline still counts a month after its last change", () => {
-  const stored = { ...baselineFor(undefined, healthOf({})), changes: [upgradeOfW1] };
-  const faults = [fault("w2", "ext-ups")];
-  const health = healthOf({ readAt: now + 30 * 86_400, faults });
-  expect(findRegressions(baselineFor(stored, health), health)).toMatchObject(faults);
+test("only the regressions that the user allows are left out", () => {
+  const health = { ...readingOf({ pods: [down] }), faults: [ups, storage] };
+  const allow = ["node/w1/ext-ups", "deployment/apps/web=1"];
+  expect(findRegressions(baselineOf({ pods: [up] }), health, { allow })).toMatchObject([storage]);
 });
 
-test("a malformed baseline is taken again, even beside an unverified node", () => {
-  const health = healthOf({ unverified: ["w1"] });
-  expect(baselineFor(emptyBaseline, health).joined).toEqual(health.joined);
+describe("between an upgrade and its config", () => {
+  const awaiting = { ...upgradeOfW1, awaitsConfig: true };
+  const regressionsAfter = (changes: RecordedChange[], faults: Condition[], isLast = false) =>
+    findRegressions({ ...baselineOf(), changes }, healthOf({ faults }), { isLast });
+
+  test("the node's extension may wait, but neither its kubelet nor another node's extension", () => {
+    const others = [fault("w1", "kubelet"), fault("w2", "ext-ups")];
+    expect(regressionsAfter([awaiting], [ups, ...others])).toMatchObject(others);
+  });
+
+  test.each([
+    ["config", 1],
+    ["kubernetes", 0],
+  ] as const)("a later change of the kind %s leaves %i regressions", (kind, count) => {
+    expect(regressionsAfter([awaiting, { ...upgradeOfW1, kind }], [ups])).toHaveLength(count);
+  });
+
+  test("the extension counts in the last comparison", () => {
+    expect(regressionsAfter([awaiting], [ups], true)).toHaveLength(1);
+    const baseline = { ...baselineOf(), changes: [awaiting] };
+    expect(findWorsened(baseline, healthOf({ faults: [ups] }))).toHaveLength(1);
+  });
 });
 
 describe("after the upgrade of w1, but not of w2", () => {
-  const [onW2, downOnW2] = [{ on: "w2" }, { on: "w2", ready: false }];
-  const daemons = (...pods: PodState[]): App => ({ kind: "DaemonSet", pods });
-  const updated = (app: App): App => ({ ...app, template: { spec: { image: "new" } } });
-  const readingOf = (...apps: App[]) => healthOf({ workloads: objectsOf(apps) });
-  const baselineOf = (...apps: App[]) => ({
-    ...baselineFor(undefined, readingOf(...apps)),
-    changes: [upgradeOfW1],
-  });
   const regressionsOf = (before: App, after: App) =>
     findRegressions(baselineOf(before), readingOf(after));
-  const cannotPull = {
-    ready: false,
-    container: { state: { waiting: { reason: "ImagePullBackOff" } } },
-  };
   const [goBack, wait] = ["go back", "wait or repair"];
 
   test.each<[string, string | undefined, App, App]>([
@@ -433,8 +356,6 @@ describe("after the upgrade of w1, but not of w2", () => {
     expect(regressionsOf(before, after)[0]?.firstAdvice).toBe(advice);
   });
 
-  const recovered = exited("Error", 10, 240);
-
   test("a pod that had recovered from a crash halts only beside one that still runs", () => {
     const pair = daemons(recovered, { ...recovered, ...onW2 });
     expect(regressionsOf(pair, daemons(down, { ...recovered, ...onW2 }))).toHaveLength(1);
@@ -444,37 +365,28 @@ describe("after the upgrade of w1, but not of w2", () => {
     ).toHaveLength(1);
   });
 
-  test("a pod that recovers from a crash during the rollout stays known to work", () => {
-    const baseline = refreshBaseline(baselineOf({ pods: [up] }), readingOf({ pods: [recovered] }));
-    expect(findRegressions(baseline, readingOf({ pods: [down] }))).toHaveLength(1);
-  });
-
-  test.each<[string, boolean, PodState[]]>([
-    ["has been Ready for a minute", false, [{ since: ago(60) }]],
-    ["has not replaced the old pod yet", false, [{ since: ago(9000) }, { ...down, since: ago(5) }]],
-    ["has been Ready for six minutes", true, [{ since: ago(360) }]],
-  ])("an update that %s is known to work: %s", (_, expected, pods) => {
-    const seen = readingOf(updated({ desired: 1, pods }));
-    const baseline = refreshBaseline(baselineOf({ pods: [up] }), seen);
-    const regressions = findRegressions(baseline, readingOf(updated({ pods: [down] })));
-    expect(regressions.length > 0).toBe(expected);
-  });
-
   test("a DaemonSet may leave a node that only got a new config", () => {
     const changes = [{ ...upgradeOfW1, kind: "config" } as const];
     const baseline = { ...baselineOf(daemons(up, onW2)), changes };
     expect(findRegressions(baseline, readingOf(daemons(onW2)))).toEqual([]);
   });
 
-  test("an update does not lift a halt while the workload still fails on w1", () => {
-    const regressions = severitiesOf(regressionsOf({ pods: [up] }, { pods: [down] }));
-    const baseline = { ...baselineOf({ pods: [up] }), regressions };
-    expect(findRegressions(baseline, readingOf(updated({ pods: [down] })))).toHaveLength(1);
-  });
+  describe("an update of a workload that has halted the rollout", () => {
+    const edit = (from: string, to: string) => ({ ...upgradeOfW1, replaced: [from], set: [to] });
+    const [edited, reverted] = [[edit("a", "b")], [edit("a", "b"), edit("b", "a")]];
 
-  test("an updated workload that works nowhere is listed as worse than before", () => {
-    const after = readingOf(updated({ pods: [down] }));
-    expect(findWorsened(baselineOf({ pods: [up] }), after)).toHaveLength(1);
+    test.each([
+      ["w1", "before", edited, [false, true, true, true]],
+      ["w2", "before", edited, [false, true, true, true]],
+      ["w1", "after", reverted, [false, true, true, true]],
+      ["w2", "after", reverted, [false, false, false, false]],
+    ])("keeps the halt on %s, %s the revert, by its pod's Ready", (on, _, changes, expected) => {
+      const regressions = severitiesOf(regressionsOf({ pods: [up] }, { pods: [down] }));
+      const baseline = { ...baselineOf({ pods: [up] }), regressions, changes };
+      const halts = (ready: Input) =>
+        findRegressions(baseline, readingOf(updated({ pods: [{ on, ready }] }))).length > 0;
+      expect(outcomesOf(halts)).toEqual(expected);
+    });
   });
 
   test("a pod that is Ready between two crashes has made progress", () => {
@@ -498,6 +410,96 @@ describe("after the upgrade of w1, but not of w2", () => {
   ])("faults of %j get the first advice: %s", (hostnames, advice) => {
     const faults = hostnames.map((hostname) => fault(hostname, "kubelet"));
     expect(firstAdviceFor(findRegressions(baselineOf(), healthOf({ faults })))).toBe(advice);
+  });
+
+  test.each<[string, string, Partial<ClusterHealth>]>([
+    ["alone", goBack, { faults: [] }],
+    ["beside a broken changed node", goBack, { faults: [fault("w1", "kubelet")] }],
+    ["beside a broken unchanged node", wait, { faults: [ups, fault("w2", "kubelet")] }],
+    [
+      "beside a silent unchanged node",
+      wait,
+      { faults: faultsWith(nodeFault("w2", "Reachable"), "Unknown") },
+    ],
+    ["beside an unchanged node's extension", goBack, { faults: [fault("w2", "ext-ups")] }],
+    [
+      "beside a broken unverified node",
+      goBack,
+      { faults: [fault("w2", "kubelet")], unverified: ["w2"] },
+    ],
+  ])("a fault of storage %s gets the first advice: %s", (_, advice, { faults = [], ...rest }) => {
+    const health = healthOf({ ...rest, faults: [storage, ...faults] });
+    expect(findRegressions(baselineOf(), health)[0]?.firstAdvice).toBe(advice);
+  });
+
+  test.each([
+    ["config", 0],
+    ["kubernetes", 1],
+  ] as const)(
+    "after w2's change of the kind %s, an update has %i nodes to compare",
+    (kind, count) => {
+      const changes = [upgradeOfW1, { ...upgradeOfW1, hostname: "w2", kind }];
+      const baseline = { ...baselineOf(daemons(up, onW2)), changes };
+      expect(findRegressions(baseline, readingOf(updated(daemons(down, onW2))))).toHaveLength(
+        count,
+      );
+    },
+  );
+
+  describe("a workload that is worse", () => {
+    const worsened = (before: App[], after: App) =>
+      findWorsened(baselineOf(...before), readingOf(after)).map(({ message }) => message);
+    const lacksOne = [expect.stringContaining("apps/web lacks 1 of")];
+
+    test.each<[string, App[], App, unknown[]]>([
+      ["is updated, and works nowhere", [{ pods: [up] }], updated({ pods: [down] }), lacksOne],
+      ["is a regression too", [{ pods: [up] }], { pods: [down] }, lacksOne],
+      ["is new, and has a failed pod", [], { pods: [up, down] }, lacksOne],
+      [
+        "was scaled to zero",
+        [{ pods: [up] }],
+        { pods: [] },
+        ["Deployment apps/web was scaled to zero"],
+      ],
+      ["is new, and still starting", [], { pods: [{ ...down, since: ago(5) }] }, []],
+      ["never worked, and was scaled to zero", [{ pods: [down] }], { pods: [] }, []],
+      ["lacks what it lacked", [{ pods: [up, down] }], { pods: [up, down] }, []],
+    ])("is listed once or not at all if it %s", (_, before, after, expected) => {
+      expect(worsened(before, after)).toEqual(expected);
+    });
+  });
+
+  describe("a workload is blamed on the rollout without waiting", () => {
+    const damaged = (pods: PodState[], parts: Partial<ClusterHealth> = {}, allow: string[] = []) =>
+      findDamage(
+        baselineOf(daemons(up, onW2)),
+        { ...readingOf(daemons(...pods)), ...parts },
+        { allow, startSeconds: 60 },
+      ).map(({ hostnames }) => hostnames);
+
+    test.each<[string, PodState[], string[][]]>([
+      ["has failed on both nodes", [down, downOnW2], [["w1"]]],
+      ["has failed on w2", [up, downOnW2], []],
+      ["has been starting on w1 for too long", [{ ...down, since: ago(60) }, onW2], [["w1"]]],
+      ["is starting on w1", [{ ...down, since: ago(59) }, onW2], []],
+      ["is terminating on w1", [{ isTerminating: true }, onW2], []],
+    ])("only for a failure on a changed node: it %s", (_, pods, expected) => {
+      expect(damaged(pods)).toEqual(expected);
+    });
+
+    test("not while its node's kubelet is False or Unknown", () => {
+      const counts = outcomesOf(
+        (input) =>
+          damaged([down, onW2], { faults: [ups, ...faultsWith(fault("w1", "kubelet"), input)] })
+            .length,
+      );
+      expect(counts).toEqual([1, 0, 0, 1]);
+    });
+
+    test("not on an unverified node, nor if it is allowed", () => {
+      expect(damaged([down, onW2], { unverified: ["w1"] })).toEqual([]);
+      expect(damaged([down, onW2], {}, ["daemonset/apps/web=1"])).toEqual([]);
+    });
   });
 
   describe("a pod of another controller that fails", () => {
@@ -532,30 +534,35 @@ describe("after the upgrade of w1, but not of w2", () => {
   });
 });
 
-test("the baseline of 5,000 workloads fits a ConfigMap, even if all of them regress", async () => {
-  const appsWith = (pod: PodState) =>
-    objectsOf(
-      Array.from({ length: 5000 }, (_, index) => ({
-        name: `${"a".repeat(50)}-${index}`,
-        pods: [pod],
-      })),
-    );
-  const baseline = baselineFor(undefined, healthOf({ workloads: appsWith(up) }));
-  const regressions = severitiesOf(
-    findRegressions(baseline, healthOf({ workloads: appsWith(down) })),
-  );
-  expect(Object.keys(regressions)).toHaveLength(5000);
+test("a preview lists the workloads that lack replicas", () => {
+  const health = readingOf({ pods: [up] }, { name: "db", pods: [down] });
+  expect(findWorkloadFaults(health).map(nameOfFault)).toEqual(["deployment/apps/db=1"]);
+});
 
-  let size = 0;
-  const request = async (_: string, options: { body?: unknown }) => {
-    size = JSON.stringify(options.body).length;
-  };
-  const worst = {
-    ...baseline,
-    regressions,
-    atRunStart: ["a", "b"].map((runId) => ({ runId, regressions })),
-  };
-  await writeBaseline({ request } as KubernetesClient, undefined, worst);
-  expect(size).toBeGreaterThan(100_000);
-  expect(size).toBeLessThan(2 ** 20);
+describe("a preview expects a regression to clear", () => {
+  const ofWorkload = faultOf({ kind: "workload", name: "Deployment" }, "ReplicasAvailable");
+  const recovering = { ...storage, mayBeRecovering: true };
+  const expectsClearing = (faults: Partial<Regression>[], unverified: string[], age = 0) =>
+    mayClear(
+      { ...baselineOf(), updatedAt: now - age },
+      healthOf({ unverified }),
+      faults.map((each) => ({ ...ofWorkload, firstAdvice: "go back", ...each })),
+      60,
+    );
+
+  test.each<[string, boolean, Partial<Regression>[], string[], number?]>([
+    ["an unverified node", true, [ups], ["w1"]],
+    ["an unverified node, after the timeout", false, [ups], ["w1"], 60],
+    ["an unverified node's crash loop", false, [{ ...ups, isPermanent: true }], ["w1"]],
+    ["a verified node", false, [ups], ["w2"]],
+    ["a pod that is starting", true, [{ startingSince: now - 59 }], []],
+    ["a pod that is overdue", false, [{ startingSince: now - 60 }], []],
+    ["pods on an unverified node", true, [{ hostnames: ["w1"] }], ["w1"]],
+    ["pods on another node too", false, [{ hostnames: ["w1", "w2"] }], ["w1"]],
+    ["storage that recovers", true, [recovering], []],
+    ["storage beside an unverified node", true, [storage], ["w1"]],
+    ["storage that recovers, and a node", false, [recovering, ups], []],
+  ])("of %s: %s", (_, expected, faults, unverified, age) => {
+    expect(expectsClearing(faults, unverified, age)).toBe(expected);
+  });
 });

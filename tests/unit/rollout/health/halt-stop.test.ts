@@ -1,0 +1,122 @@
+/** What the error of a halt says about the changed nodes, and about going back. */
+import { describe, expect, test } from "vitest";
+import type { SystemState } from "../../../../lib/clients/talos/api.ts";
+import {
+  findChanged,
+  goBackStepsOf,
+  haltSituationOf,
+  stepsAgainst,
+} from "../../../../lib/rollout/health/halt-stop.ts";
+import type { Regression } from "../../../../lib/rollout/health/regressions.ts";
+import type { RecordedChange } from "../../../../lib/rollout/model/baseline.ts";
+import type { NextStep } from "../../../../lib/rollout/stop/next-step.ts";
+import { faultOf, nodeFault } from "./conditions.ts";
+
+const change = (kind: RecordedChange["kind"], from = "", to = "", hostname = "c1") => ({
+  hostname,
+  kind,
+  replaced: [from],
+  set: [to],
+});
+
+/** What c1 runs. Its scheduler may have another version than its API server. */
+function running(talosVersion: string, apiServer: string, scheduler = apiServer) {
+  const active = `cluster:
+  apiServer: { image: "registry.k8s.io/kube-apiserver:${apiServer}" }
+  scheduler: { image: "registry.k8s.io/kube-scheduler:${scheduler}" }`;
+  return new Map([["c1", { talosVersion, active } as SystemState]]);
+}
+
+test.each([
+  ["has the new version", true, running("v1.14.1", "v1.37.2")],
+  ["has it in one component", true, running("v1.14.1", "v1.37.2", "v1.37.1")],
+  ["has the old version", false, running("v1.14.1", "v1.37.1")],
+  ["does not answer", true, new Map()],
+])("a Kubernetes upgrade has reached a node that %s: %s", (_, expected, systems) => {
+  const changes = [change("config"), change("kubernetes", "v1.37.1", "v1.37.2")];
+  expect(findChanged(changes, systems).map(({ kind }) => kind)).toEqual(
+    expected ? ["config", "kubernetes"] : ["config"],
+  );
+});
+
+const ofNode: Regression = { ...nodeFault("w1", "NodeReady"), firstAdvice: "go back" };
+const ofWorkload: Regression = {
+  ...faultOf({ kind: "workload", name: "Deployment" }, "ReplicasAvailable"),
+  hostnames: ["w2", "w4"],
+  firstAdvice: "wait or repair",
+};
+
+test("a halt names each changed node that has a regression, once", () => {
+  const changed = ["w1", "w1", "w2", "w3"].map(
+    (hostname) => ({ hostname, kind: "config" }) as const,
+  );
+  expect(haltSituationOf([ofNode, ofWorkload], changed).nodes).toEqual([
+    { hostname: "w1" },
+    { hostname: "w2" },
+  ]);
+});
+
+test.each([
+  ["points at the rollout", [ofNode], ["go-back"]],
+  ["may have another cause", [ofWorkload], ["wait", "repair", "go-back"]],
+  ["points at the rollout, beside one that does not", [ofWorkload, ofNode], ["go-back"]],
+])("the advice for a regression that %s", (_, regressions, expected) => {
+  const steps = stepsAgainst(regressions, [{ action: "go-back" } as NextStep]);
+  expect(steps.map(({ action }) => action)).toEqual(expected);
+});
+
+describe("the way back", () => {
+  const systems = running("v1.14.2", "v1.37.2");
+  const nothing = { forRun: [], all: [] };
+  const talosPatch = change("talos", "schematic:v1.14.1");
+  const talosMinor = change("talos", "schematic:v1.13.9");
+  const kubernetesPatch = change("kubernetes", "v1.37.1");
+  const kubernetesMinor = change("kubernetes", "v1.36.5");
+  const [reboot, edit] = [change("reboot"), change("config")];
+
+  test.each([
+    ["a reboot", [reboot], []],
+    ["a reboot and an edit", [reboot, edit], ["go-back"]],
+    ["a minor version of Kubernetes", [kubernetesMinor], ["repair"]],
+    ["that and a reboot", [kubernetesMinor, reboot], ["repair"]],
+    ["that and an edit", [kubernetesMinor, edit], ["repair", "go-back"]],
+    ["a minor version of Talos, and maybe a schematic", [talosMinor], ["repair", "go-back"]],
+  ])("from %s", (_, changes, expected) => {
+    expect(goBackStepsOf(changes, systems, nothing).map(({ action }) => action)).toEqual(expected);
+  });
+
+  test("from two patch versions names both, and keeps the names that the run already has", () => {
+    const allow = { forRun: ["other"], all: ["other", "downgrade/v1.14.2"] };
+    expect(goBackStepsOf([talosPatch, kubernetesPatch], systems, allow)).toEqual([
+      {
+        action: "go-back",
+        running: ["v1.14.2", "v1.37.2"],
+        previous: { talosVersion: "v1.14.1", kubernetesVersion: "v1.37.1" },
+        allow: ["other", "downgrade/v1.37.2"],
+        isPartial: false,
+      },
+    ]);
+  });
+
+  test("from a patch version and a minor version only undoes the patch", () => {
+    expect(goBackStepsOf([talosPatch, kubernetesMinor], systems, nothing)[1]).toMatchObject({
+      allow: ["downgrade/v1.14.2"],
+      isPartial: true,
+    });
+  });
+
+  test("leads to the version before the node's own first upgrade", () => {
+    const ofOther = change("talos", "schematic:v1.13.9", "", "c2");
+    const changes = [ofOther, change("talos", "schematic:v1.14.0"), talosPatch];
+    expect(goBackStepsOf(changes, systems, nothing)).toMatchObject([
+      { previous: { talosVersion: "v1.14.0" } },
+    ]);
+  });
+
+  test.each([
+    ["still has its version", running("v1.14.1", "v1.37.2")],
+    ["does not answer", new Map()],
+  ])("allows no downgrade for a node that %s", (_, systems) => {
+    expect(goBackStepsOf([talosPatch], systems, nothing)).toMatchObject([{ allow: [] }]);
+  });
+});
