@@ -65,7 +65,7 @@ export const allowFaults = (faults: readonly KnownFault[], kept: readonly string
 export const withoutAllowed = <T extends Condition>(
   conditions: readonly T[],
   allow: readonly string[] = [],
-) => conditions.filter((fault) => allow.length === 0 || !isAllowed(allow, nameOfFault(fault)));
+) => conditions.filter((fault) => !isAllowed(allow, nameOfFault(fault)));
 
 /**
  * Whether a condition is expected to fail between a node's upgrade and its config change. A new

@@ -28,7 +28,7 @@ import { effectiveChanges, serializeSetting } from "../../machine-config/impact.
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import type { Baseline, RecordedChange } from "../model/baseline.ts";
-import { type Condition, isBroken, type KnownFault, nodeSubject } from "../model/conditions.ts";
+import { type Condition, isBroken, type KnownFault, missingNode } from "../model/conditions.ts";
 import type { Batch } from "../model/step.ts";
 import { worseThan } from "./faults.ts";
 import type { ClusterHealth } from "./regressions.ts";
@@ -90,7 +90,7 @@ export const isRevert = (baseline: Baseline, { hostnames, sets }: RolloutChange)
  */
 function faultsOfNode({ joined, faults }: ClusterHealth, hostname: string): KnownFault[] {
   if (joined.includes(hostname)) return faults.filter(({ subject }) => subject.name === hostname);
-  return [{ subject: nodeSubject({ hostname }), type: "NodeRegistered", status: "False" }];
+  return [missingNode({ hostname })];
 }
 
 /**

@@ -7,7 +7,8 @@
  * nodes, as in a canary analysis.
  *
  * A fault of a node, the control plane or storage is a regression if the baseline does not have the
- * fault, or has it with a lower severity, such as fewer affected volumes.
+ * fault, or has it with a lower severity, such as fewer affected volumes. So is the loss of a Node
+ * object, without which the node and its pods cannot be compared.
  *
  * A workload is a regression if it is worse than in the baseline (`isWorse`), and:
  *
@@ -38,7 +39,13 @@
 
 import { type Baseline, failingIn, isReverted, type KnownWorkload } from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
-import { condition, conditionId, hostnameIn, isEssential } from "../model/conditions.ts";
+import {
+  condition,
+  conditionId,
+  hostnameIn,
+  isEssential,
+  missingNode,
+} from "../model/conditions.ts";
 import { keyOf, mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
 import type { Workload, WorkloadObjects, WorkloadPod } from "./workloads.ts";
 import { digestOf, hasFailed, isAvailable, workloadsIn } from "./workloads.ts";
@@ -139,7 +146,13 @@ function findNewFaults(
     if (hostname === undefined) return true;
     return compared.includes(hostname) && !(awaitsConfig(hostname) && mayAwaitConfig(fault));
   };
-  const faults = worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared));
+  const lost = health.workloads.nodes.filter(
+    ({ hostname }) => baseline.joined.includes(hostname) && !compared.includes(hostname),
+  );
+  const faults = [
+    ...lost.map(missingNode),
+    ...worseThan(severitiesOf(baseline.faults), health.faults.filter(isCompared)),
+  ];
   const touched = [...changedNodes(baseline), ...health.unverified];
   const isOnUnchanged = ({ subject }: Condition) => {
     const hostname = hostnameIn(subject);

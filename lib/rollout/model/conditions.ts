@@ -198,6 +198,13 @@ export const nodeSubject = ({ hostname }: { hostname: string }, part?: string): 
   part,
 });
 
+/** Builds the False `NodeRegistered` condition of a node that has no Node object. */
+export const missingNode = (node: { hostname: string }) =>
+  condition(nodeSubject(node), "NodeRegistered", {
+    reason: "NoNode",
+    message: "it has no Kubernetes Node",
+  });
+
 /** The conditions that are False or Unknown. A check passes only if there are none. */
 export const unmet = <T extends Condition>(conditions: readonly T[]) =>
   conditions.filter(({ status }) => status !== "True");

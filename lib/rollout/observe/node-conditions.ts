@@ -13,6 +13,7 @@ import {
   condition,
   isEssential,
   isExtension,
+  missingNode,
   nodeSubject,
 } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
@@ -167,12 +168,11 @@ export function registrationCondition(
   kubeNode: KubernetesNode | undefined,
   bootId = kubeNode?.status.nodeInfo.bootID,
 ): Condition {
-  const fault = kubeNode
-    ? kubeNode.status.nodeInfo.bootID !== bootId && {
-        reason: "PreviousBoot",
-        message: "its Node has not reported since the boot",
-      }
-    : { reason: "NoNode", message: "it has no Kubernetes Node" };
+  if (!kubeNode) return missingNode(node);
+  const fault = kubeNode.status.nodeInfo.bootID !== bootId && {
+    reason: "PreviousBoot",
+    message: "its Node has not reported since the boot",
+  };
   return condition(nodeSubject(node), "NodeRegistered", fault);
 }
 

@@ -171,6 +171,12 @@ test.each([
   expect(replacedValuesOf(edited, reverted).sets.toSorted()).toEqual(replaces.toSorted());
 });
 
+test("a revert is recognized after another setting has changed", () => {
+  const { replaces } = replacedValuesOf(configOf("t", one), configOf("t", two));
+  const later = (env: string) => configOf("t", `type: worker, ${env}`);
+  expect(replacedValuesOf(later(two), later(one)).sets).toEqual(replaces);
+});
+
 test("a third value is not what the edit replaced", () => {
   const { replaces } = replacedValuesOf(configOf("t", one), configOf("t", two));
   const { sets } = replacedValuesOf(configOf("t", two), configOf("t", "env: { A: three }"));

@@ -275,6 +275,16 @@ describe("whether True, False, Unknown and absent halt a rollout", () => {
   });
 });
 
+test.each([
+  ["has lost its Node", ["w1", "w2"], ["w1", "w2"], ["node/w1/NodeRegistered"]],
+  ["has never had a Node", ["w2"], ["w1", "w2"], []],
+  ["has been paused or removed", ["w1", "w2"], ["w2"], []],
+])("a node that %s, and so is not read", (_, joined, declared, expected) => {
+  const nodes = declared.map((hostname) => ({ hostname, address: "", role: "worker" }) as const);
+  const after = { joined: ["w2"], workloads: { ...objectsOf([]), nodes } };
+  expect(compare({ joined }, after).map(nameOfFault)).toEqual(expected);
+});
+
 test("only the regressions that the user allows are left out", () => {
   const health = { ...readingOf({ pods: [down] }), faults: [ups, storage] };
   const allow = ["node/w1/ext-ups", "deployment/apps/web=1"];

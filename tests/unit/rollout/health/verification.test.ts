@@ -92,9 +92,9 @@ test("an old fault excuses only its own part", () => {
   expect(findFaults(others, { before, earlier: "all", allow: [] })).toEqual(others.slice(1));
 });
 
-test("an old fault of a node that is not being changed counts only if it is essential", () => {
+test("a node that is not being changed has its new faults, and its old essential ones", () => {
   const before = snapshotWith(extension, kubelet);
-  expect(faultsOf([extension, kubelet], { before, allow: [] })).toEqual([kubelet]);
+  expect(faultsOf([extension, kubelet, volume], { before, allow: [] })).toEqual([kubelet, volume]);
 });
 
 test.each([

@@ -1,6 +1,6 @@
 /** The states of workloads and their pods, as they are computed from the API's answers. */
 import { describe, expect, test } from "vitest";
-import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
+import type { ContainerStatus } from "../../../../lib/clients/kubernetes/types.ts";
 import {
   describePod,
   hasFailed,
@@ -109,7 +109,8 @@ describe("a pending pod is not bound to one node", () => {
     ["by labels", [{}]],
   ])("%s", (_, nodeSelectorTerms) => {
     const nodeAffinity = { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms } };
-    expect(nodeNameIn({ spec: { affinity: { nodeAffinity } } } as Pod)).toBeUndefined();
+    const pod = podOf("Deployment", "web", 0, { pending: { affinity: { nodeAffinity } } });
+    expect(nodeNameIn(pod)).toBeUndefined();
   });
 });
 
