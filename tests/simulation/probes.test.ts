@@ -1,9 +1,19 @@
 /** After a change, a node has to be able to do what it could before, not only to keep running. */
 
 import { describe, expect, test } from "vitest";
+import { findPassingProbes, runProbes } from "../../lib/rollout/actions/probes.ts";
 import { ApiError, ClientError } from "../../lib/util/errors.ts";
-import { converge, recordCalls, rewriteApi, smallCluster, throwing } from "./helpers.ts";
+import { answerOf, declaredNode, ignoreCalls, rowsOf, setNodeReady } from "./decisions.ts";
+import {
+  converge,
+  recordCalls,
+  rewriteApi,
+  rewriteTalos,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
 import type { Patch } from "./model/machine-config.ts";
+import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 import { defaultTimeouts } from "./stack.ts";
 
@@ -83,6 +93,66 @@ test("a harmless edit is not probed", async () => {
   const calls = recordCalls(sim, probeCalls);
   await converge(sim);
   expect(calls).toEqual([]);
+});
+
+describe("before a change", () => {
+  function passingProbes(sim: Simulation) {
+    const node = declaredNode(sim, "c1");
+    return answerOf(sim, (context) => findPassingProbes(context, node, node.machineConfig));
+  }
+
+  test.each([
+    ["TimeServerAnswers", "timeServerError"],
+    ["EndpointAnswers", "canConnect"],
+    ["PodStarts", createPod],
+  ])("%s passes despite one lost request, but not without any answer", async (probe, call) => {
+    const sim = await smallCluster();
+    sim.before(call, throwing(noAnswer));
+    expect(await passingProbes(sim)).toContain(probe);
+    ignoreCalls(sim, call);
+    expect(await passingProbes(sim)).not.toContain(probe);
+  });
+
+  test("a probe's error is logged without the secrets that it quotes", async () => {
+    const sim = await smallCluster();
+    const config = "machine: { registries: { config: { a: { auth: { password: tr0ub4dor } } } } }";
+    rewriteTalos("timeServerError", () => "lookup tr0ub4dor failed");
+    const { log } = await sim.command(async (context) => {
+      await findPassingProbes(context, declaredNode(sim, "w1"), config);
+    });
+    expect(log.join("\n")).toMatch(/that check is skipped: .*lookup .* failed/);
+    expect(log.join("\n")).not.toContain("tr0ub4dor");
+  });
+});
+
+describe("the test pod", () => {
+  async function statusesOf(sim: Simulation, hostname: string) {
+    const node = declaredNode(sim, hostname);
+    const conditions = await answerOf(sim, (context) =>
+      runProbes(context, node, node.machineConfig, ["PodStarts"]),
+    );
+    return conditions.map(({ status }) => status);
+  }
+
+  test.each(rowsOf("True", "Unknown", "Unknown", "Unknown"))(
+    "on a Node with Ready %s is %s",
+    async (input, expected) => {
+      const sim = await smallCluster();
+      setNodeReady("w1", input);
+      expect(await statusesOf(sim, "w1")).toEqual([expected]);
+    },
+  );
+
+  test.each<[string, string[], (sim: Simulation) => unknown]>([
+    ["has a CNI", ["Unknown"], () => {}],
+    ["has no CNI", [], () => rewriteApi(/daemonsets/, () => ({ items: [] }))],
+    ["may have a CNI", ["Unknown"], (sim) => ignoreCalls(sim, "GET /apis/apps/v1/daemonsets")],
+  ])("in a cluster without a Ready node that %s is %j", async (_, expected, arrange) => {
+    const sim = await smallCluster({ workers: 0 });
+    setNodeReady("c1", "False");
+    arrange(sim);
+    expect(await statusesOf(sim, "c1")).toEqual(expected);
+  });
 });
 
 describe("a probe that did not pass before decides nothing", () => {
