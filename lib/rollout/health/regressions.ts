@@ -354,11 +354,13 @@ function withVanishedPods(
 }
 
 /**
- * The nodes to compare. A node that has joined since the baseline was taken is left out, because it
- * need not be healthy before the `ready` step.
+ * The nodes to compare. A node that has joined since the baseline was taken is left out unless the
+ * rollout has changed it, because it need not be healthy before the `ready` step.
  */
-const comparedNodes = (baseline: Baseline, { joined }: ClusterHealth) =>
-  joined.filter((hostname) => baseline.joined.includes(hostname));
+function comparedNodes(baseline: Baseline, { joined }: ClusterHealth): string[] {
+  const known = [...baseline.joined, ...changedNodes(baseline)];
+  return joined.filter((hostname) => known.includes(hostname));
+}
 
 const changedNodes = ({ changes }: Baseline) => changes.map(({ hostname }) => hostname);
 

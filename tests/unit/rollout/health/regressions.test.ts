@@ -225,8 +225,9 @@ test("an APIService that becomes unavailable is a regression, with Kubernetes's 
 const fault = (hostname: string, part: string) => nodeFault(hostname, "ServiceRunning", part);
 const ups = fault("w1", "ext-ups");
 
-test("the faults of a node that has joined since are left to the ready step", () => {
-  expect(compare({ joined: ["w2"] }, { faults: [ups] })).toEqual([]);
+test("a node that has joined since is left to the ready step, unless it has been changed", () => {
+  const health = healthOf({ faults: [ups, fault("w2", "ext-ups")] });
+  expect(findRegressions({ ...baselineOf(), joined: [] }, health)).toMatchObject([ups]);
 });
 
 const storage = faultOf({ kind: "storage", name: "Longhorn", part: "pvc-1" }, "VolumeReplicated");
@@ -277,12 +278,13 @@ describe("whether True, False, Unknown and absent halt a rollout", () => {
 
 test.each([
   ["has lost its Node", ["w1", "w2"], ["w1", "w2"], ["node/w1/NodeRegistered"]],
-  ["has never had a Node", ["w2"], ["w1", "w2"], []],
+  ["has been changed, but has never had a Node", ["w2"], ["w1", "w2"], []],
   ["has been paused or removed", ["w1", "w2"], ["w2"], []],
 ])("a node that %s, and so is not read", (_, joined, declared, expected) => {
   const nodes = declared.map((hostname) => ({ hostname, address: "", role: "worker" }) as const);
   const after = { joined: ["w2"], workloads: { ...objectsOf([]), nodes } };
-  expect(compare({ joined }, after).map(nameOfFault)).toEqual(expected);
+  const baseline = { ...baselineOf(), joined };
+  expect(findRegressions(baseline, healthOf(after)).map(nameOfFault)).toEqual(expected);
 });
 
 test("only the regressions that the user allows are left out", () => {
