@@ -15,6 +15,7 @@ import {
 } from "./decisions.ts";
 import {
   converge,
+  expectFailed,
   expectStopped,
   recordAsOtherRun,
   rewriteMachineStatus,
@@ -62,6 +63,11 @@ describe("another node's machine", () => {
     ["that does not answer", "waits", (sim) => sim.inject("unreachable", "w2")],
     ["that has lost its disk", "waits", (sim) => [sim.wipe("w2"), sim.wait(20)]],
     ["that is new, and has no config yet", "permits", (sim) => sim.addNode("w3")],
+    [
+      "that does not answer, and has no Node",
+      "waits",
+      (sim) => [sim.addNode("w3"), sim.inject("unreachable", "w3")],
+    ],
   ])("%s %s, even for a restart", async (_, expected, arrange) => {
     const sim = await newCluster();
     arrange(sim);
@@ -147,6 +153,26 @@ describe("another control plane node", () => {
   });
 });
 
+test("the node that is disrupted is not among the other nodes", async () => {
+  const sim = await newCluster();
+  sim.inject("unreachable", "w1");
+  expect(await ask(sim)).toBe("permits");
+});
+
+test.each([
+  ["does not answer", "is unreachable", "reset-at-console"],
+  ["has lost its disk", "is in maintenance mode", "check-boot-order"],
+])("the stop for a node that %s says that it %s, and advises %s", async (state, fact, action) => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.after("drain w1", () =>
+    state === "does not answer" ? sim.inject("unreachable", "w2") : sim.wipe("w2"),
+  );
+  const run = await sim.reboot("w1");
+  expectFailed(run, ["peer-down", `w2 (192.0.2.22) ${fact}`]);
+  const advice = run.nextSteps.map((step) => step.action);
+  expect(advice.filter((each) => /console|boot-order/.test(each))).toEqual([action]);
+});
+
 describe("another worker's kubelet", () => {
   test.each(rowsOf<Outcome>("permits", "waits", "waits", "waits"))(
     "whose health after an unverified change is %s: a restart %s",
@@ -227,10 +253,19 @@ describe("while another node is down, a node is repaired only if it is known to 
     expect(await ask(sim, { wasUnverified: true })).toBe("waits");
   });
 
-  test("the unreachable node does not explain another service's failure", async () => {
+  test("the unreachable node explains a connection error although a third is NotReady", async () => {
+    const sim = await withPeerDown();
+    setNodeReady("c2", "False");
+    markAsChanging(sim, "w1");
+    failController(sim, "dial tcp: connection refused");
+    expect(await ask(sim, { wasUnverified: true })).toBe("waits");
+  });
+
+  test("the unreachable node does not explain a service's failure", async () => {
     const sim = await withPeerDown();
     markAsChanging(sim, "w1");
-    setService(sim, "w1", "cri", { name: "ext-a", state: "Waiting", healthy: false });
+    const lastEvent = "Waiting for an unavailable volume";
+    setService(sim, "w1", "cri", { name: "ext-a", state: "Waiting", healthy: false, lastEvent });
     expect(await ask(sim, { wasUnverified: true })).toBe("permits");
   });
 
