@@ -1,6 +1,6 @@
 /** What a wipe of the node w1 would destroy, for given files and Kubernetes objects. */
 import { describe, expect, test } from "vitest";
-import type { Partition } from "../../../../lib/clients/talos/api.ts";
+import type { FileEntry, Partition } from "../../../../lib/clients/talos/api.ts";
 import type { ReadContext } from "../../../../lib/rollout/model/context.ts";
 import { findInstallLosses } from "../../../../lib/rollout/observe/data/install.ts";
 import {
@@ -8,10 +8,18 @@ import {
   type WipeCommand,
 } from "../../../../lib/rollout/observe/data/inventory.ts";
 import type { InstallDisks } from "../../../../lib/rollout/observe/install-disk.ts";
+import { ClientError } from "../../../../lib/util/errors.ts";
 
 interface Setup {
   /** The files of every node. A trailing slash makes a directory, and "@" a link. */
   readonly files?: readonly string[];
+  /** Replaces the listing of a directory on a node. It may throw. */
+  readonly listing?: (address: string, path: string) => FileEntry[] | "not found" | undefined;
+  /** The status of the Node w2. */
+  readonly w2?: object;
+  /** A resource whose list gets no answer. */
+  readonly unanswered?: string;
+  readonly timeoutSeconds?: number;
   /** By resource name. Longhorn's `nodes` are `disks`. */
   readonly objects?: Record<string, object[]>;
   readonly config?: string;
@@ -21,12 +29,26 @@ interface Setup {
   readonly listed?: string[];
 }
 
+const noAnswer = new ClientError("unavailable", "no answer");
 const groups = {
   replicas: "longhorn.io",
   cephclusters: "ceph.rook.io",
   persistentvolumeclaims: "postgresql.cnpg.io",
 };
-const ready = (status = "True") => ({ conditions: [{ type: "Ready", status }] });
+/** Returns a status with the condition `Ready`, beside a condition of the opposite status. */
+const ready = (status = "True") => ({
+  conditions: [
+    { type: "Schedulable", status: status === "True" ? "False" : "True" },
+    ...(status === "absent" ? [] : [{ type: "Ready", status }]),
+  ],
+});
+/** The statuses of a condition, and whether each shows that a copy is healthy. */
+const statuses = [
+  ["True", true],
+  ["False", false],
+  ["Unknown", false],
+  ["absent", false],
+] as const;
 const named = (name: string, content: object, labels = {}) => ({
   metadata: { name, namespace: "ns", labels },
   ...content,
@@ -47,17 +69,22 @@ const wipeOf = (hostname: string, { config = "", partitions = [] }: Setup = {}) 
 async function lossesOf(setup: Setup): Promise<string[]> {
   const { files = [], objects = {}, listed = [] } = setup;
   const nodes = ["w1", "w2", "w3", "w4"].map((name) =>
-    named(name, { status: ready(name === "w4" ? "Unknown" : "True") }),
+    named(name, {
+      status: (name === "w2" && setup.w2) || ready(name === "w4" ? "Unknown" : "True"),
+    }),
   );
   const get = async (path: string) => {
     const installed = Object.entries(groups).filter(([resource]) => resource in objects);
+    if (setup.unanswered && path.includes(setup.unanswered)) throw noAnswer;
     if (path === "/apis") return { groups: installed.map(([, name]) => ({ name })) };
     if (path === "/api/v1/nodes") return { items: nodes };
     const resource = /(\w+)(\?.*)?$/.exec(path.replace(/\?.*/, ""))?.[1] ?? "";
     return { items: objects[resource === "nodes" ? "disks" : resource] ?? [] };
   };
-  const listFiles = async (_: string, path: string) => {
+  const listFiles = async (address: string, path: string) => {
     listed.push(path);
+    const replaced = setup.listing?.(address, path);
+    if (replaced) return replaced === "not found" ? undefined : replaced;
     const below = ["/var/lib/", ...files].filter((file) => file.startsWith(`${path}/`));
     const entries = below.map((file) => {
       const [name = "", ...rest] = file.slice(path.length + 1).split("/");
@@ -66,10 +93,13 @@ async function lossesOf(setup: Setup): Promise<string[]> {
     });
     return below.length > 0 ? [...new Map(entries).values()].filter(({ name }) => name) : undefined;
   };
+  let now = 0;
   const context = {
-    cluster: { controlPlane: [ref("c1")], nodeTimeoutSeconds: 0 },
+    cluster: { controlPlane: [ref("c1")], nodeTimeoutSeconds: setup.timeoutSeconds ?? 0 },
     overrides: {},
-    clock: { now: () => 0 },
+    clock: { now: () => now, sleep: async (seconds: number) => (now += seconds) },
+    log: () => {},
+    report: () => {},
     signal: new AbortController().signal,
     kubernetes: () => ({ get }),
     talos: { listFiles },
@@ -94,6 +124,7 @@ describe("files", () => {
     const files = [
       "/opt/cni/bin/cilium-cni",
       "/opt/containerd/bin/",
+      "/var/empty.lock",
       "/var/etc/lvm/archive/vg_00001.vg",
       "/var/etc/nfsmount.conf",
       "/var/iscsi/nodes/a/default",
@@ -132,6 +163,8 @@ describe("files", () => {
     ["/var/lib/upbeat-app-data/a", "/var/lib/upbeat-app-data"],
     ["/var/logs/a", "/var/logs"],
     ["/var/notes.txt", "/var/notes.txt"],
+    // A file with the name of a directory that leads to disposable paths.
+    ["/var/etc", "/var/etc"],
     ["/var/mnt/local/a/b", "/var/mnt/local"],
     ["/opt/local-path-provisioner/a/b", "/opt/local-path-provisioner"],
     ["/var/lib/longhorn/replicas/orphan/a", "/var/lib/longhorn/replicas"],
@@ -142,8 +175,55 @@ describe("files", () => {
 
   test("a partition that is not erased is not entered", async () => {
     const partitions = [{ label: "u-a", device: "/dev/sdb1", mountPath: "/var/mnt/a" }];
-    const files = ["/var/mnt/a/file", "/var/mnt/ab/file"];
-    expect(await lossesOf({ files, partitions })).toEqual(["/var/mnt/ab"]);
+    const [files, listed] = [["/var/mnt/a/file", "/var/mnt/ab/file"], [] as string[]];
+    expect(await lossesOf({ files, partitions, listed })).toEqual(["/var/mnt/ab"]);
+    expect(listed).not.toContain("/var/mnt/a");
+  });
+
+  test.each(["/var/photos", "/var/photos/2001"])(
+    "a directory is data if %s is listed by its parent, and then not found",
+    async (missing) => {
+      const listing = (_: string, path: string) => (path === missing ? "not found" : undefined);
+      expect(await lossesOf({ files: ["/var/photos/2001/"], listing })).toEqual(["/var/photos"]);
+    },
+  );
+
+  test("all of /var is data while EPHEMERAL is not mounted", async () => {
+    const listing = (_: string, path: string) =>
+      path === "/var" ? [{ name: "run", type: "other", bytes: 0 } as const] : undefined;
+    expect(await lossesOf({ listing })).toEqual(["/var"]);
+  });
+
+  test.each([
+    [1, []],
+    [Infinity, ["/var"]],
+  ])("after %d listings without an answer, the data is %j", async (failures, expected) => {
+    let count = 0;
+    const listing = () => {
+      if (count++ < failures) throw noAnswer;
+      return undefined;
+    };
+    expect(await lossesOf({ listing, timeoutSeconds: 600 })).toEqual(expected);
+  });
+
+  test.each(["persistentvolumes", "/apis", "/api/v1/nodes"])(
+    "a node does not leave a running cluster while %s gets no answer",
+    (unanswered) => expect(lossesOf({ unanswered })).rejects.toThrow("no answer"),
+  );
+
+  test.each<[string, object | undefined, boolean]>([
+    ["no node", undefined, true],
+    ["this node", { key: "kubernetes.io/hostname", operator: "In", values: ["w1"] }, true],
+    ["another node", { key: "kubernetes.io/hostname", operator: "In", values: ["w2"] }, false],
+    ["two nodes", { key: "kubernetes.io/hostname", operator: "In", values: ["w2", "w1"] }, true],
+    ["any other node", { key: "kubernetes.io/hostname", operator: "NotIn", values: ["w2"] }, true],
+    ["a zone", { key: "topology.kubernetes.io/zone", operator: "In", values: ["a"] }, true],
+  ])("a PersistentVolume that selects %s makes its path data: %j, %s", async (_, term, isData) => {
+    const required = term && { nodeSelectorTerms: [{ matchExpressions: [term] }] };
+    const spec = { hostPath: { path: "/var/cache" }, nodeAffinity: required && { required } };
+    const objects = { persistentvolumes: [named("a", { spec })] };
+    const losses = await lossesOf({ files: ["/var/cache/a"], objects });
+    expect(losses).toEqual(isData ? ["/var/cache"] : []);
   });
 
   test.each(["/var/log/loki", "/var/cache", "/var/lib/vector"])(
@@ -169,6 +249,13 @@ describe("files", () => {
       .join("\n---\n");
     const partitions = ["r-a", "s-a"].map((label) => ({ label, device: "/dev/sdb1" }));
     expect(await lossesOf({ config, partitions })).toEqual(["r-a"]);
+  });
+
+  test("a volume that is locked to STATE is no loss if STATE is kept", async () => {
+    const config = "{kind: RawVolumeConfig, name: a, encryption: {keys: [{lockToState: true}]}}";
+    const partitions = [{ label: "r-a", device: "/dev/sdb1" }];
+    const wipe = { ...wipeOf("w1", { config, partitions }), erased: system.slice(1) };
+    expect(await lossesOf({ command: { wipes: [wipe] } })).toEqual([]);
   });
 });
 
@@ -196,7 +283,9 @@ describe("a Longhorn replica", () => {
           status: {
             diskStatus: {
               a: { diskUUID: "disk", ...ready() },
-              b: { diskUUID: "broken", ...ready("False") },
+              ...Object.fromEntries(
+                statuses.map(([status]) => [status, { diskUUID: status, ...ready(status) }]),
+              ),
             },
           },
         },
@@ -215,13 +304,60 @@ describe("a Longhorn replica", () => {
     ["is being built", replica("w2", { healthyAt: "" })],
     ["is of another volume", replica("w2", { volumeName: "b" })],
     ["is on a disk that is gone", replica("w2", { diskID: "old" })],
-    ["is on a disk that is not ready", replica("w2", { diskID: "broken" })],
     ["has no files", replica("w2", { dataDirectoryName: "a-2" })],
-    ["is on a NotReady node", replica("w4")],
     ["is on a deleted node", replica("w9")],
     ["is on the same node", replica("w1")],
   ])("is lost if its copy %s", async (_, copy) => {
     expect(await lossesOf(setupOf(replica("w1", { failedAt: "2002" }), copy))).toEqual([path]);
+  });
+
+  test.each(statuses)("has a copy on a disk with Ready %s: %s", async (diskID, hasCopy) => {
+    const losses = await lossesOf(setupOf(replica("w1"), replica("w2", { diskID })));
+    expect(losses).toEqual(hasCopy ? [] : [path]);
+  });
+
+  test.each(statuses)("has a copy on a Node with Ready %s: %s", async (status, hasCopy) => {
+    const losses = await lossesOf({ ...setupOf(replica("w1"), replica("w2")), w2: ready(status) });
+    expect(losses).toEqual(hasCopy ? [] : [path]);
+  });
+
+  describe("in a restore, which declares no remaining nodes,", () => {
+    const address = "192.0.2.2";
+    const restoreWith = (more: Setup): Setup => ({
+      ...setupOf(replica("w1"), replica("w2")),
+      command: { remainingNodes: undefined },
+      w2: { ...ready(), addresses: [{ type: "InternalIP", address }] },
+      ...more,
+    });
+    const listing = (asked: string) => {
+      if (asked === address) throw noAnswer;
+      return undefined;
+    };
+
+    test.each<[string, boolean, Setup]>([
+      ["whose files are found", true, {}],
+      ["whose node does not answer", false, { listing }],
+      ["whose Node has no address", false, { w2: ready() }],
+    ])("has a copy %s: %s", async (_, hasCopy, more) => {
+      expect(await lossesOf(restoreWith(more))).toEqual(hasCopy ? [] : [path]);
+    });
+
+    test("has a copy on a disk of a wiped node that is not erased", async () => {
+      const partitions = [{ label: "u-a", device: "/dev/sdb1", mountPath: "/var/mnt/a" }];
+      const wipes = [wipeOf("w1"), wipeOf("w2", { partitions })];
+      const command = { wipes, remainingNodes: undefined };
+      expect(await lossesOf(restoreWith({ command }))).toEqual([]);
+    });
+  });
+
+  test("of the engine v2 is on a block device, so no directory shows that it is empty", async () => {
+    const setup = { ...setupOf(replica("w1", { dataEngine: "v2" })), files: [] };
+    expect(await lossesOf(setup)).toEqual(["a"]);
+  });
+
+  test("that leaves the cluster on a disk of its own is no loss if it is empty", async () => {
+    const partitions = [{ label: "u-a", device: "/dev/sdb1", mountPath: "/var/mnt/a" }];
+    expect(await lossesOf({ ...setupOf(replica("w1")), partitions, files: [] })).toEqual([]);
   });
 
   test("is lost if the command wipes its copy too", async () => {
@@ -267,6 +403,31 @@ describe("Ceph", () => {
       cluster(3),
       [...monitors("w1", "w2"), mirrorPod({ app: "rook-ceph-mon" }, "w3")],
     ],
+    ["one of five, with two ready beside it", ["mon-a"], cluster(5), monitors("w1", "w2", "w3")],
+    [
+      "one of four during a failover, with two ready beside it",
+      ["mon-a"],
+      cluster(3),
+      monitors("w1", "w2", "w3", "w4"),
+    ],
+    [
+      "a majority only with another Ceph cluster's",
+      ["mon-a"],
+      cluster(3),
+      [
+        ...monitors("w1", "w2"),
+        ...monitors("w3").map((each) => ({
+          ...each,
+          metadata: { ...each.metadata, namespace: "b" },
+        })),
+      ],
+    ],
+    [
+      "of a cluster without a status",
+      ["mon-a"],
+      [named("ceph", { spec: { mon: { count: 3 } } })],
+      monitors("w1", "w2", "w3"),
+    ],
     ["without a quorum", ["mon-a"], cluster(3, "error"), monitors("w1", "w2", "w3")],
   ])("a monitor that is %s loses %j", async (_, lost, cephclusters, pods) => {
     expect(await lossesOf({ files, objects: { cephclusters, pods } })).toEqual(
@@ -309,17 +470,20 @@ describe("a CloudNativePG instance", () => {
     files: "local" in source ? ["/var/db/1/pgdata/PG_VERSION"] : [],
     objects: {
       pods,
-      persistentvolumes: [persistentVolume("pvc-1", { ...source, claimRef })],
+      persistentvolumes: [
+        persistentVolume("pvc-0", { csi: {} }, "w3"),
+        persistentVolume("pvc-1", { ...source, claimRef }),
+      ],
       persistentvolumeclaims: [named("db-1", { spec: { volumeName: "pvc-1" } }, labels)],
     },
   });
 
-  test("with a ready peer is no loss", async () => {
-    expect(await lossesOf(setupOf([pod(labels, "w1"), pod(labels, "w2")]))).toEqual([]);
+  test.each(statuses)("has a copy in a peer with Ready %s: %s", async (status, hasCopy) => {
+    const losses = await lossesOf(setupOf([pod(labels, "w1"), pod(labels, "w2", status)]));
+    expect(losses).toEqual(hasCopy ? [] : ["/var/db/1"]);
   });
 
   test.each([
-    ["its peer is not ready", [pod(labels, "w1"), pod(labels, "w2", "False")]],
     ["only another cluster is ready", [pod({ "cnpg.io/cluster": "other" }, "w2")]],
     ["its peer is a mirror pod", [pod(labels, "w1"), mirrorPod(labels, "w2")]],
     ["the cluster hibernates", []],
