@@ -85,6 +85,19 @@ test.each<[string, boolean, App, App]>([
     { kind: "DaemonSet", pods: [{ on: "w2" }, down] },
     { kind: "DaemonSet", pods: [{ on: "w2" }, { ...down, id: 2 }] },
   ],
+  [
+    "loses a pod while a failing one is up",
+    true,
+    { pods: [up, down] },
+    { pods: [unscheduled, up] },
+  ],
+  ["gains a failing pod while another is up", true, { pods: [down, up] }, { pods: [up, up, down] }],
+  [
+    "is a DaemonSet that loses a pod while another has started",
+    true,
+    daemons(up, { ...downOnW2, since: ago(5) }, unscheduled),
+    daemons(down, onW2, unscheduled),
+  ],
   ["lacks more than before", true, { pods: [up, down] }, { pods: [down, down] }],
   ["was updated", false, { pods: [up] }, { template: { spec: { image: "new" } }, pods: [down] }],
   ["has a new config", false, { pods: [up] }, { template: annotated("checksum"), pods: [down] }],
@@ -295,7 +308,7 @@ test("only the regressions that the user allows are left out", () => {
 
 describe("between an upgrade and its config", () => {
   const awaiting = { ...upgradeOfW1, awaitsConfig: true };
-  const regressionsAfter = (changes: RecordedChange[], faults: Condition[], isLast = false) =>
+  const regressionsAfter = (changes: RecordedChange[], faults: Condition[], isLast?: true) =>
     findRegressions({ ...baselineOf(), changes }, healthOf({ faults }), { isLast });
 
   test("the node's extension may wait, but neither its kubelet nor another node's extension", () => {
@@ -326,6 +339,10 @@ describe("after the upgrade of w1, but not of w2", () => {
     ["fails on w1", goBack, daemons(up, onW2), daemons(down, onW2)],
     ["fails on w2", wait, daemons(up, onW2), daemons(up, downOnW2)],
     ["fails on both", wait, daemons(up, onW2), daemons(down, downOnW2)],
+    ["fails on w1, and still on w2", goBack, daemons(up, downOnW2), daemons(down, downOnW2)],
+    ["fails on w1, and lacks room", goBack, { pods: [up, up] }, { pods: [down, unscheduled] }],
+    ["had recovered, and fails on w1", goBack, daemons(recovered, onW2), daemons(down, onW2)],
+    ["has never run on w1", undefined, daemons(onW2), daemons(onW2)],
     ["cannot pull its image on w1", wait, { pods: [onW2] }, { pods: [cannotPull] }],
     ["fits on no node", wait, { pods: [up] }, { pods: [unscheduled] }],
     ["is updated, and fails on w1", wait, daemons(up, onW2), updated(daemons(down, onW2))],
@@ -375,6 +392,37 @@ describe("after the upgrade of w1, but not of w2", () => {
     expect(
       findWorsened(baselineOf({ pods: [recovered] }), readingOf({ pods: [down] })),
     ).toHaveLength(1);
+  });
+
+  test("each workload is compared with its own entry", () => {
+    const failing = { name: "db", pods: [down] };
+    const baseline = baselineOf({ pods: [up] }, failing);
+    const regressions = findRegressions(baseline, readingOf({ pods: [down] }, failing));
+    expect(regressions.map(nameOfFault)).toEqual(["deployment/apps/web=1"]);
+  });
+
+  test.each<[string, PodState[], Partial<Regression>]>([
+    [
+      "start",
+      [
+        { ...down, since: ago(5) },
+        { ...downOnW2, since: ago(9) },
+      ],
+      { hostnames: ["w1", "w2"], startingSince: now - 9, hasUnscheduledPod: false },
+    ],
+    ["fail or lack room", [down, unscheduled], { hostnames: ["w1"], hasUnscheduledPod: true }],
+    ["are missing", [], { hostnames: [], startingSince: undefined }],
+  ])("a regression says where and since when pods %s", (_, pods, expected) => {
+    expect(regressionsOf({ pods: [up, up] }, { desired: 2, pods })).toMatchObject([expected]);
+  });
+
+  test.each([
+    ["has left", [onW2, onW2], "lacks 1 of 3 pods (it no longer runs on w1)"],
+    ["fails on", [down, onW2], "lacks 1 of 2 pods (web-0 on w1"],
+  ])("a DaemonSet that %s a node with an upgrade and a config says so", (_, pods, text) => {
+    const changes = [upgradeOfW1, { ...upgradeOfW1, kind: "config" } as const];
+    const baseline = { ...baselineOf(daemons(up, onW2)), changes };
+    expect(findRegressions(baseline, readingOf(daemons(...pods)))[0]?.message).toContain(text);
   });
 
   test("a DaemonSet may leave a node that only got a new config", () => {

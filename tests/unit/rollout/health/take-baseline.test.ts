@@ -157,6 +157,19 @@ describe("a workload's entry", () => {
     expect(regresses(before, seen, after)).toBe(expected);
   });
 
+  test.each<[string, App[], PodState[]]>([
+    ["a failed pod starts again", [{ pods: [down] }], [starting(5)]],
+    [
+      "one of its pods is still starting",
+      [{ pods: [starting(5), starting(5)] }],
+      [up, starting(5)],
+    ],
+    ["a new workload is on probation", [], [{ since: ago(5) }]],
+  ])("is not updated while %s", (_, before, pods) => {
+    const baseline = baselineOf(...before);
+    expect(refreshBaseline(baseline, readingOf({ pods }))).toEqual(baseline);
+  });
+
   test("still shows that a flaky pod was Ready after it has failed on a changed node", () => {
     const failed = readingOf({ pods: [down] });
     const baseline = refreshBaseline(baselineOf({ pods: [recovered] }), failed);

@@ -69,6 +69,16 @@ test.each<[string, number, App]>([
   expect(workloadOf(app).unavailable).toBe(expected);
 });
 
+test("a DaemonSet's pod is identified by its node, because its replacement has a new name", () => {
+  expect(workloadOf({ kind: "DaemonSet", pods: [onW2] }).pods).toMatchObject([{ id: "w2" }]);
+});
+
+test("an APIService that points to another Service has a new revision", () => {
+  const metadata = { name: "metrics", uid: "1" };
+  const apiServices = ["a", "b"].map((name) => ({ metadata, spec: { service: { name } } }));
+  expect(new Set(listOf({ apiServices }).map(({ revision }) => revision)).size).toBe(2);
+});
+
 test("the pods of another controller are one workload, without those that terminate", () => {
   const pods = [up, down, { isTerminating: true }].map((pod, id) =>
     podOf("Rollout" as never, "shop", id, pod),
