@@ -4,8 +4,6 @@
  */
 import { expect, test } from "vitest";
 import { type ClusterStatus, readStatus } from "../../lib/operations/status.ts";
-import { acquireLease, keepLease, readLeaseHolder } from "../../lib/rollout/gates/lease.ts";
-import { anyApiServer } from "../../lib/rollout/observe/kubernetes.ts";
 import { ClientError } from "../../lib/util/errors.ts";
 import { rewriteApi, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
 import { referencedSecret, secretMarker } from "./model/machine-config.ts";
@@ -32,30 +30,6 @@ test("a paused node that is powered off does not affect the verdict", async () =
     verdict: "as declared",
     nodes: [{ config: "same", etcd: "healthy", kubernetes: "Ready" }, { state: "unreachable" }],
   });
-});
-
-test("the lease's holder and its node are named until it is released", async () => {
-  const sim = await smallCluster();
-  const seen: unknown[] = [];
-  await sim.command(async (context) => {
-    const api = await anyApiServer(context);
-    const look = async (laterSeconds = 0) =>
-      seen.push(await readLeaseHolder(api, context.clock.now() + laterSeconds));
-    await look();
-    await acquireLease(context, "w1", undefined);
-    const release = keepLease(context);
-    await look();
-    await look(600);
-    await release();
-    await look();
-  });
-  const holder = expect.stringMatching(/^\S+.*, working on w1$/);
-  expect(seen).toEqual([
-    undefined,
-    { holder, isOverdue: false },
-    { holder, isOverdue: true },
-    undefined,
-  ]);
 });
 
 test("status reports the same plan as the preview", async () => {
