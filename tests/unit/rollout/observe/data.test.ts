@@ -443,6 +443,17 @@ describe("Ceph", () => {
     },
   );
 
+  test("an OSD is found on a node whose Node has another name", async () => {
+    const wipe = { ...wipeOf("w1"), node: { ...ref("w1"), nodeName: "rack-7" } };
+    const objects = { cephclusters: cluster(3), pods: [pod(osd, "rack-7")] };
+    expect(await lossesOf({ objects, command: { wipes: [wipe] } })).toEqual(["osd.3"]);
+  });
+
+  test("what Rook's directory holds for another Ceph cluster is data", async () => {
+    const setup = { files: ["/var/lib/rook/other/key"], objects: { cephclusters: cluster(3) } };
+    expect(await lossesOf(setup)).toEqual(["/var/lib/rook/other"]);
+  });
+
   test("a mirror pod is no copy of an OSD", async () => {
     const objects = { cephclusters: cluster(3), pods: [pod(osd, "w1"), mirrorPod(osd, "w2")] };
     expect(await lossesOf({ objects })).toEqual(["osd.3"]);
