@@ -19,6 +19,7 @@ test.each<[string, boolean, Arrange]>([
   ["a node's services cannot be read",         false, (sim) => ignoreCalls(sim, "services c3")],
   ["a node does not list etcd yet",            false, (sim) => setService(sim, "c3", "etcd", "absent")],
   ["a node does not answer",                   false, (sim) => sim.inject("unreachable", "c3")],
+  ["a node is back in maintenance mode",       false, (sim) => sim.wipe("c3")],
   ["discovery lists a declared node",          true,  discovers("c2")],
   ["discovery lists an undeclared node",       false, discovers("c9")],
   ["discovery cannot be read",                 false, (sim) => ignoreCalls(sim, "discoveredControlPlane c3")],

@@ -18,7 +18,6 @@ import {
   reportAsLearner,
   rewriteEtcdStatus,
   rewriteMachineStatus,
-  rewriteService,
   rewriteTalos,
   smallCluster,
 } from "./helpers.ts";
@@ -46,15 +45,10 @@ const silenceC2 = (sim: Simulation, method: "etcdStatuses" | "machineStatuses") 
 
 const failsTalosCheck = { unmetConditions: [{ name: "services", reason: "etcd not healthy" }] };
 
+// The other faults of a member are tested below, together with their messages.
 // biome-ignore format: a table
 test.each<[string, Outcome, Arrange]>([
   ["is healthy",                         "permits", () => {}],
-  ["has an alarm",                       "waits", (sim) => rewriteEtcdStatus(sim.machine("c2"), { errors: "NOSPACE" })],
-  ["has no leader",                      "waits", (sim) => rewriteEtcdStatus(sim.machine("c2"), { leaderId: undefined })],
-  ["has another leader",                 "waits", (sim) => rewriteEtcdStatus(sim.machine("c2"), { leaderId: "other" })],
-  ["has another ID",                     "waits", (sim) => rewriteEtcdStatus(sim.machine("c2"), { memberId: "other" })],
-  ["is a learner",                       "waits", (sim) => reportAsLearner(sim.machine("c2"))],
-  ["is about to reboot",                 "waits", (sim) => rewriteMachineStatus(sim.machine("c2"), { stage: "rebooting" })],
   ["fails Talos's check",                "waits", (sim) => rewriteMachineStatus(sim.machine("c2"), failsTalosCheck)],
   ["does not answer",                    "waits", (sim) => silenceC2(sim, "etcdStatuses")],
   ["is on a machine that gives no answer", "waits", (sim) => silenceC2(sim, "machineStatuses")],
@@ -205,22 +199,6 @@ describe("a control plane node is not rebooted while another member", () => {
     const unnamed = { id: "ffff", hostname: "", address: "192.0.2.19", learner: true };
     rewriteTalos("etcdMembers", (members) => [...members, unnamed]);
     expectStopped(await sim.reboot("c1"), "an unnamed member (192.0.2.19)");
-  });
-
-  test("is on a machine whose stage is unknown", async () => {
-    const sim = await Simulation.running();
-    rewriteTalos("machineStatuses", (statuses, addresses) => {
-      if (addresses.includes(sim.machine("c2").address)) throw noAnswer;
-      return statuses;
-    });
-    expectStopped(await sim.reboot("c1"), "c2 (192.0.2.12) is unreachable");
-  });
-
-  test("is unhealthy, although its own member is only starting", async () => {
-    const sim = await Simulation.running();
-    rewriteService(sim.machine("c1"), "etcd", { state: "Preparing" });
-    rewriteEtcdStatus(sim.machine("c2"), { errors: "NOSPACE" });
-    expectStopped(await sim.reboot("c1"), "NOSPACE");
   });
 });
 

@@ -1,5 +1,8 @@
 /** What may change while there is a regression: a repair, or a change that goes back. */
 import { describe, expect, test } from "vitest";
+import { haltError } from "../../lib/rollout/gates/halt-error.ts";
+import { condition, nodeSubject } from "../../lib/rollout/model/conditions.ts";
+import { answerOf } from "./decisions.ts";
 import {
   converge,
   disruptionsOf,
@@ -206,6 +209,29 @@ test("a halt that outlasts the revert does not advise it again", async () => {
   const { error } = await sim.up({ allow: ["downgrade/v1.14.2"] });
   expect(error).toContain("Every change of this rollout has been undone");
   expect(error).not.toMatch(/To go back|Changed so far/);
+});
+
+test("a halt does not call the rollout undone while a reverted node is unverified", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("sysctl", "w1");
+  sim.after("applyConfig w1", () => sim.inject("kubeletDown", "c1"));
+  await sim.up();
+  sim.stack.revert("sysctl");
+  sim.before("applyConfig w1", () => sim.kill());
+  await sim.up();
+
+  const { nodes } = sim.stack.declare();
+  const { stop } = await answerOf(sim, async (context) => {
+    const fault = { reason: "Stopped", message: "c1: its kubelet is unhealthy" };
+    const regression = condition(
+      nodeSubject({ hostname: "c1" }, "kubelet"),
+      "ServiceHealthy",
+      fault,
+    );
+    return haltError(context, nodes, [regression], []);
+  });
+  expect(stop.facts).toContain("w1 (192.0.2.21) has not passed verification");
+  expect(stop.changed).toContainEqual({ hostname: "w1", kind: "config" });
 });
 
 test("a node that got a second edit during a halt can go back to the first", async () => {

@@ -97,15 +97,20 @@ test("a reinstall keeps the record, so the same generation permits no second one
   expectStopped(await sim.up(), "it was installed before");
 });
 
-// The kubelet is the authority on its Node's status, so phoebe cannot tell these from real faults.
-test.each([
-  ["NotReady", { conditions: [{ type: "Ready", status: "False" }] }],
-  ["unregistered", { nodeInfo: { bootID: "" } }],
-])("a worker that claims to be %s is repaired first, with a warning", async (_, status) => {
+// The kubelet is the authority on its Node's status, so phoebe cannot tell this from a real fault.
+test("a worker that claims to be NotReady is repaired first, with a warning", async () => {
   const sim = await smallCluster({ workers: 2 });
-  sim.cluster.kubeletLies.set("w2", status);
+  sim.cluster.kubeletLies.set("w2", { conditions: [{ type: "Ready", status: "False" }] });
   sim.stack.patch("kubelet");
   const { changes, log } = await sim.up();
   expect(changes).toEqual(["w2", "c1", "w1"].map((name) => `applyConfig ${name} no-reboot`));
   expect(log.join("\n")).toContain("warning: w2 has an earlier problem");
+});
+
+test("a recorded worker that claims not to have registered keeps its turn", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.cluster.kubeletLies.set("w2", { nodeInfo: { bootID: "" } });
+  sim.stack.patch("kubelet");
+  const { changes } = await sim.up();
+  expect(changes).toEqual(["c1", "w1", "w2"].map((name) => `applyConfig ${name} no-reboot`));
 });

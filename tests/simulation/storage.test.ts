@@ -1,7 +1,11 @@
 /** Tests the `storage` gate: which states of replicated storage let a node go down. */
 import { describe, expect, test } from "vitest";
+import { isStorageHealthy } from "../../lib/rollout/gates/storage.ts";
+import type { RolloutChange } from "../../lib/rollout/health/halt.ts";
+import { imageIdOf } from "../../lib/rollout/model/node-state.ts";
 import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import { ApiError } from "../../lib/util/errors.ts";
+import { answerOf, declaredNode } from "./decisions.ts";
 import {
   advisedSkips,
   converge,
@@ -247,4 +251,23 @@ test("a storage timeout names the cordoned nodes before it offers a name", async
   sim.wait(300);
   sim.stack.node("w1").paused = true;
   expect(actionsOf(await sim.up())).toEqual(["uncordon", "go-back", "allow"]);
+});
+
+test("a revert waits for a rebuild, because it is unknown which nodes that needs", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.cluster.storage.rebuildSeconds = 900;
+  sim.stack.talosVersion = "v1.14.2";
+  sim.after("applyConfig w1", () => sim.kill());
+  await sim.up();
+
+  const node = declaredNode(sim, "c1");
+  const revert: RolloutChange = {
+    kind: "talos",
+    hostnames: ["c1"],
+    replaces: [imageIdOf(node)],
+    sets: [imageIdOf({ ...node, talosVersion: "v1.14.1" })],
+    batch: { id: "revert", runId: "revert" },
+    disrupts: true,
+  };
+  expect(await answerOf(sim, (context) => isStorageHealthy(context, node, revert))).toBe(false);
 });

@@ -21,6 +21,8 @@ const tpm = "{ slot: 1, tpm: {} }";
 describe.each(Object.entries(configFormats))("in the %s format", (_, config) => {
   test.each([
     [nodeId, "{ slot: 0, tpm: {} }"],
+    [nodeId, "{ slot: 1, nodeID: {} }"],
+    [nodeId, "{ slot: 0, nodeID: {}, lockToState: true }"],
     ["{ slot: 0, static: { passphrase: a } }", "{ slot: 0, static: { passphrase: b } }"],
   ])("replacing the only key %s by %s is refused", (before, after) => {
     expect(findLostVolumeKeys(config(before), config(after))).toMatchObject([
