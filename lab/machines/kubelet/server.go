@@ -11,7 +11,6 @@ import (
 	"errors"
 	"io"
 	"log"
-	"net"
 	"net/http"
 	"net/netip"
 	"os"
@@ -26,6 +25,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"phoebe.dev/lab/machines/controlplane"
+	"phoebe.dev/lab/machines/owner"
 )
 
 const (
@@ -53,7 +53,9 @@ func (k *Kubelet) listen() (io.Closer, error) {
 		return nil, err
 	}
 
-	listener, err := net.Listen("tcp", netip.AddrPortFrom(k.Address, constants.KubeletPort).String())
+	address := netip.AddrPortFrom(k.Address, constants.KubeletPort)
+
+	listener, err := owner.Listen("tcp", address.String())
 	if err != nil {
 		return nil, err
 	}
