@@ -228,7 +228,7 @@ test("a halt does not call the rollout undone while a reverted node is unverifie
       "ServiceHealthy",
       fault,
     );
-    return haltError(context, nodes, [regression], []);
+    return haltError(context, nodes, [{ ...regression, firstAdvice: "go back" }], []);
   });
   expect(stop.facts).toContain("w1 (192.0.2.21) has not passed verification");
   expect(stop.changed).toContainEqual({ hostname: "w1", kind: "config" });
