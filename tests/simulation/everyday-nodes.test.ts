@@ -146,7 +146,7 @@ test("a worker with two addresses is waited for while its declared one does not 
   expect((await sim.up()).error).toBe("");
 });
 
-test("a computer that loses its network during a run is told to check its connection", async () => {
+test("if all nodes become unreachable, the error advises checking the local network", async () => {
   const { sim } = await ordinaryCluster({ workers: 1 });
   declareUpgrade(sim);
   sim.after("drained c2", () => {

@@ -263,7 +263,7 @@ describe.each([
   ["CloudNativePG", "none", /apps\/pg: 2 of 3 .*\(pg-\d on c2: CrashLoopBackOff/],
   ["Longhorn", "longhorn", /not rebuilding \(its replica on c2 has failed\)/],
   ["Ceph", "ceph", /Degraded data .*\(osd-c2 on c2: it is not ready/],
-] as const)("%s, whose copy fails on c2", (_, kind, quote) => {
+] as const)("when a replica of %s fails on c2", (_, kind, quote) => {
   const isUpgraded = ({ image }: Machine) => image.talosVersion === "v1.14.2";
   const withUpgrade = (machine: Machine) => machine.hostname === "c2" && isUpgraded(machine);
 
@@ -285,7 +285,7 @@ describe.each([
     sim.user.exported = { allow: ["downgrade/v1.14.2"] };
   }
 
-  test("after its upgrade halts the rollout, in the next run too", async () => {
+  test("after c2's upgrade, the rollout halts and stays halted", async () => {
     const { sim, halt } = await halted();
     for (const run of [halt, await sim.up()]) {
       expectFailed(run, ["halted", quote]);
@@ -294,14 +294,14 @@ describe.each([
     }
   });
 
-  test("after its upgrade is repaired by the revert", async () => {
+  test("after c2's upgrade, reverting the upgrade repairs the replica", async () => {
     const { sim } = await halted();
     revert(sim);
     expect(await previewText(sim)).not.toContain("changes no healthy node");
     await converge(sim);
   });
 
-  test("for good lets c2 go back, but not c1, which holds a working copy", async () => {
+  test("permanently, c2 is reverted, but c1 is not, because c1 has a healthy replica", async () => {
     const { sim, data } = await halted();
     data.failsOn = ({ hostname }) => hostname === "c2";
     revert(sim);
@@ -310,7 +310,7 @@ describe.each([
     expect(codesOf(run)).toEqual(["storage-degraded"]);
   });
 
-  test("only after c3's upgrade goes back first while c3 is paused", async () => {
+  test("after c3's upgrade, c2 can be reverted first while c3 is paused", async () => {
     const { sim, data } = await withStorage();
     sim.after("upgrade c3", () => Object.assign(data, { failsOn: withUpgrade }));
     expect(codesOf(await sim.up())).toEqual(["halted"]);
@@ -321,7 +321,7 @@ describe.each([
     await converge(sim);
   });
 
-  test("only after c3's upgrade stops c3's revert, which says how c2 goes back first", async () => {
+  test("after c3's upgrade, the revert of c3 stops and names the nodes to pause", async () => {
     const { sim, data } = await withStorage();
     sim.after("upgrade c3", () => Object.assign(data, { failsOn: withUpgrade }));
     await sim.up();
@@ -333,7 +333,7 @@ describe.each([
     }
   });
 
-  test("before its upgrade is not blamed on the rollout first", async () => {
+  test("before c2's upgrade, the advice is to wait or repair before reverting", async () => {
     const { sim, data } = await withStorage();
     sim.after("upgrade c1", () => {
       data.failsOn = ({ hostname }) => hostname === "c2";
