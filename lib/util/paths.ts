@@ -12,7 +12,8 @@ export const packageRoot = resolve(import.meta.dirname, "../..");
 /**
  * Returns the absolute path of one of phoebe's modules, to be run by `node`.
  *
- * @param source - Its path in the repository, such as `cli/main.ts`.
+ * @param source - Its path in the repository, such as `cli/main.ts`. The package is bundled, and
+ *   has only the entry points that scripts/package-files.ts lists.
  */
 export function packageScript(source: string): string {
   return join(packageRoot, isSourceCheckout ? source : source.replace(/\.ts$/, ".js"));

@@ -136,8 +136,8 @@ async function repack(tarball: string, version: string): Promise<string> {
   const cwd = dirname(tarball);
   const name = `phoebe-${version}-00000000.tgz`;
   await execa("tar", ["-xzf", tarball], { cwd });
-  for (const manifest of ["package/package.json", "package/dist/package.json"])
-    edit(join(cwd, manifest), /"version": ".*"/, `"version": "${version}"`);
+  for (const file of globSync("package/{package.json,dist/lib/bundle/program-*.js}", { cwd }))
+    edit(join(cwd, file), `"${lockFile.version}"`, `"${version}"`);
   await execa("tar", ["-czf", name, "package"], { cwd });
   for (const path of [tarball, join(cwd, "package")]) rmSync(path, { recursive: true });
   return join(cwd, name);

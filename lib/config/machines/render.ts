@@ -3,7 +3,7 @@
  * placeholders, so a rendered config can be shown and cached. `fillConfig` adds the real secrets.
  */
 import { existsSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import pMap from "p-map";
 import { findTool } from "../../clients/tools.ts";
 import {
@@ -22,7 +22,7 @@ import type { Form } from "../../machine-config/settings/row.ts";
 import { ErrorCollector, type Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";
-import { docLink, packageScript, projectRoot } from "../../util/paths.ts";
+import { docLink, isSourceCheckout, packageScript, projectRoot } from "../../util/paths.ts";
 import { readExternalFile } from "../../util/reader.ts";
 import { redacted } from "../../util/redact.ts";
 import { sha256 } from "../../util/strings.ts";
@@ -157,16 +157,22 @@ function once<T>(compute: () => T): () => T {
 const digestOf = (value: unknown, encoding: "hex" | "base64" = "hex") =>
   sha256(JSON.stringify(value), encoding);
 
+/** The modules that decide what a rendered config contains. */
+const rendererModules = [
+  "lib/config/machines/render.ts",
+  "lib/config/machines/generate.ts",
+  "lib/config/secrets/placeholders.ts",
+  "lib/machine-config/settings.ts",
+];
+
 /** A part of every cache key, which changes whenever talosctl or the rendering code changes. */
 const rendererDigest = once(() => {
   const talosctl = findTool("talosctl");
-  const sources = [
-    "config/machines/render",
-    "config/machines/generate",
-    "config/secrets/placeholders",
-    "machine-config/settings",
-  ].map((name) => readExternalFile(packageScript(`lib/${name}.ts`)).toString());
-  return digestOf([talosctl && statSync(talosctl).mtimeMs, sources]);
+  // In the package, this file's name includes a hash of its code and of all that it imports.
+  const code = isSourceCheckout
+    ? rendererModules.map((path) => readExternalFile(packageScript(path)).toString())
+    : basename(import.meta.filename);
+  return digestOf([talosctl && statSync(talosctl).mtimeMs, code]);
 });
 
 /** Renders a config through a disk cache, because most nodes do not change between previews. */
