@@ -36,3 +36,24 @@ module.enableCompileCache(`${nodeModules}/.cache/node`);
 // Unlike Go, the gRPC library of Pulumi's SDK applies https_proxy to loopback addresses too. It
 // would send the unencrypted connection to the engine, with its secrets, to the proxy.
 process.env.no_grpc_proxy = `127.0.0.1,${process.env.no_grpc_proxy ?? process.env.no_proxy ?? ""}`;
+
+// Pulumi passes --monitor to the program. With ts-node, positions are wrong without source maps.
+if (process.argv.includes("--monitor") && process.env.PULUMI_NODEJS_TYPESCRIPT !== "true")
+  skipSourceMapSupport();
+
+/**
+ * Keeps Pulumi's SDK from loading source-map-support, for which it has no option. The SDK formats
+ * a stack trace for every resource and property, and mapping those takes about 40% of the program's
+ * time. Node.js keeps each line in its place when it removes types, so errors in the user's
+ * program still show the right line. `--enable-source-maps` also keeps working.
+ */
+function skipSourceMapSupport() {
+  try {
+    const sdk = module.createRequire(import.meta.url).resolve("@pulumi/pulumi");
+    const require = module.createRequire(sdk);
+    const id = require.resolve("source-map-support/register");
+    require.cache[id] ??= Object.assign(new module.Module(id), { filename: id, loaded: true });
+  } catch {
+    // This version of the SDK does not use that library.
+  }
+}
