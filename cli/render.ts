@@ -9,7 +9,8 @@ import { writeFiles } from "../lib/util/files.ts";
 import { redact } from "../lib/util/redact.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
-import { namedOrAllStacks, readStackOffline } from "./stack.ts";
+import { namedOrAllStacks } from "./select-stack.ts";
+import { readStackOffline } from "./stack.ts";
 
 interface RenderOptions extends StackOptions {
   readonly out?: string;

@@ -12,7 +12,8 @@ import { UserError } from "../lib/util/errors.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { findClusterInState } from "./cluster-state.ts";
 import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
-import { openSelectedStack, selectedStack } from "./stack.ts";
+import { selectedStack } from "./select-stack.ts";
+import { openSelectedStack } from "./stack.ts";
 
 /** Destroys the cluster. It reads the state first, so a backend failure erases nothing. */
 export async function reset(options: WipeOptions): Promise<undefined> {

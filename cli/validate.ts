@@ -14,7 +14,8 @@ import { projectRoot } from "../lib/util/paths.ts";
 import { pluralize } from "../lib/util/strings.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
-import { namedOrAllStacks, openSelectedStack, readStackOffline } from "./stack.ts";
+import { namedOrAllStacks } from "./select-stack.ts";
+import { openSelectedStack, readStackOffline } from "./stack.ts";
 
 interface ValidateOptions extends StackOptions {
   readonly rebuild?: boolean;

@@ -1,12 +1,10 @@
 /** `phoebe ci`: the steps that check a pull request. They exchange files in a results folder. */
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { execa } from "execa";
 import pMap from "p-map";
 import semver from "semver";
 import { downloadInto } from "../../lib/clients/net/download.ts";
-import { needsPulumi, resolveSettings } from "../../lib/config/resolve-settings.ts";
-import { readStackConfig, readStackFile, stackFiles } from "../../lib/config/settings.ts";
+import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import {
   defaultVersions,
   helmDownload,
@@ -24,13 +22,12 @@ import {
 } from "../../lib/util/git.ts";
 import { packageScript, projectRoot } from "../../lib/util/paths.ts";
 import { resolveInRepository } from "../../lib/util/reader.ts";
-import { filterText } from "../../lib/util/redact.ts";
 import { sortVersions, versionPattern } from "../../lib/util/versions.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
-import { locateStack, selectedStack } from "../stack.ts";
 import { diffFile, formatComment, type ResultFile, type Status, sections } from "./comment.ts";
 import { currentRepository, postComment, runUrl } from "./github.ts";
+import { registerSecureSettings, runAndShow } from "./run.ts";
 
 /**
  * Returns the newest Talos version of any stack or node in a project, or else phoebe's default.
@@ -132,14 +129,6 @@ function saveStatus(resultsFolder: string, file: ResultFile, status: Status): vo
   writeFileSync(join(resultsFolder, `${file}.status`), status);
 }
 
-/** Gives the filter a stack's encrypted settings, because Pulumi's diff may show them. */
-export async function registerSecureSettings(name: string | undefined): Promise<void> {
-  const files = name ? [locateStack(name).file] : [...stackFiles(projectRoot).values()];
-  if (!files.some((file) => needsPulumi(readStackConfig(projectRoot, file)))) return;
-
-  await resolveSettings(locateStack(name || (await selectedStack())));
-}
-
 /**
  * Refuses symbolic links that lead out of the repository. phoebe would not read through one, but
  * Pulumi and Node.js would, and their errors quote files. A cache could also be written through it.
@@ -166,35 +155,6 @@ async function runAndRecord(
   // The diff that `render` prints is only for the log. The comment is made from the saved data.
   writeFileSync(join(resultsFolder, file), `${file === "render.txt" ? errors : output}\n`);
   return exitCode;
-}
-
-/** Runs a program, and shows its output without secrets and without commands for a CI runner. */
-export async function runAndShow(
-  program: string,
-  args: readonly string[],
-  env?: Record<string, string>,
-  cancelSignal?: AbortSignal,
-): Promise<{ output: string; errors: string; exitCode: number | undefined }> {
-  // The output arrives in chunks, which may end within a secret.
-  function* redactLine(line: unknown) {
-    yield filterText(String(line));
-  }
-  const child = execa(program, args, {
-    cwd: projectRoot,
-    env,
-    // Send SIGTERM, and then let the program end by itself, so that Pulumi can unlock its state.
-    cancelSignal,
-    forceKillAfterDelay: false,
-    all: true,
-    reject: false,
-    stdin: "ignore",
-    stdout: redactLine,
-    stderr: redactLine,
-  });
-  child.all.pipe(process.stdout, { end: false });
-  const { all, stderr, exitCode, code } = await child;
-  if (code === "ENOENT") throw new UserError(`${program} is not installed, or not on the PATH.`);
-  return { output: String(all), errors: String(stderr), exitCode };
 }
 
 /** Prints the results as Markdown, or posts them on a GitHub pull request. */

@@ -3,10 +3,8 @@
 import { formatPlan, formatRefusals } from "../../lib/rollout/format/plan.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { type NodeDiff, nodeDiffsSchema } from "../config-edits.ts";
+import { codeBlock, maxLength } from "./code-block.ts";
 import { groupDiff, summarizeDiff } from "./config-diff.ts";
-
-/** The combined length of the results. GitHub allows 65,536 characters, headings included. */
-const maxLength = 60_000;
 
 const notice =
   "This pull request's own code produced these results. Approve it, or a job, only after " +
@@ -132,12 +130,4 @@ function describePlan(json: string): { status: Status; text: string } {
   } catch {
     return { status: "unchecked", text: "The plan cannot be read. See the preview below." };
   }
-}
-
-/** Quotes untrusted text, so that none of it is read as Markdown. `limit` is in characters. */
-export function codeBlock(text: string, language = "", limit = maxLength): string {
-  const shown = text.length > limit ? `${text.slice(0, limit)}\n… truncated, see the log` : text;
-  // The text cannot close a fence that is longer than any run of backticks in it.
-  const fence = "````";
-  return `${fence}${language}\n${shown.replaceAll(/`{4,}/g, "```")}\n${fence}`;
 }

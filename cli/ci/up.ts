@@ -10,8 +10,7 @@ import { docLink, projectRoot } from "../../lib/util/paths.ts";
 import { filterText } from "../../lib/util/redact.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
-import { registerSecureSettings, runAndShow } from "./command.ts";
-import { codeBlock } from "./comment.ts";
+import { codeBlock } from "./code-block.ts";
 import {
   currentRepository,
   downloadPlan,
@@ -90,6 +89,8 @@ export async function up(
   const cancelled = abortOnSignals();
   try {
     const { exitCode } = await keepSnapshots(snapshots, resultsFolder, async (backupDir) => {
+      // Imported here, because the other commands in this file read no stack and run no program.
+      const { registerSecureSettings, runAndShow } = await import("./run.ts");
       await registerSecureSettings(stack);
       const env = { PHOEBE_SAVE_ENDING: ending, PHOEBE_BACKUP_DIR: backupDir };
       return runAndShow("pulumi", args, env, cancelled);

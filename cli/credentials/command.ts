@@ -12,7 +12,7 @@ import {
 } from "../../lib/config/secrets/certificates.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import type { StackOptions } from "../command.ts";
-import { locateStack, selectedStack } from "../stack.ts";
+import { locateStack, selectedStack } from "../select-stack.ts";
 import { type ClientConfigKind, type WriteOptions, writeClientConfig } from "./file.ts";
 
 interface CredentialOptions extends StackOptions, WriteOptions {

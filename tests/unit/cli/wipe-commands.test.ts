@@ -5,7 +5,8 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { findClusterInState } from "../../../cli/cluster-state.ts";
 import { reset } from "../../../cli/reset.ts";
 import { restore } from "../../../cli/restore.ts";
-import { openSelectedStack, selectedStack } from "../../../cli/stack.ts";
+import { selectedStack } from "../../../cli/select-stack.ts";
+import { openSelectedStack } from "../../../cli/stack.ts";
 import { resetCluster } from "../../../lib/operations/reset.ts";
 import { restoreCluster } from "../../../lib/operations/restore/restore.ts";
 import { verifySnapshot } from "../../../lib/operations/restore/snapshot-file.ts";
@@ -13,6 +14,7 @@ import { UserError } from "../../../lib/util/errors.ts";
 import { project } from "../../project.ts";
 
 vi.mock("../../../cli/cluster-state.ts");
+vi.mock("../../../cli/select-stack.ts");
 vi.mock("../../../cli/stack.ts");
 vi.mock("../../../lib/clients/system.ts");
 vi.mock("../../../lib/operations/plan-stack.ts");
