@@ -1,14 +1,27 @@
 /** Helpers for benchmarks. Computers differ, so each figure is compared within the same run. */
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { execa } from "execa";
+import { afterAll, beforeAll } from "vitest";
 import { root } from "../e2e/lab.ts";
+import { createInstalledProject } from "../installed-package.ts";
 
-/** The environment in which a lab runs the built npm package, as users do. */
-export const fromPackage = { LAB_PROGRAM: join(root, "dist/lab/program.js") };
+/** The environment in which a lab runs the project's `index.ts` directly, as users do. */
+export const asUser = { PULUMI_LANGUAGE_NODEJS_RUN_PATH: "" };
 
-/** Builds the package that `fromPackage` refers to. */
-export async function buildPackage(): Promise<void> {
-  await execa(process.execPath, ["scripts/build.ts"], { cwd: root });
+/**
+ * Returns the folder of a project that has the installed package and the stack `lab`. The project
+ * exists while the calling file's benchmarks run.
+ */
+export function useInstalledProject(): string {
+  const project = mkdtempSync(join(tmpdir(), "bench-"));
+  beforeAll(async () => {
+    await createInstalledProject(project);
+    for (const path of ["Pulumi.lab.yaml", "stacks/lab", "apps"])
+      cpSync(join(root, path), join(project, path), { recursive: true });
+  });
+  afterAll(() => rmSync(project, { recursive: true, force: true }));
+  return project;
 }
 
 /** Returns how long an action took, in seconds of wall-clock time. */
@@ -21,6 +34,18 @@ export async function measureSeconds(action: () => Promise<unknown>): Promise<nu
 /** Returns the median of an odd number of samples. */
 export const median = (samples: readonly number[]) =>
   samples.toSorted((a, b) => a - b)[Math.floor(samples.length / 2)] as number;
+
+/** Returns each action's median seconds. They take turns, so that all run under the same load. */
+export async function compare(
+  rounds: number,
+  actions: readonly (() => Promise<unknown>)[],
+): Promise<number[]> {
+  const series = actions.map((action) => ({ action, samples: [] as number[] }));
+  for (let round = 0; round < rounds; round++) {
+    for (const { action, samples } of series) samples.push(await measureSeconds(action));
+  }
+  return series.map(({ samples }) => median(samples));
+}
 
 /** Prints one row of the results. */
 export const report = (label: string, figure: string) =>

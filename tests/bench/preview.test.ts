@@ -1,14 +1,14 @@
 /** The time and memory that an unchanged `pulumi preview` takes. */
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Options } from "execa";
-import { beforeAll, expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
 import { programOf, pulumi } from "../../lab/tools.ts";
-import { Lab, nodes, virtualIpPatch } from "../e2e/lab.ts";
-import { buildPackage, fromPackage, measureSeconds, median, report } from "./measure.ts";
+import { Lab, nodes, root, virtualIpPatch } from "../e2e/lab.ts";
+import { asUser, compare, report, useInstalledProject } from "./measure.ts";
 
-beforeAll(buildPackage, 300_000);
+const project = useInstalledProject();
 
 /**
  * The reference: one resource for each plugin that phoebe uses. With NODES, it also has a component
@@ -39,63 +39,62 @@ new Namespace("namespace", { metadata: { name: "bench" } }, { provider, retainOn
 };
 
 /** Runs the Pulumi executable without the lab's wrapper script, which users do not have. */
-async function runPulumi(lab: Lab, args: string[], options: Options = {}): Promise<void> {
-  const result = await lab.spawn(programOf(pulumi()), [...args, "--non-interactive"], options);
+async function runPulumi(lab: Lab, args: string[], options: Options = {}): Promise<string> {
+  const env = { ...asUser, ...options.env };
+  const result = await lab.spawn(programOf(pulumi()), [...args, "--non-interactive"], {
+    ...options,
+    env,
+  });
   expect(result.exitCode, result.all).toBe(0);
+  return result.stdout;
 }
 
-const timePreview = (lab: Lab, options?: Options) =>
-  measureSeconds(() => runPulumi(lab, ["preview"], options));
+const previewOf = (lab: Lab, options?: Options) => () => runPulumi(lab, ["preview"], options);
+
+/** Counts the resources of a stack, including its providers. */
+async function countResources(lab: Lab, options?: Options): Promise<number> {
+  return JSON.parse(await runPulumi(lab, ["stack", "export"], options)).deployment.resources.length;
+}
 
 /** Deploys the plain project to the lab's cluster, and returns the options to run Pulumi on it. */
-async function deployPlainProject(lab: Lab, nodeCount = 0): Promise<Options> {
-  const cwd = join(lab.folder, "plain");
-  mkdirSync(cwd);
+async function deployPlainProject(lab: Lab, nodeCount: number): Promise<Options> {
+  // It is inside this repository, where it finds the SDKs.
+  mkdirSync(join(root, ".lab"), { recursive: true });
+  const cwd = mkdtempSync(join(root, ".lab/plain-"));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
   for (const [file, text] of Object.entries(plainProject)) writeFileSync(join(cwd, file), text);
 
   const env = {
     PULUMI_OPTION_STACK: "",
     PULUMI_OPTION_CONFIG_FILE: "",
-    LAB_PROGRAM: "index.ts",
     NODES: String(nodeCount),
     FACTORY: parse(lab.read("Pulumi.lab.yaml")).config["phoebe:imageFactoryUrl"],
   };
   await lab.writeCredentials();
-  await runPulumi(lab, ["stack", "init", "plain"], { cwd, env });
+  await runPulumi(lab, ["stack", "init", `plain-${nodeCount}`], { cwd, env });
   await runPulumi(lab, ["up", "--yes", "--skip-preview"], { cwd, env });
   return { cwd, env };
 }
 
-/** Returns each preview's median seconds. They take turns, so that all run under the same load. */
-async function compare(...previews: (() => Promise<number>)[]): Promise<number[]> {
-  const series = previews.map((preview) => ({ preview, samples: [] as number[] }));
-  for (let round = 0; round < 11; round++) {
-    for (const { preview, samples } of series) samples.push(await preview());
-  }
-  return series.map(({ samples }) => median(samples));
-}
+test("a preview of 4 nodes, compared with plain programs", async () => {
+  const files = virtualIpPatch("10.90.0.10");
+  const lab = await Lab.start("preview", { apps: "apps" }, { project, files });
+  await lab.upWithoutCheck(asUser);
+  const count = await countResources(lab);
+  const minimal = await deployPlainProject(lab, 0);
+  const minimalCount = await countResources(lab, minimal);
+  const equal = await deployPlainProject(lab, Math.floor((count - minimalCount) / 2));
+  const equalCount = await countResources(lab, equal);
 
-test("a preview of 4 nodes, compared with a plain program", async () => {
-  const lab = await Lab.start(
-    "bench-lab",
-    { apps: "apps" },
-    { files: virtualIpPatch("10.90.0.10") },
-  );
-  let plainOptions: Options | undefined;
-
-  for (const [name, env] of [
-    ["the package", fromPackage],
-    ["a source checkout", {}],
-  ] as const) {
-    await lab.upWithoutCheck(env);
-    plainOptions ??= await deployPlainProject(lab);
-    const [plain = 0, phoebe = 0] = await compare(
-      () => timePreview(lab, plainOptions),
-      () => timePreview(lab, { env }),
-    );
-    report("pulumi preview, a plain program with the same plugins", `${plain.toFixed(2)} s`);
-    report(`pulumi preview, 4 nodes and Flux, from ${name}`, `${phoebe.toFixed(2)} s`);
-    report("  ratio", (phoebe / plain).toFixed(2));
+  const [phoebe = 0, ...plain] = await compare(11, [
+    previewOf(lab),
+    previewOf(lab, equal),
+    previewOf(lab, minimal),
+  ]);
+  report(`pulumi preview, 4 nodes and Flux, ${count} resources`, `${phoebe.toFixed(2)} s`);
+  for (const [index, seconds] of plain.entries()) {
+    const label = `  a plain program with ${[equalCount, minimalCount][index]} resources`;
+    report(label, `${seconds.toFixed(2)} s, ratio ${(phoebe / seconds).toFixed(2)}`);
   }
 });
 
@@ -108,33 +107,33 @@ async function peakMegabytes(lab: Lab): Promise<number> {
       require("fs").writeFileSync(__dirname + "/memory", String(process.resourceUsage().maxRSS)));`,
   );
   await runPulumi(lab, ["preview"], {
-    env: { ...fromPackage, NODE_OPTIONS: `--require=${probe}` },
+    env: { NODE_OPTIONS: `--require=${probe}` },
   });
   return Number(lab.read("memory")) / 1024;
 }
 
 async function startCluster(nodeCount: number): Promise<Lab> {
   const subnet = `10.161.${nodeCount}`;
-  const lab = await Lab.start(`bench-${nodeCount}`, {
+  const settings = {
     endpoint: `https://${subnet}.11:6443`,
     nodes: nodes("bench", subnet, { controlPlane: 1, workers: nodeCount - 1 }),
     allowSchedulingOnControlPlanes: true,
-  });
-  await lab.upWithoutCheck(fromPackage);
+  };
+  const lab = await Lab.start(`bench-${nodeCount}`, settings, { project });
+  await lab.upWithoutCheck(asUser);
   return lab;
 }
 
 test("the cost of further nodes and of unreachable nodes", async () => {
   const [smallLab, largeLab] = [await startCluster(1), await startCluster(50)];
-  const previewOf = (lab: Lab) => () => timePreview(lab, { env: fromPackage });
   const smallPlain = await deployPlainProject(smallLab, 1);
   const largePlain = await deployPlainProject(largeLab, 50);
-  const [small = 0, large = 0, plainSmall = 0, plainLarge = 0] = await compare(
+  const [small = 0, large = 0, plainSmall = 0, plainLarge = 0] = await compare(5, [
     previewOf(smallLab),
     previewOf(largeLab),
-    () => timePreview(smallLab, smallPlain),
-    () => timePreview(largeLab, largePlain),
-  );
+    previewOf(smallLab, smallPlain),
+    previewOf(largeLab, largePlain),
+  ]);
   const perNode = (seconds: number) => `${((seconds / 49) * 1000).toFixed(0)} ms`;
   report("pulumi preview, 1 node", `${small.toFixed(2)} s`);
   report("pulumi preview, 50 nodes", `${large.toFixed(2)} s`);
@@ -143,6 +142,6 @@ test("the cost of further nodes and of unreachable nodes", async () => {
   report("  peak memory", `${(await peakMegabytes(largeLab)).toFixed(0)} MB`);
 
   for (let worker = 1; worker <= 10; worker++) await largeLab.fault(`bench-w${worker}`, "hang");
-  const [degraded = 0] = await compare(previewOf(largeLab));
+  const [degraded = 0] = await compare(3, [previewOf(largeLab)]);
   report("  added by 10 nodes that time out", `${(degraded - large).toFixed(2)} s`);
 });

@@ -2,14 +2,14 @@
 import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { beforeAll, test } from "vitest";
+import { test } from "vitest";
 import { fetchChart, resolveChart } from "../../lib/config/apps/charts.ts";
 import { type OpenedStack, openStack, readStack } from "../../lib/config/load.ts";
 import { readStackFile } from "../../lib/config/settings.ts";
-import { Lab, nodes, root, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
-import { buildPackage, fromPackage, measureSeconds, median, report } from "./measure.ts";
+import { Lab, nodes, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
+import { asUser, measureSeconds, median, report, useInstalledProject } from "./measure.ts";
 
-beforeAll(buildPackage, 300_000);
+const project = useInstalledProject();
 
 const firstNode = toLoopback("10.162.0.11");
 const server = `https://${firstNode}:6443`;
@@ -20,7 +20,7 @@ function startFourMachines(): Promise<Lab> {
     nodes: nodes("bench", "10.162.0", { controlPlane: 3, workers: 1 }),
     apps: "apps",
   };
-  return Lab.start("bench", settings, { files: virtualIpPatch("10.162.0.8") });
+  return Lab.start("bench", settings, { project, files: virtualIpPatch("10.162.0.8") });
 }
 
 async function poll(condition: () => Promise<boolean>): Promise<void> {
@@ -33,8 +33,11 @@ async function prepareScript(lab: Lab): Promise<OpenedStack> {
   for (const { name } of await lab.machines()) await lab.power(name, "wipe");
   await poll(async () => (await lab.machines()).every(({ stage }) => stage === "maintenance"));
 
-  const file = relative(root, join(lab.folder, "Pulumi.lab.yaml"));
-  const stack = await openStack(root, await readStack(root, file, readStackFile(root, file)));
+  const file = relative(project, join(lab.folder, "Pulumi.lab.yaml"));
+  const stack = await openStack(
+    project,
+    await readStack(project, file, readStackFile(project, file)),
+  );
   for (const [hostname, config] of stack.secretConfigs)
     writeFileSync(join(lab.folder, `${hostname}.yaml`), config, { mode: 0o600 });
   return stack;
@@ -54,7 +57,7 @@ async function runScript(lab: Lab, stack: OpenedStack): Promise<void> {
   await retry("kubectl", "get", "--raw", "/readyz", "--server", server);
 
   for (const release of stack.releases) {
-    const chart = await fetchChart(root, resolveChart(stack, release));
+    const chart = await fetchChart(project, resolveChart(stack, release));
     const target = ["--namespace", release.namespace, "--kube-apiserver", server];
     const flags = ["--values", join(release.folder, "values.yaml"), "--create-namespace", "--wait"];
     await lab.run("helm", "install", release.name, chart, ...target, ...flags);
@@ -79,13 +82,13 @@ test("bring-up from bare machines to Flux", async () => {
   // Helm polls every two seconds, which makes a single sample unreliable.
   for (let round = 0; round < 3; round++) {
     const lab = await startFourMachines();
-    phoebe.push(await measureSeconds(() => lab.upWithoutCheck(fromPackage)));
+    phoebe.push(await measureSeconds(() => lab.upWithoutCheck(asUser)));
     const stack = await prepareScript(lab);
     const seconds = await measureSeconds(() => runScript(lab, stack));
     script.push(seconds);
     scriptWithWait.push(seconds + (await measureSeconds(() => awaitAllApiServers(lab, stack))));
   }
-  report("4 bare machines to Flux, pulumi up from the package", `${median(phoebe).toFixed(1)} s`);
+  report("4 bare machines to Flux, pulumi up", `${median(phoebe).toFixed(1)} s`);
   report("4 bare machines to Flux, talosctl and Helm", `${median(script).toFixed(1)} s`);
   report("  ratio (target: 1.40)", (median(phoebe) / median(script)).toFixed(2));
   report(
@@ -108,12 +111,12 @@ async function rebootOneByOne(lab: Lab): Promise<void> {
 
 test("a Talos upgrade", async () => {
   const lab = await startFourMachines();
-  await lab.upWithoutCheck(fromPackage);
+  await lab.upWithoutCheck(asUser);
   await lab.writeCredentials();
   const reboots = await measureSeconds(() => rebootOneByOne(lab));
 
   await lab.configure({ talosVersion: "v1.14.2" });
-  const upgrade = await measureSeconds(() => lab.upWithoutCheck(fromPackage));
+  const upgrade = await measureSeconds(() => lab.upWithoutCheck(asUser));
   report("4 nodes rebooted with talosctl, one by one", `${reboots.toFixed(1)} s`);
   report("4 nodes upgraded by pulumi up", `${upgrade.toFixed(1)} s`);
   report("  overhead per node", `${((upgrade - reboots) / 4).toFixed(1)} s`);
@@ -121,17 +124,17 @@ test("a Talos upgrade", async () => {
 
 test("a rollout with a slow registry", async () => {
   const lab = await startFourMachines();
-  await lab.upWithoutCheck(fromPackage);
+  await lab.upWithoutCheck(asUser);
   await lab.writeCredentials();
   await lab.configure({ talosVersion: "v1.14.2" });
-  const fast = await measureSeconds(() => lab.upWithoutCheck(fromPackage));
+  const fast = await measureSeconds(() => lab.upWithoutCheck(asUser));
 
   for (const { name } of await lab.machines()) await lab.fault(name, "slow-pull");
   const pull = await measureSeconds(() => lab.talosctl(firstNode, "image", "pull", "example/a:1"));
   await lab.configure({ talosVersion: "v1.14.3" });
   let output = "";
   const slow = await measureSeconds(async () => {
-    output = (await lab.upWithoutCheck(fromPackage)).text;
+    output = (await lab.upWithoutCheck(asUser)).text;
   });
 
   report("one pull from a slow registry", `${pull.toFixed(1)} s`);

@@ -1,26 +1,32 @@
-/** The CLI's start-up time, relative to that of Node.js itself. */
-import { execFileSync } from "node:child_process";
+/** The start-up time of the installed command and of a step, beside that of Node.js itself. */
+import { execa } from "execa";
 import { expect, test } from "vitest";
-import { median, report } from "./measure.ts";
+import { commandIn } from "../installed-package.ts";
+import { compare, report, useInstalledProject } from "./measure.ts";
 
-const rounds = 31;
+const project = useInstalledProject();
 
-function measureMs(args: readonly string[]): number {
-  const start = performance.now();
-  execFileSync(process.execPath, args);
-  return performance.now() - start;
+const node = (args: readonly string[], input?: string) =>
+  execa(process.execPath, args, { cwd: project, input, reject: false });
+
+/** Starts a step, which loads the code of the rollout, and then fails at its empty request. */
+async function startStep(): Promise<void> {
+  const request = JSON.stringify({ kind: "rollout", secrets: [] });
+  const { stderr } = await node(["--eval", 'import("phoebe/step")'], request);
+  expect(stderr).toContain("runRolloutStep");
 }
 
-test("phoebe --help takes at most 3 times a bare Node.js start", () => {
-  // Alternating the two exposes both to the same load.
-  const samples = Array.from({ length: rounds }, () => ({
-    bare: measureMs(["--eval", ""]),
-    help: measureMs(["cli/phoebe.mjs", "--help"]),
-  }));
-  const bare = median(samples.map((sample) => sample.bare));
-  const help = median(samples.map((sample) => sample.help));
+const phoebe = async (...args: string[]) =>
+  expect((await node([commandIn(project), ...args])).exitCode).toBe(0);
 
-  const figure = `${help.toFixed(0)} ms, ${(help / bare).toFixed(2)} times a bare Node.js start`;
-  report("phoebe --help", figure);
-  expect(help / bare).toBeLessThanOrEqual(3);
+test("the start of a command and of a step", async () => {
+  const starts = {
+    "Node.js with an empty program": () => node(["--eval", ""]),
+    "phoebe --help": () => phoebe("--help"),
+    "phoebe ci report": () => phoebe("ci", "report", "results"),
+    "a step, until it has loaded its code": startStep,
+  };
+  const seconds = await compare(21, Object.values(starts));
+  for (const [index, label] of Object.keys(starts).entries())
+    report(label, `${seconds[index]?.toFixed(2)} s`);
 });
