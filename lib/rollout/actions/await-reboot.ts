@@ -40,6 +40,8 @@ export async function waitForReboot(
   context.report({ type: "phase", phase: "rebooting" });
   await waitFor(context, `${nameOf(node)} to come back`, check, {
     code: "node-not-back",
+    // Each attempt is a single request, and the whole rollout waits for its answer.
+    maxPauseSeconds: 2,
     nodes: [node],
     ...options,
   });

@@ -12,7 +12,7 @@ import type { ReadContext } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { trendTracker } from "../model/stall.ts";
-import { attempt, orUnknown, sleep } from "../model/wait.ts";
+import { attempt, orUnknown, pauseAfter, sleep } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
 import { anyApiServer, getNode, listNodes } from "../observe/kubernetes.ts";
 import {
@@ -33,7 +33,7 @@ type Problems = readonly StorageCondition[];
 
 /** The delay before retrying a failed request, or rereading a status that is about to refresh. */
 const retrySeconds = 2;
-/** The delay before rereading storage that has a problem. */
+/** The longest delay before rereading storage that has a problem. */
 const problemSeconds = 10;
 /** How long a periodically updated status may stay the same. Rook refreshes it once a minute. */
 const refreshSeconds = 120;
@@ -59,6 +59,7 @@ export async function waitForHealthyStorage(
   change: RolloutChange | undefined,
 ): Promise<void> {
   const assertProgress = trackProgress(context, node);
+  const start = context.clock.now();
   let healthyReport: StorageReport | undefined;
 
   for (;;) {
@@ -89,7 +90,7 @@ export async function waitForHealthyStorage(
       context.log(
         ["storage is healthy; checking once more", ...messagesOf(report.conditions)].join(". "),
       );
-    await sleep(context, secondsUntilNextCheck(context, healthyReport));
+    await sleep(context, secondsUntilNextCheck(context, healthyReport, start));
   }
 }
 
@@ -97,11 +98,17 @@ export async function waitForHealthyStorage(
  * Returns how long to wait before reading storage again.
  *
  * @param healthy - The last report, if it showed no problem that counts.
+ * @param start - When the wait began, in seconds since the Unix epoch.
  */
-function secondsUntilNextCheck({ cluster }: ReadContext, healthy: StorageReport | undefined) {
+function secondsUntilNextCheck(
+  { cluster, clock }: ReadContext,
+  healthy: StorageReport | undefined,
+  start: number,
+) {
   const timeout = cluster.storageTimeoutSeconds;
   const interval = Math.min(60, timeout / 60);
-  if (!healthy) return Math.min(interval, problemSeconds);
+  if (!healthy)
+    return Math.min(interval, pauseAfter(clock.now() - start, retrySeconds, problemSeconds));
   return Math.max(interval, secondsToRuleOutRecovery(healthy, timeout));
 }
 

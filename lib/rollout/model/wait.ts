@@ -13,6 +13,8 @@ import type { Clock, ReadContext } from "./context.ts";
 export interface WaitOptions {
   /** The default is the stack's `nodeTimeout`. */
   readonly timeoutSeconds?: number;
+  /** The pause between two attempts grows with the wait, up to this limit. The default is 15. */
+  readonly maxPauseSeconds?: number;
   /** For a check with its own time limit: when it gives up, in seconds since the Unix epoch. */
   readonly endsAt?: () => number;
   /** The error's code (stop/catalog.ts). The default is `no-answer`. */
@@ -90,9 +92,16 @@ export async function waitFor<T>(
       context.log(`waiting for ${what}: ${reason}`);
       loggedAt.set(cause, elapsed);
     }
-    await sleep(context, Math.min(Math.max(0.5, elapsed / 20), 15));
+    await sleep(context, pauseAfter(elapsed, 0.5, options.maxPauseSeconds ?? 15));
   }
 }
+
+/**
+ * Returns how long to pause between two attempts, after waiting for `elapsed` seconds. Polling then
+ * prolongs a wait by at most a twentieth, and a long wait causes little load.
+ */
+export const pauseAfter = (elapsed: number, minSeconds: number, maxSeconds: number) =>
+  Math.min(Math.max(minSeconds, elapsed / 20), maxSeconds);
 
 function timeoutError(stop: Stop, last: RetryableError, options: WaitOptions): TimeoutError {
   const { problems = [last.message], conditions = [] } = last instanceof UnmetError ? last : {};
