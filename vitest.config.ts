@@ -1,9 +1,9 @@
 import { globSync, readFileSync, realpathSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename } from "node:path";
-import { configDefaults, defineConfig } from "vitest/config";
+import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
-import { durationReporter } from "./tests/durations.ts";
+import { durationReporter, ProgressReporter } from "./tests/reporters.ts";
 
 // On macOS, the temporary folder is behind a symbolic link, and tests compare paths.
 process.env.TMPDIR = realpathSync(tmpdir());
@@ -124,7 +124,11 @@ export default defineConfig({
     },
     // The tests must pass on two cores, where more than two labs at once time out.
     maxWorkers: 2,
-    reporters: [...configDefaults.reporters, ...(process.env.CI ? [durationReporter] : [])],
+    reporters: [
+      new ProgressReporter(),
+      ...(process.env.GITHUB_ACTIONS ? ["github-actions"] : []),
+      ...(process.env.CI ? [durationReporter] : []),
+    ],
     chaiConfig: { truncateThreshold: 1200 },
     sequence: { sequencer: LongestFirst },
   },

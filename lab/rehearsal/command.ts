@@ -1,11 +1,7 @@
 import type { StackOptions } from "../../cli/command.ts";
 import { exitCodes } from "../../cli/exit-codes.ts";
-import {
-  namedOrAllStacks,
-  openSelectedStack,
-  selectedStack,
-  stackInEnvironment,
-} from "../../cli/stack.ts";
+import { namedOrAllStacks, selectedStack, stackInEnvironment } from "../../cli/select-stack.ts";
+import { openSelectedStack } from "../../cli/stack.ts";
 import { abortOnSignals } from "../../lib/clients/system.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
 import { connectStack } from "../../lib/operations/plan-stack.ts";
