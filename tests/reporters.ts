@@ -21,6 +21,7 @@ export class ProgressReporter extends DefaultReporter {
   override onTestRunStart(specifications: readonly TestSpecification[]): void {
     this.#total = specifications.length;
     this.#finished = 0;
+    if (this.#total > maxListedFiles) this.silent = "passed-only";
     super.onTestRunStart(specifications);
   }
 

@@ -56,6 +56,7 @@ export const variables: Record<string, Record<string, string>> = {
     RUN_SETTINGS: "The timeouts and health checks for a step. A new value does not run it",
     PULUMI_COMMAND_STDOUT: "The output of a step's previous run",
     PULUMI_CONFIG_SECRET_KEYS: "The settings that Pulumi has decrypted for the program",
+    PULUMI_NODEJS_TYPESCRIPT: "Whether Pulumi compiles the program, which then needs source maps",
     PHOEBE_SAVE_ENDING: "The file in which a run leaves its ending for `phoebe ci up`",
     PHOEBE_BACKUP_DIR: "Replaces `phoebe:backupDir` during `phoebe ci up`",
     PHOEBE_EXEC_CREDENTIAL: "Passes Kubernetes credentials to Helm",
