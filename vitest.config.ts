@@ -46,6 +46,9 @@ const labTests = {
 /** These run only with the official Kubernetes plugin, because they are too slow for every run. */
 const officialPluginTests = "tests/e2e/{acceptance,rehearse}.test.ts";
 
+/** These test the lab itself, or repeat in a lab what the simulation or another lab shows. */
+const extendedTests = "tests/e2e/{install,lab,proxy,rehearsal-charts,storage}.test.ts";
+
 /** The end-to-end files that take longest, in descending order. */
 const longestFiles = [
   "homelab",
@@ -71,7 +74,7 @@ const longestFiles = [
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const weightOf = ({ moduleId, project }: TestSpecification) =>
-      ["e2e", "plugins"].includes(project.name)
+      ["e2e", "extended", "plugins"].includes(project.name)
         ? longestFiles.toReversed().indexOf(basename(moduleId, ".test.ts"))
         : -1;
     return (await super.sort(files)).toSorted((a, b) => weightOf(b) - weightOf(a));
@@ -91,10 +94,11 @@ export default defineConfig({
         test: {
           name: "e2e",
           include: ["tests/e2e/*.test.ts"],
-          exclude: [officialPluginTests],
+          exclude: [officialPluginTests, extendedTests],
           ...labTests,
         },
       },
+      { extends: true, test: { name: "extended", include: [extendedTests], ...labTests } },
       {
         // The tests of apps, Flux, the package and the stacks also run in `e2e`, with the stand-in plugin.
         extends: true,

@@ -63,7 +63,8 @@ function runScript(script, args) {
 }
 
 const [script, ...args] = process.argv.slice(2);
-const needsLab = script.startsWith("lab/") || ["e2e", "plugins", "bench"].includes(args[0]);
+const labSuites = ["e2e", "extended", "plugins", "bench"];
+const needsLab = script.startsWith("lab/") || labSuites.includes(args[0]);
 if (needsLab && process.platform !== "linux")
   fail("The lab needs Linux. Use a container or virtual machine.");
 if (!["linux", "darwin"].includes(process.platform))

@@ -48,14 +48,17 @@ const suites: Record<string, Record<string, Stage>> = {
     unit: { command: vitest("unit*", `--maxWorkers=${Math.min(availableParallelism(), 8)}`) },
   },
   integration: { integration: { command: vitest("integration*"), tools: "clients" } },
-  // The Go and SDK checks are here because they compile Talos, Kubernetes and Pulumi.
   e2e: {
+    // This check is here because it compiles a part of Pulumi.
+    sdk: { command: ["node", "scripts/generate-sdk.ts", "--check"], background: true },
+    e2e: { command: vitest("e2e"), tools: "lab" },
+  },
+  extended: {
     vet: { command: go("vet"), background: true },
     staticcheck: { command: go("tool", "staticcheck"), background: true },
-    sdk: { command: ["node", "scripts/generate-sdk.ts", "--check"], background: true },
     // The vet that `go test` includes would analyze every dependency a second time.
     go: { command: go("test", "-vet=off"), tools: "lab" },
-    e2e: { command: vitest("e2e"), tools: "lab" },
+    labs: { command: vitest("extended"), tools: "lab" },
   },
   plugins: { plugins: { command: vitest("plugins"), tools: "lab" } },
   coverage: {
@@ -73,7 +76,8 @@ const suites: Record<string, Record<string, Stage>> = {
 const notRunByFastSuite = `
 Not run:${isFullRun ? "" : "\n  CI=true npm test           all generated scenarios and kill points, instead of a tenth"}
   npm run test:integration   tests that run talosctl, Helm or kubectl, or need Linux
-  npm run test:e2e           end-to-end tests in labs, and the Go and SDK checks
+  npm run test:e2e           end-to-end tests in labs
+  npm run test:extended      further end-to-end tests, and the checks of the lab's Go code
   npm run test:plugins       end-to-end tests with Pulumi's official Kubernetes plugin`;
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;

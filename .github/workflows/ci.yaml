@@ -49,6 +49,9 @@ jobs:
       - run: npm run test:e2e
         env:
           GITHUB_TOKEN: ${{ github.token }}
+      - run: npm run test:extended
+        env:
+          GITHUB_TOKEN: ${{ github.token }}
       - run: npm run test:plugins
         env:
           GITHUB_TOKEN: ${{ github.token }}
