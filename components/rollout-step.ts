@@ -56,4 +56,6 @@ export class RolloutStep extends Step {
 }
 
 const hasControlPlaneConfig = (input: StepInput) =>
-  input.kind === "repair" || ("node" in input && isControlPlane(input.node));
+  input.kind === "repair" ||
+  input.kind === "kubernetes" ||
+  ("node" in input && isControlPlane(input.node));

@@ -294,10 +294,10 @@ export class TalosCluster extends pulumi.ComponentResource {
 
     // Kubernetes is upgraded after the last node's Talos, and before the first node's config.
     const [lastUpgrade, setLastUpgrade] = pulumi.deferredOutput<pulumi.Resource>();
-    const paused = nodes.some((node) => isControlPlane(node) && node.paused);
+    const members = sortByHostname(nodes.filter(isControlPlane));
     const kubernetes = new RolloutStep(
       "kubernetes-upgrade",
-      { kind: "kubernetes", kubernetesVersion, paused, rollout },
+      { kind: "kubernetes", kubernetesVersion, controlPlane: members, rollout },
       { parent: this, dependsOn: after(lastUpgrade) },
     );
 

@@ -9,7 +9,7 @@ import { type Document, isMap, parseDocument, stringify } from "yaml";
 import { diffTrees } from "../util/diff.ts";
 import { minorOf } from "../util/versions.ts";
 import { joinDocuments, onlyAdds, parseByName } from "./impact.ts";
-import { type Component, versionIn } from "./kubernetes-versions.ts";
+import { type Component, staticPodComponents, versionIn } from "./kubernetes-versions.ts";
 import { isWithin, pathOf } from "./lookup.ts";
 import { changesBetween, documentId, documentsIn, type SettingChange } from "./parse.ts";
 import { readSetting } from "./read.ts";
@@ -62,6 +62,17 @@ export function componentsBehind(config: string, declared: string): Component[] 
     const [from, to] = [versionIn(config, component), versionIn(declared, component)];
     return from && to && minorOf(from) < minorOf(to);
   });
+}
+
+/**
+ * Returns a control plane node's config without the settings that have to go before a minor upgrade
+ * of Kubernetes. A kubelet needs no such step, because a kubelet gets its version and its settings
+ * together.
+ */
+export function configBeforeMinorUpgrade(config: string, declared: string): string {
+  const behind = componentsBehind(config, declared);
+  if (!staticPodComponents.some((component) => behind.includes(component))) return config;
+  return keepCommonSettings(config, declared, [...staticPodComponents, "kube-proxy"]);
 }
 
 /**

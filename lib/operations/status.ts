@@ -24,7 +24,7 @@ import { hideQuotedValues } from "../rollout/model/show-changes.ts";
 import { attempt, orUnknown } from "../rollout/model/wait.ts";
 import { explainNode, quoteError } from "../rollout/observe/causes.ts";
 import { checkControlPlane } from "../rollout/observe/control-plane.ts";
-import { readEndpoint } from "../rollout/observe/endpoint.ts";
+import { explainEndpoint } from "../rollout/observe/endpoint.ts";
 import {
   checkMembers,
   isMemberOf,
@@ -309,7 +309,7 @@ async function checkEndpoint(
 ): Promise<Condition[]> {
   const member = members[0] && observed.nodes.get(members[0].hostname);
   if (observed.api.state !== "ready" || member?.state !== "configured") return [];
-  return readEndpoint(context, member.active, { kind: "control plane", name: "endpoint" });
+  return explainEndpoint(context, member.active);
 }
 
 /** The condition for a crash-looping control plane pod, which Talos calls ready between crashes. */

@@ -153,7 +153,7 @@ describe("a rollout that has halted is reverted", () => {
       await sim.up();
       sim.wait(600);
       sim.stack.kubernetesVersion = brokenReleases.apiServer;
-      expect((await sim.up()).error).toContain("kube-apiserver on c1 is not ready");
+      expect((await sim.up()).error).toContain("kube-apiserver on c1 keeps crashing");
 
       sim.stack.revert("network");
       Object.assign(sim.stack, initial);

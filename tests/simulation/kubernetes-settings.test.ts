@@ -1,7 +1,10 @@
 /** An edit of the components' settings that comes with a minor upgrade of Kubernetes. */
 
-import { expect, test } from "vitest";
-import { converge, expectStopped, previewText } from "./helpers.ts";
+import { describe, expect, test } from "vitest";
+import { readStatus } from "../../lib/operations/status.ts";
+import { answerOf } from "./decisions.ts";
+import { converge, expectFailed, expectStopped, previewText } from "./helpers.ts";
+import { planRun } from "./plan-run.ts";
 import { Simulation } from "./simulation.ts";
 import { actionsOf } from "./stops.ts";
 
@@ -119,4 +122,74 @@ test("a removed flag that cannot go first is refused, and works in a run of its 
   await converge(sim);
   sim.stack.kubernetesVersion = "v1.36.0";
   await converge(sim);
+});
+
+test("a node that looks broken when its step starts still loses its gate first", async () => {
+  const sim = await upgradingCluster();
+  sim.stack.revert(dropped);
+  const c3 = sim.machine("c3");
+  // The failure is long enough to count as real, and ends while the step waits for the node.
+  sim.after(
+    () => !sim.machine("c2").active?.text.includes("OnlyIn35") && !sim.recordOf("c2").unverified,
+    () => {
+      c3.criFailsSince = 0;
+      sim.later(20, () => Object.assign(c3, { criFailsSince: undefined }));
+    },
+  );
+  const crashed = watchCrashes(sim);
+  await converge(sim);
+  expect([...crashed]).toEqual([]);
+});
+
+test("a node that recovers before its planned repair still loses its gate first", async () => {
+  const sim = await upgradingCluster();
+  sim.stack.revert(dropped);
+  const c3 = sim.machine("c3");
+  c3.criFailsSince = 0;
+  sim.after(
+    () => sim.cluster.history.some(({ text }) => text.startsWith("  plan:")),
+    () => Object.assign(c3, { criFailsSince: undefined }),
+  );
+  const crashed = watchCrashes(sim);
+  await converge(sim);
+  expect([...crashed]).toEqual([]);
+});
+
+test("the upgrade does not start while a node has the gate again", async () => {
+  const sim = await upgradingCluster();
+  sim.stack.revert(dropped);
+  sim.after("applyConfig c3 no-reboot", () => sim.drift("c1", dropped));
+  const crashed = watchCrashes(sim);
+  expectFailed(await sim.up(), ["exceeds-plan", /apiServer.extraArgs has to change on c1/]);
+  await converge(sim);
+  expect([...crashed]).toEqual([]);
+});
+
+describe("an API server that crashes with the new version", () => {
+  const outage =
+    /endpoint \S+ is down, because its address is on c1.*kubectl --server https:..192.0.2.12:6443/;
+
+  test("stops the upgrade at once, and at that node", async () => {
+    const sim = await upgradingCluster();
+    const run = await sim.up();
+    expectFailed(run, ["kubernetes-incomplete", "kube-apiserver on c1 keeps crashing"]);
+    expect(run.seconds).toBeLessThan(60);
+    expect(sim.machine("c2").active?.controlPlaneVersion).toBe("v1.35.1");
+  });
+
+  test("is named as the cause of the endpoint's outage, with an address that works", async () => {
+    const sim = await upgradingCluster();
+    expectFailed(await sim.up(), ["kubernetes-incomplete", outage]);
+    const declared = sim.stack.declare();
+    const { problems } = await answerOf(sim, async (context) =>
+      readStatus(context, declared, await planRun(context, declared, "preview")),
+    );
+    expect(problems.join("\n")).toMatch(outage);
+  });
+
+  test("is not said to cause an outage if another node has the virtual IP", async () => {
+    const sim = await upgradingCluster();
+    sim.cluster.virtualIpHolder = sim.machine("c3");
+    expect((await sim.up()).error).not.toContain("endpoint");
+  });
 });

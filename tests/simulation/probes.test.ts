@@ -344,3 +344,10 @@ describe("the API server has to reach the kubelet", () => {
     expect((await sim.up()).error).toMatch(/was rolled back.*logs and exec fail/s);
   });
 });
+
+test("a test pod that is slow once does not exempt a change from the probes", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("missingRuntime", "w1");
+  sim.cluster.probePods.overduePods = 1;
+  expect((await sim.up()).error).toMatch(cannotStart);
+});

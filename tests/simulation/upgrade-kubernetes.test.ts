@@ -15,7 +15,7 @@ import { Simulation } from "./simulation.ts";
 describe("a Kubernetes upgrade", () => {
   test("is not made without an approval", async () => {
     const sim = await smallCluster();
-    const input = { kind: "kubernetes", kubernetesVersion: "v1.36.0", paused: false } as const;
+    const input = { kind: "kubernetes", kubernetesVersion: "v1.36.0", controlPlane: [] } as const;
     const run = await sim.command(async (context) => {
       await applyStep(context, input, undefined, undefined);
     });

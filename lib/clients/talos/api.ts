@@ -47,6 +47,8 @@ export interface Service {
   readonly healthy: boolean;
   /** Its health check has run, and failed. */
   readonly failing?: boolean;
+  /** For how long its health check has been failing, by this computer's clock. Absent if unknown. */
+  readonly failingSeconds?: number;
   /** What Talos last noted about it. It may quote config values. */
   readonly lastEvent?: string;
 }
@@ -215,6 +217,8 @@ export interface KubernetesUpgrade {
   /** Image repositories by component, such as `kube-apiserver`. */
   readonly repositories: Readonly<Record<string, string>>;
   readonly onProgress: (line: string) => void;
+  /** Stops the upgrade where it is. The request then rejects with the signal's reason. */
+  readonly signal?: AbortSignal;
 }
 
 /**

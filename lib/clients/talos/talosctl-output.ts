@@ -2,6 +2,7 @@
 
 import { posix } from "node:path";
 import { hostOf } from "../../util/address.ts";
+import { parseDuration } from "../../util/duration.ts";
 import { ClientError, type FailureKind } from "../../util/errors.ts";
 import { removeLineBreaks } from "../../util/lines.ts";
 import { redacted } from "../../util/redact.ts";
@@ -105,13 +106,20 @@ export function readServices(output: string): Service[] {
   // In talosctl 1.13, a service's last event can continue on further lines.
   return rows
     .filter((row) => row.SERVICE && row.NODE === rows[0]?.NODE)
-    .map(({ SERVICE: name = "", STATE: state = "", HEALTH: health, "LAST EVENT": lastEvent }) => ({
-      name,
-      state,
-      healthy: health === "OK",
-      failing: health === "Fail",
-      lastEvent,
-    }));
+    .map((row) => {
+      const { SERVICE: name = "", STATE: state = "", HEALTH: health } = row;
+      const failing = health === "Fail";
+      // Talos records an event when the result of a health check changes, and not for each check.
+      const age = parseDuration(row["LAST CHANGE"]?.replace(/ ago$/, "") ?? "");
+      return {
+        name,
+        state,
+        healthy: health === "OK",
+        failing,
+        ...(failing && { failingSeconds: age }),
+        lastEvent: row["LAST EVENT"],
+      };
+    });
 }
 
 /** Returns the names that `talosctl list` prints for one node. The directory itself is ".". */

@@ -69,7 +69,7 @@ const hourInSeconds = 3600;
 /** Returns the URL of a machine's Talos API. */
 export const talosApiUrl = (address: string) => `https://${hostPort(address, talosPort)}`;
 
-interface CallOptions extends Pick<ProgramOptions, "timeout" | "onLine"> {
+interface CallOptions extends Pick<ProgramOptions, "timeout" | "onLine" | "signal"> {
   /** What talosctl reads as /dev/stdin. */
   readonly input?: string;
   /** The control plane node that forwards the call. The default is the first address. */
@@ -112,12 +112,14 @@ export class Talosctl implements TalosClient {
     return this.#run(argv`${args} --nodes ${address} --insecure`, options, []);
   }
 
-  async #run(args: Arguments, { input = "", timeout = 20, onLine }: CallOptions, files: string[]) {
+  async #run(args: Arguments, options: CallOptions, files: string[]) {
+    const { input = "", timeout = 20, onLine } = options;
+    const signals = [this.#signal, options.signal].filter((each) => each !== undefined);
     try {
       return await runProgram("talosctl", args, {
         timeout,
         onLine,
-        signal: this.#signal,
+        signal: signals.length > 1 ? AbortSignal.any(signals) : signals[0],
         inputs: [input, ...files],
         reopensInput: true,
       });
@@ -561,7 +563,7 @@ export class Talosctl implements TalosClient {
 
   async upgradeKubernetes(
     address: string,
-    { from, to, repositories, onProgress }: KubernetesUpgrade,
+    { from, to, repositories, onProgress, signal }: KubernetesUpgrade,
   ) {
     const flags = [
       argv`--from=${from} --to=${to}`,
@@ -577,7 +579,7 @@ export class Talosctl implements TalosClient {
     const onLine = (line: string) => {
       if (/^( ?[<>] |[a-z])/.test(line) && !/secret|token/i.test(line)) onProgress(line.trim());
     };
-    await this.call(address, args, { timeout: 4 * hourInSeconds, onLine });
+    await this.call(address, args, { timeout: 4 * hourInSeconds, onLine, signal });
   }
 }
 

@@ -170,8 +170,8 @@ export function judgeProbePod(
   const cannotPull = (error?: string): PodOutcome => ({
     pull: { reason: "PullFailed", message: "it cannot pull an image", error },
   });
-  const cannotStart = (error?: string): PodOutcome => {
-    const fault = { reason: "StartFailed", message: "it cannot start a new pod", error };
+  const cannotStart = (error?: string, reason = "StartFailed"): PodOutcome => {
+    const fault = { reason, message: "it cannot start a new pod", error };
     return { start: fault, pull: { ...fault, status: "Unknown" } };
   };
 
@@ -188,7 +188,7 @@ export function judgeProbePod(
   if (sandboxFailure) return cannotStart(sandboxFailure.message);
   if (!isOverdue) return undefined;
   if (has("Pulling") && !has("Pulled")) return cannotPull("the registry does not answer");
-  return cannotStart(seen.at(-1)?.message ?? "the kubelet has not reported on it");
+  return cannotStart(seen.at(-1)?.message ?? "the kubelet has not reported on it", "Overdue");
 }
 
 /**

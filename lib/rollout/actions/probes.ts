@@ -11,18 +11,21 @@
 import { RetryableError } from "../../util/errors.ts";
 import { quoteFault } from "../health/facts.ts";
 import type { Condition, ConditionType } from "../model/conditions.ts";
-import { condition, nodeSubject, requestFailed } from "../model/conditions.ts";
+import { condition, failing, nodeSubject, requestFailed } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { attempt } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
-import { readEndpoint } from "../observe/endpoint.ts";
+import { findEndpointOutage, readEndpoint } from "../observe/endpoint.ts";
 import { anyApiServer, getNode, isNodeReady, listNodes } from "../observe/kubernetes.ts";
 import { outcomeOfError, runProbePod } from "./probe-pod.ts";
 
-/** How long the test pod may take. It gets longer after a change, so that a slow node passes. */
-const podSeconds = { before: 15, after: 45 };
+/**
+ * How long the test pod may take. The first attempt before a change is short, because a registry
+ * that never answers would delay every change.
+ */
+const podSeconds = { first: 15, usual: 45 };
 
 /** The probes that use the test pod. */
 const podProbes: readonly ConditionType[] = ["PodStarts", "ImagePulls", "KubeletAnswers"];
@@ -33,18 +36,18 @@ export async function findPassingProbes(
   node: NodeRef,
   config: string,
 ): Promise<ConditionType[]> {
-  const run = (types: readonly ConditionType[]) =>
-    runProbes(context, node, config, types, podSeconds.before);
-  const first = await run([...podProbes, "TimeServerAnswers", "EndpointAnswers"]);
-  // Retry the probes whose request failed. Otherwise one lost request would turn a probe off for
-  // this change.
-  const lost = first.filter(
+  const types = [...podProbes, "TimeServerAnswers", "EndpointAnswers"] as const;
+  const first = await runProbes(context, node, config, types, podSeconds.first);
+  // Otherwise one lost request, or one slow pod, would turn a probe off for this change.
+  const inconclusive = first.filter(
     ({ type, status, reason }) =>
-      reason === "RequestFailed" || (type === "EndpointAnswers" && status === "False"),
+      ["RequestFailed", "Overdue"].includes(reason) ||
+      (type === "EndpointAnswers" && status === "False"),
   );
+  const retried = inconclusive.map(({ type }) => type);
   const conditions = [
-    ...first.filter((each) => !lost.includes(each)),
-    ...(await run(lost.map(({ type }) => type))),
+    ...first.filter((each) => !inconclusive.includes(each)),
+    ...(await runProbes(context, node, config, retried)),
   ];
 
   const faults = conditions.filter(({ status }) => status !== "True");
@@ -69,7 +72,7 @@ export async function runProbes(
   node: NodeRef,
   config: string,
   types: readonly ConditionType[],
-  podTimeoutSeconds = podSeconds.after,
+  podTimeoutSeconds = podSeconds.usual,
 ): Promise<Condition[]> {
   const conditions = await Promise.all([
     podProbes.some((type) => types.includes(type))
@@ -77,7 +80,7 @@ export async function runProbes(
       : [],
     types.includes("TimeServerAnswers") ? probeTimeServer(context, node) : [],
     types.includes("EndpointAnswers") && isControlPlane(node)
-      ? readEndpoint(context, config, nodeSubject(node, "endpoint"))
+      ? probeEndpoint(context, node, config)
       : [],
   ]);
   return conditions.flat().filter(({ type }) => types.includes(type));
@@ -112,6 +115,22 @@ async function probePod(
     condition(nodeSubject(node, "image-pull"), "ImagePulls", pull),
     condition(nodeSubject(node, "kubelet-api"), "KubeletAnswers", log),
   ];
+}
+
+/**
+ * Tests the cluster's endpoint. That says nothing about this node while the endpoint's address is on
+ * another node whose API server is down, and which may be waiting for this node's repair.
+ */
+async function probeEndpoint(context: Context, node: NodeRef, config: string) {
+  const conditions = await readEndpoint(context, config, nodeSubject(node, "endpoint"));
+  if (failing(conditions).length === 0) return conditions;
+  const { holder = node } = (await findEndpointOutage(context, config)) ?? {};
+  if (holder.hostname === node.hostname) return conditions;
+  context.log(
+    `the endpoint is not tested for ${node.hostname}, because its address is on ` +
+      `${holder.hostname}, whose API server is not ready`,
+  );
+  return [];
 }
 
 /** Tests the time server. At boot, Talos starts neither etcd nor the kubelet without the time. */

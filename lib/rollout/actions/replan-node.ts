@@ -123,6 +123,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
     postponed,
     outdatedKubernetes,
     recordedGeneration,
+    isPastRepairs: step.kind === "talos",
     allow: allowedIn(context),
     allowedForRun: context.overrides.allow,
   });
@@ -143,7 +144,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
 }
 
 function isTaskOfStep(step: NodeStep, { operation, phase }: Task): boolean {
-  if (step.kind === "talos") return operation.type === "upgrade" || phase === "talos";
+  if (step.kind === "talos") return phase === "talos";
   // If the run's plan could not read the Node, it approved no `label` task. The labels are then set
   // by whichever step updates the node's record.
   if (operation.type === "label" && !approvedImpactOf(step)) return false;

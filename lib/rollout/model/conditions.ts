@@ -25,6 +25,7 @@
  * | KubeletCurrent     | the kubelet has the config's version                                 |
  * | OsSettingEffective | a volume, kernel module or sysctl took effect                        |
  * | HardwarePresent    | a disk or a resource is back after a reboot                          |
+ * | NodeIpKept         | its Node has the InternalIP that it had before                       |
  * | EtcdLinkOpen       | etcd's members can connect to each other                             |
  * | ConfigActive       | the expected config is the active one                                |
  * | Stable             | it has not restarted                                                 |
@@ -91,6 +92,7 @@ export type ConditionType =
   | "StaticPodReady"
   | "NodeReady"
   | "HardwarePresent"
+  | "NodeIpKept"
   | "OsSettingEffective"
   | "KubeletCurrent"
   | "ConfigActive"

@@ -21,7 +21,7 @@ import { attempt } from "../model/wait.ts";
 import { checkControlPlane } from "./control-plane.ts";
 import { checkMembers, isMemberOf, readMembership } from "./etcd.ts";
 import { hasRegistered, listNodes, readyApiServer } from "./kubernetes.ts";
-import { readNodeHealth } from "./read-node.ts";
+import { readConfirmedHealth } from "./read-node.ts";
 import { readStorage } from "./storage/checks.ts";
 import { listWorkloads } from "./workloads.ts";
 
@@ -44,7 +44,8 @@ export async function readClusterHealth(
 
   // Read all nodes concurrently, so that the Talos client can combine their requests in one call.
   const readNode = async (node: NodeRef) =>
-    (await readNodeHealth(context, node, { api, kubeNode: findNode(kubeNodes, node) })).conditions;
+    (await readConfirmedHealth(context, node, { api, kubeNode: findNode(kubeNodes, node) }))
+      .conditions;
   const [workloads, storage, ...conditions] = await Promise.all([
     listWorkloads(api),
     attempt(readStorage(context, api)),

@@ -3,12 +3,16 @@
  * connects to the nodes directly, and would not otherwise notice an outage.
  */
 
+import { apiServerUrl } from "../../clients/kubernetes/client.ts";
 import { virtualIpsIn } from "../../machine-config/network.ts";
 import { endpointIn } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
-import { type Condition, condition, type Subject } from "../model/conditions.ts";
+import { type Condition, condition, failing, type Subject } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
+import { orUnknown } from "../model/wait.ts";
+import { readyApiServer } from "./kubernetes.ts";
 
 /**
  * Reads `EndpointAnswers` for the endpoint in a control plane node's config. The list is empty if
@@ -32,4 +36,55 @@ export async function readEndpoint(
       }
     : { reason: "NoAnswer", message };
   return [condition(subject, "EndpointAnswers", !(await context.canConnect(url)) && fault)];
+}
+
+/** Why an endpoint is down although it is set up correctly. */
+interface EndpointOutage {
+  /** The node that has the endpoint's address, and whose API server is not ready. */
+  readonly holder: NodeRef;
+  /** A node whose API server is ready, if there is one. */
+  readonly working?: NodeRef;
+}
+
+/**
+ * Looks for a failed API server behind the endpoint. Talos leaves a virtual IP on a node whose API
+ * server is down, as long as its kubelet runs. Undefined unless Talos reports such a node.
+ */
+export async function findEndpointOutage(
+  context: ReadContext,
+  config: string,
+): Promise<EndpointOutage | undefined> {
+  const url = endpointIn(config);
+  const read = async (node: NodeRef) => {
+    const [api, addresses = []] = await Promise.all([
+      orUnknown(readyApiServer(context, node.address)),
+      orUnknown(context.talos.addresses(node.address, "configured")),
+    ]);
+    const hasEndpoint = url && addresses.some((each) => each.split("/")[0] === hostOf(url));
+    return { node, isReady: api !== undefined, hasEndpoint };
+  };
+  const servers = await Promise.all(context.cluster.controlPlane.map(read));
+  const holder = servers.find(({ hasEndpoint, isReady }) => hasEndpoint && !isReady)?.node;
+  return holder && { holder, working: servers.find(({ isReady }) => isReady)?.node };
+}
+
+/**
+ * Like `readEndpoint`, for a message to the user. If a failed API server is the cause, the message
+ * says so, and gives the address of an API server that works.
+ */
+export async function explainEndpoint(context: ReadContext, config: string): Promise<Condition[]> {
+  const subject = { kind: "control plane", name: "endpoint" } as const;
+  const conditions = await readEndpoint(context, config, subject);
+  const [fault] = failing(conditions);
+  const outage = fault && (await findEndpointOutage(context, config));
+  if (!outage) return conditions;
+
+  const { holder, working } = outage;
+  const cause =
+    `the cluster's endpoint ${endpointIn(config)} is down, because its address is on ` +
+    `${holder.hostname}, whose API server is not ready`;
+  const command = working && `kubectl --server ${apiServerUrl(working.address)} get nodes`;
+  return [
+    { ...fault, message: command ? `${cause}. Until that is fixed, use: ${command}` : cause },
+  ];
 }

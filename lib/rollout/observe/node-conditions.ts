@@ -21,7 +21,7 @@ import { isControlPlane } from "../model/declared.ts";
 import type { Hardware } from "../model/health-snapshot.ts";
 import { nodeNameOf } from "../model/node-names.ts";
 import { isCrashLooping, isPodReady } from "../model/pods.ts";
-import { isNodeReady } from "./kubernetes.ts";
+import { internalAddressesOf, isNodeReady } from "./kubernetes.ts";
 
 /**
  * Builds `MachineRunning`, and a condition for each of Talos's own unmet conditions. Talos reports
@@ -106,10 +106,13 @@ export function serviceConditions(
  * @see `StartAllServices` and `BootTimeout` in Talos's v1alpha1_sequencer_tasks.go
  * @see The events in Talos's internal/app/machined/pkg/system/runner/restart/restart.go
  */
-function serviceFault({ name, state, lastEvent = "" }: Service, isBooting: boolean): Fault {
+function serviceFault(service: Service, isBooting: boolean): Fault {
+  const { name, state, failing, failingSeconds = 0, lastEvent = "" } = service;
   const message = `its ${name} is unhealthy (${state})`;
   if (lastEvent.includes("going to restart"))
     return { reason: "Exited", message: `its ${name} has exited` };
+  if (state === "Running" && failing && failingSeconds < briefFailureSeconds)
+    return { reason: "JustFailed", message };
   if (!isExtension(name) || !lastEvent.startsWith("Waiting for "))
     return { reason: state, message };
   return {
@@ -120,6 +123,16 @@ function serviceFault({ name, state, lastEvent = "" }: Service, isBooting: boole
     error: lastEvent,
   };
 }
+
+/**
+ * How long a health check may fail on a node that is merely busy. Talos repeats most checks every
+ * five seconds, and that of etcd every twenty.
+ */
+export const briefFailureSeconds = 25;
+
+/** Whether a fault may be a single failed health check of a service or a static pod. */
+export const mayBeBrief = ({ type, reason }: Condition) =>
+  reason === "JustFailed" || (type === "StaticPodReady" && reason === "NotReady");
 
 const hasEnded = (state: string) => state === "Finished" || state === "Skipped";
 
@@ -273,6 +286,34 @@ export function hardwareConditions(node: NodeRef, before: Hardware, now: Hardwar
       .filter((name) => !now.resources.includes(name))
       .map((name) => missing(name, `the resource ${name}`)),
   ];
+}
+
+/**
+ * Builds `NodeIpKept`. Without `nodeIP.validSubnets`, the kubelet takes the machine's lowest address,
+ * which a new VPN may provide. The Node stays Ready, but the pods' tunnels move to that address. A
+ * move to the address of the node's entry is what the stack declares, and so is no fault.
+ *
+ * @param before - The Node's InternalIPs before the change.
+ */
+export function nodeIpCondition(
+  node: NodeRef,
+  kubeNode: KubernetesNode,
+  before: readonly string[] = [],
+): Condition {
+  const now = internalAddressesOf(kubeNode);
+  const lost = before.filter((address) => !now.includes(address));
+  const isDeclared = now.includes(node.address) && !before.includes(node.address);
+  const hasMoved = lost.length > 0 && now.some((address) => !before.includes(address));
+  return condition(
+    nodeSubject(node, "node-ip"),
+    "NodeIpKept",
+    hasMoved &&
+      !isDeclared && {
+        reason: "Moved",
+        message: `its InternalIP has changed from ${before.join(" and ")} to ${now.join(" and ")}`,
+        isPermanent: true,
+      },
+  );
 }
 
 /** Builds a False `OsSettingEffective` condition for a setting that Talos has not carried out. */

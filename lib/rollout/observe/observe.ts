@@ -1,5 +1,6 @@
 /**
- * Reads the state of a cluster. It changes nothing and does not poll. Every request has a timeout.
+ * Reads the state of a cluster. It changes nothing, and waits only to confirm that a node is broken
+ * (`readConfirmedHealth`). Every request has a timeout.
  */
 
 import pMap from "p-map";
@@ -28,7 +29,7 @@ import {
 } from "./machine-facts.ts";
 import { readPinnedHardware } from "./pin.ts";
 import type { NodeInKubernetes } from "./read-node.ts";
-import { readHealthSince } from "./read-node.ts";
+import { readConfirmedHealth } from "./read-node.ts";
 import { explainUnreachable, type UnreachableNode } from "./unreachable.ts";
 
 /** How many nodes are queried at a time where a call cannot be batched. */
@@ -462,7 +463,7 @@ async function readDetails(
 
   const { conditions } = installation
     ? { conditions: [] }
-    : await readHealthSince(context, node, kubernetes, healthBeforeChangeOf(kubeNode));
+    : await readConfirmedHealth(context, node, kubernetes, healthBeforeChangeOf(kubeNode));
   return {
     hostname,
     bootId,

@@ -14,6 +14,7 @@ import type { Condition } from "../model/conditions.ts";
 import {
   condition,
   failing,
+  isBroken,
   isEssential,
   isFailing,
   nodeSubject,
@@ -23,7 +24,7 @@ import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { isControlPlane } from "../model/declared.ts";
 import type { Hardware, HealthSnapshot } from "../model/health-snapshot.ts";
-import { attempt, orUnknown } from "../model/wait.ts";
+import { attempt, orUnknown, sleep } from "../model/wait.ts";
 import { canNodesBeReady } from "./cni.ts";
 import { checkControlPlane } from "./control-plane.ts";
 import { controllerConditions, keepsFailing } from "./controllers.ts";
@@ -37,11 +38,14 @@ import {
   readyApiServer,
 } from "./kubernetes.ts";
 import {
+  briefFailureSeconds,
   componentCondition,
   findMirrorPod,
   hardwareConditions,
   kubeletVersionCondition,
   machineConditions,
+  mayBeBrief,
+  nodeIpCondition,
   osSettingCondition,
   podsListedCondition,
   readyCondition,
@@ -212,6 +216,7 @@ async function readInDepth(
     conditions.push(
       registrationCondition(node, kubeNode, bootId),
       kubeletVersionCondition(node, kubeNode, active),
+      nodeIpCondition(node, kubeNode, before?.nodeIps),
       ...staticPodConditions(node, kubeNode, known.staticPods ?? [], pods, clock.now()),
     );
   }
@@ -277,15 +282,31 @@ export async function readRestartingServices(
   return restartingServiceConditions(node, services, starts, clock.now());
 }
 
+/** How often a node is read again while it may only have failed a single health check. */
+const rereadSeconds = 5;
+
 /**
- * Reads a node's conditions. If the node's last change has not been verified yet, this includes the
- * additional conditions of `InDepthOptions`.
+ * Reads a node's conditions for a decision that depends on whether the node is broken. A broken
+ * node is changed first, and is exempt from some safety checks, but a busy node also fails single
+ * health checks. So if nothing else shows that the node is broken, this reads it again, for up to
+ * `briefFailureSeconds`. It does not wait while the Kubernetes API is down, which is no such failure.
  *
- * @param before - The node's state before that change (`healthBeforeChangeOf`).
+ * @param before - The node's state before an unverified change (`healthBeforeChangeOf`). If given,
+ *   the result includes the additional conditions of `InDepthOptions`.
  */
-export const readHealthSince = (
+export async function readConfirmedHealth(
   context: ReadContext,
   node: NodeRef,
   kubernetes: NodeInKubernetes,
-  before: HealthSnapshot | undefined,
-) => readNodeHealth(context, node, kubernetes, before && { before, isResumed: true });
+  before?: HealthSnapshot,
+): Promise<NodeHealth> {
+  const inDepth = before && { before, isResumed: true };
+  const deadline = context.clock.now() + briefFailureSeconds;
+  for (;;) {
+    const health = await readNodeHealth(context, node, kubernetes, inDepth);
+    const evidence = health.conditions.filter((each) => isBroken([each]));
+    const isInDoubt = kubernetes.api && evidence.length > 0 && evidence.every(mayBeBrief);
+    if (!isInDoubt || context.clock.now() >= deadline) return health;
+    await sleep(context, rereadSeconds);
+  }
+}

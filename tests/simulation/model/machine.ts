@@ -6,7 +6,7 @@ import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
-import { deadServer, type Harm, harmfulSchematic } from "./machine-config.ts";
+import { deadServer, type Harm, harmfulSchematic, virtualIp } from "./machine-config.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 
 /** A machine's boot stage. The Talos API answers in every stage but `down`. */
@@ -59,6 +59,10 @@ export class Machine {
   dhcpAddress?: string;
   /** What it has besides `address` and its static addresses, such as a second DHCP lease. */
   otherAddresses: string[] = [];
+  /** An address that the kubelet prefers to `address`, unless `validSubnets` is set. */
+  vpnAddress?: string;
+  /** When `cri` began to fail its health check, although it works. */
+  criFailsSince?: number;
   /** Its serial number. A test changes it to put other hardware at the address. */
   serial?: string;
   links: NetworkLink[] = [
@@ -204,7 +208,14 @@ export class Machine {
     const assigned = links.flatMap(({ addresses = [] }) =>
       addresses.map((each: Json) => each.address),
     );
-    return [...new Set([`${this.address}/24`, ...this.otherAddresses, ...assigned])];
+    const virtual = this.#cluster.virtualIpHolder === this ? [`${virtualIp}/32`] : [];
+    return [...new Set([`${this.address}/24`, ...this.otherAddresses, ...assigned, ...virtual])];
+  }
+
+  /** The address that its kubelet reports. */
+  get nodeIp(): string {
+    const isFiltered = this.reconciledConfig.value?.machine.kubelet?.nodeIP?.validSubnets;
+    return (!isFiltered && this.vpnAddress) || this.address;
   }
 
   get #matchesValidSubnets(): boolean {

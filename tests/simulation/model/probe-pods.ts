@@ -11,6 +11,8 @@ export const probePath = /\/namespaces\/kube-system\/(pods|jobs|events)\b/;
 export class ProbePods {
   /** Whether an admission policy refuses the pods. */
   areRefused = false;
+  /** How many of the next pods get no status from their kubelet. */
+  overduePods = 0;
   readonly #cluster: Cluster;
   readonly #objects = new Map<string, Json>();
 
@@ -30,7 +32,9 @@ export class ProbePods {
 
     const name = body.metadata.generateName + this.#cluster.nextId();
     const object = { ...body, metadata: { ...body.metadata, name, uid: name } };
-    this.#objects.set(name, object);
+    const isOverdue = path.endsWith("/pods") && this.overduePods > 0;
+    if (isOverdue) this.overduePods--;
+    this.#objects.set(name, { ...object, isOverdue });
     const { completions, ttlSecondsAfterFinished } = body.spec;
     if (completions === 0 && ttlSecondsAfterFinished !== undefined)
       this.#cluster.scheduler.after(ttlSecondsAfterFinished, () => this.#delete(name));
@@ -50,7 +54,7 @@ export class ProbePods {
     const pod = this.#objects.get(podPath.split(/\/|%3D/).at(-1) as string);
     if (!pod) throw new ApiError(404, "not found");
     if (logQuery) return this.#readLog(pod.spec);
-    const { state, events = [] } = this.#start(pod.spec);
+    const { state, events = [] } = pod.isOverdue ? {} : this.#start(pod.spec);
     if (path.includes("/events")) return { items: events };
     return { ...pod, status: { containerStatuses: [{ name: "probe", state }] } };
   }

@@ -517,7 +517,7 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   }
 
   /** Simulates `talosctl upgrade-k8s` as several requests, so that a test can kill it partway. */
-  async upgradeKubernetes(address: string, { from, to, repositories }: KubernetesUpgrade) {
+  async upgradeKubernetes(address: string, { from, to, repositories, signal }: KubernetesUpgrade) {
     const { cluster } = this;
     await this.#changeAt("upgradeKubernetes", address, () => {
       this.process.trace(`  ${JSON.stringify({ from, to, repositories })}`);
@@ -538,10 +538,20 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
         () => this.connect(machine.address, address),
         patch,
       );
-      await this.process.sleep(8);
-      if (!machine.apiServer.value || machine.staticPodConfig.value?.controlPlaneVersion !== to) {
-        throw new ClientError("unavailable", `kube-apiserver on ${machine.hostname} is not ready`);
-      }
+      // Like talosctl, wait five minutes for the new API server.
+      const deadline = cluster.scheduler.now + 300;
+      do {
+        if (cluster.scheduler.now > deadline)
+          throw new ClientError(
+            "unavailable",
+            `kube-apiserver on ${machine.hostname} is not ready`,
+          );
+        await this.process.sleep(8, signal);
+        signal?.throwIfAborted();
+      } while (
+        !machine.apiServer.value ||
+        machine.staticPodConfig.value?.controlPlaneVersion !== to
+      );
     }
     await this.#changeAt("upgradeProxy", address, () => {
       cluster.kubeProxyVersion = to;

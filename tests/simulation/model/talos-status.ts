@@ -60,11 +60,12 @@ const kubeletExit =
   'Error running Containerd(kubelet), going to restart forever: task "kubelet" failed: exit code 1';
 
 /** The state of the container runtime, the kubelet and, on the control plane, etcd. */
-export function servicesOf(machine: Machine, { scheduler }: Cluster): Service[] {
+export function servicesOf(machine: Machine, cluster: Cluster): Service[] {
+  const { scheduler } = cluster;
   if (!machine.runsServices) return [];
   const { kubelet, etcd } = machine;
   const services = [
-    { name: "cri", state: "Running", healthy: true },
+    criOf(machine, cluster),
     {
       name: "kubelet",
       state: kubelet.value ? "Running" : "Waiting",
@@ -87,6 +88,17 @@ export function servicesOf(machine: Machine, { scheduler }: Cluster): Service[] 
     extensions.push({ name: "ext-tailscale", state: runs ? "Running" : "Waiting", healthy: false });
   }
   return [...(machine.isControlPlane ? services : services.slice(0, 2)), ...extensions];
+}
+
+/** On real Talos 1.14.1, a busy node fails one health check, and passes the next after 5 s. */
+function criOf(machine: Machine, { scheduler, isBusy, machines }: Cluster): Service {
+  const { criFailsSince } = machine;
+  const sinceBusy = (scheduler.now + 17 * machines.indexOf(machine)) % 60;
+  const service = { name: "cri", state: "Running" };
+  if (criFailsSince === undefined && !(isBusy && sinceBusy < 5))
+    return { ...service, healthy: true };
+  const failingSeconds = criFailsSince === undefined ? sinceBusy : scheduler.now - criFailsSince;
+  return { ...service, healthy: false, failing: true, failingSeconds };
 }
 
 /** When the kubelet and the crashing extension started. Talos omits a service between two runs. */

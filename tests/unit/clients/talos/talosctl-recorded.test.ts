@@ -125,7 +125,11 @@ describe("services", () => {
   });
 
   test.each([
-    ["service-etcd-failing", c1, { state: "Running", healthy: false, failing: true }],
+    [
+      "service-etcd-failing",
+      c1,
+      { state: "Running", healthy: false, failing: true, failingSeconds: 55 },
+    ],
     ["service-etcd-preparing", c2, { state: "Preparing", healthy: false, failing: false }],
   ])("%s has an etcd that is not healthy", async (name, address, etcd) => {
     replay(recorded(name));
