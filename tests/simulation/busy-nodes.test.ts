@@ -4,7 +4,7 @@ import { assertPeersAllow } from "../../lib/rollout/gates/peers.ts";
 import { readClusterHealth } from "../../lib/rollout/observe/cluster-health.ts";
 import { anyApiServer } from "../../lib/rollout/observe/kubernetes.ts";
 import { answerOf, declaredNode, outcomeOf } from "./decisions.ts";
-import { converge, smallCluster } from "./helpers.ts";
+import { converge, rewriteTalos, smallCluster } from "./helpers.ts";
 import type { Simulation } from "./simulation.ts";
 
 /** Lets the health check of w1's container runtime fail from now on, for this long. */
@@ -62,4 +62,17 @@ test("a busy cluster is upgraded unattended", async () => {
   sim.cluster.isBusy = true;
   Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
   await converge(sim);
+});
+
+test("an API server that is not ready for a moment does not make an edit a repair", async () => {
+  const sim = await smallCluster({ controlPlane: 3 });
+  sim.stack.patch("kubelet", "c2");
+  const until = sim.cluster.scheduler.now + 8;
+  const unmetConditions = [{ name: "staticPods", reason: "kube-apiserver not ready" }];
+  rewriteTalos("machineStatuses", (statuses) =>
+    statuses.map((each) =>
+      sim.cluster.scheduler.now < until ? { ...each, unmetConditions } : each,
+    ),
+  );
+  expect((await sim.preview()).work.actions).toMatchObject([{ phase: "config" }]);
 });

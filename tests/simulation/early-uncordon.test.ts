@@ -1,6 +1,12 @@
 /** A rebooted node gets pods again while it awaits its second health check. */
 import { expect, test } from "vitest";
-import { converge, disruptionsOf, expectFailed, smallCluster } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectFailed,
+  giveLeaseToOtherRun,
+  smallCluster,
+} from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
 import type { Simulation } from "./simulation.ts";
 
@@ -104,6 +110,16 @@ test("a cordon that a user sets meanwhile remains the user's", async () => {
   });
   await converge(sim);
   expect(sim.isCordoned("w1")).toBe(true);
+});
+
+test("a node is not cordoned again once another run has taken the lease", async () => {
+  const sim = await beforeUpgrade();
+  afterUncordon(sim, () => {
+    sim.inject("kubeletDown", "w1");
+    giveLeaseToOtherRun(sim);
+  });
+  expect((await sim.up()).outcome).toBe("failed");
+  expect(sim.isCordoned("w1")).toBe(false);
 });
 
 test("a node that was not drained is not cordoned when it fails", async () => {

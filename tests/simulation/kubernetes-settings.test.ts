@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { readStatus } from "../../lib/operations/status.ts";
 import { answerOf } from "./decisions.ts";
-import { converge, expectFailed, expectStopped, previewText } from "./helpers.ts";
+import { converge, expectFailed, expectStopped, previewText, rewriteTalos } from "./helpers.ts";
 import { planRun } from "./plan-run.ts";
 import { Simulation } from "./simulation.ts";
 import { actionsOf } from "./stops.ts";
@@ -129,13 +129,10 @@ test("a node that looks broken when its step starts still loses its gate first",
   sim.stack.revert(dropped);
   const c3 = sim.machine("c3");
   // The failure is long enough to count as real, and ends while the step waits for the node.
-  sim.after(
-    () => !sim.machine("c2").active?.text.includes("OnlyIn35") && !sim.recordOf("c2").unverified,
-    () => {
-      c3.criFailsSince = 0;
-      sim.later(20, () => Object.assign(c3, { criFailsSince: undefined }));
-    },
-  );
+  sim.after("applyConfig c2", () => {
+    c3.criFailsSince = 0;
+    sim.later(60, () => Object.assign(c3, { criFailsSince: undefined }));
+  });
   const crashed = watchCrashes(sim);
   await converge(sim);
   expect([...crashed]).toEqual([]);
@@ -173,7 +170,7 @@ describe("an API server that crashes with the new version", () => {
     const sim = await upgradingCluster();
     const run = await sim.up();
     expectFailed(run, ["kubernetes-incomplete", "kube-apiserver on c1 keeps crashing"]);
-    expect(run.seconds).toBeLessThan(60);
+    expect(run.seconds).toBeLessThan(90);
     expect(sim.machine("c2").active?.controlPlaneVersion).toBe("v1.35.1");
   });
 
@@ -192,4 +189,17 @@ describe("an API server that crashes with the new version", () => {
     sim.cluster.virtualIpHolder = sim.machine("c3");
     expect((await sim.up()).error).not.toContain("endpoint");
   });
+});
+
+test("a component that crashes with its old version does not stop the upgrade", async () => {
+  const sim = await Simulation.running();
+  sim.stack.kubernetesVersion = "v1.35.2";
+  // The upgrade lasts for several checks before it reaches c3.
+  sim.before("upgradeComponents c1", () => sim.injectFor(60, "kubeletDown", "c1"));
+  const c3 = sim.machine("c3");
+  const crash = { component: "kube-scheduler", error: "nil pointer dereference" };
+  rewriteTalos("componentFailures", (failures, address) =>
+    address === c3.address && c3.active?.controlPlaneVersion === "v1.35.1" ? [crash] : failures,
+  );
+  await converge(sim);
 });

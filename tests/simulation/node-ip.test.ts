@@ -5,9 +5,10 @@ import type { Simulation } from "./simulation.ts";
 
 const ownSubnet = { machine: { kubelet: { nodeIP: { validSubnets: ["192.0.2.0/24"] } } } };
 
-/** Gives w1 a VPN from the next run's first matching call on. */
-function addVpnAfter(sim: Simulation, call: string): void {
-  sim.after(call, () => Object.assign(sim.machine("w1"), { vpnAddress: "100.64.0.1" }));
+/** Gives a worker a VPN once the next run has upgraded it. */
+function addVpnWithUpgrade(sim: Simulation, hostname: string): void {
+  const vpnAddress = `100.64.0.${hostname.slice(1)}`;
+  sim.after(`upgrade ${hostname}`, () => Object.assign(sim.machine(hostname), { vpnAddress }));
 }
 
 const nodeIpOf = (sim: Simulation) => sim.nodeObject("w1").status.addresses[0].address;
@@ -16,7 +17,7 @@ const nodeIpOf = (sim: Simulation) => sim.nodeObject("w1").status.addresses[0].a
 async function haltedUpgrade() {
   const sim = await smallCluster({ workers: 2 });
   for (const hostname of ["w1", "w2"]) sim.stack.node(hostname).talosVersion = "v1.14.2";
-  addVpnAfter(sim, "upgrade w1");
+  addVpnWithUpgrade(sim, "w1");
   return { sim, run: await sim.up() };
 }
 
@@ -35,6 +36,7 @@ test("the advised subnet brings the address back, and the upgrade completes", as
   const { sim, run } = await haltedUpgrade();
   expect(run.error).toMatch(/validSubnets.*advertisedSubnets/s);
   sim.stack.patch(ownSubnet);
+  addVpnWithUpgrade(sim, "w2");
   await converge(sim);
   expect(nodeIpOf(sim)).toBe("192.0.2.21");
 });

@@ -1,7 +1,7 @@
 /**
  * Uncordons a rebooted node as soon as it has passed its first health check and its probes. Its
  * storage replicas and pinned pods then recover during `minReadySeconds` instead of afterwards.
- * The node stays unverified until its second check, so no other node goes down any sooner.
+ * The node stays unverified until its second check, and the next node or batch waits for that.
  */
 
 import type { Gates } from "../gates/gates.ts";
