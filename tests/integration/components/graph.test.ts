@@ -310,6 +310,7 @@ test("CA keys reach only the steps that have a control plane config, and these h
       .map(([name]) => name);
     expect(holders.sort(), path).toEqual([
       ...["c1", "c2", "c3"].flatMap((node) => [`${node}-apply`, `${node}-upgrade`]),
+      "kubernetes-upgrade",
       "repair",
     ]);
     for (const name of holders) expect(requestOf(name).secrets, name).toContain(key);

@@ -58,7 +58,7 @@ describe("a step of the rollout", () => {
   const waiting = requestFor({ kind: "ready", nodes: [], expectsCni: true, apps: [] });
 
   test("prints only its JSON result on standard output", async () => {
-    const request = requestFor({ kind: "kubernetes", kubernetesVersion: "", controlPlane: [] });
+    const request = requestFor({ kind: "preflight" });
     const { finish } = start(request, { env: { RUN: '{"runId":"a"}' } });
     expect(await finish()).toMatchObject({ code: 0, stdout: '{"runId":"a"}\n' });
   });
