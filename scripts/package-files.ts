@@ -35,7 +35,7 @@ export async function writePackageFiles(dist: string): Promise<void> {
 
 /**
  * Bundles the entry points with their libraries. Every step is a new process, and loading several
- * hundred separate modules would more than double the time that it takes to start.
+ * hundred separate modules would about double the time that it takes to start.
  *
  * The code is not minified, so a stack trace in a bug report shows the names of the functions, and
  * a `//#region` comment above each line names its source file.

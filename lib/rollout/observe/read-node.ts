@@ -282,6 +282,19 @@ export async function readRestartingServices(
   return restartingServiceConditions(node, services, starts, clock.now());
 }
 
+/**
+ * Reads a node's conditions. If the node's last change has not been verified yet, this includes the
+ * additional conditions of `InDepthOptions`.
+ *
+ * @param before - The node's state before that change (`healthBeforeChangeOf`).
+ */
+export const readHealthSince = (
+  context: ReadContext,
+  node: NodeRef,
+  kubernetes: NodeInKubernetes,
+  before: HealthSnapshot | undefined,
+) => readNodeHealth(context, node, kubernetes, before && { before, isResumed: true });
+
 /** How often a node is read again while it may only have failed a single health check. */
 const rereadSeconds = 5;
 
@@ -291,8 +304,7 @@ const rereadSeconds = 5;
  * health checks. So if nothing else shows that the node is broken, this reads it again, for up to
  * `briefFailureSeconds`. It does not wait while the Kubernetes API is down, which is no such failure.
  *
- * @param before - The node's state before an unverified change (`healthBeforeChangeOf`). If given,
- *   the result includes the additional conditions of `InDepthOptions`.
+ * @param before - As for `readHealthSince`.
  */
 export async function readConfirmedHealth(
   context: ReadContext,
@@ -300,10 +312,9 @@ export async function readConfirmedHealth(
   kubernetes: NodeInKubernetes,
   before?: HealthSnapshot,
 ): Promise<NodeHealth> {
-  const inDepth = before && { before, isResumed: true };
   const deadline = context.clock.now() + briefFailureSeconds;
   for (;;) {
-    const health = await readNodeHealth(context, node, kubernetes, inDepth);
+    const health = await readHealthSince(context, node, kubernetes, before);
     const evidence = health.conditions.filter((each) => isBroken([each]));
     const isInDoubt = kubernetes.api && evidence.length > 0 && evidence.every(mayBeBrief);
     if (!isInDoubt || context.clock.now() >= deadline) return health;
