@@ -16,6 +16,10 @@ securityContext:
       [CHOWN, KILL, NET_ADMIN, NET_RAW, IPC_LOCK, SYS_ADMIN, SYS_RESOURCE, DAC_OVERRIDE,
        FOWNER, SETGID, SETUID, SYSLOG]
     cleanCiliumState: [NET_ADMIN, SYS_ADMIN, SYS_RESOURCE]
+# If you turn on bpf.masquerade, check that pods still resolve external names. By default, Talos
+# forwards the cluster's DNS to the host, which that setting can break. If it does, set
+# forwardKubeDNSToHost to false in the machine config.
+
 # Announces LoadBalancer addresses on the local network. See after/pool.yaml.
 l2announcements:
   enabled: true
