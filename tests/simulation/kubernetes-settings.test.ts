@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { readStatus } from "../../lib/operations/status.ts";
-import { answerOf } from "./decisions.ts";
+import { answerOf, ignoreCalls } from "./decisions.ts";
 import { converge, expectFailed, expectStopped, previewText, rewriteTalos } from "./helpers.ts";
 import { planRun } from "./plan-run.ts";
 import { Simulation } from "./simulation.ts";
@@ -18,6 +18,8 @@ function gates(list: string) {
 }
 const dropped = gates("Kept=true,OnlyIn35=true");
 const replaced = gates("Kept=true,OnlyIn36=true");
+
+const startOfUpgrade = ["restartKubelet c1", "upgradeKubernetes c1"];
 
 /** A cluster on 1.35 that declares 1.36, and still has the gate that 1.36 drops. */
 async function upgradingCluster(controlPlane = 3) {
@@ -49,7 +51,7 @@ test("an added gate follows the version, and costs no further restart", async ()
   const sim = await Simulation.running();
   sim.stack.kubernetesVersion = "v1.36.0";
   sim.stack.patch(replaced);
-  expect((await converge(sim)).changes[0]).toMatch(/^upgradeKubernetes/);
+  expect((await converge(sim)).changes.slice(0, 2)).toEqual(startOfUpgrade);
 });
 
 test("a gate is replaced by a new one, together with a Talos upgrade", async () => {
@@ -106,7 +108,7 @@ test("a patch upgrade applies the whole edit afterwards", async () => {
   const sim = await upgradingCluster();
   sim.stack.kubernetesVersion = "v1.35.2";
   sim.stack.revert(dropped);
-  expect((await converge(sim)).changes[0]).toMatch(/^upgradeKubernetes/);
+  expect((await converge(sim)).changes.slice(0, 2)).toEqual(startOfUpgrade);
 });
 
 test("a removed flag that cannot go first is refused, and works in a run of its own", async () => {
@@ -165,6 +167,27 @@ test("the upgrade does not start while a node has the gate again", async () => {
 describe("an API server that crashes with the new version", () => {
   const outage =
     /endpoint \S+ is down, because its address is on c1.*kubectl --server https:..192.0.2.12:6443/;
+  const isEndpointUp = ({ cluster }: Simulation) => cluster.virtualIpHolder?.apiServer.value;
+
+  test("does not interrupt the endpoint", async () => {
+    const sim = await upgradingCluster();
+    expect(sim.cluster.virtualIpHolder).toBe(sim.machine("c1"));
+    const states = new Set<unknown>();
+    sim.onEveryCall(() => states.add(isEndpointUp(sim)));
+    expectFailed(await sim.up(), ["kubernetes-incomplete", "kube-apiserver on c1 keeps crashing"]);
+    expect([...states]).toEqual([true]);
+  });
+
+  test("loses the virtual IP before the run ends, if that node is not the first", async () => {
+    const sim = await Simulation.running({ stack: { kubernetesVersion: "v1.35.1" } });
+    sim.stack.patch(dropped, "c2");
+    await converge(sim);
+    sim.stack.kubernetesVersion = "v1.36.0";
+    const run = await sim.up();
+    expectFailed(run, ["kubernetes-incomplete", "kube-apiserver on c2 keeps crashing"]);
+    expect(run.changes).toContain("restartKubelet c2");
+    expect(isEndpointUp(sim)).toBe(true);
+  });
 
   test("stops the upgrade at once, and at that node", async () => {
     const sim = await upgradingCluster();
@@ -176,6 +199,7 @@ describe("an API server that crashes with the new version", () => {
 
   test("is named as the cause of the endpoint's outage, with an address that works", async () => {
     const sim = await upgradingCluster();
+    ignoreCalls(sim, "restartKubelet");
     expectFailed(await sim.up(), ["kubernetes-incomplete", outage]);
     const declared = sim.stack.declare();
     const { problems } = await answerOf(sim, async (context) =>
@@ -184,11 +208,19 @@ describe("an API server that crashes with the new version", () => {
     expect(problems.join("\n")).toMatch(outage);
   });
 
-  test("is not said to cause an outage if another node has the virtual IP", async () => {
+  test("restarts no kubelet if another node has the virtual IP", async () => {
     const sim = await upgradingCluster();
     sim.cluster.virtualIpHolder = sim.machine("c3");
-    expect((await sim.up()).error).not.toContain("endpoint");
+    const { error, changes } = await sim.up();
+    expect(error).not.toContain("endpoint");
+    expect(changes.join()).not.toContain("restartKubelet");
   });
+});
+
+test("an upgrade restarts no kubelet for a virtual IP that no other node can take", async () => {
+  const sim = await Simulation.running({ controlPlane: 1, workers: 1 });
+  sim.stack.kubernetesVersion = "v1.35.2";
+  expect((await converge(sim)).changes.join()).not.toContain("restartKubelet");
 });
 
 test("a component that crashes with its old version does not stop the upgrade", async () => {

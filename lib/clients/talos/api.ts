@@ -339,6 +339,8 @@ export interface TalosClient extends TalosQueries {
   upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }): Promise<void>;
   /** Talos uses kexec by default, which skips the firmware. */
   reboot(address: string, how?: { kexec: boolean }): Promise<void>;
+  /** Stops the kubelet, and starts it again. The node's pods keep running. */
+  restartKubelet(address: string): Promise<void>;
   /** Wipes partitions, and reboots. */
   reset(address: string, options: ResetOptions): Promise<void>;
   /** @throws {ClientError} Of the kind `rejected` if etcd was certainly not started. */

@@ -532,6 +532,10 @@ export class Talosctl implements TalosClient {
     await this.call(address, argv`reboot --wait=false ${!kexec && argv`--mode=powercycle`}`);
   }
 
+  async restartKubelet(address: string) {
+    await this.call(address, argv`service kubelet restart`);
+  }
+
   async reset(address: string, { partitions, graceful }: ResetOptions) {
     // Without any label, talosctl would wipe the whole disk.
     required(partitions[0], "partitions");

@@ -374,11 +374,19 @@ export class Machine {
   ): void {
     if (this.#specs[name] !== config?.specs[name]) {
       this.#specs[name] = config?.specs[name];
-      this.starts[name]++;
-      this.startedAt[name] = this.#cluster.scheduler.now;
-      isUp.follow(false, 0);
+      this.#restart(name, isUp);
     }
     isUp.follow(works, works ? 2 : 0);
+  }
+
+  #restart(name: "kubelet" | "pods", isUp: Lagging<boolean>): void {
+    this.starts[name]++;
+    this.startedAt[name] = this.#cluster.scheduler.now;
+    isUp.follow(false, 0);
+  }
+
+  restartKubelet(): void {
+    this.#restart("kubelet", this.kubelet);
   }
 
   /** Applies the first config in maintenance mode, and installs Talos unless it is on the disk. */

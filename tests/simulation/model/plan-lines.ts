@@ -41,6 +41,8 @@ export function findUnshownCall(run: Run, call: string): string[] {
   if (change) return findUnshownChange(run, hostname, change);
   if (method === "bootstrap")
     return check(run, call, (line) => line.includes("bootstraps etcd"), false);
+  // A new version restarts every kubelet anyway.
+  if (method === "restartKubelet") return findUnshownVersion(run);
   const isUpgrade = /^upgrade(Kubernetes|Components|Proxy)$/.test(method);
   return check(run, call, (line) => isUpgrade && /^(Kubernetes|kube-proxy) \d/.test(line), true);
 }

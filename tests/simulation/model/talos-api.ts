@@ -469,6 +469,10 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
     });
   }
 
+  restartKubelet(address: string) {
+    return this.#changeAt("restartKubelet", address, (machine) => machine.restartKubelet());
+  }
+
   reset(address: string, { partitions, graceful }: ResetOptions) {
     const labels = partitions.map(({ label }) => label);
     return this.#changeAt("reset", address, (machine) => {

@@ -58,6 +58,7 @@ test.each<[string, () => Promise<unknown>, string]>([
     () => talos.bootstrap(node, { path: "a.db", hasChecksum: false }),
     "bootstrap --recover-from=a.db --recover-skip-hash-check=true",
   ],
+  ["a kubelet's restart", () => talos.restartKubelet(node), "service kubelet restart"],
   ["disarming etcd's alarms", () => talos.disarmEtcdAlarms(node), "etcd alarm disarm"],
   ["a member's removal", () => talos.removeEtcdMember(node, "ab12"), "etcd remove-member ab12"],
   [

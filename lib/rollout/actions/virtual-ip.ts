@@ -1,0 +1,63 @@
+/**
+ * Moves Talos's virtual IP to another control plane node. Talos leaves the address on a node whose
+ * API server cannot start, but hands it over as soon as that node's kubelet stops.
+ *
+ * @see https://github.com/siderolabs/talos/blob/main/internal/app/machined/pkg/controllers/network/operator/vip.go
+ */
+
+import { virtualIpsIn } from "../../machine-config/network.ts";
+import { RetryableError } from "../../util/errors.ts";
+import type { Context } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { attempt, orUnknown, retryIfAny, waitUpTo } from "../model/wait.ts";
+import { readyApiServer } from "../observe/kubernetes.ts";
+
+/** A control plane node that has joined the cluster, with its active machine config. */
+export interface Member extends NodeRef {
+  readonly config: string;
+}
+
+const handoverSeconds = 30;
+
+/**
+ * Restarts a node's kubelet if the node has a virtual IP that another member can take over. The
+ * node's pods keep running.
+ *
+ * Talos elects the next holder, so nothing is done unless every other member's API server is ready.
+ * A failure is only logged, because the caller's work does not depend on the move.
+ */
+export async function moveVirtualIpOff(
+  context: Context,
+  node: Member,
+  members: readonly Member[],
+): Promise<void> {
+  const others = members.filter(({ hostname }) => hostname !== node.hostname);
+  const shared = virtualIpsIn(node.config).filter((ip) =>
+    others.some(({ config }) => virtualIpsIn(config).includes(ip)),
+  );
+  if (shared.length === 0) return;
+  const listHeld = async () => {
+    const addresses = await context.talos.addresses(node.address, "configured");
+    return shared.filter((ip) => addresses.some((address) => address.split("/")[0] === ip));
+  };
+
+  const move = async () => {
+    if ((await listHeld()).length === 0) return;
+    await Promise.all(others.map(({ address }) => readyApiServer(context, address)));
+    context.log(`restarting the kubelet of ${node.hostname}, to move the virtual IP off that node`);
+    await context.talos.restartKubelet(node.address);
+    const what = `the virtual IP to leave ${node.hostname}`;
+    if (!(await waitUpTo(context, handoverSeconds, what, async () => retryIfAny(await listHeld()))))
+      throw new RetryableError("Talos has not handed it over");
+  };
+  const error = await attempt(move());
+  if (error) context.log(`the virtual IP was not moved off ${node.hostname}: ${error.message}`);
+}
+
+/** Moves the virtual IP off any member whose API server is not ready. */
+export async function moveVirtualIpOffFailed(context: Context, members: readonly Member[]) {
+  for (const node of members) {
+    if (!(await orUnknown(readyApiServer(context, node.address))))
+      await moveVirtualIpOff(context, node, members);
+  }
+}
