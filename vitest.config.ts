@@ -112,6 +112,15 @@ export default defineConfig({
       {
         extends: true,
         test: {
+          name: "contract",
+          include: ["tests/talos-contract/machines.test.ts"],
+          testTimeout: 3_600_000,
+          hookTimeout: 120_000,
+        },
+      },
+      {
+        extends: true,
+        test: {
           name: "bench",
           include: ["tests/bench/*.test.ts"],
           testTimeout: 3_600_000,

@@ -1,12 +1,15 @@
 /** Holds the lab to the Talos contract, through real talosctl and without Pulumi. */
 import { test, vi } from "vitest";
-import { parseAllDocuments, stringify } from "yaml";
 import { connectToLab } from "../../lab/connect.ts";
 import { declare } from "../../lib/rollout/declare.ts";
 import type { NodeSpec } from "../../lib/rollout/model/declared.ts";
-import { merge } from "../simulation/model/machine-config.ts";
 import { contract } from "../talos-contract/contract.ts";
-import { initialVersions, type Subject } from "../talos-contract/subject.ts";
+import {
+  initialVersions,
+  patchMainDocument,
+  type Subject,
+  simulatedVersions,
+} from "../talos-contract/subject.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
 
 test("the lab keeps the Talos contract", async () => {
@@ -33,10 +36,8 @@ test("the lab keeps the Talos contract", async () => {
     w1,
     talos: context.talos,
     folder: lab.folder,
-    configWith: ({ machineConfig }, patch) =>
-      parseAllDocuments(machineConfig)
-        .map((document) => stringify(merge(document.toJS(), document.has("kind") ? {} : patch)))
-        .join("---\n"),
+    versions: simulatedVersions,
+    configWith: patchMainDocument,
     power: ({ hostname }, state) => lab.power(hostname, state),
     async withoutRegistry({ hostname }, during) {
       await lab.fault(hostname, "refuse-pull");

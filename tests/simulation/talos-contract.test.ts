@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { Context } from "../../lib/rollout/model/context.ts";
 import type { NodeSpec } from "../../lib/rollout/model/declared.ts";
 import { contract } from "../talos-contract/contract.ts";
-import { initialVersions, type Subject } from "../talos-contract/subject.ts";
+import { initialVersions, type Subject, simulatedVersions } from "../talos-contract/subject.ts";
 import { parseConfig, patchConfig } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -15,6 +15,7 @@ function subjectOf(sim: Simulation, { talos, clock, signal }: Context): Subject 
     c3,
     w1,
     talos,
+    versions: simulatedVersions,
     folder: "backups",
     configWith: ({ machineConfig }, patch) => patchConfig(parseConfig(machineConfig), patch).text,
     power: async ({ hostname }, state) =>

@@ -3,7 +3,7 @@ import { expect } from "vitest";
 import {
   authenticatedRequests,
   expectFailures,
-  kubernetesUpgrade,
+  kubernetesUpgradeOf,
   maintenanceRequests,
 } from "./requests.ts";
 import { type Clauses, serviceOf, serviceProblemsOf, until } from "./subject.ts";
@@ -33,17 +33,18 @@ export const bringUp: Clauses = {
     await expectFailures(authenticatedRequests(subject, c1), "untrusted");
   },
 
-  async "a machine in maintenance mode describes itself"({ talos, c1: { address } }) {
+  async "a machine in maintenance mode describes itself"({ talos, c1 }) {
+    const { address, installDisk, talosVersion } = c1;
     expect(await talos.maintenanceStage(address)).toBe("maintenance");
     expect(await talos.existingInstallation(address)).toBeUndefined();
     expect(await talos.blockDevices(address, "maintenance")).toEqual(
-      having({ dev_path: "/dev/sda" }),
+      having({ dev_path: installDisk }),
     );
     expect(await talos.diskContents(address, "maintenance")).not.toEqual(
-      having({ parent: "/dev/sda" }),
+      having({ parent: installDisk }),
     );
     const facts = await talos.machineFacts(address);
-    expect(facts).toMatchObject({ platform: "metal", secureBoot: false, talosVersion: "v1.14.1" });
+    expect(facts).toMatchObject({ platform: "metal", secureBoot: false, talosVersion });
     await expect.soft(talos.links(address, "maintenance")).resolves.toEqual(facts.links);
     const link = facts.links.find(({ type, linkState }) => type === "ether" && linkState);
     expect
@@ -84,13 +85,15 @@ export const bringUp: Clauses = {
     await expectFailures(others, "untrusted", "unavailable");
   },
 
-  async "a configured node describes its hardware"({ talos, c1: { address } }) {
+  async "a configured node describes its hardware"({ talos, c1: { address, installDisk } }) {
     expect(await talos.platform(address)).toBe("metal");
     expect(await talos.usesSecureBoot(address)).toBe(false);
-    expect(await talos.addresses(address, "configured")).toContain(`${address}/24`);
+    expect(await talos.addresses(address, "configured")).toContainEqual(
+      expect.stringContaining(`${address}/`),
+    );
     expect(await talos.links(address, "configured")).toEqual(having({ type: "ether" }));
-    expect(Object.values(await talos.disks(address)).join()).toContain("/dev/sda");
-    expect(await talos.systemDisk(address)).toMatchObject({ dev_path: "/dev/sda" });
+    expect(Object.values(await talos.disks(address)).join()).toContain(installDisk);
+    expect(await talos.systemDisk(address)).toMatchObject({ dev_path: installDisk });
     const partitions = await talos.partitions(address);
     expect(partitions).toEqual(having({ label: "STATE" }));
     expect(partitions).toEqual(having({ label: "EPHEMERAL", mountPath: "/var" }));
@@ -176,6 +179,7 @@ export const bringUp: Clauses = {
 
   async "a Kubernetes upgrade rewrites the control plane's images, but not the kubelet's"(subject) {
     const { talos, c1, eventually } = subject;
+    const kubernetesUpgrade = kubernetesUpgradeOf(subject.versions);
     // talosctl gives up at once while the API server is starting or lists no Nodes.
     await eventually(() => talos.upgradeKubernetes(c1.address, kubernetesUpgrade));
     const { active, persisted } = await talos.configs(c1.address);

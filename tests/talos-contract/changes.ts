@@ -87,7 +87,7 @@ export const changes: Clauses = {
     expect(await read()).toBeUndefined();
     await apply(subject, { time: { servers: ["203.0.113.99"] } });
     await until(subject, read, expect.stringContaining("error querying NTP server"));
-    await apply(subject, { time: { servers: ["203.0.113.99", "time.example"] } });
+    await apply(subject, { time: { servers: ["203.0.113.99", "time.cloudflare.com"] } });
     await until(subject, read, undefined);
   },
 
@@ -125,11 +125,14 @@ export const changes: Clauses = {
 
   async "without a registry, a node can use only the images that it has"(subject) {
     const { talos, w1 } = subject;
-    const pulled = { reference: installerFor(w1, "v1.14.2"), namespace: "system" } as const;
+    const pulled = {
+      reference: installerFor(w1, subject.versions.talos[1]),
+      namespace: "system",
+    } as const;
     await talos.pullImage(w1.address, pulled);
     await subject.withoutRegistry(w1, async () => {
       await talos.pullImage(w1.address, pulled);
-      const installerImage = installerFor(w1, "v1.14.3");
+      const installerImage = installerFor(w1, subject.versions.talos[2]);
       const { pullImage, install, upgrade } = authenticatedRequests(subject, {
         ...w1,
         installerImage,
@@ -141,18 +144,18 @@ export const changes: Clauses = {
 
   async "an installation takes effect at the next boot"(subject) {
     const { talos, w1 } = subject;
-    expect(await talos.install(w1.address, installerFor(w1, "v1.14.2"))).toBe(true);
-    expect(await versionOf(subject)).toBe("v1.14.1");
+    expect(await talos.install(w1.address, installerFor(w1, subject.versions.talos[1]))).toBe(true);
+    expect(await versionOf(subject)).toBe(subject.versions.talos[0]);
     await rebootBy(subject, w1, () => talos.reboot(w1.address));
-    expect(await versionOf(subject)).toBe("v1.14.2");
+    expect(await versionOf(subject)).toBe(subject.versions.talos[1]);
   },
 
   async "an upgrade installs and reboots"(subject) {
     const { talos, w1 } = subject;
-    const image = installerFor(w1, "v1.14.3");
+    const image = installerFor(w1, subject.versions.talos[2]);
     await rebootBy(subject, w1, () =>
       talos.upgrade(w1.address, image, { kexec: true, force: false }),
     );
-    expect(await versionOf(subject)).toBe("v1.14.3");
+    expect(await versionOf(subject)).toBe(subject.versions.talos[2]);
   },
 };

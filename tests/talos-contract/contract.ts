@@ -1,9 +1,10 @@
 /**
  * How Talos behaves, as seen through `TalosClient`. `talos-contract.test.ts` in tests/simulation
  * holds the model to these clauses, and the file of that name in tests/e2e holds the lab to them.
+ * `machines.test.ts` runs them on real machines.
  *
- * If the two disagree, the recordings of real nodes (tests/unit/clients/talos/recorded) and Talos's
- * source decide which to fix. A clause never asks which implementation it runs against.
+ * If they disagree, real machines, their recordings (tests/unit/clients/talos/recorded) and Talos's
+ * source decide what to fix. A clause never asks which implementation it runs against.
  */
 import { bringUp } from "./bring-up.ts";
 import { changes } from "./changes.ts";

@@ -131,7 +131,7 @@ export const etcd: Clauses = {
     await untilMembersAre(subject, [c1]);
     const installation = {
       talosVersion: c2.talosVersion,
-      disk: "sda",
+      disk: c2.installDisk.replace("/dev/", ""),
       bootable: true,
       dataPartition: undefined,
     };

@@ -3,7 +3,7 @@ import { expect } from "vitest";
 import type { TalosClient } from "../../lib/clients/talos/api.ts";
 import type { NodeSpec } from "../../lib/rollout/model/declared.ts";
 import { ClientError, type FailureKind } from "../../lib/util/errors.ts";
-import { initialVersions, type Subject } from "./subject.ts";
+import type { Subject } from "./subject.ts";
 
 type Request = () => Promise<unknown>;
 
@@ -12,16 +12,16 @@ type Infallible = "probe" | "apiServerState" | "proxyTo";
 type MaintenanceOnly = "maintenanceStage" | "machineFacts" | "existingInstallation";
 
 /** The arguments of the contract's Kubernetes upgrade. */
-export const kubernetesUpgrade = {
-  from: initialVersions.kubernetesVersion,
-  to: "v1.37.3",
+export const kubernetesUpgradeOf = ({ kubernetes: [from, to] }: Subject["versions"]) => ({
+  from,
+  to,
   repositories: {},
   onProgress: () => {},
-};
+});
 
 /** One request per method that uses credentials. The type makes a new method a compile error. */
 export function authenticatedRequests(
-  { talos, folder }: Subject,
+  { talos, folder, versions }: Subject,
   { address, role, machineConfig, installerImage }: NodeSpec,
 ): Record<Exclude<keyof TalosClient, Infallible | MaintenanceOnly>, Request> {
   const partitions = [{ label: "EPHEMERAL", device: "/dev/sda4" }];
@@ -67,11 +67,12 @@ export function authenticatedRequests(
     install: () => talos.install(address, installerImage),
     upgrade: () => talos.upgrade(address, installerImage, { kexec: true, force: false }),
     reboot: () => talos.reboot(address),
+    restartKubelet: () => talos.restartKubelet(address),
     reset: () => talos.reset(address, { partitions, graceful: false }),
     bootstrap: () => talos.bootstrap(address),
     disarmEtcdAlarms: () => talos.disarmEtcdAlarms(address),
     removeEtcdMember: () => talos.removeEtcdMember(address, "0123456789abcdef"),
-    upgradeKubernetes: () => talos.upgradeKubernetes(address, kubernetesUpgrade),
+    upgradeKubernetes: () => talos.upgradeKubernetes(address, kubernetesUpgradeOf(versions)),
   };
 }
 
