@@ -81,7 +81,7 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
     const request = api.request.bind(api);
     api.request = (path, options) =>
       request(path, options?.method === "DELETE" ? undefined : options);
-    const target = { nodeName: "edit-w1", sandboxImage: undefined, logServers: ["127.120.0.11"] };
+    const target = { nodeName: "edit-w1", sandboxImage: undefined, servers: ["127.120.0.11"] };
     expect(await runProbePod(context, api, target, 15)).toEqual({});
     expect(await probeObjects()).toHaveLength(2);
   });

@@ -187,7 +187,7 @@ describe("an edit without a reboot", () => {
     async (storage) => {
       const sim = await Simulation.running({ workers: 1, storage });
       sim.stack.patch("breakReplication");
-      sim.after("DELETE /api/v1/namespaces/kube-system/pods", () =>
+      sim.after("applyConfig c1 no-reboot", () =>
         sim.after("DELETE /api/v1/namespaces/kube-system/pods", () => sim.kill()),
       );
       expect((await sim.up()).outcome).toBe("killed");

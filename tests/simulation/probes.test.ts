@@ -98,7 +98,9 @@ test("a harmless edit is not probed", async () => {
 describe("before a change", () => {
   function passingProbes(sim: Simulation) {
     const node = declaredNode(sim, "c1");
-    return answerOf(sim, (context) => findPassingProbes(context, node, node.machineConfig));
+    return answerOf(sim, (context) =>
+      findPassingProbes(context, { node, config: node.machineConfig, peers: [] }),
+    );
   }
 
   test.each([
@@ -118,7 +120,7 @@ describe("before a change", () => {
     const config = "machine: { registries: { config: { a: { auth: { password: tr0ub4dor } } } } }";
     rewriteTalos("timeServerError", () => "lookup tr0ub4dor failed");
     const { log } = await sim.command(async (context) => {
-      await findPassingProbes(context, declaredNode(sim, "w1"), config);
+      await findPassingProbes(context, { node: declaredNode(sim, "w1"), config, peers: [] });
     });
     expect(log.join("\n")).toMatch(/that check is skipped: .*lookup .* failed/);
     expect(log.join("\n")).not.toContain("tr0ub4dor");
@@ -129,7 +131,7 @@ describe("the test pod", () => {
   async function statusesOf(sim: Simulation, hostname: string) {
     const node = declaredNode(sim, hostname);
     const conditions = await answerOf(sim, (context) =>
-      runProbes(context, node, node.machineConfig, ["PodStarts"]),
+      runProbes(context, { node, config: node.machineConfig, peers: [] }, ["PodStarts"]),
     );
     return conditions.map(({ status }) => status);
   }

@@ -1,6 +1,6 @@
 /**
- * Starts one short-lived pod on a node, to learn whether the node can start pods, pull images, and
- * serve a pod's log to the API server.
+ * Runs short-lived test pods. The one in this file shows whether a node can start pods, pull images,
+ * and serve a pod's log to the API server. probe-network.ts has the others.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
@@ -28,8 +28,32 @@ export interface ProbeTarget {
    * can add an image to that list.
    */
   readonly sandboxImage: string | undefined;
-  /** The addresses of the API servers that are asked for the pod's log. Empty to leave that out. */
-  readonly logServers: readonly string[];
+  /** The addresses of the API servers that are asked about the pod. Empty to leave that out. */
+  readonly servers: readonly string[];
+}
+
+/** What a test pod runs, and where. */
+interface TestPodOptions {
+  readonly nodeName: string;
+  /** The fields of a core/v1 Container, except its name and security context. */
+  readonly container: { readonly image: string; readonly [field: string]: unknown };
+  /** How long the pod may take to give its result. */
+  readonly timeoutSeconds: number;
+}
+
+/** Reads a result from a pod's status and events. It has to return one if the pod is overdue. */
+type Judge<T> = (
+  status: Pod["status"],
+  events: readonly PodEvent[],
+  isOverdue: boolean,
+) => T | undefined;
+
+/** A test pod that has been created. */
+interface TestPod {
+  /** Its path in the Kubernetes API. */
+  readonly path: string;
+  /** Reads the pod until `judge` returns a result. */
+  watch<T>(judge: Judge<T>): Promise<T>;
 }
 
 const pods = "/api/v1/namespaces/kube-system/pods";
@@ -41,23 +65,50 @@ const pollSeconds = 0.25;
 const usualStartSeconds = 3;
 
 /**
- * Runs the pod, and deletes it.
+ * Runs a pod that pulls its image and exits, and asks for its log.
+ *
+ * @param timeoutSeconds - How long the pod may take to start, and then its log to arrive.
+ * @throws {ClientError} If the pod cannot be created or read.
+ */
+export function runProbePod(
+  context: Context,
+  api: KubernetesClient,
+  { nodeName, sandboxImage, servers }: ProbeTarget,
+  timeoutSeconds: number,
+): Promise<PodOutcome> {
+  // `pause -v` prints its version, and exits.
+  const container = { image: pauseImage(sandboxImage), imagePullPolicy: "Always", args: ["-v"] };
+  return withTestPod(context, api, { nodeName, container, timeoutSeconds }, async (pod) => {
+    const outcome = await pod.watch(judgeProbePod);
+    const request = (address: string) => requestLog(context, address, pod.path, timeoutSeconds);
+    return { ...outcome, log: await askAnyServer(servers, request) };
+  });
+}
+
+/** Prefers the node's own sandbox image, because even a mirror with only Talos's images has it. */
+export const pauseImage = (sandboxImage: string | undefined) =>
+  sandboxImage?.startsWith("registry.k8s.io/pause:")
+    ? sandboxImage
+    : "registry.k8s.io/pause:3.10.1";
+
+/**
+ * Creates a test pod, calls `use`, and deletes the pod.
  *
  * The pod is created directly, and not by a Job, because a controller manager that has just
  * restarted takes a while to create pods. The pod's owner is a Job with no completions, which
  * finishes at once and then expires. If this process is killed, Kubernetes therefore deletes both
  * the Job and the pod.
  *
- * @param timeoutSeconds - How long the pod may take to start, and then its log to arrive.
  * @throws {ClientError} If the pod cannot be created or read.
  * @see https://kubernetes.io/docs/concepts/workloads/controllers/ttlafterfinished/
  */
-export async function runProbePod(
+export async function withTestPod<T>(
   context: Context,
   api: KubernetesClient,
-  target: ProbeTarget,
-  timeoutSeconds: number,
-): Promise<PodOutcome> {
+  options: TestPodOptions,
+  use: (pod: TestPod) => Promise<T>,
+): Promise<T> {
+  const { timeoutSeconds } = options;
   const created: string[] = [];
   const create = async (path: string, body: object) => {
     type Created = { metadata: { name: string; uid: string } };
@@ -65,7 +116,7 @@ export async function runProbePod(
     created.push(`${path}/${metadata.name}`);
     return { name: metadata.name, uid: metadata.uid };
   };
-  const spec = podSpecFor(target, timeoutSeconds);
+  const spec = podSpecFor(options);
   const metadata = { generateName: "phoebe-probe-" };
   try {
     const job = await create(jobs, {
@@ -74,9 +125,10 @@ export async function runProbePod(
     });
     const ownerReferences = [{ apiVersion: "batch/v1", kind: "Job", ...job }];
     const pod = await create(pods, { metadata: { ...metadata, ownerReferences }, spec });
-    const outcome = await watchPod(context, api, pod.name, timeoutSeconds);
-    const log = await requestLog(context, target.logServers, pod.name, timeoutSeconds);
-    return { ...outcome, log };
+    return await use({
+      path: `${pods}/${pod.name}`,
+      watch: (judge) => watchPod(context, api, pod.name, timeoutSeconds, judge),
+    });
   } finally {
     // By default, deleting a Job orphans its pods.
     const body = { propagationPolicy: "Background" };
@@ -85,23 +137,19 @@ export async function runProbePod(
   }
 }
 
-/** The outcome if the pod could not be created or read. All faults are Unknown. */
-export function outcomeOfError(error: Error): PodOutcome {
+/** The fault, with the status Unknown, if a test pod could not be created or read. */
+export function faultOfError(error: Error): Fault {
   // An admission webhook that is down refuses with the status 500.
   const isRefusal =
     error instanceof ApiError &&
     ([400, 403, 422].includes(error.status) || error.message.includes("webhook"));
-  const fault: Fault = isRefusal
+  return isRefusal
     ? { ...requestFailed("a test pod was refused"), reason: "Refused", error: error.message }
     : requestFailed(`no test pod could be run: ${error.message}`);
-  return { start: fault, pull: fault, log: fault };
 }
 
 /** A pod that the `restricted` Pod Security Standard admits, and that runs on a cordoned node. */
-function podSpecFor({ nodeName, sandboxImage }: ProbeTarget, timeoutSeconds: number) {
-  // Prefer the node's own sandbox image: even a mirror with only Talos's images has it.
-  const isPause = sandboxImage?.startsWith("registry.k8s.io/pause:");
-  const image = isPause ? sandboxImage : "registry.k8s.io/pause:3.10.1";
+function podSpecFor({ nodeName, container, timeoutSeconds }: TestPodOptions) {
   return {
     nodeName,
     tolerations: [{ operator: "Exists" }],
@@ -118,10 +166,7 @@ function podSpecFor({ nodeName, sandboxImage }: ProbeTarget, timeoutSeconds: num
     containers: [
       {
         name: "probe",
-        image,
-        imagePullPolicy: "Always",
-        // `pause -v` prints its version, and exits.
-        args: ["-v"],
+        ...container,
         securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ["ALL"] } },
       },
     ],
@@ -134,12 +179,13 @@ export interface PodEvent {
   readonly message?: string;
 }
 
-async function watchPod(
+async function watchPod<T>(
   context: Context,
   api: KubernetesClient,
   name: string,
   timeoutSeconds: number,
-): Promise<PodOutcome> {
+  judge: Judge<T>,
+): Promise<T> {
   const start = context.clock.now();
   for (let elapsed = 0; ; ) {
     await sleep(context, Math.max(pollSeconds, elapsed / 10));
@@ -149,7 +195,7 @@ async function watchPod(
       const { status } = await api.get<Pod>(`${pods}/${name}`);
       const path = `${events}?fieldSelector=involvedObject.name%3D${name}`;
       const seen = elapsed < usualStartSeconds ? [] : await listItems<PodEvent>(api, path);
-      return judgeProbePod(status, seen, isOverdue);
+      return judge(status, seen, isOverdue);
     };
     const outcome = await (isOverdue ? read() : attempt(read()));
     if (outcome && !(outcome instanceof RetryableError)) return outcome;
@@ -192,25 +238,30 @@ export function judgeProbePod(
 }
 
 /**
- * Asks API servers for the pod's log, which they get from the kubelet. Returns a fault unless one
- * of the servers reaches the kubelet. The log's content is ignored.
+ * Asks an API server for a pod's log, which it gets from the kubelet. Returns a fault unless the
+ * server reaches the kubelet. The log's content is ignored.
  */
 async function requestLog(
   context: Context,
-  servers: readonly string[],
-  name: string,
+  address: string,
+  podPath: string,
   timeoutSeconds: number,
 ): Promise<Fault | undefined> {
-  const request = async (address: string): Promise<Fault | undefined> => {
-    const api = await attempt(readyApiServer(context, address));
-    if (api instanceof RetryableError) return logUnread(api.message);
-    const answer = await attempt(
-      api.get(`${pods}/${name}/log?limitBytes=1`, timeoutSeconds * 1000),
-    );
-    return answer instanceof RetryableError ? judgeLogError(answer) : undefined;
-  };
+  const api = await attempt(readyApiServer(context, address));
+  if (api instanceof RetryableError) return logUnread(api.message);
+  const answer = await attempt(api.get(`${podPath}/log?limitBytes=1`, timeoutSeconds * 1000));
+  return answer instanceof RetryableError ? judgeLogError(answer) : undefined;
+}
+
+/**
+ * Sends a request to API servers in parallel, and returns a fault if all of them do. The first
+ * success decides, so that a server which is switched off causes no delay.
+ */
+export function askAnyServer(
+  servers: readonly string[],
+  request: (address: string) => Promise<Fault | undefined>,
+): Promise<Fault | undefined> {
   const faults: Fault[] = [];
-  // The first success decides, so that a server which is switched off causes no delay.
   return new Promise((resolve, reject) => {
     if (servers.length === 0) resolve(undefined);
     const collect = (fault: Fault | undefined) => {
@@ -227,7 +278,8 @@ const logUnread = (error: string): Fault => ({
   error,
 });
 
-const maxErrorLength = 300;
+/** Shortens an error that a node may have written. */
+export const quoteError = (error: string) => truncate(error, 300);
 
 /**
  * Reads the outcome from the error of a request for a log. The kubelet may have written the error.
@@ -240,7 +292,7 @@ export function judgeLogError(failure: Error): Fault | undefined {
   if ([400, 404, 405].includes(status)) return undefined;
 
   const cause = failure.message.replace(/^\S+ answers \d+: (Get "[^"]*": )?/, "");
-  const error = truncate(cause, maxErrorLength);
+  const error = quoteError(cause);
   // A kubelet answers "Authorization error" while it cannot reach an API server itself. On Talos
   // 1.14, that has lasted for two minutes after the only API server restarted.
   if (![401, 403, 500].includes(status) || cause.includes("Authorization error"))

@@ -1,25 +1,37 @@
 /**
  * Probes: active tests of a node, such as starting a pod. Some edits break nothing that is running,
- * but only what comes next: the next pod, the next pull, the next `kubectl logs`, the next boot, or
- * the next client of the cluster's endpoint.
+ * but only what comes next: the next pod, the next pull, the next `kubectl logs`, the next
+ * connection between pods, the next boot, or the next client of the cluster's endpoint.
  *
  * A probe creates a pod, so probes run only during a change, and never during planning. A probe
  * that did not pass before the change, as in an air-gapped cluster or under an admission policy, is
  * not run after the change.
  */
 
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { quoteFault } from "../health/facts.ts";
-import type { Condition, ConditionType } from "../model/conditions.ts";
+import type { Condition, ConditionType, Subject } from "../model/conditions.ts";
 import { condition, failing, nodeSubject, requestFailed } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
+import { findNode } from "../model/node-names.ts";
 import { attempt } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
 import { findEndpointOutage, readEndpoint } from "../observe/endpoint.ts";
 import { anyApiServer, getNode, isNodeReady, listNodes } from "../observe/kubernetes.ts";
-import { outcomeOfError, runProbePod } from "./probe-pod.ts";
+import { connectToTestPod, type NetworkOutcome, resolveInTestPod } from "./probe-network.ts";
+import { faultOfError, type ProbeTarget, runProbePod } from "./probe-pod.ts";
+
+/** A node to be tested. */
+export interface ProbedNode {
+  readonly node: NodeRef;
+  /** Its active machine config. */
+  readonly config: string;
+  /** The declared nodes that are not paused. One of them may be needed to test the pod network. */
+  readonly peers: readonly NodeRef[];
+}
 
 /**
  * How long the test pod may take. The first attempt before a change is short, because a registry
@@ -27,27 +39,30 @@ import { outcomeOfError, runProbePod } from "./probe-pod.ts";
  */
 const podSeconds = { first: 15, usual: 45 };
 
-/** The probes that use the test pod. */
+/** The probes that one test pod answers together. */
 const podProbes: readonly ConditionType[] = ["PodStarts", "ImagePulls", "KubeletAnswers"];
+
+/** The probes that fail if a packet is lost. */
+const networkProbes: readonly ConditionType[] = ["PodReachable", "NamesResolve", "EndpointAnswers"];
 
 /** Runs all probes before a change. Returns the probes that pass, and logs the others. */
 export async function findPassingProbes(
   context: Context,
-  node: NodeRef,
-  config: string,
+  probed: ProbedNode,
 ): Promise<ConditionType[]> {
-  const types = [...podProbes, "TimeServerAnswers", "EndpointAnswers"] as const;
-  const first = await runProbes(context, node, config, types, podSeconds.first);
+  const { node, config } = probed;
+  const types = [...podProbes, ...networkProbes, "TimeServerAnswers"] as const;
+  const first = await runProbes(context, probed, types, podSeconds.first);
   // Otherwise one lost request, or one slow pod, would turn a probe off for this change.
   const inconclusive = first.filter(
     ({ type, status, reason }) =>
       ["RequestFailed", "Overdue"].includes(reason) ||
-      (type === "EndpointAnswers" && status === "False"),
+      (networkProbes.includes(type) && status === "False"),
   );
   const retried = inconclusive.map(({ type }) => type);
   const conditions = [
     ...first.filter((each) => !inconclusive.includes(each)),
-    ...(await runProbes(context, node, config, retried)),
+    ...(await runProbes(context, probed, retried)),
   ];
 
   const faults = conditions.filter(({ status }) => status !== "True");
@@ -69,15 +84,17 @@ export const probesAfter = (before: HealthSnapshot | undefined): readonly Condit
 /** Runs these probes in parallel. A probe that does not apply to the node returns no condition. */
 export async function runProbes(
   context: Context,
-  node: NodeRef,
-  config: string,
+  probed: ProbedNode,
   types: readonly ConditionType[],
   podTimeoutSeconds = podSeconds.usual,
 ): Promise<Condition[]> {
+  const { node, config } = probed;
   const conditions = await Promise.all([
     podProbes.some((type) => types.includes(type))
       ? probePod(context, node, types, podTimeoutSeconds)
       : [],
+    types.includes("PodReachable") ? probePodNetwork(context, probed, podTimeoutSeconds) : [],
+    types.includes("NamesResolve") ? probeDns(context, probed, podTimeoutSeconds) : [],
     types.includes("TimeServerAnswers") ? probeTimeServer(context, node) : [],
     types.includes("EndpointAnswers") && isControlPlane(node)
       ? probeEndpoint(context, node, config)
@@ -86,6 +103,29 @@ export async function runProbes(
   return conditions.flat().filter(({ type }) => types.includes(type));
 }
 
+/**
+ * Calls `test` with what a test pod on this node needs. Returns undefined in a cluster without a
+ * CNI, where no pod gets a network.
+ *
+ * @throws {RetryableError} If the node's Node is not Ready, or a request fails.
+ */
+async function testOn<T>(
+  context: Context,
+  node: NodeRef,
+  test: (api: KubernetesClient, target: Omit<ProbeTarget, "servers">) => Promise<T>,
+): Promise<T | undefined> {
+  const api = await anyApiServer(context);
+  const kubeNode = await getNode(api, node);
+  if (kubeNode && isNodeReady(kubeNode)) {
+    const sandboxImage = await context.talos.sandboxImage(node.address);
+    return test(api, { nodeName: kubeNode.metadata.name, sandboxImage });
+  }
+  if (!(await canNodesBeReady(api, await listNodes(api)))) return undefined;
+  throw new RetryableError("its Node is not Ready");
+}
+
+const addressesOf = (nodes: readonly NodeRef[]) => nodes.map(({ address }) => address);
+
 async function probePod(
   context: Context,
   node: NodeRef,
@@ -93,28 +133,71 @@ async function probePod(
   timeoutSeconds: number,
 ) {
   // A control plane node's change may affect its own API server, so no other server may answer.
-  const servers = isControlPlane(node) ? [node] : context.cluster.controlPlane;
-  const logServers = types.includes("KubeletAnswers") ? servers.map(({ address }) => address) : [];
-  const run = async () => {
-    const api = await anyApiServer(context);
-    const kubeNode = await getNode(api, node);
-    if (kubeNode && isNodeReady(kubeNode)) {
-      const sandboxImage = await context.talos.sandboxImage(node.address);
-      const target = { nodeName: kubeNode.metadata.name, sandboxImage, logServers };
-      return runProbePod(context, api, target, timeoutSeconds);
-    }
-    // Without a CNI, no pod gets a network.
-    if (!(await canNodesBeReady(api, await listNodes(api)))) return undefined;
-    throw new RetryableError("its Node is not Ready");
-  };
-  const answer = await attempt(run());
+  const asked = isControlPlane(node) ? [node] : context.cluster.controlPlane;
+  const servers = types.includes("KubeletAnswers") ? addressesOf(asked) : [];
+  const answer = await attempt(
+    testOn(context, node, (api, target) =>
+      runProbePod(context, api, { ...target, servers }, timeoutSeconds),
+    ),
+  );
   if (!answer) return [];
-  const { start, pull, log } = answer instanceof RetryableError ? outcomeOfError(answer) : answer;
+  const faultOf = (part: "start" | "pull" | "log") =>
+    answer instanceof RetryableError ? faultOfError(answer) : answer[part];
   return [
-    condition(nodeSubject(node, "pod-start"), "PodStarts", start),
-    condition(nodeSubject(node, "image-pull"), "ImagePulls", pull),
-    condition(nodeSubject(node, "kubelet-api"), "KubeletAnswers", log),
+    condition(nodeSubject(node, "pod-start"), "PodStarts", faultOf("start")),
+    condition(nodeSubject(node, "image-pull"), "ImagePulls", faultOf("pull")),
+    condition(nodeSubject(node, "kubelet-api"), "KubeletAnswers", faultOf("log")),
   ];
+}
+
+/**
+ * Tests that an API server on another node reaches a new pod on this node. The only control plane
+ * node is tested in the other direction: its API server has to reach a new pod on a worker.
+ */
+async function probePodNetwork(
+  context: Context,
+  { node, peers }: ProbedNode,
+  timeoutSeconds: number,
+): Promise<Condition[]> {
+  const isOther = ({ hostname }: NodeRef) => hostname !== node.hostname;
+  const others = context.cluster.controlPlane.filter(isOther);
+  const workers = peers.filter(isOther);
+  if (others.length + workers.length === 0) return [];
+
+  const outcome = testOn(context, node, async (api, target) => {
+    if (others.length > 0) {
+      const message = "a new pod on it cannot be reached from another node";
+      const inbound = { ...target, servers: addressesOf(others) };
+      return connectToTestPod(context, api, inbound, timeoutSeconds, message);
+    }
+    const kubeNodes = await listNodes(api);
+    const worker = workers.flatMap((peer) => findNode(kubeNodes, peer) ?? []).find(isNodeReady)
+      ?.metadata.name;
+    if (!worker) throw new RetryableError("no worker is Ready");
+    const outbound = { ...target, nodeName: worker, servers: [node.address] };
+    const message = `it cannot reach a new pod on ${worker}`;
+    return connectToTestPod(context, api, outbound, timeoutSeconds, message);
+  });
+  return asConditions(nodeSubject(node, "pod-network"), "PodReachable", outcome);
+}
+
+/** Tests that a new pod on this node resolves a name through the cluster's DNS. */
+function probeDns(context: Context, { node, config }: ProbedNode, timeoutSeconds: number) {
+  const outcome = testOn(context, node, (api, { nodeName }) =>
+    resolveInTestPod(context, api, { nodeName, config }, timeoutSeconds),
+  );
+  return asConditions(nodeSubject(node, "cluster-dns"), "NamesResolve", outcome);
+}
+
+async function asConditions(
+  subject: Subject,
+  type: ConditionType,
+  test: Promise<NetworkOutcome | undefined>,
+): Promise<Condition[]> {
+  const outcome = await attempt(test);
+  if (!outcome || outcome === "not-applicable") return [];
+  const fault = outcome instanceof RetryableError ? faultOfError(outcome) : outcome;
+  return [condition(subject, type, fault !== "passed" && fault)];
 }
 
 /**

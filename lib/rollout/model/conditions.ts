@@ -36,6 +36,8 @@
  * | PodStarts          | a new pod starts                                                     |
  * | ImagePulls         | that pod's image can be pulled again                                 |
  * | KubeletAnswers     | an API server reaches the kubelet, for that pod's log                |
+ * | PodReachable       | packets pass between a new pod and another node                      |
+ * | NamesResolve       | a new pod resolves a name through the cluster's DNS                  |
  * | TimeServerAnswers  | it reaches a time server, as its next boot has to                    |
  * | EndpointAnswers    | the cluster's endpoint accepts connections. `status` reads it too    |
  *
@@ -102,6 +104,8 @@ export type ConditionType =
   | "PodStarts"
   | "ImagePulls"
   | "KubeletAnswers"
+  | "PodReachable"
+  | "NamesResolve"
   | "TimeServerAnswers"
   | "EndpointAnswers"
   | "Schedulable"

@@ -66,6 +66,8 @@ export const patches = {
     content: 'BinaryName = "/usr/bin/crun"',
   },
   servingCertificates: { machine: { kubelet: { extraConfig: { serverTLSBootstrap: true } } } },
+  closedTunnelPort: firewallRule("no-tunnel", 4789),
+  wrongClusterDns: { machine: { kubelet: { clusterDNS: ["172.31.0.53"] } } },
   deadNameserver: { machine: { network: { nameservers: [deadServer] } } },
   deadTimeServer: { machine: { time: { servers: [deadServer] } } },
   virtualIpOnMissingLink: {

@@ -2,6 +2,7 @@
 
 import { ApiError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
+import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
 
 /** Matches the paths of these objects, and of their events. */
@@ -13,6 +14,12 @@ export class ProbePods {
   areRefused = false;
   /** How many of the next pods get no status from their kubelet. */
   overduePods = 0;
+  /** Whether a NetworkPolicy drops all traffic from and to the pods. */
+  areIsolated = false;
+  /** How many of the next pods that look up a name get no answer. */
+  lostLookups = 0;
+  /** The images that these pods have pulled, each after its node's name. */
+  readonly #pulled = new Set<string>();
   readonly #cluster: Cluster;
   readonly #objects = new Map<string, Json>();
 
@@ -34,7 +41,9 @@ export class ProbePods {
     const object = { ...body, metadata: { ...body.metadata, name, uid: name } };
     const isOverdue = path.endsWith("/pods") && this.overduePods > 0;
     if (isOverdue) this.overduePods--;
-    this.#objects.set(name, { ...object, isOverdue });
+    const isLost = this.lostLookups > 0 && body.spec.containers?.[0].command !== undefined;
+    if (isLost) this.lostLookups--;
+    this.#objects.set(name, { ...object, spec: { ...object.spec, isLost }, isOverdue });
     const { completions, ttlSecondsAfterFinished } = body.spec;
     if (completions === 0 && ttlSecondsAfterFinished !== undefined)
       this.#cluster.scheduler.after(ttlSecondsAfterFinished, () => this.#delete(name));
@@ -48,15 +57,26 @@ export class ProbePods {
     return {};
   }
 
-  /** Reads a pod, its log or its events. */
-  read(path: string): Json {
-    const [podPath = "", logQuery] = path.split("/log?");
+  /** Reads a pod, its log or its events, or connects to the pod from the API server's machine. */
+  read(path: string, server: Machine): Json {
+    const [podPath = "", subresource] = path.split(/\/(?=log\?)|:\d+\/(?=proxy)/);
     const pod = this.#objects.get(podPath.split(/\/|%3D/).at(-1) as string);
     if (!pod) throw new ApiError(404, "not found");
-    if (logQuery) return this.#readLog(pod.spec);
+    if (subresource?.startsWith("log")) return this.#readLog(pod.spec);
+    if (subresource) throw this.#connect(pod.spec, server);
     const { state, events = [] } = pod.isOverdue ? {} : this.#start(pod.spec);
     if (path.includes("/events")) return { items: events };
-    return { ...pod, status: { containerStatuses: [{ name: "probe", state }] } };
+    const podIP = state && events.length === 0 ? "172.16.0.9" : undefined;
+    return { ...pod, status: { podIP, containerStatuses: [{ name: "probe", state }] } };
+  }
+
+  /** Returns the API server's error. Nothing listens in the pod. */
+  #connect({ nodeName }: Json, server: Machine): ApiError {
+    const ends = [server, this.#cluster.machines.find(({ hostname }) => hostname === nodeName)];
+    const isCut =
+      ends[0] !== ends[1] && ends.some((end) => end?.active?.text.includes("no-tunnel"));
+    const cause = isCut || this.areIsolated ? "i/o timeout" : "connect: connection refused";
+    return new ApiError(503, `error trying to reach service: dial tcp 172.16.0.9:9: ${cause}`);
   }
 
   /** The API server gets a log from the kubelet. */
@@ -71,7 +91,7 @@ export class ProbePods {
   }
 
   /** As on Talos 1.14, a sandbox's failure shows only in an event. */
-  #start({ nodeName, containers: [{ imagePullPolicy }] }: Json) {
+  #start({ nodeName, isLost, containers: [{ image, imagePullPolicy, args, command }] }: Json) {
     const machine = this.#cluster.machines.find(({ hostname }) => hostname === nodeName);
     if (!machine?.kubelet.value) return {};
     if (machine.active?.text.includes("/usr/bin/crun")) {
@@ -79,8 +99,17 @@ export class ProbePods {
       const events = [{ reason: "FailedCreatePodSandBox", message }];
       return { state: { waiting: { reason: "ContainerCreating" } }, events };
     }
-    const message = imagePullPolicy === "Always" && machine.registryError;
+    const hasImage = image.includes("/pause:") || this.#pulled.has(`${nodeName} ${image}`);
+    const message = (imagePullPolicy === "Always" || !hasImage) && machine.registryError;
     if (message) return { state: { waiting: { reason: "ErrImagePull", message } } };
-    return { state: { terminated: { exitCode: 0 } } };
+    this.#pulled.add(`${nodeName} ${image}`);
+
+    const lacksDns =
+      this.areIsolated || machine.reconciledConfig.value?.machine.kubelet?.clusterDNS;
+    if (command?.[0] === "nslookup" && (lacksDns || isLost)) {
+      const message = ";; connection timed out; no servers could be reached";
+      return { state: { terminated: { exitCode: 1, reason: "Error", message } } };
+    }
+    return { state: args || command ? { terminated: { exitCode: 0 } } : { running: {} } };
   }
 }

@@ -90,6 +90,8 @@ describe("Talos paths outside the table", () => {
       "lib/config/secrets/bundle-checks.ts": ["cluster.secret"],
       "lib/config/secrets/bundle.ts": ["cluster.id"],
       "lib/setup/import/write.ts": ["cluster"],
+      // Kubernetes's default DNS domain.
+      "lib/rollout/actions/probe-network.ts": ["cluster.local"],
       // The key of talhelper's and TOPF's own files.
       "lib/setup/import/old-files.ts": [expect.stringContaining("clusterName")],
       // It is looked for in talosctl's error, to add advice.

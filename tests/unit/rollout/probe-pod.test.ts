@@ -2,9 +2,9 @@
 import { expect, test } from "vitest";
 import type { ContainerStatus, Pod } from "../../../lib/clients/kubernetes/types.ts";
 import {
+  faultOfError,
   judgeLogError,
   judgeProbePod,
-  outcomeOfError,
 } from "../../../lib/rollout/actions/probe-pod.ts";
 import { ApiError } from "../../../lib/util/errors.ts";
 
@@ -43,7 +43,7 @@ test.each([
   [500, 'failed calling webhook "validate.kyverno.svc"', "Refused"],
   [500, "etcdserver: request timed out", "RequestFailed"],
 ])("the answer %i, %s, is no evidence against the node", (status, message, reason) => {
-  expect(outcomeOfError(new ApiError(status, message)).start).toMatchObject({
+  expect(faultOfError(new ApiError(status, message))).toMatchObject({
     status: "Unknown",
     reason,
   });

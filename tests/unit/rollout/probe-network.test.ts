@@ -1,0 +1,32 @@
+import { expect, test } from "vitest";
+import type { ContainerStatus } from "../../../lib/clients/kubernetes/types.ts";
+import { judgeConnectError, judgeLookup } from "../../../lib/rollout/actions/probe-network.ts";
+import type { Fault } from "../../../lib/rollout/model/conditions.ts";
+import { ApiError, ClientError } from "../../../lib/util/errors.ts";
+
+const statusOf = (fault: Fault | string | undefined) =>
+  typeof fault === "object" ? (fault.status ?? "False") : fault;
+const dial = (cause: string) =>
+  new ApiError(503, `error trying to reach service: dial tcp 10.244.1.5:9: ${cause}`);
+
+test.each([
+  [dial("connect: connection refused"), false, undefined],
+  [dial("connect: no route to host"), false, "False"],
+  [new ClientError("unavailable", "timed out"), true, "False"],
+  [new ClientError("unavailable", "connect ECONNREFUSED 192.0.2.11:6443"), false, "Unknown"],
+  [new ApiError(404, "pods not found"), false, "Unknown"],
+])("a connection to a pod that fails with %s (timed out: %s) is %s", (error, late, expected) => {
+  expect(statusOf(judgeConnectError(error, late, "unreachable"))).toBe(expected);
+});
+
+test.each<[ContainerStatus["state"], boolean, string | undefined]>([
+  [{ terminated: { exitCode: 0 } }, false, "passed"],
+  [{ terminated: { exitCode: 1 } }, false, "False"],
+  [{ terminated: { exitCode: 128, reason: "StartError" } }, false, "Unknown"],
+  [{ waiting: { reason: "ErrImagePull" } }, false, "Unknown"],
+  [{ running: {} }, false, undefined],
+  [{ running: {} }, true, "Unknown"],
+])("a lookup in the state %j (overdue: %s) is %s", (state, isOverdue, expected) => {
+  const status = { containerStatuses: [{ name: "probe", state }] };
+  expect(statusOf(judgeLookup(status, [], isOverdue))).toBe(expected);
+});
