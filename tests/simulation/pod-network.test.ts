@@ -84,6 +84,17 @@ test("one lost lookup before a change does not exempt the change from the test",
   expect((await sim.up()).error).toContain("cannot resolve names");
 });
 
+test("DNS pods that are down for ten seconds before a change do not exempt it either", async () => {
+  const sim = await smallCluster();
+  const { probePods } = sim.cluster;
+  probePods.lostLookups = Infinity;
+  sim.after("POST /api/v1/namespaces/kube-system/pods", () =>
+    sim.later(10, () => Object.assign(probePods, { lostLookups: 0 })),
+  );
+  sim.stack.patch("wrongClusterDns", "w1");
+  expect((await sim.up()).error).toContain("cannot resolve names");
+});
+
 test("a pod outside PHOEBE_PROBE_SUBNET is not contacted", async () => {
   const sim = await smallCluster();
   sim.stack.patch("kubelet");

@@ -86,7 +86,9 @@ export function judgeConnectError(
   hasTimedOut: boolean,
   message: string,
 ): Fault | undefined {
-  const dialError = failure instanceof ApiError && /dial tcp .*/.exec(failure.message)?.[0];
+  // The port tells the pod's refusal from that of a proxy which the API server uses.
+  const toPod = new RegExp(`dial tcp \\S+:${closedPort}: .*`);
+  const dialError = failure instanceof ApiError && toPod.exec(failure.message)?.[0];
   if (dialError)
     return dialError.includes("connection refused")
       ? undefined
@@ -133,7 +135,7 @@ export function judgeLookup(
   isOverdue: boolean,
 ): NetworkOutcome | undefined {
   const { terminated } = status.containerStatuses?.[0]?.state ?? {};
-  if (terminated?.exitCode === 0) return "passed";
+  if (status.phase === "Succeeded" || terminated?.exitCode === 0) return "passed";
   if (terminated?.exitCode === 1) {
     const message = "a new pod on it cannot resolve names through the cluster's DNS";
     return { reason: "LookupFailed", message, error: quoteError(terminated.message?.trim() ?? "") };

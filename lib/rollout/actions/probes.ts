@@ -12,12 +12,12 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { quoteFault } from "../health/facts.ts";
 import type { Condition, ConditionType, Subject } from "../model/conditions.ts";
-import { condition, failing, nodeSubject, requestFailed } from "../model/conditions.ts";
+import { condition, failing, isFailing, nodeSubject, requestFailed } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { findNode } from "../model/node-names.ts";
-import { attempt } from "../model/wait.ts";
+import { attempt, sleep } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
 import { findEndpointOutage, readEndpoint } from "../observe/endpoint.ts";
 import { anyApiServer, getNode, isNodeReady, listNodes } from "../observe/kubernetes.ts";
@@ -39,6 +39,9 @@ export interface ProbedNode {
  */
 const podSeconds = { first: 15, usual: 45 };
 
+/** How long evicted DNS pods are given to become Ready on another node. */
+const dnsRestartSeconds = 15;
+
 /** The probes that one test pod answers together. */
 const podProbes: readonly ConditionType[] = ["PodStarts", "ImagePulls", "KubeletAnswers"];
 
@@ -54,11 +57,16 @@ export async function findPassingProbes(
   const types = [...podProbes, ...networkProbes, "TimeServerAnswers"] as const;
   const first = await runProbes(context, probed, types, podSeconds.first);
   // Otherwise one lost request, or one slow pod, would turn a probe off for this change.
+  const canPull = first.some(({ type, status }) => type === "ImagePulls" && status === "True");
   const inconclusive = first.filter(
     ({ type, status, reason }) =>
       ["RequestFailed", "Overdue"].includes(reason) ||
+      // The first pull of a test's image may be slow.
+      (reason === "PullFailed" && canPull) ||
       (networkProbes.includes(type) && status === "False"),
   );
+  // The drain may just have evicted the DNS pods.
+  if (isFailing(first, "NamesResolve")) await sleep(context, dnsRestartSeconds);
   const retried = inconclusive.map(({ type }) => type);
   const conditions = [
     ...first.filter((each) => !inconclusive.includes(each)),

@@ -54,10 +54,11 @@ export async function moveVirtualIpOff(
   if (error) context.log(`the virtual IP was not moved off ${node.hostname}: ${error.message}`);
 }
 
-/** Moves the virtual IP off any member whose API server is not ready. */
+/** Moves the virtual IP off any member whose API server cannot start. */
 export async function moveVirtualIpOffFailed(context: Context, members: readonly Member[]) {
   for (const node of members) {
-    if (!(await orUnknown(readyApiServer(context, node.address))))
+    const failures = await orUnknown(context.talos.componentFailures(node.address, node.role));
+    if (failures?.some(({ component }) => component === "kube-apiserver"))
       await moveVirtualIpOff(context, node, members);
   }
 }

@@ -14,6 +14,11 @@ test.each([
   [dial("connect: no route to host"), false, "False"],
   [new ClientError("unavailable", "timed out"), true, "False"],
   [new ClientError("unavailable", "connect ECONNREFUSED 192.0.2.11:6443"), false, "Unknown"],
+  [
+    new ApiError(503, "proxyconnect tcp: dial tcp 192.0.2.1:3128: connect: connection refused"),
+    false,
+    "Unknown",
+  ],
   [new ApiError(404, "pods not found"), false, "Unknown"],
 ])("a connection to a pod that fails with %s (timed out: %s) is %s", (error, late, expected) => {
   expect(statusOf(judgeConnectError(error, late, "unreachable"))).toBe(expected);
@@ -29,4 +34,8 @@ test.each<[ContainerStatus["state"], boolean, string | undefined]>([
 ])("a lookup in the state %j (overdue: %s) is %s", (state, isOverdue, expected) => {
   const status = { containerStatuses: [{ name: "probe", state }] };
   expect(statusOf(judgeLookup(status, [], isOverdue))).toBe(expected);
+});
+
+test("a lookup has passed if its pod has succeeded", () => {
+  expect(judgeLookup({ phase: "Succeeded" }, [], false)).toBe("passed");
 });
