@@ -57,6 +57,14 @@ test("a restore leaves a manual config change to the next run", async () => {
   expect((await converge(sim)).changes).toEqual(["applyConfig w1 no-reboot"]);
 });
 
+test("a worker that loses its disk during a restore can be paused, as the stop advises", async () => {
+  const sim = await clusterWithoutQuorum();
+  sim.after("bootstrap", () => sim.wipe("w1"));
+  expect((await sim.restore()).error).toContain("paused: true");
+  sim.stack.node("w1").paused = true;
+  await expectSuccess(sim, sim.restore());
+});
+
 describe("restore succeeds", () => {
   test("by wiping the survivor, installing the empty machines and rebooting workers", async () => {
     const sim = await clusterWithoutQuorum({ storage: "ceph" });
