@@ -5,7 +5,7 @@
  * @see https://github.com/siderolabs/talos/blob/main/internal/app/machined/pkg/controllers/network/operator/vip.go
  */
 
-import { virtualIpsIn } from "../../machine-config/network.ts";
+import { addressOfCidr, virtualIpsIn } from "../../machine-config/network.ts";
 import { RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
@@ -38,7 +38,7 @@ export async function moveVirtualIpOff(
   if (shared.length === 0) return;
   const listHeld = async () => {
     const addresses = await context.talos.addresses(node.address, "configured");
-    return shared.filter((ip) => addresses.some((address) => address.split("/")[0] === ip));
+    return shared.filter((ip) => addresses.map(addressOfCidr).includes(ip));
   };
 
   const move = async () => {

@@ -4,7 +4,7 @@
  */
 
 import { apiServerUrl } from "../../clients/kubernetes/client.ts";
-import { virtualIpsIn } from "../../machine-config/network.ts";
+import { addressOfCidr, virtualIpsIn } from "../../machine-config/network.ts";
 import { endpointIn } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
 import { type Condition, condition, failing, type Subject } from "../model/conditions.ts";
@@ -60,7 +60,7 @@ export async function findEndpointOutage(
       orUnknown(readyApiServer(context, node.address)),
       orUnknown(context.talos.addresses(node.address, "configured")),
     ]);
-    const hasEndpoint = url && addresses.some((each) => each.split("/")[0] === hostOf(url));
+    const hasEndpoint = url && addresses.map(addressOfCidr).includes(hostOf(url));
     return { node, isReady: api !== undefined, hasEndpoint };
   };
   const servers = await Promise.all(context.cluster.controlPlane.map(read));
