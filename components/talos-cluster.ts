@@ -117,10 +117,11 @@ export class TalosCluster extends pulumi.ComponentResource {
 
     // Wait for `dependsOn`, because planning reads the machines. This component gets its URN once
     // its dependencies exist.
-    const machinesExist = opts?.dependsOn ? awaitOutput(this.urn) : Promise.resolve("");
+    const createsMachines = Boolean(opts?.dependsOn);
+    const machinesExist = createsMachines ? awaitOutput(this.urn) : Promise.resolve("");
     const created = machinesExist.then(async () => {
       const planned = await stack.plan();
-      return planned ? this.#createResources(planned) : placeholdersFor(stack);
+      return planned ? this.#createResources(planned, createsMachines) : placeholdersFor(stack);
     });
     this.#created = created;
     this.clusterId = pulumi.output(created.then(({ clusterId }) => clusterId));
@@ -164,7 +165,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     return this.#provider;
   }
 
-  #createResources(planned: PlannedStack): Created {
+  #createResources(planned: PlannedStack, createsMachines: boolean): Created {
     const { stack, declared, observed } = planned;
     const { clusterName, endpoint, imageFactoryUrl, bundle } = stack;
     const { cluster, nodes, expectsCni, apps } = declared;
@@ -251,7 +252,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     new Versions("versions", declared, { parent: this, dependsOn: ready });
 
     const allSteps = [...steps, bootstrap.step, ready, backup];
-    if (pulumi.runtime.isDryRun()) reportPreview(planned, allSteps);
+    if (pulumi.runtime.isDryRun()) reportPreview(planned, allSteps, createsMachines);
     else followRun(planned, { cluster: this, nodes: [...controlPlane, ...workers] });
 
     return {

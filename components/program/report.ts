@@ -1,8 +1,10 @@
 import { writeFileSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
+import { findPulumiProcess } from "../../lib/clients/pulumi-process.ts";
 import { signPlan } from "../../lib/operations/binding.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import {
+  formatNoAnswer,
   formatRefusals,
   formatUnchangedNodes,
   formatWork,
@@ -48,14 +50,23 @@ function savePlan(content: object): void {
   writeFileSync(file, `${JSON.stringify(content, undefined, 2)}\n`);
 }
 
-/** Plans again with the last runs of the rollout's steps, and prints and saves that plan. */
-export function reportPreview(planned: PlannedStack, steps: readonly RolloutStep[]): void {
+/**
+ * Plans again with the last runs of the rollout's steps, and prints and saves that plan.
+ *
+ * @param createsMachines - Whether the cluster depends on other resources of the program.
+ */
+export function reportPreview(
+  planned: PlannedStack,
+  steps: readonly RolloutStep[],
+  createsMachines: boolean,
+): void {
   pulumi.all(steps.map(({ lastRun }) => lastRun)).apply((runs) => {
     const recorded = runs.flatMap((run) =>
       run?.request.kind === "rollout" ? { input: run.request.input, record: run.result } : [],
     );
     try {
       const plan = planFrom({ ...planned, record: recorded });
+      if (!createsMachines) assertConfirmable(plan);
       const running = steps.filter(({ hasWork }, index) => hasWork || runs[index]?.result);
       reportPlan(
         plan,
@@ -67,4 +78,20 @@ export function reportPreview(planned: PlannedStack, steps: readonly RolloutStep
       throwForPulumi(error);
     }
   });
+}
+
+/**
+ * Keeps `pulumi up` from offering an update of which nothing is known. `pulumi preview` still
+ * succeeds, because a pull request's job usually cannot reach the nodes.
+ */
+function assertConfirmable(plan: Plan): void {
+  if (plan.shown.comparedWith !== "nothing" || findPulumiProcess()?.subcommand === "preview")
+    return;
+  throw new UserError(
+    [
+      ...formatNoAnswer(plan),
+      "Nothing was changed. Check your connection or VPN, or boot the machines, and run pulumi up",
+      "again. If this program creates the machines, pass them to TalosCluster in dependsOn.",
+    ].join("\n"),
+  );
 }

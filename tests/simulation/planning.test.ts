@@ -439,6 +439,14 @@ describe("a preview without access to the cluster", () => {
     expect(await previewText(await offlineCluster())).toMatch(/last recorded run.*\nNo changes.$/);
   });
 
+  test("does not call a cluster new if Pulumi's state is empty", async () => {
+    const sim = Simulation.unmanaged({ controlPlane: 1, workers: 1 });
+    for (const hostname of ["c1", "w1"]) sim.inject("unreachable", hostname);
+    const text = await previewText(sim);
+    expect(text).toMatch(/^No node answers.*\n- c1: no answer at 192.0.2.11\n- w1: /);
+    expect(text).not.toMatch(/Erases|empty cluster/);
+  });
+
   test("plans the same actions as one with access", async () => {
     const sim = await offlineCluster();
     Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });

@@ -14,7 +14,7 @@ import {
 import type { StepInput } from "../model/step.ts";
 import { describeStepsInline } from "../stop/stop-text.ts";
 import { formatChange, formatSchematicChange } from "./change.ts";
-import { formatSummary } from "./summary.ts";
+import { formatSummary, listDisks } from "./summary.ts";
 
 /** Something in a plan that needs the user's attention. */
 export interface WarningOrStop {
@@ -33,6 +33,13 @@ export function formatPlan(plan: Plan): string[] {
 
 /** Formats what a run does: a summary, and then its steps. Empty if the cluster needs nothing. */
 export function formatWork(plan: Plan): string[] {
+  if (plan.shown.comparedWith === "nothing") {
+    return [
+      ...formatNoAnswer(plan),
+      "If the cluster already runs, pulumi up adopts it, and erases nothing.",
+      `If the machines are new, it installs Talos and erases ${listDisks(plan.work.actions)}.`,
+    ];
+  }
   const steps = formatSteps(plan);
   const source =
     plan.shown.comparedWith === "cluster"
@@ -41,6 +48,14 @@ export function formatWork(plan: Plan): string[] {
   const heading = `Plan for the nodes, compared with ${source}:`;
   if (steps.length > 0) return [formatSummary(plan), heading, ...steps];
   return plan.shown.comparedWith === "record" ? [heading, "No changes."] : [];
+}
+
+/** Says that a preview knows nothing about the machines, and which addresses it has tried. */
+export function formatNoAnswer({ shown }: Plan): string[] {
+  return [
+    "No node answers, and there is no earlier run to compare with. phoebe cannot make a plan.",
+    ...shown.unreachable.map(({ hostname, address }) => `- ${hostname}: no answer at ${address}`),
+  ];
 }
 
 /**

@@ -33,7 +33,7 @@ function describeDisks({ work: { actions }, shown: { unread } }: Plan): string {
 }
 
 /** For example `/dev/sda on c1, c2; /dev/vda on w1`. */
-function listDisks(actions: readonly Action[]): string {
+export function listDisks(actions: readonly Action[]): string {
   const installs = actions.filter((action) => "disk" in action);
   return [...Map.groupBy(installs, ({ disk }) => disk)]
     .map(([disk, group]) => `${disk} on ${group.map(({ hostname }) => hostname).join(", ")}`)

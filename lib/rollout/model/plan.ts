@@ -204,8 +204,13 @@ export interface Prevented {
 
 /** The parts of a plan that are only shown to the user. No step reads them. */
 interface Shown {
-  /** What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. */
-  readonly comparedWith: "cluster" | "record";
+  /**
+   * What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. With
+   * `nothing`, no node answered and none is recorded, and `work` assumes that the machines are new.
+   */
+  readonly comparedWith: "cluster" | "record" | "nothing";
+  /** The declared nodes that did not answer. */
+  readonly unreachable: readonly NodeRef[];
   readonly etcdMembers: EtcdMembers;
   /** The newest etcd snapshot is recent enough for an upgrade, which then takes none. */
   readonly hasRecentSnapshot: boolean;

@@ -31,6 +31,7 @@ export const planWith = (fields: { [Group in keyof Plan]?: Partial<Plan[Group]> 
   },
   shown: {
     comparedWith: "cluster",
+    unreachable: [],
     etcdMembers: { names: [], source: "etcd" },
     hasRecentSnapshot: false,
     paused: [],
