@@ -11,7 +11,6 @@ import { findOutdatedSettings } from "../machine-config/talos-changes.ts";
 import { ConfigError, ErrorCollector, type Problem } from "../util/config-error.ts";
 import { isIgnored } from "../util/git.ts";
 import { containsSecret, quotesAny, registerPublicValues } from "../util/redact.ts";
-import { minorOf } from "../util/versions.ts";
 import { fetchCharts } from "./apps/charts.ts";
 import { fillManifests } from "./apps/manifests.ts";
 import { readApps } from "./apps/read.ts";
@@ -41,6 +40,7 @@ import {
   readSchematics,
 } from "./machines/schematic.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
+import { previousToolWarnings, variableWarnings } from "./previous-tools.ts";
 import type { Cluster, Node } from "./schema.ts";
 import {
   assertSecretsUnshared,
@@ -123,9 +123,11 @@ export async function readStack(
     ...patchWarnings(root, cluster),
     ...searchPatches(patches, plainSecretsIn),
     ...searchPatches(patches, installerWarnings),
+    ...searchPatches(patches, variableWarnings),
+    ...previousToolWarnings(root, stackFile, cluster),
     ...schematicSecretWarnings(schematics.values()),
     ...contradictionWarnings(cluster, configs, schematics),
-    ...kernelArgumentWarnings(cluster, configs),
+    ...kernelArgumentWarnings(configs),
     ...outdatedSettingWarnings(cluster, configs),
     ...versionWarnings(cluster.kubernetesVersion),
     ...fileWarnings,
@@ -198,22 +200,16 @@ function checkSecretsFile(
   return readSecretsFile(root, secrets).warnings;
 }
 
-/**
- * Warns of `machine.install.extraKernelArgs`, which a Talos upgrade loses. In configs generated for
- * v1.12 or later (`talosContract`), Talos rejects the key itself, so no warning is needed.
- */
-function kernelArgumentWarnings(
-  { talosContract }: Cluster,
-  configs: ReadonlyMap<string, string>,
-): Problem[] {
-  if (minorOf(talosContract) >= minorOf("v1.12")) return [];
+/** Warns of `machine.install.extraKernelArgs`, which a Talos upgrade does not read. */
+function kernelArgumentWarnings(configs: ReadonlyMap<string, string>): Problem[] {
   const affected = [...configs]
     .filter(([, config]) => readSetting(documentsIn(config), "kernelArguments"))
     .map(([hostname]) => hostname);
   if (affected.length === 0) return [];
   const detail =
-    "is lost when Talos is upgraded. Before that, move it to customization.extraKernelArgs " +
-    "in the schematic, and set machine.install.grubUseUKICmdline to true";
+    "has no effect on a running node, and is lost when Talos is upgraded. Move it to " +
+    "customization.extraKernelArgs in the schematic, and set machine.install.grubUseUKICmdline " +
+    "to true";
   return [{ path: `${pathOf("kernelArguments", "legacy")} of ${affected.join(", ")}`, detail }];
 }
 

@@ -91,6 +91,7 @@ const adviceByError: readonly [RegExp, string][] = [
       "cluster: { apiServer: { admissionControl: { $patch: delete } } }",
   ],
   [/discovery service requires/, "DiscoveryIdentityConfig needs a DiscoveryServiceConfig"],
+  [/extraKernelArgs/, "Move the arguments to customization.extraKernelArgs in the schematic"],
   [/extraMounts/, "Mounts go in machine.kubelet.extraMounts, or use a UserVolumeConfig"],
   [/audit policy config is already/, "Delete cluster.apiServer.auditPolicy with $patch: delete"],
   [

@@ -160,7 +160,7 @@ export function parsePatch({ file, text }: Patch): ParsedPatch {
   };
 }
 
-/** Warns of patch folders for nodes and groups that are not declared. */
+/** Warns of patches that are not read: templates, and those of undeclared nodes and groups. */
 export function patchWarnings(root: string, { patches, nodes }: Cluster): Problem[] {
   if (patches === undefined) return [];
   const findUnused = (folder: string, declared: readonly string[], problem: string) =>
@@ -172,7 +172,12 @@ export function patchWarnings(root: string, { patches, nodes }: Cluster): Proble
       }));
   const hostnames = nodes.map(({ hostname }) => hostname);
   const groups = nodes.flatMap((node) => node.groups);
+  const templates = listTree(root, patches).filter((file) => /\.ya?ml\.(tpl|tmpl|j2)$/.test(file));
   return [
+    ...templates.map((file) => ({
+      path: join(patches, file),
+      detail: "is not read, because phoebe has no templates. Write its result into a .yaml file",
+    })),
     ...findUnused("nodes", hostnames, "no node is called"),
     ...findUnused("groups", groups, "no node is in the group"),
   ];

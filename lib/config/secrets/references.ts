@@ -40,7 +40,7 @@ export const replaceEmbeddedReferences = (text: string, replace: (reference: str
   text.replace(embeddedReference, (_, reference: string) => replace(reference));
 
 /** Matches the path of a machine config's field that holds a file or an inline manifest. */
-const fileField = /(^|\.)(contents?|manifest)$/;
+export const fileField = /(^|\.)(contents?|manifest)$/;
 
 /** Blanks the `sops` section of each YAML document. Line numbers are preserved. */
 export function withoutSopsMetadata(text: string): string {

@@ -190,10 +190,25 @@ test("kernel arguments that an upgrade would lose cause a warning", async () => 
     readStack(project(files), "Pulumi.home.yaml", { ...defaultSettings, talosContract });
   expect((await read("v1.11")).warnings).toEqual([
     expect.stringMatching(
-      /^machine.install.extraKernelArgs of c1, w1: is lost when Talos is upgraded/,
+      /^machine.install.extraKernelArgs of c1, w1: .* is lost when Talos is upgraded/,
     ),
   ]);
-  await expect(read("v1.13")).rejects.toThrow("talosctl validate refuses");
+  await expect(read("v1.13")).rejects.toThrow("customization.extraKernelArgs in the schematic");
+
+  files["patches/global/install.yaml"] =
+    "machine: { install: { extraKernelArgs: [quiet], grubUseUKICmdline: false } }";
+  expect((await read("v1.13")).warnings).toEqual([expect.stringContaining("in the schematic")]);
+});
+
+test("a stack warns of what only talhelper would read", async () => {
+  const root = project({
+    "talconfig.yaml": "talosVersion: v1.14.9",
+    "patches/global/sans.yaml": `machine: { certSANs: ["\${DOMAIN}"] }`,
+  });
+  expect((await readStack(root, "Pulumi.home.yaml", defaultSettings)).warnings).toEqual([
+    expect.stringContaining("sans.yaml:1"),
+    expect.stringContaining("set phoebe:talosVersion in Pulumi.home.yaml"),
+  ]);
 });
 
 describe("a mistake in a patch is reported with its file and a fix", () => {

@@ -1,0 +1,82 @@
+/** Warns of edits that would work with talhelper or TOPF, and that have no effect in a stack. */
+import { globSync } from "node:fs";
+import { basename, dirname, join, relative } from "node:path";
+import type { Problem } from "../util/config-error.ts";
+import { UserError } from "../util/errors.ts";
+import { UnreadableError } from "../util/files.ts";
+import { findGitRoot, listFiles } from "../util/git.ts";
+import { docLink } from "../util/paths.ts";
+import { readOptionalText } from "../util/reader.ts";
+import { isOlder, versionPattern } from "../util/versions.ts";
+import { scalarsIn } from "../util/yaml-scalars.ts";
+import type { Cluster } from "./schema.ts";
+import { fileField, locationOf } from "./secrets/references.ts";
+
+/** The main files of talhelper and TOPF. */
+const mainFiles = ["talconfig.yaml", "talconfig.yml", "topf.yaml", "topf.yml"];
+
+/** Returns a top-level value without parsing the file, which may be a template or encrypted. */
+function readKey(root: string, path: string, key: string): string | undefined {
+  try {
+    const text = readOptionalText(root, path) ?? "";
+    return new RegExp(String.raw`^${key}: *["']?([^\s"']+)`, "m").exec(text)?.[1];
+  } catch (error) {
+    if (!(error instanceof UnreadableError)) throw error;
+    return undefined;
+  }
+}
+
+/**
+ * Returns the absolute paths of a cluster's `talconfig.yaml` or `topf.yaml`: those that name the
+ * cluster, and those in the project's folder that do not clearly name another one.
+ */
+export function findMainFiles(root: string, clusterName: string): string[] {
+  const gitRoot = findGitRoot(root);
+  const here = globSync(mainFiles, { cwd: root }).map((name) => join(root, name));
+  const patterns = mainFiles.map((name) => `:(glob)**/${name}`);
+  const all = listFiles(gitRoot, "--cached", "--others", "--exclude-standard", "--", ...patterns);
+  return [...new Set([...here, ...all.map((path) => join(gitRoot, path))])].filter((path) => {
+    const name = readKey(root, path, "clusterName") ?? "";
+    const isLiteral = /^[a-z0-9-]+$/.test(name);
+    return isLiteral ? name === clusterName : here.includes(path);
+  });
+}
+
+/** Warns of a version that was raised in the previous tool's files, as Renovate keeps doing. */
+export function previousToolWarnings(root: string, stackFile: string, cluster: Cluster): Problem[] {
+  let found: string[];
+  try {
+    found = findMainFiles(root, cluster.clusterName);
+  } catch (error) {
+    // A warning is not worth a failed run, as in a repository that another user owns.
+    if (!(error instanceof UserError)) throw error;
+    return [];
+  }
+  const files = found.flatMap((path) => [path, join(dirname(path), "talenv.yaml")]);
+  return [...new Set(files)].flatMap((path) =>
+    (["talosVersion", "kubernetesVersion"] as const).flatMap((key) => {
+      const version = (readKey(root, path, key) ?? "").replace(/^v?/, "v");
+      if (!versionPattern.test(version) || !isOlder(cluster[key], version)) return [];
+      const detail =
+        `has ${key} ${version}, but phoebe does not read this file, and the stack has ` +
+        `${cluster[key]}. To upgrade, set phoebe:${key} in ${basename(stackFile)}`;
+      return { path: relative(root, path), detail };
+    }),
+  );
+}
+
+/** Matches a variable of talhelper, `${NAME}`, or of a TOPF template, `{{ .Data.name }}`. */
+const variable = /\$\{\w+[^}]*\}|\{\{-? *\.[^}]*\}\}/;
+
+/** Warns of variables in a patch. Those in files, manifests and static pods are for other programs. */
+export function variableWarnings(file: string, text: string): Problem[] {
+  if (!variable.test(text)) return [];
+  return scalarsIn(text).flatMap((scalar) => {
+    const [found] = variable.exec(scalar.value) ?? [];
+    if (!found || fileField.test(scalar.path) || /(^|\.)pods?\b/.test(scalar.path)) return [];
+    const detail =
+      `phoebe substitutes no variables, so the node gets the text ${found}. Write the value ` +
+      `there, or for a secret, a reference: see ${docLink("guides/secrets.md")}`;
+    return { path: locationOf(file, scalar), detail };
+  });
+}
