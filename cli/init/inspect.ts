@@ -63,8 +63,8 @@ export async function inspectMachine(
 ): Promise<Machine> {
   const [resources, facts, arch] = await Promise.all([
     readResources(talos, address),
-    talos.machineFacts(address),
-    talos.maintenance(address, argv`version`).then(parseServerArch),
+    naming(address, "hardware", talos.machineFacts(address)),
+    naming(address, "version", talos.maintenance(address, argv`version`).then(parseServerArch)),
   ]);
   const { permanentMac, ...network } = findInterface(resources, address);
   const [system] = resources.systeminformation;
@@ -84,9 +84,23 @@ export async function inspectMachine(
   };
 }
 
+/** Adds the machine and the subject to the error of a request. */
+async function naming<T>(address: string, subject: string, request: Promise<T>): Promise<T> {
+  try {
+    return await request;
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    throw new UserError(
+      `Cannot read the ${subject} of the machine at ${address}: ${error.message}\n` +
+        "Nothing was written. Check on its console that it has finished booting, and run phoebe " +
+        "init again.",
+    );
+  }
+}
+
 async function readResources(talos: Talosctl, address: string): Promise<Resources> {
   const entries = resourceTypes.map(async (type) => {
-    const items = await talos.getInMaintenance<object>(address, type);
+    const items = await naming(address, type, talos.getInMaintenance<object>(address, type));
     return [type, items.map(({ metadata, spec }) => ({ ...spec, id: metadata.id }))];
   });
   return Object.fromEntries(await Promise.all(entries));

@@ -3,6 +3,7 @@
 import {
   type Disk,
   dataOn,
+  findObstacle,
   type Machine,
   type NewStack,
   rankInstallDisks,
@@ -157,11 +158,14 @@ function diskQuestion({ address, disks }: Machine, options: InitOptions): Questi
       const [disk, ...others] = disks.filter(
         ({ id, dev_path, serial, wwid }) => answer && [id, dev_path, serial, wwid].includes(answer),
       );
-      if (disk && others.length === 0) return disk;
       const devices = disks.map(({ dev_path }) => dev_path).join(", ") || "none";
-      throw new UserError(
-        `"${answer}" does not identify a disk of ${address}. Its disks: ${devices}.`,
-      );
+      if (!disk || others.length > 0)
+        throw new UserError(
+          `"${answer}" does not identify a disk of ${address}. Its disks: ${devices}.`,
+        );
+      const obstacle = findObstacle(disk);
+      if (!obstacle) return disk;
+      throw new UserError(`${disk.dev_path} of ${address} ${obstacle}. Its disks: ${devices}.`);
     },
   };
 }

@@ -123,3 +123,7 @@ export function bytesOf(size: string): number | undefined {
   const power = prefixes.findIndex((each) => each.toLowerCase() === prefix.toLowerCase()) + 1;
   return Math.floor(Number(amount) * (binary ? 1024 : 1000) ** power);
 }
+
+/** Whether a volume is an ISO image, as on the stick from which a machine has booted Talos. */
+export const isBootImage = ({ label, format }: { label?: string; format?: string }) =>
+  format === "iso9660" || label?.startsWith("TALOS_") === true;

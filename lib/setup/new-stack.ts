@@ -6,7 +6,8 @@ import { type Pin, suggestPin } from "../config/pin.ts";
 import type { Node } from "../config/schema.ts";
 import { toPulumiConfig } from "../config/settings.ts";
 import { defaultSubnets } from "../machine-config/cluster-subnets.ts";
-import { documentsWith } from "../machine-config/forms.ts";
+import { defaultForm, deletion, documentsWith } from "../machine-config/forms.ts";
+import { isBootImage } from "../machine-config/install-disk.ts";
 import type { Role } from "../machine-config/parse.ts";
 import { hostPort, subnetsOverlap } from "../util/address.ts";
 import { projectRoot } from "../util/paths.ts";
@@ -90,10 +91,18 @@ const isSlow = ({ rotational, transport }: Disk) => rotational || transport === 
 const minimumDiskSize = 10e9;
 const recommendedDiskSize = 100e9;
 
-function isInstallable({ transport, readonly, cdrom, size, volumes }: Disk): boolean {
-  const isInternal = Boolean(transport) && transport !== "usb";
-  const isBootMedium = volumes.some(({ label }) => label?.startsWith("TALOS_"));
-  return isInternal && !readonly && !cdrom && !isBootMedium && size >= minimumDiskSize;
+/** Says why Talos cannot be installed on a disk, even if the user asks for that disk. */
+export function findObstacle({ readonly, cdrom, volumes }: Disk): string | undefined {
+  if (readonly || cdrom) return "is read-only";
+  const isBootMedium = volumes.some(({ label, name }) => isBootImage({ label, format: name }));
+  return isBootMedium
+    ? "holds an ISO image, and the machine has probably booted from it"
+    : undefined;
+}
+
+function isInstallable(disk: Disk): boolean {
+  const isInternal = Boolean(disk.transport) && disk.transport !== "usb";
+  return isInternal && !findObstacle(disk) && disk.size >= minimumDiskSize;
 }
 
 /** Returns the possible install disks, best first: empty, fast, and no larger than needed. */
@@ -298,7 +307,7 @@ export function withDnsAddress(text: string, nodes: NewStack["nodes"]): string {
   return text.replaceAll(dnsIn(defaultSubnets.serviceSubnets), dnsIn(chosen));
 }
 
-function* patchesFor({ nodes, vip }: NewStack): Generator<FileEntry> {
+function* patchesFor({ nodes, vip, versions }: NewStack): Generator<FileEntry> {
   for (const node of nodes) {
     const folder = `nodes/${node.hostname}`;
     const comment = `Other patches refer to this interface as ${linkName}.`;
@@ -310,6 +319,12 @@ function* patchesFor({ nodes, vip }: NewStack): Generator<FileEntry> {
   if (subnets) {
     const comment = "Talos's default subnets overlap a network of these machines.";
     yield patchFile("global/subnets", comment, documentsWith("document", subnets));
+  }
+  if (nodes.every(({ role }) => role === "controlplane")) {
+    const comment = "Pods run on these nodes, so load balancers such as MetalLB must use them too.";
+    const nodeLabels = { "node.kubernetes.io/exclude-from-external-load-balancers": deletion };
+    const form = defaultForm("node", versions.talosContract);
+    yield patchFile("controller/load-balancers", comment, documentsWith(form, { nodeLabels }));
   }
   if (vip) {
     const document = { kind: "Layer2VIPConfig", name: vip, link: linkName };
@@ -336,6 +351,8 @@ function networkDocuments({ machine, staticAddress }: NewNode): object[] {
 }
 
 function patchFile(name: string, comment: string, documents: readonly object[]): FileEntry {
-  const texts = documents.map((document) => stringify({ apiVersion: "v1alpha1", ...document }));
+  const texts = documents.map((document) =>
+    stringify("kind" in document ? { apiVersion: "v1alpha1", ...document } : document),
+  );
   return [`patches/${name}.yaml`, `# ${comment}\n${texts.join("---\n")}`];
 }

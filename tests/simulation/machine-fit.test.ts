@@ -414,3 +414,13 @@ describe("a running node's virtual IP", () => {
     expect(await findingsOf(sim)).toBe("");
   });
 });
+
+test.each([
+  ["the whole stick", { device: "/dev/sda", format: "iso9660" }],
+  ["a partition of it", { device: "/dev/sda1", parent: "/dev/sda", label: "TALOS_V1_14_1" }],
+])("the medium that a machine has booted is refused, if the ISO is %s", async (_, volume) => {
+  const sim = newCluster();
+  rewriteTalos("diskContents", () => [volume]);
+  expectStopped(await sim.up(), /\/dev\/sda, which holds an ISO image.*it has \/dev\/sdb/s);
+  expect(sim.machine("c1").installed).toBeUndefined();
+});

@@ -1,6 +1,7 @@
 /** Checks that Talos will end up on a new node's declared disk. */
 
 import type { Disk } from "../../clients/talos/api.ts";
+import { isBootImage } from "../../machine-config/install-disk.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll } from "../../machine-config/read.ts";
 import type { NodeSpec } from "../model/declared.ts";
@@ -42,8 +43,21 @@ export function checkInstallDisk(
   }
   if (!all.filter(isWritable).some(({ dev_path }) => dev_path === first))
     return [refusal(`installDisk selects ${first}, which is read-only. It has ${list(all)}`)];
+  if (disks.volumes.some((each) => (each.parent ?? each.device) === first && isBootImage(each)))
+    return [refuseBootMedium(address, first, all)];
   if (others.length === 0) return [];
   return [warning(`installDisk matches ${selected.join(", ")}. Talos erases the first, ${first}`)];
+}
+
+function refuseBootMedium(address: string, disk: string, all: readonly Disk[]): Finding {
+  const others = list(all.filter(({ dev_path }) => dev_path !== disk));
+  const wipe = wipeCommand(address, disk.slice("/dev/".length));
+  return refusal(
+    `installDisk selects ${disk}, which holds an ISO image, so the machine has probably booted ` +
+      `from it. Besides that, it has ${others}`,
+    edit("Set installDisk to another disk."),
+    command(`If Talos does belong on ${disk}, erase it first (${wipe}).`),
+  );
 }
 
 function checkExisting(

@@ -75,6 +75,15 @@ describe("the generated stack is valid", () => {
   });
 });
 
+test.each([
+  [1, false],
+  [2, true],
+])("with %i machines, load balancers exclude the control plane: %s", async (count, isExcluded) => {
+  const machines = [machine(1), machine(2)].slice(0, count);
+  const { configs } = await generateAndRead(await askQuestions(machines, { stack: "unused" }));
+  expect(configs.get("unused-1")?.includes("exclude-from-external-load")).toBe(isExcluded);
+});
+
 test("each node is pinned by the identifiers that tell its machine from the others", async () => {
   const uuid = "4c4c4544-0051-3510-8052-b4c04f4d3732";
   const machines = [

@@ -1,5 +1,6 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { inspectMachine } from "../../../cli/init/inspect.ts";
 import { askQuestions } from "../../../cli/init/questions.ts";
 import {
   type Disk,
@@ -8,6 +9,7 @@ import {
   selectorOf,
   suggestControlPlane,
 } from "../../../lib/setup/new-stack.ts";
+import { UserError } from "../../../lib/util/errors.ts";
 import { disk, machine } from "./new-stack.fixtures.ts";
 
 const withFilesystem = (name: string) => ({ volumes: [{ type: "partition", name }] });
@@ -98,4 +100,21 @@ describe("static addresses", () => {
     const answers = askQuestions([machine(1), machine(2)], { stack: "unused", vip: "" });
     await expect(answers).rejects.toThrow("Enter the virtual IP.");
   });
+});
+
+test.each([
+  ["holds an ISO image", { volumes: [{ type: "disk", name: "iso9660" }] }],
+  ["is read-only", { readonly: true }],
+])("a disk that %s is refused even if the user names it", async (reason, traits) => {
+  const found = machine(1, { disks: [disk("sda", traits), disk("nvme0n1")] });
+  const installDisk = new Map([[found.address, "/dev/sda"]]);
+  await expect(askQuestions([found], { stack: "unused", installDisk })).rejects.toThrow(reason);
+});
+
+test("a request that times out names the machine, and what to do", async () => {
+  const timeOut = () => Promise.reject(new UserError("talosctl get timed out after 20 s"));
+  const talos = { getInMaintenance: timeOut, machineFacts: timeOut, maintenance: timeOut };
+  await expect(inspectMachine(talos as never, "10.0.0.1", "v1.14")).rejects.toThrow(
+    /Cannot read the \w+ of the machine at 10.0.0.1: .*timed out.*init again/s,
+  );
 });
