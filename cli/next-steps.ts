@@ -1,12 +1,34 @@
 /** What `phoebe init` and `phoebe import` tell the user to do next. */
+import { spawnSync } from "node:child_process";
+import { localBackendUrl } from "../lib/setup/backend.ts";
 import { hasBackend } from "../lib/setup/project.ts";
+import { canPrompt } from "./prompt.ts";
+import { stackInEnvironment } from "./select-stack.ts";
 
-/** Returns the commands that bring up a stack, whether or not Pulumi has it yet. */
-export function firstRunCommands(root: string, stack: string): string[] {
+/**
+ * Creates the Pulumi stack unless it exists, and selects it. If that cannot be done now, the user
+ * gets the command for it.
+ *
+ * @returns The commands that are left to bring the stack up.
+ */
+export function createStack(root: string, stack: string): string[] {
   // `pulumi up --stack` can create a stack, but does not select it. Later advice, which is a plain
   // `pulumi up`, would then open a menu or go to another stack.
-  const up = [`pulumi stack select --create ${stack}`, "pulumi up"];
-  return hasBackend(root) ? up : ["pulumi login --local", ...up];
+  const args = ["stack", "select", "--create", stack];
+  const all = [`pulumi ${args.join(" ")}`, "pulumi up"];
+  if (!hasBackend(root)) return [`pulumi login '${localBackendUrl}'`, ...all];
+
+  const { PULUMI_CONFIG_PASSPHRASE: passphrase, PULUMI_CONFIG_PASSPHRASE_FILE: file } = process.env;
+  const hasPassphrase = Boolean(passphrase || file);
+  // A shell whose variables select a stack, such as the lab's, may have that stack's backend too.
+  if (stackInEnvironment() || !(hasPassphrase || canPrompt())) return all;
+
+  const advice = hasPassphrase
+    ? ""
+    : " If Pulumi asks for a new passphrase, choose one and keep it.";
+  console.error(`\nSelecting the Pulumi stack ${stack}.${advice}`);
+  const { status } = spawnSync("pulumi", args, { cwd: root, stdio: "inherit" });
+  return status === 0 ? ["pulumi up"] : all;
 }
 
 /** Formats commands for the user to run, one per line. */

@@ -121,8 +121,9 @@ function defineImport(program: PhoebeCommand): void {
     .option("--only", "import only the listed addresses, without looking for other nodes")
     .option(
       "--encrypted <file>",
-      "a SOPS file, such as talenv.sops.yaml, whose values are treated as secrets",
+      "a SOPS file whose values stay out of git, besides those of talhelper or TOPF",
     )
+    .option("--no-encrypted", "read no SOPS file, so that its values may be written in plain text")
     .example("phoebe import 192.168.1.11")
     .example("phoebe import clusterconfig/ --stack home")
     .runs(async () => (await import("./import/command.ts")).importCluster);

@@ -2,9 +2,8 @@
 
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { argv } from "../../lib/clients/arguments.ts";
 import { httpFetch } from "../../lib/clients/net/http.ts";
-import { runProgram } from "../../lib/clients/process.ts";
+import { Repository } from "../../lib/config/apps/flux/repository.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
 import type { Node } from "../../lib/config/schema.ts";
 import { patchSecretsFile, privateValuesOf } from "../../lib/config/secrets/bundle.ts";
@@ -12,9 +11,15 @@ import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import { pathOf } from "../../lib/machine-config/lookup.ts";
 import { importApps } from "../../lib/setup/import/apps.ts";
 import { findEncryptedSecrets } from "../../lib/setup/import/encrypted-secrets.ts";
+import { decryptValues, findEncryptedFiles } from "../../lib/setup/import/encrypted-values.ts";
 import { groupsIn } from "../../lib/setup/import/groups.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
-import { findOldFiles } from "../../lib/setup/import/old-files.ts";
+import {
+  countLostComments,
+  findOldFiles,
+  listReusableFiles,
+  withCopiedFiles,
+} from "../../lib/setup/import/old-files.ts";
 import {
   clusterNameOf,
   type FoundConfig,
@@ -30,9 +35,8 @@ import { explainFailure, readArgument, writeAtomically } from "../../lib/util/fi
 import { projectRoot } from "../../lib/util/paths.ts";
 import { redact } from "../../lib/util/redact.ts";
 import { dnsLabel } from "../../lib/util/strings.ts";
-import { parseDocuments } from "../../lib/util/yaml.ts";
 import { exitCodes } from "../exit-codes.ts";
-import { firstRunCommands } from "../next-steps.ts";
+import { createStack, formatNextSteps } from "../next-steps.ts";
 import { type Findings, readCluster } from "./cluster.ts";
 import { connectReader } from "./connect.ts";
 import { explainUnusedFlux, findManualSteps } from "./manual-steps.ts";
@@ -51,8 +55,8 @@ interface Options {
   imageFactory?: string;
   /** The folder that Flux syncs for this cluster. */
   fluxPath?: string;
-  /** A SOPS file whose values are treated as secrets wherever they appear in the configs. */
-  encrypted?: string;
+  /** A further SOPS file whose values stay out of git. False reads no SOPS file at all. */
+  encrypted?: string | false;
 }
 
 /**
@@ -74,7 +78,11 @@ export async function importCluster(sources: string[], options: Options): Promis
 
   const isNew = target === "new";
   const previous = isNew ? {} : readStackFile(projectRoot, `Pulumi.${name}.yaml`);
-  const secrets = options.encrypted ? await decryptValues(options.encrypted) : [];
+  const repository = new Repository(projectRoot);
+  const oldFiles = findOldFiles(projectRoot, clusterNameOf(source), pathsThatStacksName());
+  const repositoryFiles = listReusableFiles(repository, name, oldFiles);
+  const encryptedFiles = [options.encrypted || [], findEncryptedFiles(repository, oldFiles)].flat();
+  const secrets = options.encrypted === false ? [] : await decryptValues(encryptedFiles);
   const imported = await importStack(name, source, {
     addresses: options.address,
     installDisks: options.installDisk,
@@ -83,6 +91,7 @@ export async function importCluster(sources: string[], options: Options): Promis
     imageFactoryUrl: options.imageFactory,
     groups: groupsIn((previous.nodes ?? []) as Node[]),
     secrets,
+    repositoryFiles,
     download,
   });
   const added = isNew
@@ -95,15 +104,17 @@ export async function importCluster(sources: string[], options: Options): Promis
   const verified = await verifyStack(name, imported, target);
   // Only the cluster knows whether tuppr runs. If it was not asked, the repository is the evidence.
   const tuppr = areFiles || options.only ? findTupprFiles(projectRoot, name) : [];
+  const unread = withCopiedFiles(oldFiles, imported.reusedFiles, repositoryFiles);
   const ending = {
     notes: [...findings.notes, ...tuppr, ...added.notes],
     rebuild: verified.rebuild.verdict,
     rebuildFile: isNew ? writeRebuildFile(name, verified, added.rebuildNotes) : undefined,
-    oldFiles: findOldFiles(projectRoot, clusterNameOf(source), pathsThatStacksName()),
-    keyFiles: isNew ? listKeyFiles(name, imported, "secrets" in added.settings) : [],
-    nextCommands: firstRunCommands(projectRoot, name),
+    oldFiles: unread,
+    lostComments: countLostComments(unread, repositoryFiles, files.values()),
+    keyFiles: isNew ? listKeyFiles(name, imported, "secrets" in added.settings, secrets) : [],
   };
   console.log(formatReport(name, imported, ending));
+  console.log(`\n${formatNextSteps(createStack(projectRoot, name))}`);
   if (imported.missingSchematics.length > 0) return exitCodes.error;
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }
@@ -151,11 +162,21 @@ function writeRebuildFile(
   return file;
 }
 
-/** Lists the new files that hold secrets in plain text. */
-function listKeyFiles(name: string, { stack, values }: ImportedStack, isBundleInGit: boolean) {
+/**
+ * Lists the new files that hold secrets which are nowhere else in the repository.
+ *
+ * @param encrypted - The values that the repository's SOPS files hold.
+ */
+function listKeyFiles(
+  name: string,
+  { stack, values }: ImportedStack,
+  isBundleInGit: boolean,
+  encrypted: readonly string[],
+) {
+  const isInGit = (value: string) => encrypted.some((secret) => value.includes(secret));
   return [
     ...(isBundleInGit ? [] : [String(stack.secrets)]),
-    ...(values.size > 0 ? [`stacks/${name}/${patchSecretsFile}`] : []),
+    ...([...values.values()].every(isInGit) ? [] : [`stacks/${name}/${patchSecretsFile}`]),
   ];
 }
 
@@ -209,14 +230,4 @@ async function download(url: string): Promise<string | undefined> {
   } catch {
     return undefined;
   }
-}
-
-/** Returns every value of a SOPS file. They are never written to disk. */
-async function decryptValues(file: string): Promise<string[]> {
-  const leavesOf = (value: unknown): string[] => {
-    if (!value) return [];
-    return typeof value === "object" ? Object.values(value).flatMap(leavesOf) : [String(value)];
-  };
-  const text = await runProgram("sops", argv`--decrypt ${file}`);
-  return parseDocuments(file, text, { secret: true }).flatMap(({ content }) => leavesOf(content));
 }

@@ -5,7 +5,7 @@ import type { Rebuild } from "../../lib/releases/rebuild/check.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import type { ImportedStack } from "../../lib/setup/import/stack.ts";
 import { pluralize } from "../../lib/util/strings.ts";
-import { formatBackupStep, formatNextSteps, wrap } from "../next-steps.ts";
+import { formatBackupStep, wrap } from "../next-steps.ts";
 
 /** What an import has found besides the stack itself. */
 export interface Ending {
@@ -16,18 +16,22 @@ export interface Ending {
   readonly rebuild: Rebuild["verdict"];
   /** The files of the user's previous tool. */
   readonly oldFiles: readonly string[];
+  /** How many lines of comments the stack lacks, by the path of the old file. */
+  readonly lostComments: ReadonlyMap<string, number>;
   /** The new files that hold keys, and that git ignores. */
   readonly keyFiles: readonly string[];
-  readonly nextCommands: readonly string[];
 }
 
 /** Formats what was written and how it compares with the cluster, and then what to do now. */
 export function formatReport(name: string, imported: ImportedStack, ending: Ending): string {
-  const { stack, values: patchSecrets, differences, followUps } = imported;
-  const { oldFiles, keyFiles, nextCommands } = ending;
+  const { stack, values: patchSecrets, differences, followUps, reusedFiles } = imported;
+  const { oldFiles, lostComments, keyFiles } = ending;
   const folder = `stacks/${name}`;
   const notes = [...followUps, ...ending.notes];
   const details = [
+    ...(reusedFiles.length > 0
+      ? [`copied ${pluralize(reusedFiles.length, "file")} from your repository, with the comments`]
+      : []),
     ...notes.filter(({ isInformation }) => isInformation).map(formatNote),
     ...[...patchSecrets.keys()].map(
       (reference) => `${reference}: a secret, kept out of git in ${folder}/${patchSecretsFile}`,
@@ -42,8 +46,14 @@ export function formatReport(name: string, imported: ImportedStack, ending: Endi
     differenceCount === 0
       ? "the stack reproduces the machine configs"
       : "pulumi up would change the settings listed above";
+  const worthKeeping = [...lostComments].map(
+    ([file, count]) => `${file} (${pluralize(count, "line")})`,
+  );
   const oldFileLines = [
     `No longer read: ${oldFiles.join(", ")}`,
+    ...(worthKeeping.length > 0
+      ? [`Worth keeping for comments that were not copied: ${worthKeeping.join(", ")}`]
+      : []),
     `From now on, edit Pulumi.${name}.yaml and ${folder}/patches/.`,
   ];
   return [
@@ -55,7 +65,7 @@ export function formatReport(name: string, imported: ImportedStack, ending: Endi
     ...(steps.length > 0 ? ["", "Left to do:", ...steps.map(formatStep)] : []),
     "",
     ...keyFiles.map(formatBackupStep),
-    formatNextSteps(nextCommands),
+    `Read ${folder}/patches/ before you commit it, because the import can miss a secret.`,
   ]
     .flatMap((text) => text.split("\n"))
     .map(wrap)

@@ -10,6 +10,7 @@ import { assertProjectFits } from "../../lib/setup/project.ts";
 import { defaultVersions } from "../../lib/setup/tool-releases.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { isOlder, truncateToMinor } from "../../lib/util/versions.ts";
+import { createStack } from "../next-steps.ts";
 import { discoverMachines } from "./discover.ts";
 import { formatInitSteps, formatMachine, formatNewStack } from "./format.ts";
 import { inspectMachine } from "./inspect.ts";
@@ -42,7 +43,8 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
   const file = `Pulumi.${stack.name}.yaml`;
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));
   for (const warning of warnings) console.error(`Warning: ${warning}`);
-  console.log(`\n${formatNewStack(stack)}\n\n${formatInitSteps(projectRoot, stack.name)}`);
+  console.log(`\n${formatNewStack(stack)}`);
+  console.log(`\n${formatInitSteps(createStack(projectRoot, stack.name))}`);
 }
 
 /**

@@ -8,7 +8,7 @@ import {
   type Machine,
   type NewStack,
 } from "../../lib/setup/new-stack.ts";
-import { firstRunCommands, formatBackupStep, formatNextSteps, wrap } from "../next-steps.ts";
+import { formatBackupStep, formatNextSteps, wrap } from "../next-steps.ts";
 
 /** Describes a disk and its contents in one line. */
 export function formatDisk(disk: Disk): string {
@@ -57,6 +57,6 @@ export function formatNewStack({ name, nodes, secrets }: NewStack): string {
     .join("\n");
 }
 
-/** Says how to bring the new stack of a project up, and how to reach its cluster. */
-export const formatInitSteps = (root: string, stack: string) =>
-  formatNextSteps([...firstRunCommands(root, stack), "phoebe kubeconfig --merge"]);
+/** Adds how to reach the cluster to the commands that bring a new stack up. */
+export const formatInitSteps = (commands: readonly string[]) =>
+  formatNextSteps([...commands, "phoebe kubeconfig --merge"]);

@@ -4,6 +4,7 @@ import { basename, join } from "node:path";
 import { stringify } from "yaml";
 import { attempt, UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
+import { withoutAnchors } from "../util/yaml.ts";
 import {
   AmbiguousClusterError,
   cniName,
@@ -84,7 +85,7 @@ function formatProposal(root: string, proposal: FluxProposal | undefined): NewAp
   const format = (path: string, schema: "release" | "flux", content: object): [string, string] => [
     path,
     schemaComment(root, join("stacks/<name>", path), schema) +
-      stringify(content, { lineWidth: 0, compat: "yaml-1.1" }),
+      stringify(content, { ...withoutAnchors, lineWidth: 0, compat: "yaml-1.1" }),
   ];
 
   // Flux starts last. Otherwise it could take a release over while Helm is still installing it.

@@ -1,4 +1,5 @@
 /** The files that make a folder a Pulumi project which uses the phoebe package. */
+import { randomBytes } from "node:crypto";
 import { existsSync, globSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { UserError } from "../util/errors.ts";
@@ -7,9 +8,12 @@ import { packageRoot } from "../util/paths.ts";
 import { readExternalFile, readOptionalText } from "../util/reader.ts";
 import { valueAt } from "../util/values.ts";
 import { parseYaml } from "../util/yaml.ts";
-import { hasOwnBackend } from "./backend.ts";
+import { hasOwnBackend, localBackendUrl } from "./backend.ts";
 
-const projectFile = `name: phoebe
+/** Pulumi finds a stack's state by the project's name, so two projects must not share a name. */
+const newProjectFile =
+  () => `# The suffix keeps this project's state apart from that of other projects. Do not change it.
+name: phoebe-${randomBytes(3).toString("hex")}
 description: Talos Linux clusters
 main: index.ts
 runtime:
@@ -20,10 +24,10 @@ runtime:
     nodeargs: --import=phoebe/check-nodejs
 `;
 
-/** What `pulumi login --local` would choose. In the project, it saves every clone that command. */
+/** In the project, this saves every clone a `pulumi login`. */
 const localBackend = `# The state is in ~/.pulumi. To use another backend, delete this key and run pulumi login.
 backend:
-  url: file://~
+  url: ${localBackendUrl}
 `;
 
 const programSource = `import { loadStack, TalosCluster } from "phoebe";
@@ -94,7 +98,8 @@ export function writeProject(root: string): void {
   writeAtomically(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
   writeAtomically(join(root, "index.ts"), programSource);
   // Written last, so that an interrupted run is completed by the next one.
-  writeAtomically(join(root, "Pulumi.yaml"), projectFile + (hasOwnBackend() ? "" : localBackend));
+  const backend = hasOwnBackend() ? "" : localBackend;
+  writeAtomically(join(root, "Pulumi.yaml"), newProjectFile() + backend);
 }
 
 /** Whether Pulumi can run in a project without a `pulumi login`. */

@@ -86,3 +86,9 @@ export function parseStream(
     throw new ConfigError(file, [{ path: "the file", detail: "is nested too deeply" }]);
   }
 }
+
+/**
+ * The option with which the yaml library repeats a value instead of writing an anchor. Removing the
+ * entry that has an anchor would break the rest of a generated file.
+ */
+export const withoutAnchors = { aliasDuplicateObjects: false } as const;

@@ -46,3 +46,10 @@ export function seemsToContainSecret(text: string): boolean {
       matchesAny(secretWords, key) && !referringKey.test(key) && !harmlessValue.test(value),
   );
 }
+
+/** Matches the start of the cluster's ID in the format of `talosctl gen secrets`. */
+const clusterId = /^cluster:[\s{]+(secret: \S+\s+)?id:/m;
+
+/** Whether a file is a cluster's secrets file. A machine config has a cluster ID too. */
+export const holdsClusterSecrets = (text: string) =>
+  clusterId.test(text) && !/^machine:/m.test(text);

@@ -1,5 +1,14 @@
 /** Locates the secret values in an inline manifest, so that the rest of it can stay in git. */
-import { isMap, isPair, isScalar, isSeq, parseAllDocuments, type Scalar, visit } from "yaml";
+import {
+  type Document,
+  isMap,
+  isPair,
+  isScalar,
+  isSeq,
+  parseAllDocuments,
+  type Scalar,
+  visit,
+} from "yaml";
 import { seemsToContainSecret } from "./detection.ts";
 import { replaceEmbeddedReferences } from "./references.ts";
 
@@ -38,7 +47,9 @@ export function findSecretSpans(
         if (position === "key" || scalar.value === null || scalar.value === "") return;
         const isInSecret = isSecretData(ancestors);
         const isSecret =
-          isInSecret || isKnownSecret(String(scalar.value)) || seemsSecret(scalar, ancestors);
+          isInSecret ||
+          isKnownSecret(String(scalar.value)) ||
+          (!isDefinition(document) && seemsSecret(scalar, ancestors));
         if (!isSecret) return;
         const name = `${document.getIn(["metadata", "name"])}.${ancestors.findLast(isPair)?.key}`;
         spans.push({ ...locate(text, scalar), name, isInSecret });
@@ -47,6 +58,9 @@ export function findSecretSpans(
   }
   return hasAlias ? undefined : spans;
 }
+
+/** Whether a document is a CRD, whose schema and descriptions only talk about secrets. */
+const isDefinition = (document: Document) => document.get("kind") === "CustomResourceDefinition";
 
 /** Matches a comment and the lines of comments below it, except the file name that Helm prints. */
 const commentLines = /(?<=(?:^|\s)#)(?! Source: \S+$).*(?:\s*\n[ \t]*#.*)*/gm;
@@ -72,6 +86,7 @@ export function findSecretComments(text: string, values: readonly Span[]): Span[
 
   const masked = characters.join("");
   return documents.flatMap((document, index) => {
+    if (isDefinition(document)) return [];
     const offset = index === 0 ? 0 : document.range[0];
     const source = masked.slice(offset, documents[index + 1]?.range[0]);
     const hasSecret =

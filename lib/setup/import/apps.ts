@@ -6,6 +6,7 @@ import { isReference } from "../../config/secrets/references.ts";
 import { deploysCni, deploysCoreDns } from "../../machine-config/addons.ts";
 import type { Documents } from "../../machine-config/read.ts";
 import { isMapping } from "../../util/values.ts";
+import { withoutAnchors } from "../../util/yaml.ts";
 import type { FluxProposal } from "../discover-flux.ts";
 import { fluxApps } from "../new-apps.ts";
 import { schemaComment } from "../project.ts";
@@ -115,9 +116,12 @@ function declareRunningCni(
     "commit them, and keep them up to date";
   return {
     files: [
-      [`${folder}/release.yaml`, header + stringify(declared, { lineWidth: 0 })],
+      [`${folder}/release.yaml`, header + stringify(declared, { ...withoutAnchors, lineWidth: 0 })],
       // Helm reads YAML 1.1, in which "on" and "no" need quotes.
-      [`${folder}/values.yaml`, stringify(values, { lineWidth: 0, compat: "yaml-1.1" })],
+      [
+        `${folder}/values.yaml`,
+        stringify(values, { ...withoutAnchors, lineWidth: 0, compat: "yaml-1.1" }),
+      ],
     ],
     notes: [{ path: `stacks/${stack}/${folder}/values.yaml`, detail }],
   };

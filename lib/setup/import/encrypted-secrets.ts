@@ -3,11 +3,9 @@ import { relative } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { Repository } from "../../config/apps/flux/repository.ts";
 import { type Bundle, readBundleFile } from "../../config/secrets/bundle.ts";
+import { holdsClusterSecrets } from "../../config/secrets/detection.ts";
 import { UserError } from "../../util/errors.ts";
 import type { Note } from "./notes.ts";
-
-/** Matches the start of the cluster's ID in the format of `talosctl gen secrets`. */
-const clusterId = /^cluster:[\s{]+(secret: \S+\s+)?id:/m;
 
 /**
  * Returns the encrypted file that holds exactly these secrets, relative to the project. If there is
@@ -18,8 +16,7 @@ export async function findEncryptedSecrets(
   bundle: Bundle,
 ): Promise<{ file?: string; notes: Note[] }> {
   const candidates = [...new Repository(root).texts].filter(
-    // A machine config has a cluster ID too.
-    ([, text]) => /^sops:/m.test(text) && clusterId.test(text) && !/^machine:/m.test(text),
+    ([, text]) => /^sops:/m.test(text) && holdsClusterSecrets(text),
   );
   const notes: Note[] = [];
   for (const [path] of candidates) {

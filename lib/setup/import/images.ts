@@ -1,5 +1,6 @@
 /** Works out which Talos images the imported nodes run. */
 
+import { dirname, join } from "node:path";
 import { plainSchematic } from "../../clients/talos/api.ts";
 import { parseSchematic } from "../../config/machines/schematic.ts";
 import { officialFactory } from "../../config/schema.ts";
@@ -7,6 +8,7 @@ import { customInstallerIn, factoryImage, releaseOf } from "../../machine-config
 import { type Documents, readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
+import { nameOfCopy } from "./old-patches.ts";
 import type { SourceNode } from "./read.ts";
 
 /** Returns the installer image that a config names, or an empty string. */
@@ -72,45 +74,71 @@ export async function findImageFactory(
 
 /** The nodes' schematics. Paths are relative to the stack's folder. */
 export interface Schematics {
+  /**
+   * The stack's default schematic, which new nodes get too. It is the one that most control plane
+   * nodes have, because a worker can report any schematic.
+   */
+  readonly main: string;
   /** Each node's file, by hostname. */
   readonly paths: ReadonlyMap<string, string>;
   readonly files: ReadonlyMap<string, string>;
   readonly missing: readonly Problem[];
+  /** The repository's files that were copied, by their path from the project. */
+  readonly reusedFiles: readonly string[];
 }
 
 /**
- * The file of the stack's default schematic, which new nodes get too. It is the one that most
- * control plane nodes have, because a worker can report any schematic.
+ * Gets each schematic from the repository, from a node or from Image Factory, and verifies it
+ * against its ID.
  */
-export const mainSchematic = "schematic.yaml";
-
-/** Gets each schematic from a node or from Image Factory, and verifies it against its ID. */
 export async function findSchematics(
   nodes: readonly SourceNode[],
   factory: string,
-  download: Download,
+  options: { download: Download; repositoryFiles?: ReadonlyMap<string, string> },
 ): Promise<Schematics> {
   const groups = [...Map.groupBy(nodes, (node) => talosImageOf(node).schematicId)];
   const weightOf = (members: readonly SourceNode[]) =>
     members.filter(({ role }) => role === "controlplane").length;
   groups.sort(([, a], [, b]) => weightOf(b) - weightOf(a));
+  const ownFiles = [...(options.repositoryFiles ?? [])].filter(([, text]) =>
+    /^(customization|overlay):/m.test(text),
+  );
   const [paths, files] = [new Map<string, string>(), new Map<string, string>()];
   const missing: Problem[] = [];
+  const reusedFiles: string[] = [];
 
   for (const [index, [id, members]] of groups.entries()) {
-    const path = index === 0 ? mainSchematic : `schematics/${members[0]?.hostname}.yaml`;
+    const [source, ownText] = ownFiles.find(([, text]) => hasId(text, id)) ?? [];
+    const usualPath = index === 0 ? "schematic.yaml" : `schematics/${members[0]?.hostname}.yaml`;
+    const path = withNameOf(source, usualPath, [...paths.values()]);
     for (const { hostname } of members) paths.set(hostname, path);
+    if (source) reusedFiles.push(source);
 
     const url = `${factory}/schematics/${id}`;
-    const matches = (text?: string) => text && parseSchematic(path, text).id === id;
-    const known = ["customization: {}\n", ...members.map(({ schematic }) => schematic?.text)];
-    const text = known.find(matches) ?? (await download(url));
-    if (text && matches(text)) files.set(path, text);
+    const reported = members.map(({ schematic }) => schematic?.text);
+    const known = [ownText, "customization: {}\n", ...reported];
+    const text = known.find((each) => hasId(each, id)) ?? (await options.download(url));
+    if (text && hasId(text, id)) files.set(path, text);
     else
       missing.push({
         path,
         detail: `is missing, and the stack is invalid without it. Copy your schematic there, or save ${url}`,
       });
   }
-  return { paths, files, missing };
+  return { main: [...paths.values()][0] as string, paths, files, missing, reusedFiles };
+}
+
+/** Gives a path the name of the file that it is copied from, unless that name is taken. */
+function withNameOf(source: string | undefined, path: string, taken: readonly string[]): string {
+  const renamed = source && join(dirname(path), nameOfCopy(source));
+  return renamed && !taken.includes(renamed) ? renamed : path;
+}
+
+function hasId(text: string | undefined, id: string): boolean {
+  try {
+    return Boolean(text && parseSchematic("a schematic", text).id === id);
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    return false;
+  }
 }

@@ -20,7 +20,13 @@ import type { Form } from "../../machine-config/settings/row.ts";
 import { diffTrees } from "../../util/diff.ts";
 import { isMapping } from "../../util/values.ts";
 import { type Groups, groupsOf, nameGroups, type SharedValue } from "./groups.ts";
-import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sharing.ts";
+import {
+  commonStart,
+  commonValue,
+  isForControlPlane,
+  isHardware,
+  isNodeIdentity,
+} from "./sharing.ts";
 
 /** A node's imported config (`wanted`), and what the stack file alone would render (`base`). */
 export interface ComparedNode extends Pick<Node, "hostname" | "role" | "groups"> {
@@ -150,6 +156,37 @@ export class PatchSolver {
   setSharing(section: Path, isAllowed: boolean): void {
     if (isAllowed) this.#unshared.delete(section);
     else this.#unshared.add(section);
+  }
+
+  /** Whether a patch for these nodes may be in a folder, which also applies to future nodes. */
+  mayShare(folder: string, hostnames: readonly string[], patch: Documents): boolean {
+    const members = this.#nodes.filter(({ hostname }) => hostnames.includes(hostname));
+    const defaults = this.#leavesOf(members[0]?.base ?? new Map());
+    return [...this.#leavesOf(patch)].every(
+      ([path, value]) =>
+        this.#isAllowedIn(folder, members, path, value) &&
+        (folder !== "global" ||
+          this.#suitsFutureWorker(path, { before: [defaults.get(path)], value })),
+    );
+  }
+
+  /**
+   * Whether the layers have to undo something that a patch sets, if that patch is already part of
+   * these nodes' `base`. Appending to one of its lists undoes nothing.
+   */
+  contradicts(hostnames: readonly string[], patch: Documents): boolean {
+    const corrected = this.#nodes
+      .filter(({ hostname }) => hostnames.includes(hostname))
+      .flatMap(({ base, wanted }) => {
+        const target = this.#leavesOf(wanted);
+        return [...this.#leavesOf(base)]
+          .filter(([path, value]) => !isStartOf(value, target.get(path)))
+          .map(([path]) => path);
+      });
+    const failed = [...this.#failures.keys()].map((key) => key.slice(key.indexOf("\n") + 1));
+    return [...this.#leavesOf(patch).keys()].some((leaf) =>
+      [...corrected, ...failed].some((path) => isWithin(leaf, path) || isWithin(path, leaf)),
+    );
   }
 
   /** Returns the current attempt, in merge order. */
@@ -305,14 +342,20 @@ export class PatchSolver {
 const isEncodingArtifact = (path: Path, value: unknown) =>
   value === null ? /^(\n\w+){1,3}$/.test(path) : equal(value, {}) && /^(\n\w+){0,2}$/.test(path);
 
+/** Whether two values are equal, or the first is a list with which the second starts. */
+const isStartOf = (start: unknown, whole: unknown) =>
+  equal(start, Array.isArray(start) && Array.isArray(whole) ? whole.slice(0, start.length) : whole);
+
 const isWanted = (path: Path, members: readonly PatchedNode[]) =>
   members.some(({ target }) => [...target.keys()].some((leaf) => isWithin(leaf, path)));
 
 function findEdit(path: Path, members: readonly PatchedNode[], folder: string): Edit | undefined {
-  const common = commonValue(
-    members.map(({ role, target }) => ({ role, value: target.get(path) })),
-  );
+  const targets = members.map(({ role, target }) => ({ role, value: target.get(path) }));
   const before = members.map(({ current }) => current.get(path));
+  // The narrower layers append the rest of a list.
+  const start = commonStart(targets.map(({ value }) => value));
+  const extendsAll = before.every((value) => isStartOf(value ?? [], start?.value));
+  const common = commonValue(targets) ?? (extendsAll ? start : undefined);
   if (!common || before.every((value) => equal(value, common.value))) return undefined;
   // A majority's value is of no use if each member already has its own. In a group, all must agree.
   const differs = ({ target }: PatchedNode, value: unknown) => !equal(target.get(path), value);

@@ -1,12 +1,7 @@
 /** Makes the shared patches of an import valid for nodes that are added later. */
 import { dirname } from "node:path";
 import { plainSchematic } from "../../clients/talos/api.ts";
-import {
-  type ParsedPatch,
-  parsePatch,
-  patchFoldersOf,
-  withBasePatch,
-} from "../../config/machines/patches.ts";
+import { type ParsedPatch, patchFoldersOf, withBasePatch } from "../../config/machines/patches.ts";
 import { fillConfig, renderConfigs } from "../../config/machines/render.ts";
 import { installerImage } from "../../config/machines/schematic.ts";
 import type { Cluster, Node } from "../../config/schema.ts";
@@ -15,17 +10,20 @@ import type { SecretsByReference } from "../../config/secrets/references.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import type { PatchSolver } from "./layers.ts";
-import { patchFiles } from "./patch-files.ts";
 
 /** A config that has references is only validated with their values. */
-export interface ImportedSecrets {
+interface ImportedSecrets {
   readonly bundle: Bundle;
   readonly values: SecretsByReference;
 }
 
-/** Returns the patches of a node's layers. */
+/** Returns the patches of a node's layers, in merge order. */
 export const patchesFor = (node: Node, patches: readonly ParsedPatch[]) =>
-  patchFoldersOf(node).flatMap((folder) => patches.filter(({ file }) => dirname(file) === folder));
+  patchFoldersOf(node).flatMap((folder) =>
+    patches
+      .filter(({ file }) => dirname(file) === folder)
+      .sort((a, b) => (a.file < b.file ? -1 : 1)),
+  );
 
 /**
  * Tries a new node of each role, alone and in each of that role's groups. Where Talos refuses its
@@ -33,18 +31,19 @@ export const patchesFor = (node: Node, patches: readonly ParsedPatch[]) =>
  * a shared provider and a key for each node.
  *
  * @param cluster - Its nodes have their groups.
+ * @param currentPatches - Returns all patches, with the solver's current layers.
  * @returns Whether the solver's layers changed, and the refusals that remain.
  */
 export async function suitNewNodes(
   cluster: Cluster,
   solver: PatchSolver,
+  currentPatches: () => readonly ParsedPatch[],
   secrets: ImportedSecrets,
 ): Promise<{ hasChanged: boolean; problems: Problem[] }> {
   const problems: Problem[] = [];
   let hasChanged = false;
   for (const node of newNodes(cluster)) {
-    const attempt = () =>
-      findRefusal(cluster, node, patchFiles(solver.layers(), cluster).map(parsePatch), secrets);
+    const attempt = () => findRefusal(cluster, node, currentPatches(), secrets);
     let refusal = await attempt();
     for (const section of refusal ? solver.sharedSections(node) : []) {
       solver.setSharing(section, false);

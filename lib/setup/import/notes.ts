@@ -8,6 +8,7 @@ import { pathOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
+import { docLink } from "../../util/paths.ts";
 import { findSupportWarning } from "../../util/versions.ts";
 import { installerIn, talosImageOf } from "./images.ts";
 import type { SourceNode } from "./read.ts";
@@ -94,9 +95,23 @@ export function plaintextNotes(
   files: ReadonlyMap<string, string>,
   secrets: readonly string[],
 ): Problem[] {
-  const hasSecret = ([path, text]: [string, string]) =>
-    secrets.some((secret) => secret.length > 3 && text.includes(secret)) ||
-    (path.includes("/schematic") && seemsToContainSecret(text));
-  const detail = "may contain a secret in plain text. Review it before you commit it";
-  return [...files].filter(hasSecret).map(([path]) => ({ path, detail }));
+  // Some users encrypt a whole file of variables, including their versions.
+  const hidden = secrets.filter((secret) => secret.length > 3 && !/^v\d[\d.]+$/.test(secret));
+  return [...files].flatMap(([path, text]) => {
+    if (path.includes("/schematic") && seemsToContainSecret(text))
+      return { path, detail: "may contain a secret in plain text. Review it before you commit it" };
+    // The stack file has not been formatted yet, so its lines are not known.
+    const isStackFile = !path.includes("/");
+    const lines = text
+      .split("\n")
+      .flatMap((line, index) => (hidden.some((secret) => line.includes(secret)) ? index + 1 : []));
+    if (!hidden.some((secret) => text.includes(secret))) return [];
+    const remedy = isStackFile
+      ? `To encrypt a setting, see ${docLink("guides/secrets.md#encrypt-a-setting")}`
+      : "A key, a hostname or a network address cannot be a reference";
+    return {
+      path: isStackFile || lines.length === 0 ? path : `${path}:${lines.join(",")}`,
+      detail: `has a value in plain text that you keep encrypted. Review it before you commit it. ${remedy}`,
+    };
+  });
 }

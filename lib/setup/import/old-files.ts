@@ -1,14 +1,18 @@
 /** Finds the files from which another tool has generated an imported cluster's machine configs. */
 import { existsSync, globSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
-import { findGitRoot, isInside, listFiles } from "../../util/git.ts";
+import type { Repository } from "../../config/apps/flux/repository.ts";
+import { findMainFiles } from "../../config/previous-tools.ts";
+import { isInside } from "../../util/git.ts";
 import { readOptionalText } from "../../util/reader.ts";
-
-/** The main files of talhelper and TOPF. */
-const mainFile = /^(talconfig|topf)\.ya?ml$/;
+import { resemblesPatch } from "./old-patches.ts";
+import { isGeneratedComment } from "./patch-files.ts";
 
 /** What those tools, and most scripts around talosctl, keep beside the main file. */
-const companions = ["patches", "talenv{,.sops}.{yaml,yml}", "schematic.{yaml,yml}"];
+const companions = ["patches", "talenv{,.sops}.{yaml,yml}", "schematic*.{yaml,yml}*"];
+
+/** @see docs/configuration-model.md in https://github.com/postfinance/topf */
+const topfFolders = ["all", "control-plane", "worker", "node"];
 
 /**
  * Returns the files and folders that phoebe does not read, so that an edit there has no effect. The
@@ -27,24 +31,77 @@ export function findOldFiles(root: string, clusterName: string, used: readonly s
     .map((path) => `${relative(root, path)}${basename(path).includes(".") ? "" : "/"}`);
 }
 
-/** Returns the main files in the project's folder, and those elsewhere that name this cluster. */
-function findMainFiles(root: string, clusterName: string): string[] {
-  const gitRoot = findGitRoot(root);
-  const namesCluster = (path: string) =>
-    /^clusterName: *["']?([^\s"']+)/m.exec(readOptionalText(gitRoot, path) ?? "")?.[1] ===
-    clusterName;
-  const elsewhere = listFiles(gitRoot, "--cached", "--others", "--exclude-standard")
-    .filter((path) => mainFile.test(basename(path)) && namesCluster(path))
-    .map((path) => join(gitRoot, path));
-  const here = globSync("*", { cwd: root }).filter((name) => mainFile.test(name));
-  return [...here.map((name) => join(root, name)), ...elsewhere];
-}
-
-/** Returns the files and top folders, beside a `talconfig.yaml`, of its patches: `"@./a/b.yaml"`. */
+/**
+ * Returns the patch folders of a `topf.yaml`, or the files and top folders of the patches that a
+ * `talconfig.yaml` refers to, as in `"@./a/b.yaml"`.
+ */
 function patchesNamedBy(path: string): string[] {
   const folder = dirname(path);
   const text = readOptionalText(folder, basename(path)) ?? "";
-  return [...text.matchAll(/["']@(?:\.\/)?(\w[\w.-]*)/g)]
-    .map(([, name = ""]) => join(folder, name))
-    .filter((patch) => existsSync(patch));
+  const patchesDir = /^patchesDir: *["']?([^\s"']+)/m.exec(text)?.[1] ?? ".";
+  const names = basename(path).startsWith("topf")
+    ? topfFolders.map((name) => join(patchesDir, name))
+    : [...text.matchAll(/["']@(?:\.\/)?(\w[\w.-]*)/g)].map(([, name = ""]) => name);
+  return names.map((name) => join(folder, name)).filter((patch) => existsSync(patch));
+}
+
+/**
+ * Returns the YAML files that an import may copy into the stack `name`, by their path from the
+ * project. First come the stack's own files that the user has commented, and then the old files.
+ */
+export function listReusableFiles(
+  { projectRoot: root, texts }: Repository,
+  name: string,
+  oldFiles: readonly string[],
+): Map<string, string> {
+  const files = [...texts].map(([path, text]) => [relative(root, path), text] as const);
+  const own = files.filter(
+    ([path, text]) =>
+      path.startsWith(`stacks/${name}/`) && !commentsIn(text).every(isGeneratedComment),
+  );
+  const others = files.filter(([path]) => !path.startsWith("stacks/"));
+  return new Map([...own, ...others.filter(([path]) => isAmong(oldFiles, path)), ...others]);
+}
+
+const isAmong = (paths: readonly string[], path: string) =>
+  paths.some((other) => isInside(other, path));
+
+/**
+ * Adds the files that the import has copied to the old files, with the patches beside them.
+ *
+ * @param files - The result of {@link listReusableFiles}.
+ */
+export function withCopiedFiles(
+  oldFiles: readonly string[],
+  copied: readonly string[],
+  files: ReadonlyMap<string, string>,
+): string[] {
+  const folders = copied.filter((path) => !path.startsWith("stacks/")).map(dirname);
+  const added = [...files]
+    .filter(([path]) => folders.includes(dirname(path)) && !isAmong(oldFiles, path))
+    .filter(([path, text]) => copied.includes(path) || resemblesPatch(text));
+  return [...oldFiles, ...added.map(([path]) => path)];
+}
+
+/** Returns the comments in a YAML text, except those that are meant for a program. */
+const commentsIn = (text: string) =>
+  [...text.matchAll(/(?<=^|\s)#+(.*)/gm)]
+    .map(([, comment = ""]) => comment.trim())
+    .filter((comment) => /\w/.test(comment))
+    .filter((comment) => !/^(renovate:|yaml-language-server:|ENC\[)/.test(comment));
+
+/** Counts the lines of comments that the written files lack, for each old file that has any. */
+export function countLostComments(
+  oldFiles: readonly string[],
+  files: ReadonlyMap<string, string>,
+  written: Iterable<string>,
+): Map<string, number> {
+  const kept = new Set([...written].flatMap(commentsIn));
+  const counts = [...files]
+    .filter(([path]) => isAmong(oldFiles, path))
+    .map(([path, text]) => {
+      const lost = commentsIn(text).filter((comment) => !kept.has(comment));
+      return [path, lost.length] as const;
+    });
+  return new Map(counts.filter(([, count]) => count > 0));
 }

@@ -1,6 +1,7 @@
 /** Splits the documents of each layer into files, one for each topic. */
+import { dirname } from "node:path";
 import { Document, isPair, isScalar, visit } from "yaml";
-import { type Patch, patchFoldersOf } from "../../config/machines/patches.ts";
+import { type ParsedPatch, type Patch, patchFoldersOf } from "../../config/machines/patches.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { kubernetesVersionPlaceholder } from "../../config/secrets/placeholders.ts";
 import { deploysCni } from "../../machine-config/addons.ts";
@@ -19,7 +20,8 @@ import { factAbout, pathOf, pathsOf } from "../../machine-config/lookup.ts";
 import { documentId } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import { type SettingName, settings } from "../../machine-config/settings.ts";
-import { valueAt } from "../../util/values.ts";
+import { stringsIn, valueAt } from "../../util/values.ts";
+import { withoutAnchors } from "../../util/yaml.ts";
 import type { ComparedNode, Layer } from "./layers.ts";
 
 /** The header comments of clear.yaml and forms.yaml, which sort and apply before the topics. */
@@ -28,27 +30,41 @@ const headers: Readonly<Record<string, string>> = {
   forms: "# Selects the legacy key or the document for these settings, and keeps their defaults.\n",
 };
 
-/** Returns the patch files in merge order, with paths relative to the patches folder. */
-export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] {
-  const written = new Map<string, readonly object[]>();
+/**
+ * Returns the generated patch files, with paths relative to the patches folder.
+ *
+ * @param reused - The stack's other patches.
+ */
+export function patchFiles(
+  layers: readonly Layer[],
+  cluster: Cluster,
+  reused: readonly ParsedPatch[],
+): Patch[] {
+  const written = new Map<string, readonly unknown[]>();
   return layers.flatMap((layer) => {
     const documents = layer.documents.map((document) =>
       withoutInstaller(unpinImages(document, cluster.kubernetesVersion)),
     );
-    written.set(layer.folder, documents);
+    const neighbors = reused.filter(({ file }) => dirname(file) === layer.folder);
+    const all = [...neighbors.flatMap((patch) => patch.documents), ...documents];
+    written.set(layer.folder, all);
     const selectors = formSelectors(layer, written, cluster.talosContract);
-    written.set(layer.folder, [...selectors, ...documents]);
+    written.set(layer.folder, [...selectors, ...all]);
+    const fileOf = (name: string): string => {
+      const file = `${layer.folder}/${name}.yaml`;
+      return neighbors.some((patch) => patch.file === file) ? fileOf(`${name}_imported`) : file;
+    };
 
     const byName: Record<string, readonly object[] | undefined> = {
       clear: layer.resets,
       forms: selectors,
-      ...byTopic(layer.folder, documents),
+      ...byFile(layer.folder, documents),
     };
     return Object.keys(byName)
       .filter((name) => byName[name]?.length)
       .sort()
       .map((name) => ({
-        file: `${layer.folder}/${name}.yaml`,
+        file: fileOf(name),
         text:
           (headers[name] ?? "") +
           encode(byName[name] ?? [], headers[name] ? undefined : layer.members),
@@ -58,6 +74,49 @@ export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] 
 
 /** Below this many lines, a node's or group's layer is easier to read as one file. */
 const linesWorthSplitting = 30;
+
+/** An inline manifest with more lines than this would bury the other settings of its file. */
+const linesWorthOwnFile = 100;
+
+/** Returns a layer's documents by the name of their file. */
+function byFile(folder: string, documents: readonly object[]) {
+  const parts = documents.flatMap(splitManifests);
+  const manifests = parts.filter((part) => manifestNameIn(part) !== undefined);
+  const isLarge = (part: object) => encode([part]).split("\n").length > linesWorthOwnFile;
+  if (!manifests.some(isLarge)) return byTopic(folder, documents);
+
+  // The small ones move too, because the files' numbers keep the manifests in order.
+  const digits = String(manifests.length).length;
+  const files = manifests.map((part, index) => {
+    const number = manifests.length > 1 ? String(index + 1).padStart(digits, "0") : "";
+    const name = ["manifest", number, manifestNameIn(part)].filter(Boolean).join("-");
+    return [name.replace(/[^\w-]+/g, "-"), [part]];
+  });
+  const others = parts.filter((part) => !manifests.includes(part));
+  return { ...byTopic(folder, others), ...Object.fromEntries(files) };
+}
+
+const [manifestRoot = "", manifestKey = ""] = pathOf("inlineManifests", "legacy").split(".");
+
+/** Splits the legacy document into one for each of its inline manifests, and one for the rest. */
+function splitManifests(document: object): object[] {
+  const list = valueAt(document, manifestRoot, manifestKey);
+  if (!Array.isArray(list)) return [document];
+  const { [manifestRoot]: section, ...otherSections } = document as Record<string, object>;
+  const { [manifestKey]: _, ...otherKeys } = section as Record<string, unknown>;
+  const hasOtherKeys = Object.keys(otherKeys).length > 0;
+  return [
+    { ...otherSections, ...(hasOtherKeys && { [manifestRoot]: otherKeys }) },
+    ...list.map((item) => ({ [manifestRoot]: { [manifestKey]: [item] } })),
+  ];
+}
+
+/** Returns the name of the inline manifest in a result of {@link splitManifests}, if it has one. */
+function manifestNameIn(part: object): unknown {
+  if (valueInDocument(part, pathOf("inlineManifests", "document"))) return valueAt(part, "name");
+  const list = valueAt(part, manifestRoot, manifestKey);
+  return Array.isArray(list) ? valueAt(list[0], "name") : undefined;
+}
 
 function byTopic(folder: string, documents: readonly object[]) {
   const topics = Object.groupBy(documents.flatMap(splitSections), topicOf);
@@ -84,7 +143,7 @@ function withoutInstaller(document: object): object {
  */
 function formSelectors(
   { folder, members }: Layer,
-  written: ReadonlyMap<string, readonly object[]>,
+  written: ReadonlyMap<string, readonly unknown[]>,
   contract: string,
 ): object[] {
   const [first] = members;
@@ -163,6 +222,16 @@ const deletionEffects: readonly [readonly SettingName[], string][] = [
   [["install"], "The imported config has no install section, so installDisk has no effect."],
 ];
 
+const explanations = {
+  flannel: "Keeps Talos's Flannel on, which phoebe turns off by default.",
+  deletion: "Talos's defaults or an earlier patch set this, and the imported config does not.",
+  device: "Unused while installDisk is a selector. It would override a device there.",
+};
+
+/** Whether the import itself writes a comment with this text. */
+export const isGeneratedComment = (comment: string) =>
+  [headers, explanations, deletionEffects].flatMap(stringsIn).some((own) => own.includes(comment));
+
 function explainDeletion(path: string, members: Layer["members"]): string {
   const isPath = (name: SettingName) => pathsOf(name).includes(path);
   // Only the control plane's configs decide on the CNI.
@@ -172,23 +241,21 @@ function explainDeletion(path: string, members: Layer["members"]): string {
   );
   // Deleting Flannel's document turns Flannel off, unlike deleting its legacy key.
   if (hasFlannel && [pathOf("cni", "legacy"), pathOf("cniName", "legacy")].includes(path))
-    return "Keeps Talos's Flannel on, which phoebe turns off by default.";
+    return explanations.flannel;
   const [, effect] = deletionEffects.find(([names]) => names.some(isPath)) ?? [];
-  return (
-    effect ?? "Talos's defaults or an earlier patch set this, and the imported config does not."
-  );
+  return effect ?? explanations.deletion;
 }
 
 /** Adds a comment to the device that talosctl generates, and that stays beside a disk selector. */
 function explainUnusedDevice(document: Document, members: Layer["members"]): void {
   const device = document.getIn(pathOf("installDevice", "legacy").split("."), true);
   if (isScalar(device) && members.every(({ wanted }) => readSetting(wanted, "installDiskSelector")))
-    device.comment = " Unused while installDisk is a selector. It would override a device there.";
+    device.comment = ` ${explanations.device}`;
 }
 
 function encodeDocument(content: object, members?: Layer["members"]): string {
   // Go reads some plain scalars as YAML 1.1 does, such as 1_000 and 2026-01-02.
-  const document = new Document(content, { aliasDuplicateObjects: false, compat: "yaml-1.1" });
+  const document = new Document(content, { ...withoutAnchors, compat: "yaml-1.1" });
   if (members) explainUnusedDevice(document, members);
   visit(document, {
     Map(_, map, ancestors) {

@@ -9,11 +9,13 @@ import {
 } from "../../config/secrets/inline-manifests.ts";
 import { isMisplacedSecret, isPlaceholder } from "../../config/secrets/placeholders.ts";
 import { factAbout, type KeyPath, pathsOf } from "../../machine-config/lookup.ts";
+import { documentId } from "../../machine-config/parse.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { anywhere } from "../../machine-config/settings.ts";
 import { registerSecrets } from "../../util/redact.ts";
 import { matchesAny } from "../../util/strings.ts";
 import { isMapping, stringsIn } from "../../util/values.ts";
+import { isNodeIdentity } from "./sharing.ts";
 
 const secretPaths = [
   /(pass(word|wd|phrase)|token|secret|credentials?|auth(key|orization)?)$/i,
@@ -23,6 +25,13 @@ const secretPaths = [
 ];
 
 const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
+
+/**
+ * The places where an address can be a reference. Elsewhere Talos and phoebe parse it, and do so
+ * before any reference is resolved.
+ */
+const takesAnyText =
+  /SANs\.\d+$|\.(env|variables|extraArgs|node(Labels|Annotations)|annotations)\./;
 
 /**
  * Replaces secrets with 1Password-style `op://` references. Equal values get the same reference, so
@@ -72,15 +81,19 @@ export class SecretExtractor {
       const isManifest = pathsOf("inlineManifests").includes(keys.join("."));
       return (isManifest && this.#splitManifest(value, path)) || this.#referenceFor(value, path);
     };
-    return new Map(
-      [...documents].map(([id, content]) => [id, walk(content, id, id ? [kindInKey(id)] : [])]),
+    const extracted = [...documents].map(([id, content]) =>
+      walk(content, id, id ? [kindInKey(id)] : []),
     );
+    // A document's name may have become a reference.
+    return new Map(extracted.map((content) => [documentId(content as object), content]));
   }
 
   #isSecret(value: string, path: string, keys: KeyPath): boolean {
     if (["", "true", "false"].includes(value) || isPlaceholder(value)) return false;
     if (factAbout(keys, "secret") || matchesAny(secretPaths, path)) return true;
-    if (portOrAddress.test(value)) return false;
+    // phoebe has to read a node's hostname and disk without any secrets.
+    if (isNodeIdentity(keys, value)) return false;
+    if (portOrAddress.test(value)) return takesAnyText.test(path) && this.#hasKnownSecret(value);
     return seemsToContainSecret(value) || this.#hasKnownSecret(value);
   }
 
@@ -109,7 +122,11 @@ export class SecretExtractor {
 
   #referenceFor(value: string, path: string): string {
     for (const [reference, known] of this.values) if (known === value) return reference;
-    const name = `op://${this.#vault}/patches/${path.replace(/\W+/g, "-").replace(/^-/, "")}`;
+    // A key or a document's name can be secret too, such as a registry's hostname.
+    const publicPath = this.#known
+      .filter((secret) => secret.length > 3)
+      .reduce((text, secret) => text.replaceAll(secret, ""), path);
+    const name = `op://${this.#vault}/patches/${publicPath.replace(/\W+/g, "-").replace(/^-/, "")}`;
     // A reference that is used twice would give one node the secret of another.
     let reference = name;
     for (let count = this.values.size + 1; this.values.has(reference); count++)

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import { factAbout, isWithin, type KeyPath, overlaps } from "../../machine-config/lookup.ts";
 
 /** What a node's entry in the stack file sets. */
-const entrySettings = [
+export const entrySettings = [
   "hostname",
   "installerImage",
   "installDevice",
@@ -44,4 +44,15 @@ export function commonValue(
   );
   const agree = others.every((other) => other && isDeepStrictEqual(other.value, first?.value));
   return agree ? first : undefined;
+}
+
+/** Returns the items with which all of these lists start, if they are lists and there are any. */
+export function commonStart(values: readonly unknown[]): { value: unknown[] } | undefined {
+  if (!values.every(Array.isArray)) return undefined;
+  const [first = []] = values;
+  const end = first.findIndex(
+    (item, index) => !values.every((list) => isDeepStrictEqual(list[index], item)),
+  );
+  const value = end < 0 ? first : first.slice(0, end);
+  return value.length > 0 ? { value } : undefined;
 }

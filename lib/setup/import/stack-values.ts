@@ -15,7 +15,7 @@ import { UserError } from "../../util/errors.ts";
 import { mostCommon } from "../../util/strings.ts";
 import { valueAt } from "../../util/values.ts";
 import { findIncompatibility, sortVersions } from "../../util/versions.ts";
-import { mainSchematic, talosImageOf } from "./images.ts";
+import { type Schematics, talosImageOf } from "./images.ts";
 import { clusterNameOf, type ImportSource, type SourceNode } from "./read.ts";
 
 /** Command-line options that supply what the machine configs leave open. */
@@ -31,20 +31,19 @@ export interface SettingOptions {
 /**
  * Returns the stack file's settings, except for `talosContract` and `imageFactoryUrl`.
  *
- * @param schematics - Each node's schematic file in the stack's folder, by hostname.
  * @throws {UserError} Lists everything that is ambiguous, each with the option that settles it.
  */
 export function stackValuesOf(
   name: string,
   source: ImportSource,
-  schematics: ReadonlyMap<string, string>,
+  schematics: Schematics,
   options: SettingOptions,
 ) {
   const { nodes, primary: controlPlane } = source;
   const { kubernetesVersion, entries } = deriveNodeEntries(
     nodes,
     options,
-    (hostname) => `stacks/${name}/${schematics.get(hostname)}`,
+    (hostname) => `stacks/${name}/${schematics.paths.get(hostname)}`,
   );
 
   const versions = entries.map((entry) => entry.talosVersion);
@@ -54,7 +53,7 @@ export function stackValuesOf(
   const image = {
     platform: mostCommon(controlPlaneEntries.map(({ platform }) => platform)),
     secureBoot: controlPlaneEntries.every(({ secureBoot }) => secureBoot),
-    schematic: `stacks/${name}/${mainSchematic}`,
+    schematic: `stacks/${name}/${schematics.main}`,
   };
   return {
     clusterName: clusterNameOf(source) || name,

@@ -6,31 +6,18 @@
  */
 
 import { parseCluster } from "../../config/cluster.ts";
-import { basePatch, type Patch, parsePatch, withBasePatch } from "../../config/machines/patches.ts";
-import { renderConfigs } from "../../config/machines/render.ts";
 import { installerImage } from "../../config/machines/schematic.ts";
 import { type Cluster, type Node, officialFactory } from "../../config/schema.ts";
 import { type Bundle, privateValuesOf } from "../../config/secrets/bundle.ts";
 import { secretsByPlaceholder } from "../../config/secrets/placeholders.ts";
-import {
-  defaultForm,
-  documentsWith,
-  type Forms,
-  mergeDocuments,
-} from "../../machine-config/forms.ts";
-import { bothForms } from "../../machine-config/lookup.ts";
-import { documentId, rawDocumentsIn } from "../../machine-config/parse.ts";
-import { type Documents, readSetting } from "../../machine-config/read.ts";
-import { UserError } from "../../util/errors.ts";
+import { stringsIn } from "../../util/values.ts";
 import { findContract } from "./contract.ts";
 import { type Groups, groupsOf } from "./groups.ts";
 import { type Download, findImageFactory, findSchematics, talosImageOf } from "./images.ts";
-import { type ComparedNode, PatchSolver, toDottedPath } from "./layers.ts";
-import { type ImportedSecrets, patchesFor, suitNewNodes } from "./new-nodes.ts";
 import { type Note, nodeNotes, plaintextNotes } from "./notes.ts";
-import { patchFiles } from "./patch-files.ts";
 import type { ImportSource, SourceNode } from "./read.ts";
 import { SecretExtractor } from "./secrets.ts";
+import { findPatches } from "./solve.ts";
 import { type SettingOptions, stackValuesOf } from "./stack-values.ts";
 import { assertNodesValid } from "./validate.ts";
 
@@ -40,6 +27,8 @@ export interface ImportedStack {
   readonly stack: Record<string, unknown>;
   /** The text of each file, by its path in the stack's folder. */
   readonly files: ReadonlyMap<string, string>;
+  /** The repository's files that became patches or schematics, by their path from the project. */
+  readonly reusedFiles: readonly string[];
   readonly bundle: Bundle;
   /** The secrets in patches, by reference. */
   readonly values: ReadonlyMap<string, string>;
@@ -59,16 +48,9 @@ export interface ImportOptions extends SettingOptions {
   readonly download: Download;
   /** The groups of an earlier import, whose names are kept. */
   readonly groups?: Groups;
+  /** The YAML files that may be reused, by their path from the project, the preferred first. */
+  readonly repositoryFiles?: ReadonlyMap<string, string>;
 }
-
-/** Installer images by hostname. */
-type Images = ReadonlyMap<string, string>;
-
-/**
- * The limit on attempts to find patches that reproduce the configs. Most imports need two. Each
- * time that the solver falls back to writing a value's parent, it needs up to three more.
- */
-const maxRounds = 12;
 
 /**
  * Builds the stack `name` in memory.
@@ -85,16 +67,19 @@ export async function importStack(
   const cluster = parseCluster(declared);
   const images = installerImagesOf(cluster, nodes);
 
+  // A reference in a patch would not hide what the stack file has to say.
+  const inStackFile = new Set(stringsIn(declared));
   const secrets = [...(options.secrets ?? []), ...privateValuesOf(bundle)];
-  const extractor = new SecretExtractor(name, secrets, secretsByPlaceholder(bundle));
-  const solver = await createSolver(cluster, source, images, extractor);
-  const groups = solver.findGroups(options.groups ?? new Map());
-  const { patches, differences, problems } = await solveForNewNodes(
-    parseCluster(withGroups(declared, groups)),
+  const hidden = secrets.filter((secret) => !inStackFile.has(secret));
+  const extractor = new SecretExtractor(name, hidden, secretsByPlaceholder(bundle));
+  const { patches, reused, groups, differences, problems } = await findPatches({
+    cluster,
+    source,
     images,
-    solver,
-    { bundle, values: extractor.values },
-  );
+    extractor,
+    groups: options.groups ?? new Map(),
+    repositoryFiles: options.repositoryFiles ?? new Map(),
+  });
   // Solving can move all of a group's values to its nodes.
   const hasPatches = (group: string) =>
     patches.some(({ file }) => file.startsWith(`groups/${group}/`));
@@ -119,6 +104,7 @@ export async function importStack(
   return {
     stack,
     files,
+    reusedFiles: [...reused.map((patch) => patch.source), ...schematics.reusedFiles],
     bundle,
     values: extractor.values,
     differences,
@@ -138,7 +124,7 @@ function withGroups<Settings extends { nodes: object[] }>(
   return { ...stack, nodes };
 }
 
-function installerImagesOf(cluster: Cluster, nodes: readonly SourceNode[]): Images {
+function installerImagesOf(cluster: Cluster, nodes: readonly SourceNode[]) {
   return new Map(
     nodes.map((node, index) => [
       node.hostname,
@@ -154,9 +140,9 @@ async function declareStack(name: string, source: ImportSource, options: ImportO
   const { nodes, primary } = source;
   const imageFactoryUrl =
     options.imageFactoryUrl ?? (await findImageFactory(nodes, options.download));
-  const schematics = await findSchematics(nodes, imageFactoryUrl, options.download);
+  const schematics = await findSchematics(nodes, imageFactoryUrl, options);
   const values = {
-    ...stackValuesOf(name, source, schematics.paths, options),
+    ...stackValuesOf(name, source, schematics, options),
     ...(imageFactoryUrl !== officialFactory && { imageFactoryUrl }),
   };
   // Infer the Talos version whose defaults the configs have. "v1.0" is a placeholder, so that
@@ -166,103 +152,4 @@ async function declareStack(name: string, source: ImportSource, options: ImportO
     primary,
   );
   return { stack: { ...values, talosContract }, schematics };
-}
-
-/**
- * Renders each node's config without validating it, because the solver needs to see the differences
- * of an invalid attempt in order to correct it.
- */
-async function renderNodes(cluster: Cluster, patchesOf: (node: Node) => Patch[]) {
-  const patches = new Map(cluster.nodes.map((node) => [node.hostname, patchesOf(node)]));
-  const configs = await renderConfigs(cluster, patches, { validate: false });
-  return new Map([...configs].map(([hostname, config]) => [hostname, rawDocumentsIn(config)]));
-}
-
-async function createSolver(
-  cluster: Cluster,
-  { nodes, primary }: ImportSource,
-  images: Images,
-  extractor: SecretExtractor,
-): Promise<PatchSolver> {
-  const renderBase = async (node: Node, forms: Forms) => {
-    const patch = basePatch(cluster, node, images.get(node.hostname) ?? "", forms);
-    const rendered = await renderNodes({ ...cluster, nodes: [node] }, () => [patch]);
-    return rendered.get(node.hostname) as Documents;
-  };
-
-  const compared: ComparedNode[] = [];
-  for (const [index, node] of cluster.nodes.entries()) {
-    const source = nodes[index] as SourceNode;
-    const { documents, forms } = source;
-    const installer = talosImageOf(source).customInstaller ?? images.get(node.hostname);
-    const base = await renderBase(node, forms);
-    const wanted = extractor.extract(withInstaller(documents, installer), base);
-    compared.push({
-      ...node,
-      base,
-      wanted,
-      formOf: (name) => forms[name] ?? defaultForm(name, cluster.talosContract),
-    });
-  }
-
-  const futureWorker = nodes.some(({ role }) => role === "worker")
-    ? undefined
-    : await renderBase({ ...(cluster.nodes[0] as Node), role: "worker" }, primary.forms);
-  return new PatchSolver(compared, futureWorker);
-}
-
-/**
- * Replaces an imported config's installer image with the one that the stack generates. The imported
- * image is often stale, and a patch that preserved it would pin the Talos version. Only a custom
- * image stays, because nothing else records that an upgrade would replace it.
- */
-function withInstaller(documents: Documents, image: string | undefined): Documents {
-  const overrides = bothForms
-    .filter((form) => readSetting(documents, "install", form))
-    .flatMap((form) => documentsWith(form, { installerImage: image }));
-  const merged = mergeDocuments([...documents.values(), ...overrides] as object[]);
-  return new Map(merged.map((document) => [documentId(document), document]));
-}
-
-/** Solves until the patches reproduce the configs, and the shared ones also suit a new node. */
-async function solveForNewNodes(
-  cluster: Cluster,
-  images: Images,
-  solver: PatchSolver,
-  secrets: ImportedSecrets,
-) {
-  // This ends, because each further round has one section fewer to share.
-  for (;;) {
-    const solution = await solve(cluster, images, solver);
-    const { hasChanged, problems } = await suitNewNodes(cluster, solver, secrets);
-    if (!hasChanged) return { ...solution, problems };
-  }
-}
-
-/**
- * Renders the solver's attempts exactly as a preview would, until nothing differs. After a failed
- * attempt, the solver escalates: it tries a broader patch for the values that are still wrong.
- */
-async function solve(cluster: Cluster, images: Images, solver: PatchSolver) {
-  for (let round = 1; ; round++) {
-    const patches = patchFiles(solver.layers(), cluster).map(parsePatch);
-    const rendered = await renderNodes(cluster, (node) => {
-      const layered = patchesFor(node, patches);
-      return withBasePatch(cluster, node, images.get(node.hostname) ?? "", layered);
-    }).catch((error) => {
-      if (!(error instanceof UserError)) throw error;
-      if (solver.escalateRefused(error.message)) return undefined;
-      throw new UserError(`The configs cannot be expressed as patches:\n${error.message}`);
-    });
-    if (!rendered) continue;
-
-    const remaining = solver.differences(rendered);
-    if (remaining.size === 0 || round >= maxRounds) {
-      const differences = new Map(
-        [...remaining].map(([hostname, paths]) => [hostname, paths.map(toDottedPath)]),
-      );
-      return { patches, differences };
-    }
-    solver.escalate(remaining);
-  }
 }

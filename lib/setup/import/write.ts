@@ -14,7 +14,7 @@ import { assertNoCommittedLink, listFiles, matchesIndex } from "../../util/git.t
 import { readExternalFile, readOptionalText, readText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
 import { valueAt } from "../../util/values.ts";
-import { parseYaml } from "../../util/yaml.ts";
+import { parseYaml, withoutAnchors } from "../../util/yaml.ts";
 import { schemaComment, writeProject } from "../project.ts";
 import type { ImportedStack } from "./stack.ts";
 import { identityFile, type Target } from "./target.ts";
@@ -132,7 +132,7 @@ function updateStackFile(
   for (const [key, value] of Object.entries({ ...stack, nodes })) {
     const isUsersChoice = key === "secrets" && previous[key] !== undefined;
     if (!isUsersChoice && !isDeepStrictEqual(previous[key], value))
-      document.setIn(["config", `phoebe:${key}`], document.createNode(value));
+      document.setIn(["config", `phoebe:${key}`], document.createNode(value, withoutAnchors));
   }
   writeAtomically(path, document.toString({ lineWidth: 0 }));
 }

@@ -9,7 +9,7 @@ import { formatStatus } from "../../../cli/status/format.ts";
 import { findTool } from "../../../lib/clients/tools.ts";
 import { readStatus } from "../../../lib/operations/status.ts";
 import type { Machine } from "../../../lib/setup/new-stack.ts";
-import { project, stackFile } from "../../project.ts";
+import { stackFile } from "../../project.ts";
 import { previewText } from "../../simulation/helpers.ts";
 import { planRun } from "../../simulation/plan-run.ts";
 import { Simulation } from "../../simulation/simulation.ts";
@@ -80,14 +80,17 @@ async function init(): Promise<string> {
   const answers = await askQuestions([1, 2, 3].map(newMachine), options);
   const versions = { ...setup.stack, talosContract: "v1.14" };
   const stack = { ...answers, versions, secrets: undefined };
-  const root = project({ "Pulumi.yaml": "backend: { url: file://~ }" });
-  return `${formatNewStack(stack)}\n\n${formatInitSteps(root, stack.name)}`;
+  return `${formatNewStack(stack)}\n\n${formatInitSteps(["pulumi up"])}`;
 }
 
 async function runImport() {
   const configs = await talhelperConfigs("flannel");
   const files = configs.map(({ source, text }) => [`clusterconfig/${source}`, text]);
-  const { root, run } = cliProject({ ...Object.fromEntries(files), "talconfig.yaml": "" });
+  const { root, run } = cliProject(
+    { ...Object.fromEntries(files), "talconfig.yaml": "" },
+    { pulumi: "" },
+    { PULUMI_CONFIG_PASSPHRASE: "example" },
+  );
   // A talhelper user's folder has none of a project's files yet.
   for (const name of ["Pulumi.yaml", "Pulumi.home.yaml", "patches", "schematic.yaml"])
     rmSync(join(root, name), { recursive: true });

@@ -1,12 +1,14 @@
+import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { firstRunCommands } from "../../../cli/next-steps.ts";
+import { createStack } from "../../../cli/next-steps.ts";
+import { writeScript } from "../../../lab/shell.ts";
 import { writeProject } from "../../../lib/setup/project.ts";
 import { readText } from "../../../lib/util/reader.ts";
 import { project, stackFile } from "../../project.ts";
 
 beforeEach(() => {
-  for (const name of ["PULUMI_BACKEND_URL", "PULUMI_ACCESS_TOKEN", "PULUMI_CREDENTIALS_PATH"])
-    vi.stubEnv(name, undefined);
+  for (const name of Object.keys(process.env))
+    if (name.startsWith("PULUMI_")) vi.stubEnv(name, undefined);
   vi.stubEnv("PULUMI_HOME", project());
 });
 afterEach(() => void vi.unstubAllEnvs());
@@ -17,16 +19,17 @@ const logIn = (text: string) => vi.stubEnv("PULUMI_HOME", project({ "credentials
 function startProject(files: Record<string, string> = {}) {
   const root = project({ "Pulumi.home.yaml": stackFile(), ...files });
   writeProject(root);
-  return { projectFile: readText(root, "Pulumi.yaml"), commands: firstRunCommands(root, "home") };
+  return { projectFile: readText(root, "Pulumi.yaml"), commands: createStack(root, "home") };
 }
 
 test.each([
   ["has never logged in", () => {}],
+  ["has logged in locally", () => logIn('{ "current": "file://~" }')],
   ["has logged out", () => logIn('{ "accessTokens": { "s3://old": "" } }')],
 ])("a user who %s gets a local backend, and need not log in", (_, arrange) => {
   arrange();
   expect(startProject()).toEqual({
-    projectFile: expect.stringContaining("url: file://~"),
+    projectFile: expect.stringContaining("url: file://~?metadata=skip"),
     commands: ["pulumi stack select --create home", "pulumi up"],
   });
 });
@@ -48,6 +51,27 @@ test.each([
 test("an existing project without any backend is not changed, and the user logs in", () => {
   expect(startProject({ "Pulumi.yaml": "name: mine\n" })).toEqual({
     projectFile: "name: mine\n",
-    commands: ["pulumi login --local", "pulumi stack select --create home", "pulumi up"],
+    commands: [
+      "pulumi login 'file://~?metadata=skip'",
+      "pulumi stack select --create home",
+      "pulumi up",
+    ],
   });
+});
+
+test("two projects have different names, and so different states", () => {
+  const nameOf = () => /^name: .*/m.exec(startProject().projectFile)?.[0];
+  expect(nameOf()).not.toBe(nameOf());
+});
+
+test.each([
+  ["creates the stack, only pulumi up is left", 0, ["pulumi up"]],
+  ["fails, the user gets its command", 1, ["pulumi stack select --create home", "pulumi up"]],
+])("if Pulumi %s", (_, exitCode, commands) => {
+  const bin = project();
+  writeScript(join(bin, "pulumi"), [`echo "$*" > ${bin}/arguments`, `exit ${exitCode}`]);
+  vi.stubEnv("PATH", `${bin}:${process.env.PATH}`);
+  vi.stubEnv("PULUMI_CONFIG_PASSPHRASE", "example");
+  expect(startProject().commands).toEqual(commands);
+  expect(readText(bin, "arguments")).toBe("stack select --create home\n");
 });

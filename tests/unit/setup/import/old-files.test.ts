@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { findOldFiles } from "../../../../lib/setup/import/old-files.ts";
+import { countLostComments, findOldFiles } from "../../../../lib/setup/import/old-files.ts";
 import { git, project } from "../../../project.ts";
 
 const talconfig = (name: string) => `clusterName: ${name}\npatches: ["@./extra/a.yaml"]\n`;
@@ -39,4 +39,23 @@ test("elsewhere in the repository, names only the files of this cluster", () => 
 test("does not name what another stack reads", () => {
   const root = project({ "patches/work/global/a.yaml": "", "schematic.yaml": "" });
   expect(findOldFiles(root, "home", ["patches/work"])).toEqual(["schematic.yaml"]);
+});
+
+test.each([
+  ["", ["topf.yaml", "all/", "node/"]],
+  ["patchesDir: shared", ["topf.yaml", "shared/worker/"]],
+])("names TOPF's patch folders if its file says %j", (text, expected) => {
+  const files = { "all/a.yaml": "", "node/c1/a.yaml": "", "shared/worker/a.yaml": "" };
+  const root = project({ "topf.yaml": text, ...files });
+  expect(findOldFiles(root, "home", ["patches", "schematic.yaml"])).toEqual(expected);
+});
+
+test("counts the comments of old files that were not copied, except those for programs", () => {
+  const files = new Map([
+    ["talconfig.yaml", "# renovate: depName=talos\n# Lost.\nurl: a#b # Lost too."],
+    ["patches/a.yaml", "# Copied."],
+    ["apps/a.yaml", "# Still read by Flux."],
+  ]);
+  const counts = countLostComments(["talconfig.yaml", "patches/"], files, ["a: b # Copied."]);
+  expect([...counts]).toEqual([["talconfig.yaml", 2]]);
 });

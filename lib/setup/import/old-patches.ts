@@ -1,0 +1,238 @@
+/**
+ * Finds the repository's patch files that account for a part of the imported configs, so that the
+ * stack keeps their names and comments. The comparison here is only an estimate, because Talos
+ * re-encodes values. Rendering the configs decides whether a file stays.
+ */
+import { basename } from "node:path";
+import { type Document, isMap, parseAllDocuments } from "yaml";
+import { shortName } from "../../config/machines/patch-checks.ts";
+import { type ParsedPatch, parsePatch, patchFoldersOf } from "../../config/machines/patches.ts";
+import { holdsClusterSecrets } from "../../config/secrets/detection.ts";
+import { mergeDocuments, valueInDocument } from "../../machine-config/forms.ts";
+import { imageSettings } from "../../machine-config/kubernetes-images.ts";
+import { pathOf, pathsOf } from "../../machine-config/lookup.ts";
+import { documentId } from "../../machine-config/parse.ts";
+import type { Documents } from "../../machine-config/read.ts";
+import { parseDuration } from "../../util/duration.ts";
+import { UserError } from "../../util/errors.ts";
+import { isMapping, valueAt } from "../../util/values.ts";
+import { type Groups, nameGroups } from "./groups.ts";
+import type { ComparedNode, PatchSolver } from "./layers.ts";
+import { entrySettings } from "./sharing.ts";
+
+/** A file of the repository, as a patch of the new stack. `file` is relative to `patches/`. */
+export interface ReusedPatch extends ParsedPatch {
+  /** The original's path, relative to the project. */
+  readonly source: string;
+  /** The nodes that get the patch. */
+  readonly hostnames: readonly string[];
+  readonly byId: Documents;
+}
+
+/** A patch file whose folder in the stack has not been chosen yet. */
+interface Candidate extends Omit<ReusedPatch, "hostnames"> {
+  /** The folder that the file's path or content suggests, such as `controller`. */
+  readonly intendedFolder?: string;
+}
+
+const patchStart = new RegExp(
+  String.raw`^(${pathOf("machineSection", "legacy")}|cluster):|^apiVersion: *["']?v1alpha1\b`,
+  "m",
+);
+
+/** Whether a text may be a Talos patch. Most YAML files in a repository are something else. */
+export const resemblesPatch = (text: string) => patchStart.test(text) && !holdsClusterSecrets(text);
+
+/** Returns a file's name in the stack. A template without any expression is an ordinary file. */
+export const nameOfCopy = (path: string) => basename(path).replace(/(?<=\.ya?ml)\.\w+$/, "");
+
+/**
+ * Chooses the files to reuse, and a folder for each.
+ *
+ * @param files - The repository's YAML files by path. Of two that say the same, the first is taken.
+ * @param solver - Decides which values may be shared with nodes that are added later.
+ * @param existing - The groups of an earlier import, whose names are kept.
+ * @returns The patches, and the groups whose folders they are in.
+ */
+export function choosePatches(
+  files: ReadonlyMap<string, string>,
+  nodes: readonly ComparedNode[],
+  solver: PatchSolver,
+  existing: Groups,
+): { patches: ReusedPatch[]; groups: Groups } {
+  const all = nodes.map(({ hostname }) => hostname);
+  const candidates = [...files].flatMap(([path, text]) => readCandidate(path, text, all) ?? []);
+  // A patch that another one contains is then found to be redundant.
+  candidates.sort((a, b) => breadthOf(b) - breadthOf(a));
+
+  const patches: ReusedPatch[] = [];
+  const groups = new Map<string, readonly string[]>();
+  for (const candidate of candidates) {
+    const members = findMembers(candidate, nodes);
+    const hostnames = members.map(({ hostname }) => hostname);
+    if (hostnames.every((hostname) => isRedundant(candidate, hostname, patches))) continue;
+
+    let folders = foldersWith(members, nodes, candidate.intendedFolder);
+    if (folders.length === 0) {
+      const topic = /[a-z][a-z0-9]*/.exec(candidate.file.toLowerCase())?.[0] ?? "patches";
+      const named = nameGroups([{ hostnames, topic }], all, new Map([...existing, ...groups]));
+      for (const name of named.keys()) groups.set(name, hostnames);
+      folders = [...named.keys()].map((name) => `groups/${name}`);
+    }
+    const folder = folders.find((each) => solver.mayShare(each, hostnames, candidate.byId));
+    const file = `${folder}/${candidate.file}`;
+    if (folder && !patches.some((other) => other.file === file))
+      patches.push({ ...candidate, file, hostnames });
+  }
+  return { patches, groups };
+}
+
+const breadthOf = ({ intendedFolder }: Candidate) =>
+  intendedFolder === "global" ? 2 : Number(intendedFolder !== undefined);
+
+/** Returns undefined unless the file is a patch that could belong to this cluster. */
+function readCandidate(
+  source: string,
+  original: string,
+  hostnames: readonly string[],
+): Candidate | undefined {
+  if (!resemblesPatch(original)) return undefined;
+  const file = nameOfCopy(source);
+  if (!/\.ya?ml$/.test(file)) return undefined;
+  try {
+    // talhelper expands variables, so its users double the dollar sign.
+    const text = original.replaceAll("$$patch", () => "$patch");
+    const { documents } = parsePatch({ file, text });
+    const valuesAt = (paths: readonly string[]) =>
+      documents.flatMap((each) => paths.flatMap((path) => valueInDocument(each, path) ?? []));
+    // Such a patch would keep Kubernetes at its present version.
+    if (valuesAt(Object.values(imageSettings).flatMap((name) => pathsOf(name))).length > 0)
+      return undefined;
+    const [hostname] = valuesAt(pathsOf("hostname")).map((name) => shortName(String(name)));
+    if (hostname && !hostnames.includes(hostname)) return undefined;
+
+    const patch = parsePatch({ file, text: withoutStackSettings(text) });
+    const contents = patch.documents.filter((content) => content !== null);
+    if (contents.length === 0 || !contents.every(isMapping)) return undefined;
+    return {
+      ...patch,
+      source,
+      byId: new Map(mergeDocuments(contents).map((content) => [documentId(content), content])),
+      intendedFolder: hostname ? `nodes/${hostname}` : guessFolder(source, hostnames),
+    };
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    return undefined;
+  }
+}
+
+/** The words by which repositories say whom a patch is for, in the name of a folder or file. */
+const folderNames = {
+  controller: /\b(control-?planes?|controllers?|masters?|cp)\b(?!-manager)/,
+  worker: /\bworkers?\b/,
+  global: /^(all|global|common)$/,
+};
+
+function guessFolder(path: string, hostnames: readonly string[]): string | undefined {
+  // The closest folders say the most.
+  const names = path.split("/").slice(-3).reverse().map(shortName);
+  const hostname = names.find((name) => hostnames.includes(name));
+  if (hostname) return `nodes/${hostname}`;
+  const isCalled = (name: string) =>
+    Object.entries(folderNames).flatMap(([folder, pattern]) => (pattern.test(name) ? folder : []));
+  // A file in global/ is global even if it is called worker-label.yaml.
+  const [file = "", ...folders] = names;
+  return [...folders, file].flatMap(isCalled)[0];
+}
+
+const stackSettings = [...entrySettings, "automaticHostname", "clusterName", "endpoint"] as const;
+
+/**
+ * Removes what the stack file sets. A patch with the installer image or the disk would override
+ * later edits of the stack file. A text without such settings is returned unchanged.
+ */
+function withoutStackSettings(text: string): string {
+  const documents = parseAllDocuments(text, { logLevel: "silent" }) as Document[];
+  const paths = stackSettings.flatMap((name) => pathsOf(name)).map((path) => path.split("."));
+  const edited = documents.filter((document) => {
+    const kind = document.get("kind");
+    const own = paths.flatMap(([first, ...rest]) => {
+      if (kind === undefined) return [[first as string, ...rest]];
+      return first === kind ? [rest] : [];
+    });
+    const present = own.filter((keys) => document.hasIn(keys));
+    for (const keys of present) deleteWithEmptyParents(document, keys);
+    return present.length > 0;
+  });
+  if (edited.length === 0) return text;
+
+  const hasSettings = (document: Document) =>
+    Object.keys(document.toJS() ?? {}).some((key) => key !== "apiVersion" && key !== "kind");
+  return documents
+    .filter((document) => !edited.includes(document) || hasSettings(document))
+    .map((document) => document.toString({ lineWidth: 0 }))
+    .join("");
+}
+
+function deleteWithEmptyParents(document: Document, keys: readonly string[]): void {
+  document.deleteIn(keys);
+  const parentKeys = keys.slice(0, -1);
+  const parent = document.getIn(parentKeys);
+  if (parentKeys.length > 0 && isMap(parent) && parent.items.length === 0)
+    deleteWithEmptyParents(document, parentKeys);
+}
+
+/** Returns the nodes whose configs have all that a patch says, among those that it is meant for. */
+function findMembers({ byId, intendedFolder }: Candidate, nodes: readonly ComparedNode[]) {
+  const intended = nodes.filter((node) =>
+    patchFoldersOf(node).includes(intendedFolder ?? "global"),
+  );
+  const members = intended.filter(({ wanted, base }) =>
+    [...byId].every(([id, content]) => isContained(content, wanted.get(id), base.get(id))),
+  );
+  // If a node overrides a global patch, a group of all the others would leave new nodes out.
+  return intendedFolder === "global" && members.length < nodes.length ? [] : members;
+}
+
+const isRedundant = ({ byId }: Candidate, hostname: string, chosen: readonly ReusedPatch[]) =>
+  chosen.some(
+    (other) =>
+      other.hostnames.includes(hostname) &&
+      [...byId].every(([id, content]) => isContained(content, other.byId.get(id), undefined)),
+  );
+
+/**
+ * Whether applying a part of a patch could have produced `wanted`.
+ *
+ * @param base - The value without any patch. Talos refuses to delete what does not exist.
+ */
+function isContained(part: unknown, wanted: unknown, base: unknown): boolean {
+  if (isDeletion(part)) return isDeletion(wanted) || (wanted === undefined && base !== undefined);
+  if (Array.isArray(part))
+    return part.every((item) => [wanted].flat().some((other) => isContained(item, other, {})));
+  if (isMapping(part)) {
+    return Object.entries(part).every(
+      ([key, child]) =>
+        // Go reads a file mode such as 0644 as octal.
+        key === "permissions" || isContained(child, valueAt(wanted, key), valueAt(base, key)),
+    );
+  }
+  // Talos leaves out most empty values, and re-encodes numbers and durations.
+  if (wanted === undefined) return !part;
+  const normalize = (value: unknown) => parseDuration(String(value)) ?? String(value);
+  return part === null || normalize(part) === normalize(wanted);
+}
+
+const isDeletion = (value: unknown) => valueAt(value, "$patch") === "delete";
+
+/** Lists the folders that apply to exactly these nodes, from the intended or the widest one on. */
+function foldersWith(
+  members: readonly ComparedNode[],
+  nodes: readonly ComparedNode[],
+  intended: string | undefined,
+): string[] {
+  const hasExactly = (folder: string) =>
+    nodes.every((node) => patchFoldersOf(node).includes(folder) === members.includes(node));
+  const folders = patchFoldersOf(members[0] as ComparedNode);
+  return folders.slice(folders.indexOf(intended ?? "global")).filter(hasExactly);
+}
