@@ -10,26 +10,34 @@ export interface RecordedLine {
 const columns = 100;
 const visibleRows = 28;
 const pixels = { row: 19, column: 8.2, margin: 16 };
-const pauseSeconds = { minimum: 0.03, maximum: 0.6, beforeCommand: 1, atEnd: 20 };
+const pauseSeconds = { minimum: 0.03, maximum: 0.6, beforeCommand: 1, atStart: 15, atEnd: 8 };
 
 const isCommand = (text: string) => text.startsWith("$ ");
 const escapeXml = (text: string) => text.replaceAll("&", "&amp;").replaceAll("<", "&lt;");
 
-/** Wraps long lines as a terminal does, and replaces the recorded times with playback times. */
+/**
+ * Wraps long lines as a terminal does, and replaces the recorded times with playback times. The
+ * first frame is a full screen, because most readers see only that one.
+ */
 function toRows(lines: readonly RecordedLine[]): RecordedLine[] {
   let seconds = 0;
-  return lines.flatMap((line, index) => {
+  const rows = lines.flatMap((line, index) => {
     const waited = line.seconds - (lines[index - 1] ?? line).seconds;
     const pause = Math.min(Math.max(waited, pauseSeconds.minimum), pauseSeconds.maximum);
     if (index > 0) seconds += isCommand(line.text) ? pauseSeconds.beforeCommand : pause;
     const parts = line.text.match(new RegExp(`.{1,${columns}}`, "g")) ?? [""];
     return parts.map((text) => ({ text, seconds }));
   });
+  const skipped = (rows[visibleRows]?.seconds ?? 0) - pauseSeconds.atStart;
+  return rows.map(({ text, seconds }, index) => ({
+    text,
+    seconds: index < visibleRows ? 0 : seconds - skipped,
+  }));
 }
 
 /**
  * Returns CSS that moves an element whenever a row appears. Without animation, the element is at
- * its final position.
+ * its first position.
  *
  * @param offset - The element's vertical position, in rows, once `count` rows have appeared.
  */
@@ -42,7 +50,7 @@ function animate(id: string, rows: readonly RecordedLine[], offset: (count: numb
       ? []
       : `${((seconds / duration) * 100).toFixed(2)}%{${position(index + 1)}}`,
   );
-  return `#${id}{${position(rows.length)};animation:${id} ${duration}s step-end infinite}
+  return `#${id}{${position(visibleRows)};animation:${id} ${duration}s step-end infinite}
 @keyframes ${id}{${frames.join("")}}`;
 }
 
