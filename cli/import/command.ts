@@ -104,7 +104,7 @@ export async function importCluster(sources: string[], options: Options): Promis
   const verified = await verifyStack(name, imported, target);
   // Only the cluster knows whether tuppr runs. If it was not asked, the repository is the evidence.
   const tuppr = areFiles || options.only ? findTupprFiles(projectRoot, name) : [];
-  const unread = withCopiedFiles(oldFiles, imported.reusedFiles, repositoryFiles);
+  const unread = withCopiedFiles(oldFiles, imported.reusedFiles);
   const ending = {
     notes: [...findings.notes, ...tuppr, ...added.notes],
     rebuild: verified.rebuild.verdict,

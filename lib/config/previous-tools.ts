@@ -9,11 +9,12 @@ import { docLink } from "../util/paths.ts";
 import { readOptionalText } from "../util/reader.ts";
 import { isOlder, versionPattern } from "../util/versions.ts";
 import { scalarsIn } from "../util/yaml-scalars.ts";
+import { shortName } from "./machines/patch-checks.ts";
 import type { Cluster } from "./schema.ts";
 import { fileField, locationOf } from "./secrets/references.ts";
 
 /** The main files of talhelper and TOPF. */
-const mainFiles = ["talconfig.yaml", "talconfig.yml", "topf.yaml", "topf.yml"];
+export const mainFiles = ["talconfig.yaml", "talconfig.yml", "topf.yaml", "topf.yml"];
 
 /** Returns a top-level value without parsing the file, which may be a template or encrypted. */
 function readKey(root: string, path: string, key: string): string | undefined {
@@ -28,19 +29,24 @@ function readKey(root: string, path: string, key: string): string | undefined {
 
 /**
  * Returns the absolute paths of a cluster's `talconfig.yaml` or `topf.yaml`: those that name the
- * cluster, and those in the project's folder that do not clearly name another one.
+ * cluster. If a file's name for its cluster is a variable or encrypted, the file counts if it is in
+ * the project's folder, or is the only one in the repository.
  */
 export function findMainFiles(root: string, clusterName: string): string[] {
   const gitRoot = findGitRoot(root);
   const here = globSync(mainFiles, { cwd: root }).map((name) => join(root, name));
   const patterns = mainFiles.map((name) => `:(glob)**/${name}`);
   const all = listFiles(gitRoot, "--cached", "--others", "--exclude-standard", "--", ...patterns);
-  return [...new Set([...here, ...all.map((path) => join(gitRoot, path))])].filter((path) => {
+  const found = [...new Set([...here, ...all.map((path) => join(gitRoot, path))])];
+  return found.filter((path) => {
     const name = readKey(root, path, "clusterName") ?? "";
-    const isLiteral = /^[a-z0-9-]+$/.test(name);
-    return isLiteral ? name === clusterName : here.includes(path);
+    if (!/^[\w.-]+$/.test(name)) return here.includes(path) || found.length === 1;
+    return name === clusterName || toClusterName(name) === clusterName;
   });
 }
+
+/** Returns a cluster's name as a stack file allows it, such as `home` for `Home.lan`. */
+export const toClusterName = (name: string) => shortName(name).replace(/[^a-z0-9]+/g, "-");
 
 /** Warns of a version that was raised in the previous tool's files, as Renovate keeps doing. */
 export function previousToolWarnings(root: string, stackFile: string, cluster: Cluster): Problem[] {
@@ -68,12 +74,13 @@ export function previousToolWarnings(root: string, stackFile: string, cluster: C
 /** Matches a variable of talhelper, `${NAME}`, or of a TOPF template, `{{ .Data.name }}`. */
 const variable = /\$\{\w+[^}]*\}|\{\{-? *\.[^}]*\}\}/;
 
-/** Warns of variables in a patch. Those in files, manifests and static pods are for other programs. */
+/** Warns of variables in a patch. Those in files, manifests, pods and udev rules are left alone. */
 export function variableWarnings(file: string, text: string): Problem[] {
   if (!variable.test(text)) return [];
   return scalarsIn(text).flatMap((scalar) => {
     const [found] = variable.exec(scalar.value) ?? [];
-    if (!found || fileField.test(scalar.path) || /(^|\.)pods?\b/.test(scalar.path)) return [];
+    if (!found || fileField.test(scalar.path) || /(^|\.)(pods?|udev|rules)\b/.test(scalar.path))
+      return [];
     const detail =
       `phoebe substitutes no variables, so the node gets the text ${found}. Write the value ` +
       `there, or for a secret, a reference: see ${docLink("guides/secrets.md")}`;

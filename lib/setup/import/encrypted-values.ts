@@ -7,7 +7,6 @@ import { holdsClusterSecrets } from "../../config/secrets/detection.ts";
 import { UserError } from "../../util/errors.ts";
 import { readArgument } from "../../util/files.ts";
 import { isInside } from "../../util/git.ts";
-import { stringsIn } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 
 /**
@@ -56,7 +55,16 @@ export async function decryptValues(files: readonly string[]): Promise<string[]>
   );
 }
 
+/** The keys of a patch that only say what it is about. By default, SOPS encrypts those too. */
+const structuralKeys = ["apiVersion", "kind", "op", "type", "provider", "interface", "link"];
+
 function valuesIn(file: string, text: string): string[] {
   if (file.endsWith(".env")) return text.split("\n").map((line) => line.replace(/^[^=]*=?/, ""));
-  return stringsIn(parseDocuments(file, text, { secret: true }).map(({ content }) => content));
+  const leavesOf = (value: unknown): string[] => {
+    if (typeof value === "string" || typeof value === "number") return [String(value)];
+    return Object.entries(value ?? {}).flatMap(([key, child]) =>
+      structuralKeys.includes(key) ? [] : leavesOf(child),
+    );
+  };
+  return parseDocuments(file, text, { secret: true }).flatMap(({ content }) => leavesOf(content));
 }

@@ -108,7 +108,7 @@ export function plaintextNotes(
     if (!hidden.some((secret) => text.includes(secret))) return [];
     const remedy = isStackFile
       ? `To encrypt a setting, see ${docLink("guides/secrets.md#encrypt-a-setting")}`
-      : "A key, a hostname or a network address cannot be a reference";
+      : "The import cannot replace a YAML key, a hostname or a network address with a reference";
     return {
       path: isStackFile || lines.length === 0 ? path : `${path}:${lines.join(",")}`,
       detail: `has a value in plain text that you keep encrypted. Review it before you commit it. ${remedy}`,

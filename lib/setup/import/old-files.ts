@@ -2,7 +2,7 @@
 import { existsSync, globSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
-import { findMainFiles } from "../../config/previous-tools.ts";
+import { findMainFiles, mainFiles as mainFileNames } from "../../config/previous-tools.ts";
 import { isInside } from "../../util/git.ts";
 import { readOptionalText } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
@@ -41,13 +41,15 @@ function patchesNamedBy(path: string): string[] {
   const patchesDir = /^patchesDir: *["']?([^\s"']+)/m.exec(text)?.[1] ?? ".";
   const names = basename(path).startsWith("topf")
     ? topfFolders.map((name) => join(patchesDir, name))
-    : [...text.matchAll(/["']@(?:\.\/)?(\w[\w.-]*)/g)].map(([, name = ""]) => name);
+    : [...text.matchAll(/["']@(?:\.\/)?(\.\.\/[^"'\s]+|\w[\w.-]*)/g)].map(([, name = ""]) => name);
   return names.map((name) => join(folder, name)).filter((patch) => existsSync(patch));
 }
 
 /**
  * Returns the YAML files that an import may copy into the stack `name`, by their path from the
  * project. First come the stack's own files that the user has commented, and then the old files.
+ * Files outside the project are only searched if there are no old files, and those of another
+ * cluster's `talconfig.yaml` or `topf.yaml` never.
  */
 export function listReusableFiles(
   { projectRoot: root, texts }: Repository,
@@ -59,29 +61,24 @@ export function listReusableFiles(
     ([path, text]) =>
       path.startsWith(`stacks/${name}/`) && !commentsIn(text).every(isGeneratedComment),
   );
-  const others = files.filter(([path]) => !path.startsWith("stacks/"));
-  return new Map([...own, ...others.filter(([path]) => isAmong(oldFiles, path)), ...others]);
+  const ofOtherClusters = files
+    .filter(([path]) => mainFileNames.includes(basename(path)) && !oldFiles.includes(path))
+    .map(([path]) => dirname(path));
+  const old = files.filter(([path]) => isAmong(oldFiles, path));
+  const others = files
+    .filter(([path]) => oldFiles.length === 0 || isInside(".", path))
+    .filter(([path]) => !isAmong(["stacks", ...ofOtherClusters], path));
+  return new Map([...own, ...old, ...others]);
 }
 
 const isAmong = (paths: readonly string[], path: string) =>
   paths.some((other) => isInside(other, path));
 
-/**
- * Adds the files that the import has copied to the old files, with the patches beside them.
- *
- * @param files - The result of {@link listReusableFiles}.
- */
-export function withCopiedFiles(
-  oldFiles: readonly string[],
-  copied: readonly string[],
-  files: ReadonlyMap<string, string>,
-): string[] {
-  const folders = copied.filter((path) => !path.startsWith("stacks/")).map(dirname);
-  const added = [...files]
-    .filter(([path]) => folders.includes(dirname(path)) && !isAmong(oldFiles, path))
-    .filter(([path, text]) => copied.includes(path) || resemblesPatch(text));
-  return [...oldFiles, ...added.map(([path]) => path)];
-}
+/** Adds the originals of the copied files to the old files. */
+export const withCopiedFiles = (oldFiles: readonly string[], copied: readonly string[]) => [
+  ...oldFiles,
+  ...copied.filter((path) => !isAmong(["stacks", ...oldFiles], path)),
+];
 
 /** Returns the comments in a YAML text, except those that are meant for a program. */
 const commentsIn = (text: string) =>
@@ -90,15 +87,22 @@ const commentsIn = (text: string) =>
     .filter((comment) => /\w/.test(comment))
     .filter((comment) => !/^(renovate:|yaml-language-server:|ENC\[)/.test(comment));
 
-/** Counts the lines of comments that the written files lack, for each old file that has any. */
+/**
+ * Counts the lines of comments that the written files lack, for each old file that has any. A patch
+ * beside an old file counts too.
+ */
 export function countLostComments(
   oldFiles: readonly string[],
   files: ReadonlyMap<string, string>,
   written: Iterable<string>,
 ): Map<string, number> {
+  const folders = oldFiles.map(dirname);
   const kept = new Set([...written].flatMap(commentsIn));
   const counts = [...files]
-    .filter(([path]) => isAmong(oldFiles, path))
+    .filter(
+      ([path, text]) =>
+        isAmong(oldFiles, path) || (folders.includes(dirname(path)) && resemblesPatch(text)),
+    )
     .map(([path, text]) => {
       const lost = commentsIn(text).filter((comment) => !kept.has(comment));
       return [path, lost.length] as const;

@@ -4,7 +4,7 @@
  * re-encodes values. Rendering the configs decides whether a file stays.
  */
 import { basename } from "node:path";
-import { type Document, isMap, parseAllDocuments } from "yaml";
+import { type Document, isMap, parseAllDocuments, visit } from "yaml";
 import { shortName } from "../../config/machines/patch-checks.ts";
 import { type ParsedPatch, parsePatch, patchFoldersOf } from "../../config/machines/patches.ts";
 import { holdsClusterSecrets } from "../../config/secrets/detection.ts";
@@ -111,7 +111,9 @@ function readCandidate(
     const [hostname] = valuesAt(pathsOf("hostname")).map((name) => shortName(String(name)));
     if (hostname && !hostnames.includes(hostname)) return undefined;
 
-    const patch = parsePatch({ file, text: withoutStackSettings(text) });
+    const stripped = withoutStackSettings(text);
+    if (stripped === undefined) return undefined;
+    const patch = parsePatch({ file, text: stripped });
     const contents = patch.documents.filter((content) => content !== null);
     if (contents.length === 0 || !contents.every(isMapping)) return undefined;
     return {
@@ -150,8 +152,10 @@ const stackSettings = [...entrySettings, "automaticHostname", "clusterName", "en
 /**
  * Removes what the stack file sets. A patch with the installer image or the disk would override
  * later edits of the stack file. A text without such settings is returned unchanged.
+ *
+ * @returns Undefined if the text has an alias, which may refer to a removed value.
  */
-function withoutStackSettings(text: string): string {
+function withoutStackSettings(text: string): string | undefined {
   const documents = parseAllDocuments(text, { logLevel: "silent" }) as Document[];
   const paths = stackSettings.flatMap((name) => pathsOf(name)).map((path) => path.split("."));
   const edited = documents.filter((document) => {
@@ -165,6 +169,7 @@ function withoutStackSettings(text: string): string {
     return present.length > 0;
   });
   if (edited.length === 0) return text;
+  if (edited.some(hasAlias)) return undefined;
 
   const hasSettings = (document: Document) =>
     Object.keys(document.toJS() ?? {}).some((key) => key !== "apiVersion" && key !== "kind");
@@ -172,6 +177,16 @@ function withoutStackSettings(text: string): string {
     .filter((document) => !edited.includes(document) || hasSettings(document))
     .map((document) => document.toString({ lineWidth: 0 }))
     .join("");
+}
+
+function hasAlias(document: Document): boolean {
+  let isFound = false;
+  visit(document, {
+    Alias() {
+      isFound = true;
+    },
+  });
+  return isFound;
 }
 
 function deleteWithEmptyParents(document: Document, keys: readonly string[]): void {

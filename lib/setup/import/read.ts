@@ -7,6 +7,7 @@ import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
 import { extractSecrets } from "../../config/machines/generate.ts";
 import { shortName } from "../../config/machines/patch-checks.ts";
+import { toClusterName } from "../../config/previous-tools.ts";
 import type { Node } from "../../config/schema.ts";
 import { type Bundle, bundleSchema, privateValuesOf } from "../../config/secrets/bundle.ts";
 import {
@@ -204,5 +205,5 @@ function withoutInstallExtensions(documents: Documents): Documents {
 /** Returns the cluster's name as a stack file allows it. A patch keeps the original spelling. */
 export function clusterNameOf({ primary }: ImportSource): string {
   const name = readSetting(primary.documents, "clusterName");
-  return shortName(String(name ?? "")).replace(/[^a-z0-9]+/g, "-");
+  return toClusterName(String(name ?? ""));
 }

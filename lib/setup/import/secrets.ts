@@ -31,7 +31,7 @@ const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
  * before any reference is resolved.
  */
 const takesAnyText =
-  /SANs\.\d+$|\.(env|variables|extraArgs|node(Labels|Annotations)|annotations)\./;
+  /SANs\.\d+$|\.(env|variables|extraArgs|node(Labels|Annotations)|annotations|labels)\./;
 
 /**
  * Replaces secrets with 1Password-style `op://` references. Equal values get the same reference, so
@@ -98,8 +98,9 @@ export class SecretExtractor {
   }
 
   #hasKnownSecret(text: string): boolean {
+    // A short word, such as the user name admin, is a part of many other values.
     return this.#known.some(
-      (secret) => text === secret || (secret.length > 3 && text.includes(secret)),
+      (secret) => text === secret || (secret.length > 5 && text.includes(secret)),
     );
   }
 

@@ -10,6 +10,7 @@ import { installerImage } from "../../config/machines/schematic.ts";
 import { type Cluster, type Node, officialFactory } from "../../config/schema.ts";
 import { type Bundle, privateValuesOf } from "../../config/secrets/bundle.ts";
 import { secretsByPlaceholder } from "../../config/secrets/placeholders.ts";
+import { UserError } from "../../util/errors.ts";
 import { stringsIn } from "../../util/values.ts";
 import { findContract } from "./contract.ts";
 import { type Groups, groupsOf } from "./groups.ts";
@@ -79,6 +80,12 @@ export async function importStack(
     extractor,
     groups: options.groups ?? new Map(),
     repositoryFiles: options.repositoryFiles ?? new Map(),
+  }).catch((error) => {
+    if (!(error instanceof UserError) || !options.secrets?.length) throw error;
+    throw new UserError(
+      `${error.message}\nTalos may refuse a reference where a value from a SOPS file was. To write ` +
+        "those values in plain text, add --no-encrypted.",
+    );
   });
   // Solving can move all of a group's values to its nodes.
   const hasPatches = (group: string) =>

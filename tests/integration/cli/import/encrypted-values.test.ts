@@ -13,12 +13,20 @@ const config = await nodeConfig(
     machine: {
       install: { image: installer() },
       certSANs: ["k8s.hidden.example", "203.0.113.77", "public.example"],
+      nodeLabels: { account: "123456789012" },
     },
   },
   doc("HostnameConfig", { hostname: "c1.lan.example" }),
   doc("RegistryAuthConfig", { name: "hub.hidden.example", username: "hidden-user", password: "x" }),
 );
-const variables = { DOMAIN: "hidden.example", IP: "203.0.113.77", USER: "hidden-user" };
+// By default, SOPS also encrypts the kind of a patch.
+const variables = {
+  DOMAIN: "hidden.example",
+  IP: "203.0.113.77",
+  USER: "hidden-user",
+  ACCOUNT: 123456789012,
+  kind: "RegistryAuthConfig",
+};
 const encryptedText = (more = "") => `${more}DOMAIN: ENC[AES256_GCM,data:a,type:str]\nsops: {}\n`;
 
 /** Imports c1 beside these files. The fake SOPS decrypts only `file`, and to `values`. */
@@ -47,7 +55,7 @@ test.each([
   const values = { ...variables, ...(file === "topf.yaml" && { OTHER: "public.example" }) };
   const { stdout, stderr, committed } = await importBeside(files, [file, values]);
   expect(stdout, stderr).toContain("0 differences");
-  expect(committed).not.toMatch(/hidden|203\.0\.113/);
+  expect(committed).not.toMatch(/hidden|203\.0\.113|123456789012/);
   expect(committed).toContain("public.example");
   expect(stdout).toContain("Read stacks/home/patches/ before you commit it");
 });

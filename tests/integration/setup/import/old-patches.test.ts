@@ -106,7 +106,11 @@ describe("a patch of the repository", () => {
   test("is left out if Talos refuses it, and the others stay", async () => {
     const { reusedFiles } = await importWith(
       { c1: [swappiness], w1: [swappiness] },
-      { "values.yaml": "cluster: { enabled: false }", "sysctls.yaml": swappiness },
+      {
+        "values.yaml": "cluster: { enabled: false }",
+        "anchor.yaml": "machine: { install: { disk: &d /dev/sda }, nodeLabels: { disk: *d } }",
+        "sysctls.yaml": swappiness,
+      },
     );
     expect(reusedFiles).toEqual(["sysctls.yaml"]);
   });

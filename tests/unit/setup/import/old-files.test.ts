@@ -1,6 +1,11 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { countLostComments, findOldFiles } from "../../../../lib/setup/import/old-files.ts";
+import { Repository } from "../../../../lib/config/apps/flux/repository.ts";
+import {
+  countLostComments,
+  findOldFiles,
+  listReusableFiles,
+} from "../../../../lib/setup/import/old-files.ts";
 import { git, project } from "../../../project.ts";
 
 const talconfig = (name: string) => `clusterName: ${name}\npatches: ["@./extra/a.yaml"]\n`;
@@ -58,4 +63,26 @@ test("counts the comments of old files that were not copied, except those for pr
   ]);
   const counts = countLostComments(["talconfig.yaml", "patches/"], files, ["a: b # Copied."]);
   expect([...counts]).toEqual([["talconfig.yaml", 2]]);
+});
+
+test.each(["Home.lan", `\${CLUSTER_NAME}`])("finds the files of a cluster named %s", (name) => {
+  const repository = project({
+    "phoebe/package.json": "{}",
+    "talos/talconfig.yaml": `clusterName: ${name}\npatches: ["@../shared/a.sops.yaml"]`,
+    "talos/talenv.sops.yaml": "",
+    "shared/a.sops.yaml": "",
+  });
+  git(repository, "init");
+  expect(findOldFiles(join(repository, "phoebe"), "home", [])).toEqual([
+    "../talos/talconfig.yaml",
+    "../talos/talenv.sops.yaml",
+    "../shared/a.sops.yaml",
+  ]);
+});
+
+test("does not offer the patches of another cluster for reuse", () => {
+  const root = project({ "staging/talconfig.yaml": "", "staging/patches/a.yaml": "" });
+  const offered = [...listReusableFiles(new Repository(root), "home", []).keys()];
+  expect(offered).toContain("patches/global/time.yaml");
+  expect(offered.join()).not.toContain("staging");
 });
