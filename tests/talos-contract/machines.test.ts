@@ -3,7 +3,7 @@
  * describes the environment variables.
  */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import { beforeAll, test, vi } from "vitest";
 import { openStack, readStack } from "../../lib/config/load.ts";
 import { kubernetesCredentials, talosCredentials } from "../../lib/config/secrets/certificates.ts";
@@ -54,8 +54,8 @@ async function createStack(folder: string, addresses: string[], disk: string, ve
     talosContract,
     kubernetesVersion: versions.kubernetes[0],
     nodes,
-    secrets,
-    schematic,
+    secrets: relative(projectRoot, secrets),
+    schematic: relative(projectRoot, schematic),
   });
   return openStack(projectRoot, declared, { charts: false });
 }
