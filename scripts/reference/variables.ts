@@ -31,6 +31,8 @@ export const variables: Record<string, Record<string, string>> = {
     PULUMI_STACK: "The stack to use when `--stack` is not given",
     PULUMI_BACKEND_URL: "Pulumi's backend. If this is set, a new project names no local backend",
     PULUMI_ACCESS_TOKEN: "The login to Pulumi Cloud, with the same effect",
+    PULUMI_CONFIG_PASSPHRASE: "With it, `init` and `import` create the stack without a terminal",
+    PULUMI_CONFIG_PASSPHRASE_FILE: "A file with that passphrase, with the same effect",
     PULUMI_HOME: "Where phoebe looks for an earlier `pulumi login`. Defaults to `~/.pulumi`",
     PULUMI_CREDENTIALS_PATH: "Takes precedence over `PULUMI_HOME` for that",
   },

@@ -11,7 +11,7 @@ import { isGeneratedComment } from "./patch-files.ts";
 /** What those tools, and most scripts around talosctl, keep beside the main file. */
 const companions = ["patches", "talenv{,.sops}.{yaml,yml}", "schematic*.{yaml,yml}*"];
 
-/** @see docs/configuration-model.md in https://github.com/postfinance/topf */
+/** The folders of TOPF's patches, for all nodes, for each role and for single nodes. */
 const topfFolders = ["all", "control-plane", "worker", "node"];
 
 /**

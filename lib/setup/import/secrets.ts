@@ -9,7 +9,6 @@ import {
 } from "../../config/secrets/inline-manifests.ts";
 import { isMisplacedSecret, isPlaceholder } from "../../config/secrets/placeholders.ts";
 import { factAbout, type KeyPath, pathsOf } from "../../machine-config/lookup.ts";
-import { documentId } from "../../machine-config/parse.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { anywhere } from "../../machine-config/settings.ts";
 import { registerSecrets } from "../../util/redact.ts";
@@ -81,11 +80,9 @@ export class SecretExtractor {
       const isManifest = pathsOf("inlineManifests").includes(keys.join("."));
       return (isManifest && this.#splitManifest(value, path)) || this.#referenceFor(value, path);
     };
-    const extracted = [...documents].map(([id, content]) =>
-      walk(content, id, id ? [kindInKey(id)] : []),
+    return new Map(
+      [...documents].map(([id, content]) => [id, walk(content, id, id ? [kindInKey(id)] : [])]),
     );
-    // A document's name may have become a reference.
-    return new Map(extracted.map((content) => [documentId(content as object), content]));
   }
 
   #isSecret(value: string, path: string, keys: KeyPath): boolean {

@@ -166,7 +166,9 @@ async function compareNodes(inputs: PatchInputs): Promise<ComparedNode[]> {
     const { documents, forms } = source;
     const installer = talosImageOf(source).customInstaller ?? images.get(node.hostname);
     const base = await renderBase(inputs, node, forms);
-    const wanted = extractor.extract(withInstaller(documents, installer), base);
+    const extracted = extractor.extract(withInstaller(documents, installer), base).values();
+    // A document's name may have become a reference.
+    const wanted = new Map([...extracted].map((each) => [documentId(each as object), each]));
     compared.push({
       ...node,
       base,

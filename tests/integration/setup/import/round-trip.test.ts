@@ -187,7 +187,7 @@ test("pinned images and plaintext secrets are reported", async () => {
     expect.stringMatching(/: v1.12.4 is older than v1.13.* Upgrade it/),
     expect.stringMatching(/^weathercock: its config does not set the hostname/),
     expect.stringMatching(/^weathercock: a patch pins kubelet/),
-    expect.stringMatching(/^Pulumi.home.yaml: may contain a secret/),
+    expect.stringMatching(/^Pulumi.home.yaml: has a value in plain text/),
   ]);
 });
 
