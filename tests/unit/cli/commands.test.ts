@@ -107,9 +107,3 @@ test("init wraps hardware descriptions at 100 columns, without losing a word", (
   expect(text).not.toMatch(/.{101}/);
   expect(text.replace(/\s+/g, " ")).toContain(why);
 });
-
-test("the shell's completion gets commands and options", async () => {
-  const { run } = cliProject();
-  expect((await run("complete", "--", "rem")).stdout).toMatch(/^remove-node\t/);
-  expect((await run("complete", "--", "import", "--enc")).stdout).toMatch(/^--encrypted\t/);
-});

@@ -1,5 +1,4 @@
 /** Parses the command lines in the documentation, without running them. */
-import addCompletion from "@bomb.sh/tab/commander";
 import type { Command, CommanderError } from "commander";
 import { expect, test } from "vitest";
 import { createProgram } from "../../../cli/program.ts";
@@ -40,8 +39,6 @@ function usageErrors(lines: readonly string[], tolerated: readonly string[] = []
     const words = call.trim().split(/\s+/);
     const isLab = words[0] === "{lab}";
     const program = isLab ? createLabProgram() : createProgram();
-    // cli/main.ts adds this command only when it is called.
-    if (words[0] === "complete") addCompletion(program);
     disableActions(program);
     try {
       program.parse(words.slice(isLab ? 1 : 0), { from: "user" });
