@@ -9,6 +9,7 @@ import { allowSetting, readAllowVariable } from "../../lib/config/allow.ts";
 import type { Stack } from "../../lib/config/load.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
+import { longWaitSeconds } from "../../lib/rollout/model/wait.ts";
 import { formatEnding, formatJobEnding } from "../../lib/rollout/progress/ending.ts";
 import { formatActivity, formatCount, formatOutcome } from "../../lib/rollout/progress/format.ts";
 import {
@@ -88,6 +89,9 @@ function describeRun() {
   return { command: "pulumi up", operator: currentProcess().name, startedAt: systemClock.now() };
 }
 
+const waitsLong = ({ activity }: Progress) =>
+  activity?.waitingFor !== undefined && systemClock.now() - activity.since >= longWaitSeconds;
+
 function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
   const nodeRows = new Map(rows.nodes.map((row) => [row.hostname, row]));
   const shown = new Map<pulumi.Resource | undefined, string>();
@@ -113,7 +117,9 @@ function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     linesShown = run.logged?.length ?? 0;
     if (!hasWork(run)) return;
     const { activity } = run.cluster;
-    show(rows.cluster, activity ? statusOf(activity) : formatCount(run.nodes));
+    // A row has no room for the cause and the remedy of a long wait, which are in the log.
+    const idle = run.nodes.some(waitsLong) ? "see .phoebe/logs" : formatCount(run.nodes);
+    show(rows.cluster, activity ? statusOf(activity) : idle);
     for (const node of run.nodes) showNode(nodeRows.get(node.hostname), node);
   };
 }

@@ -144,7 +144,7 @@ const nodeSchema = z.strictObject(
       .enum(["kexec"], { error: "expected kexec; omit the key to reboot through the firmware" })
       .optional()
       .describe(
-        "Set to `kexec` to bypass the firmware when Talos is upgraded, for machines that hang " +
+        "Set to `kexec` to bypass the firmware when phoebe reboots the node, for machines that hang " +
           "in it. By default, the node is power-cycled.",
       ),
     groups: z

@@ -62,7 +62,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
   });
 
   await step("a failure is in the summary and in the log", async () => {
-    expect(failure).toMatch(/data-c1 +not touched .*\s+data-w1 +not started/);
+    expect(failure).toMatch(/data-c1 +not started .*\s+data-w1 +not started/);
     const log = readFileSync(join(root, /Log: (\S+)/.exec(failure)?.[1] ?? ""), "utf8");
     expect(log).toMatch(/^\d{4}-\S+Z data-c1: failed: .*storage is degraded/m);
   });
@@ -115,7 +115,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     lab.spawn("phoebe", ["remove-node", "data-w3", "--reset", "--yes"], { env });
 
   for (const [system, problem] of [
-    ["CloudNativePG", /not touched.*CloudNativePG: default\/db: 2 of 3 instances ready/],
+    ["CloudNativePG", /not changed.*CloudNativePG: default\/db: 2 of 3 instances ready/],
     ["Ceph", /Ceph: Degraded data redundancy: \d+/],
   ] as const) {
     await step(`degraded ${system} blocks remove-node`, async () => {

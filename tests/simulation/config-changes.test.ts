@@ -188,15 +188,15 @@ describe("a rollback", () => {
     );
   });
 
-  test("begins after three minutes if a disk is gone after the reboot", async () => {
-    const sim = await smallCluster({ stack: { nodeTimeoutSeconds: 1800 } });
+  test("begins at the timeout if a disk is gone after the reboot", async () => {
+    const sim = await smallCluster({ stack: { nodeTimeoutSeconds: 600 } });
     sim.stack.patch("needsReboot", "w1");
     sim.after("applyConfig w1 staged", () => {
       const endFault = sim.inject("losesDiskOnReboot", "w1");
       sim.after("reboot w1", () => sim.before("reboot w1", endFault));
     });
     const { error, seconds } = await sim.up();
-    expect([error, seconds < 400]).toEqual([expect.stringContaining("was rolled back"), true]);
+    expect([error, seconds < 800]).toEqual([expect.stringContaining("was rolled back"), true]);
   });
 
   test("does not begin early for a kubelet that is only slow to start", async () => {

@@ -31,6 +31,7 @@ export async function recordUp(sim: Simulation, allow: readonly string[] = []) {
       const start = { id, command, operator: "ada", startedAt, at: startedAt };
       history.push({ ...start, ...plannedProgress(declared, planned) });
       const report = (event: ProgressEvent) => {
+        context.report(event);
         const at = context.clock.now();
         history.push({ ...applyEvent(latest(), { ...event, at }), at });
         for (const { hostname, activity } of latest().nodes)

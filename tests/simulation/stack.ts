@@ -21,6 +21,7 @@ export interface StackNode {
   pin?: Pin;
   role: Role;
   paused: boolean;
+  kexec?: boolean;
   /** Overrides the stack's version. */
   talosVersion?: string;
   /** Raising this number permits phoebe to reinstall a wiped node. */
@@ -132,7 +133,7 @@ export class Stack {
           : `customization: { systemExtensions: { officialExtensions: [${schematicId}] } }`,
       imageTraits: ["platform metal"],
       machineConfig,
-      kexec: false,
+      kexec: this.node(hostname).kexec ?? false,
       installDisk: "/dev/sda",
     };
   }

@@ -337,7 +337,7 @@ export interface TalosClient extends TalosQueries {
   install(address: string, image: string): Promise<boolean>;
   /** Installs and reboots. `force` skips the etcd check of Talos 1.12 and older. */
   upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }): Promise<void>;
-  /** Talos uses kexec by default, which skips the firmware. */
+  /** With `kexec`, which is Talos's default, the node skips its firmware. */
   reboot(address: string, how?: { kexec: boolean }): Promise<void>;
   /** Stops the kubelet, and starts it again. The node's pods keep running. */
   restartKubelet(address: string): Promise<void>;

@@ -5,10 +5,10 @@ import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { nameOf } from "../model/declared.ts";
-import type { WaitOptions } from "../model/wait.ts";
 import { waitFor } from "../model/wait.ts";
 import { identify } from "../observe/observe.ts";
 import { StopError } from "../stop/error.ts";
+import { edit, type NextStep, repair } from "../stop/next-step.ts";
 import { otherNodeFact } from "../validation/identity.ts";
 
 /**
@@ -18,11 +18,12 @@ import { otherNodeFact } from "../validation/identity.ts";
  */
 export async function waitForReboot(
   context: Context,
-  node: NodeRef,
+  node: NodeRef & { readonly kexec?: boolean },
   previousBootId: string | undefined,
-  options?: WaitOptions,
 ) {
+  let isShuttingDown = false;
   const check = async () => {
+    isShuttingDown = false;
     const bootId = await context.talos.bootId(node.address).catch(async (error) => {
       if (failedAs(error, "unavailable") || (await identify(context, node)).state !== "maintenance")
         throw error;
@@ -32,7 +33,9 @@ export async function waitForReboot(
         steps: [{ action: "reinstall", address: node.address }],
       });
     });
-    if (bootId === previousBootId) throw new RetryableError("it has not rebooted yet");
+    isShuttingDown = bootId === previousBootId;
+    if (isShuttingDown)
+      throw new RetryableError("it still answers, and has not finished its shutdown");
 
     const hostname = await context.talos.hostname(node.address);
     if (hostname !== node.hostname) throw new RetryableError(otherNodeFact(node.address, hostname));
@@ -43,9 +46,29 @@ export async function waitForReboot(
     // Each attempt is a single request, and the whole rollout waits for its answer.
     maxPauseSeconds: 2,
     nodes: [node],
-    ...options,
+    // Servers spend minutes in their firmware.
+    timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
+    steps: () => (isShuttingDown ? [endShutdown(node)] : stepsForSilence(node)),
   });
   context.report({ type: "changed", change: { type: "reboot" } });
+}
+
+const endShutdown = ({ hostname }: NodeRef) =>
+  repair(
+    `Power-cycle ${hostname}, which hangs in its shutdown. The usual cause is a volume that cannot ` +
+      "be unmounted.",
+  );
+
+/** Returns the advice for a node that has shut down, and has not answered since. */
+function stepsForSilence({ hostname, kexec }: NodeRef & { readonly kexec?: boolean }): NextStep[] {
+  const powerCycle = repair(`Check the console of ${hostname}, and power-cycle it if it hangs.`);
+  if (kexec)
+    return [powerCycle, edit("If it only starts through its firmware, remove reboot: kexec.")];
+  return [
+    { action: "wait", limit: "phoebe:nodeTimeout" },
+    powerCycle,
+    edit("If it hangs in its firmware at every reboot, set reboot: kexec in its entry."),
+  ];
 }
 
 /** Reads a node's Talos image and configs. It retries until the node answers. */

@@ -50,6 +50,7 @@ export async function pullImages(context: Context, node: NodePulls): Promise<voi
       code: needsConfig ? "image-needs-config" : "image-unavailable",
       nodes: [node],
       facts,
+      mayClear: !facts.some((fact) => finalAnswers.test(fact)),
     });
   }
   context.log(

@@ -9,7 +9,7 @@ import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
 import type { RecheckSafety } from "../gates/recheck.ts";
 import type { NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
-import { type NodeRef, nameOf } from "../model/declared.ts";
+import { type NodeImage, type NodeRef, nameOf } from "../model/declared.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
 import { attempt, orUnknown, sleep, waitFor, waitUpTo } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
@@ -192,7 +192,7 @@ function waitForTryToEnd(context: Context, node: NodeRef, config: string, trySec
 /** Stages a config and reboots. Returns the ID of the boot that is ending. */
 export async function stageAndReboot(
   context: Context,
-  node: NodeRef,
+  node: NodeImage,
   config: string,
   recheckSafety: RecheckSafety,
 ): Promise<string> {
@@ -203,13 +203,17 @@ export async function stageAndReboot(
   return bootId;
 }
 
-/** Reboots a node whose current boot has this ID. Each attempt passes the gates again. */
+/**
+ * Reboots a node whose current boot has this ID. Each attempt passes the gates again.
+ *
+ * The node goes through its firmware unless its entry asks for kexec. Otherwise a system that boots
+ * only by kexec would go unnoticed until a power failure hits all nodes.
+ */
 export async function sendReboot(
   context: Context,
-  node: NodeRef,
+  node: NodeImage,
   bootId: string | undefined,
   recheckSafety: RecheckSafety,
-  how?: { kexec: boolean },
 ): Promise<void> {
   let wasSent = false;
   await waitFor(context, `${nameOf(node)} to reboot`, async () => {
@@ -217,7 +221,7 @@ export async function sendReboot(
     await recheckSafety();
     context.log(`rebooting ${node.hostname}`);
     wasSent = true;
-    await context.talos.reboot(node.address, how);
+    await context.talos.reboot(node.address, { kexec: node.kexec });
   });
 }
 

@@ -45,10 +45,7 @@ export async function installUpgrade(
   const { node, observedNode } = target;
   const installation = await installAndReboot(context, target, recheckSafety);
   if (installation.outcome === "refused") return { stop: notInstalled(node, installation.cause) };
-  await waitForReboot(context, node, observedNode.details?.bootId, {
-    // Servers spend minutes in their firmware.
-    timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
-  });
+  await waitForReboot(context, node, observedNode.details?.bootId);
   return installation;
 }
 
@@ -77,7 +74,7 @@ export async function assertUpgraded(
   if (installation.outcome === "installed-earlier")
     throw new StalePlanError(`An earlier run did not finish installing on ${nameOf(node)}`);
   if (installation.outcome === "unanswered")
-    throw new StopError(notInstalled(node, installation.cause));
+    throw new StopError({ ...notInstalled(node, installation.cause), mayClear: true });
   throw new StopError({
     code: "previous-system",
     nodes: [node],

@@ -23,9 +23,10 @@ import { readBaseline } from "../observe/baseline.ts";
 import { explainNodes } from "../observe/causes.ts";
 import { readClusterHealth } from "../observe/cluster-health.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
+import { readStartFailure } from "../observe/pod-errors.ts";
 import { awaitedIn, findCopies, readStorage } from "../observe/storage/checks.ts";
 import { StopError } from "../stop/error.ts";
-import { edit, type NextStep } from "../stop/next-step.ts";
+import { edit, type NextStep, repair } from "../stop/next-step.ts";
 import { type NodeChanged, type Stop, withSteps } from "../stop/stop.ts";
 import { withAbsentNodes } from "./absent-nodes.ts";
 import { uncordonSteps } from "./storage.ts";
@@ -80,7 +81,10 @@ export async function haltError(
     orUnknown(anyApiServer(context).then(readBaseline)),
   ]);
   const { changed, goBack } = await readRolloutSoFar(context, peers, baseline);
-  const locate = (regression: Regression) => withFailedCopies(context, peers, changed, regression);
+  const locate = (regression: Regression) =>
+    regression.startingSince === undefined
+      ? withFailedCopies(context, peers, changed, regression)
+      : withStartFailure(context, regression);
   const regressions = await pMap(found, locate, { concurrency: 4 });
   const situation = haltSituationOf(regressions, changed);
   for (const { hostname } of situation.nodes ?? []) context.report({ type: "damaged", hostname });
@@ -129,6 +133,19 @@ export async function haltError(
     steps.filter((step) => step !== false),
   );
   return new StopError(await withAbsentNodes(context, affected, advised));
+}
+
+/**
+ * Adds to a workload's regression why a pod that seems to be starting cannot, such as a volume that
+ * does not attach. Such a pod no longer counts as starting, because more time would not help it.
+ */
+async function withStartFailure(context: Context, regression: Regression): Promise<Regression> {
+  const { name: kind, part = "" } = regression.subject;
+  const cause = await orUnknown(
+    anyApiServer(context).then((api) => readStartFailure(api, kind, part)),
+  );
+  if (!cause) return regression;
+  return { ...regression, message: `${regression.message}: ${cause}`, startingSince: undefined };
 }
 
 /**
@@ -215,36 +232,67 @@ async function explainStop(
   const facts = [...damage.map(describeDamage), ...(error.stop.facts ?? [])];
   const stop: Stop = { ...error.stop, changed, facts };
   if (stop.code === "storage-degraded" && isRepair) {
-    const steps = await orUnknown(stepsToRevertFirst(context, peers, stop));
-    return new StopError(withSteps(stop, steps ?? []));
+    return new StopError((await orUnknown(explainCopies(context, peers, baseline, stop))) ?? stop);
   }
   const mayGoBack = damage.length > 0 && !isReverted(baseline);
   return new StopError(withSteps(stop, mayGoBack ? stepsAgainst(damage, goBack) : []));
 }
 
-/**
- * Returns the advice for a revert that storage has stopped, if copies have failed on other changed
- * nodes. Nodes go back newest first, so those nodes would never get their turn.
- */
-async function stepsToRevertFirst(
+/** Adds to the stop of a revert at degraded storage which copies have failed, and what that means. */
+async function explainCopies(
   context: Context,
   peers: readonly NodeRef[],
-  { nodes = [], changed = [] }: Stop,
-): Promise<NextStep[]> {
+  baseline: Baseline,
+  stop: Stop,
+): Promise<Stop> {
   const api = await anyApiServer(context);
   const problems = awaitedIn(await readStorage(context, api));
   const copies = await pMap(problems, (problem) => findCopies(api, problem), { concurrency: 4 });
-  const failedOn = copies
-    .flat()
-    .flatMap(({ fault, nodeName }) => (fault && nodeName ? hostnameOfNode(peers, nodeName) : []));
-  const hostnames = [...new Set(changed.map(({ hostname }) => hostname))];
-  const first = hostnames.filter((hostname) => failedOn.includes(hostname));
-  const others = hostnames.filter((hostname) => !first.includes(hostname));
-  if (first.length === 0 || !nodes.some(({ hostname }) => others.includes(hostname))) return [];
+  const failed = copies.flat().filter(({ fault }) => fault);
+  const failedOn = failed.flatMap(({ nodeName }) =>
+    nodeName ? hostnameOfNode(peers, nodeName) : [],
+  );
+  const facts = [...(stop.facts ?? []), ...failed.flatMap(({ fault }) => fault ?? [])];
+  const [next] = stop.nodes ?? [];
+  return withSteps({ ...stop, facts }, next ? adviseRevert(next.hostname, failedOn, baseline) : []);
+}
+
+/**
+ * Returns the advice for a revert that storage has stopped.
+ *
+ * @param next - The node whose turn it is.
+ * @param failedOn - The nodes on which a copy is known to have failed.
+ */
+function adviseRevert(next: string, failedOn: readonly string[], baseline: Baseline): NextStep[] {
+  if (failedOn.length === 0) {
+    return [
+      repair(
+        "Ask the storage system which copies are down (in Ceph: ceph osd tree down). If you find " +
+          `some, and all are on ${next}, its reboot costs no data, and it is safe to go on anyway.`,
+      ),
+    ];
+  }
+  const byNode = Map.groupBy(baseline.changes, ({ hostname }) => hostname);
+  const isBack = (hostname: string) =>
+    isReverted({ ...baseline, changes: byNode.get(hostname) ?? [] });
+  const remaining = [...byNode.keys()].filter((hostname) => !isBack(hostname));
+  const first = remaining.filter((hostname) => failedOn.includes(hostname));
+  // Nodes go back newest first, so those nodes would never get their turn.
+  if (first.length > 0 && !first.includes(next) && remaining.includes(next)) {
+    const others = remaining.filter((hostname) => !first.includes(hostname));
+    return [
+      edit(
+        `A copy has failed on ${abbreviate(first)}. To go back there first, set paused: true for ` +
+          `${others.join(", ")} during one run.`,
+      ),
+    ];
+  }
+  const back = [...new Set(failedOn)].filter(isBack);
+  if (back.length === 0) return [];
   return [
-    edit(
-      `A copy has failed on ${abbreviate(first)}. To go back there first, set paused: true for ` +
-        `${others.join(", ")} during one run.`,
+    repair(
+      `Going back on ${abbreviate(back)} has not repaired the copy there, so repair or replace it ` +
+        `by hand. Going on is only safe if all data has a working copy on another node than ${next}.`,
     ),
   ];
 }

@@ -4,9 +4,12 @@ import { timeoutSecondsOf } from "../../config/health-checks.ts";
 import { retryUnlessMet, unmet } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
+import { hasOurCordon } from "../model/node-state.ts";
 import { orUnknown, waitFor } from "../model/wait.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
-import { anyApiServer } from "../observe/kubernetes.ts";
+import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
+import type { NextStep } from "../stop/next-step.ts";
+import { uncordonSteps } from "./storage.ts";
 
 /**
  * Waits until all of `phoebe:healthChecks` pass together.
@@ -14,10 +17,20 @@ import { anyApiServer } from "../observe/kubernetes.ts";
  * @throws {TimeoutError} Names the checks and the objects that fail.
  */
 export async function waitForHealthChecks(context: ReadContext, node: NodeRef): Promise<void> {
+  let uncordon: NextStep[] = [];
+  // A check often counts the nodes or the replicas, of which a cordoned node has too few.
+  const findCordons = async () => {
+    const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+    const byHand = kubeNodes.filter((each) => each.spec.unschedulable && !hasOurCordon(each));
+    uncordon = uncordonSteps(byHand);
+    return byHand.map(({ metadata }) => `${metadata.name} was cordoned by hand`);
+  };
   await waitFor(context, "your health checks", async () => retryUnlessMet(await read(context)), {
     timeoutSeconds: timeoutSecondsOf(context.cluster.healthChecks ?? []),
     code: "health-check-fails",
     nodes: [node],
+    explain: findCordons,
+    steps: () => uncordon,
   });
 }
 

@@ -12,7 +12,7 @@ import type { ReadContext } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { trendTracker } from "../model/stall.ts";
-import { attempt, orUnknown, pauseAfter, sleep } from "../model/wait.ts";
+import { attempt, orUnknown, pauseAfter, remedyOfferer, sleep } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
 import { anyApiServer, getNode, listNodes } from "../observe/kubernetes.ts";
 import {
@@ -21,6 +21,7 @@ import {
   findCopies,
   findRecovering,
   findUnrefreshed,
+  type LocatedCopy,
   readStorage,
   type StorageCondition,
   type StorageReport,
@@ -48,7 +49,8 @@ const refreshSeconds = 120;
  * minutes apart, because a recovery can pause.
  *
  * A revert does not wait for data of which its node holds no working copy. The reboot costs that
- * data nothing, and the revert may be what brings the node's copy back.
+ * data nothing, and the revert may be what brings the node's copy back. But if none of several
+ * copies works, one that has only failed since the halt may have the latest data, and is waited for.
  *
  * @param change - Undefined for a change outside a rollout.
  * @throws {StopError} After the storage timeout, or once a problem has stalled.
@@ -135,9 +137,20 @@ async function readProblems(
   if (!baseline || !isRevert(baseline, change)) return { report, problems };
 
   const nodeName = (await getNode(api, node))?.metadata.name;
+  // A rollout halts one node timeout after its last change at the earliest. A user who reverts
+  // sooner is measured from now.
+  const { nodeTimeoutSeconds } = context.cluster;
+  const haltedAt = Math.min(
+    baseline.updatedAt + nodeTimeoutSeconds,
+    context.clock.now() - nodeTimeoutSeconds,
+  );
   const mayNeedNode = async (problem: StorageCondition) => {
     const copies = await findCopies(api, problem);
-    const isNeeded = copies.some((copy) => !copy.fault && copy.nodeName === nodeName);
+    const mayBeLast = copies.length > 1 && copies.every(({ fault }) => fault);
+    const mayRecover = ({ failedAt = -Infinity }: LocatedCopy) => mayBeLast && failedAt > haltedAt;
+    const isNeeded = copies.some(
+      (copy) => copy.nodeName === nodeName && (!copy.fault || mayRecover(copy)),
+    );
     return isNeeded || !nodeName || copies.length === 0 ? [problem] : [];
   };
   return { report, problems: (await pMap(problems, mayNeedNode, { concurrency: 4 })).flat() };
@@ -156,6 +169,7 @@ function trackProgress(context: ReadContext, node: NodeRef) {
   const limit = cluster.storageTimeoutSeconds;
   const start = clock.now();
   const trendsOf = trendTracker();
+  const offerRemedy = remedyOfferer(context);
   let logged = { summary: "", at: start };
 
   return async (problems: Problems): Promise<void> => {
@@ -174,6 +188,7 @@ function trackProgress(context: ReadContext, node: NodeRef) {
 
     if (stalled.length > 0 || now - start >= limit)
       throw await degradedError(context, node, problems, stalled);
+    offerRemedy(reason, () => ({ code: "storage-degraded" }));
     if (summary === logged.summary && now - logged.at < 60) return;
     log(`waiting for healthy storage: ${summary}`);
     logged = { summary, at: now };

@@ -23,7 +23,8 @@
  *
  * Any other workload that is worse only gets a warning (`findWorsened`). On a changed node, a pod
  * that keeps crashing counts as failed even if it runs for minutes (workloads.ts). If a DaemonSet
- * no longer has a pod on a node whose Talos was upgraded, that pod counts as failed too.
+ * no longer has a pod on a node whose Talos was upgraded, that pod counts as failed too. So do pods
+ * that keep losing their readiness on upgraded nodes, and not on the others (flapping.ts).
  *
  * The first advice is to undo the rollout ("go back") if at least one regression points at it:
  *
@@ -47,6 +48,7 @@ import {
   missingNode,
 } from "../model/conditions.ts";
 import { keyOf, mayAwaitConfig, severitiesOf, withoutAllowed, worseThan } from "./faults.ts";
+import { withFlappingPods } from "./flapping.ts";
 import type { Workload, WorkloadObjects, WorkloadPod } from "./workloads.ts";
 import { digestOf, hasFailed, isAvailable, workloadsIn } from "./workloads.ts";
 
@@ -314,11 +316,12 @@ export const findWorkloadFaults = ({ workloads, joined, readAt }: ClusterHealth)
 export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
   const compared = comparedNodes(baseline, health);
   const scope = { compared, changed: changedNodes(baseline), now: health.readAt };
-  // Look for vanished pods only after upgrades: a new config may remove a node's label on purpose.
+  // Look for vanished and flapping pods only after upgrades. A new config may remove a node's label
+  // on purpose, and a kubelet that restarts resets the readiness of its pods.
   const upgraded = compared.filter((node) =>
     baseline.changes.some(({ hostname, kind }) => hostname === node && kind === "talos"),
   );
-  return workloadsIn(health.workloads, scope).map((workload) => {
+  return withFlappingPods(workloadsIn(health.workloads, scope), upgraded).map((workload) => {
     if (workload.kind !== "DaemonSet") return workload;
     const working = baseline.workloads[workloadIdOf(workload)]?.working ?? [];
     const workedOn = upgraded.filter((node) => working.includes(node));

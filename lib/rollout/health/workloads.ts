@@ -14,6 +14,7 @@ import {
   isCrashLooping,
   isPodReady,
   keepsCrashing,
+  mayBeFlapping,
   readySince,
   startingSince,
 } from "../model/pods.ts";
@@ -44,6 +45,8 @@ export interface WorkloadPod {
   readonly startingSince?: number;
   /** For an available pod: when it became Ready. Undefined if the pod is not judged by its age. */
   readonly readySince?: number;
+  /** Whether its readiness has just changed, long after its start. flapping.ts judges that. */
+  readonly mayFlap?: boolean;
 }
 
 type PodState =
@@ -53,7 +56,7 @@ type PodState =
   | "recovered"
   /** Ready, but has only just crashed. Counts as available, unlike all the states below. */
   | "restarted"
-  /** Ready, but only between two crashes. */
+  /** Ready, but only between two crashes. A pod that keeps losing its readiness gets this too. */
   | "between crashes"
   | "starting"
   | "terminating"
@@ -130,7 +133,8 @@ export function workloadsIn(
     const judged = own.map((object) => {
       const hostname = hostnameOf(object);
       const id = (workload.kind === "DaemonSet" && hostname) || digestOf(object.metadata.name);
-      return { object, pod: { id, hostname, ...stateOf(object, hostname, scope) } };
+      const mayFlap = mayBeFlapping(object, scope.now);
+      return { object, pod: { id, hostname, mayFlap, ...stateOf(object, hostname, scope) } };
     });
     const down = judged.filter(({ pod }) => !isAvailable(pod));
     // Prefer to quote a pod that has failed: it explains more than a pod that is being moved.

@@ -21,7 +21,7 @@ export interface NodeImage extends NodeRef {
   readonly talosVersion: string;
   readonly schematicId: string;
   readonly installerImage: string;
-  /** Whether an upgrade reboots with kexec, which skips the firmware. */
+  /** Whether the node reboots with kexec, which skips the firmware. */
   readonly kexec: boolean;
   /** Whether the user has excluded the node from all changes. */
   readonly paused: boolean;

@@ -20,11 +20,30 @@ export const isPodReady = (pod: Pod) =>
 export const isMirrorPod = ({ metadata }: Pod) =>
   metadata.annotations?.["kubernetes.io/config.mirror"] !== undefined;
 
+/** When a pod last gained or lost its readiness, in seconds since the Unix epoch. */
+export function readinessChangedAt({ status }: Pod): number | undefined {
+  const time = status.conditions?.find(({ type }) => type === "Ready")?.lastTransitionTime;
+  return time ? secondsOf(time) : undefined;
+}
+
 /** When a pod last became Ready, in seconds since the Unix epoch. Undefined if it is not Ready. */
-export function readySince(pod: Pod): number | undefined {
-  const ready = pod.status.conditions?.find(({ type }) => type === "Ready");
-  const time = ready?.status === "True" ? ready.lastTransitionTime : undefined;
-  return time === undefined ? undefined : secondsOf(time);
+export const readySince = (pod: Pod) => (isPodReady(pod) ? readinessChangedAt(pod) : undefined);
+
+/** How long a pod has to keep its readiness, and how long it usually takes to gain it at most. */
+const steadySeconds = 120;
+
+/**
+ * Whether a pod has gained or lost its readiness in the last two minutes, although its containers
+ * had started long before. That stays true of a pod that keeps losing its readiness without a
+ * restart. For a pod that starts slowly, or has failed one probe, it soon ends.
+ */
+export function mayBeFlapping(pod: Pod, now: number): boolean {
+  const changedAt = readinessChangedAt(pod) ?? Number.NaN;
+  const starts = (pod.status.containerStatuses ?? []).map(({ state }) =>
+    secondsOf(state?.running?.startedAt),
+  );
+  const startedAt = starts.length > 0 ? Math.max(...starts) : Number.NaN;
+  return changedAt - startedAt > steadySeconds && now - changedAt < steadySeconds;
 }
 
 /** The owner reference of the controller that would replace a pod. Undefined if there is none. */

@@ -2,10 +2,11 @@
 
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
-import type { StopCode } from "../stop/catalog.ts";
+import { runbook, type StopCode } from "../stop/catalog.ts";
 import { TimeoutError } from "../stop/error.ts";
 import type { NextStep } from "../stop/next-step.ts";
 import { kindOf, type Stop, type StopNode } from "../stop/stop.ts";
+import { describeStepsInline } from "../stop/stop-text.ts";
 import { type Condition, hostnamesIn, UnmetError } from "./conditions.ts";
 import type { Clock, ReadContext } from "./context.ts";
 
@@ -58,6 +59,7 @@ export async function waitFor<T>(
   } = options;
   const start = context.clock.now();
   const loggedAt = new Map<string, number>();
+  const offerRemedy = remedyOfferer(context);
   let explanation = { at: 0, lines: [] as readonly string[] };
 
   for (;;) {
@@ -74,10 +76,8 @@ export async function waitFor<T>(
     if (explain && elapsed >= Math.min(explanation.at + logIntervalSeconds, timeoutSeconds))
       explanation = { at: elapsed, lines: await explain() };
     const cause = [...explanation.lines, result.message].join("; ");
-    if (elapsed >= timeoutSeconds) {
-      const stop = { code, waited: { what, seconds: elapsed }, facts: explanation.lines };
-      throw timeoutError(stop, result, options);
-    }
+    const stop = { code, waited: { what, seconds: elapsed }, facts: explanation.lines };
+    if (elapsed >= timeoutSeconds) throw timeoutError(stop, result, options);
     const reason = truncate(cause, 400);
     const endsAt = endOfWait(options, start + timeoutSeconds);
     context.report({
@@ -92,8 +92,34 @@ export async function waitFor<T>(
       context.log(`waiting for ${what}: ${reason}`);
       loggedAt.set(cause, elapsed);
     }
+    offerRemedy(reason, () => timeoutError(stop, result, options).stop);
     await sleep(context, pauseAfter(elapsed, 0.5, options.maxPauseSeconds ?? 15));
   }
+}
+
+/** After this time, a wait is unusual enough that the user may want to step in. */
+export const longWaitSeconds = 300;
+
+/**
+ * Returns a function to call at each attempt of a wait. Once the wait is long, that function logs
+ * the cause, and the advice of the expected stop that the user can follow while the run goes on.
+ */
+export function remedyOfferer({ clock, log }: WaitContext) {
+  let dueAt = clock.now() + longWaitSeconds;
+  return (cause: string, expectedStop: () => Stop): void => {
+    if (clock.now() < dueAt) return;
+    dueAt = Infinity;
+    const stop = expectedStop();
+    const { topic, steps } = kindOf(stop);
+    const byHand = [...(stop.steps ?? []), ...steps].filter(({ action }) =>
+      ["repair", "uncordon"].includes(action),
+    );
+    const remedy = [
+      byHand.length > 0 && `Only if that does not end by itself: ${describeStepsInline(byHand)}`,
+      topic && `See ${runbook[topic]}.`,
+    ].filter(Boolean);
+    if (remedy.length > 0) log(`this is taking long: ${cause}. ${remedy.join(" ")}`);
+  };
 }
 
 /**

@@ -105,6 +105,32 @@ export async function explainRelease(
   return explainWorkloads(api, (await Promise.all(kinds)).flat());
 }
 
+/**
+ * Returns the last warning about a workload's pod whose containers have not been created, if there
+ * is one. A container that runs is left out, because a slow start also fails its probes.
+ *
+ * @param name - `<namespace>/<name>`.
+ */
+export async function readStartFailure(api: Reader, kind: string, name: string) {
+  const [namespace = ""] = name.split("/");
+  const pods = await listOrNone<Pod>(
+    api,
+    `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods`,
+  );
+  const pod = pods.find(
+    (each) =>
+      ownerOf(each) === `${kind}/${name}` &&
+      !hasFailed(each) &&
+      containersOf(each).length > 0 &&
+      containersOf(each).every(({ state }) => state?.waiting),
+  );
+  const event = pod && (await readLastEvent(api, pod.metadata, "reason!=FailedScheduling"));
+  // A later event, such as the start of a pull, shows that the pod has got past a warning.
+  return event?.type === "Normal"
+    ? undefined
+    : event?.message && truncate(event.message, maxLineLength);
+}
+
 const hasFailed = (pod: Pod) =>
   containersOf(pod).some(
     ({ state, lastState }) =>
@@ -124,10 +150,11 @@ async function explainPod(api: Reader, pod: Pod): Promise<string> {
  */
 async function readLastEvent(api: Reader, metadata: WorkloadRef["metadata"], fields: string) {
   const selector = encodeURIComponent(`involvedObject.uid=${metadata.uid},${fields}`);
-  const events = await listOrNone<{ message?: string; lastTimestamp?: string | null }>(
-    api,
-    `/api/v1/namespaces/${metadata.namespace}/events?fieldSelector=${selector}`,
-  );
+  const events = await listOrNone<{
+    type?: string;
+    message?: string;
+    lastTimestamp?: string | null;
+  }>(api, `/api/v1/namespaces/${metadata.namespace}/events?fieldSelector=${selector}`);
   return events
     .toSorted((a, b) => (a.lastTimestamp ?? "").localeCompare(b.lastTimestamp ?? ""))
     .at(-1);

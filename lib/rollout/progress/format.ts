@@ -175,7 +175,7 @@ export function formatOutcome(progress: Progress): string {
   const { outcome, activity, seconds, isDamaged } = progress;
   if (isDamaged) return "unhealthy";
   if (activity) return "interrupted";
-  if (isUntouched(progress)) return "not touched";
+  if (isUntouched(progress)) return "not started";
   if (outcome !== "pending") return outcome;
   return seconds > 0 ? "unfinished" : "not started";
 }

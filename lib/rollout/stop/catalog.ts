@@ -21,6 +21,7 @@ export const runbook = {
   checks: docLink("guides/upgrade.md#add-your-own-health-checks"),
   drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
   pull: docLink("guides/troubleshoot.md#an-image-cannot-be-pulled"),
+  installer: docLink("guides/troubleshoot.md#talos-cannot-be-installed"),
   preflight: docLink("guides/troubleshoot.md#the-run-stops-before-the-first-node"),
   drift: docLink("guides/troubleshoot.md#a-node-has-drifted"),
   lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
@@ -115,15 +116,8 @@ const waits = {
     steps: [],
     topic: "unreachable",
   }),
-  "node-not-back": () => ({
-    steps: [
-      waitForNode,
-      repair(
-        "Check its console. If an upgrade hangs in the firmware, set reboot: kexec in its entry.",
-      ),
-    ],
-    topic: "unreachable",
-  }),
+  // The advice depends on how far the reboot has come (actions/await-reboot.ts).
+  "node-not-back": () => ({ steps: [], topic: "unreachable" }),
   "peer-down": ({ hostnames }) => ({
     steps: [
       repair(`Repair ${hostnames.join(", ") || "the other nodes"}, or bring it back.`),
@@ -246,14 +240,14 @@ const gates = {
     topic: "regression",
   }),
   "storage-recovering": ({ node }) => ({
-    headline: `${node ? `${node} was not touched` : "The rollout has stopped"}, because storage is still recovering`,
+    headline: `${node ? `${node} was not changed` : "The rollout has stopped"}, because storage is still recovering`,
     steps: [waitForStorage],
     topic: "storage",
   }),
   "storage-degraded": ({ node }) => ({
     // A check in advance (gates/preflight-checks.ts) names no node. Its facts name the storage
     // system.
-    headline: node && `${node} was not touched, because storage is degraded`,
+    headline: node && `${node} was not changed, because storage is degraded`,
     steps: [repair("Repair the storage.")],
     topic: "storage",
   }),
@@ -281,13 +275,12 @@ const gates = {
   }),
   "image-unavailable": ({ node }) => ({
     headline: `${node} cannot pull an image`,
-    steps: [wait, edit("Correct the version, the schematic or the registry's settings.")],
+    steps: [edit("Correct the version, the schematic or the registry's settings.")],
     topic: "pull",
   }),
   "image-needs-config": ({ node }) => ({
     headline: `${node} cannot pull an image that it needs before its new config`,
     steps: [
-      wait,
       edit(
         "If the new config is the fix, keep the running versions and schematic, and apply it alone first.",
       ),
@@ -348,7 +341,8 @@ const changes = {
   }),
   "not-installed": ({ node, about: version }) => ({
     headline: `${node} did not install Talos ${version}, and runs its previous system`,
-    steps: [wait, repair("Repair what is quoted above.")],
+    steps: [repair("Repair what is quoted above, and run pulumi up again.")],
+    topic: "installer",
   }),
   "previous-system": ({ node, about: image }) => ({
     headline:

@@ -11,6 +11,7 @@ import { docLink } from "../../util/paths.ts";
 import { valueAt } from "../../util/values.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
+import { allowForRun } from "../stop/allow-steps.ts";
 import { edit, repair } from "../stop/next-step.ts";
 import { moveGuide } from "./addresses.ts";
 
@@ -31,6 +32,48 @@ export function findLostVolumeKeys(active: string, declared: string): Finding[] 
       edit(`Add the new key in another slot first. See ${guide}.`),
     );
   });
+}
+
+const isPassphrase = (key: unknown) => valueAt(key, "static") !== undefined;
+
+/**
+ * Returns a refusal for each removed volume that only a passphrase opens. If someone has added the
+ * volume by hand, the node's config may have the only copy of that passphrase.
+ */
+export function findLostPassphrases(
+  { hostname, address, machineConfig }: NodeSpec,
+  active: string,
+  allowedForRun: readonly string[],
+): Finding[] {
+  const declared = documentsIn(machineConfig);
+  return [...volumeKeysIn(documentsIn(active))]
+    .filter(([volume]) => !declared.has(volume) && !volumeKeysIn(declared).has(volume))
+    .filter(([, keys]) => keys.length > 0 && keys.every(isPassphrase))
+    .map(([volume]) =>
+      refusal(
+        `${volume} would lose every key that opens it, because the volume is removed with its passphrase`,
+        edit(
+          "To keep the volume, declare it. Otherwise make sure that you have the passphrase " +
+            `(talosctl -n ${address} get machineconfig -o yaml).`,
+        ),
+        ...allowForRun([`drift/${hostname}`], allowedForRun),
+      ),
+    );
+}
+
+/** Warns of each volume that loses a passphrase, which may be its recovery key. */
+function findRecoveryKeyWarnings(active: string, declared: string): Finding[] {
+  const declaredKeys = volumeKeysIn(documentsIn(declared));
+  const isLost = (volume: string, key: unknown) =>
+    isPassphrase(key) && !declaredKeys.get(volume)?.some((kept) => isSameKey(key, kept));
+  return [...volumeKeysIn(documentsIn(active))]
+    .filter(([volume, keys]) => keys.some((key) => isLost(volume, key)))
+    .map(([volume]) =>
+      warning(
+        `a passphrase of ${volume} is removed from the node's config`,
+        edit("If it is your recovery key, declare it."),
+      ),
+    );
 }
 
 /**
@@ -208,6 +251,7 @@ export function findRemovalWarnings(
           "longer mounted, and a new name gets a new, empty volume",
       ),
     ),
+    ...findRecoveryKeyWarnings(active, declared),
     ...findProvisioningWarnings(active, declared),
   ];
 }

@@ -22,7 +22,7 @@ test("a pipe gets the plan, the halt after one node and the revert, as plain tex
   const story = [
     /neither Pulumi nor Talos/,
     /\$ pulumi up\n4 nodes reboot/,
-    /c1 +unhealthy.*\n +c2 +not touched.*\n +c3 +not started\n +w1 +not started/,
+    /c1 +unhealthy.*\n +c2 +not started.*\n +c3 +not started\n +w1 +not started/,
     /halted, because c1 became unhealthy.*\n.*gpu-driver/,
     /talosVersion was v1\.14\.1.*\n +PHOEBE_ALLOW=downgrade\/v1\.14\.2 pulumi up\n/,
     /set talosVersion to v1\.14\.1\.\n\$ PHOEBE_ALLOW=downgrade\/v1\.14\.2 pulumi up\n1 node reboots/,

@@ -34,6 +34,8 @@ export interface App {
   working: number | "crash-looping";
   /** Whether its pod crash-loops on a machine. */
   failsOn: (machine: Machine) => boolean;
+  /** Whether its pod fails its readiness probe on a machine. Its container keeps running. */
+  isUnreadyOn?: (machine: Machine) => boolean;
   /** Whether its pod cannot pull its image on a machine. */
   cannotPullOn?: (machine: Machine) => boolean;
   /** Whether a machine has the label of the device that its pods select. */
@@ -88,6 +90,8 @@ export class Pod {
   changedAt: number;
   #readyAt = Infinity;
   #boots = 0;
+  /** When it last failed its readiness probe. */
+  #unreadyAt = -Infinity;
 
   constructor(app: App, index: number, uid: string, now: number) {
     const isNumbered = /^(Stateful|Daemon)Set$/.test(app.kind) || app.pinnedBy === "volume";
@@ -135,11 +139,12 @@ export class Pod {
     const starts = isDue && machine.kubelet.value && !this.isTerminating;
     if (starts) this.start(now);
 
-    const isDown = this.isBroken || !this.#runsAt(now);
+    if (app.isUnreadyOn?.(machine)) this.#unreadyAt = now;
+    const isDown = this.#unreadyAt === now || this.isBroken || !this.#runsAt(now);
     const workingSince = this.#crashingAt(now)?.workingSince ?? this.startedAt;
     this.#readyAt = isDown
       ? Infinity
-      : Math.max(workingSince + app.startSeconds, machine.readySince);
+      : Math.max(workingSince + app.startSeconds, machine.readySince, this.#unreadyAt);
     if (this.isReady && this.#readyAt > now) [this.isReady, this.changedAt] = [false, now];
     this.#becomeReady(now);
     return starts;

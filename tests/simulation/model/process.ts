@@ -55,6 +55,8 @@ export class Process {
   readonly startedAt: number;
   exitedAt: number | undefined;
   hasSucceeded = false;
+  /** Whether it has reported an upgrade whose node has not begun to reboot. */
+  isUpgrading = false;
   /** Whether an API server has failed to serve one of its requests. */
   hasMissedApi = false;
   /** When it last read the health of storage. */

@@ -460,10 +460,11 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
     });
   }
 
-  /** Only an upgrade says `how`. Its reboot is named `upgrade c1`. */
-  reboot(address: string, how?: { kexec: boolean }) {
-    return this.#changeAt(how ? "upgrade" : "reboot", address, (machine) => {
-      if (how) this.#oracle.onUpgrade(this.process, machine);
+  /** The reboot of an upgrade is named `upgrade c1`. */
+  reboot(address: string) {
+    const { isUpgrading } = this.process;
+    return this.#changeAt(isUpgrading ? "upgrade" : "reboot", address, (machine) => {
+      if (isUpgrading) this.#oracle.onUpgrade(this.process, machine);
       else this.#oracle.onReboot(this.process, machine);
       machine.reboot();
     });

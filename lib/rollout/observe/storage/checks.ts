@@ -11,7 +11,7 @@ import type { Pod } from "../../../clients/kubernetes/types.ts";
 import { describePod, nodeNameIn } from "../../health/workloads.ts";
 import { type Condition, condition, conditionId, unmet } from "../../model/conditions.ts";
 import type { ReadContext } from "../../model/context.ts";
-import { isMirrorPod, isPodReady } from "../../model/pods.ts";
+import { isMirrorPod, isPodReady, readinessChangedAt } from "../../model/pods.ts";
 import { type Awaited, hasProgressed } from "../../model/stall.ts";
 import { listItems } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
@@ -138,6 +138,8 @@ export interface LocatedCopy {
   readonly nodeName: string | undefined;
   /** Says why the copy does not work. Undefined if it works. */
   readonly fault: string | undefined;
+  /** When a pod that does not work was last Ready, in seconds since the Unix epoch. */
+  readonly failedAt?: number;
 }
 
 /**
@@ -167,7 +169,9 @@ function locate(copy: DataCopy): LocatedCopy[] {
   // A database's finished jobs have the same label as its instances, and any kubelet can forge a
   // mirror pod.
   if (pod.status.phase === "Succeeded" || isMirrorPod(pod)) return [];
-  return [{ nodeName: nodeNameIn(pod), fault: isPodReady(pod) ? undefined : describePod(pod) }];
+  const nodeName = nodeNameIn(pod);
+  if (isPodReady(pod)) return [{ nodeName, fault: undefined }];
+  return [{ nodeName, fault: describePod(pod), failedAt: readinessChangedAt(pod) }];
 }
 
 /** Lists the reasons why storage would block a node's drain indefinitely. */

@@ -106,7 +106,7 @@ test("a long fact keeps its subject and the cause at its end", () => {
 });
 
 test("a second step to wait keeps the limit of the first", () => {
-  const steps = nextStepsOf({ code: "node-not-back", steps: [{ action: "wait" }] });
+  const steps = nextStepsOf({ code: "no-answer", steps: [{ action: "wait" }] });
   expect(steps[0]).toEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
 });
 
