@@ -44,7 +44,9 @@ test("add-ons that Talos deploys get no release, and what a rebuild needs is one
   expect(stdout.match(/.*rebuild.*/gi)).toEqual([
     expect.stringContaining("stacks/home/REBUILD.md"),
   ]);
-  expect(stdout).toMatch(/^Back up stacks\/home\/talsecret.yaml: .*\nRead .*\n\nNext: (.*\n)+ +pulumi up$/m);
+  expect(stdout).toMatch(
+    /^Back up stacks\/home\/talsecret.yaml: .*\nRead .*\n\nNext: (.*\n)+ +pulumi up$/m,
+  );
 });
 
 test("if Talos deploys everything that was found, no apps folder is mentioned", async () => {
