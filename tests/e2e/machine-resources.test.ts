@@ -41,7 +41,7 @@ test("a cluster waits for the machines that the same program creates", async () 
   await step("a preview shows the machine and the installation", async () => {
     const preview = await lab.preview();
     expect(preview).toContain("machine-vm-c1 create");
-    expect(preview).toMatch(/vm-c1 +new: installs Talos/);
+    expect(preview).toContain("it installs Talos and erases /dev/sda on vm-c1");
     expect(await lab.machine("vm-c1")).toMatchObject({ stage: "off" });
   });
 
