@@ -217,6 +217,13 @@ describe("an API server that crashes with the new version", () => {
   });
 });
 
+test("an upgrade does not start if a node fails while the virtual IP moves", async () => {
+  const sim = await upgradingCluster();
+  sim.stack.kubernetesVersion = "v1.35.2";
+  sim.after("restartKubelet c1", () => sim.inject("powerOff", "c3"));
+  expect((await sim.up()).changes).toEqual(["restartKubelet c1"]);
+});
+
 test("an upgrade restarts no kubelet for a virtual IP that no other node can take", async () => {
   const sim = await Simulation.running({ controlPlane: 1, workers: 1 });
   sim.stack.kubernetesVersion = "v1.35.2";

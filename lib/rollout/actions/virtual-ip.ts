@@ -25,24 +25,28 @@ const handoverSeconds = 30;
  *
  * Talos elects the next holder, so nothing is done unless every other member's API server is ready.
  * A failure is only logged, because the caller's work does not depend on the move.
+ *
+ * @returns Whether a move was attempted. It can take so long that earlier checks are out of date.
  */
 export async function moveVirtualIpOff(
   context: Context,
   node: Member,
   members: readonly Member[],
-): Promise<void> {
+): Promise<boolean> {
   const others = members.filter(({ hostname }) => hostname !== node.hostname);
   const shared = virtualIpsIn(node.config).filter((ip) =>
     others.some(({ config }) => virtualIpsIn(config).includes(ip)),
   );
-  if (shared.length === 0) return;
+  if (shared.length === 0) return false;
   const listHeld = async () => {
     const addresses = await context.talos.addresses(node.address, "configured");
     return shared.filter((ip) => addresses.map(addressOfCidr).includes(ip));
   };
 
+  let isAttempted = false;
   const move = async () => {
     if ((await listHeld()).length === 0) return;
+    isAttempted = true;
     await Promise.all(others.map(({ address }) => readyApiServer(context, address)));
     context.log(`restarting the kubelet of ${node.hostname}, to move the virtual IP off that node`);
     await context.talos.restartKubelet(node.address);
@@ -52,6 +56,7 @@ export async function moveVirtualIpOff(
   };
   const error = await attempt(move());
   if (error) context.log(`the virtual IP was not moved off ${node.hostname}: ${error.message}`);
+  return isAttempted;
 }
 
 /** Moves the virtual IP off any member whose API server cannot start. */
