@@ -340,15 +340,15 @@ export const clusterSchema = z.strictObject({
     ),
   allow: z
     .array(
-      z.string({ error: "expected a name such as budget/home/plex" }).superRefine((name, check) => {
+      z.string({ error: "expected a name such as pdb/home/plex" }).superRefine((name, check) => {
         const message = findNameProblem(name, "stack file");
         if (message) check.addIssue({ code: "custom", message });
       }),
-      { error: "expected a list such as [budget/home/plex]" },
+      { error: "expected a list such as [pdb/home/plex]" },
     )
     .default([])
     .describe(
-      "The names of lasting facts that do not stop a run, such as `budget/home/plex` or " +
+      "The names of lasting facts that do not stop a run, such as `pdb/home/plex` or " +
         "`quorum/two-nodes`. The preview and the errors print them.",
     ),
   ...testClusterSettings,

@@ -63,12 +63,12 @@ const pages: Record<string, string[]> = {
     "Pulumi and SOPS also read their own, such as `PULUMI_CONFIG_PASSPHRASE` and `SOPS_AGE_KEY`.",
     ...documentSections(variables),
   ],
-  allow: [
+  overrides: [
     "# Names that allow a run to go on",
     "A stop that you may overrule prints its name. To allow it for one run:",
     "```sh\nPHOEBE_ALLOW=drift/w2,deployment/media/plex=1 pulumi up\n```",
     "A name that describes a lasting fact can be in the stack file instead:",
-    "```yaml\nphoebe:allow:\n  - budget/home/plex\n```",
+    "```yaml\nphoebe:allow:\n  - pdb/home/plex\n```",
     "A name allows one fact, up to the size after its `=`, which is 1 by default.",
     nameTable(),
   ],

@@ -6,7 +6,7 @@
 export const variables: Record<string, Record<string, string>> = {
   Rollouts: {
     PHOEBE_ALLOW:
-      "[Names of stops](allow.md) that this run may pass, such as `drift/w2`, separated by commas",
+      "[Names of stops](overrides.md) that this run may pass, such as `drift/w2`, separated by commas",
     PHOEBE_PLAN: "A saved plan. `pulumi up` stops if it would do more, or if the files differ",
     PHOEBE_SAVE_PLAN: "A file to which `pulumi preview` and `pulumi up` write the plan as JSON",
   },

@@ -91,8 +91,8 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     "the next run resumes, and parallel workers wait for each rebuild",
     async () => {
       await lab.configure({ maxUnavailableWorkers: 2 });
-      const { text } = await lab.up({ PHOEBE_ALLOW: "budget/default/slow" });
-      expect(text).toMatch(/deleting default\/slow-\S+, as budget\/default\/slow allows/);
+      const { text } = await lab.up({ PHOEBE_ALLOW: "pdb/default/slow" });
+      expect(text).toMatch(/deleting default\/slow-\S+, as pdb\/default\/slow allows/);
       expect(text).toContain(
         "waiting for healthy storage: Longhorn: 1 volume is rebuilding, 2 GiB left",
       );

@@ -109,7 +109,7 @@ describe("disruption budgets", () => {
     const { sim, workloads } = await ordinaryCluster();
     for (const node of nodes)
       workloads.add("Deployment", `on-${node}`, { on: [node], budget: single });
-    await expectOneDecision(sim, ...nodes.map((node) => `budget/apps/on-${node}`));
+    await expectOneDecision(sim, ...nodes.map((node) => `pdb/apps/on-${node}`));
   });
 
   test("that have room need nothing, and are kept", async () => {
@@ -135,7 +135,7 @@ describe("disruption budgets", () => {
     workloads.add("Deployment", "api", { replicas: 2, on: ["c1", "c1"], failsOn, budget: single });
     declareUpgrade(sim);
     const run = await sim.up();
-    expect([lastingNamesOf(run), upgradedIn(run)]).toEqual([["budget/apps/api"], []]);
+    expect([lastingNamesOf(run), upgradedIn(run)]).toEqual([["pdb/apps/api"], []]);
     expect(run.seconds).toBeLessThan(700);
   });
 
@@ -152,14 +152,14 @@ describe("disruption budgets", () => {
     const { sim, workloads } = await ordinaryCluster();
     const api = workloads.add("Deployment", "api", { replicas: 1, on: ["c3"], budget: single });
     Object.assign(api, { replicas: 2, working: 1 });
-    await expectOneDecision(sim, "budget/apps/api");
+    await expectOneDecision(sim, "pdb/apps/api");
   });
 
   test("are not opened by the name of another", async () => {
-    const { sim, workloads } = await ordinaryCluster({ stack: { allow: ["budget/apps/plex"] } });
+    const { sim, workloads } = await ordinaryCluster({ stack: { allow: ["pdb/apps/plex"] } });
     workloads.add("Deployment", "plex", { on: ["c1"], budget: single });
     workloads.add("Deployment", "plex-db", { on: ["c1"], budget: single });
-    await expectOneDecision(sim, "budget/apps/plex-db");
+    await expectOneDecision(sim, "pdb/apps/plex-db");
   });
 
   test("do not stop an edit that drains nothing", async () => {
@@ -232,7 +232,7 @@ describe("the only worker", () => {
   test("stops at once for the budget of a single pod that can move", async () => {
     const { sim, workloads } = await withOneWorker();
     workloads.add("Deployment", "dns", { on: ["w1"], tolerates: [taint], budget: single });
-    await expectStopAtOnce(sim, "budget/apps/dns");
+    await expectStopAtOnce(sim, "pdb/apps/dns");
   });
 });
 
@@ -308,7 +308,7 @@ describe("what operators run", () => {
     const selector = { app: "rook-ceph.rbd.csi.ceph.com-ctrlplugin" };
     const budget = { selector, minAvailable: 2 };
     workloads.add("Deployment", "ctrlplugin", { replicas: 2, labels: selector, budget });
-    await expectOneDecision(sim, "budget/apps/ctrlplugin");
+    await expectOneDecision(sim, "pdb/apps/ctrlplugin");
   });
 
   // ECK closes its budget while the cluster is yellow. Only a drain shows that it stays closed.
@@ -317,7 +317,7 @@ describe("what operators run", () => {
     const budget = { name: "logs-es-default", owner: "Elasticsearch", minAvailable: 2 };
     workloads.add("StatefulSet", "logs", { replicas: 2, on: ["c2", "c3"], budget });
     declareUpgrade(sim);
-    expect(await previewText(sim)).toContain("budget/apps/logs-es-default");
+    expect(await previewText(sim)).toContain("pdb/apps/logs-es-default");
     sim.stack.allow = lastingNamesOf(await sim.up());
     await converge(sim);
     await expectOneRun(sim);

@@ -230,5 +230,5 @@ test("stops of different kinds are all named at once", async () => {
   workloads.add("Pod", "debug", { on: ["c2"] });
   workloads.add("Deployment", "plex", { on: ["c3"], budget: single });
   const pool = "ceph/storage/rook-ceph/PG_DEGRADED=1";
-  await expectOneDecision(sim, pool, "pod/apps/debug", "budget/apps/plex");
+  await expectOneDecision(sim, pool, "pod/apps/debug", "pdb/apps/plex");
 });

@@ -136,7 +136,7 @@ describe("deleting a pod", () => {
 
   test.each([
     ["Pod", "pod/apps/plex", "pod/apps/other"],
-    ["Deployment", "budget/apps/plex", "deployment/apps/plex=1"],
+    ["Deployment", "pdb/apps/plex", "deployment/apps/plex=1"],
   ])("of a %s needs the name %s, and not %s", async (kind, name, other) => {
     expect((await deleteUnchecked(kind, [name])).changes).toEqual(["delete plex"]);
     await expect(deleteUnchecked(kind, [other])).rejects.toThrow(/^consent: the pod plex/);

@@ -167,14 +167,14 @@ describe("a drain that may not finish", () => {
   });
 
   test("deletes no pod of two budgets if only one is allowed", async () => {
-    const sim = await smallCluster({ stack: { allow: ["budget/apps/plex"] } });
+    const sim = await smallCluster({ stack: { allow: ["pdb/apps/plex"] } });
     const { workloads } = sim.cluster;
     const plex = workloads.add("Deployment", "plex", { on: ["w1"], budget: { minAvailable: 1 } });
     const pods = [...workloads.podsOf(plex)];
     rewriteApi(/poddisruptionbudgets/, ({ items: [own] }) => ({
       items: [own, { ...own, metadata: { name: "all", namespace: "apps" } }],
     }));
-    expect((await sim.reboot("w1")).error).toContain("- budget/apps/all");
+    expect((await sim.reboot("w1")).error).toContain("- pdb/apps/all");
     expect(pods.map(({ isTerminating }) => isTerminating)).toEqual([false]);
   });
 

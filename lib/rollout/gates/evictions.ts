@@ -160,7 +160,7 @@ function obstaclesOf(pod: Pod, budgets: readonly Budget[]): EvictionObstacle[] {
   // Kubernetes never evicts a pod that several budgets select.
   if (covering.length > 1) {
     const message = `the disruption budgets ${covering.map(idOf).join(" and ")} select the same pod`;
-    return covering.map((budget) => ({ ...lasting, name: `budget/${idOf(budget)}`, message }));
+    return covering.map((budget) => ({ ...lasting, name: `pdb/${idOf(budget)}`, message }));
   }
   return covering.filter((budget) => refusesEviction(budget, pod)).map((each) => closed(each, pod));
 }
@@ -172,7 +172,7 @@ function closed(budget: Budget, pod: Pod): EvictionObstacle {
     expectedPods = desiredHealthy,
   } = budget.status ?? {};
   const message = `the disruption budget ${idOf(budget)} allows no eviction`;
-  const common = { name: `budget/${idOf(budget)}`, message, pods: [pod] };
+  const common = { name: `pdb/${idOf(budget)}`, message, pods: [pod] };
   if (isOfOperator(budget)) return { ...common, clears: "during the drain" };
   if (currentHealthy >= expectedPods) return { ...common, clears: "never" };
   const ready = `${currentHealthy} of its ${expectedPods} pods are ready`;

@@ -161,7 +161,7 @@ const risks: readonly (readonly [RegExp, string])[] = [
   [/^skip\/lease\//, "lets two runs take nodes down at once"],
   [/^skip\/checks\//, "interrupts whatever your health checks protect"],
   [/^skip\/peers\//, "takes a second node down"],
-  [/^(budget|pod)\//, "deletes those pods"],
+  [/^(pdb|pod)\//, "deletes those pods"],
   [/^quorum\//, "takes the Kubernetes API down at each reboot"],
   [/^downgrade\//, "downgrades the nodes"],
   [/^drift\//, "overwrites what was changed by hand"],

@@ -14,7 +14,7 @@ test.each(nameKinds)("the example of $form is a name", ({ example }) => {
 test.each([
   ["drfit/w2", "did you mean drift/w2?"],
   ["deploymnet/media/plex=1", "did you mean deployment/media/plex=1?"],
-  ["pdb/home/plex", "did you mean budget/home/plex?"],
+  ["poddisruptionbudget/home/plex", "did you mean pdb/home/plex?"],
   ["skip/drian/w1", "did you mean drain?"],
   ["skip/data/w1", "It takes lease"],
   ["skip/storage/w1@always", "should be skip/"],

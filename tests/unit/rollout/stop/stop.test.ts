@@ -80,7 +80,7 @@ test.each([
   ["node/w1/pod-start", "can spread the fault to the other nodes"],
   ["longhorn/longhorn-system/pvc-1", "can lose data"],
   ["skip/checks/w1@1a2b", "interrupts whatever your health checks protect"],
-  ["budget/apps/api", "deletes those pods"],
+  ["pdb/apps/api", "deletes those pods"],
   ["quorum/two-nodes", "takes the Kubernetes API down at each reboot"],
 ])("allowing %s says that it %s, for one run and in the stack file", (name, risk) => {
   expect(riskOf(name)).toBe(risk);
