@@ -5,8 +5,8 @@
 
 import * as pulumi from "@pulumi/pulumi";
 import { currentProcess, systemClock } from "../../lib/clients/system.ts";
-import { allowSetting, readAllowVariable } from "../../lib/config/allow.ts";
 import type { Stack } from "../../lib/config/load.ts";
+import { allowSetting, readAllowVariable } from "../../lib/config/overrides.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { longWaitSeconds } from "../../lib/rollout/model/wait.ts";

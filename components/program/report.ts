@@ -15,7 +15,7 @@ import type { StepInput } from "../../lib/rollout/model/step.ts";
 import { limitsOf } from "../../lib/rollout/plan/limits.ts";
 import { plan as planFrom } from "../../lib/rollout/plan/plan.ts";
 import { generationsIn } from "../../lib/rollout/plan/recorded.ts";
-import { adviseForJob } from "../../lib/rollout/stop/allow-steps.ts";
+import { adviseForJob } from "../../lib/rollout/stop/override-remedies.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { redactValues } from "../../lib/util/redact.ts";

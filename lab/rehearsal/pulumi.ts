@@ -2,7 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { readAllowVariable } from "../../lib/config/allow.ts";
+import { readAllowVariable } from "../../lib/config/overrides.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { failOnCrashLoop } from "../control.ts";

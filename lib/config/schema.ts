@@ -9,8 +9,8 @@ import { normalizeAddress } from "../util/address.ts";
 import { parseWith } from "../util/config-error.ts";
 import { dnsLabel } from "../util/strings.ts";
 import { minorPattern, versionPattern } from "../util/versions.ts";
-import { findNameProblem } from "./allow.ts";
 import { healthCheckSchema } from "./health-checks.ts";
+import { findOverrideProblem } from "./overrides.ts";
 import { pinSchema } from "./pin.ts";
 
 /** The Image Factory that Sidero Labs hosts. */
@@ -341,7 +341,7 @@ export const clusterSchema = z.strictObject({
   allow: z
     .array(
       z.string({ error: "expected a name such as pdb/home/plex" }).superRefine((name, check) => {
-        const message = findNameProblem(name, "stack file");
+        const message = findOverrideProblem(name, "stack file");
         if (message) check.addIssue({ code: "custom", message });
       }),
       { error: "expected a list such as [pdb/home/plex]" },

@@ -13,7 +13,7 @@ import { readMembership } from "../rollout/observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
 import { anyApiServer, listNodes } from "../rollout/observe/kubernetes.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
-import { allowForRun } from "../rollout/stop/allow-steps.ts";
+import { allowForRun } from "../rollout/stop/override-remedies.ts";
 import { RetryableError } from "../util/errors.ts";
 import {
   assertNoUndeclaredMembers,
@@ -112,8 +112,8 @@ async function saveAndWipe(
   const controlPlane = targets.filter(({ node }) => isControlPlane(node));
   const workers = targets.filter(({ node }) => !isControlPlane(node));
   for (const { node } of controlPlane) {
-    const steps = () => allowForRun([`skip/snapshot/${node.hostname}`], context.overrides.allow);
-    const options = { nodes: [node], steps };
+    const remedies = () => allowForRun([`skip/snapshot/${node.hostname}`], context.overrides.allow);
+    const options = { nodes: [node], remedies };
     if (await waitFor(context, nameOf(node), () => hasDataToSave(context, node), options))
       await saveEtcdData(context, node, "final");
   }

@@ -7,7 +7,7 @@ import { retryUnlessMet, unansweredBy } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { refusedStopOf } from "../rollout/model/finding.ts";
-import { repairScopeOf, skippedGates, skipSteps } from "../rollout/model/skips.ts";
+import { repairScopeOf, skippedGates, skipRemedies } from "../rollout/model/skips.ts";
 import { attempt, waitFor } from "../rollout/model/wait.ts";
 import {
   findDataLosses,
@@ -59,7 +59,7 @@ export function assertLossesNamed(losses: readonly DataLoss[], eraseData: readon
   throw new StopError({
     code: "only-copy",
     facts: unnamed.map((loss) => `${consentNameOf(loss)}${detailsOf(loss)}`),
-    steps: [{ action: "erase-data", names: unnamed.map(consentNameOf), in: "command" }],
+    remedies: [{ action: "erase-data", names: unnamed.map(consentNameOf), in: "command" }],
   });
 }
 
@@ -234,7 +234,7 @@ export async function saveEtcdData(context: Context, node: NodeRef, label: strin
     {
       code: "snapshot-failed",
       nodes: [node],
-      steps: () => skipSteps(overrides.allow, scope, ["snapshot"]),
+      remedies: () => skipRemedies(overrides.allow, scope, ["snapshot"]),
     },
   );
   context.log(`saved the etcd data of ${node.hostname} as ${path}`);

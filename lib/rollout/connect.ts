@@ -6,7 +6,7 @@ import { apiServerUrl, Kubernetes } from "../clients/kubernetes/client.ts";
 import { canConnect } from "../clients/net/sockets.ts";
 import { currentProcess, systemClock } from "../clients/system.ts";
 import { Talosctl } from "../clients/talos/talosctl.ts";
-import { readAllowVariable } from "../config/allow.ts";
+import { readAllowVariable } from "../config/overrides.ts";
 import { subnetContains } from "../util/address.ts";
 import { ClientError, UserError } from "../util/errors.ts";
 import { projectRoot } from "../util/paths.ts";

@@ -3,12 +3,12 @@
 import { z } from "zod";
 import { exitCodeMeanings, exitCodes } from "../../cli/exit-codes.ts";
 import { createProgram } from "../../cli/program.ts";
-import { nameKinds } from "../../lib/config/allow.ts";
 import {
   chartReleaseSchema,
   fluxFileSchema,
   fluxReleaseSchema,
 } from "../../lib/config/apps/schemas.ts";
+import { overrideKinds } from "../../lib/config/overrides.ts";
 import { stackFileSchema } from "../../lib/config/schema.ts";
 import { clusterObjects } from "./cluster-objects.ts";
 import { documentCommand } from "./commands.ts";
@@ -97,12 +97,14 @@ function documentSections(sections: Record<string, Record<string, string>>): str
 }
 
 function nameTable(): string {
-  const rows = nameKinds.map(({ form, allows, ends = "When you remove it", mayLast }) => [
-    code(form),
-    sentence(allows),
-    sentence(ends),
-    mayLast instanceof RegExp ? "Some" : mayLast ? "Yes" : "No",
-  ]);
+  const rows = overrideKinds.map(
+    ({ form, allows, ends = "When you remove it", mayBePermanent }) => [
+      code(form),
+      sentence(allows),
+      sentence(ends),
+      mayBePermanent instanceof RegExp ? "Some" : mayBePermanent ? "Yes" : "No",
+    ],
+  );
   return table(["Name", "Allows", "Ends", "In the stack file"], rows);
 }
 

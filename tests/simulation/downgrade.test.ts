@@ -80,7 +80,7 @@ describe("a reverted patch upgrade", () => {
     const sim = await reverted({ kubernetesVersion: "v1.35.2" }, { workers: 0 });
     sim.before("upgradeProxy", () => sim.kill());
     await sim.up(both);
-    expect((await sim.up()).plan?.shown.warnings[0]?.steps).toMatchObject([
+    expect((await sim.up()).plan?.shown.warnings[0]?.remedies).toMatchObject([
       { action: "allow", names: ["downgrade/v1.35.2"] },
     ]);
     expect(sim.cluster.kubeProxyVersion).toBe("v1.35.2");

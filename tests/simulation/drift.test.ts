@@ -242,7 +242,7 @@ test("consent to overwrite drift does not downgrade a node", async () => {
   sim.wait(120);
   const { prevented, work } = await sim.preview({ allow: ["drift/w1"] });
   expect(prevented.blocked).toMatchObject([
-    { steps: [{ action: "set-version" }, { names: ["downgrade/v1.14.2"] }] },
+    { remedies: [{ action: "set-version" }, { names: ["downgrade/v1.14.2"] }] },
   ]);
   expect(work.actions).toEqual([]);
 });

@@ -77,7 +77,7 @@ describe("two of three control plane nodes that are switched off", () => {
     edit(sim);
     const run = await sim.up();
     expect(run.log[0]).toContain(advice);
-    expect(run.nextSteps[0]).toEqual({ action: "repair", instruction: advice });
+    expect(run.remedies[0]).toEqual({ action: "repair", instruction: advice });
     for (const switchOn of switchesOn) switchOn();
     sim.wait(300);
     await converge(sim);
@@ -233,7 +233,7 @@ describe("a GPU that is advertised again", () => {
   test("after 12 minutes is first given more time", async () => {
     const sim = await withSlowGpu(720);
     declareUpgrade(sim);
-    expect((await sim.up()).nextSteps[0]).toEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
+    expect((await sim.up()).remedies[0]).toEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
     await converge(sim);
   });
 
@@ -256,8 +256,8 @@ test("a health check that a forgotten drain fails gets the advice to uncordon th
   sim.cordonByHand("w1");
   sim.machine("w1").isDrained = true;
   declareUpgrade(sim);
-  const { result, steps } = await runWithAdvice(sim, () => sim.up());
-  expect([result.outcome, steps]).toEqual(["succeeded", ["uncordon"]]);
+  const { result, remedies } = await runWithAdvice(sim, () => sim.up());
+  expect([result.outcome, remedies]).toEqual(["succeeded", ["uncordon"]]);
 });
 
 test("a control plane of two nodes needs one line", async () => {
@@ -323,8 +323,8 @@ test("an app that loses an outside device for half an hour only delays an edit",
   sim.stack.patch("kubelet");
   sim.later(30, () => Object.assign(printer, { failsOn: () => true }));
   sim.cluster.scheduler.after(1830, () => Object.assign(printer, { failsOn: () => false }));
-  const { result, steps } = await runWithAdvice(sim, () => sim.up());
-  expect([result.outcome, steps.length]).toEqual(["succeeded", 1]);
+  const { result, remedies } = await runWithAdvice(sim, () => sim.up());
+  expect([result.outcome, remedies.length]).toEqual(["succeeded", 1]);
 });
 
 describe("minReadySeconds", () => {

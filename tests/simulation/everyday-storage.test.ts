@@ -154,8 +154,8 @@ describe.each(["longhorn", "ceph"] as const)("a rebuild of over an hour, with %s
   test("ends without two replicas ever missing, for a user who follows the advice", async () => {
     const sim = await withSlowRebuilds();
     const degraded = trackDegraded(sim);
-    const { result, steps } = await runWithAdvice(sim, () => sim.up());
-    expect([result.outcome, new Set(steps)]).toEqual(["succeeded", new Set(["wait"])]);
+    const { result, remedies } = await runWithAdvice(sim, () => sim.up());
+    expect([result.outcome, new Set(remedies)]).toEqual(["succeeded", new Set(["wait"])]);
     expect(degraded()).toBe(1);
   });
 });

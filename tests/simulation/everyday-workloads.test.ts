@@ -218,7 +218,7 @@ describe("a fault that only a reboot reveals", () => {
     workloads.add("Deployment", "redis", { on: ["c1"], failsOn });
     declareUpgrade(sim);
     const run = await sim.up();
-    expect(run.nextSteps).not.toContainEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
+    expect(run.remedies).not.toContainEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
     expect(oneRunNamesOf(run)).toEqual(["deployment/apps/redis=1"]);
     await converge(sim, { allow: oneRunNamesOf(run) });
   });

@@ -127,7 +127,7 @@ describe("an etcd member with corrupt data", () => {
     for (const plan of [await sim.preview(), (await converge(sim)).plan]) {
       expect(plan?.work.actions).toEqual([]);
       expect(plan?.shown.warnings).toMatchObject([
-        { hostnames: ["c2"], steps: [{ action: "repair" }, removal] },
+        { hostnames: ["c2"], remedies: [{ action: "repair" }, removal] },
       ]);
     }
 
@@ -147,14 +147,14 @@ describe("an etcd member with corrupt data", () => {
     sim.stack.node("c2").generation = 2;
     expect(await previewText(sim)).toContain("does not reinstall a machine that runs");
     const run = await sim.up();
-    expect(run.nextSteps).toContainEqual(removal);
+    expect(run.remedies).toContainEqual(removal);
     expect(run.error).not.toContain("CNI");
   });
 
   test("stops an upgrade, with the same way out", async () => {
     const { sim } = await withCorruptMember();
     declareUpgrade(sim);
-    expect((await sim.up()).nextSteps).toContainEqual(removal);
+    expect((await sim.up()).remedies).toContainEqual(removal);
   });
 });
 

@@ -169,7 +169,7 @@ test.each([
   );
   const run = await sim.reboot("w1");
   expectFailed(run, ["peer-down", `w2 (192.0.2.22) ${fact}`]);
-  const advice = run.nextSteps.map((step) => step.action);
+  const advice = run.remedies.map((step) => step.action);
   expect(advice.filter((each) => /console|boot-order/.test(each))).toEqual([action]);
 });
 

@@ -1,5 +1,5 @@
 /** Simulates `pulumi up`, and records the progress that its steps report. */
-import { allowSetting } from "../../lib/config/allow.ts";
+import { allowSetting } from "../../lib/config/overrides.ts";
 import { applyStep } from "../../lib/rollout/apply.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
@@ -22,7 +22,7 @@ export async function recordUp(sim: Simulation, allow: readonly string[] = []) {
   const waits = new Set<string>();
   const latest = () => history.at(-1) as RunProgress;
 
-  const { nextSteps } = await sim.command(
+  const { remedies } = await sim.command(
     async (context) => {
       const planned = await planRun(context, declared, "up");
       planLines.push(...formatPlan(planned.plan));
@@ -49,6 +49,6 @@ export async function recordUp(sim: Simulation, allow: readonly string[] = []) {
     state: stateOf(latest()),
     waits,
     summary: formatEnding(latest(), sim.cluster.scheduler.now).join("\n"),
-    nextSteps,
+    remedies,
   };
 }

@@ -145,7 +145,7 @@ test("a node that hangs in its shutdown has to be power-cycled, which the wait s
   declareUpgrade(sim);
   const run = await sim.up();
   expectFailed(run, ["node-not-back", "has not finished its shutdown"]);
-  expect(run.nextSteps[0]).toMatchObject({ instruction: expect.stringMatching(/^Power-cycle w1/) });
+  expect(run.remedies[0]).toMatchObject({ instruction: expect.stringMatching(/^Power-cycle w1/) });
   expect(run.log.join("\n")).toMatch(/taking long: .*shutdown\. Only if .*Power-cycle w1/);
 
   hang.mockRestore();
@@ -266,5 +266,5 @@ test.each([
   sim.cordonByHand("w1");
   sim.injectFor(9000, "backupRunning");
   const run = await sim.up();
-  expect(run.nextSteps).toContainEqual({ action: "uncordon", hostnames: ["w1"] });
+  expect(run.remedies).toContainEqual({ action: "uncordon", hostnames: ["w1"] });
 });

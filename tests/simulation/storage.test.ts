@@ -138,7 +138,7 @@ describe("storage", () => {
     sim.after("drained w1", () => sim.kill());
     await sim.up();
     // The replica on w2 does not come back for as long as w2 is cordoned.
-    expect((await sim.up()).nextSteps[0]).toEqual({ action: "uncordon", hostnames: ["w2"] });
+    expect((await sim.up()).remedies[0]).toEqual({ action: "uncordon", hostnames: ["w2"] });
     expect(sim.differences()).toEqual([]);
     expect([sim.isCordoned("w1"), sim.isCordoned("w2")]).toEqual([false, true]);
   });

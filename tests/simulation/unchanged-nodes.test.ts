@@ -28,8 +28,8 @@ async function expectHalt(sim: Simulation, upgraded: string[], name: string) {
 }
 
 /** Whether a stop advises to wait or repair before it advises to go back. */
-function advisesToWait({ nextSteps }: RunResult): boolean {
-  const actions = [...new Set(nextSteps.map(({ action }) => action))];
+function advisesToWait({ remedies }: RunResult): boolean {
+  const actions = [...new Set(remedies.map(({ action }) => action))];
   expect(actions).toContain("go-back");
   return actions.slice(0, actions.indexOf("go-back")).join() === "wait,repair";
 }

@@ -129,7 +129,7 @@ describe("the check", () => {
     ["lib/rollout/plan/a.ts", "../gates/a.ts", "is above"],
     ["lib/rollout/actions/a.ts", "../apply.ts", "is above"],
     ["lib/rollout/gates/a.ts", "../stop/stop-text.ts", "as data"],
-    ["lib/rollout/observe/a.ts", "../../config/allow.ts", "reads facts"],
+    ["lib/rollout/observe/a.ts", "../../config/overrides.ts", "reads facts"],
     ["lib/new/a.ts", "../util/a.ts", "in no layer"],
   ])("refuses that %s imports %s", (file, specifier, reason) => {
     expect(findViolations(file, `import "${specifier}";`).join()).toContain(reason);

@@ -24,7 +24,7 @@ import {
 } from "../../rollout/model/declared.ts";
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
 import { combineStops, StalePlanError, StopError } from "../../rollout/stop/error.ts";
-import type { NextStep } from "../../rollout/stop/next-step.ts";
+import type { Remedy } from "../../rollout/stop/remedy.ts";
 import { minorOf } from "../../util/versions.ts";
 import {
   type AskConsent,
@@ -117,10 +117,13 @@ export async function restoreCluster(
     if (!(error instanceof StopError)) throw error;
     const stop = combineStops("restore-unfinished", [error.stop]);
     // A restore refuses to run while a control plane node is paused.
-    const pausesMember = (step: NextStep) =>
-      step.action === "pause" &&
-      restore.controlPlane.some(({ hostname }) => step.hostnames.includes(hostname));
-    throw new StopError({ ...stop, steps: stop.steps?.filter((step) => !pausesMember(step)) });
+    const pausesMember = (remedy: Remedy) =>
+      remedy.action === "pause" &&
+      restore.controlPlane.some(({ hostname }) => remedy.hostnames.includes(hostname));
+    throw new StopError({
+      ...stop,
+      remedies: stop.remedies?.filter((remedy) => !pausesMember(remedy)),
+    });
   });
   recordStore.write(undefined);
   return outcome;
@@ -215,7 +218,7 @@ function assertVersionsFit(members: readonly Member[]): void {
   throw new StopError({
     code: "versions-apart",
     about: declared,
-    steps: [{ action: "set-version", key: "kubernetesVersion", version: kept }],
+    remedies: [{ action: "set-version", key: "kubernetesVersion", version: kept }],
   });
 }
 

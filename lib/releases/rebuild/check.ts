@@ -5,10 +5,10 @@
 
 import pMap from "p-map";
 import { findTool, notInstalled } from "../../clients/tools.ts";
-import { lastingAdvice, readAllowVariable } from "../../config/allow.ts";
 import { fetchChart, resolveChart } from "../../config/apps/charts.ts";
 import { type Release, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
+import { permanentOverrideAdvice, readAllowVariable } from "../../config/overrides.ts";
 import { installsCni } from "../../machine-config/addons.ts";
 import { isKnownKind } from "../../machine-config/lookup.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
@@ -169,6 +169,7 @@ export function formatRebuild(rebuild: Rebuild, shownAs?: "warning"): string {
   const names = findings.flatMap((each) =>
     each.severity === "error" ? `rebuild/${each.subject}` : [],
   );
-  if (names.length > 0) lines.push(...lastingAdvice("If an error is mistaken", names).split("\n"));
+  if (names.length > 0)
+    lines.push(...permanentOverrideAdvice("If an error is mistaken", names).split("\n"));
   return [formatVerdict(rebuild), ...lines].join("\n  ");
 }

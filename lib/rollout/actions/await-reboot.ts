@@ -8,7 +8,7 @@ import { nameOf } from "../model/declared.ts";
 import { waitFor } from "../model/wait.ts";
 import { identify } from "../observe/observe.ts";
 import { StopError } from "../stop/error.ts";
-import { edit, type NextStep, repair } from "../stop/next-step.ts";
+import { edit, type Remedy, repair } from "../stop/remedy.ts";
 import { otherNodeFact } from "../validation/identity.ts";
 
 /**
@@ -30,7 +30,7 @@ export async function waitForReboot(
       throw new StopError({
         code: "back-in-maintenance",
         nodes: [node],
-        steps: [{ action: "reinstall", address: node.address }],
+        remedies: [{ action: "reinstall", address: node.address }],
       });
     });
     isShuttingDown = bootId === previousBootId;
@@ -48,7 +48,7 @@ export async function waitForReboot(
     nodes: [node],
     // Servers spend minutes in their firmware.
     timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
-    steps: () => (isShuttingDown ? [endShutdown(node)] : stepsForSilence(node)),
+    remedies: () => (isShuttingDown ? [endShutdown(node)] : stepsForSilence(node)),
   });
   context.report({ type: "changed", change: { type: "reboot" } });
 }
@@ -60,7 +60,7 @@ const endShutdown = ({ hostname }: NodeRef) =>
   );
 
 /** Returns the advice for a node that has shut down, and has not answered since. */
-function stepsForSilence({ hostname, kexec }: NodeRef & { readonly kexec?: boolean }): NextStep[] {
+function stepsForSilence({ hostname, kexec }: NodeRef & { readonly kexec?: boolean }): Remedy[] {
   const powerCycle = repair(`Check the console of ${hostname}, and power-cycle it if it hangs.`);
   if (kexec)
     return [powerCycle, edit("If it only starts through its firmware, remove reboot: kexec.")];

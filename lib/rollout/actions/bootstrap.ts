@@ -132,7 +132,7 @@ async function assertNeverExisted(
     code: "cluster-existed",
     about: context.cluster.name,
     facts: [evidence],
-    steps: [{ action: "restore", snapshot }],
+    remedies: [{ action: "restore", snapshot }],
   });
 }
 

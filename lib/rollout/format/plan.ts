@@ -12,7 +12,7 @@ import {
   type ShownChange,
 } from "../model/plan.ts";
 import type { StepInput } from "../model/step.ts";
-import { describeStepsInline } from "../stop/stop-text.ts";
+import { describeRemediesInline } from "../stop/stop-text.ts";
 import { formatChange, formatSchematicChange } from "./change.ts";
 import { formatSummary, listDisks } from "./summary.ts";
 
@@ -40,13 +40,13 @@ export function formatWork(plan: Plan): string[] {
       `If the machines are new, it installs Talos and erases ${listDisks(plan.work.actions)}.`,
     ];
   }
-  const steps = formatSteps(plan);
+  const work = formatPlannedWork(plan);
   const source =
     plan.shown.comparedWith === "cluster"
       ? "the cluster"
       : "the last recorded run, because no node is reachable";
   const heading = `Plan for the nodes, compared with ${source}:`;
-  if (steps.length > 0) return [formatSummary(plan), heading, ...steps];
+  if (work.length > 0) return [formatSummary(plan), heading, ...work];
   return plan.shown.comparedWith === "record" ? [heading, "No changes."] : [];
 }
 
@@ -113,18 +113,18 @@ export function formatRefusals(refusals: readonly Finding[]): string {
 
 /** Formats a finding as a sentence, prefixed with its hostnames. */
 export function formatFinding(finding: Finding): string {
-  const { hostnames, steps } = finding;
+  const { hostnames, remedies } = finding;
   const subject = hostnames.length > 0 ? `${hostnames.join(", ")}: ` : "";
   const text = describeFinding(finding);
   // A text may end with a question, with a patch to copy, or with a command.
-  return `${subject}${text}${steps.length > 0 || /[.?}]$/.test(text) ? "" : "."}`;
+  return `${subject}${text}${remedies.length > 0 || /[.?}]$/.test(text) ? "" : "."}`;
 }
 
-/** Describes a finding and its next steps, without its hostnames. */
-export const describeFinding = ({ message, steps }: Finding) =>
-  steps.length > 0 ? `${message}. ${describeStepsInline(steps)}` : message;
+/** Describes a finding and its remedies, without its hostnames. */
+export const describeFinding = ({ message, remedies }: Finding) =>
+  remedies.length > 0 ? `${message}. ${describeRemediesInline(remedies)}` : message;
 
-function formatSteps(plan: Plan): string[] {
+function formatPlannedWork(plan: Plan): string[] {
   const { actions, kubernetesUpgrade } = plan.work;
   const width = Math.max(0, ...hostnamesIn(plan).map(({ length }) => length));
   const row = (subject: string, text: string) => `${subject.padEnd(width)}   ${text}`;

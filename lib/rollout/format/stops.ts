@@ -2,7 +2,7 @@
 
 import type { ExpectedStop } from "../model/plan.ts";
 import { combineStops } from "../stop/error.ts";
-import type { NextStep } from "../stop/next-step.ts";
+import type { Remedy } from "../stop/remedy.ts";
 import { formatStop } from "../stop/stop-text.ts";
 
 /**
@@ -15,9 +15,9 @@ import { formatStop } from "../stop/stop-text.ts";
 export function describeStops(expected: readonly ExpectedStop[]): string[] {
   if (expected.length === 0) return [];
   const stops = expected.map(({ stop, mayBeRecovering }) => {
-    const isOffered = (step: NextStep) =>
-      step.action !== "allow" || (step.in === "stack file" && !mayBeRecovering);
-    return { ...stop, steps: stop.steps?.filter(isOffered) };
+    const isOffered = (remedy: Remedy) =>
+      remedy.action !== "allow" || (remedy.in === "stack file" && !mayBeRecovering);
+    return { ...stop, remedies: stop.remedies?.filter(isOffered) };
   });
   return [formatStop(combineStops("would-stop", stops), { command: "pulumi preview" }).join("\n")];
 }

@@ -15,8 +15,8 @@ import { findMachine } from "../observe/observe.ts";
 import { explainUnreachable, type UnreachableNode } from "../observe/unreachable.ts";
 import { correctAddress, switchOn } from "../stop/catalog.ts";
 import { factsOf } from "../stop/error.ts";
-import { repair } from "../stop/next-step.ts";
-import { nextStepsOf, type Stop, type StopNode } from "../stop/stop.ts";
+import { repair } from "../stop/remedy.ts";
+import { remediesOf, type Stop, type StopNode } from "../stop/stop.ts";
 
 /** A node that does not answer at its declared address. */
 export type AbsentNode = UnreachableNode & { readonly node: NodeRef };
@@ -50,7 +50,7 @@ export function absenceStopOf(absent: readonly AbsentNode[]): Stop {
     facts: absent.map(({ node, reason }) =>
       absent.length > 1 ? `${node.hostname}: ${reason}` : reason,
     ),
-    steps: [
+    remedies: [
       ...(off.length > 0 ? [switchOn(off)] : []),
       ...absent.flatMap(({ node, movedTo }) =>
         movedTo ? correctAddress(node.hostname, movedTo) : [],
@@ -86,12 +86,12 @@ export async function withAbsentNodes(
   // If nothing answers, the cluster may well be healthy, and only this computer cut off.
   const isCutOff = !kubeNodes && absent.length === peers.length + paused.length;
   if (isCutOff && !absentNodes.every((node) => isAmong(named, node)))
-    return { ...stop, steps: [checkConnection, ...(stop.steps ?? [])] };
+    return { ...stop, remedies: [checkConnection, ...(stop.remedies ?? [])] };
 
   const quorum = findMissingQuorum(controlPlane, (node) => isAmong(absentNodes, node));
   if (!kubeNodes && named.length === 0 && quorum.length > 0) {
     const absence = absenceStopOf(absent);
-    const others = nextStepsOf(stop).filter(({ action }) => !["wait", "repair"].includes(action));
+    const others = remediesOf(stop).filter(({ action }) => !["wait", "repair"].includes(action));
     const hostnames = quorum.map(({ hostname }) => hostname).join(", ");
     return {
       ...absence,
@@ -100,7 +100,7 @@ export async function withAbsentNodes(
         `etcd has no quorum without ${hostnames}`,
         ...factsOf(stop).slice(-1),
       ],
-      steps: [...(absence.steps ?? []), ...others],
+      remedies: [...(absence.remedies ?? []), ...others],
     };
   }
 
@@ -109,7 +109,7 @@ export async function withAbsentNodes(
   return {
     ...stop,
     facts: [...facts, ...further.map(describeAbsence)],
-    steps: [...(stop.steps ?? []), ...(absenceStopOf(further).steps ?? [])],
+    remedies: [...(stop.remedies ?? []), ...(absenceStopOf(further).remedies ?? [])],
   };
 }
 

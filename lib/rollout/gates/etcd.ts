@@ -11,8 +11,8 @@ import {
   readMembership,
 } from "../observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
-import { allowLastingOrForRun } from "../stop/allow-steps.ts";
 import { StopError } from "../stop/error.ts";
+import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
 
 /**
  * Compares etcd's members with the declared control plane.
@@ -27,7 +27,7 @@ export function assertMembersDeclared({ cluster }: ReadContext, { members }: Mem
   throw new StopError({
     code: "undeclared-members",
     facts: undeclared.map(memberName),
-    steps: [
+    remedies: [
       {
         action: "remove-node",
         because: "undeclared",
@@ -67,7 +67,7 @@ export async function assertQuorumWithout(
     throw new StopError({
       code: "two-members",
       nodes: [node],
-      steps: allowLastingOrForRun("quorum/two-nodes", context.overrides.allow),
+      remedies: allowPermanentlyOrForRun("quorum/two-nodes", context.overrides.allow),
     });
   }
 }

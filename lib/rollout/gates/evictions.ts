@@ -12,8 +12,8 @@ import { controllerOf, isMirrorPod, isPodReady } from "../model/pods.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { listActivePods, listItems, listPodsOn } from "../observe/kubernetes.ts";
 import type { DrainBlocker } from "../observe/storage/system.ts";
-import { allowLastingOrForRun } from "../stop/allow-steps.ts";
-import type { NextStep } from "../stop/next-step.ts";
+import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
+import type { Remedy } from "../stop/remedy.ts";
 import type { Stop, StopNode } from "../stop/stop.ts";
 import type { PersistentVolume } from "./placement.ts";
 import { canAcceptPods, canRunOn, isSwitchedOff, matchesLabels } from "./placement.ts";
@@ -71,7 +71,7 @@ const isDrained = (pod: Pod) =>
 
 /** A reason why some pods cannot be evicted now. */
 export interface EvictionObstacle {
-  /** The `PHOEBE_ALLOW` name that allows deleting the pods instead (config/allow.ts). */
+  /** The `PHOEBE_ALLOW` name that allows deleting the pods instead (config/overrides.ts). */
   readonly name: string;
   /** Describes the obstacle, as a clause without a full stop. */
   readonly message: string;
@@ -120,9 +120,9 @@ export function obstaclesBlockDrain(
     code: "drain-blocked",
     nodes: [node],
     facts: obstacles.map(({ message }) => message),
-    steps: obstacles.flatMap((obstacle): NextStep[] => [
+    remedies: obstacles.flatMap((obstacle): Remedy[] => [
       { action: "repair", instruction: remedyFor(obstacle) },
-      ...allowLastingOrForRun(obstacle.name, kept),
+      ...allowPermanentlyOrForRun(obstacle.name, kept),
     ]),
     mayClear: obstacles.some(({ clears }) => clears !== "never"),
   };
@@ -133,7 +133,7 @@ export const storageBlocksDrain = (node: StopNode, blockers: readonly DrainBlock
   code: "drain-blocked",
   nodes: [node],
   facts: blockers.map(({ fact }) => fact),
-  steps: blockers.map(({ remedy }) => ({ action: "repair", instruction: remedy })),
+  remedies: blockers.map(({ remedy }) => ({ action: "repair", instruction: remedy })),
 });
 
 /** Lists all pods, on any node, that share a disruption budget with one of these pods. */

@@ -4,7 +4,12 @@ import pMap from "p-map";
 import { abbreviate } from "../../util/strings.ts";
 import { describeFault, maxListed } from "../health/facts.ts";
 import { allowFaults, nameOfFault } from "../health/faults.ts";
-import { findChanged, goBackStepsOf, haltSituationOf, stepsAgainst } from "../health/halt-stop.ts";
+import {
+  findChanged,
+  goBackRemediesOf,
+  haltSituationOf,
+  remediesAgainst,
+} from "../health/halt-stop.ts";
 import {
   type Damage,
   findDamage,
@@ -26,15 +31,15 @@ import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { readStartFailure } from "../observe/pod-errors.ts";
 import { awaitedIn, findCopies, readStorage } from "../observe/storage/checks.ts";
 import { StopError } from "../stop/error.ts";
-import { edit, type NextStep, repair } from "../stop/next-step.ts";
-import { type NodeChanged, type Stop, withSteps } from "../stop/stop.ts";
+import { edit, type Remedy, repair } from "../stop/remedy.ts";
+import { type NodeChanged, type Stop, withRemedies } from "../stop/stop.ts";
 import { withAbsentNodes } from "./absent-nodes.ts";
-import { uncordonSteps } from "./storage.ts";
+import { uncordonRemedies } from "./storage.ts";
 
 /** What a rollout has changed, and the advice on how to undo the changes, if they can be undone. */
 interface RolloutSoFar {
   readonly changed: readonly NodeChanged[];
-  readonly goBack: readonly NextStep[];
+  readonly goBack: readonly Remedy[];
 }
 
 /**
@@ -60,7 +65,10 @@ export async function readRolloutSoFar(
   };
   const systems = new Map((await Promise.all(peers.filter(hasNewVersion).map(read))).flat());
   const allow = { forRun: context.overrides.allow, all: allowedIn(context) };
-  return { changed: findChanged(changes, systems), goBack: goBackStepsOf(changes, systems, allow) };
+  return {
+    changed: findChanged(changes, systems),
+    goBack: goBackRemediesOf(changes, systems, allow),
+  };
 }
 
 /**
@@ -120,17 +128,17 @@ export async function haltError(
   const needsRoom = stalled.some(
     (each) => each.subject.kind === "storage" || each.hasUnscheduledPod,
   );
-  const steps: (NextStep | false)[] = [
+  const remedies: (Remedy | false)[] = [
     // An unverified node is cordoned on purpose.
-    ...(needsRoom && unverified.length === 0 ? uncordonSteps(kubeNodes) : []),
-    ...(hasGoneBack ? [repairAfterRevert] : stepsAgainst(stalled, goBack)),
+    ...(needsRoom && unverified.length === 0 ? uncordonRemedies(kubeNodes) : []),
+    ...(hasGoneBack ? [repairAfterRevert] : remediesAgainst(stalled, goBack)),
     areStarting && { action: "wait", limit: "phoebe:nodeTimeout" },
     affected.length > 0 && { action: "pause", hostnames: affected.map(({ hostname }) => hostname) },
     ...allowFaults(stalled, context.overrides.allow),
   ];
-  const advised = withSteps(
+  const advised = withRemedies(
     stop,
-    steps.filter((step) => step !== false),
+    remedies.filter((remedy) => remedy !== false),
   );
   return new StopError(await withAbsentNodes(context, affected, advised));
 }
@@ -180,7 +188,7 @@ async function withFailedCopies(
   };
 }
 
-const repairAfterRevert: NextStep = {
+const repairAfterRevert: Remedy = {
   action: "repair",
   instruction: "Every change of this rollout has been undone, so repair this by hand.",
 };
@@ -235,7 +243,7 @@ async function explainStop(
     return new StopError((await orUnknown(explainCopies(context, peers, baseline, stop))) ?? stop);
   }
   const mayGoBack = damage.length > 0 && !isReverted(baseline);
-  return new StopError(withSteps(stop, mayGoBack ? stepsAgainst(damage, goBack) : []));
+  return new StopError(withRemedies(stop, mayGoBack ? remediesAgainst(damage, goBack) : []));
 }
 
 /** Adds to the stop of a revert at degraded storage which copies have failed, and what that means. */
@@ -254,7 +262,10 @@ async function explainCopies(
   );
   const facts = [...(stop.facts ?? []), ...failed.flatMap(({ fault }) => fault ?? [])];
   const [next] = stop.nodes ?? [];
-  return withSteps({ ...stop, facts }, next ? adviseRevert(next.hostname, failedOn, baseline) : []);
+  return withRemedies(
+    { ...stop, facts },
+    next ? adviseRevert(next.hostname, failedOn, baseline) : [],
+  );
 }
 
 /**
@@ -263,7 +274,7 @@ async function explainCopies(
  * @param next - The node whose turn it is.
  * @param failedOn - The nodes on which a copy is known to have failed.
  */
-function adviseRevert(next: string, failedOn: readonly string[], baseline: Baseline): NextStep[] {
+function adviseRevert(next: string, failedOn: readonly string[], baseline: Baseline): Remedy[] {
   if (failedOn.length === 0) {
     return [
       repair(
@@ -305,11 +316,11 @@ async function findStorageHalt(
   context: Context,
   peers: readonly NodeRef[],
   baseline: Baseline,
-  { steps = [] }: Stop,
+  { remedies = [] }: Stop,
 ): Promise<StopError | undefined> {
   const health = await readClusterHealth(context, await anyApiServer(context), peers);
   const regressions = findRegressions(baseline, health, { allow: allowedIn(context) });
-  const stalled = steps.flatMap((step) => (step.action === "allow" ? step.names : []));
+  const stalled = remedies.flatMap((remedy) => (remedy.action === "allow" ? remedy.names : []));
   const ofStorage = regressions.filter(({ subject }) => subject.kind === "storage");
   const recovering = ofStorage.filter((each) => !stalled.includes(nameOfFault(each)));
   if (recovering.length === ofStorage.length) return undefined;

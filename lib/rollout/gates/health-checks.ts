@@ -8,8 +8,8 @@ import { hasOurCordon } from "../model/node-state.ts";
 import { orUnknown, waitFor } from "../model/wait.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
-import type { NextStep } from "../stop/next-step.ts";
-import { uncordonSteps } from "./storage.ts";
+import type { Remedy } from "../stop/remedy.ts";
+import { uncordonRemedies } from "./storage.ts";
 
 /**
  * Waits until all of `phoebe:healthChecks` pass together.
@@ -17,12 +17,12 @@ import { uncordonSteps } from "./storage.ts";
  * @throws {TimeoutError} Names the checks and the objects that fail.
  */
 export async function waitForHealthChecks(context: ReadContext, node: NodeRef): Promise<void> {
-  let uncordon: NextStep[] = [];
+  let uncordon: Remedy[] = [];
   // A check often counts the nodes or the replicas, of which a cordoned node has too few.
   const findCordons = async () => {
     const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
     const byHand = kubeNodes.filter((each) => each.spec.unschedulable && !hasOurCordon(each));
-    uncordon = uncordonSteps(byHand);
+    uncordon = uncordonRemedies(byHand);
     return byHand.map(({ metadata }) => `${metadata.name} was cordoned by hand`);
   };
   await waitFor(context, "your health checks", async () => retryUnlessMet(await read(context)), {
@@ -30,7 +30,7 @@ export async function waitForHealthChecks(context: ReadContext, node: NodeRef): 
     code: "health-check-fails",
     nodes: [node],
     explain: findCordons,
-    steps: () => uncordon,
+    remedies: () => uncordon,
   });
 }
 

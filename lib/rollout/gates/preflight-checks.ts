@@ -7,8 +7,8 @@
 import pMap from "p-map";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
-import { isAllowed } from "../../config/allow.ts";
 import { timeoutSecondsOf } from "../../config/health-checks.ts";
+import { isAllowed } from "../../config/overrides.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { nameOfFault, severitiesOf, worseThan } from "../health/faults.ts";
 import { ownerOf } from "../health/workloads.ts";
@@ -26,7 +26,7 @@ import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
 import { isNodeReady, listNodes } from "../observe/kubernetes.ts";
 import { asAwaited, awaitedIn, findDrainBlockers, readStorage } from "../observe/storage/checks.ts";
-import { allowLastingOrForRun } from "../stop/allow-steps.ts";
+import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
 import type { Stop } from "../stop/stop.ts";
 import {
   type AbsentNode,
@@ -98,8 +98,8 @@ const lasting = (stop: Stop, name?: string): ExpectedStop => ({
 
 function quorumStop({ overrides }: ReadContext, source: EtcdMembers["source"]): ExpectedStop {
   const name = "quorum/two-nodes";
-  const steps = allowLastingOrForRun(name, overrides.allow);
-  return lasting({ code: "two-members", about: source, steps }, name);
+  const remedies = allowPermanentlyOrForRun(name, overrides.allow);
+  return lasting({ code: "two-members", about: source, remedies }, name);
 }
 
 /**
@@ -148,10 +148,10 @@ async function findStorageStops(
     .filter((problem) => !regressions.includes(problem))
     .map((problem) => {
       const name = nameOfFault(problem);
-      const steps = allowLastingOrForRun(name, context.overrides.allow);
+      const remedies = allowPermanentlyOrForRun(name, context.overrides.allow);
       return {
         ...asAwaited(problem, context.cluster.storageTimeoutSeconds),
-        stop: { code: "storage-degraded", facts: [problem.message], steps },
+        stop: { code: "storage-degraded", facts: [problem.message], remedies },
         name,
         mayBeRecovering: problem.mayBeRecovering,
       };

@@ -11,9 +11,9 @@ import { trendTracker } from "../model/stall.ts";
 import { attempt, orUnknown, waitFor } from "../model/wait.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { combineStops, factsOf, StopError } from "../stop/error.ts";
-import { withSteps } from "../stop/stop.ts";
+import { withRemedies } from "../stop/stop.ts";
 import { runPreflightChecks } from "./preflight-checks.ts";
-import { uncordonSteps } from "./storage.ts";
+import { uncordonRemedies } from "./storage.ts";
 
 /** How many reads may fail before the checks are skipped. One lost request must not skip them. */
 const maxFailedReads = 3;
@@ -61,5 +61,7 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
     ({ code }) => code === "storage-degraded" || code === "health-check-fails",
   );
   const kubeNodes = mayNeedNodes ? await orUnknown(anyApiServer(context).then(listNodes)) : [];
-  throw new StopError(withSteps(combineStops("preflight", stops), uncordonSteps(kubeNodes ?? [])));
+  throw new StopError(
+    withRemedies(combineStops("preflight", stops), uncordonRemedies(kubeNodes ?? [])),
+  );
 }

@@ -39,7 +39,7 @@ export async function waitForStaticPodRendering(
     code: "pods-not-rendered",
     nodes: [node],
     timeoutSeconds,
-    steps: (faults) =>
+    remedies: (faults) =>
       faults.length > 0 ? allowFaults(faults, overrides.allow) : [{ action: "wait" }],
   });
 }

@@ -28,7 +28,7 @@ import {
   secondsToRuleOutRecovery,
 } from "../observe/storage/checks.ts";
 import { StopError } from "../stop/error.ts";
-import type { NextStep } from "../stop/next-step.ts";
+import type { Remedy } from "../stop/remedy.ts";
 
 type Problems = readonly StorageCondition[];
 
@@ -206,12 +206,15 @@ async function degradedError(
   if (stalled.length === 0) return new StopError({ code: "storage-recovering", ...situation });
 
   const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
-  const steps = [...uncordonSteps(kubeNodes), ...allowFaults(stalled, context.overrides.allow)];
-  return new StopError({ code: "storage-degraded", ...situation, steps });
+  const remedies = [
+    ...uncordonRemedies(kubeNodes),
+    ...allowFaults(stalled, context.overrides.allow),
+  ];
+  return new StopError({ code: "storage-degraded", ...situation, remedies });
 }
 
 /** Builds the advice to uncordon the cordoned Nodes, which often hold the missing replicas. */
-export function uncordonSteps(kubeNodes: readonly KubernetesNode[]): NextStep[] {
+export function uncordonRemedies(kubeNodes: readonly KubernetesNode[]): Remedy[] {
   const cordoned = kubeNodes.filter(({ spec }) => spec.unschedulable);
   const hostnames = cordoned.map(({ metadata }) => metadata.name);
   return hostnames.length > 0 ? [{ action: "uncordon", hostnames }] : [];

@@ -1,10 +1,10 @@
 /** Compares faults (conditions that are not True) with earlier faults, and with the allow list. */
 
-import { isAllowed } from "../../config/allow.ts";
+import { isAllowed } from "../../config/overrides.ts";
 import type { Severities } from "../model/baseline.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
 import { isEssential, isExtension, unmet } from "../model/conditions.ts";
-import { allowForRun } from "../stop/allow-steps.ts";
+import { allowForRun } from "../stop/override-remedies.ts";
 import { maxListed } from "./facts.ts";
 import { digestOf, isKnownKind } from "./workloads.ts";
 
@@ -35,7 +35,7 @@ export const worseThan = <T extends Condition>(known: Severities, conditions: re
   unmet(conditions).filter((current) => severityOf(current) > (known[keyOf(current)] ?? 0));
 
 /**
- * Returns the `PHOEBE_ALLOW` name that accepts a fault (config/allow.ts), such as
+ * Returns the `PHOEBE_ALLOW` name that accepts a fault (config/overrides.ts), such as
  * `node/w1/kubelet`,
  * `deployment/media/plex=1` or `ceph/rook-ceph/rook-ceph/PG_DEGRADED=32`.
  */

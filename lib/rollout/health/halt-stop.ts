@@ -8,7 +8,7 @@ import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
 import type { RecordedChange } from "../model/baseline.ts";
 import { hostnameIn } from "../model/conditions.ts";
 import { runbook } from "../stop/catalog.ts";
-import type { NextStep } from "../stop/next-step.ts";
+import type { Remedy } from "../stop/remedy.ts";
 import type { NodeChanged, Stop } from "../stop/stop.ts";
 import { describeFault } from "./facts.ts";
 import { firstAdviceFor, type Regression } from "./regressions.ts";
@@ -57,10 +57,10 @@ export function haltSituationOf(
  * Returns the advice for these regressions. If the rollout has probably caused them, the advice is
  * only to undo the rollout. Otherwise, waiting and repairing come first.
  */
-export function stepsAgainst(
+export function remediesAgainst(
   regressions: readonly Regression[],
-  goBack: readonly NextStep[],
-): readonly NextStep[] {
+  goBack: readonly Remedy[],
+): readonly Remedy[] {
   if (firstAdviceFor(regressions) === "go back") return goBack;
   const instruction = "This may have another cause than the rollout. If so, repair that.";
   return [{ action: "wait" }, { action: "repair", instruction }, ...goBack];
@@ -73,11 +73,11 @@ export function stepsAgainst(
  * @param allow.forRun - The names in `PHOEBE_ALLOW`.
  * @param allow.all - The names in `PHOEBE_ALLOW` and in the stack file.
  */
-export function goBackStepsOf(
+export function goBackRemediesOf(
   changes: readonly RecordedChange[],
   systems: RunningSystems,
   allow: Record<"forRun" | "all", readonly string[]>,
-): NextStep[] {
+): Remedy[] {
   if (changes.every(({ kind }) => kind === "reboot")) return [];
   const upgradesOf = (hostname: string, system: SystemState, kind: "talos" | "kubernetes") => {
     // Use the node's first change: a later one may have replaced a version that was already broken.
@@ -97,7 +97,7 @@ export function goBackStepsOf(
   const patches = upgrades.filter(({ from, to }) => isPatchDowngrade(to, from));
   const running = [...new Set(patches.map(({ to }) => to))];
   const needed = running.map((version) => `downgrade/${version}`);
-  const goBack: NextStep = {
+  const goBack: Remedy = {
     action: "go-back",
     running,
     previous: Object.fromEntries(patches.map(({ kind, from }) => [`${kind}Version`, from])),

@@ -34,7 +34,7 @@
  *   Such a node would explain the fault, as would failed copies that are all on unchanged nodes.
  *
  * Otherwise the first advice is to wait or repair, because undoing the rollout costs reboots and
- * may not help. In both cases, the error (gates/halt-error.ts) puts two cheaper steps first where
+ * may not help. In both cases, the error (gates/halt-error.ts) puts two cheaper remedies first where
  * they apply: more time for pods that are still starting, and uncordoning a node to make room.
  */
 

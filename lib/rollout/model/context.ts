@@ -49,7 +49,7 @@ export interface Overrides {
   readonly probeSubnet?: string;
 }
 
-/** All overrides (config/allow.ts) that apply: those in `phoebe:allow` and in `PHOEBE_ALLOW`. */
+/** All overrides (config/overrides.ts) that apply: those in `phoebe:allow` and in `PHOEBE_ALLOW`. */
 export const allowedIn = ({ cluster, overrides }: Pick<ReadContext, "cluster" | "overrides">) => [
   ...cluster.allow,
   ...overrides.allow,

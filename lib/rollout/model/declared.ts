@@ -63,7 +63,7 @@ export interface ClusterSettings {
   readonly drainTimeoutSeconds: number;
   readonly storageTimeoutSeconds: number;
   readonly minReadySeconds: number;
-  /** The entries of `phoebe:allow`, each of which overrides one safety check (config/allow.ts). */
+  /** The entries of `phoebe:allow`, each of which overrides one safety check (config/overrides.ts). */
   readonly allow: readonly string[];
   readonly backupDir: string;
   readonly healthChecks?: readonly HealthCheck[];

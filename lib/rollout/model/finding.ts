@@ -1,6 +1,6 @@
 /** What a check of the plan has found, as plain data. format/plan.ts puts a finding into words. */
 
-import type { NextStep } from "../stop/next-step.ts";
+import type { Remedy } from "../stop/remedy.ts";
 import type { Stop, StopNode } from "../stop/stop.ts";
 
 /**
@@ -23,12 +23,17 @@ export interface Finding {
    * Empty if there is nothing to do, or if `message` is an error from outside the rollout, such as
    * from machine-config/, which says itself how to correct the files.
    */
-  readonly steps: readonly NextStep[];
+  readonly remedies: readonly Remedy[];
 }
 
 const creatorOf =
   (severity: Severity) =>
-  (message: string, ...steps: NextStep[]): Finding => ({ severity, hostnames: [], message, steps });
+  (message: string, ...remedies: Remedy[]): Finding => ({
+    severity,
+    hostnames: [],
+    message,
+    remedies,
+  });
 
 /** Creates a finding that stops the run before it changes anything. */
 export const refusal = creatorOf("refusal");
@@ -40,8 +45,8 @@ export const blocker = creatorOf("blocker");
 export const warning = creatorOf("warning");
 
 /** Creates a refusal if the problem is certain to break something, and otherwise a warning. */
-export const refusalIf = (isCertain: boolean, message: string, ...steps: NextStep[]) =>
-  (isCertain ? refusal : warning)(message, ...steps);
+export const refusalIf = (isCertain: boolean, message: string, ...remedies: Remedy[]) =>
+  (isCertain ? refusal : warning)(message, ...remedies);
 
 /** Returns a copy of a finding that concerns these nodes. */
 export const aboutNodes = (hostnames: readonly string[], finding: Finding): Finding => ({
@@ -61,12 +66,12 @@ export const refusedStopOf = (node: StopNode, refusals: readonly Finding[]): Sto
   code: "refused",
   nodes: [node],
   facts: refusals.map(({ message }) => message),
-  steps: refusals.flatMap(({ steps }) => steps),
+  remedies: refusals.flatMap(({ remedies }) => remedies),
 });
 
 /** Builds the `Stop` for a run whose plan has these blockers. */
 export const blockedStopOf = (blockers: readonly Finding[]): Stop => ({
   code: "blocked",
   facts: blockers.map(({ hostnames, message }) => `${hostnames.join(", ")}: ${message}`),
-  steps: blockers.flatMap(({ steps }) => steps),
+  remedies: blockers.flatMap(({ remedies }) => remedies),
 });

@@ -105,7 +105,7 @@ export interface PreflightScope {
 /** A problem that would stop a planned change if the change began now. */
 export interface ExpectedStop extends Awaited {
   readonly stop: Stop;
-  /** The `PHOEBE_ALLOW` name that overrides the problem (config/allow.ts), if there is one. */
+  /** The `PHOEBE_ALLOW` name that overrides the problem (config/overrides.ts), if there is one. */
   readonly name?: string;
   readonly mayBeRecovering?: boolean;
 }

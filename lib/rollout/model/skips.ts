@@ -9,8 +9,8 @@
  * Nothing records that a skip was used, because skips must work without the Kubernetes API.
  */
 import { createHash } from "node:crypto";
-import { skippableGates } from "../../config/allow.ts";
-import { allowForRun } from "../stop/allow-steps.ts";
+import { skippableGates } from "../../config/overrides.ts";
+import { allowForRun } from "../stop/override-remedies.ts";
 import type { Gate } from "./gate-table.ts";
 
 /** A parsed `skip/<gate>/<hostname>[@<stateId>]` entry. */
@@ -70,7 +70,7 @@ export const skipFor = (gate: Gate, { hostname, isRepair, stateId }: SkipScope) 
  * Builds the advice to add skips for these gates to `PHOEBE_ALLOW`. The advised value leaves out
  * the node's skips that no longer apply.
  */
-export function skipSteps(allow: readonly string[], scope: SkipScope, gates: readonly Gate[]) {
+export function skipRemedies(allow: readonly string[], scope: SkipScope, gates: readonly Gate[]) {
   const ended = skipsIn(allow).filter(
     (skip) => skip.hostname === scope.hostname && !covers(skip, scope),
   );

@@ -4,9 +4,9 @@ import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { runbook, type StopCode } from "../stop/catalog.ts";
 import { TimeoutError } from "../stop/error.ts";
-import type { NextStep } from "../stop/next-step.ts";
+import type { Remedy } from "../stop/remedy.ts";
 import { kindOf, type Stop, type StopNode } from "../stop/stop.ts";
-import { describeStepsInline } from "../stop/stop-text.ts";
+import { describeRemediesInline } from "../stop/stop-text.ts";
 import { type Condition, hostnamesIn, UnmetError } from "./conditions.ts";
 import type { Clock, ReadContext } from "./context.ts";
 
@@ -23,7 +23,7 @@ export interface WaitOptions {
   /** The nodes that the error names. The default is those of the last unmet conditions. */
   readonly nodes?: readonly StopNode[];
   /** Returns advice to add to the code's standard advice, given the last unmet conditions. */
-  readonly steps?: (unmet: readonly Condition[]) => readonly NextStep[];
+  readonly remedies?: (unmet: readonly Condition[]) => readonly Remedy[];
   /**
    * Returns the errors of the components that may be the cause. They are shown before the check's
    * own message. Reading them takes several calls, so it happens only every 15 seconds, and at the
@@ -110,12 +110,12 @@ export function remedyOfferer({ clock, log }: WaitContext) {
     if (clock.now() < dueAt) return;
     dueAt = Infinity;
     const stop = expectedStop();
-    const { topic, steps } = kindOf(stop);
-    const byHand = [...(stop.steps ?? []), ...steps].filter(({ action }) =>
+    const { topic, remedies } = kindOf(stop);
+    const byHand = [...(stop.remedies ?? []), ...remedies].filter(({ action }) =>
       ["repair", "uncordon"].includes(action),
     );
     const remedy = [
-      byHand.length > 0 && `Only if that does not end by itself: ${describeStepsInline(byHand)}`,
+      byHand.length > 0 && `Only if that does not end by itself: ${describeRemediesInline(byHand)}`,
       topic && `See ${runbook[topic]}.`,
     ].filter(Boolean);
     if (remedy.length > 0) log(`this is taking long: ${cause}. ${remedy.join(" ")}`);
@@ -135,7 +135,7 @@ function timeoutError(stop: Stop, last: RetryableError, options: WaitOptions): T
     ...stop,
     nodes: options.nodes ?? hostnamesIn(conditions).map((hostname) => ({ hostname })),
     facts: [...(stop.facts ?? []), ...problems],
-    steps: options.steps?.(conditions),
+    remedies: options.remedies?.(conditions),
   });
 }
 

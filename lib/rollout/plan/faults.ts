@@ -6,7 +6,7 @@ import type { NodeRef } from "../model/declared.ts";
 import { aboutNodes, type Finding, warning } from "../model/finding.ts";
 import { healthBeforeChangeOf } from "../model/node-state.ts";
 import { mayHaveJoined, nodeObjectOf } from "../observe/observe.ts";
-import type { NextStep } from "../stop/next-step.ts";
+import type { Remedy } from "../stop/remedy.ts";
 import type { PlanInputs } from "../validation/inputs.ts";
 
 /** Lists the observed conditions that show a node to be broken, or that fail its verification. */
@@ -37,7 +37,7 @@ export function findBrokenNodes(
     if (faults.length === 0 || !isInCluster) return [];
 
     const hostnames = [hostname];
-    const steps: NextStep[] = [
+    const remedies: Remedy[] = [
       {
         action: "repair",
         instruction: "If that lasts, repair it: phoebe status quotes the cause.",
@@ -45,10 +45,10 @@ export function findBrokenNodes(
     ];
     // Removing a member needs the other members to have quorum, which a working API proves.
     if (faults.some(({ subject }) => subject.part === "etcd") && observed.api.state === "ready")
-      steps.push({ action: "remove-node", because: "beyond-repair", hostnames });
+      remedies.push({ action: "remove-node", because: "beyond-repair", hostnames });
     return aboutNodes(
       hostnames,
-      warning(`it is broken: ${messagesOf(faults).join("; ")}`, ...steps),
+      warning(`it is broken: ${messagesOf(faults).join("; ")}`, ...remedies),
     );
   });
 }

@@ -10,7 +10,7 @@ import { type Finding, warning } from "../model/finding.ts";
 import type { PlannedKubernetesUpgrade } from "../model/plan.ts";
 import type { Observed } from "../observe/observe.ts";
 import { runningKubernetesVersions, runningNodes } from "../observe/running.ts";
-import { command } from "../stop/next-step.ts";
+import { command } from "../stop/remedy.ts";
 import { allowDowngrade, mayDowngrade } from "../validation/downgrade.ts";
 
 const unreadKubeProxy = warning(
@@ -58,8 +58,8 @@ export function planKubernetesUpgrade(
     };
   if (isOlder(to, version) && !mayDowngrade(version, to, allow)) {
     const message = `kube-proxy stays at ${version}, which is newer than ${to}`;
-    const steps = isPatchDowngrade(version, to) ? allowDowngrade([version], []) : [];
-    return { warnings: [warning(message, ...steps)] };
+    const remedies = isPatchDowngrade(version, to) ? allowDowngrade([version], []) : [];
+    return { warnings: [warning(message, ...remedies)] };
   }
   return { upgrade: { ...upgradeFrom(version), onlyKubeProxy: true }, warnings: [] };
 }

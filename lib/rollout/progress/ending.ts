@@ -7,7 +7,7 @@
 import { abbreviate } from "../../util/strings.ts";
 import { formatFinding } from "../format/plan.ts";
 import type { Failure } from "../model/events.ts";
-import { adviseForJob } from "../stop/allow-steps.ts";
+import { adviseForJob } from "../stop/override-remedies.ts";
 import { describeCordoned, headlineOf, type StopFormat } from "../stop/stop-text.ts";
 import { cordonedIn, formatFailure, formatTable } from "./format.ts";
 import { type Progress, type RunProgress, stateOf } from "./state.ts";
@@ -51,7 +51,7 @@ export function formatJobEnding(run: RunProgress, now: number): string[] {
 
 const formatBlock = (run: RunProgress, now: number, limits: FactLimits) => [
   ...formatTable(run, now),
-  ...[...formatBlocked(run), ...formatNextSteps(run, limits)].flatMap(wrap),
+  ...[...formatBlocked(run), ...formatFailures(run, limits)].flatMap(wrap),
 ];
 
 /** Whether the lines fit the terminal, counting the extra rows of lines that the terminal wraps. */
@@ -73,7 +73,7 @@ function formatBlocked(run: RunProgress): string[] {
   ];
 }
 
-function formatNextSteps(run: RunProgress, limits: FactLimits): string[] {
+function formatFailures(run: RunProgress, limits: FactLimits): string[] {
   const all: readonly (Progress & { hostname?: string })[] = [...run.nodes, run.cluster];
   const cordoned = cordonedIn(run);
   const cordons = describeCordoned(cordoned);

@@ -1,12 +1,12 @@
 /**
  * Lists every way in which a rollout or an operation can stop. Each code has a headline that says
- * what happened, and the next steps (advice to the user) that always apply. The code that throws
- * adds the observed facts, and any next steps that depend on those facts.
+ * what happened, and the remedies (advice to the user) that always apply. The code that throws
+ * adds the observed facts, and any remedies that depend on those facts.
  */
 
 import { currentSecretsAdvice } from "../../machine-config/immutable.ts";
 import { docLink } from "../../util/paths.ts";
-import { command, edit, type NextStep, repair } from "./next-step.ts";
+import { command, edit, type Remedy, repair } from "./remedy.ts";
 
 /** The section of the documentation for each topic. */
 export const runbook = {
@@ -44,21 +44,21 @@ interface StopSubject {
 export interface StopKind {
   /** A sentence without its full stop. If absent, the headline says which wait has timed out. */
   readonly headline?: string;
-  readonly steps: readonly NextStep[];
+  readonly remedies: readonly Remedy[];
   readonly topic?: keyof typeof runbook;
 }
 
-const runAgain: NextStep = { action: "run-again" };
-const wait: NextStep = { action: "wait" };
-const waitForNode: NextStep = { action: "wait", limit: "phoebe:nodeTimeout" };
-const waitForStorage: NextStep = { action: "wait", limit: "phoebe:storageTimeout" };
-const fixEdit: NextStep = { action: "fix-edit" };
-const fixConfig: NextStep = { action: "fix-config" };
-const restore: NextStep = { action: "restore" };
+const runAgain: Remedy = { action: "run-again" };
+const wait: Remedy = { action: "wait" };
+const waitForNode: Remedy = { action: "wait", limit: "phoebe:nodeTimeout" };
+const waitForStorage: Remedy = { action: "wait", limit: "phoebe:storageTimeout" };
+const fixEdit: Remedy = { action: "fix-edit" };
+const fixConfig: Remedy = { action: "fix-config" };
+const restore: Remedy = { action: "restore" };
 
-/** Returns `steps`, or an empty list if the stop names no node. */
-const forNodes = (hostnames: readonly string[], ...steps: NextStep[]) =>
-  hostnames.length > 0 ? steps : [];
+/** Returns `remedies`, or an empty list if the stop names no node. */
+const forNodes = (hostnames: readonly string[], ...remedies: Remedy[]) =>
+  hostnames.length > 0 ? remedies : [];
 
 /** The advice for nodes that are off. */
 export const switchOn = (hostnames: readonly string[]) =>
@@ -72,13 +72,13 @@ export const correctAddress = (hostname: string, address: string) =>
   );
 
 /** The advice for nodes that do not answer. Without the Talos API, only the console is left. */
-const bringBack = (hostnames: readonly string[]): NextStep[] => [
+const bringBack = (hostnames: readonly string[]): Remedy[] => [
   switchOn(hostnames),
   ...forNodes(hostnames, { action: "reset-at-console", hostnames }),
 ];
 
 /** The advice for etcd members that do not work. */
-const repairMember = (hostnames: readonly string[]): NextStep[] => [
+const repairMember = (hostnames: readonly string[]): Remedy[] => [
   repair(
     `Repair the etcd member${hostnames.length > 0 ? ` of ${hostnames.join(", ")}` : ""}, or bring ` +
       "it back. Pausing a node does not help.",
@@ -96,15 +96,15 @@ type Catalog = Record<string, (subject: StopSubject) => StopKind>;
 /** The stops of waits that have timed out. */
 const waits = {
   "no-answer": ({ hostnames }) => ({
-    steps: [waitForNode, ...bringBack(hostnames)],
+    remedies: [waitForNode, ...bringBack(hostnames)],
     topic: "unreachable",
   }),
   "node-absent": ({ hostnames }) => ({
-    steps: [...bringBack(hostnames), ...forNodes(hostnames, { action: "pause", hostnames })],
+    remedies: [...bringBack(hostnames), ...forNodes(hostnames, { action: "pause", hostnames })],
     topic: "unreachable",
   }),
   "member-absent": ({ hostnames }) => ({
-    steps: [
+    remedies: [
       ...bringBack(hostnames),
       ...forNodes(hostnames, { action: "remove-node", because: "gone", hostnames }),
     ],
@@ -113,54 +113,57 @@ const waits = {
   // The reason for the absence is known, and decides the advice (gates/absent-nodes.ts).
   unreachable: ({ node }) => ({
     headline: `${node} cannot be reached`,
-    steps: [],
+    remedies: [],
     topic: "unreachable",
   }),
   // The advice depends on how far the reboot has come (actions/await-reboot.ts).
-  "node-not-back": () => ({ steps: [], topic: "unreachable" }),
+  "node-not-back": () => ({ remedies: [], topic: "unreachable" }),
   "peer-down": ({ hostnames }) => ({
-    steps: [
+    remedies: [
       repair(`Repair ${hostnames.join(", ") || "the other nodes"}, or bring it back.`),
       fixConfig,
     ],
     topic: "peers",
   }),
-  "api-unavailable": () => ({ steps: [wait, fixConfig], topic: "api" }),
+  "api-unavailable": () => ({ remedies: [wait, fixConfig], topic: "api" }),
   // `pulumi up` alone may refuse the repair, because etcd has a member that is not declared.
   "removal-needs-api": ({ hostnames }) => ({
-    steps: [wait, { action: "redeclare", to: "repair-api", hostnames }],
+    remedies: [wait, { action: "redeclare", to: "repair-api", hostnames }],
     topic: "api",
   }),
-  "etcd-unavailable": () => ({ steps: [wait, fixConfig, restore], topic: "etcd" }),
-  "etcd-not-starting": () => ({ steps: [wait, fixConfig], topic: "etcd" }),
-  "etcd-member-unhealthy": ({ hostnames }) => ({ steps: repairMember(hostnames), topic: "etcd" }),
+  "etcd-unavailable": () => ({ remedies: [wait, fixConfig, restore], topic: "etcd" }),
+  "etcd-not-starting": () => ({ remedies: [wait, fixConfig], topic: "etcd" }),
+  "etcd-member-unhealthy": ({ hostnames }) => ({
+    remedies: repairMember(hostnames),
+    topic: "etcd",
+  }),
   "snapshot-failed": () => ({
-    steps: [
+    remedies: [
       wait,
       repair("Check etcd's health, and the space and permissions of phoebe:backupDir."),
     ],
     topic: "etcd",
   }),
-  "lease-held": () => ({ steps: [wait], topic: "lease" }),
+  "lease-held": () => ({ remedies: [wait], topic: "lease" }),
   "health-check-fails": () => ({
-    steps: [
+    remedies: [
       { action: "wait", limit: "the check's timeout" },
       repair("Otherwise fix what the check finds, or change the check."),
     ],
     topic: "checks",
   }),
   "nodes-not-ready": () => ({
-    steps: [waitForNode, repair("Repair what is quoted above."), fixConfig],
+    remedies: [waitForNode, repair("Repair what is quoted above."), fixConfig],
     topic: "unhealthy",
   }),
   "config-ineffective": ({ node }) => ({
     headline: `The config of ${node} has not taken effect`,
-    steps: [fixEdit],
+    remedies: [fixEdit],
     topic: "unhealthy",
   }),
   "etcd-data-unknown": ({ hostnames }) => ({
     headline: "A node that does not answer may still have the cluster's data",
-    steps: [
+    remedies: [
       ...bringBack(hostnames),
       edit(
         "A node that is back in maintenance mode needs a higher generation, or maintenanceAddress " +
@@ -171,11 +174,11 @@ const waits = {
     topic: "unreachable",
   }),
   "not-in-maintenance": () => ({
-    steps: [waitForNode, edit("If DHCP has given it another address, set maintenanceAddress.")],
+    remedies: [waitForNode, edit("If DHCP has given it another address, set maintenanceAddress.")],
     topic: "unreachable",
   }),
   "not-reset": ({ hostnames }) => ({
-    steps: [
+    remedies: [
       waitForNode,
       command(
         `If it cannot be reset, power it off, run phoebe remove-node ${hostnames[0]} --lost, and ` +
@@ -185,50 +188,56 @@ const waits = {
     topic: "unreachable",
   }),
   "node-still-running": () => ({
-    steps: [wait, repair("Check the address: the machine in maintenance mode may be another one.")],
+    remedies: [
+      wait,
+      repair("Check the address: the machine in maintenance mode may be another one."),
+    ],
     topic: "unreachable",
   }),
-  "data-unknown": () => ({ steps: [wait], topic: "storage" }),
+  "data-unknown": () => ({ remedies: [wait], topic: "storage" }),
   "never-calm": () => ({
     headline: "The safety checks never passed together",
-    steps: [wait],
+    remedies: [wait],
     topic: "peers",
   }),
 } satisfies Catalog;
 
 /** The stops that planning causes, including those of a step that finds more work than planned. */
 const planning = {
-  stale: () => ({ headline: "The cluster has changed since this was planned", steps: [runAgain] }),
+  stale: () => ({
+    headline: "The cluster has changed since this was planned",
+    remedies: [runAgain],
+  }),
   "exceeds-plan": ({ node }) => ({
     headline: `${node || "The cluster"} was not changed, because it now needs more than this run planned`,
-    steps: [runAgain],
+    remedies: [runAgain],
   }),
   refused: ({ node }) => ({
     headline: `${node || "The cluster"} was not changed`,
-    steps: [edit("Correct that in the stack file or the patches.")],
+    remedies: [edit("Correct that in the stack file or the patches.")],
   }),
-  blocked: () => ({ headline: "These need your decision", steps: [] }),
+  blocked: () => ({ headline: "These need your decision", remedies: [] }),
   "keeps-changing": ({ node }) => ({
     headline: `${node} keeps changing`,
-    steps: [repair("Stop any other tool that manages it.")],
+    remedies: [repair("Stop any other tool that manages it.")],
   }),
   paused: ({ hostnames, node }) => ({
     headline: `Paused nodes are never changed, and this needs ${node}`,
-    steps: [{ action: "unpause", hostnames }],
+    remedies: [{ action: "unpause", hostnames }],
   }),
   "other-run": () => ({
     headline: "Another run is changing the cluster",
-    steps: [wait],
+    remedies: [wait],
     topic: "lease",
   }),
   preflight: () => ({
     headline: "The rollout has not started. These would stop it halfway",
-    steps: [],
+    remedies: [],
     topic: "preflight",
   }),
   "would-stop": () => ({
     headline: "pulumi up changes no healthy node until this has cleared",
-    steps: [],
+    remedies: [],
   }),
 } satisfies Catalog;
 
@@ -236,51 +245,51 @@ const planning = {
 const gates = {
   halted: ({ node }) => ({
     headline: `The rollout is halted, because ${node || "the cluster"} became unhealthy during it`,
-    steps: [],
+    remedies: [],
     topic: "regression",
   }),
   "storage-recovering": ({ node }) => ({
     headline: `${node ? `${node} was not changed` : "The rollout has stopped"}, because storage is still recovering`,
-    steps: [waitForStorage],
+    remedies: [waitForStorage],
     topic: "storage",
   }),
   "storage-degraded": ({ node }) => ({
     // A check in advance (gates/preflight-checks.ts) names no node. Its facts name the storage
     // system.
     headline: node && `${node} was not changed, because storage is degraded`,
-    steps: [repair("Repair the storage.")],
+    remedies: [repair("Repair the storage.")],
     topic: "storage",
   }),
   "pods-not-rendered": ({ node }) => ({
     headline: `${node} was not rebooted, because it might come back without its control plane pods`,
-    steps: [fixConfig],
+    remedies: [fixConfig],
     topic: "unhealthy",
   }),
   "drain-blocked": ({ node }) => ({
     headline: `${node} cannot be drained`,
-    steps: [],
+    remedies: [],
     topic: "drain",
   }),
   "two-members": ({ about: source }) => ({
     headline:
       `etcd ${source === "inference" ? "did not list its members, but seems to have two" : "has two members"}, ` +
       "and loses its quorum while one reboots",
-    steps: [edit("Add a third control plane node.")],
+    remedies: [edit("Add a third control plane node.")],
   }),
   "undeclared-members": () => ({
     headline:
       "etcd has members that are not declared here. They count towards its quorum, and may " +
       "belong to another stack with the same secrets",
-    steps: [edit("Declare them.")],
+    remedies: [edit("Declare them.")],
   }),
   "image-unavailable": ({ node }) => ({
     headline: `${node} cannot pull an image`,
-    steps: [edit("Correct the version, the schematic or the registry's settings.")],
+    remedies: [edit("Correct the version, the schematic or the registry's settings.")],
     topic: "pull",
   }),
   "image-needs-config": ({ node }) => ({
     headline: `${node} cannot pull an image that it needs before its new config`,
-    steps: [
+    remedies: [
       edit(
         "If the new config is the fix, keep the running versions and schematic, and apply it alone first.",
       ),
@@ -293,32 +302,32 @@ const gates = {
 const changes = {
   "config-rejected": ({ node }) => ({
     headline: `Talos on ${node} rejects the config`,
-    steps: [fixEdit],
+    remedies: [fixEdit],
   }),
   "config-reverted": ({ node }) => ({
     headline: `${node} has reverted to its previous config`,
-    steps: [edit("Correct the network and firewall settings in the edit, or revert it.")],
+    remedies: [edit("Correct the network and firewall settings in the edit, or revert it.")],
   }),
   "rolled-back": ({ node, about: paths }) => ({
     headline: `${node} failed verification with its new config (${paths}), and was rolled back`,
-    steps: [fixEdit],
+    remedies: [fixEdit],
     topic: "unhealthy",
   }),
   "rollback-failed": ({ node, hostnames, about: paths }) => ({
     headline:
       `${node} failed verification with its new config (${paths}). The rollback did not ` +
       "complete, so the node stays unverified",
-    steps: [fixEdit, { action: "pause", hostnames }],
+    remedies: [fixEdit, { action: "pause", hostnames }],
     topic: "unhealthy",
   }),
   "not-rolled-back": ({ node, hostnames, about: reason }) => ({
     headline: `${node} failed verification. It was not rolled back, because ${reason}`,
-    steps: [fixEdit, { action: "pause", hostnames }],
+    remedies: [fixEdit, { action: "pause", hostnames }],
     topic: "unhealthy",
   }),
   "verification-failed": ({ node, hostnames }) => ({
     headline: `${node} failed verification`,
-    steps: [
+    remedies: [
       repair(`Repair ${hostnames.join(", ")}. If it is only slow, raise phoebe:nodeTimeout.`),
       fixConfig,
       { action: "pause", hostnames },
@@ -327,38 +336,38 @@ const changes = {
   }),
   "cannot-start": ({ node }) => ({
     headline: `A component of ${node} cannot start with the declared config`,
-    steps: [fixEdit],
+    remedies: [fixEdit],
     topic: "unhealthy",
   }),
   "back-in-maintenance": ({ node, hostnames }) => ({
     headline: `${node} came back in maintenance mode. It has booted from another medium, or lost its disk`,
-    steps: [{ action: "check-boot-order", hostnames }],
+    remedies: [{ action: "check-boot-order", hostnames }],
     topic: "replace",
   }),
   "other-image": ({ node, about: version }) => ({
     headline: `${node} came back with another image (Talos ${version})`,
-    steps: [{ action: "up" }],
+    remedies: [{ action: "up" }],
   }),
   "not-installed": ({ node, about: version }) => ({
     headline: `${node} did not install Talos ${version}, and runs its previous system`,
-    steps: [repair("Repair what is quoted above, and run pulumi up again.")],
+    remedies: [repair("Repair what is quoted above, and run pulumi up again.")],
     topic: "installer",
   }),
   "previous-system": ({ node, about: image }) => ({
     headline:
       `${node} came back with its previous system (${image}). Either the new one did not boot, or ` +
       "Talos reverted the installation because the shutdown failed",
-    steps: [repair("Look for the cause on its console, such as a busy volume."), fixEdit],
+    remedies: [repair("Look for the cause on its console, such as a busy volume."), fixEdit],
     topic: "unhealthy",
   }),
   "kubernetes-incomplete": ({ about: version }) => ({
     headline: `The upgrade to Kubernetes ${version} is incomplete`,
-    steps: [],
+    remedies: [],
     topic: "api",
   }),
   "kubernetes-newer": ({ about: version }) => ({
     headline: `Kubernetes was not changed, because it is newer than the declared ${version}`,
-    steps: [],
+    remedies: [],
   }),
 } satisfies Catalog;
 
@@ -366,11 +375,11 @@ const changes = {
 const installations = {
   "wrong-machine": ({ node }) => ({
     headline: `${node} was not changed, because another machine answers for it`,
-    steps: [edit("Correct its address, its hostname or its pin.")],
+    remedies: [edit("Correct its address, its hostname or its pin.")],
   }),
   "wrong-hostname": ({ node, about: hostname }) => ({
     headline: `${node} has joined with the hostname ${hostname}`,
-    steps: [
+    remedies: [
       edit(
         "Use that name in its entry, or remove the patch that deletes its hostname and reinstall it.",
       ),
@@ -378,27 +387,27 @@ const installations = {
   }),
   "installation-interrupted": ({ node }) => ({
     headline: `The installation of Talos on ${node} was interrupted, and it cannot boot from its disk`,
-    steps: [
+    remedies: [
       command("Then power-cycle it, raise its generation in the stack file, and run pulumi up."),
     ],
   }),
   "disk-has-cluster": ({ node }) => ({
     headline: `${node} still has a cluster's data on its disk, and its etcd would start with that`,
-    steps: [repair("Check that this is the right machine.")],
+    remedies: [repair("Check that this is the right machine.")],
   }),
   "disk-has-other-talos": ({ node, about: declared }) => ({
     headline: `${node} has a Talos on its disk that cannot be used`,
-    steps: [command(`Then power-cycle the machine with the ISO image of ${declared}.`)],
+    remedies: [command(`Then power-cycle the machine with the ISO image of ${declared}.`)],
   }),
   "bootstrap-not-planned": () => ({
     headline:
       "No control plane node has etcd's data, and this run's plan does not start a new cluster",
-    steps: [repair("Run pulumi preview, which says why."), restore],
+    remedies: [repair("Run pulumi preview, which says why."), restore],
     topic: "lostCluster",
   }),
   "cluster-existed": ({ about: name }) => ({
     headline: `Cluster ${name} is not bootstrapped again`,
-    steps: [
+    remedies: [
       edit("If a node still has the data, declare it."),
       command("To start empty, run phoebe reset."),
     ],
@@ -410,38 +419,38 @@ const installations = {
 const operations = {
   "not-yet-installed": ({ node }) => ({
     headline: `${node} was not rebooted, because Talos is not installed`,
-    steps: [{ action: "up" }],
+    remedies: [{ action: "up" }],
   }),
   "unknown-node": ({ about: hostname }) => ({
     headline: `Neither etcd nor Kubernetes knows a node ${hostname}`,
-    steps: [command("To reset a machine anyway, add --address <ip>.")],
+    remedies: [command("To reset a machine anyway, add --address <ip>.")],
   }),
   "other-node-name": ({ node, about: name }) => ({
     headline: `${node} was not reset: its config names the Node ${name}, which has another address`,
-    steps: [command("If that is the same machine, pass the Node's address with --address.")],
+    remedies: [command("If that is the same machine, pass the Node's address with --address.")],
   }),
   "not-lost": ({ node, hostnames }) => ({
     headline: `${node} is not lost. Nothing was changed`,
-    steps: [wait, command(`To remove it, run phoebe remove-node ${hostnames[0]} --reset.`)],
+    remedies: [wait, command(`To remove it, run phoebe remove-node ${hostnames[0]} --reset.`)],
   }),
   "is-endpoint": ({ node, hostnames }) => ({
     headline: `${node} was not reset: no other node has the address of the cluster's endpoint`,
-    steps: [{ action: "redeclare", to: "move-endpoint", hostnames }],
+    remedies: [{ action: "redeclare", to: "move-endpoint", hostnames }],
     topic: "endpoint",
   }),
   "removal-loses-quorum": ({ hostnames, about: member }) => ({
     headline: `Without ${member}, etcd would lose its quorum`,
-    steps: repairMember(hostnames),
+    remedies: repairMember(hostnames),
     topic: "etcd",
   }),
   "only-copy": () => ({
     headline: "Nothing was erased, because no other copy of this data is known to be healthy",
-    steps: [repair("Move, replicate or copy it (talosctl -n <ip> copy <path> <folder>).")],
+    remedies: [repair("Move, replicate or copy it (talosctl -n <ip> copy <path> <folder>).")],
     topic: "wipe",
   }),
   "has-quorum": ({ node }) => ({
     headline: `etcd on ${node} has quorum`,
-    steps: [
+    remedies: [
       repair("To repair one node, replace that node instead."),
       command("To take a working cluster back to the snapshot, add --replace."),
     ],
@@ -450,18 +459,18 @@ const operations = {
   "restore-expired": () => ({
     headline:
       "etcd has quorum. A restore from this file stopped more than an hour ago, and is not resumed",
-    steps: [
+    remedies: [
       command("To finish it, reboot the workers that have not rebooted since."),
       command("To take the cluster back to the snapshot again, add --replace."),
     ],
   }),
   "restore-unfinished": () => ({
     headline: "etcd runs from the snapshot, but the nodes have not all been checked and rebooted",
-    steps: [fixConfig],
+    remedies: [fixConfig],
   }),
   "snapshot-does-not-fit": ({ about: file }) => ({
     headline: `${file} does not fit this cluster. Nothing was changed`,
-    steps: [
+    remedies: [
       edit("Use a snapshot of this cluster, or the secrets that the snapshot was taken with."),
     ],
   }),
@@ -469,19 +478,19 @@ const operations = {
     headline:
       `The restore would install Kubernetes ${declared}, more than one minor version from what ` +
       "the other members run. Nothing was changed",
-    steps: [],
+    remedies: [],
   }),
   "settings-differ": ({ node, about: other }) => ({
     headline: `After the restore, ${node} would differ from ${other} in what cannot change later. Nothing was changed`,
-    steps: [edit(`Declare what ${other} runs. For a key or a CA, ${currentSecretsAdvice}.`)],
+    remedies: [edit(`Declare what ${other} runs. For a key or a CA, ${currentSecretsAdvice}.`)],
   }),
   "no-etcd-partition": ({ node }) => ({
     headline: `${node} reports no partition that holds etcd`,
-    steps: [wait, repair("Check its disk on its console.")],
+    remedies: [wait, repair("Check its disk on its console.")],
   }),
   "undeclared-control-plane": () => ({
     headline: "etcd may still run on nodes that are not declared",
-    steps: [wait, edit("Declare them. Cluster discovery forgets a dead node after 30 minutes.")],
+    remedies: [wait, edit("Declare them. Cluster discovery forgets a dead node after 30 minutes.")],
   }),
 } satisfies Catalog;
 

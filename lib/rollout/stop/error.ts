@@ -2,7 +2,7 @@
 
 import { UserError } from "../../util/errors.ts";
 import type { StopCode } from "./catalog.ts";
-import { nextStepsOf, type Stop } from "./stop.ts";
+import { remediesOf, type Stop } from "./stop.ts";
 import { formatStop, headlineOf } from "./stop-text.ts";
 
 /**
@@ -42,9 +42,9 @@ export function factsOf(stop: Stop): string[] {
   return facts.map((fact) => (headline ? `${headline}: ${fact}` : fact));
 }
 
-/** Combines stops into a single stop with this code, and with all of their facts and next steps. */
+/** Combines stops into a single stop with this code, and with all of their facts and remedies. */
 export const combineStops = (code: StopCode, stops: readonly Stop[]): Stop => ({
   code,
   facts: stops.flatMap((stop) => (stop.code === code ? (stop.facts ?? []) : factsOf(stop))),
-  steps: stops.flatMap(nextStepsOf),
+  remedies: stops.flatMap(remediesOf),
 });

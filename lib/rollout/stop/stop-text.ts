@@ -3,9 +3,9 @@
 import { oneLine } from "../../util/lines.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { runbook } from "./catalog.ts";
-import { type NextStep, orderSteps } from "./next-step.ts";
-import { describeStep } from "./step-text.ts";
-import { kindOf, type NodeChanged, nextStepsOf, type Stop } from "./stop.ts";
+import { orderRemedies, type Remedy } from "./remedy.ts";
+import { describeRemedy } from "./remedy-text.ts";
+import { kindOf, type NodeChanged, remediesOf, type Stop } from "./stop.ts";
 
 /** How much of a stop is shown, and for which command. */
 export interface StopFormat {
@@ -25,7 +25,7 @@ export function formatStop(stop: Stop, format: StopFormat = {}): string[] {
   const { topic } = kindOf(stop);
   return [
     ...describeSituation(stop, format),
-    ...formatSteps(nextStepsOf(stop), format.command),
+    ...formatRemedies(remediesOf(stop), format.command),
     ...(topic ? [`See ${runbook[topic]}.`] : []),
   ];
 }
@@ -56,8 +56,8 @@ export function headlineOf(stop: Stop): string {
   return kindOf(stop).headline || timeout;
 }
 
-function formatSteps(steps: readonly NextStep[], command: string | undefined): string[] {
-  const texts = steps.map((step) => describeStep(step, command));
+function formatRemedies(remedies: readonly Remedy[], command: string | undefined): string[] {
+  const texts = remedies.map((remedy) => describeRemedy(remedy, command));
   const indented = (lines: readonly string[]) =>
     lines.flatMap((line) => line.split("\n")).map((line) => `     ${line}`);
   const [only, second] = texts;
@@ -68,10 +68,10 @@ function formatSteps(steps: readonly NextStep[], command: string | undefined): s
   ];
 }
 
-/** Describes next steps on one line, for a finding of a plan or a problem in `phoebe status`. */
-export const describeStepsInline = (steps: readonly NextStep[]) =>
-  orderSteps(steps)
-    .flatMap((step) => describeStep(step, "pulumi up"))
+/** Describes remedies on one line, for a finding of a plan or a problem in `phoebe status`. */
+export const describeRemediesInline = (remedies: readonly Remedy[]) =>
+  orderRemedies(remedies)
+    .flatMap((remedy) => describeRemedy(remedy, "pulumi up"))
     .join(" ");
 
 /** Cuts the middle out of a long fact, because a wrapped error has its cause at the end. */

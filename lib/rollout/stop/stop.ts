@@ -1,16 +1,16 @@
 /**
  * Why a rollout or an operation has stopped, as plain data. stop-text.ts puts a stop into words.
  *
- * `nextStepsOf` enforces three rules for the next steps, which are the advice to the user:
+ * `remediesOf` enforces three rules for the remedies, which are the advice to the user:
  *
- * 1. Steps are ordered by their risk, so a step that bypasses a check is last.
- * 2. A bypass is never the only step. Its text states its risk.
- * 3. If the cause is making progress or can end by itself, the first step is to run again.
+ * 1. Remedies are ordered by their risk, so a remedy that bypasses a check is last.
+ * 2. A bypass is never the only remedy. Its text states its risk.
+ * 3. If the cause is making progress or can end by itself, the first remedy is to run again.
  */
 
 import { abbreviate } from "../../util/strings.ts";
 import { catalog, type StopCode, type StopKind } from "./catalog.ts";
-import { isBypass, type NextStep, orderSteps } from "./next-step.ts";
+import { isBypass, orderRemedies, type Remedy } from "./remedy.ts";
 
 /** A node that a stop is about. */
 export interface StopNode {
@@ -34,8 +34,8 @@ export interface Stop {
   readonly waited?: { readonly what: string; readonly seconds: number };
   /** What was observed, with the most important fact first. A fact holds no advice. */
   readonly facts?: readonly string[];
-  /** Next steps in addition to those that the catalog has for the code. */
-  readonly steps?: readonly NextStep[];
+  /** Remedies in addition to those that the catalog has for the code. */
+  readonly remedies?: readonly Remedy[];
   /** Whether the cause was making progress, or can end by itself. */
   readonly mayClear?: boolean;
   /** What the rollout has changed, also in earlier runs. */
@@ -54,17 +54,17 @@ export function kindOf({ code, nodes = [], about = "" }: Stop): StopKind {
   });
 }
 
-/** Lists what the user can do, the safest step first. */
-export function nextStepsOf(stop: Stop): NextStep[] {
-  const steps = [...kindOf(stop).steps, ...(stop.steps ?? [])];
-  if (stop.mayClear) steps.unshift({ action: "wait" });
-  if (steps.every(isBypass))
-    steps.push({ action: "repair", instruction: "Repair what is quoted above." });
-  return orderSteps(steps);
+/** Lists what the user can do, the safest remedy first. */
+export function remediesOf(stop: Stop): Remedy[] {
+  const remedies = [...kindOf(stop).remedies, ...(stop.remedies ?? [])];
+  if (stop.mayClear) remedies.unshift({ action: "wait" });
+  if (remedies.every(isBypass))
+    remedies.push({ action: "repair", instruction: "Repair what is quoted above." });
+  return orderRemedies(remedies);
 }
 
-/** Returns a copy of a stop with these next steps added. */
-export const withSteps = (stop: Stop, steps: readonly NextStep[]): Stop => ({
+/** Returns a copy of a stop with these remedies added. */
+export const withRemedies = (stop: Stop, remedies: readonly Remedy[]): Stop => ({
   ...stop,
-  steps: [...(stop.steps ?? []), ...steps],
+  remedies: [...(stop.remedies ?? []), ...remedies],
 });

@@ -16,7 +16,7 @@ import { docLink } from "../../util/paths.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
-import { command, edit, repair } from "../stop/next-step.ts";
+import { command, edit, repair } from "../stop/remedy.ts";
 import type { ConfigEdit } from "./config-edit.ts";
 
 /** The page that explains how to change a node's address. */

@@ -9,7 +9,7 @@ import type { Declared, NodeRef } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
 import { covers, type Skip, type SkipScope, skipFor, skipsIn, stateIdOf } from "../model/skips.ts";
 import { type ConfiguredNode, isObservedBroken, type Observed } from "../observe/observe.ts";
-import { edit } from "../stop/next-step.ts";
+import { edit } from "../stop/remedy.ts";
 
 /**
  * Describes a change to a running node, for matching against `skip/` entries. The change counts as
@@ -42,8 +42,8 @@ export function findUnknownNodes(allow: readonly string[], { nodes }: Declared):
     // undeclared.
     if (!["drift", "machine", "node"].includes(kind) || hostnames.includes(hostname)) return [];
     const suggestion = didYouMean(hostname, hostnames, "");
-    const steps = suggestion ? [] : [edit("Remove it.")];
-    return refusal(`${name} names no declared node${suggestion}`, ...steps);
+    const remedies = suggestion ? [] : [edit("Remove it.")];
+    return refusal(`${name} names no declared node${suggestion}`, ...remedies);
   });
 }
 

@@ -11,7 +11,7 @@ import { minorOf } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal } from "../model/finding.ts";
 import { mayHaveJoined, type Observed } from "../observe/observe.ts";
-import { edit } from "../stop/next-step.ts";
+import { edit } from "../stop/remedy.ts";
 import { maxKubeletSkew } from "./version-checks.ts";
 
 /** The advice for a patch that pins a Kubernetes image. */

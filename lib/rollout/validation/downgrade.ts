@@ -3,9 +3,9 @@ import { isOlder, isPatchDowngrade, minorOf, sortVersions } from "../../util/ver
 import type { NodeSpec } from "../model/declared.ts";
 import { blocker, type Finding, warning } from "../model/finding.ts";
 import { type ConfiguredNode, mayHaveJoined } from "../observe/observe.ts";
-import { allowForRun } from "../stop/allow-steps.ts";
 import { runbook } from "../stop/catalog.ts";
-import type { NextStep } from "../stop/next-step.ts";
+import { allowForRun } from "../stop/override-remedies.ts";
+import type { Remedy } from "../stop/remedy.ts";
 import type { PlanInputs } from "./inputs.ts";
 
 /** A running version that is newer than the declared one. */
@@ -73,7 +73,7 @@ export function findNewerVersions(
         return blocker(message, { action: "pause", hostnames: [node.hostname] });
       }
       const key = product === "Talos" ? "talosVersion" : "kubernetesVersion";
-      const keep: NextStep = { action: "set-version", key, version: running };
+      const keep: Remedy = { action: "set-version", key, version: running };
       if (isPatchDowngrade(running, declared))
         return blocker(fact, keep, ...allowDowngrade([...own, ...revertible], allowedForRun));
       return blocker(

@@ -14,7 +14,7 @@ import { changesBetween, documentsIn, type SettingChange } from "../../machine-c
 import { docLink } from "../../util/paths.ts";
 import { isControlPlane } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
-import { edit, repair } from "../stop/next-step.ts";
+import { edit, repair } from "../stop/remedy.ts";
 import type { ConfigEdit } from "./config-edit.ts";
 
 const guide = docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key");

@@ -12,7 +12,7 @@ import { accessTo, type Port } from "../../machine-config/firewall.ts";
 import { staticAddressesIn, usesKubeSpan } from "../../machine-config/network.ts";
 import { isControlPlane } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
-import { edit } from "../stop/next-step.ts";
+import { edit } from "../stop/remedy.ts";
 import type { ConfigEdit, NodeConfigs } from "./config-edit.ts";
 
 type Nodes = "controlplane" | "worker" | "all";

@@ -8,7 +8,7 @@ import { blocker, type Finding, refusal } from "../model/finding.ts";
 import { findNode, findUndeclaredNodes, nodeNameOf } from "../model/node-names.ts";
 import { internalAddressesOf } from "../observe/kubernetes.ts";
 import type { ConfiguredNode, Observed } from "../observe/observe.ts";
-import { command, edit, type NextStep } from "../stop/next-step.ts";
+import { command, edit, type Remedy } from "../stop/remedy.ts";
 import type { Stop } from "../stop/stop.ts";
 import { warnOfStaleDhcpLease } from "./addresses.ts";
 
@@ -32,7 +32,7 @@ export const otherClusterStop = (node: NodeRef): Stop => ({
   code: "wrong-machine",
   nodes: [node],
   facts: [otherClusterFact],
-  steps: [checkSecrets],
+  remedies: [checkSecrets],
 });
 
 /** Says that another node of this cluster was found at an address. */
@@ -107,12 +107,12 @@ export function findUnapprovedReinstall(
   installedGeneration: number,
 ): Finding[] {
   if (node.generation > installedGeneration) return [];
-  const steps: NextStep[] = [
+  const remedies: Remedy[] = [
     { action: "check-boot-order", hostnames: [node.hostname] },
     { action: "reinstall", address, generation: installedGeneration + 1 },
   ];
   if (installedGeneration === 0 || address === node.address)
-    return [blocker("it was installed before, and is now in maintenance mode", ...steps)];
+    return [blocker("it was installed before, and is now in maintenance mode", ...remedies)];
   const doubt = warnOfStaleDhcpLease(node);
-  return [blocker(`it was installed before, but ${doubt.message}`, ...doubt.steps, ...steps)];
+  return [blocker(`it was installed before, but ${doubt.message}`, ...doubt.remedies, ...remedies)];
 }

@@ -11,7 +11,7 @@ import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import { isControlPlane } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
-import { edit } from "../stop/next-step.ts";
+import { edit } from "../stop/remedy.ts";
 import type { ConfigEdit } from "./config-edit.ts";
 import { useVersionTag } from "./consistency.ts";
 

@@ -4,7 +4,7 @@ import { findInstallLosses } from "../observe/data/install.ts";
 import { type DataLoss, detailsOf } from "../observe/data/loss.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
 import { runbook } from "../stop/catalog.ts";
-import { edit } from "../stop/next-step.ts";
+import { edit } from "../stop/remedy.ts";
 
 const list = (losses: readonly DataLoss[]) =>
   losses.map((loss) => `${loss.name}${detailsOf(loss)}`).join(", ");

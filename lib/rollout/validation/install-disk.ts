@@ -7,7 +7,7 @@ import { readAll } from "../../machine-config/read.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
-import { command, edit } from "../stop/next-step.ts";
+import { command, edit } from "../stop/remedy.ts";
 
 /** The command that empties a disk, such as `sda`, of a machine in maintenance mode. */
 export const wipeCommand = (address: string, disk: string) =>

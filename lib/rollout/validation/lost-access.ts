@@ -3,7 +3,7 @@
 import { type Declared, isControlPlane } from "../model/declared.ts";
 import { aboutNodes, type Finding, prevents, refusal, warning } from "../model/finding.ts";
 import type { RunningNode } from "../observe/running.ts";
-import { edit } from "../stop/next-step.ts";
+import { edit } from "../stop/remedy.ts";
 import { checkKubePrism, checkVirtualIps, endpointHostIn, removedVirtualIps } from "./removals.ts";
 
 /**

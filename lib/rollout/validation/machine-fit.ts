@@ -27,8 +27,8 @@ import { type Finding, prevents, refusal, refusalIf, warning } from "../model/fi
 import type { InstallDisks } from "../observe/install-disk.ts";
 import { type ObservedFacts, systemDiskOf } from "../observe/machine-facts.ts";
 import type { ConfiguredNode, ObservedNode } from "../observe/observe.ts";
-import { allowForRun } from "../stop/allow-steps.ts";
-import { edit, repair } from "../stop/next-step.ts";
+import { allowForRun } from "../stop/override-remedies.ts";
+import { edit, repair } from "../stop/remedy.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { mayAddDisks } from "./install-disk.ts";
 import { checkAddresses, checkLinks } from "./network-fit.ts";
@@ -91,12 +91,12 @@ function unlessAllowed(
   if (allow.includes(name)) return asWarnings(findings);
   const consent = allowForRun([name], allowedForRun);
   return findings.map((finding) =>
-    prevents(finding) ? { ...finding, steps: [...finding.steps, ...consent] } : finding,
+    prevents(finding) ? { ...finding, remedies: [...finding.remedies, ...consent] } : finding,
   );
 }
 
 const asWarnings = (findings: readonly Finding[]) =>
-  findings.map(({ message, steps }) => warning(message, ...steps));
+  findings.map(({ message, remedies }) => warning(message, ...remedies));
 
 /** Whether the installed system may have links, or names for them, that the booted one lacks. */
 function mayGainLinks({ machineConfig, imageTraits }: NodeSpec, facts: ObservedFacts): boolean {

@@ -25,7 +25,7 @@ import { truncate } from "../../util/redact.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { type Finding, refusalIf, warning } from "../model/finding.ts";
 import type { ObservedNetwork } from "../observe/machine-facts.ts";
-import { edit, repair } from "../stop/next-step.ts";
+import { edit, repair } from "../stop/remedy.ts";
 
 /**
  * Checks that a machine has the links that its config names. A patch for several hardware models

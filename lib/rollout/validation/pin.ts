@@ -7,7 +7,7 @@
 import { findPinMismatches } from "../../config/pin.ts";
 import { type Finding, refusal } from "../model/finding.ts";
 import type { FoundMachine, PinnedNode } from "../observe/pin.ts";
-import { edit } from "../stop/next-step.ts";
+import { edit } from "../stop/remedy.ts";
 
 const nouns = { mac: "MAC address", serial: "serial number", uuid: "UUID" };
 

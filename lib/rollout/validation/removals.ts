@@ -11,8 +11,8 @@ import { docLink } from "../../util/paths.ts";
 import { valueAt } from "../../util/values.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
-import { allowForRun } from "../stop/allow-steps.ts";
-import { edit, repair } from "../stop/next-step.ts";
+import { allowForRun } from "../stop/override-remedies.ts";
+import { edit, repair } from "../stop/remedy.ts";
 import { moveGuide } from "./addresses.ts";
 
 const volumesIn = (config: string) => readAll(documentsIn(config), "dataVolumeNames").map(String);

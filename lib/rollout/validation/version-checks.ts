@@ -28,7 +28,7 @@ import {
   runningKubernetesVersions,
   runningTalosVersion,
 } from "../observe/running.ts";
-import { edit } from "../stop/next-step.ts";
+import { edit } from "../stop/remedy.ts";
 import { mayDowngrade } from "./downgrade.ts";
 
 /** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */

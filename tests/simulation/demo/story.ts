@@ -35,7 +35,7 @@ export async function recordStory(): Promise<Frame[]> {
 
   sim.stack.talosVersion = broken;
   const upgrade = await recordUp(sim);
-  const advice = upgrade.nextSteps[0];
+  const advice = upgrade.remedies[0];
   if (advice?.action !== "go-back")
     throw new Error(`The upgrade did not end with the advice to go back:\n${upgrade.summary}`);
 

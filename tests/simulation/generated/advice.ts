@@ -1,10 +1,10 @@
 /**
- * A simulated user who does what a stop says. The user takes the first step whose condition holds,
- * and that step must work.
+ * A simulated user who does what a stop says. The user takes the first remedy whose condition holds,
+ * and that remedy must work.
  */
 
 import type { Finding } from "../../../lib/rollout/model/finding.ts";
-import type { NextStep } from "../../../lib/rollout/stop/next-step.ts";
+import type { Remedy } from "../../../lib/rollout/stop/remedy.ts";
 import type { Stop } from "../../../lib/rollout/stop/stop.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { Machine } from "../model/machine.ts";
@@ -15,25 +15,25 @@ import { oneRunNamesOf } from "../stops.ts";
 import type { RunResult } from "../user.ts";
 import { badPatches, goodPatches, harmfulPatches } from "./scenario.ts";
 
-/** A command that the user runs again after each step. */
+/** A command that the user runs again after each remedy. */
 export type Command = () => Promise<RunResult>;
 
-type Action = NextStep["action"];
+type Action = Remedy["action"];
 
-/** Takes a step. It may start other commands, whose stops the user follows too. */
+/** Takes a remedy. It may start other commands, whose stops the user follows too. */
 type Take = (followUp: (command: Command) => Promise<unknown>) => unknown;
 
 /**
- * Returns how the user takes a step, or false if its condition does not hold.
+ * Returns how the user takes a remedy, or false if its condition does not hold.
  *
  * @param run - The run that has stopped.
  */
-function wayToTake(sim: Simulation, step: NextStep, run: RunResult): Take | false {
+function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | false {
   const { stack, user } = sim;
-  const steps = run.nextSteps;
-  const hostnames = "hostnames" in step ? step.hostnames : [];
+  const remedies = run.remedies;
+  const hostnames = "hostnames" in remedy ? remedy.hostnames : [];
   const nodes = stack.nodes.filter(({ hostname }) => hostnames.includes(hostname));
-  /** Does something to each of the step's machines for which a condition holds. */
+  /** Does something to each of the remedy's machines for which a condition holds. */
   const forEach = (holds: (machine: Machine) => unknown, act: (hostname: string) => void) => {
     const chosen = hostnames.filter((hostname) => holds(sim.machine(hostname)));
     if (chosen.length === 0) return false;
@@ -46,7 +46,7 @@ function wayToTake(sim: Simulation, step: NextStep, run: RunResult): Take | fals
     for (const node of nodes) node.paused = paused;
   };
 
-  switch (step.action) {
+  switch (remedy.action) {
     case "run-again":
     case "wait":
       return () => sim.wait(300);
@@ -73,25 +73,25 @@ function wayToTake(sim: Simulation, step: NextStep, run: RunResult): Take | fals
       return wayToFixConfig(sim, run);
     case "set-version":
       // A user who has reverted a version on purpose does not keep it, if there is a way back.
-      if (steps.some(allowsDowngrade) && !wasUpgradedByHand(sim, step.version)) return false;
-      return () => Object.assign(stack, { [step.key]: step.version });
+      if (remedies.some(allowsDowngrade) && !wasUpgradedByHand(sim, remedy.version)) return false;
+      return () => Object.assign(stack, { [remedy.key]: remedy.version });
     case "earlier-patch":
-      return () => Object.assign(stack, { kubernetesVersion: `v1.${minorOf(step.version)}.0` });
+      return () => Object.assign(stack, { kubernetesVersion: `v1.${minorOf(remedy.version)}.0` });
     case "unpause":
-      return !isBeyondRepair(sim, hostnames, steps) && setPaused(false);
+      return !isBeyondRepair(sim, hostnames, remedies) && setPaused(false);
     case "redeclare":
       return (followUp) => {
         const removed = hostnames.flatMap((hostname) => stack.removed.get(hostname) ?? []);
         stack.nodes.push(...removed);
         revertBadEdits(sim);
-        if (step.to === "move-endpoint") stack.revert("removeVirtualIp");
+        if (remedy.to === "move-endpoint") stack.revert("removeVirtualIp");
         else for (const node of removed) node.paused = true;
         return followUp(() => sim.up());
       };
     case "up":
       return (followUp) => followUp(() => sim.up());
     case "go-back":
-      return canGoBack(sim, step) && (() => goBack(sim, step));
+      return canGoBack(sim, remedy) && (() => goBack(sim, remedy));
     case "pause":
       return nodes.some(({ paused }) => !paused) && setPaused(true);
     case "edit-on-node":
@@ -109,16 +109,16 @@ function wayToTake(sim: Simulation, step: NextStep, run: RunResult): Take | fals
         },
       );
     case "remove-node":
-      return wayToRemove(sim, step);
+      return wayToRemove(sim, remedy);
     case "restore":
       return hasLostQuorum(sim.cluster) && ((followUp) => followUp(() => sim.restore()));
     case "erase-data":
-      if (step.in === "entry") return false;
-      return () => Object.assign(user, { eraseData: [...user.eraseData, ...step.names] });
+      if (remedy.in === "entry") return false;
+      return () => Object.assign(user, { eraseData: [...user.eraseData, ...remedy.names] });
     case "allow":
       return () => {
-        if (step.in === "stack file") stack.allow = [...stack.allow, ...step.names];
-        else user.exported = { ...user.exported, allow: oneRunNamesOf({ nextSteps: [step] }) };
+        if (remedy.in === "stack file") stack.allow = [...stack.allow, ...remedy.names];
+        else user.exported = { ...user.exported, allow: oneRunNamesOf({ remedies: [remedy] }) };
       };
   }
 }
@@ -140,14 +140,14 @@ function wayToFixConfig(sim: Simulation, run: RunResult): Take | false {
 const isBeyondRepair = (
   sim: Simulation,
   hostnames: readonly string[],
-  steps: readonly NextStep[],
+  remedies: readonly Remedy[],
 ) =>
-  steps.some(({ action }) => action === "remove-node") &&
+  remedies.some(({ action }) => action === "remove-node") &&
   sim.stack.nodes.every(({ hostname, paused }) => paused || sim.machine(hostname).isHealthy) &&
   hostnames.some((hostname) => sim.machine(hostname).isBrokenByConfig);
 
-const allowsDowngrade = (step: NextStep) =>
-  step.action === "allow" && step.names.some((name) => name.startsWith("downgrade/"));
+const allowsDowngrade = (remedy: Remedy) =>
+  remedy.action === "allow" && remedy.names.some((name) => name.startsWith("downgrade/"));
 
 const wasUpgradedByHand = ({ cluster }: Simulation, version: string) =>
   cluster.history.some(({ text }) => text.endsWith(`${version} by hand`));
@@ -167,7 +167,7 @@ function revertBadEdits({ stack }: Simulation): void {
   if (stack.schematicId === harmfulSchematic) stack.schematicId = "plain";
 }
 
-type GoBack = Extract<NextStep, { action: "go-back" }>;
+type GoBack = Extract<Remedy, { action: "go-back" }>;
 
 /** The harmless patches that the user has added since the last successful run. */
 const newPatchesOf = ({ stack }: Simulation): PatchName[] =>
@@ -195,7 +195,7 @@ function goBack(sim: Simulation, { previous, allow }: GoBack): void {
 
 function wayToRemove(
   sim: Simulation,
-  { hostnames, because }: Extract<NextStep, { action: "remove-node" }>,
+  { hostnames, because }: Extract<Remedy, { action: "remove-node" }>,
 ): Take | false {
   const applies = {
     gone: ({ active }: Machine) => !active,
@@ -208,7 +208,7 @@ function wayToRemove(
   if (because === "gone" || because === "waiting-to-join")
     return () => sim.removeNode(hostname, "lost");
 
-  // A step on the way may remove it as lost.
+  // A remedy on the way may remove it as lost.
   const { history } = sim.cluster;
   const start = history.length;
   const isRemoved = () =>
@@ -218,7 +218,7 @@ function wayToRemove(
 
 /**
  * Corrects what a refusal has found in the user's files: a skipped minor version, or a changed pod
- * subnet. Such a refusal has no steps, or only written instructions.
+ * subnet. Such a refusal has no remedies, or only written instructions.
  */
 function correctFiles(sim: Simulation, { hostnames }: Finding): void {
   const { stack } = sim;
@@ -241,21 +241,21 @@ function correctFiles(sim: Simulation, { hostnames }: Finding): void {
   }
 }
 
-/** How a command ended, and the steps that the user took on the way. */
+/** How a command ended, and the remedies that the user took on the way. */
 export interface Ending {
   readonly result: RunResult;
-  readonly steps: readonly string[];
+  readonly remedies: readonly string[];
 }
 
-/** After this many steps, the user has seen that they work, and need not get to the end. */
-const maxSteps = 6;
+/** After this many remedies, the user has seen that they work, and need not get to the end. */
+const maxRemedies = 6;
 
 /**
- * Runs a command, and takes the first step of each stop until it succeeds. Nobody knows whether a
- * cause only needs more time, so the user waits once, and takes the next step if the stop recurs.
+ * Runs a command, and takes the first remedy of each stop until it succeeds. Nobody knows whether a
+ * cause only needs more time, so the user waits once, and takes the next one if the stop recurs.
  *
- * @param within - The steps that have started this command. Its stops must not lead back to them.
- * @throws {ViolationError} If a stop has no step, or its first step leads to an earlier stop.
+ * @param within - The remedies that have started this command. Its stops must not lead back to them.
+ * @throws {ViolationError} If a stop has no remedy, or its first remedy leads to an earlier stop.
  */
 export async function runWithAdvice(
   sim: Simulation,
@@ -266,11 +266,11 @@ export async function runWithAdvice(
   const stops: RunResult[] = [];
   const waitedFor: RunResult[] = [];
   let result = await command();
-  while (result.outcome !== "succeeded" && taken.length < maxSteps) {
+  while (result.outcome !== "succeeded" && taken.length < maxRemedies) {
     const stop = result;
     const hasWaited = waitedFor.some((earlier) => repeats(stop, earlier));
     const choice = choose(sim, stop, hasWaited ? [...within, "wait"] : within);
-    if (!choice) throw sim.violation(`stop: no step: ${stop.error}`);
+    if (!choice) throw sim.violation(`stop: no remedy: ${stop.error}`);
 
     sim.cluster.trace(`* the user follows the advice: ${choice.name}`);
     // Only an operation follows a correction up with `pulumi up`, which cannot lead back to it.
@@ -282,17 +282,17 @@ export async function runWithAdvice(
       throw sim.violation(`stop: "${choice.name}" does not work: ${stop.error}`);
     if (choice.name !== "wait" || !repeats(result, stop)) taken.push(choice.name);
   }
-  return { result, steps: taken };
+  return { result, remedies: taken };
 }
 
 function choose(sim: Simulation, run: RunResult, excluded: readonly Action[]) {
-  const refusal = run.plan?.prevented.refusals.find(({ steps }) =>
-    steps.every((step) => "instruction" in step),
+  const refusal = run.plan?.prevented.refusals.find(({ remedies }) =>
+    remedies.every((remedy) => "instruction" in remedy),
   );
   if (refusal) return { name: "correct the files", take: () => correctFiles(sim, refusal) };
-  for (const step of run.nextSteps) {
-    const take = !excluded.includes(step.action) && wayToTake(sim, step, run);
-    if (take) return { name: step.action, take };
+  for (const remedy of run.remedies) {
+    const take = !excluded.includes(remedy.action) && wayToTake(sim, remedy, run);
+    if (take) return { name: remedy.action, take };
   }
   return undefined;
 }

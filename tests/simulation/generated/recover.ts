@@ -19,9 +19,9 @@ const unfinished = "still stopped after several steps that worked";
 export async function recover(sim: Simulation, tally: Tally): Promise<string> {
   let isUnattended = true;
   const finish = async (command: Command) => {
-    const { result, steps } = await runWithAdvice(sim, command);
-    for (const step of steps) tally(`step: ${step}`);
-    isUnattended &&= steps.length === 0;
+    const { result, remedies } = await runWithAdvice(sim, command);
+    for (const step of remedies) tally(`step: ${step}`);
+    isUnattended &&= remedies.length === 0;
     return result.outcome === "succeeded";
   };
 
@@ -42,7 +42,7 @@ export async function recover(sim: Simulation, tally: Tally): Promise<string> {
   // A newer kube-proxy is only a warning, which has the command that downgrades it.
   if (isOlder(sim.stack.kubernetesVersion, sim.cluster.kubeProxyVersion)) {
     const { warnings } = (await sim.preview()).shown;
-    const allow = oneRunNamesOf({ nextSteps: warnings.flatMap(({ steps = [] }) => steps) });
+    const allow = oneRunNamesOf({ remedies: warnings.flatMap(({ remedies = [] }) => remedies) });
     isUnattended = false;
     sim.user.exported = { allow };
     if (!(await finish(() => sim.up()))) return unfinished;

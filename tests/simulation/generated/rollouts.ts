@@ -106,11 +106,11 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
   revert();
   const up = () => sim.up({ allow: downgradesFrom(runningVersions(sim)) });
   if (!isGateBroken(sim)) return finish(sim, await up(), "revert");
-  const { result, steps } = await runWithAdvice(sim, up);
+  const { result, remedies } = await runWithAdvice(sim, up);
   return finish(
     sim,
     result,
-    steps.length > 0 ? "revert, past a gate that the edit broke" : "revert",
+    remedies.length > 0 ? "revert, past a gate that the edit broke" : "revert",
   );
 }
 

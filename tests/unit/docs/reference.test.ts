@@ -1,6 +1,6 @@
 import { globSync } from "node:fs";
 import { expect, test } from "vitest";
-import { skippableGates } from "../../../lib/config/allow.ts";
+import { skippableGates } from "../../../lib/config/overrides.ts";
 import { markPrefix } from "../../../lib/machine-config/node-metadata.ts";
 import { clusterObjects } from "../../../scripts/reference/cluster-objects.ts";
 import { referencePages } from "../../../scripts/reference/pages.ts";

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { saveEnding, throwForPulumi } from "../../../../components/program/log.ts";
 import { reportPlan } from "../../../../components/program/report.ts";
 import { refusal } from "../../../../lib/rollout/model/finding.ts";
-import { allowForRun } from "../../../../lib/rollout/stop/allow-steps.ts";
+import { allowForRun } from "../../../../lib/rollout/stop/override-remedies.ts";
 import { UserError } from "../../../../lib/util/errors.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
 import { project } from "../../../project.ts";
@@ -39,7 +39,7 @@ test("a job gets the program's error once, and then the ending, both without sec
 
 test("a refusal in a job gives its name as a setting for the stack file", () => {
   startJob();
-  const steps = allowForRun(["downgrade/v1.14.2"], []);
-  const plan = planWith({ prevented: { refusals: [refusal("Newer", ...steps)] } });
+  const remedies = allowForRun(["downgrade/v1.14.2"], []);
+  const plan = planWith({ prevented: { refusals: [refusal("Newer", ...remedies)] } });
   expect(() => reportPlan(plan)).toThrow("phoebe:allow: [downgrade/v1.14.2]");
 });

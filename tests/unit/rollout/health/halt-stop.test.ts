@@ -3,13 +3,13 @@ import { describe, expect, test } from "vitest";
 import type { SystemState } from "../../../../lib/clients/talos/api.ts";
 import {
   findChanged,
-  goBackStepsOf,
+  goBackRemediesOf,
   haltSituationOf,
-  stepsAgainst,
+  remediesAgainst,
 } from "../../../../lib/rollout/health/halt-stop.ts";
 import type { Regression } from "../../../../lib/rollout/health/regressions.ts";
 import type { RecordedChange } from "../../../../lib/rollout/model/baseline.ts";
-import type { NextStep } from "../../../../lib/rollout/stop/next-step.ts";
+import type { Remedy } from "../../../../lib/rollout/stop/remedy.ts";
 import { faultOf, nodeFault } from "./conditions.ts";
 
 const change = (kind: RecordedChange["kind"], from = "", to = "", hostname = "c1") => ({
@@ -61,8 +61,8 @@ test.each([
   ["may have another cause", [ofWorkload], ["wait", "repair", "go-back"]],
   ["points at the rollout, beside one that does not", [ofWorkload, ofNode], ["go-back"]],
 ])("the advice for a regression that %s", (_, regressions, expected) => {
-  const steps = stepsAgainst(regressions, [{ action: "go-back" } as NextStep]);
-  expect(steps.map(({ action }) => action)).toEqual(expected);
+  const remedies = remediesAgainst(regressions, [{ action: "go-back" } as Remedy]);
+  expect(remedies.map(({ action }) => action)).toEqual(expected);
 });
 
 describe("the way back", () => {
@@ -82,12 +82,14 @@ describe("the way back", () => {
     ["that and an edit", [kubernetesMinor, edit], ["repair", "go-back"]],
     ["a minor version of Talos, and maybe a schematic", [talosMinor], ["repair", "go-back"]],
   ])("from %s", (_, changes, expected) => {
-    expect(goBackStepsOf(changes, systems, nothing).map(({ action }) => action)).toEqual(expected);
+    expect(goBackRemediesOf(changes, systems, nothing).map(({ action }) => action)).toEqual(
+      expected,
+    );
   });
 
   test("from two patch versions names both, and keeps the names that the run already has", () => {
     const allow = { forRun: ["other"], all: ["other", "downgrade/v1.14.2"] };
-    expect(goBackStepsOf([talosPatch, kubernetesPatch], systems, allow)).toEqual([
+    expect(goBackRemediesOf([talosPatch, kubernetesPatch], systems, allow)).toEqual([
       {
         action: "go-back",
         running: ["v1.14.2", "v1.37.2"],
@@ -99,7 +101,7 @@ describe("the way back", () => {
   });
 
   test("from a patch version and a minor version only undoes the patch", () => {
-    expect(goBackStepsOf([talosPatch, kubernetesMinor], systems, nothing)[1]).toMatchObject({
+    expect(goBackRemediesOf([talosPatch, kubernetesMinor], systems, nothing)[1]).toMatchObject({
       allow: ["downgrade/v1.14.2"],
       isPartial: true,
     });
@@ -108,7 +110,7 @@ describe("the way back", () => {
   test("leads to the version before the node's own first upgrade", () => {
     const ofOther = change("talos", "schematic:v1.13.9", "", "c2");
     const changes = [ofOther, change("talos", "schematic:v1.14.0"), talosPatch];
-    expect(goBackStepsOf(changes, systems, nothing)).toMatchObject([
+    expect(goBackRemediesOf(changes, systems, nothing)).toMatchObject([
       { previous: { talosVersion: "v1.14.0" } },
     ]);
   });
@@ -117,6 +119,6 @@ describe("the way back", () => {
     ["still has its version", running("v1.14.1", "v1.37.2")],
     ["does not answer", new Map()],
   ])("allows no downgrade for a node that %s", (_, systems) => {
-    expect(goBackStepsOf([talosPatch], systems, nothing)).toMatchObject([{ allow: [] }]);
+    expect(goBackRemediesOf([talosPatch], systems, nothing)).toMatchObject([{ allow: [] }]);
   });
 });

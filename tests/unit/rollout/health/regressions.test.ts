@@ -1,7 +1,7 @@
 /** Which faults and workloads halt a rollout, and what the first advice is. */
 import { describe, expect, test } from "vitest";
 import type { ContainerStatus, Pod } from "../../../../lib/clients/kubernetes/types.ts";
-import { isName } from "../../../../lib/config/allow.ts";
+import { isOverride } from "../../../../lib/config/overrides.ts";
 import { allowFaults, nameOfFault, severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
   type ClusterHealth,
@@ -576,7 +576,7 @@ describe("after the upgrade of w1, but not of w2", () => {
     test("is a regression, and has a name", () => {
       const names = regressionsWith("ReplicaSet").map(nameOfFault);
       expect(names).toEqual(["controller/apps/shop=1"]);
-      expect(names.every(isName)).toBe(true);
+      expect(names.every(isOverride)).toBe(true);
     });
 
     test("cannot put another namespace into that name", () => {

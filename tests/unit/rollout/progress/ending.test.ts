@@ -5,7 +5,7 @@ import { parse } from "yaml";
 import { aboutNodes, blocker } from "../../../../lib/rollout/model/finding.ts";
 import { formatEnding, formatJobEnding } from "../../../../lib/rollout/progress/ending.ts";
 import { initialProgress, type Progress } from "../../../../lib/rollout/progress/state.ts";
-import type { NextStep } from "../../../../lib/rollout/stop/next-step.ts";
+import type { Remedy } from "../../../../lib/rollout/stop/remedy.ts";
 import type { Stop } from "../../../../lib/rollout/stop/stop.ts";
 
 const hostnames = Array.from({ length: 30 }, (_, index) => `rack-a-worker-${index + 10}`);
@@ -43,14 +43,14 @@ const failedWith = (failure: Stop, failedIn: Progress["failedIn"]): Progress => 
 const heightOf = (lines: readonly string[]) =>
   lines.reduce((sum, { length }) => sum + Math.ceil((length + 4) / 100), 1);
 
-test("a halt that has damaged many nodes fits, with its cause and its steps", () => {
+test("a halt that has damaged many nodes fits, with its cause and its remedies", () => {
   const names = ["csi", "gpu", "logs", "mesh"].map((name) => `daemonset/apps/${name}=12`);
   const halt: Stop = {
     code: "halted",
     nodes: upgraded.slice(0, 12).map((hostname) => ({ hostname })),
     facts: names.map((name) => `${name} lacks pods: ${longError}`),
     changed,
-    steps: [
+    remedies: [
       { action: "wait" },
       { action: "repair", instruction: "This may have another cause." },
       {
@@ -88,17 +88,17 @@ test("spaces in a pod's message cannot pass for a command to copy", () => {
 });
 
 describe("the ending of a CI job", () => {
-  const allow = (...names: string[]): NextStep => ({ action: "allow", names, in: "run", kept: [] });
+  const allow = (...names: string[]): Remedy => ({ action: "allow", names, in: "run", kept: [] });
   const run = { id: "run", command: "pulumi up", operator: "ci", startedAt: 0, nodes: [] };
-  const haltWith = (...steps: NextStep[]) => {
-    const cluster = failedWith({ code: "halted", steps }, "checking");
+  const haltWith = (...remedies: Remedy[]) => {
+    const cluster = failedWith({ code: "halted", remedies }, "checking");
     return formatJobEnding({ ...run, cluster }, 1).join("\n");
   };
   const settingsIn = (text: string) =>
     text.match(/phoebe:allow: .*\]/g)?.map((line) => parse(line)["phoebe:allow"]);
 
   test("gives the names of a revert and of a bypass as settings for the stack file", () => {
-    const goBack: NextStep = {
+    const goBack: Remedy = {
       action: "go-back",
       running: ["v1.14.2"],
       previous: { talosVersion: "v1.14.1" },

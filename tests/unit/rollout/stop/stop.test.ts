@@ -1,14 +1,14 @@
-/** The three rules for the steps of a stop, for every code, and the wording of a stop. */
+/** The three rules for the remedies of a stop, for every code, and the wording of a stop. */
 import { describe, expect, test } from "vitest";
 import { catalog, type StopCode } from "../../../../lib/rollout/stop/catalog.ts";
 import { StopError } from "../../../../lib/rollout/stop/error.ts";
-import type { NextStep } from "../../../../lib/rollout/stop/next-step.ts";
-import { describeStep, riskOf } from "../../../../lib/rollout/stop/step-text.ts";
-import { nextStepsOf, type Stop } from "../../../../lib/rollout/stop/stop.ts";
+import type { Remedy } from "../../../../lib/rollout/stop/remedy.ts";
+import { describeRemedy, riskOf } from "../../../../lib/rollout/stop/remedy-text.ts";
+import { remediesOf, type Stop } from "../../../../lib/rollout/stop/stop.ts";
 import { formatStop } from "../../../../lib/rollout/stop/stop-text.ts";
 
-/** The kinds of steps, from the least risky to the most. It is written independently of the code. */
-const kinds: readonly (readonly NextStep["action"][])[] = [
+/** The kinds of remedies, from the least risky to the most. It is written independently of the code. */
+const kinds: readonly (readonly Remedy["action"][])[] = [
   ["run-again", "wait"],
   ["repair", "check-boot-order", "uncordon"],
   ["fix-edit", "fix-config", "edit", "set-version", "earlier-patch", "unpause", "redeclare", "up"],
@@ -25,10 +25,10 @@ const kinds: readonly (readonly NextStep["action"][])[] = [
   ],
   ["erase-data", "allow"],
 ];
-const kindOf = ({ action }: NextStep) => kinds.findIndex((actions) => actions.includes(action));
+const kindOf = ({ action }: Remedy) => kinds.findIndex((actions) => actions.includes(action));
 
-const bypass: NextStep = { action: "allow", names: ["skip/drain/w1"], in: "run", kept: [] };
-const goBack: NextStep = {
+const bypass: Remedy = { action: "allow", names: ["skip/drain/w1"], in: "run", kept: [] };
+const goBack: Remedy = {
   action: "go-back",
   running: [],
   previous: {},
@@ -45,30 +45,30 @@ describe.each(Object.keys(catalog) as StopCode[])("the stop %s", (code) => {
     facts: ["a fact"],
   };
 
-  test("orders its steps by risk, so that a bypass is last", () => {
-    const steps = nextStepsOf({ ...stop, steps: [bypass, goBack, { action: "fix-edit" }] });
-    const ranks = steps.map(kindOf);
+  test("orders its remedies by risk, so that a bypass is last", () => {
+    const remedies = remediesOf({ ...stop, remedies: [bypass, goBack, { action: "fix-edit" }] });
+    const ranks = remedies.map(kindOf);
     expect(ranks).not.toContain(-1);
     expect(ranks).toEqual(ranks.toSorted());
-    expect(steps.at(-1)).toEqual(bypass);
+    expect(remedies.at(-1)).toEqual(bypass);
   });
 
-  test("never has a bypass as its only step, and states the bypass's risk", () => {
-    const withBypass = { ...stop, steps: [bypass] };
-    expect(nextStepsOf(withBypass)[0]?.action).not.toBe("allow");
+  test("never has a bypass as its only remedy, and states the bypass's risk", () => {
+    const withBypass = { ...stop, remedies: [bypass] };
+    expect(remediesOf(withBypass)[0]?.action).not.toBe("allow");
     expect(formatStop(withBypass).join("\n")).toContain(
       "reboots the node with its pods still running",
     );
   });
 
   test("begins with running again if its cause can end by itself", () => {
-    const [first] = nextStepsOf({ ...stop, steps: [bypass, goBack], mayClear: true });
+    const [first] = remediesOf({ ...stop, remedies: [bypass, goBack], mayClear: true });
     expect(first && kindOf(first)).toBe(0);
   });
 
-  test("has a headline and a step, also without nodes", () => {
+  test("has a headline and a remedy, also without nodes", () => {
     for (const each of [stop, { ...stop, nodes: [] }]) {
-      expect(nextStepsOf(each)).not.toEqual([]);
+      expect(remediesOf(each)).not.toEqual([]);
       expect(formatStop(each)[0]).toMatch(/\w/);
     }
     expect(formatStop(stop).join("\n")).not.toMatch(/undefined|\[object/);
@@ -85,14 +85,14 @@ test.each([
 ])("allowing %s says that it %s, for one run and in the stack file", (name, risk) => {
   expect(riskOf(name)).toBe(risk);
   for (const where of ["run", "stack file"] as const)
-    expect(describeStep({ action: "allow", names: [name], in: where, kept: [] })[0]).toContain(
+    expect(describeRemedy({ action: "allow", names: [name], in: where, kept: [] })[0]).toContain(
       risk,
     );
 });
 
-test("the names of several steps become one command, which keeps what was allowed already", () => {
-  const allow = (name: string): NextStep => ({ ...bypass, names: [name], kept: ["drift/w2"] });
-  const stop: Stop = { code: "halted", steps: [allow("pod/a/b"), allow("pod/a/c")] };
+test("the names of several remedies become one command, which keeps what was allowed already", () => {
+  const allow = (name: string): Remedy => ({ ...bypass, names: [name], kept: ["drift/w2"] });
+  const stop: Stop = { code: "halted", remedies: [allow("pod/a/b"), allow("pod/a/c")] };
   expect(formatStop(stop, { command: "PHOEBE_ALLOW=drift/w2 pulumi up" })).toContain(
     "     PHOEBE_ALLOW=drift/w2,pod/a/b,pod/a/c pulumi up",
   );
@@ -105,9 +105,9 @@ test("a long fact keeps its subject and the cause at its end", () => {
   expect(line.length).toBeLessThanOrEqual(182);
 });
 
-test("a second step to wait keeps the limit of the first", () => {
-  const steps = nextStepsOf({ code: "no-answer", steps: [{ action: "wait" }] });
-  expect(steps[0]).toEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
+test("a second remedy to wait keeps the limit of the first", () => {
+  const remedies = remediesOf({ code: "no-answer", remedies: [{ action: "wait" }] });
+  expect(remedies[0]).toEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
 });
 
 test("an error keeps only the name and address of a declared node, which has secrets", () => {
@@ -119,7 +119,7 @@ test("an error keeps only the name and address of a declared node, which has sec
 
 test("a node that has failed verification may only be slow, so the advice names its timeout", () => {
   const nodes = [{ hostname: "c1", address: "10.0.0.11", role: "controlplane" as const }];
-  expect(nextStepsOf({ code: "verification-failed", nodes })[0]).toMatchObject({
+  expect(remediesOf({ code: "verification-failed", nodes })[0]).toMatchObject({
     instruction: expect.stringContaining("raise phoebe:nodeTimeout"),
   });
 });

@@ -23,7 +23,7 @@ export const skippableGates = [
 ] as const;
 
 /** One row of the table. */
-export interface NameKind {
+export interface OverrideKind {
   /** Its shape. The word before the first slash selects the row. */
   readonly form: string;
   readonly example: string;
@@ -35,36 +35,36 @@ export interface NameKind {
   /** When it stops having an effect, although it is still set. */
   readonly ends?: string;
   /** Whether it may be in the stack file. A pattern selects the names that may. */
-  readonly mayLast: boolean | RegExp;
+  readonly mayBePermanent: boolean | RegExp;
 }
 
 const word = String.raw`[\w.-]+`;
 const size = String.raw`(=[1-9]\d*)?`;
 const matching = (source: string) => new RegExp(`^${source}$`);
 
-const workload = (kind: string, example: string): NameKind => ({
+const workload = (kind: string, example: string): OverrideKind => ({
   form: `${kind.toLowerCase()}/<namespace>/<name>=<pods>`,
   example: `${kind.toLowerCase()}/${example}=1`,
   pattern: matching(`${word}/${word}${size}`),
   allows: `A ${kind} may lack that many pods. If it lacks more, the rollout halts again`,
-  mayLast: true,
+  mayBePermanent: true,
 });
 
 /** Every kind of name. */
-export const nameKinds: readonly NameKind[] = [
+export const overrideKinds: readonly OverrideKind[] = [
   {
     form: "pdb/<namespace>/<name>",
     example: "pdb/home/plex",
     pattern: matching(`${word}/${word}`),
     allows: "A drain deletes the pods that this PodDisruptionBudget does not let it evict",
-    mayLast: true,
+    mayBePermanent: true,
   },
   {
     form: "pod/<namespace>/<name>",
     example: "pod/default/debug",
     pattern: matching(`${word}/${word}`),
     allows: "A drain deletes this pod, although no controller will replace it",
-    mayLast: true,
+    mayBePermanent: true,
   },
   workload("Deployment", "media/plex"),
   workload("StatefulSet", "vault/vault"),
@@ -80,7 +80,7 @@ export const nameKinds: readonly NameKind[] = [
     example: "apiservice/v1beta1.metrics.k8s.io",
     pattern: matching(word),
     allows: "An APIService may be unavailable",
-    mayLast: true,
+    mayBePermanent: true,
   },
   {
     form: "ceph/<namespace>/<name>/<check>=<size>",
@@ -90,7 +90,7 @@ export const nameKinds: readonly NameKind[] = [
       "A Ceph health check may fail. For `PG_DEGRADED`, the size is the degraded plus the " +
       "undersized placement groups, and a recovery is still awaited. Any other check can cost " +
       "data, and is only for one run",
-    mayLast: /\/PG_DEGRADED\b/,
+    mayBePermanent: /\/PG_DEGRADED\b/,
   },
   {
     form: "longhorn/<namespace>/<claim>=<replicas>",
@@ -101,14 +101,14 @@ export const nameKinds: readonly NameKind[] = [
       "A Longhorn volume may lack that many replicas. A rebuild is still awaited. A volume " +
       "without a claim goes by its own name. `longhorn/VolumesAvailable=<volumes>` allows " +
       "faulted volumes, for one run",
-    mayLast: /^longhorn\/(?![A-Z])/,
+    mayBePermanent: /^longhorn\/(?![A-Z])/,
   },
   {
     form: "cloudnativepg/<namespace>/<name>=<instances>",
     example: "cloudnativepg/db/postgres=1",
     pattern: matching(`${word}/${word}${size}`),
     allows: "A CloudNativePG cluster may lack that many instances",
-    mayLast: true,
+    mayBePermanent: true,
   },
   {
     form: "node/<node>/<part>",
@@ -120,14 +120,14 @@ export const nameKinds: readonly NameKind[] = [
       "goes down. With `address`, the declared address may be in the pod or Service subnet, and an " +
       "edit's subnets for the kubelet or etcd may match none of the node's present addresses. A " +
       "disk, and what a node cannot work without, is only for one run",
-    mayLast: /^node\/[^/]+\/(?![A-Z]|disk\/|(boot|cri|kubelet|etcd|kube-apiserver)$)/,
+    mayBePermanent: /^node\/[^/]+\/(?![A-Z]|disk\/|(boot|cri|kubelet|etcd|kube-apiserver)$)/,
   },
   {
     form: "control-plane/<component>/<node>",
     example: "control-plane/etcd/c1",
     pattern: matching(`${word}(/${word})?`),
     allows: "A regression of etcd or of a Kubernetes component. The `etcd` gate still applies",
-    mayLast: false,
+    mayBePermanent: false,
   },
   {
     form: "quorum/two-nodes",
@@ -137,7 +137,7 @@ export const nameKinds: readonly NameKind[] = [
     allows:
       "A control plane of two nodes may reboot. etcd and the Kubernetes API are unavailable " +
       "while either is down",
-    mayLast: true,
+    mayBePermanent: true,
   },
   {
     form: "downgrade/<running version>",
@@ -145,7 +145,7 @@ export const nameKinds: readonly NameKind[] = [
     pattern: versionPattern,
     allows: "Talos or Kubernetes may go back from this version, within its minor version",
     ends: "When nothing runs that version",
-    mayLast: true,
+    mayBePermanent: true,
   },
   {
     form: "drift/<node>",
@@ -154,7 +154,7 @@ export const nameKinds: readonly NameKind[] = [
     allows:
       "A manual change to this node's image may be reverted, a custom image replaced, and a " +
       "volume removed with its only passphrase",
-    mayLast: false,
+    mayBePermanent: false,
   },
   {
     form: "rotate/<key>",
@@ -162,7 +162,7 @@ export const nameKinds: readonly NameKind[] = [
     pattern: matching(word),
     choices: rotatableSecrets,
     allows: "This key of the secrets file may differ from the one that the nodes have",
-    mayLast: false,
+    mayBePermanent: false,
   },
   {
     form: "machine/<node>",
@@ -172,7 +172,7 @@ export const nameKinds: readonly NameKind[] = [
       "A machine is installed although it seems to lack a link, an address or the disk space " +
       "that its config needs. If it does, it has to be reset",
     ends: "When the node is installed",
-    mayLast: true,
+    mayBePermanent: true,
   },
   {
     form: "rebuild/<namespace>/<release>",
@@ -181,7 +181,7 @@ export const nameKinds: readonly NameKind[] = [
     allows:
       "The rebuild check only warns about this release, such as a chart that renders only in a " +
       "cluster. `rebuild/cni` says that something else installs the CNI",
-    mayLast: true,
+    mayBePermanent: true,
   },
   {
     form: "skip/<gate>/<node>@<state>",
@@ -192,19 +192,20 @@ export const nameKinds: readonly NameKind[] = [
     ends:
       "When the node reboots or gets another config. Without `@<state>`, when it has been " +
       "repaired, removed or restored",
-    mayLast: false,
+    mayBePermanent: false,
   },
 ];
 
 const prefixOf = (name: string) => name.split("/")[0] as string;
-const kindOf = (name: string) => nameKinds.find(({ form }) => prefixOf(form) === prefixOf(name));
+const kindOf = (name: string) =>
+  overrideKinds.find(({ form }) => prefixOf(form) === prefixOf(name));
 
 /** The page that lists the names. */
 const allowReference = docLink("reference/overrides.md");
 
 /** Whether a name describes a lasting fact, and so may be in the stack file. */
-export function mayLast(name: string): boolean {
-  const rule = kindOf(name)?.mayLast ?? false;
+export function mayBePermanent(name: string): boolean {
+  const rule = kindOf(name)?.mayBePermanent ?? false;
   return typeof rule === "boolean" ? rule : rule.test(split(name)[0]);
 }
 
@@ -217,11 +218,11 @@ const kubectlNames: Readonly<Record<string, string>> = {
 };
 
 /** Says what is wrong with a name. Undefined if it is valid. */
-export function findNameProblem(name: string, where: "stack file" | "run"): string | undefined {
+export function findOverrideProblem(name: string, where: "stack file" | "run"): string | undefined {
   const [prefix = "", ...rest] = name.split("/");
   const kind = kindOf(name);
   if (!kind) {
-    const all = nameKinds.map(({ form }) => [prefixOf(form), ...rest].join("/"));
+    const all = overrideKinds.map(({ form }) => [prefixOf(form), ...rest].join("/"));
     const spelledOut = [kubectlNames[prefix] ?? prefix, ...rest].join("/");
     return `is not a name${didYouMean(spelledOut, all, `. See ${allowReference}`)}`;
   }
@@ -230,14 +231,14 @@ export function findNameProblem(name: string, where: "stack file" | "run"): stri
   if (choices && !choices.includes(first))
     return `cannot name "${first}"${didYouMean(first, choices, `. It takes ${choices.join(", ")}`)}`;
   if (!kind.pattern.test(rest.join("/"))) return `should be ${form}, such as ${example}`;
-  if (where === "run" || mayLast(name)) return undefined;
+  if (where === "run" || mayBePermanent(name)) return undefined;
   const check = prefix === "ceph" ? split(rest.at(-1) ?? "")[0] : "";
   const remedy = `. Remove this ${prefix} name, and set PHOEBE_ALLOW=${name}`;
   return `is only for one run${didYouMean(check, ["PG_DEGRADED"], remedy)}`;
 }
 
 /** Whether a text is a valid name. Some faults have none, like storage that cannot be read. */
-export const isName = (text: string) => findNameProblem(text, "run") === undefined;
+export const isOverride = (text: string) => findOverrideProblem(text, "run") === undefined;
 
 /**
  * Reads `PHOEBE_ALLOW`, whose names are separated by commas or spaces.
@@ -247,7 +248,7 @@ export const isName = (text: string) => findNameProblem(text, "run") === undefin
 export function readAllowVariable(env: NodeJS.ProcessEnv): string[] {
   const names = (env.PHOEBE_ALLOW ?? "").split(/[\s,]+/).filter(Boolean);
   const problems = names.flatMap((name) => {
-    const problem = findNameProblem(name, "run");
+    const problem = findOverrideProblem(name, "run");
     return problem ? `PHOEBE_ALLOW: ${name} ${problem}` : [];
   });
   if (problems.length > 0) throw new UserError(problems.join("\n"));
@@ -276,7 +277,7 @@ export function allowSetting(names: readonly string[], current: readonly string[
 }
 
 /** The lines that tell a user to put these names into the stack file. */
-export const lastingAdvice = (lead: string, names: readonly string[]) =>
+export const permanentOverrideAdvice = (lead: string, names: readonly string[]) =>
   [
     `${lead}, add to phoebe:allow in the stack file:`,
     ...[...new Set(names)].map((name) => `  - ${name}`),

@@ -1,30 +1,30 @@
-/** Puts a next step into words. */
+/** Puts a remedy into words. */
 
-import { allowSetting, mayLast } from "../../config/allow.ts";
-import type { AllowStep, NextStep, RemovalReason, Revert } from "./next-step.ts";
+import { allowSetting, mayBePermanent } from "../../config/overrides.ts";
+import type { OverrideRemedy, Remedy, RemovalReason, Revert } from "./remedy.ts";
 
 /** A sentence or two, and then any lines that the user can copy. */
-export type StepText = readonly [text: string, ...toCopy: string[]];
+export type RemedyText = readonly [text: string, ...toCopy: string[]];
 
 /**
- * Describes a step.
+ * Describes a remedy.
  *
  * @param command - The command that has stopped, such as `pulumi up`. Undefined if unknown.
  */
-export function describeStep(step: NextStep, command?: string): StepText {
+export function describeRemedy(remedy: Remedy, command?: string): RemedyText {
   const again = command ? `run ${command} again` : "run this again";
-  const nodes = "hostnames" in step ? step.hostnames.join(", ") : "";
-  switch (step.action) {
+  const nodes = "hostnames" in remedy ? remedy.hostnames.join(", ") : "";
+  switch (remedy.action) {
     case "run-again":
       return [`${again.replace("run", "Run")}.`];
     case "wait": {
-      const limit = step.limit ? ` If it always takes this long, raise ${step.limit}.` : "";
+      const limit = remedy.limit ? ` If it always takes this long, raise ${remedy.limit}.` : "";
       return [`If it only needs more time, ${again}.${limit}`];
     }
     case "repair":
     case "edit":
     case "command":
-      return [step.instruction];
+      return [remedy.instruction];
     case "check-boot-order":
       return [
         `If the disk of ${nodes} is intact, remove the installer's medium or correct the boot ` +
@@ -42,15 +42,17 @@ export function describeStep(step: NextStep, command?: string): StepText {
     case "fix-config":
       return ["If a machine config is the cause, correct it and run pulumi up."];
     case "set-version": {
-      const orEntry = step.key === "talosVersion" ? ", or talosVersion in a node's entry," : "";
-      return [`To keep the running version, set phoebe:${step.key}${orEntry} to ${step.version}.`];
+      const orEntry = remedy.key === "talosVersion" ? ", or talosVersion in a node's entry," : "";
+      return [
+        `To keep the running version, set phoebe:${remedy.key}${orEntry} to ${remedy.version}.`,
+      ];
     }
     case "earlier-patch":
-      return [`If ${step.version} does not start, declare an earlier patch version first.`];
+      return [`If ${remedy.version} does not start, declare an earlier patch version first.`];
     case "unpause":
       return [`Remove paused: true from ${nodes}.`];
     case "redeclare":
-      return step.to === "move-endpoint"
+      return remedy.to === "move-endpoint"
         ? [`Declare ${nodes} again, and move the endpoint first.`]
         : [
             `If a config has broken the API, declare ${nodes} again with paused: true, correct ` +
@@ -59,33 +61,33 @@ export function describeStep(step: NextStep, command?: string): StepText {
     case "up":
       return ["Run pulumi up."];
     case "go-back":
-      return describeGoingBack(step);
+      return describeGoingBack(remedy);
     case "pause":
       return [`To go on without ${nodes}, set paused: true in its entry.`];
     case "reset-at-console":
       return [`If a config has cut ${nodes} off, reset it at its console, which erases it.`];
     case "reinstall":
       return [
-        `To erase and reinstall it, check installDisk (talosctl -n ${step.address} get disks ` +
-          `--insecure) and raise its generation in the stack file${step.generation ? ` to ${step.generation}` : ""}.`,
+        `To erase and reinstall it, check installDisk (talosctl -n ${remedy.address} get disks ` +
+          `--insecure) and raise its generation in the stack file${remedy.generation ? ` to ${remedy.generation}` : ""}.`,
       ];
     case "wipe-disk":
-      return ["If nobody needs what is on it, erase it:", step.command];
+      return ["If nobody needs what is on it, erase it:", remedy.command];
     case "remove-node":
-      return [describeRemoval(step.hostnames, step.because)];
+      return [describeRemoval(remedy.hostnames, remedy.because)];
     case "restore":
       return [
-        `If etcd has permanently lost its quorum or its data, run phoebe restore ${step.snapshot ?? "<snapshot>"}.`,
+        `If etcd has permanently lost its quorum or its data, run phoebe restore ${remedy.snapshot ?? "<snapshot>"}.`,
       ];
     case "erase-data":
-      return step.in === "entry"
-        ? [`To lose that data, set eraseData: ${JSON.stringify(step.names)} in its entry.`]
+      return remedy.in === "entry"
+        ? [`To lose that data, set eraseData: ${JSON.stringify(remedy.names)} in its entry.`]
         : [
             "To lose that data, add:",
-            step.names.map((name) => `--erase-data ${quoted(name)}`).join(" \\\n"),
+            remedy.names.map((name) => `--erase-data ${quoted(name)}`).join(" \\\n"),
           ];
     case "allow":
-      return describeAllowing(step, command);
+      return describeAllowing(remedy, command);
   }
 }
 
@@ -113,7 +115,7 @@ function describeRemoval(hostnames: readonly string[], because: RemovalReason): 
   }
 }
 
-function describeGoingBack({ running, previous, allow, isPartial, isCommit }: Revert): StepText {
+function describeGoingBack({ running, previous, allow, isPartial, isCommit }: Revert): RemedyText {
   const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
   const were = versions.length > 0 ? ` (${versions.join(", ")})` : "";
   // Mention the running version. `downgrade/<version>` names the version being left, which would
@@ -131,7 +133,10 @@ function describeGoingBack({ running, previous, allow, isPartial, isCommit }: Re
 /** One line of YAML, so that it can also be copied from within a sentence. */
 const stackFileLine = (names: readonly string[]) => `phoebe:allow: [${names.join(", ")}]`;
 
-function describeAllowing({ names, in: where, kept }: AllowStep, command?: string): StepText {
+function describeAllowing(
+  { names, in: where, kept }: OverrideRemedy,
+  command?: string,
+): RemedyText {
   const risks = [...new Set(names.map(riskOf))].join(" and ");
   if (where === "stack file") {
     const text = `Only if it is always like this, add to phoebe:allow in the stack file. That ${risks}:`;
@@ -145,7 +150,7 @@ function describeAllowing({ names, in: where, kept }: AllowStep, command?: strin
     const text = `The stack file cannot allow this. To go on anyway, which ${risks}, run on your computer:`;
     return [text, `${allowSetting(names, kept)} pulumi up`];
   }
-  const lasting = names.every(mayLast) ? " (or use phoebe:allow, for every run)" : "";
+  const lasting = names.every(mayBePermanent) ? " (or use phoebe:allow, for every run)" : "";
   const setting = allowSetting(names, kept);
   // The command may already begin with a `PHOEBE_ALLOW=`, which the new setting replaces.
   const line = command ? `${setting} ${command.replace(/^PHOEBE_ALLOW=\S* /, "")}` : setting;

@@ -1,6 +1,6 @@
 /**
- * The advice that an error gives the user, as a list of next steps. The steps are plain data, which
- * step-text.ts puts into words. They are unrelated to the steps of a Pulumi run.
+ * The advice that an error gives the user, as a list of remedies. A remedy is plain data, which
+ * remedy-text.ts puts into words.
  */
 
 /** A key of the stack file that holds a version. */
@@ -20,8 +20,8 @@ export interface Revert {
   readonly isCommit?: boolean;
 }
 
-/** The advice to override a check, by adding names to an allow list (config/allow.ts). */
-export interface AllowStep {
+/** The advice to override a check, by adding names to an allow list (config/overrides.ts). */
+export interface OverrideRemedy {
   readonly action: "allow";
   readonly names: readonly string[];
   /**
@@ -35,13 +35,13 @@ export interface AllowStep {
   readonly kept: readonly string[];
 }
 
-/** The nodes that a step is about. */
+/** The nodes that a remedy is about. */
 interface OfNodes {
   readonly hostnames: readonly string[];
 }
 
-/** One thing that a user can do. Most steps apply only in a situation that their text states. */
-export type NextStep =
+/** One thing that a user can do. Most remedies apply only in a situation that their text states. */
+export type Remedy =
   /** The cause has passed. */
   | { readonly action: "run-again" }
   /** The cause may pass by itself. `limit` names the setting that gives it more time. */
@@ -72,16 +72,16 @@ export type NextStep =
       readonly names: readonly string[];
       readonly in: "command" | "entry";
     }
-  | AllowStep;
+  | OverrideRemedy;
 
 /** The advice to repair something by hand. */
-export const repair = (instruction: string): NextStep => ({ action: "repair", instruction });
+export const repair = (instruction: string): Remedy => ({ action: "repair", instruction });
 
 /** The advice to edit the stack file or a patch. */
-export const edit = (instruction: string): NextStep => ({ action: "edit", instruction });
+export const edit = (instruction: string): Remedy => ({ action: "edit", instruction });
 
 /** The advice to run a command that phoebe does not check, or that erases a machine. */
-export const command = (instruction: string): NextStep => ({ action: "command", instruction });
+export const command = (instruction: string): Remedy => ({ action: "command", instruction });
 
 /** Why a node would be removed. `gone` and `waiting-to-join` need `--lost`, the rest `--reset`. */
 export type RemovalReason = "gone" | "waiting-to-join" | "beyond-repair" | "undeclared";
@@ -121,29 +121,29 @@ const actionsByRisk = [
   // Bypass a check.
   "erase-data",
   "allow",
-] as const satisfies readonly NextStep["action"][];
+] as const satisfies readonly Remedy["action"][];
 
-/** A step's place in the order of risk. A higher number is riskier. */
-const riskRankOf = ({ action }: NextStep) => actionsByRisk.indexOf(action);
+/** A remedy's place in the order of risk. A higher number is riskier. */
+const riskRankOf = ({ action }: Remedy) => actionsByRisk.indexOf(action);
 
-/** Whether a step gets past a check without removing the reason for it. */
-export const isBypass = ({ action }: NextStep) => action === "allow" || action === "erase-data";
+/** Whether a remedy gets past a check without removing the reason for it. */
+export const isBypass = ({ action }: Remedy) => action === "allow" || action === "erase-data";
 
-/** Sorts steps from the safest to the riskiest, drops duplicates, and merges the `allow` steps. */
-export function orderSteps(steps: readonly NextStep[]): NextStep[] {
-  const keyOf = (step: NextStep) => {
-    if (step.action === "allow") return `allow in ${step.in}`;
-    return step.action === "wait" ? "wait" : JSON.stringify(step);
+/** Sorts remedies from the safest to the riskiest, drops duplicates, and merges the overrides. */
+export function orderRemedies(remedies: readonly Remedy[]): Remedy[] {
+  const keyOf = (remedy: Remedy) => {
+    if (remedy.action === "allow") return `allow in ${remedy.in}`;
+    return remedy.action === "wait" ? "wait" : JSON.stringify(remedy);
   };
-  const join = (group: readonly NextStep[]): NextStep => {
-    const last = group.at(-1) as NextStep;
-    if (last.action === "wait") return group.findLast((step) => "limit" in step) ?? last;
+  const join = (group: readonly Remedy[]): Remedy => {
+    const last = group.at(-1) as Remedy;
+    if (last.action === "wait") return group.findLast((remedy) => "limit" in remedy) ?? last;
     if (last.action !== "allow") return last;
-    const names = group.flatMap((step) => (step.action === "allow" ? step.names : []));
+    const names = group.flatMap((remedy) => (remedy.action === "allow" ? remedy.names : []));
     return { ...last, names: [...new Set(names)] };
   };
   // Rank `PHOEBE_ALLOW` after `phoebe:allow`: its names are those too risky to allow permanently.
-  const rankOf = (step: NextStep) =>
-    riskRankOf(step) + (step.action === "allow" && step.in !== "stack file" ? 0.5 : 0);
-  return [...Map.groupBy(steps, keyOf).values()].map(join).sort((a, b) => rankOf(a) - rankOf(b));
+  const rankOf = (remedy: Remedy) =>
+    riskRankOf(remedy) + (remedy.action === "allow" && remedy.in !== "stack file" ? 0.5 : 0);
+  return [...Map.groupBy(remedies, keyOf).values()].map(join).sort((a, b) => rankOf(a) - rankOf(b));
 }

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 import {
   allowSetting,
-  findNameProblem,
+  findOverrideProblem,
   isAllowed,
-  nameKinds,
+  overrideKinds,
   readAllowVariable,
-} from "../../../lib/config/allow.ts";
+} from "../../../lib/config/overrides.ts";
 
-test.each(nameKinds)("the example of $form is a name", ({ example }) => {
-  expect(findNameProblem(example, "run")).toBeUndefined();
+test.each(overrideKinds)("the example of $form is a name", ({ example }) => {
+  expect(findOverrideProblem(example, "run")).toBeUndefined();
 });
 
 test.each([
@@ -42,12 +42,12 @@ test.each([
   "node/w1/disk/wwid",
   "control-plane/etcd/c1",
 ])("%s may not be in the stack file", (name) => {
-  expect(findNameProblem(name, "run")).toBeUndefined();
-  expect(findNameProblem(name, "stack file")).toContain(`set PHOEBE_ALLOW=${name}`);
+  expect(findOverrideProblem(name, "run")).toBeUndefined();
+  expect(findOverrideProblem(name, "stack file")).toContain(`set PHOEBE_ALLOW=${name}`);
 });
 
 test("a mistyped Ceph check is not taken for one that is only for one run", () => {
-  expect(findNameProblem("ceph/rook-ceph/rook-ceph/PG_DEGRADE=32", "stack file")).toContain(
+  expect(findOverrideProblem("ceph/rook-ceph/rook-ceph/PG_DEGRADE=32", "stack file")).toContain(
     "did you mean PG_DEGRADED?",
   );
 });
