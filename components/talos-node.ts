@@ -42,7 +42,7 @@ export class TalosNode extends pulumi.ComponentResource {
     const upgrade = isControlPlane(node)
       ? new RolloutStep(
           `${name}-upgrade`,
-          { kind: "talos", node, rollout },
+          { kind: "upgrade", node, rollout },
           { parent: this, dependsOn: args.upgradeAfter },
         )
       : undefined;
@@ -50,7 +50,7 @@ export class TalosNode extends pulumi.ComponentResource {
     // for both roles, so that a node keeps its recorded generation when its role is edited.
     this.configured = new RolloutStep(
       `${name}-apply`,
-      { kind: "config", node, kubernetesVersion, rollout },
+      { kind: "apply", node, kubernetesVersion, rollout },
       { parent: this, dependsOn: args.configureAfter },
     );
     this.upgraded = upgrade ?? this.configured;

@@ -155,7 +155,7 @@ function describeMachineChange(
 function countReconfigured({ work }: Plan): number {
   const edits = work.actions.filter(
     (action) =>
-      action.type === "configure" &&
+      action.type === "config" &&
       // "version" marks an image reference that changes only because of an upgrade.
       action.changes.some(
         ({ path, effect }) => effect !== "version" && !isKubernetesImagePath(path),

@@ -237,11 +237,11 @@ async function resetMachine(
   });
   await gates.takeLease();
   try {
-    do {
+    await gates.repeatUntilCurrent(undefined, async () => {
       await gates.waitForStorageAndChecks();
       await gates.compareBeforeRemoval();
       await gates.checkSnapshotPeersAndEtcd();
-    } while (await gates.areOutOfDate());
+    });
     await gates.drain();
     await gates.recheck();
     context.report({ type: "phase", phase: "resetting" });

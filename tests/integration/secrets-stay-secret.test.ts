@@ -163,7 +163,7 @@ async function outputsOf(patch: string): Promise<string> {
   const planWithState = (declared: Declared, observed: Observed) => {
     const { nodes, kubernetesVersion } = declared;
     const record = nodes.map((node) => ({
-      input: { kind: "config", node, kubernetesVersion } as const,
+      input: { kind: "apply", node, kubernetesVersion } as const,
     }));
     return plan({ ...sourcesOf(declared, observed), record });
   };

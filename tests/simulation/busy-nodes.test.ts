@@ -74,5 +74,5 @@ test("an API server that is not ready for a moment does not make an edit a repai
       sim.cluster.scheduler.now < until ? { ...each, unmetConditions } : each,
     ),
   );
-  expect((await sim.preview()).work.actions).toMatchObject([{ phase: "config" }]);
+  expect((await sim.preview()).work.actions).toMatchObject([{ phase: "apply" }]);
 });

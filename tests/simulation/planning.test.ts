@@ -306,7 +306,7 @@ describe("the order of a run", () => {
     sim.stack.patch("needsReboot", "w1");
     await converge(sim);
 
-    // New inputs make Pulumi run the `config` steps, with the approvals that it has stored.
+    // New inputs make Pulumi run the `apply` steps, with the approvals that it has stored.
     for (const hostname of ["c1", "w1"]) sim.stack.node(hostname).generation++;
     sim.after("componentFailures c1", () => sim.drift("w1", "kubelet"));
     expectStopped(await sim.up(), /w1 .* more than this run planned/);

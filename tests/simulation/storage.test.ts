@@ -262,10 +262,10 @@ test("a revert waits for a rebuild, because it is unknown which nodes that needs
 
   const node = declaredNode(sim, "c1");
   const revert: RolloutChange = {
-    kind: "talos",
+    kind: "upgrade",
     hostnames: ["c1"],
-    replaces: [imageIdOf(node)],
-    sets: [imageIdOf({ ...node, talosVersion: "v1.14.1" })],
+    replaced: [imageIdOf(node)],
+    set: [imageIdOf({ ...node, talosVersion: "v1.14.1" })],
     batch: { id: "revert", runId: "revert" },
     disrupts: true,
   };

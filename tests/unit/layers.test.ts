@@ -43,12 +43,12 @@ const layers = [
 const forbidden = [
   {
     layer: "lib/rollout/gates/",
-    imports: /^lib\/rollout\/(format\/|stop\/(stop|step)-text\.ts)/,
+    imports: /^lib\/rollout\/(format\/|stop\/(stop|remedy)-text\.ts)/,
     reason: "A gate throws a stop as data. Its text is made last",
   },
   {
     layer: "lib/rollout/observe/",
-    imports: /^lib\/(config\/allow|rollout\/model\/(plan|skips|gate-table))\.ts/,
+    imports: /^lib\/(config\/overrides|rollout\/model\/(plan|skips|gate-table))\.ts/,
     reason: "observe/ reads facts. Decide in plan/, validation/ or gates/",
   },
 ];

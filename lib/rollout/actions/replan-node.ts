@@ -4,7 +4,7 @@
  */
 
 import { RetryableError } from "../../util/errors.ts";
-import { describeFinding, describeOperation } from "../format/plan.ts";
+import { describeAction, describeFinding } from "../format/plan.ts";
 import { absenceStopOf } from "../gates/absent-nodes.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeSpec, nameOf } from "../model/declared.ts";
@@ -42,7 +42,7 @@ export const approvedImpactOf = ({ approval, node }: NodeStep) =>
 export async function planRound(context: Context, step: NodeStep): Promise<Round> {
   const { hostname } = step.node;
   // The rest of the control plane is only needed for its Kubernetes version and its API servers.
-  const needsPeers = step.kind !== "talos" && step.approval?.isNewCluster === false;
+  const needsPeers = step.kind !== "upgrade" && step.approval?.isNewCluster === false;
   const peers = needsPeers
     ? context.cluster.controlPlane.filter((peer) => peer.hostname !== hostname)
     : [];
@@ -123,7 +123,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
     postponed,
     outdatedKubernetes,
     recordedGeneration,
-    isPastRepairs: step.kind === "talos",
+    isPastRepairs: step.kind === "upgrade",
     allow: allowedIn(context),
     allowedForRun: context.overrides.allow,
   });
@@ -131,7 +131,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
   const tasks = plan.tasks.filter((task) => isTaskOfStep(step, task));
   // The config step handles machines in maintenance mode.
   const findings =
-    step.kind === "talos" && observedNode?.state === "maintenance" && !approvedImpactOf(step)
+    step.kind === "upgrade" && observedNode?.state === "maintenance" && !approvedImpactOf(step)
       ? plan.findings.filter(({ severity }) => severity !== "blocker")
       : plan.findings;
   return {
@@ -143,22 +143,23 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
   };
 }
 
-function isTaskOfStep(step: NodeStep, { operation, phase }: Task): boolean {
-  if (step.kind === "talos") return phase === "talos";
+function isTaskOfStep(step: NodeStep, { action }: Task): boolean {
+  const { phase } = action;
+  if (step.kind === "upgrade") return phase === "upgrade";
   // If the run's plan could not read the Node, it approved no `label` task. The labels are then set
   // by whichever step updates the node's record.
-  if (operation.type === "label" && !approvedImpactOf(step)) return false;
-  return step.kind === "config" || phase === "repair";
+  if (action.type === "label" && !approvedImpactOf(step)) return false;
+  return step.kind === "apply" || phase === "repair";
 }
 
 /**
- * Decides whether the step may change its node. Returns false if the original plan already found
+ * Checks that the step may change its node. Returns `skip` if the original plan already found
  * the node blocked. The `ready` step fails the run for such nodes later.
  *
  * @throws {StopError} If the edit is refused, or the node is newly blocked or needs unplanned
  *   work.
  */
-export function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
+export function checkRound(context: Context, step: NodeStep, round: Round): "proceed" | "skip" {
   const limit = approvedImpactOf(step);
   const nodes = [step.node];
   const refusals = withSeverity("refusal", round.findings);
@@ -170,21 +171,19 @@ export function mayProceed(context: Context, step: NodeStep, round: Round): bool
       throw new StopError(blockedStopOf(blockers.map((each) => aboutNodes(hostnames, each))));
     context.report({ type: "skipped" });
     context.log(`skipping ${step.node.hostname}: ${blockers.map(describeFinding).join(" ")}`);
-    return false;
+    return "skip";
   }
 
-  const unplanned = round.tasks.find(
-    ({ operation }) => !limit || exceeds(impactOf(operation), limit),
-  );
+  const unplanned = round.tasks.find(({ action }) => !limit || exceeds(impactOf(action), limit));
   if (unplanned)
     throw new StopError({
       code: "exceeds-plan",
       nodes,
-      facts: [describeOperation(unplanned.operation)],
+      facts: [describeAction(unplanned.action)],
     });
-  if (round.awaitsKubernetesUpgrade && round.tasks.some(({ phase }) => phase === "config")) {
+  if (round.awaitsKubernetesUpgrade && round.tasks.some(({ action }) => action.phase === "apply")) {
     const fact = `the control plane does not run Kubernetes ${step.kubernetesVersion} yet`;
     throw new StopError({ code: "exceeds-plan", nodes, facts: [fact] });
   }
-  return true;
+  return "proceed";
 }

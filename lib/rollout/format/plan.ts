@@ -5,7 +5,6 @@ import { pathsOf } from "../../machine-config/lookup.ts";
 import type { Finding } from "../model/finding.ts";
 import {
   type Action,
-  type Operation,
   type Plan,
   type PlannedKubernetesUpgrade,
   reboots,
@@ -135,11 +134,11 @@ function formatPlannedWork(plan: Plan): string[] {
       changesVersion: changesVersion(some[index] as Action),
     }));
   const work = [
-    ...linesOf(shown.filter(({ phase }) => phase !== "config")),
+    ...linesOf(shown.filter(({ phase }) => phase !== "apply")),
     ...(kubernetesUpgrade
       ? [{ lines: formatKubernetesUpgrade(kubernetesUpgrade), changesVersion: true }]
       : []),
-    ...linesOf(shown.filter(({ phase }) => phase === "config")),
+    ...linesOf(shown.filter(({ phase }) => phase === "apply")),
   ];
   // The snapshot is taken right before the first change of a version.
   const first = plan.shown.hasRecentSnapshot ? undefined : work.find((each) => each.changesVersion);
@@ -158,7 +157,7 @@ function formatPlannedWork(plan: Plan): string[] {
         hostname,
         [
           "paused",
-          ...missing.map((operation) => `pending: ${describeOperation(operation)}`),
+          ...missing.map((action) => `pending: ${describeAction(action)}`),
           ...notes.map(describeFinding),
         ].join("; "),
       ),
@@ -172,7 +171,7 @@ function formatPlannedWork(plan: Plan): string[] {
 
 /** Whether an action brings a new version of Talos, the kubelet or etcd. */
 function changesVersion(action: Action): boolean {
-  if (action.type !== "configure") return action.type === "upgrade";
+  if (action.type !== "config") return action.type === "upgrade";
   const tagOf = (image = "") => image.split(":").at(-1);
   return action.changes.some(
     ({ path, before, after }) =>
@@ -212,7 +211,7 @@ function formatUnread(plan: Plan, row: (subject: string, text: string) => string
 /** Whether an action only updates the config's installer image after an upgrade. */
 export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): boolean {
   return (
-    action.type === "configure" &&
+    action.type === "config" &&
     action.changes.every(({ effect }) => effect === "version") &&
     all.some(({ type }) => type === "upgrade")
   );
@@ -241,9 +240,9 @@ function formatActions(
 ): string[][] {
   const firstWithChanges = new Map<string, string>();
   return actions.map((action) => {
-    const summary = describeOperation(action) + quorumNote(action, plan);
+    const summary = describeAction(action) + quorumNote(action, plan);
     const changes = formatChanges(action, plan).map((line) => `  ${line}`);
-    const hasList = action.type === "configure" || changes.length > 0;
+    const hasList = action.type === "config" || changes.length > 0;
     if (!hasList) return [row(action.hostname, summary)];
 
     const first = firstWithChanges.get(changes.join());
@@ -257,7 +256,7 @@ function formatActions(
 function formatChanges(action: Action, plan: Plan): string[] {
   if (action.type === "upgrade" && action.schematicChange)
     return formatSchematicChange(action.schematicChange);
-  if (action.type !== "configure") return [];
+  if (action.type !== "config") return [];
   return action.changes
     .filter((change) => !isImpliedByUpgrade(change, action.hostname, plan))
     .flatMap(formatChange);
@@ -273,34 +272,34 @@ const formatVersions = (change: { from: string; to: string; isDowngrade?: boolea
   `${change.from.slice(1)} → ${change.to.slice(1)}${change.isDowngrade ? " (downgrade)" : ""}`;
 
 /** One line, such as `Talos 1.14.0 → 1.14.1: reboots`. */
-export function describeOperation(operation: Operation): string {
-  switch (operation.type) {
+export function describeAction(action: Action): string {
+  switch (action.type) {
     case "install": {
-      const { maintenanceAddress } = operation;
+      const { maintenanceAddress } = action;
       const location = maintenanceAddress ? ` on the machine at ${maintenanceAddress}` : "";
-      const verb = operation.reinstall ? "reinstalls" : "new: installs";
-      return `${verb} Talos${location}, erasing ${operation.disk}`;
+      const verb = action.reinstall ? "reinstalls" : "new: installs";
+      return `${verb} Talos${location}, erasing ${action.disk}`;
     }
     case "finish-install": {
-      const cause = operation.error ? ` (it cannot install Talos: ${operation.error})` : "";
-      return `retries installing Talos, erasing ${operation.disk}${cause}`;
+      const cause = action.error ? ` (it cannot install Talos: ${action.error})` : "";
+      return `retries installing Talos, erasing ${action.disk}${cause}`;
     }
     case "upgrade": {
-      const { from, to, schematicChange } = operation;
+      const { from, to, schematicChange } = action;
       const parts = [
-        from !== to && `Talos ${formatVersions(operation)}`,
+        from !== to && `Talos ${formatVersions(action)}`,
         schematicChange && "new schematic",
       ];
       return `${parts.filter(Boolean).join(", ") || "replaces an unfinished Talos upgrade"}: reboots`;
     }
-    case "configure": {
-      const note = operation.tryFirst ? ", in try mode first" : "";
-      return `config: ${configModes[operation.mode]}${note}`;
+    case "config": {
+      const note = action.tryFirst ? ", in try mode first" : "";
+      return `config: ${configModes[action.mode]}${note}`;
     }
     case "persist":
       return "its next boot would use an undeclared config: replaced";
     case "label": {
-      const removals = operation.removes.map(({ kind, key }) => `; removes the ${kind} ${key}`);
+      const removals = action.removes.map(({ kind, key }) => `; removes the ${kind} ${key}`);
       return `labels and taints: set through the Kubernetes API${removals.join("")}`;
     }
     case "verify":

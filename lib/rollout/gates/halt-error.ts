@@ -57,7 +57,7 @@ export async function readRolloutSoFar(
     known ?? (await orUnknown(anyApiServer(context).then(readBaseline))) ?? {};
   const hasNewVersion = ({ hostname }: NodeRef) =>
     changes.some(
-      (change) => change.hostname === hostname && ["talos", "kubernetes"].includes(change.kind),
+      (change) => change.hostname === hostname && ["upgrade", "kubernetes"].includes(change.kind),
     );
   const read = async ({ hostname, address }: NodeRef) => {
     const states = (await orUnknown(context.talos.systemStates([address]))) ?? [];

@@ -66,6 +66,9 @@ export function remediesAgainst(
   return [{ action: "wait" }, { action: "repair", instruction }, ...goBack];
 }
 
+/** The key of the stack file that each kind of upgrade follows. */
+const versionKeys = { upgrade: "talosVersion", kubernetes: "kubernetesVersion" } as const;
+
 /**
  * Returns the advice on how to undo a rollout. Empty if the rollout has only rebooted nodes,
  * because a reboot cannot be undone.
@@ -79,11 +82,11 @@ export function goBackRemediesOf(
   allow: Record<"forRun" | "all", readonly string[]>,
 ): Remedy[] {
   if (changes.every(({ kind }) => kind === "reboot")) return [];
-  const upgradesOf = (hostname: string, system: SystemState, kind: "talos" | "kubernetes") => {
+  const upgradesOf = (hostname: string, system: SystemState, kind: "upgrade" | "kubernetes") => {
     // Use the node's first change: a later one may have replaced a version that was already broken.
     const change = changes.find((each) => each.kind === kind && each.hostname === hostname);
     const running =
-      kind === "talos" ? [system.talosVersion] : controlPlaneVersionsIn([system.active]);
+      kind === "upgrade" ? [system.talosVersion] : controlPlaneVersionsIn([system.active]);
     // A replaced image is `<schematic>:<version>`.
     const replaced = change?.replaced.map((id) => id.slice(id.lastIndexOf(":") + 1)) ?? [];
     return running.flatMap((to) =>
@@ -91,7 +94,7 @@ export function goBackRemediesOf(
     );
   };
   const upgrades = [...systems].flatMap(([hostname, system]) => [
-    ...upgradesOf(hostname, system, "talos"),
+    ...upgradesOf(hostname, system, "upgrade"),
     ...upgradesOf(hostname, system, "kubernetes"),
   ]);
   const patches = upgrades.filter(({ from, to }) => isPatchDowngrade(to, from));
@@ -100,7 +103,7 @@ export function goBackRemediesOf(
   const goBack: Remedy = {
     action: "go-back",
     running,
-    previous: Object.fromEntries(patches.map(({ kind, from }) => [`${kind}Version`, from])),
+    previous: Object.fromEntries(patches.map(({ kind, from }) => [versionKeys[kind], from])),
     allow: [...allow.forRun, ...needed.filter((name) => !allow.all.includes(name))],
     isPartial: patches.length < upgrades.length,
   };
@@ -109,6 +112,6 @@ export function goBackRemediesOf(
   const instruction =
     `phoebe does not go back a minor version (${runbook.goBack}), so correct the cause, in the ` +
     "patches or by hand.";
-  const hasOtherEdit = changes.some(({ kind }) => kind === "config" || kind === "talos");
+  const hasOtherEdit = changes.some(({ kind }) => kind === "config" || kind === "upgrade");
   return [{ action: "repair", instruction }, ...(hasOtherEdit ? [goBack] : [])];
 }

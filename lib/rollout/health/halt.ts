@@ -33,16 +33,8 @@ import type { Batch } from "../model/step.ts";
 import { worseThan } from "./faults.ts";
 import type { ClusterHealth } from "./regressions.ts";
 
-/** The values that a change replaces on a node, and the values that it sets instead. */
-export interface ReplacedValues {
-  readonly replaces: readonly string[];
-  readonly sets: readonly string[];
-}
-
-/** A change that has to pass the comparison with the baseline. */
-export interface RolloutChange
-  extends ReplacedValues,
-    Pick<RecordedChange, "kind" | "awaitsConfig"> {
+/** A change that is about to be made. It is compared with the baseline, and then recorded there. */
+export interface RolloutChange extends Omit<RecordedChange, "hostname"> {
   /** The nodes that change. Only a Kubernetes upgrade has several. */
   readonly hostnames: readonly string[];
   readonly batch: Batch;
@@ -81,8 +73,8 @@ export function judgeChange<T extends Condition>(
 }
 
 /** Whether a change restores something that the rollout has replaced, on each of its nodes. */
-export const isRevert = (baseline: Baseline, { hostnames, sets }: RolloutChange) =>
-  hostnames.every((hostname) => findUndoneChange(baseline, hostname, sets) >= 0);
+export const isRevert = (baseline: Baseline, { hostnames, set }: RolloutChange) =>
+  hostnames.every((hostname) => findUndoneChange(baseline, hostname, set) >= 0);
 
 /**
  * Returns a node's faults. `health` leaves out a node that has no Node object, so the missing Node
@@ -98,13 +90,9 @@ function faultsOfNode({ joined, faults }: ClusterHealth, hostname: string): Know
  *
  * @returns The change's index in `baseline.changes`, or -1 if setting the values reverts nothing.
  */
-export const findUndoneChange = (
-  { changes }: Baseline,
-  hostname: string,
-  sets: readonly string[],
-) =>
+export const findUndoneChange = ({ changes }: Baseline, hostname: string, set: readonly string[]) =>
   changes.findLastIndex(
-    (change) => change.hostname === hostname && change.replaced.some((id) => sets.includes(id)),
+    (change) => change.hostname === hostname && change.replaced.some((id) => set.includes(id)),
   );
 
 /**
@@ -114,7 +102,10 @@ export const findUndoneChange = (
  * uses the new config's token, and `sets` uses the active config's. A change's `replaces` and its
  * revert's `sets` thus use the same token, and match even if the change rotates the token.
  */
-export function replacedValuesOf(active: string, config: string): ReplacedValues {
+export function replacedValuesOf(
+  active: string,
+  config: string,
+): Pick<RecordedChange, "replaced" | "set"> {
   const changes = effectiveChanges(active, config);
   const digests = (side: "before" | "after", keyConfig: string) => {
     const key = String(readSetting(documentsIn(keyConfig), "machineToken") ?? keyConfig);
@@ -125,5 +116,5 @@ export function replacedValuesOf(active: string, config: string): ReplacedValues
         .slice(0, 12),
     );
   };
-  return { replaces: digests("before", config), sets: digests("after", active) };
+  return { replaced: digests("before", config), set: digests("after", active) };
 }

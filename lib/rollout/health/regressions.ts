@@ -201,9 +201,16 @@ const lackingExcept = (before: KnownWorkload | undefined, states: readonly strin
   before?.lacking.filter(({ state }) => !states.includes(state)) ?? [];
 
 /**
- * Whether a workload has lost a pod that worked, or has more unavailable scheduled pods than it
- * lacked in the baseline. A replica that an autoscaler adds, and that fits on no node, does not
- * make the workload worse.
+ * Whether a workload is worse than in the baseline. That is the case if it has lost a pod that
+ * worked, or if more of its scheduled pods are unavailable than the baseline excuses.
+ *
+ * For example, a Deployment wants three pods, and in the baseline two worked and one was failing:
+ *
+ * - One pod is unavailable now. The baseline excuses one, so the Deployment is not worse.
+ * - Two pods are unavailable. The Deployment is worse.
+ * - The failing pod is Ready for the moment, and another pod is unavailable. The Deployment is
+ *   worse, because the excuse belongs to the pod that was failing.
+ * - An autoscaler adds a fourth pod, which fits on no node. The Deployment is not worse.
  *
  * @param before - Undefined for a workload that was created since the baseline.
  * @param unexcused - The states in the baseline that do not excuse a pod's failure.
@@ -215,20 +222,23 @@ export function isWorse(
 ): boolean {
   const { kind, desired, unavailable, pods } = workload;
   if (unavailable === 0) return false;
-  const working = before?.working ?? [];
-  const lacking = lackingExcept(before, unexcused);
-  const failing = failingIn({ lacking });
+  const workedOn = before?.working ?? [];
+  const lackedBefore = lackingExcept(before, unexcused);
+  const failedBefore = failingIn({ lacking: lackedBefore });
   const down = pods.filter((pod) => !isAvailable(pod));
   // A pod that was failing in the baseline and is available for now does not offset a lost pod.
-  const flaky = pods.filter((pod) => isAvailable(pod) && failing.includes(pod.id)).length;
+  const upForNow = pods.filter((pod) => isAvailable(pod) && failedBefore.includes(pod.id)).length;
 
   // A DaemonSet's pods stay on their nodes, so compare them by node. Count any other pods.
-  const hasLostPod =
-    kind === "DaemonSet"
-      ? down.some((pod) => isOn(working, pod))
-      : desired - unavailable - flaky < working.length;
-  const downOnNodes = down.filter(({ hostname }) => hostname !== undefined).length;
-  return hasLostPod || Math.min(unavailable, downOnNodes) > lacking.length - flaky;
+  const reliablyUp = desired - unavailable - upForNow;
+  const hasLostWorkingPod =
+    kind === "DaemonSet" ? down.some((pod) => isOn(workedOn, pod)) : reliablyUp < workedOn.length;
+
+  const scheduledDown = down.filter(({ hostname }) => hostname !== undefined).length;
+  // A surplus pod, as during a rolling update, can be down without making the workload lack a pod.
+  const missingOnNodes = Math.min(unavailable, scheduledDown);
+  const excused = lackedBefore.length - upForNow;
+  return hasLostWorkingPod || missingOnNodes > excused;
 }
 
 /** Converts a regressed workload into a `Regression`, with its progress and the first advice. */
@@ -319,7 +329,7 @@ export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Wo
   // Look for vanished and flapping pods only after upgrades. A new config may remove a node's label
   // on purpose, and a kubelet that restarts resets the readiness of its pods.
   const upgraded = compared.filter((node) =>
-    baseline.changes.some(({ hostname, kind }) => hostname === node && kind === "talos"),
+    baseline.changes.some(({ hostname, kind }) => hostname === node && kind === "upgrade"),
   );
   return withFlappingPods(workloadsIn(health.workloads, scope), upgraded).map((workload) => {
     if (workload.kind !== "DaemonSet") return workload;

@@ -35,7 +35,7 @@ export interface Wait {
 
 /** A change that has been made, for the summary. */
 export type CompletedChange =
-  | { readonly type: "talos"; readonly from: string; readonly to: string }
+  | { readonly type: "upgrade"; readonly from: string; readonly to: string }
   | { readonly type: "kubernetes"; readonly to: string }
   | {
       readonly type:
@@ -69,7 +69,7 @@ export type ProgressEvent = { readonly hostname?: string } & (
   | { readonly type: "logged"; readonly line: string }
   | { readonly type: "skipped" }
   /**
-   * `step` is the kind of step that ended, such as `talos` or `config`. The node may have work left
+   * `step` is the kind of step that ended, such as `upgrade` or `apply`. The node may have work left
    * in a later step.
    */
   | { readonly type: "finished"; readonly step?: StepInput["kind"] }

@@ -22,15 +22,21 @@ export interface ShownChange {
 }
 
 /**
- * The part of a run in which an action happens. In order: repairs of unhealthy nodes, Talos
- * upgrades of the control plane, and config changes (which include the workers' upgrades). The
- * phase `talos` also removes the settings that must be gone before a minor upgrade of Kubernetes.
+ * The part of a run in which an action happens. Each phase is named after the steps that carry it
+ * out. In order:
+ *
+ * - `repair`: changes to unhealthy nodes, and reverts.
+ * - `upgrade`: Talos upgrades of the control plane. It also removes the settings that must be gone
+ *   before a minor upgrade of Kubernetes.
+ * - `apply`: everything else, such as installations, the workers' upgrades and config changes.
  */
-export type Phase = "repair" | "talos" | "config";
+export type Phase = "repair" | "upgrade" | "apply";
 
-/** Something that is done to one node. */
-export type Operation =
-  /** Sends a machine in maintenance mode its first config, which erases `disk`. */
+/** Something that a run plans to do to one node. */
+export type Action = {
+  readonly hostname: string;
+  readonly phase: Phase;
+} /** Sends a machine in maintenance mode its first config, which erases `disk`. */ & (
   | {
       readonly type: "install";
       readonly disk: string;
@@ -56,7 +62,7 @@ export type Operation =
       readonly replacedOsSettings?: readonly string[];
     }
   | {
-      readonly type: "configure";
+      readonly type: "config";
       readonly mode: ConfigMode;
       /** Whether the config can cut the connection, and so is applied in try mode first. */
       readonly tryFirst: boolean;
@@ -67,10 +73,8 @@ export type Operation =
   /** Sets the labels and taints that a worker may not set on itself. */
   | { readonly type: "label"; readonly removes: readonly RestrictedKey[] }
   /** Runs the health checks for a change that an earlier run made but did not verify. */
-  | { readonly type: "verify" };
-
-/** An operation, with its node and the phase in which it runs. */
-export type Action = Operation & { readonly hostname: string; readonly phase: Phase };
+  | { readonly type: "verify" }
+);
 
 /** The images that a node pulls in the `preflight` step. */
 export interface NodePulls {
@@ -167,7 +171,7 @@ export interface Work {
   readonly isNewCluster: boolean;
   /** In the order in which they are carried out. */
   readonly actions: readonly Action[];
-  /** Comes between the phases `talos` and `config`. */
+  /** Comes between the phases `upgrade` and `apply`. */
   readonly kubernetesUpgrade?: PlannedKubernetesUpgrade;
   /** How many workers change together. Each batch waits for the whole previous batch. */
   readonly workerBatchSize: number;
@@ -226,11 +230,11 @@ interface Shown {
   readonly expectedStops: readonly string[];
 }
 
-/** A paused node, and its pending operations. */
+/** A paused node, and its pending actions. */
 export interface PausedNode {
   readonly hostname: string;
-  readonly missing: readonly Operation[];
-  /** What is unknown about the node, or would prevent its operations once it is unpaused. */
+  readonly missing: readonly Action[];
+  /** What is unknown about the node, or would prevent its actions once it is unpaused. */
   readonly notes?: readonly Finding[];
 }
 
@@ -247,19 +251,19 @@ export interface UnreadNode {
 /** From the least to the most disruptive. */
 export const impacts = ["none", "live", "restart", "reboot", "upgrade", "install"] as const;
 
-/** How disruptive an operation is. */
+/** How disruptive an action is. */
 export type Impact = (typeof impacts)[number];
 
-/** Classifies an operation by how disruptive it is. */
-export function impactOf(operation: Operation): Impact {
-  switch (operation.type) {
+/** Classifies an action by how disruptive it is. */
+export function impactOf(action: Action): Impact {
+  switch (action.type) {
     case "install":
     case "finish-install":
       return "install";
     case "upgrade":
       return "upgrade";
-    case "configure":
-      return operation.mode;
+    case "config":
+      return action.mode;
     default:
       return "none";
   }
@@ -273,9 +277,8 @@ export const exceeds = (impact: Impact, limit: Impact) =>
 export const mostDisruptive = (all: readonly Impact[]) =>
   all.reduce((most, impact) => (exceeds(impact, most) ? impact : most), "none");
 
-/** Whether an operation reboots a running node. */
-export const reboots = (operation: Operation) =>
-  ["reboot", "upgrade"].includes(impactOf(operation));
+/** Whether an action reboots a running node. */
+export const reboots = (action: Action) => ["reboot", "upgrade"].includes(impactOf(action));
 
 /** What a Kubernetes upgrade may change, from the least to the most. */
 export const kubernetesScopes = ["none", "kube-proxy", "control-plane"] as const;

@@ -14,7 +14,7 @@ import { anywhere } from "../../machine-config/settings.ts";
 import { oneLine } from "../../util/lines.ts";
 import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
 import { isMapping, stringsIn } from "../../util/values.ts";
-import type { Operation, ShownChange } from "./plan.ts";
+import type { Action, ShownChange } from "./plan.ts";
 
 /** Combines patterns into one that matches if any of them does. */
 const anyOf = (patterns: readonly RegExp[], flags = "") =>
@@ -81,14 +81,12 @@ function showPath({ path: [kind, ...keys], name, after }: SettingChange): string
 }
 
 /**
- * Hides the text values that an operation replaces or removes. Any of them may have come from a
+ * Hides the text values that an action replaces or removes. Any of them may have come from a
  * 1Password or SOPS reference that is no longer declared, and only Pulumi's state records which
  * values did.
  */
-export const hideOldValues = (operation: Operation): Operation =>
-  operation.type === "configure"
-    ? { ...operation, changes: operation.changes.map(hideOldValue) }
-    : operation;
+export const hideOldValues = (action: Action): Action =>
+  action.type === "config" ? { ...action, changes: action.changes.map(hideOldValue) } : action;
 
 /** Matches a document's `apiVersion` and `kind`. They are safe: Talos accepts only known values. */
 const documentType = /^[A-Z]\w+\.(apiVersion|kind)$/;

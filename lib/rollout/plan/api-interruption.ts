@@ -26,15 +26,13 @@ export function findApiInterruption(
   const servers = members.map(({ node, observedNode: { active } }) => {
     const tasks = unpaused.find((entry) => entry.node === node)?.tasks ?? [];
     const changes = changesBetween(active, tasks.at(-1)?.config ?? active);
-    const appliesLive = tasks.some(
-      ({ operation }) => operation.type === "configure" && !reboots(operation),
-    );
+    const appliesLive = tasks.some(({ action }) => action.type === "config" && !reboots(action));
     return {
       hostname: node.hostname,
       endpoint: hostOf(endpointIn(active) ?? ""),
       addresses: [node.address, ...staticAddressesIn(active)],
       virtualIps: virtualIpsIn(active),
-      isRebooted: tasks.some(({ operation }) => reboots(operation)),
+      isRebooted: tasks.some(({ action }) => reboots(action)),
       isRestarted: upgradesKubernetes || (appliesLive && changes.some(restartsApiServer)),
     };
   });

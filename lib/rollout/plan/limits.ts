@@ -4,7 +4,7 @@
  */
 
 import { docLink } from "../../util/paths.ts";
-import { describeKubernetesUpgrade, describeOperation } from "../format/plan.ts";
+import { describeAction, describeKubernetesUpgrade } from "../format/plan.ts";
 import { aboutNodes, type Finding, refusal } from "../model/finding.ts";
 import {
   exceeds,
@@ -20,7 +20,7 @@ import {
 
 /** The most disruptive work that a preview has shown. This is plain data without secrets. */
 export interface Limits {
-  /** By hostname. A node that is absent may only get operations whose impact is `none`. */
+  /** By hostname. A node that is absent may only get actions whose impact is `none`. */
   readonly nodes: Readonly<Record<string, Impact>>;
   readonly kubernetes: KubernetesScope;
   /** Whether a new, empty cluster may start. */
@@ -61,7 +61,7 @@ export function findExcess(
     .map((action) =>
       aboutNodes(
         [action.hostname],
-        refusal(`it needs more than the preview showed (${describeOperation(action)})`),
+        refusal(`it needs more than the preview showed (${describeAction(action)})`),
       ),
     );
 

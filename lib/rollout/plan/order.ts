@@ -24,10 +24,7 @@ export function orderActions(planned: readonly PlannedNode[], inputs: PlanInputs
     (a, b) => Number(isControlPlane(b.node)) - Number(isControlPlane(a.node)),
   );
   const all = controlPlaneFirst.flatMap(({ node, tasks }) =>
-    tasks.map(({ operation, phase }) => ({
-      node,
-      action: { ...operation, hostname: node.hostname, phase },
-    })),
+    tasks.map(({ action }) => ({ node, action })),
   );
   const inPhase = (phase: Action["phase"]) => all.filter(({ action }) => action.phase === phase);
 
@@ -41,7 +38,7 @@ export function orderActions(planned: readonly PlannedNode[], inputs: PlanInputs
         Number(b.isCordoned) - Number(a.isCordoned) ||
         b.recency - a.recency,
     );
-  return [...repairs, ...inPhase("talos"), ...inPhase("config")].map(({ action }) => action);
+  return [...repairs, ...inPhase("upgrade"), ...inPhase("apply")].map(({ action }) => action);
 }
 
 /** The order of the repairs. Among repairs of the same kind, a cordoned node comes first. */

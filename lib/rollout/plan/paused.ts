@@ -2,31 +2,33 @@
 
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { isOlder } from "../../util/versions.ts";
-import type { NodeSpec } from "../model/declared.ts";
+import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import { prevents, warning } from "../model/finding.ts";
-import type { Operation, PausedNode } from "../model/plan.ts";
+import type { Action, PausedNode } from "../model/plan.ts";
 import { reportedVersionsOf } from "../observe/kubernetes.ts";
 import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 import { runningTalosVersion } from "../observe/running.ts";
 import type { NodePlan } from "./node.ts";
 
-/** Lists a paused node's pending operations, and what would prevent them once it is unpaused. */
+/** Lists a paused node's pending actions, and what would prevent them once it is unpaused. */
 export function describePaused(
   { node, tasks, findings }: NodePlan & { readonly node: NodeSpec },
   observed: Observed,
 ): PausedNode {
   const { hostname, talosVersion: to } = node;
   if (observed.nodes.get(hostname)?.state !== "unreachable") {
-    // `missing` lists the operations that would run if the node were not paused.
-    const missing = tasks.map(({ operation }) => operation);
+    // `missing` lists the actions that would run if the node were not paused.
+    const missing = tasks.map(({ action }) => action);
     return { hostname, missing, notes: findings.filter(prevents) };
   }
 
   const from = runningTalosVersion(node, observed);
-  const missing: Operation[] =
+  const missing: Action[] =
     from && from !== to
       ? [
           {
+            hostname,
+            phase: isControlPlane(node) ? "upgrade" : "apply",
             type: "upgrade",
             from,
             to,

@@ -39,10 +39,11 @@ export function planPulls(
   return planned.flatMap(({ node, tasks }) => {
     const machine = observed.nodes.get(node.hostname);
     if (machine?.state !== "configured" || machine.details?.installation) return [];
-    const repaired = tasks.findLast(({ phase }) => phase === "repair")?.config ?? machine.active;
+    const repaired =
+      tasks.findLast(({ action }) => action.phase === "repair")?.config ?? machine.active;
     const final = tasks.at(-1)?.config ?? repaired;
     const isUpgraded = tasks.some(
-      ({ operation, phase }) => operation.type === "upgrade" && phase !== "repair",
+      ({ action }) => action.type === "upgrade" && action.phase !== "repair",
     );
     // `talosctl upgrade-k8s` keeps the running repositories, even if the config changes them later.
     const components = upgrade && isControlPlane(node) ? staticPodComponents : [];

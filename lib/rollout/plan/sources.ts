@@ -62,7 +62,7 @@ export const allowedNamesOf = ({ declared, allowedForRun }: PlanSources) => [
 /** Returns the YAML of the schematics that are declared, recorded or running, by ID. */
 export function knownSchematicsOf(sources: PlanSources): Map<string, string> {
   const { declared, runningSchematics = [], record = [] } = sources;
-  const recorded = record.flatMap(({ input }) => (input.kind === "config" ? input.node : []));
+  const recorded = record.flatMap(({ input }) => (input.kind === "apply" ? input.node : []));
   return new Map([
     ...[...declared.nodes, ...recorded].map((node) => [node.schematicId, node.schematic] as const),
     ...runningSchematics,

@@ -82,7 +82,7 @@ const changeNames = {
 
 function formatChange(change: CompletedChange): string {
   if (change.type === "kubernetes") return `Kubernetes changed to ${change.to}`;
-  if (change.type !== "talos") return changeNames[change.type];
+  if (change.type !== "upgrade") return changeNames[change.type];
   return change.from === change.to ? "new schematic" : `Talos ${change.from} → ${change.to}`;
 }
 

@@ -86,7 +86,7 @@ function shorten(fact: string, maxLength: number): string {
 }
 
 const changeNames = {
-  talos: "Talos",
+  upgrade: "Talos",
   kubernetes: "Kubernetes",
   config: "the config",
   reboot: "a reboot",

@@ -18,10 +18,13 @@ export interface StopNode {
   readonly address?: string;
 }
 
-/** What a rollout has done to a node. */
+/** What a rollout can do to a node. `upgrade` is a Talos upgrade, as everywhere in the code. */
+export const changeKinds = ["upgrade", "kubernetes", "config", "reboot"] as const;
+
+/** The part of a `RecordedChange` (model/baseline.ts) that a stop shows. */
 export interface NodeChanged {
   readonly hostname: string;
-  readonly kind: "talos" | "kubernetes" | "config" | "reboot";
+  readonly kind: (typeof changeKinds)[number];
 }
 
 /** Why a run has ended early. It holds no secrets, and is written to the run's log as JSON. */

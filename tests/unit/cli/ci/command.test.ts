@@ -91,7 +91,9 @@ describe("the pull request comment", () => {
     formatComment({ "preview.txt": "1 to update", "validation.txt": "Passed", "plan.json": json });
 
   test("shows the plan and the checks, and sends approvers to the diff", () => {
-    const plan = planWith({ work: { actions: [{ ...upgrade, hostname: "c1", phase: "talos" }] } });
+    const plan = planWith({
+      work: { actions: [{ ...upgrade, hostname: "c1", phase: "upgrade" }] },
+    });
     expect(commentOn(JSON.stringify(plan))).toMatch(
       /c1 +Talos 1.14.1 → 1.14.2: reboots.*Passed.*1 to update.*Files changed/s,
     );

@@ -32,7 +32,7 @@ const limits: Limits = {
 };
 const allowing: Binding = { stack: "home", inputs: { "node c1": "same" }, limits };
 const work: Pick<Work, "actions" | "kubernetesUpgrade"> = {
-  actions: [{ ...upgrade, hostname: "c1", phase: "talos" }],
+  actions: [{ ...upgrade, hostname: "c1", phase: "upgrade" }],
   kubernetesUpgrade: { from: "v1.36.0", to: "v1.36.1", manifests: [] },
 };
 

@@ -30,8 +30,8 @@ const changeOf = (hostname: string, batchId = hostname): RolloutChange => ({
   hostnames: [hostname],
   batch: { id: batchId, runId: "run" },
   disrupts: true,
-  replaces: ["old"],
-  sets: ["new"],
+  replaced: ["old"],
+  set: ["new"],
 });
 
 const peersOf = (sim: Simulation) => sim.stack.declare().nodes;
@@ -134,7 +134,7 @@ describe("the change of w2", () => {
   test("does not pass because a repair or a revert of its batch has passed", async () => {
     const sim = await afterChangeOfW1();
     setNodeReady("c1", "False");
-    const revert = { ...changeOf("w1"), batch: { id: "shared", runId: "next" }, sets: ["old"] };
+    const revert = { ...changeOf("w1"), batch: { id: "shared", runId: "next" }, set: ["old"] };
     const outcomes = [
       await ask(sim, changeOf("c1", "shared")),
       await ask(sim, revert),

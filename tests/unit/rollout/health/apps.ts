@@ -117,7 +117,7 @@ export const readingOf = (...apps: App[]) => healthOf({ workloads: objectsOf(app
 
 export const upgradeOfW1 = {
   hostname: "w1",
-  kind: "talos",
+  kind: "upgrade",
   replaced: [],
   set: [],
 } as const;

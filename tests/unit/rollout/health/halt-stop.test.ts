@@ -68,8 +68,8 @@ test.each([
 describe("the way back", () => {
   const systems = running("v1.14.2", "v1.37.2");
   const nothing = { forRun: [], all: [] };
-  const talosPatch = change("talos", "schematic:v1.14.1");
-  const talosMinor = change("talos", "schematic:v1.13.9");
+  const talosPatch = change("upgrade", "schematic:v1.14.1");
+  const talosMinor = change("upgrade", "schematic:v1.13.9");
   const kubernetesPatch = change("kubernetes", "v1.37.1");
   const kubernetesMinor = change("kubernetes", "v1.36.5");
   const [reboot, edit] = [change("reboot"), change("config")];
@@ -108,8 +108,8 @@ describe("the way back", () => {
   });
 
   test("leads to the version before the node's own first upgrade", () => {
-    const ofOther = change("talos", "schematic:v1.13.9", "", "c2");
-    const changes = [ofOther, change("talos", "schematic:v1.14.0"), talosPatch];
+    const ofOther = change("upgrade", "schematic:v1.13.9", "", "c2");
+    const changes = [ofOther, change("upgrade", "schematic:v1.14.0"), talosPatch];
     expect(goBackRemediesOf(changes, systems, nothing)).toMatchObject([
       { previous: { talosVersion: "v1.14.0" } },
     ]);

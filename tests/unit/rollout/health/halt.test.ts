@@ -30,8 +30,8 @@ function judge(
     hostnames: ["c1"],
     batch: { id: "", runId: "run" },
     disrupts: true,
-    replaces: ["new"],
-    sets: ["old"],
+    replaced: ["new"],
+    set: ["old"],
     ...change,
   });
 }
@@ -71,7 +71,7 @@ test.each<[string, Partial<ClusterHealth>, string]>([
   ["has an unverified peer", { unverified: ["c2"] }, waits],
   ["has a peer that has lost its Node", { joined: ["c1", "w1"] }, waits],
 ])("during a halt, a node that %s never gets a Kubernetes upgrade", (_, cluster, ofOthers) => {
-  const outcomes = (["kubernetes", "config", "talos", "reboot"] as const).map((kind) =>
+  const outcomes = (["kubernetes", "config", "upgrade", "reboot"] as const).map((kind) =>
     outcomeOf(judge([regression], { kind }, emptyBaseline, cluster)),
   );
   expect(outcomes).toEqual([waits, ofOthers, ofOthers, ofOthers]);
@@ -117,7 +117,7 @@ describe("going back", () => {
   test("needs to restore only one of the values that were replaced", () => {
     const changes = [{ hostname: "c1", kind: "config", replaced: ["a", "old"], set: [] } as const];
     const baseline = { ...afterChangeOf("config"), changes };
-    expect(judge(faults, { sets: ["b", "old"] }, baseline)).toEqual(passed);
+    expect(judge(faults, { set: ["b", "old"] }, baseline)).toEqual(passed);
   });
 
   test("is tolerated by the start of its own run, not by that of another", () => {
@@ -128,7 +128,7 @@ describe("going back", () => {
 
   test("needs a value that was replaced on the same node", () => {
     expect(judge(faults, {}, afterChangeOf("config", "c2"))).toEqual(held);
-    expect(judge(faults, { sets: ["third"] }, afterChangeOf("config", "c1"))).toEqual(held);
+    expect(judge(faults, { set: ["third"] }, afterChangeOf("config", "c1"))).toEqual(held);
   });
 
   test("to a Kubernetes version needs every node to go back", () => {
@@ -166,25 +166,25 @@ test.each([
     configOf("t", "files: [{ op: b, path: a }]"),
   ],
 ])("the revert of %s sets what the edit replaced", (_, before, edited, reverted) => {
-  const { replaces } = replacedValuesOf(before, edited);
-  expect(replaces).not.toEqual([]);
-  expect(replacedValuesOf(edited, reverted).sets.toSorted()).toEqual(replaces.toSorted());
+  const { replaced } = replacedValuesOf(before, edited);
+  expect(replaced).not.toEqual([]);
+  expect(replacedValuesOf(edited, reverted).set.toSorted()).toEqual(replaced.toSorted());
 });
 
 test("a revert is recognized after another setting has changed", () => {
-  const { replaces } = replacedValuesOf(configOf("t", one), configOf("t", two));
+  const { replaced } = replacedValuesOf(configOf("t", one), configOf("t", two));
   const later = (env: string) => configOf("t", `type: worker, ${env}`);
-  expect(replacedValuesOf(later(two), later(one)).sets).toEqual(replaces);
+  expect(replacedValuesOf(later(two), later(one)).set).toEqual(replaced);
 });
 
 test("a third value is not what the edit replaced", () => {
-  const { replaces } = replacedValuesOf(configOf("t", one), configOf("t", two));
-  const { sets } = replacedValuesOf(configOf("t", two), configOf("t", "env: { A: three }"));
-  expect(sets).not.toEqual(replaces);
+  const { replaced } = replacedValuesOf(configOf("t", one), configOf("t", two));
+  const { set } = replacedValuesOf(configOf("t", two), configOf("t", "env: { A: three }"));
+  expect(set).not.toEqual(replaced);
 });
 
 test("a replaced value cannot be guessed without the cluster's token", () => {
   const replacedWith = (token: string) =>
-    replacedValuesOf(configOf(token, one), configOf(token, two)).replaces;
+    replacedValuesOf(configOf(token, one), configOf(token, two)).replaced;
   expect(replacedWith("t")).not.toEqual(replacedWith("u"));
 });

@@ -20,9 +20,9 @@ describe("a plan", () => {
    * A config change that takes effect "now", or only reflects a "version" upgrade and is hidden.
    */
   const configure = (hostname: string, effect: "now" | "version"): Action => ({
-    type: "configure",
+    type: "config",
     hostname,
-    phase: "config",
+    phase: "apply",
     mode: "restart",
     tryFirst: true,
     changes: [{ path: "a.b", after: "1", effect }],
@@ -47,7 +47,7 @@ describe("a plan", () => {
       work: {
         kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] },
         actions: [
-          { ...upgrade, schematicChange: "unknown", hostname: "c1", phase: "talos" },
+          { ...upgrade, schematicChange: "unknown", hostname: "c1", phase: "upgrade" },
           configure("c1", "version"),
           configure("w1", "now"),
           configure("w2", "now"),
@@ -74,7 +74,7 @@ describe("a plan", () => {
     ({ ...configure("w1", "now"), changes: [{ ...kubeletImage, after }] }) as Action;
 
   test.each<[string, Action, string | undefined]>([
-    ["an upgrade", { ...upgrade, hostname: "w1", phase: "config" }, "w1"],
+    ["an upgrade", { ...upgrade, hostname: "w1", phase: "apply" }, "w1"],
     ["a new kubelet", setsKubelet("k:v1.35.2"), "w1"],
     ["a kubelet from another registry", setsKubelet("mirror/k:v1.35.1"), undefined],
   ])(
@@ -86,11 +86,11 @@ describe("a plan", () => {
     },
   );
 
-  const reboot = (hostname: string): Action => ({ ...upgrade, hostname, phase: "talos" });
+  const reboot = (hostname: string): Action => ({ ...upgrade, hostname, phase: "upgrade" });
   const install = (hostname: string, disk: string): Action => ({
     type: "install",
     hostname,
-    phase: "config",
+    phase: "apply",
     disk,
     reinstall: false,
   });

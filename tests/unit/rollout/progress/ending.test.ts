@@ -12,13 +12,13 @@ const hostnames = Array.from({ length: 30 }, (_, index) => `rack-a-worker-${inde
 const upgraded = hostnames.slice(0, 22);
 const longError = `${"rpc error: failed to create the sandbox: ".repeat(12)}no such runtime`;
 const changed = upgraded.flatMap((hostname) => [
-  { hostname, kind: "talos" } as const,
+  { hostname, kind: "upgrade" } as const,
   { hostname, kind: "config" } as const,
 ]);
 const done: Progress = {
   outcome: "done",
   seconds: 200,
-  changes: [{ type: "reboot" }, { type: "talos", from: "v1.14.1", to: "v1.14.2" }],
+  changes: [{ type: "reboot" }, { type: "upgrade", from: "v1.14.1", to: "v1.14.2" }],
 };
 
 /** The ending of a run that has upgraded 22 nodes, and in which the next nodes end as given. */
