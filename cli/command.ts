@@ -42,7 +42,7 @@ export class PhoebeCommand extends Command {
 
   /** Adds `--stack`. */
   stackOption(
-    description = "the stack (default: the one selected in Pulumi, or the only one)",
+    description = "the stack (default: the stack that is selected in Pulumi, or the only stack)",
   ): this {
     return this.option("-s, --stack <name>", description, parseStack);
   }
@@ -56,7 +56,7 @@ export class PhoebeCommand extends Command {
   dryRunOption(): this {
     return this.option(
       "--dry-run",
-      "only list what would be erased, and the data that would be lost",
+      "list what would be erased and which data would be lost, without changing anything",
     );
   }
 
@@ -64,7 +64,7 @@ export class PhoebeCommand extends Command {
   eraseDataOption(): this {
     return this.option(
       "--erase-data <node:name>",
-      "agree to lose data that has no other copy, by its name in the list; repeatable",
+      "agree to lose data that has no other copy. Copy the value from the error (repeatable)",
       (name, previous: string[] = []) => [...previous, name],
     );
   }

@@ -11,7 +11,7 @@ export const exitCodes = {
 /** What each exit code means, for `--help` and the reference. */
 export const exitCodeMeanings: Record<keyof typeof exitCodes, string> = {
   success: "success",
-  error: "invalid usage or configuration, a refusal or a failure",
+  error: "the command failed, was refused, or had invalid options or configuration",
   different: "the cluster differs from the stack (status, import)",
   unknown: "something could not be checked (status, validate, render)",
   interrupted: "interrupted by Ctrl-C (other signals: 128 plus the signal's number)",

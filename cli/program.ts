@@ -69,22 +69,27 @@ function defineInit(program: PhoebeCommand): void {
     .command("init")
     .summary("write a stack for new machines")
     .description(
-      "Inspects machines in Talos maintenance mode and writes a stack for them. It asks for " +
-        "anything that no option specifies. The machines do not change until you run pulumi up.",
+      "Inspects machines that are in Talos maintenance mode, and writes a stack file for them. " +
+        "If you leave out an option that is needed, the command asks for its value. The machines " +
+        "do not change until you run pulumi up.",
     )
     .argument("<addresses...>", "the machines' IP addresses, or a network to scan")
     .stackOption("the name of the new stack and its cluster")
     .option("--control-plane <addresses>", "the control plane machines, separated by commas")
-    .option("--hostnames <names>", "the hostnames in the machines' order, separated by commas")
+    .option(
+      "--hostnames <names>",
+      "the hostnames, in the same order as the machines, separated by commas",
+    )
     .option(
       "--install-disk <address=disk>",
-      "a machine's install disk, which pulumi up erases: a serial number, WWID or device " +
-        "(repeatable)",
+      "the disk to install Talos on, as a serial number, WWID or device. pulumi up erases this " +
+        "disk (repeatable)",
       collectPairs,
     )
     .option(
       "--addresses <addresses>",
-      "static IP addresses in the machines' order, separated by commas (default: dhcp)",
+      "static IP addresses, in the same order as the machines, separated by commas (default: " +
+        "dhcp)",
     )
     .option("--vip <address>", "an unused IP address for the control plane nodes to share")
     .option("--secrets <file>", "use this secrets file instead of generating one")
@@ -98,32 +103,40 @@ function defineImport(program: PhoebeCommand): void {
     .command("import")
     .summary("write a stack for a running cluster")
     .description(
-      "Writes a stack from the machine configs of a running cluster, then compares the two. " +
-        "It does not change the nodes.",
+      "Reads the machine configs of a running cluster, and writes a stack file and patches " +
+        "that match them. It then compares the new files with the cluster. It does not change " +
+        "the nodes.",
     )
-    .argument("<sources...>", "a control plane node's address, or machine config files or folders")
+    .argument(
+      "<sources...>",
+      "the address of a control plane node, or files or folders with machine configs",
+    )
     .stackOption("the name of the new stack (default: the cluster's name)")
     .option("--talosconfig <file>", "the Talos API credentials (default: talosctl's)")
     .option(
       "--address <hostname=ip>",
-      "a node's address, if its config has none or several (repeatable)",
+      "a node's address, if its config has no address or several addresses (repeatable)",
       collectPairs,
     )
     .option(
       "--install-disk <hostname=device>",
-      "a node's install disk, if its config has none (repeatable)",
+      "a node's install disk, if its config does not specify the disk (repeatable)",
       collectPairs,
     )
     .option("--talos-version <version>", "the running Talos version, when importing files")
     .option("--kubernetes-version <version>", "the Kubernetes version, if the configs disagree")
-    .option("--image-factory <url>", "the Image Factory, if it cannot be detected")
+    .option("--image-factory <url>", "the URL of the Image Factory, if phoebe cannot detect it")
     .option("--flux-path <folder>", "the folder that Flux syncs, if the repository has several")
     .option("--only", "import only the listed addresses, without looking for other nodes")
     .option(
       "--encrypted <file>",
-      "a SOPS file whose values stay out of git, besides those of talhelper or TOPF",
+      "an additional SOPS file whose values must stay out of git. The SOPS files of talhelper " +
+        "and TOPF are found automatically",
     )
-    .option("--no-encrypted", "read no SOPS file, so that its values may be written in plain text")
+    .option(
+      "--no-encrypted",
+      "do not read any SOPS file. Values from those files may then be written in plain text",
+    )
     .example("phoebe import 192.168.1.11")
     .example("phoebe import clusterconfig/ --stack home")
     .runs(async () => (await import("./import/command.ts")).importCluster);
@@ -133,11 +146,14 @@ function defineStoreSecrets(program: PhoebeCommand): void {
   program
     .command("store-secrets")
     .summary("store a cluster's secrets in a new 1Password item")
-    .description("Stores secrets in a new 1Password item, and writes a file of references to them.")
-    .argument("<file>", "the file to write, which phoebe:secrets should name")
+    .description(
+      "Stores the cluster's secrets in a new 1Password item, and writes a file with references " +
+        "to that item.",
+    )
+    .argument("<file>", "the file to write the references to. Set phoebe:secrets to this file")
     .requiredOption("--vault <vault>", "the vault's name or ID")
     .requiredOption("--item <item>", "the name of the new item")
-    .option("--from <file>", "existing secrets, as written by talosctl gen secrets or talhelper")
+    .option("--from <file>", "a file with existing secrets, from talosctl gen secrets or talhelper")
     .addOption(
       new Option(
         "--talos-version <version>",
@@ -153,11 +169,15 @@ function defineValidate(program: PhoebeCommand): void {
     .command("validate")
     .summary("check stack files and everything that they refer to")
     .description(
-      "Checks stack files with their patches, schematics, secrets files and apps. It needs no " +
-        "cluster. Without --secrets, it also uses no credentials and no Pulumi backend.",
+      "Checks stack files, together with their patches, schematics, secrets files and apps. It " +
+        "does not need a cluster. Unless you pass --secrets, it also needs no credentials and no " +
+        "Pulumi backend.",
     )
     .stackOption("the stack (default: all stacks)")
-    .option("--rebuild", "also download the charts, and report what a new cluster would lack")
+    .option(
+      "--rebuild",
+      "also download the charts, and check that a new cluster could be built from your files",
+    )
     .option("--secrets", "also check that the secrets are readable and complete")
     .option("--json", "print JSON")
     .example("phoebe validate")
@@ -171,8 +191,8 @@ function defineRender(program: PhoebeCommand): void {
     .command("render")
     .summary("print the machine configs, without secrets")
     .description(
-      "Prints each node's machine config and boot image URLs. Secrets are replaced by their " +
-        "names, so it needs no credentials.",
+      "Prints each node's machine config and the URLs of its boot images. The output has a " +
+        "placeholder for each secret, so the command needs no credentials.",
     )
     .stackOption("the stack (default: all stacks)")
     .option("--out <folder>", "write <folder>/<stack>/<hostname>.yaml instead of printing")
@@ -189,7 +209,10 @@ function defineStatus(program: PhoebeCommand): void {
   program
     .command("status")
     .summary("show node health and what pulumi up would change")
-    .description("Compares the cluster with the stack. It changes nothing.")
+    .description(
+      "Shows the health of each node, and how the cluster differs from your files. It changes " +
+        "nothing.",
+    )
     .stackOption()
     .option("--json", "print JSON")
     .option("-w, --watch", "repeat the status until Ctrl-C")
@@ -213,13 +236,14 @@ function defineRestore(program: PhoebeCommand): void {
     .command("restore")
     .summary("restore the cluster from an etcd snapshot")
     .description(
-      "Takes etcd back to a snapshot. Verifies the snapshot and its encryption key, saves the " +
-        "current etcd data, wipes it on the control plane nodes, starts etcd from the snapshot " +
-        "and reboots the workers, whose disks are kept. If it is interrupted, run it again.",
+      "Restores etcd from a snapshot. The command first verifies the snapshot and its " +
+        "encryption key, and saves the current etcd data. It then wipes etcd's data on the " +
+        "control plane nodes, starts etcd from the snapshot, and reboots the workers. It does " +
+        "not erase the workers' disks. If the command is interrupted, run it again.",
     )
     .argument("<snapshot>", "the snapshot file")
     .stackOption()
-    .option("--replace", "also restore a cluster whose etcd still has quorum")
+    .option("--replace", "restore even if etcd still has quorum")
     .dryRunOption()
     .eraseDataOption()
     .yesOption()
@@ -232,10 +256,10 @@ function defineReboot(program: PhoebeCommand): void {
     .command("reboot")
     .summary("reboot nodes one at a time")
     .description(
-      "Drains, reboots and verifies nodes one at a time, with the same safety checks as " +
-        "pulumi up. Does not apply changes from the stack file.",
+      "Drains, reboots and verifies nodes one at a time, with the same safety checks as pulumi " +
+        "up. It does not apply any changes from the stack file.",
     )
-    .argument("[hostnames...]", "the nodes to reboot (default: all that are not paused)")
+    .argument("[hostnames...]", "the nodes to reboot (default: all nodes that are not paused)")
     .stackOption()
     .example("phoebe reboot")
     .example("phoebe reboot worker-1 worker-2")
@@ -262,7 +286,10 @@ function defineRemoveNode(program: PhoebeCommand): void {
   program
     .command("remove-node")
     .summary("permanently remove a node")
-    .description("Permanently removes a node that is no longer in the stack file.")
+    .description(
+      "Permanently removes a node from the cluster. Delete the node's entry from the stack " +
+        "file first.",
+    )
     .argument("<hostname>", "the node to remove")
     .stackOption()
     .option("--reset", "drain the node, then wipe its configuration and data")

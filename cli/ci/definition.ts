@@ -10,8 +10,9 @@ export function defineIntegrate(program: PhoebeCommand): void {
     .command("integrate")
     .summary("write GitHub workflows, Renovate rules or mise pins")
     .description(
-      "Writes workflows that check a pull request and apply it after its merge (github), update " +
-        "rules for Talos, Kubernetes and charts (renovate), or tool versions (mise). It never " +
+      "Writes configuration files for other tools. For github, it writes workflows that check " +
+        "a pull request and apply it after the merge. For renovate, it writes rules that update " +
+        "Talos, Kubernetes and charts. For mise, it writes the versions of the tools. It never " +
         "changes an existing file.",
     )
     .addArgument(new Argument("<tools...>", "what to configure").choices(integrations))
@@ -28,13 +29,15 @@ export function defineCi(program: PhoebeCommand): void {
   const ci = program
     .command("ci")
     .summary("check and apply a pull request in any CI system")
-    .description("Runs the steps of a pipeline. Only ci up changes the cluster.")
+    .description(
+      "Runs the steps of a CI pipeline. Of these commands, only ci up changes the cluster.",
+    )
     .helpCommand(false)
     .example("phoebe ci check /tmp/results --base main");
 
   ci.command("tools")
     .description("download and verify talosctl, kubectl, Helm and SOPS, and print their folder")
-    .argument("<folder>", "where to put them")
+    .argument("<folder>", "the folder to put the tools in")
     .example("phoebe ci tools /tmp/tools")
     .runs(async () => (await load()).installTools);
   ci.command("check")
@@ -44,7 +47,7 @@ export function defineCi(program: PhoebeCommand): void {
     .example("phoebe ci check /tmp/results --base main")
     .runs(async () => (await load()).check);
   ci.command("preview")
-    .description("run pulumi preview, which needs the state and the cluster's secrets")
+    .description("run pulumi preview, which needs Pulumi's state and the cluster's secrets")
     .argument(...resultsArgument)
     .stackOption()
     .example("phoebe ci preview /tmp/results --stack home")
@@ -52,13 +55,19 @@ export function defineCi(program: PhoebeCommand): void {
   ci.command("comment")
     .description("print the results as Markdown")
     .argument(...resultsArgument)
-    .option("--pull-request <number>", "post them on GitHub instead, using GITHUB_TOKEN")
+    .option(
+      "--pull-request <number>",
+      "post the results on this GitHub pull request instead, using GITHUB_TOKEN",
+    )
     .example("phoebe ci comment /tmp/results")
     .runs(async () => (await load()).comment);
   ci.command("merged")
     .description("find the merged pull request on GitHub, and download its saved plan")
     .argument(...resultsArgument)
-    .option("--workflow <file>", "the workflow whose preview has saved the plan (default: no plan)")
+    .option(
+      "--workflow <file>",
+      "the workflow whose preview saved the plan (default: do not download a plan)",
+    )
     .example("phoebe ci merged /tmp/results --workflow phoebe.yaml")
     .runs(async () => (await loadUp()).merged);
   ci.command("up")
@@ -67,14 +76,19 @@ export function defineCi(program: PhoebeCommand): void {
     .stackOption()
     .option(
       "--snapshots <place>",
-      "required: a folder that outlives the job, or an age public key to encrypt them for",
+      "where to keep the etcd snapshots (required). Specify a folder that outlasts the job, or " +
+        "an age public key to encrypt the snapshots with",
     )
     .example("phoebe ci up /tmp/results --stack home --snapshots /mnt/backups")
     .runs(async () => (await loadUp()).up);
   ci.command("report")
-    .description("print how ci up has ended, as Markdown")
+    .description("print the outcome of ci up as Markdown")
     .argument(...resultsArgument)
-    .option("--pull-request <number>", "post a failure on GitHub instead, using GITHUB_TOKEN")
+    .option(
+      "--pull-request <number>",
+      "if the run failed, post the outcome on this GitHub pull request instead, using " +
+        "GITHUB_TOKEN",
+    )
     .example("phoebe ci report /tmp/results")
     .runs(async () => (await loadUp()).report);
 }

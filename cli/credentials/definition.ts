@@ -19,8 +19,9 @@ function defineCommand(program: PhoebeCommand, name: string, usualFile: string):
     .command(name)
     .description(
       `Issues a client certificate from the cluster's secrets, and writes a ${name} that only ` +
-        "you can read. It does not contact the cluster. The certificate cannot be revoked. " +
-        "Without --ttl, a certificate in the file that lasts longer is kept.",
+        "you can read. The command does not contact the cluster. The certificate cannot be " +
+        "revoked. If the file already has a certificate that lasts longer, that certificate is " +
+        "kept unless you pass --ttl.",
     )
     .stackOption()
     .option(
@@ -30,7 +31,7 @@ function defineCommand(program: PhoebeCommand, name: string, usualFile: string):
     )
     .option("--merge", `add a context to ${usualFile}, and select it`)
     .option("--out <file>", `the file to write or merge into (default: ${name} in the project)`)
-    .option("--force", "replace any credentials, such as those from another CA")
+    .option("--force", "replace existing credentials, even if they are from another CA")
     .example(`phoebe ${name} --stack home --merge`);
 }
 

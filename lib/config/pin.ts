@@ -33,8 +33,9 @@ const identifiers = {
   )
     .overwrite((mac) => mac.toLowerCase().replaceAll("-", ":"))
     .describe(
-      "The MAC address of any of its network interfaces: `permanentAddr` in `talosctl get " +
-        "links -o yaml`, or `hardwareAddr` if the interface has none.",
+      "The MAC address of any of the machine's network interfaces. Use the `permanentAddr` " +
+        "that `talosctl get links -o yaml` shows. If the interface has no `permanentAddr`, use " +
+        "its `hardwareAddr`.",
     ),
   serial: identifier(/\S/, "expected a serial number, in quotes if it has only digits")
     .trim()

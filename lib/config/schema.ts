@@ -82,42 +82,46 @@ const nodeSchema = z.strictObject(
           "remove the node and add it again.",
       ),
     address: ipAddress().describe(
-      "The IPv4 or IPv6 address at which phoebe reaches the node. It assigns nothing: use a " +
-        "DHCP reservation, or a patch with a static address.",
+      "The IPv4 or IPv6 address at which phoebe reaches the node. This setting does not assign " +
+        "the address to the machine. To do that, use a DHCP reservation, or a patch with a " +
+        "static address.",
     ),
     maintenanceAddress: ipAddress()
       .optional()
       .describe(
-        "The address that the machine has in maintenance mode, usually from DHCP, if it differs " +
-          "from `address`. The first config is sent there, and must assign `address`.",
+        "The address that the machine has in maintenance mode, usually from DHCP. Set it only " +
+          "if it differs from `address`. phoebe sends the node's first config to this address, " +
+          "and that config must assign `address` to the machine.",
       ),
     pin: pinSchema
       .optional()
       .describe(
-        "Identifies the node's machine. If the machine at the address lacks any of these " +
-          "identifiers, the run stops before it changes anything. This guards against " +
-          "mistakes, not against an impostor.",
+        "Identifies the node's machine by its hardware. If the machine at the node's address " +
+          "does not report all of these identifiers, the run stops before it changes anything. A " +
+          "pin protects you from mistakes, but not from an attacker who impersonates the " +
+          "machine.",
       ),
     installDisk: z
       .union([disk, diskSelector], { error: diskError })
       .describe(
-        "The disk to install Talos on, which erases it. Either a device such as " +
-          "`/dev/nvme0n1`, a CEL expression such as `disk.serial == 'S6B0NX0W'` (Talos 1.14 " +
-          "or newer), or a legacy selector such as `{ serial: S6B0NX0W }`.",
+        "The disk to install Talos on. The installation erases this disk. Specify a device " +
+          "such as `/dev/nvme0n1`, a CEL expression such as `disk.serial == 'S6B0NX0W'` (Talos " +
+          "1.14 or newer), or a legacy selector such as `{ serial: S6B0NX0W }`.",
       ),
     arch: z
       .enum(["amd64", "arm64"], { error: "expected amd64 or arm64" })
       .optional()
       .describe(
-        "The CPU architecture. Selects the installation image. The default is `arm64` if the " +
-          "node's schematic has an overlay for a single-board computer, and otherwise `amd64`.",
+        "The CPU architecture, which determines the installation image. The default is `arm64` " +
+          "if the node's schematic has an overlay for a single-board computer, and `amd64` " +
+          "otherwise.",
       ),
     generation: count()
       .default(1)
       .describe(
         "Increase this number to reinstall a node that is back in maintenance mode, for " +
-          "example after a disk replacement. It is your consent to erase Talos's own partitions " +
-          "on `installDisk`.",
+          "example after you have replaced its disk. By increasing the number, you allow phoebe " +
+          "to erase Talos's own partitions on `installDisk`.",
       ),
     eraseData: z
       .array(z.string({ error: "expected the ID that the preview shows, in quotes" }), {
@@ -125,41 +129,52 @@ const nodeSchema = z.strictObject(
       })
       .optional()
       .describe(
-        "The other partitions on `installDisk` that a reinstall may erase, by the IDs that the " +
-          "preview shows.",
+        "The partitions on `installDisk`, besides Talos's own, that phoebe may erase when it " +
+          "reinstalls the node. List the IDs that the preview shows.",
       ),
     talosVersion: stringMatching(
       versionPattern,
       "expected a full version with its v, for example v1.14.1",
     )
       .optional()
-      .describe("Overrides the stack's Talos version, for example to upgrade this node first"),
+      .describe(
+        "The Talos version for this node, instead of the cluster's `talosVersion`. For " +
+          "example, use it to try an upgrade on one node first.",
+      ),
     paused: flag()
       .default(false)
       .describe(
-        "Leaves this node unchanged, and lets rollouts continue while it is unreachable. A " +
-          "paused control plane node blocks Kubernetes upgrades.",
+        "If `true`, phoebe does not change this node, and continues with the other nodes even " +
+          "if this node is unreachable. You cannot upgrade Kubernetes while a control plane node " +
+          "is paused.",
       ),
     reboot: z
       .enum(["kexec"], { error: "expected kexec; omit the key to reboot through the firmware" })
       .optional()
       .describe(
-        "Set to `kexec` to bypass the firmware when phoebe reboots the node, for machines that hang " +
-          "in it. By default, the node is power-cycled.",
+        "Set this to `kexec` if the machine hangs in its firmware during a reboot. phoebe then " +
+          "bypasses the firmware when it reboots the node. By default, phoebe power-cycles the " +
+          "node.",
       ),
     groups: z
       .array(hostname(), { error: "expected a list of names, such as [gpu, storage]" })
       .refine((names) => new Set(names).size === names.length, { error: "names a group twice" })
       .default([])
       .describe(
-        "The groups whose patches this node gets, in this order. Each is a folder " +
-          "`groups/<name>/` in the directory of patches.",
+        "The groups that this node belongs to, such as `[gpu, storage]`. For each group, in " +
+          "this order, the node gets the patches in `groups/<name>/` in your patches directory.",
       ),
     schematic: path()
       .optional()
-      .describe("An Image Factory schematic file that replaces the cluster's for this node."),
-    secureBoot: flag().optional().describe("Overrides the cluster's `secureBoot` for this node."),
-    platform: platform().optional().describe("Overrides the cluster's `platform` for this node."),
+      .describe(
+        "The Image Factory schematic file for this node, instead of the cluster's `schematic`.",
+      ),
+    secureBoot: flag()
+      .optional()
+      .describe("Whether this node uses SecureBoot. Defaults to the cluster's `secureBoot`."),
+    platform: platform()
+      .optional()
+      .describe("The Talos platform of this node. Defaults to the cluster's `platform`."),
   },
   { error: "expected a mapping with hostname, role, address and installDisk" },
 );
@@ -168,7 +183,10 @@ const secretsCommand = z.strictObject({
   command: z
     .array(z.string().min(1))
     .min(1)
-    .describe("A program and its arguments. It runs without a shell and prints the bundle."),
+    .describe(
+      "A program and its arguments. phoebe runs the program without a shell, and reads the " +
+        "cluster's secrets from its output.",
+    ),
 });
 
 /**
@@ -187,7 +205,8 @@ const testClusterSettings = {
 /** The keys of a stack file. */
 export const clusterSchema = z.strictObject({
   clusterName: hostname().describe(
-    "The cluster's name in machine configs, the kubeconfig and snapshot file names.",
+    "The cluster's name. It appears in the machine configs, the kubeconfig and the file names " +
+      "of snapshots.",
   ),
   endpoint: stringMatching(
     /^https:\/\/([^/:@\s]+|\[[\da-fA-F:.]+\]):\d{1,5}$/,
@@ -204,8 +223,8 @@ export const clusterSchema = z.strictObject({
         "address in brackets.",
     ),
   talosVersion: version("v1.14.1").describe(
-    "The Talos version, such as `v1.14.1`. Change it to upgrade, by at most one minor " +
-      "version at a time.",
+    "The Talos version, such as `v1.14.1`. To upgrade Talos, change this version. You can " +
+      "upgrade by one minor version at a time.",
   ),
   talosContract: stringMatching(
     minorPattern,
@@ -216,15 +235,16 @@ export const clusterSchema = z.strictObject({
       "--talos-version`. Leave it unchanged when you upgrade Talos.",
   ),
   kubernetesVersion: version("v1.37.3").describe(
-    "The Kubernetes version, such as `v1.37.3`. Change it to upgrade, by at most one " +
-      "minor version at a time. Only a patch version can be reverted.",
+    "The Kubernetes version, such as `v1.37.3`. To upgrade Kubernetes, change this version. " +
+      "You can upgrade by one minor version at a time. You can revert an upgrade to a new patch " +
+      "version, but not an upgrade to a new minor version.",
   ),
   nodes: z
     .array(nodeSchema, { error: "expected a list of nodes" })
     .min(1, { error: "expected at least one node" })
     .describe(
-      "The cluster's machines, including at least one control plane node. Deleting an entry " +
-        "never resets the machine.",
+      "The cluster's nodes. At least one must be a control plane node. Deleting a node from " +
+        "this list never resets its machine.",
     ),
   secrets: z
     .union([anyPath(), secretsCommand], {
@@ -232,9 +252,10 @@ export const clusterSchema = z.strictObject({
     })
     .optional()
     .describe(
-      "The secrets bundle, in the format of `talosctl gen secrets`: a file, or a command " +
-        "that prints it. A file must hold 1Password references, be encrypted with SOPS, or be " +
-        "ignored by git. Defaults to `stacks/<clusterName>/talsecret.yaml`.",
+      "Where to find the cluster's secrets (its certificates and keys), in the format of " +
+        "`talosctl gen secrets`. Specify a file, or a command that prints the secrets. A file " +
+        "must contain 1Password references, be encrypted with SOPS, or be ignored by git. " +
+        "Defaults to `stacks/<clusterName>/talsecret.yaml`.",
     ),
   imageFactoryUrl: stringMatching(
     /^https?:\/\/[^/@\s]+$/,
@@ -252,12 +273,16 @@ export const clusterSchema = z.strictObject({
   )
     .optional()
     .describe(
-      "A Helm repository URL, or a directory of `<chart>-<version>.tgz` archives. All " +
-        "charts are fetched from it instead of from their declared repositories.",
+      "The URL of a Helm repository, or a directory of `<chart>-<version>.tgz` archives. If " +
+        "you set this, phoebe fetches all charts from here instead of from their own " +
+        "repositories.",
     ),
   secureBoot: flag()
     .default(false)
-    .describe("Installs the SecureBoot variant of Talos. Set it before the nodes are installed."),
+    .describe(
+      "Whether to install the SecureBoot variant of Talos. Set this before you install the " +
+        "nodes.",
+    ),
   platform: platform()
     .default("metal")
     .describe(
@@ -267,38 +292,41 @@ export const clusterSchema = z.strictObject({
   allowSchedulingOnControlPlanes: flag()
     .optional()
     .describe(
-      "Lets ordinary pods run on control plane nodes. Defaults to `true` if the cluster has " +
-        "no workers, and otherwise to `false`. Set it to keep the behavior when you add the " +
-        "first worker.",
+      "Whether ordinary pods may run on control plane nodes. Defaults to `true` if the cluster " +
+        "has no workers, and to `false` otherwise. So if your pods should keep running on the " +
+        "control plane after you add the first worker, set this to `true`.",
     ),
   maxUnavailableWorkers: count()
     .default(1)
     .describe(
-      "How many workers are updated together, as one batch. With health checks, or storage " +
-        "that is or may be replicated, workers still reboot one at a time.",
+      "How many workers phoebe changes at the same time. Workers still reboot one at a time if " +
+        "you have health checks, replicated storage, or a storage driver that might replicate " +
+        "data.",
     ),
   minReadySeconds: z
     .int({ error: "expected a number of seconds, or 0" })
     .min(0)
     .default(30)
     .describe(
-      "How many seconds after a node has become healthy it must still be so, without a restart " +
-        "in between, before the rollout goes on. It applies to changes that reboot the node or " +
-        "may restart a service.",
+      "After a changed node has become healthy, phoebe waits this many seconds and checks the " +
+        "node again. The rollout continues only if the node is still healthy, and has not " +
+        "restarted in between. This applies to changes that reboot the node or may restart a " +
+        "service.",
     ),
   healthChecks: z
     .array(healthCheckSchema, { error: "expected a list of checks" })
     .default([])
     .describe(
-      "Conditions on Kubernetes objects that must hold before a node is drained for a reboot " +
-        "or its removal. They have the same keys as tuppr's.",
+      "Your own conditions on Kubernetes objects. They must be true before phoebe drains a " +
+        "node to reboot or remove it. The checks have the same keys as tuppr's health checks.",
     ),
   patches: path()
     .optional()
     .describe(
-      "The directory of machine config patches. A node gets the files in `global/`, then " +
-        "`controller/` or `worker/`, then `groups/<name>/` for each of its groups, then " +
-        "`nodes/<hostname>/`, each in alphabetical order. By default, there are no patches.",
+      "The directory that holds your machine config patches. A node gets the patches in " +
+        "`global/` first, then those in `controller/` or `worker/`, then those in " +
+        "`groups/<name>/` for each of its groups, and finally those in `nodes/<hostname>/`. " +
+        "Within a folder, patches apply in alphabetical order. By default, there are no patches.",
     ),
   apps: z
     .union([path(), z.array(path())], {
@@ -306,9 +334,9 @@ export const clusterSchema = z.strictObject({
     })
     .default([])
     .describe(
-      "The directory of namespaces, Helm releases and manifests, or a list of directories " +
-        "that are combined in order. Use `[]` to manage no apps. Talos's own CNI, kube-proxy " +
-        "and CoreDNS are disabled unless a patch enables them.",
+      "The directory that holds your namespaces, Helm releases and manifests. You can also " +
+        "list several directories, which are combined in order. To manage no apps, use `[]`. " +
+        "Talos's own CNI, kube-proxy and CoreDNS are disabled unless a patch enables them.",
     ),
   schematic: path()
     .optional()
@@ -318,13 +346,16 @@ export const clusterSchema = z.strictObject({
     ),
   backupDir: path()
     .default("backups")
-    .describe("The directory for etcd snapshots. They contain secrets, so git must ignore it."),
+    .describe(
+      "The directory for etcd snapshots. Snapshots contain secrets, so git must ignore this " +
+        "directory.",
+    ),
   drainTimeout: count()
     .default(300)
     .describe(
-      "How many seconds draining a node may take. If a PodDisruptionBudget blocks evictions " +
-        "for longer, the rollout stops without rebooting the node. It waits on while one of " +
-        "the budget's pods is starting.",
+      "How many seconds it may take to drain a node. If a PodDisruptionBudget blocks evictions " +
+        "for longer, the rollout stops without rebooting the node. phoebe waits longer if a pod " +
+        "that the PodDisruptionBudget covers is still starting.",
     ),
   nodeTimeout: count()
     .default(600)
@@ -335,8 +366,9 @@ export const clusterSchema = z.strictObject({
   storageTimeout: count()
     .default(3600)
     .describe(
-      "How many seconds Longhorn, Rook-Ceph or CloudNativePG may take to recover before the " +
-        "next node goes down. Storage that makes no progress stops the rollout sooner.",
+      "How many seconds phoebe waits for Longhorn, Rook-Ceph or CloudNativePG to recover " +
+        "before it takes the next node down. If the recovery makes no progress, the rollout " +
+        "stops sooner.",
     ),
   allow: z
     .array(
@@ -348,8 +380,9 @@ export const clusterSchema = z.strictObject({
     )
     .default([])
     .describe(
-      "The names of lasting facts that do not stop a run, such as `pdb/home/plex` or " +
-        "`quorum/two-nodes`. The preview and the errors print them.",
+      "Permanent overrides, such as `pdb/home/plex` or `quorum/two-nodes`. Each override lets " +
+        "runs continue despite one specific problem. When an override is available, the preview " +
+        "or the error prints it.",
     ),
   ...testClusterSettings,
 });

@@ -1,25 +1,31 @@
 /** The fields of `phoebe status --json`, each with its content. */
 export const statusFields = [
-  ["`verdict`", "`as declared`, `different` or `unknown`, with the exit codes 0, 2 and 3."],
+  [
+    "`verdict`",
+    "`as declared`, `different` or `unknown`. These correspond to the exit codes 0, 2 and 3.",
+  ],
   [
     "`nodes`",
-    "Each node's versions, health and `problems`, and whether it is `paused` or a `canary` " +
-      "(its `talosVersion` differs from the stack's).",
+    "Each node's versions, health and `problems`, and whether the node is `paused` or a " +
+      "`canary`. A canary is a node whose `talosVersion` differs from the cluster's.",
   ],
-  ["`problems`", "Problems of the whole cluster."],
+  ["`problems`", "The problems that affect the whole cluster."],
   [
     "`flux`",
-    "Each object that tells Flux what to sync, its Ready `condition`, and its `state`: `ready`, " +
-      "`in progress`, `suspended`, `failing` or `missing`.",
+    "The objects that tell Flux what to sync. Each object has its Ready `condition`, and a " +
+      "`state`, which is `ready`, `in progress`, `suspended`, `failing` or `missing`.",
   ],
   [
     "`plan`",
-    "What `pulumi up` would do. `plan.work` is what runs, `plan.prevented` what prevents it, " +
-      "and `plan.shown` the rest. `plan.shown.paused` lists what each paused node is missing.",
+    "What `pulumi up` would do. `plan.work` lists the work that would run, and " +
+      "`plan.prevented` lists what prevents that work. `plan.shown` has the rest of what the " +
+      "plan shows. For example, `plan.shown.paused` lists the changes that each paused node is " +
+      "missing.",
   ],
   [
     "`lease`",
-    "If a run holds the cluster-wide lock: its `holder`, and whether its renewal `isOverdue`.",
+    "The cluster-wide lock, if a run holds it. `holder` identifies the run, and `isOverdue` " +
+      "says whether the run is late in renewing the lock.",
   ],
   ["`snapshot`", "The newest etcd snapshot on this computer, if any."],
 ];

@@ -6,35 +6,58 @@
 export const variables: Record<string, Record<string, string>> = {
   Rollouts: {
     PHOEBE_ALLOW:
-      "[Names of stops](overrides.md) that this run may pass, such as `drift/w2`, separated by commas",
-    PHOEBE_PLAN: "A saved plan. `pulumi up` stops if it would do more, or if the files differ",
+      "The [overrides](overrides.md) for this run, separated by commas. For example, " +
+      "`drift/w2,pdb/home/plex`",
+    PHOEBE_PLAN:
+      "A file with a saved plan. `pulumi up` stops if it would do more than the plan shows, or " +
+      "if your files have changed since the plan was saved",
     PHOEBE_SAVE_PLAN: "A file to which `pulumi preview` and `pulumi up` write the plan as JSON",
   },
   Credentials: {
     OP_SERVICE_ACCOUNT_TOKEN: "The token of a 1Password service account",
-    OP_ACCOUNT: "Your account name in the 1Password desktop app. Used if there is no token",
+    OP_ACCOUNT:
+      "Your account name in the 1Password desktop app. phoebe uses the app if " +
+      "`OP_SERVICE_ACCOUNT_TOKEN` is not set",
     PHOEBE_ALLOWED_SECRETS_COMMAND:
-      "The only command that `phoebe:secrets` may name, as an argument list. If this is not " +
-      "set, `phoebe ci preview` allows none, and other commands allow any",
+      "The only command that `phoebe:secrets` may run, as an argument list. If this variable " +
+      "is not set, `phoebe ci preview` refuses every secrets command, and the other phoebe " +
+      "commands accept any secrets command",
     TALOSCONFIG:
-      "The credentials for `phoebe import`, and the file for `phoebe talosconfig --merge`. " +
-      "Defaults to `~/.talos/config`",
+      "The talosconfig that `phoebe import` reads, and that `phoebe talosconfig --merge` " +
+      "writes to. Defaults to `~/.talos/config`",
     KUBECONFIG:
-      "`phoebe kubeconfig --merge` writes to its first file. Defaults to `~/.kube/config`",
+      "A list of kubeconfig files. `phoebe kubeconfig --merge` writes to the first file in the " +
+      "list. Defaults to `~/.kube/config`",
   },
   Git: {
-    GIT_DIR: "With `GIT_WORK_TREE`, a repository that must also ignore plaintext secrets files",
-    GIT_WORK_TREE: "The files of that repository. It counts for files outside any other repository",
-    GIT_INDEX_FILE: "Not used in that check, so that it also works in a git hook",
+    GIT_DIR:
+      "Together with `GIT_WORK_TREE`, specifies a git repository. phoebe checks that this " +
+      "repository ignores your plaintext secrets files",
+    GIT_WORK_TREE:
+      "The working tree of the repository in `GIT_DIR`. phoebe uses these two variables only " +
+      "for files that are outside any other repository",
+    GIT_INDEX_FILE:
+      "phoebe ignores this variable when it checks that git ignores your secrets, so that the " +
+      "check also works in a git hook",
   },
   Pulumi: {
     PULUMI_STACK: "The stack to use when `--stack` is not given",
-    PULUMI_BACKEND_URL: "Pulumi's backend. If this is set, a new project names no local backend",
-    PULUMI_ACCESS_TOKEN: "The login to Pulumi Cloud, with the same effect",
-    PULUMI_CONFIG_PASSPHRASE: "With it, `init` and `import` create the stack without a terminal",
-    PULUMI_CONFIG_PASSPHRASE_FILE: "A file with that passphrase, with the same effect",
+    PULUMI_BACKEND_URL:
+      "The URL of Pulumi's backend. If this variable is set, phoebe does not configure a local " +
+      "backend for a new project",
+    PULUMI_ACCESS_TOKEN:
+      "The token for Pulumi Cloud. If this variable is set, phoebe does not configure a local " +
+      "backend for a new project",
+    PULUMI_CONFIG_PASSPHRASE:
+      "The stack's passphrase. If this variable is set, `phoebe init` and `phoebe import` can " +
+      "create the stack without a terminal",
+    PULUMI_CONFIG_PASSPHRASE_FILE:
+      "A file that contains the stack's passphrase. You can use it instead of " +
+      "`PULUMI_CONFIG_PASSPHRASE`",
     PULUMI_HOME: "Where phoebe looks for an earlier `pulumi login`. Defaults to `~/.pulumi`",
-    PULUMI_CREDENTIALS_PATH: "Takes precedence over `PULUMI_HOME` for that",
+    PULUMI_CREDENTIALS_PATH:
+      "Where phoebe looks for an earlier `pulumi login`. It takes precedence over " +
+      "`PULUMI_HOME`",
   },
   "Network and tools": {
     HTTPS_PROXY:
@@ -50,16 +73,19 @@ export const variables: Record<string, Record<string, string>> = {
     GITHUB_API_URL: "The URL of GitHub's API. Defaults to `https://api.github.com`",
     GITHUB_SERVER_URL: "The server in the comment's link to the workflow run",
     GITHUB_RUN_ID: "The workflow run that the comment links to",
-    RUNNER_ENVIRONMENT: "With `github-hosted`, `phoebe ci up` keeps no snapshots in a folder",
-    RUNNER_TEMP: "Where `phoebe ci up` holds the snapshots that it encrypts",
+    RUNNER_ENVIRONMENT:
+      "If the value is `github-hosted`, `phoebe ci up` refuses to keep snapshots in a folder",
+    RUNNER_TEMP: "Where `phoebe ci up` keeps a snapshot until it has encrypted the snapshot",
   },
   "Internal (do not set)": {
     RUN: "What the plan allows a step to do. A new value makes Pulumi run the step",
-    RUN_SETTINGS: "The timeouts and health checks for a step. A new value does not run it",
+    RUN_SETTINGS:
+      "The timeouts and health checks for a step. A new value does not make Pulumi run the " +
+      "step",
     PULUMI_COMMAND_STDOUT: "The output of a step's previous run",
     PULUMI_CONFIG_SECRET_KEYS: "The settings that Pulumi has decrypted for the program",
     PULUMI_NODEJS_TYPESCRIPT: "Whether Pulumi compiles the program, which then needs source maps",
-    PHOEBE_SAVE_ENDING: "The file in which a run leaves its ending for `phoebe ci up`",
+    PHOEBE_SAVE_ENDING: "The file to which a run writes its outcome, for `phoebe ci up` to read",
     PHOEBE_BACKUP_DIR: "Replaces `phoebe:backupDir` during `phoebe ci up`",
     PHOEBE_EXEC_CREDENTIAL: "Passes Kubernetes credentials to Helm",
   },

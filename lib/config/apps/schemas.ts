@@ -11,7 +11,7 @@ const manifests = z
       path,
       z.strictObject({
         path: path.describe("A file, a folder or a kustomization, relative to Pulumi.yaml"),
-        namespace: z.string().describe("The namespace of objects that do not name one"),
+        namespace: z.string().describe("The namespace for objects that do not specify a namespace"),
       }),
     ]),
   )
@@ -19,7 +19,9 @@ const manifests = z
 const substitute = z
   .record(z.string(), z.string({ error: "expected a string; put it in quotes" }))
   .default({})
-  .describe("Values for Flux's post-build variables that cannot be read from the repository");
+  .describe(
+    "Values for the Flux post-build variables that phoebe cannot read from your repository",
+  );
 
 /** The key that marks a `release.yaml` as incomplete. Its other keys are then not read. */
 export const todoSchema = z.object({
@@ -28,7 +30,8 @@ export const todoSchema = z.object({
     .min(1)
     .optional()
     .describe(
-      "What `phoebe import` could not fill in. Until you delete it, the release is skipped",
+      "A note about what `phoebe import` could not fill in. phoebe skips the release until you " +
+        "delete this key",
     ),
 });
 
@@ -37,22 +40,32 @@ const installKeys = {
   cni: z
     .boolean()
     .default(false)
-    .describe("Whether this release provides the pod network. Other releases wait for it"),
+    .describe(
+      "Whether this release provides the pod network. If it does, the other releases wait for " +
+        "it",
+    ),
   after: z
     .array(
       z.string().regex(/^[a-z0-9-]+\/[a-z0-9.-]+$/, { error: "expected <namespace>/<release>" }),
     )
     .default([])
-    .describe("Releases that must be ready before this one, as <namespace>/<release>"),
+    .describe(
+      "The releases that must be ready before this release is installed. Write each as " +
+        "<namespace>/<release>",
+    ),
   timeout: z
     .int()
     .min(1)
     .optional()
-    .describe("Seconds that an install or upgrade may take. Defaults to the HelmRelease's, or 300"),
+    .describe(
+      "How many seconds an installation or upgrade may take. Defaults to the timeout in the " +
+        "HelmRelease, if there is one, and otherwise to 300",
+    ),
 };
 
 const installOnceDescription =
-  "`bootstrap`: installed if absent, then left to Flux. `crds`: only missing CRDs are created";
+  "With `bootstrap`, phoebe installs the release if it is missing, and then leaves the release " +
+  "to Flux. With `crds`, phoebe only creates the chart's missing CRDs";
 
 /** A `release.yaml` that names its chart. */
 export const chartReleaseSchema = z.strictObject({
@@ -74,20 +87,27 @@ export const chartReleaseSchema = z.strictObject({
     .string()
     .regex(/^sha256:[0-9a-f]{64}$/, { error: "expected sha256: and 64 hexadecimal digits" })
     .optional()
-    .describe("The SHA-256 of the chart archive (not of an OCI manifest). A mismatch is an error"),
+    .describe(
+      "The SHA-256 digest of the chart archive, which is not the same as the digest of an OCI " +
+        "manifest. If the archive does not match, phoebe reports an error",
+    ),
   valuesFiles: z
     .array(path)
     .default([])
-    .describe("Files of values, relative to Pulumi.yaml. They merge in order, before values.yaml"),
+    .describe(
+      "Files with Helm values, relative to Pulumi.yaml. They are merged in order, and the " +
+        "release's own values.yaml is merged last",
+    ),
   lifecycle: z
     .enum(["managed", "bootstrap", "crds"])
-    .describe(`\`managed\`: changes are rolled out. ${installOnceDescription}`),
+    .describe(`With \`managed\`, phoebe applies every change. ${installOnceDescription}`),
   storageNamespace: z
     .string()
     .optional()
     .describe(
-      "For `bootstrap` and `crds`: where Flux stores the release's history. Helm's Secrets in " +
-        "tenants' namespaces then cannot stop the install",
+      "The namespace in which Flux stores the release's history. It applies to the lifecycles " +
+        "`bootstrap` and `crds`. If you set it, a Helm Secret in a tenant's namespace cannot " +
+        "block the installation",
     ),
   ...installKeys,
 });
@@ -99,12 +119,16 @@ export const fluxReleaseSchema = z.strictObject({
   ),
   lifecycle: z.enum(["bootstrap", "crds"]).default("bootstrap").describe(installOnceDescription),
   manifests: manifests.describe(
-    "Files, folders or kustomizations whose objects are created, if absent, after the release",
+    "Files, folders or kustomizations with additional objects. After installing the release, " +
+      "phoebe creates any of these objects that are missing",
   ),
   values: z
     .record(z.string(), z.unknown())
     .default({})
-    .describe("Overrides the HelmRelease's values for the first install. `null` removes a key"),
+    .describe(
+      "Values that take precedence over the HelmRelease's values for the first installation. " +
+        "To remove a key, set it to `null`",
+    ),
   substitute,
   ...installKeys,
 });
@@ -119,9 +143,13 @@ export const fluxFileSchema = z.strictObject({
     .describe("The folder that Flux syncs for this cluster, if the repository has several"),
   namespaces: path
     .optional()
-    .describe("A folder with one subfolder per namespace. Absent namespaces are created"),
+    .describe(
+      "A folder with one subfolder for each namespace. phoebe creates any of these namespaces " +
+        "that are missing",
+    ),
   manifests: manifests.describe(
-    "Files, folders or kustomizations whose objects are created, if absent, before all releases",
+    "Files, folders or kustomizations with additional objects. Before installing any release, " +
+      "phoebe creates any of these objects that are missing",
   ),
   substitute,
 });
