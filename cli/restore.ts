@@ -2,10 +2,10 @@
 
 import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
-import { z } from "zod";
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { prepareBackupDir } from "../lib/config/backup-dir.ts";
 import { connectStack } from "../lib/operations/plan-stack.ts";
+import { parseRecord, restoreFormat } from "../lib/operations/restore/record.ts";
 import {
   planRestore,
   type RestoreRequest,
@@ -14,11 +14,10 @@ import {
 import { verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
 import { declare } from "../lib/rollout/declare.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
-import { parseWith } from "../lib/util/config-error.ts";
 import { readArgument } from "../lib/util/files.ts";
 import { assertNoCommittedLink } from "../lib/util/git.ts";
 import { projectRoot } from "../lib/util/paths.ts";
-import { parseYaml } from "../lib/util/yaml.ts";
+import { toStored } from "../lib/util/stored.ts";
 import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
 import { openSelectedStack } from "./stack.ts";
 
@@ -70,23 +69,15 @@ export async function restore(
 /** Keeps a restore's progress in a file, so that an interrupted run can resume. */
 function recordStoreAt(path: string): RestoreRequest["recordStore"] {
   return {
-    read: () => (existsSync(path) ? readRecord(path) : undefined),
+    read: () => (existsSync(path) ? parseRecord(path, readArgument(path)) : undefined),
     write(record) {
       assertNoCommittedLink(`${path}.part`);
       if (!record) return rmSync(path, { force: true });
       prepareBackupDir(dirname(path), basename(path));
-      writeFileSync(`${path}.part`, JSON.stringify(record), { flush: true });
+      writeFileSync(`${path}.part`, JSON.stringify(toStored(restoreFormat, record)), {
+        flush: true,
+      });
       renameSync(`${path}.part`, path);
     },
   };
 }
-
-const recordSchema = z.object({
-  snapshotHash: z.string(),
-  sentAt: z.number(),
-  bootIds: z.record(z.string(), z.string()),
-  updatedAt: z.number(),
-});
-
-const readRecord = (path: string) =>
-  parseWith(recordSchema, parseYaml(path, readArgument(path)), path);

@@ -1,7 +1,7 @@
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
 import type { DeclaredSchematic } from "../lib/config/machines/schematic.ts";
-import type { SchematicResult } from "../lib/steps/protocol.ts";
+import { fromState, schematicResultFormat } from "../lib/steps/stored.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { throwForPulumi } from "./program/log.ts";
 import { Step } from "./step.ts";
@@ -38,7 +38,7 @@ export class Schematic extends pulumi.ComponentResource {
       const request = { kind: "schematic", imageFactoryUrl, text, secrets } as const;
       const trigger = { when: "new-or-changed" } as const;
       const { stdout } = new Step(name, { request, trigger }, { parent: this });
-      this.id = pulumi.unsecret(stdout).apply((json) => (JSON.parse(json) as SchematicResult).id);
+      this.id = pulumi.unsecret(stdout).apply((json) => fromState(schematicResultFormat, json).id);
     } else {
       // Submit the schematic again when the URL changes. The URL is a setting of the provider, so
       // changing it would not otherwise affect this resource.

@@ -3,9 +3,12 @@
 import { randomUUID } from "node:crypto";
 import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
-import type { Approval, RunSettings } from "../lib/rollout/model/step.ts";
+import type { RunSettings } from "../lib/rollout/model/declared.ts";
+import type { Approval } from "../lib/rollout/model/step.ts";
 import type { StepRequest } from "../lib/steps/protocol.ts";
+import { requestFormat, settingsFormat } from "../lib/steps/stored.ts";
 import { isSourceCheckout } from "../lib/util/paths.ts";
+import { toStored } from "../lib/util/stored.ts";
 import { type LastRun, lastRunReader } from "./program/last-run.ts";
 
 /**
@@ -72,13 +75,13 @@ const command = isSourceCheckout
 export class Step extends Command {
   /** Whether the step runs even if its request is unchanged. */
   readonly hasWork: boolean;
-  /** Only meaningful in a preview, for a `new-or-changed` step. Undefined if the step is new. */
-  readonly lastRun: pulumi.Output<LastRun | undefined>;
+  /** Only meaningful in a preview, for a `new-or-changed` step. */
+  readonly lastRun: pulumi.Output<LastRun>;
 
   constructor(name: string, args: StepArgs, opts?: pulumi.CustomResourceOptions) {
     const { request, settings, trigger } = args;
     const token = runTokenOf(trigger);
-    const stdin = pulumi.secret(request).apply((resolved) => JSON.stringify(resolved));
+    const stdin = pulumi.secret(request).apply((resolved) => serialize(resolved as StepRequest));
     const reader = lastRunReader(name);
     const script = trigger.when === "planned" ? `[ -z "$RUN" ] || ${command}` : command;
     super(
@@ -92,7 +95,9 @@ export class Step extends Command {
         environment: {
           // An approval quotes settings, whose values may come from secret references.
           RUN: token ? pulumi.secret(token) : "",
-          ...(settings && { RUN_SETTINGS: pulumi.secret(JSON.stringify(settings)) }),
+          ...(settings && {
+            RUN_SETTINGS: pulumi.secret(JSON.stringify(toStored(settingsFormat, settings))),
+          }),
           NODE_COMPILE_CACHE: "node_modules/.cache/node",
         },
         logging: "stderr",
@@ -109,6 +114,10 @@ export class Step extends Command {
     this.lastRun = this.urn.apply(() => reader.read(stdin));
   }
 }
+
+/** Only the requests of the rollout have a stored format, because no later run reads the others. */
+const serialize = (request: StepRequest) =>
+  JSON.stringify(request.kind === "rollout" ? toStored(requestFormat, request) : request);
 
 /** Returns a text that is unique to this run, or undefined if the step has no work. */
 function runTokenOf(trigger: Trigger): string | undefined {

@@ -1,20 +1,15 @@
 /** Reads from Pulumi's state what a step did last, for previews that cannot reach the cluster. */
 
 import * as pulumi from "@pulumi/pulumi";
-import type { StepRecord } from "../../lib/rollout/model/step.ts";
-import type { StepRequest } from "../../lib/steps/protocol.ts";
+import type { RecordedStep } from "../../lib/rollout/plan/sources.ts";
+import { fromState, requestFormat, resultFormat } from "../../lib/steps/stored.ts";
 import { registerSecrets } from "../../lib/util/redact.ts";
 import { awaitOutput } from "./await-output.ts";
 
-/** A step's last successful run. */
+/** The standard input and output of a step's last successful run. Both are absent if it is new. */
 export interface LastRun {
-  readonly request: StepRequest;
-  /** The step's output. Pulumi only reveals the output of a step that is going to run again. */
-  readonly result?: StepRecord;
-}
-
-interface Streams {
   readonly stdin?: string;
+  /** Pulumi only reveals the output of a step that is going to run again. */
   readonly stdout?: string;
 }
 
@@ -24,7 +19,7 @@ interface Streams {
  * to create or update. Any other step last ran with its current standard input.
  */
 export function lastRunReader(stepName: string) {
-  let stored: Streams | undefined;
+  let stored: LastRun | undefined;
   const store = async ({ oldInputs, oldOutputs }: pulumi.ResourceHookArgs) => {
     stored = await awaitOutput(
       pulumi.output({ stdin: oldInputs?.stdin, stdout: oldOutputs?.stdout }),
@@ -34,14 +29,20 @@ export function lastRunReader(stepName: string) {
     hooks: pulumi.runtime.isDryRun()
       ? [new pulumi.ResourceHook(`${stepName}-last-run`, store, { onDryRun: true })]
       : [],
-    read: (stdin: pulumi.Output<string>) => pulumi.secret(stored ?? { stdin }).apply(parseRun),
+    read: (stdin: pulumi.Output<string>): pulumi.Output<LastRun> =>
+      pulumi.secret(stored ?? { stdin }),
   };
 }
 
-function parseRun({ stdin, stdout }: Streams): LastRun | undefined {
+/**
+ * Parses the last run of a step of the rollout. Undefined if the step is new.
+ *
+ * @throws {UserError} If its format is newer, or it is damaged.
+ */
+export function parseLastRun({ stdin, stdout }: LastRun): RecordedStep | undefined {
   if (!stdin) return undefined;
-  const request: StepRequest = JSON.parse(stdin);
+  const { input, secrets } = fromState(requestFormat, stdin);
   // The nodes may still have secrets that are no longer declared.
-  registerSecrets(request.secrets);
-  return { request, result: stdout ? JSON.parse(stdout) : undefined };
+  registerSecrets(secrets);
+  return { input, record: stdout ? fromState(resultFormat, stdout) : undefined };
 }

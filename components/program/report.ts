@@ -21,6 +21,7 @@ import { assertNoCommittedLink } from "../../lib/util/git.ts";
 import { redactValues } from "../../lib/util/redact.ts";
 import type { RolloutStep } from "../rollout-step.ts";
 import { bindUpdate } from "./binding.ts";
+import { parseLastRun } from "./last-run.ts";
 import { isJob, log, throwForPulumi } from "./log.ts";
 
 /**
@@ -60,14 +61,13 @@ export function reportPreview(
   steps: readonly RolloutStep[],
   createsMachines: boolean,
 ): void {
-  pulumi.all(steps.map(({ lastRun }) => lastRun)).apply((runs) => {
-    const recorded = runs.flatMap((run) =>
-      run?.request.kind === "rollout" ? { input: run.request.input, record: run.result } : [],
-    );
+  pulumi.all(steps.map(({ lastRun }) => lastRun)).apply((lastRuns) => {
     try {
+      const runs = lastRuns.map(parseLastRun);
+      const recorded = runs.filter((run) => run !== undefined);
       const plan = planFrom({ ...planned, record: recorded });
       if (!createsMachines) assertConfirmable(plan);
-      const running = steps.filter(({ hasWork }, index) => hasWork || runs[index]?.result);
+      const running = steps.filter(({ hasWork }, index) => hasWork || runs[index]?.record);
       reportPlan(
         plan,
         running.map(({ input }) => input),

@@ -9,6 +9,7 @@ import { normalizeAddress } from "../util/address.ts";
 import { parseWith } from "../util/config-error.ts";
 import { dnsLabel } from "../util/strings.ts";
 import { minorPattern, versionPattern } from "../util/versions.ts";
+import { defaultSeconds } from "./defaults.ts";
 import { healthCheckSchema } from "./health-checks.ts";
 import { findOverrideProblem } from "./overrides.ts";
 import { pinSchema } from "./pin.ts";
@@ -306,7 +307,7 @@ export const clusterSchema = z.strictObject({
   minReadySeconds: z
     .int({ error: "expected a number of seconds, or 0" })
     .min(0)
-    .default(30)
+    .default(defaultSeconds.minReady)
     .describe(
       "After a changed node has become healthy, phoebe waits this many seconds and checks the " +
         "node again. The rollout continues only if the node is still healthy, and has not " +
@@ -351,20 +352,20 @@ export const clusterSchema = z.strictObject({
         "directory.",
     ),
   drainTimeout: count()
-    .default(300)
+    .default(defaultSeconds.drainTimeout)
     .describe(
       "How many seconds it may take to drain a node. If a PodDisruptionBudget blocks evictions " +
         "for longer, the rollout stops without rebooting the node. phoebe waits longer if a pod " +
         "that the PodDisruptionBudget covers is still starting.",
     ),
   nodeTimeout: count()
-    .default(600)
+    .default(defaultSeconds.nodeTimeout)
     .describe(
       "How many seconds a node may take to boot, pull images and become healthy. Increase " +
         "it for slow hardware or networks.",
     ),
   storageTimeout: count()
-    .default(3600)
+    .default(defaultSeconds.storageTimeout)
     .describe(
       "How many seconds phoebe waits for Longhorn, Rook-Ceph or CloudNativePG to recover " +
         "before it takes the next node down. If the recovery makes no progress, the rollout " +

@@ -10,12 +10,15 @@
  * | `PULUMI_COMMAND_STDOUT` | The result of the step's last successful run |
  * | Standard error | The log, which Pulumi displays |
  * | Standard output | The result, as JSON |
+ *
+ * `stored.ts` has the formats of the values that a later run reads from Pulumi's state.
  */
 
-import type { Credentials } from "../clients/credentials.ts";
+import type { z } from "zod";
 import type { AppTask } from "../releases/task.ts";
-import type { ClusterRef, StepInput } from "../rollout/model/step.ts";
+import type { ClusterRef } from "../rollout/model/declared.ts";
 import type { Journal } from "../rollout/progress/journal.ts";
+import type { requestFormat } from "./stored.ts";
 
 /** What a step is asked to do. It holds secrets. */
 export type StepRequest = RolloutRequest | AppRequest | SchematicRequest;
@@ -26,13 +29,7 @@ interface CommonRequest {
 }
 
 /** Runs one step of the rollout. The result is a `StepRecord`. */
-export interface RolloutRequest extends CommonRequest {
-  readonly kind: "rollout";
-  readonly cluster: ClusterRef;
-  readonly input: StepInput;
-  /** For the Talos API. */
-  readonly credentials: Credentials;
-}
+export type RolloutRequest = Readonly<z.infer<typeof requestFormat.schema>>;
 
 /** Installs a release, or creates CRDs or objects, if they are absent. The result is empty. */
 export interface AppRequest extends CommonRequest {
@@ -44,17 +41,12 @@ export interface AppRequest extends CommonRequest {
   readonly kubeconfig: string;
 }
 
-/** Submits a schematic to Image Factory. The result is a {@link SchematicResult}. */
+/** Submits a schematic to Image Factory. The result is its ID. */
 export interface SchematicRequest extends CommonRequest {
   readonly kind: "schematic";
   readonly imageFactoryUrl: string;
   /** The schematic, as YAML. */
   readonly text: string;
-}
-
-/** What Image Factory answers. */
-export interface SchematicResult {
-  readonly id: string;
 }
 
 /** What the process gives to every kind of step. */

@@ -7,25 +7,31 @@ import { withJournal } from "../rollout/progress/run.ts";
 import { StopError } from "../rollout/stop/error.ts";
 import { UserError } from "../util/errors.ts";
 import { registerSecrets } from "../util/redact.ts";
+import { toStored } from "../util/stored.ts";
 import type { RolloutRequest, StepHost } from "./protocol.ts";
+import { fromState, requestFormat, resultFormat, settingsFormat } from "./stored.ts";
 
 /** Runs one step of the rollout against the real cluster. */
 export async function runRolloutStep(
-  { cluster, input, credentials }: RolloutRequest,
+  request: RolloutRequest,
   { signal, log, journal, token, settings, lastResult }: StepHost,
 ): Promise<StepRecord> {
+  const { cluster, input, credentials } = fromState(requestFormat, request);
   registerSecrets([credentials.key]);
+  const previous = lastResult === undefined ? undefined : fromState(resultFormat, lastResult);
   const context = connect(
-    { ...cluster, ...JSON.parse(settings) },
+    { ...cluster, ...fromState(settingsFormat, settings) },
     { talos: credentials, signal, log },
   );
   try {
-    return await applyStep(
+    const record = await applyStep(
       journal ? withoutOutput(context, journal, input) : context,
       input,
+      // An approval needs no format, because it is only used by the run that has made it.
       token && JSON.parse(token),
-      lastResult && JSON.parse(lastResult),
+      previous,
     );
+    return toStored(resultFormat, record);
   } catch (error) {
     // The program prints the stop from the journal, at the end of the run.
     if (!journal || !(error instanceof StopError)) throw error;

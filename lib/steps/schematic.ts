@@ -1,6 +1,8 @@
 import { httpFetch } from "../clients/net/http.ts";
 import { UserError } from "../util/errors.ts";
-import type { SchematicRequest, SchematicResult, StepHost } from "./protocol.ts";
+import { toStored } from "../util/stored.ts";
+import type { SchematicRequest, StepHost } from "./protocol.ts";
+import { schematicResultFormat } from "./stored.ts";
 
 const timeoutMs = 60_000;
 
@@ -12,14 +14,15 @@ const timeoutMs = 60_000;
 export async function runSchematicStep(
   { imageFactoryUrl, text }: SchematicRequest,
   host: StepHost,
-): Promise<SchematicResult> {
+): Promise<object> {
   const url = `${imageFactoryUrl}/schematics`;
   const signal = AbortSignal.any([host.signal, AbortSignal.timeout(timeoutMs)]);
   try {
     const response = await httpFetch(url, { method: "POST", body: text, signal });
     if (!response.ok) throw new Error(`${response.status} ${await response.text()}`);
-    const { id } = (await response.json()) as SchematicResult;
-    return { id };
+    const answer = schematicResultFormat.schema.safeParse(await response.json());
+    if (!answer.success) throw new Error("the answer has no schematic ID");
+    return toStored(schematicResultFormat, answer.data);
   } catch (error) {
     const { message, cause } = error as Error;
     throw new UserError(`${url}: ${cause instanceof Error ? cause.message : message}`);

@@ -5,24 +5,31 @@
 export const clusterObjects: Record<string, Record<string, string>> = {
   "ConfigMaps and the Lease, in `kube-system`": {
     "phoebe-node-<UID>":
-      "A node's record, named by the UID of its Node. Kubernetes deletes it together with the Node",
-    "phoebe-baseline": "What worked when an unfinished rollout began, and what it has changed",
-    phoebe: "The Lease. A node changes only while its step is among the Lease's holders",
+      "phoebe's record of a node. `<UID>` is the UID of the Node object, and Kubernetes deletes " +
+      "the record together with that Node",
+    "phoebe-baseline":
+      "What was healthy when the current rollout began, and which nodes the rollout has changed. " +
+      "phoebe deletes it when the rollout has finished",
+    phoebe: "The Lease that keeps two runs from changing nodes at the same time",
   },
   "Values of a node's record": {
+    format: "The version of the record's format",
     unverified:
-      "Describes a change, as JSON, from before it starts until the node passes verification",
+      "A change that has begun, as JSON. It is removed when the node passes its checks after " +
+      "the change",
     installed: "A boot ID, and the image that an upgrade began to install during that boot",
     image: "The schematic ID and Talos version that the node ran when it last matched the stack",
-    generation: "The node's `generation` at its last installation",
+    generation: "The node's `generation` when the node was last installed",
   },
   "Labels and annotations": {
     "phoebe.node-restriction.kubernetes.io/*":
-      "Labels of a Node, which a kubelet cannot write. They mark phoebe's cordon, and each taint " +
-      "or restricted label that phoebe has set on a worker. phoebe removes nothing without a mark",
+      "Labels of a Node that a kubelet cannot write. They show that phoebe has cordoned the node, " +
+      "and which taints and restricted labels phoebe has set on a worker. phoebe only removes " +
+      "what it has marked in this way",
     "phoebe.dev/node-record":
       "The label of all records: `kubectl -n kube-system get configmaps -l phoebe.dev/node-record`",
     "phoebe.dev/operator": "On the Lease: the user and the computer whose run holds it",
     "phoebe.dev/batch": "On the Lease: the batch of workers that may hold it together",
+    "phoebe.dev/format": "On the Lease: the version of its format",
   },
 };

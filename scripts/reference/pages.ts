@@ -75,7 +75,13 @@ const pages: Record<string, string[]> = {
     "A name allows one fact, up to the size after its `=`, which is 1 by default.",
     nameTable(),
   ],
-  "cluster-objects": ["# Objects in the cluster", ...documentSections(clusterObjects)],
+  "cluster-objects": [
+    "# Objects in the cluster",
+    "phoebe keeps the progress of a rollout in the cluster, so that any run can continue it. No pod " +
+      "uses these ConfigMaps, so exclude them from tools that delete unused objects. If they are deleted, " +
+      "phoebe forgets that a rollout has halted or that a node has failed, and the next run continues.",
+    ...documentSections(clusterObjects),
+  ],
 };
 
 /** Returns the text of each page, by its path in the repository. */

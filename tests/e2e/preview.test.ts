@@ -7,6 +7,7 @@ import { configDocument } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { rotateEncryptionKey } from "./scenarios/rotation.ts";
 import { makeBadEdits } from "./scenarios/safe-config.ts";
+import { readUnreadableData } from "./scenarios/stored-data.ts";
 
 const [c1, w1] = nodes("plan", "10.140.0", { controlPlane: 1, workers: 1 });
 
@@ -64,6 +65,7 @@ test("a preview predicts every boot, and a bad edit does no harm", async () => {
   });
 
   await lab.writeCredentials();
+  await readUnreadableData(lab, w1.hostname);
   await rotateEncryptionKey(lab);
   await makeBadEdits(lab);
 });

@@ -223,8 +223,11 @@ describe("every failed wait names its cause and a troubleshooting section", () =
   const holdLease = (sim: Simulation) => {
     sim.cluster.lease = { object: {}, holders: [], renewedAt: 0 };
     rewriteApi(/leases\/phoebe/, () => ({
-      metadata: { resourceVersion: sim.cluster.nextId() },
-      spec: { holderIdentity: "bob" },
+      metadata: {
+        resourceVersion: sim.cluster.nextId(),
+        annotations: { "phoebe.dev/format": "1", "phoebe.dev/operator": "bob" },
+      },
+      spec: { holderIdentity: "bob/1=w9" },
     }));
   };
   const rebuildForever = (sim: Simulation) => {

@@ -39,6 +39,20 @@ async function expectRestored(sim: Simulation): Promise<void> {
   expect((await converge(sim)).changes).toEqual([]);
 }
 
+test.each([
+  ['{"format":2}', "a newer version of phoebe"],
+  ['{"format":1,"snapshotHash":', "is damaged"],
+])(
+  "the progress file %s stops a restore before any wipe, until it is gone",
+  async (text, error) => {
+    const sim = await clusterWithoutQuorum();
+    sim.user.restoreFile = text;
+    expectStopped(await sim.restore(), error);
+    sim.user.restoreFile = undefined;
+    await expectRestored(sim);
+  },
+);
+
 test("a manual rollback is noticed after restoring a pre-upgrade snapshot", async () => {
   const sim = await Simulation.running({ workers: 1 });
   sim.stack.talosVersion = "v1.14.2";

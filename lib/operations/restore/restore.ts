@@ -139,6 +139,8 @@ function checkRequest(request: RestoreRequest): Restore {
   const controlPlane = sortByHostname(request.nodes.filter(isControlPlane));
   const restore = { ...request, controlPlane: controlPlane as [NodeSpec, ...NodeSpec[]] };
   assertNonePaused(controlPlane);
+  // Fail now if the record of an earlier restore cannot be read, and not after the wipe.
+  request.recordStore.read();
   for (const node of controlPlane) assertKeysMatch(restore, node, node.machineConfig, "declared");
   return restore;
 }

@@ -1,7 +1,8 @@
 /** Writes the ConfigMap that holds the baseline (model/baseline.ts). */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { Baseline } from "../model/baseline.ts";
+import { toStored } from "../../util/stored.ts";
+import { type Baseline, baselineFormat } from "../model/baseline.ts";
 import { baselineConfigMap, type StoredBaseline } from "../observe/baseline.ts";
 
 const { collection, name, key } = baselineConfigMap;
@@ -17,8 +18,7 @@ export async function writeBaseline(
   stored: StoredBaseline | undefined,
   next: Baseline,
 ): Promise<void> {
-  const serialize = (baseline: Baseline) =>
-    JSON.stringify({ ...baseline, resourceVersion: undefined });
+  const serialize = (baseline: Baseline) => JSON.stringify(toStored(baselineFormat, baseline));
   if (stored && serialize(stored) === serialize(next)) return;
   const body = {
     apiVersion: "v1",

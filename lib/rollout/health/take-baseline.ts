@@ -4,7 +4,7 @@
  */
 
 import type { Baseline, KnownWorkload } from "../model/baseline.ts";
-import { emptyBaseline, failingIn } from "../model/baseline.ts";
+import { failingIn } from "../model/baseline.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
 import { asKnownFault, hostnameIn, isEssential } from "../model/conditions.ts";
 import { keyOf, severitiesOf } from "./faults.ts";
@@ -27,7 +27,7 @@ export const hasBegun = ({ changes, hasDisrupted }: Baseline) => hasDisrupted ||
  * fault.
  */
 export function isBaselineDue(stored: Baseline | undefined, health: ClusterHealth): boolean {
-  if (!stored || stored.updatedAt === emptyBaseline.updatedAt) return true;
+  if (!stored) return true;
   return !hasBegun(stored) && health.unverified.length === 0;
 }
 
@@ -47,10 +47,17 @@ export function baselineFor(
   const faults = [...health.faults, ...restarting].filter(
     ({ subject }) => !health.unverified.includes(hostnameIn(subject) ?? ""),
   );
-  const baseline = { ...emptyBaseline, updatedAt: health.readAt, joined: health.joined };
+  const baseline: Baseline = {
+    joined: health.joined,
+    faults: faults.map(asKnownFault),
+    workloads: {},
+    updatedAt: health.readAt,
+    changes: [],
+    hasDisrupted: false,
+    regressions: {},
+  };
   return {
     ...baseline,
-    faults: faults.map(asKnownFault),
     workloads: entriesOf(comparedWorkloads(baseline, health), health.readAt),
   };
 }

@@ -67,12 +67,22 @@
  * change.
  */
 
+import { z } from "zod";
 import type { Role } from "../../machine-config/parse.ts";
 import { RetryableError } from "../../util/errors.ts";
 
+const subjectKinds = [
+  "node",
+  "etcd member",
+  "control plane",
+  "workload",
+  "storage",
+  "health check",
+] as const;
+
 /** What a condition is about. */
 export interface Subject {
-  readonly kind: "node" | "etcd member" | "control plane" | "workload" | "storage" | "health check";
+  readonly kind: (typeof subjectKinds)[number];
   /** A hostname, a control plane component or pod, a workload's kind, or a storage system. */
   readonly name: string;
   /** A service, pod, setting or volume of the subject. For a workload, the workload's name. */
@@ -148,8 +158,21 @@ export interface Condition {
   readonly error?: string;
 }
 
+/**
+ * The schema of a stored `ConditionType`. It takes any text, so that a new type needs no new format.
+ * A type that this version does not know matches no condition.
+ */
+export const conditionTypeSchema = z.string() as z.ZodType<ConditionType>;
+
+/** The schema of `KnownFault`. */
+export const knownFaultSchema = z.object({
+  subject: z.object({ kind: z.enum(subjectKinds), name: z.string(), part: z.string().optional() }),
+  type: conditionTypeSchema,
+  status: z.enum(["True", "False", "Unknown"]),
+  count: z.number().optional(),
+});
 /** A condition that is not True, without its messages, so that it can be stored in the cluster. */
-export type KnownFault = Pick<Condition, "subject" | "type" | "status" | "count">;
+export type KnownFault = Readonly<z.infer<typeof knownFaultSchema>>;
 
 /** Reduces a condition to the fields that are stored, leaving out its reason and messages. */
 export const asKnownFault = ({ subject, type, status, count }: Condition): KnownFault => ({
@@ -158,20 +181,6 @@ export const asKnownFault = ({ subject, type, status, count }: Condition): Known
   status,
   count,
 });
-
-/** Whether a stored value has the shape of a `KnownFault`. Anyone may have edited it. */
-export function isKnownFault(value: unknown): value is KnownFault {
-  const { subject, type, status, count = 1 } = (value ?? {}) as Partial<KnownFault>;
-  return (
-    areStrings([subject?.kind, subject?.name, subject?.part ?? "", type]) &&
-    (status === "False" || status === "Unknown") &&
-    Number.isFinite(count)
-  );
-}
-
-/** Whether a stored value is a list of strings. */
-export const areStrings = (list: unknown): list is string[] =>
-  Array.isArray(list) && list.every((item) => typeof item === "string");
 
 /** Why a condition is not True. The default status is False. */
 export type Fault = Pick<Condition, "reason" | "message" | "count" | "isPermanent" | "error"> & {

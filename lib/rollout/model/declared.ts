@@ -1,73 +1,96 @@
 /** The desired state from the user's files, as plain data that can be passed to a subprocess. */
-import type { HealthCheck } from "../../config/health-checks.ts";
-import type { Pin } from "../../config/pin.ts";
+import { z } from "zod";
+import { defaultSeconds } from "../../config/defaults.ts";
+import { healthCheckSchema } from "../../config/health-checks.ts";
 import { metadataIn, type NodeMetadata } from "../../machine-config/node-metadata.ts";
-import type { Role } from "../../machine-config/parse.ts";
 
-/** A declared node's name, addresses and role. */
-export interface NodeRef {
-  readonly hostname: string;
+// These types are defined by schemas, because Pulumi's state stores them (lib/steps/stored.ts).
+
+const strings = z.array(z.string()).readonly();
+
+/** The schema of `NodeRef`. */
+export const nodeRefSchema = z.object({
+  hostname: z.string(),
   /** A normalized IP address. An IPv6 address has no brackets. */
-  readonly address: string;
+  address: z.string(),
   /** The machine's address while it is in maintenance mode, if that differs from `address`. */
-  readonly maintenanceAddress?: string;
-  readonly role: Role;
+  maintenanceAddress: z.string().optional(),
+  role: z.enum(["controlplane", "worker"]),
   /** The name of the Kubernetes Node, if the machine config sets another name than the hostname. */
-  readonly nodeName?: string;
-}
+  nodeName: z.string().optional(),
+});
+/** A declared node's name, addresses and role. */
+export type NodeRef = Readonly<z.infer<typeof nodeRefSchema>>;
 
-/** A declared node with the Talos image that it should run, but without its machine config. */
-export interface NodeImage extends NodeRef {
-  readonly talosVersion: string;
-  readonly schematicId: string;
-  readonly installerImage: string;
+const nodeImageSchema = nodeRefSchema.extend({
+  talosVersion: z.string(),
+  schematicId: z.string(),
+  installerImage: z.string(),
   /** Whether the node reboots with kexec, which skips the firmware. */
-  readonly kexec: boolean;
+  kexec: z.boolean(),
   /** Whether the user has excluded the node from all changes. */
-  readonly paused: boolean;
-  /** The identifiers (MAC address, serial number or UUID) that the machine has to report. */
-  readonly pin?: Pin;
-}
+  paused: z.boolean(),
+  /** The identifiers that the machine has to report. */
+  pin: z.object({ mac: z.string(), serial: z.string(), uuid: z.string() }).partial().optional(),
+});
+/** A declared node with the Talos image that it should run, but without its machine config. */
+export type NodeImage = Readonly<z.infer<typeof nodeImageSchema>>;
 
-/** A node's complete declaration. It holds secrets. */
-export interface NodeSpec extends NodeImage {
+/** The schema of `NodeSpec`. */
+export const nodeSpecSchema = nodeImageSchema.extend({
   /** A counter that the user raises to allow reinstalling a node that was installed before. */
-  readonly generation: number;
+  generation: z.number(),
   /** The IDs of the partitions on the install disk that the user allows a reinstall to erase. */
-  readonly eraseData?: readonly string[];
+  eraseData: strings.optional(),
   /** A device, a CEL expression, or a legacy selector as JSON. */
-  readonly installDisk: string;
+  installDisk: z.string(),
   /**
    * Present if the node's platform or schematic can configure the network without a machine config.
    */
-  readonly hasImageNetwork?: true;
+  hasImageNetwork: z.literal(true).optional(),
   /**
    * The properties of the declared image that decide which network links Talos finds
    * (`imageTraitsOf`). They are compared with those of the image that a new machine has booted.
    */
-  readonly imageTraits?: readonly string[];
+  imageTraits: strings.optional(),
   /** The schematic's YAML. A later plan compares the next schematic with it. */
-  readonly schematic: string;
+  schematic: z.string(),
   /** YAML, with secrets. */
-  readonly machineConfig: string;
-}
+  machineConfig: z.string(),
+});
+/** A node's complete declaration. It holds secrets. */
+export type NodeSpec = Readonly<z.infer<typeof nodeSpecSchema>>;
+
+/** The schema of `ClusterRef`. */
+export const clusterRefSchema = z.object({
+  name: z.string(),
+  /** Eight hexadecimal digits that identify the cluster. Unlike `name`, they are unique to it. */
+  id: z.string(),
+  /** Sorted by hostname. */
+  controlPlane: z.array(nodeRefSchema).readonly(),
+  backupDir: z.string(),
+});
+/** The settings that say which cluster a step works on. */
+export type ClusterRef = Readonly<z.infer<typeof clusterRefSchema>>;
+
+/**
+ * The schema of `RunSettings`. Every setting needs a default, because a step may get the settings
+ * that an older version has stored.
+ */
+export const runSettingsSchema = z.object({
+  nodeTimeoutSeconds: z.number().default(defaultSeconds.nodeTimeout),
+  drainTimeoutSeconds: z.number().default(defaultSeconds.drainTimeout),
+  storageTimeoutSeconds: z.number().default(defaultSeconds.storageTimeout),
+  minReadySeconds: z.number().default(defaultSeconds.minReady),
+  /** The overrides in `phoebe:allow` (config/overrides.ts). */
+  allow: strings.default([]),
+  healthChecks: z.array(healthCheckSchema).readonly().optional(),
+});
+/** The settings that say how a step works, such as timeouts. Editing them reruns no step. */
+export type RunSettings = Readonly<z.infer<typeof runSettingsSchema>>;
 
 /** Settings that apply to the whole cluster. */
-export interface ClusterSettings {
-  readonly name: string;
-  /** Eight hexadecimal digits that identify the cluster. Unlike `name`, they are unique to it. */
-  readonly id: string;
-  /** Sorted by hostname. */
-  readonly controlPlane: readonly NodeRef[];
-  readonly nodeTimeoutSeconds: number;
-  readonly drainTimeoutSeconds: number;
-  readonly storageTimeoutSeconds: number;
-  readonly minReadySeconds: number;
-  /** The entries of `phoebe:allow`, each of which overrides one safety check (config/overrides.ts). */
-  readonly allow: readonly string[];
-  readonly backupDir: string;
-  readonly healthChecks?: readonly HealthCheck[];
-}
+export type ClusterSettings = ClusterRef & RunSettings;
 
 /** The desired state of the cluster. */
 export interface Declared {

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { appendToFile, makeFolder, writeAtomically } from "../../util/files.ts";
 import { assertNoCommittedLink } from "../../util/git.ts";
 import { filterText, redactValues } from "../../util/redact.ts";
-import type { ClusterRef } from "../model/step.ts";
+import type { ClusterRef } from "../model/declared.ts";
 import { applyEvent, type RunProgress, type TimedEvent } from "./state.ts";
 
 /** Relative to the project. */

@@ -22,7 +22,8 @@ import { cluster as clusterSettings, credentials } from "../../unit/steps/host.f
 
 const secrets = ["from-the-vault"];
 /** Nothing listens at its address. */
-const [cluster, settings] = splitSettings(clusterSettings);
+const [cluster, declaredSettings] = splitSettings(clusterSettings);
+const settings = { format: 1, ...declaredSettings };
 const step = '"$NODE" "$STEP"';
 
 function start(request: StepRequest, { env = {}, command = `exec ${step}`, cwd = project() } = {}) {
@@ -54,13 +55,23 @@ const interrupted = { code: 130, stderr: expect.stringContaining("Interrupted") 
 
 describe("a step of the rollout", () => {
   const requestFor = (input: StepInput) =>
-    ({ kind: "rollout", cluster, input, credentials, secrets }) as const;
+    ({ format: 1, kind: "rollout", cluster, input, credentials, secrets }) as const;
   const waiting = requestFor({ kind: "ready", nodes: [], expectsCni: true, apps: [] });
 
   test("prints only its JSON result on standard output", async () => {
     const request = requestFor({ kind: "preflight" });
     const { finish } = start(request, { env: { RUN: '{"runId":"a"}' } });
-    expect(await finish()).toMatchObject({ code: 0, stdout: '{"runId":"a"}\n' });
+    expect(await finish()).toMatchObject({ code: 0, stdout: '{"format":1,"runId":"a"}\n' });
+  });
+
+  test.each([
+    ["settings", { RUN_SETTINGS: '{"format":2}' }, "a newer version of phoebe"],
+    ["result", { PULUMI_COMMAND_STDOUT: '{"format":2}' }, "a newer version of phoebe"],
+    ["settings", { RUN_SETTINGS: '{"format":1,"allow":7}' }, "is damaged: allow is"],
+    ["result", { PULUMI_COMMAND_STDOUT: "{" }, "is damaged"],
+  ])("fails if it cannot read its stored %s: %j", async (_, env, message) => {
+    const { finish } = start(requestFor({ kind: "preflight" }), { env });
+    expect(await finish()).toMatchObject({ code: 1, stderr: expect.stringContaining(message) });
   });
 
   test("says what it waits for, and fails with advice instead of a stack trace", async () => {

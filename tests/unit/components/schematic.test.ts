@@ -14,7 +14,7 @@ const idOf = (text: string) => parseSchematic("", text).id;
 function newResource({ inputs }: pulumi.runtime.MockResourceArgs) {
   if (inputs.schematic) return { id: idOf(reencodeSchematic(inputs.schematic)), state: inputs };
   const request = inputs.stdin && JSON.parse(pulumi.runtime.unwrapRpcSecret(inputs.stdin));
-  const stdout = request && JSON.stringify({ id: idOf(request.text) });
+  const stdout = request && JSON.stringify({ format: 1, id: idOf(request.text) });
   return { id: "id", state: { stdout } };
 }
 

@@ -162,7 +162,7 @@ describe("before w1 changes, a cordon that a killed run has left", () => {
     // w3 is paused, or is being removed.
     ["w3", false, false],
   ])("on %s, which has rebooted (%s), is removed: %s", async (hostname, hasRebooted, isRemoved) => {
-    const data = { unverified: JSON.stringify({ kind: "config", healthBefore }) };
+    const data = { format: "1", unverified: JSON.stringify({ kind: "config", healthBefore }) };
     const records = hasRebooted ? [{ metadata: { name: `phoebe-node-${hostname}` }, data }] : [];
     const nodes = ["w1", "w2", "w3"].map((name) =>
       node(name, { unschedulable: true }, name === hostname ? { [cordonLabel]: "true" } : {}),

@@ -6,13 +6,20 @@ import {
   replacedValuesOf,
 } from "../../../../lib/rollout/health/halt.ts";
 import type { ClusterHealth } from "../../../../lib/rollout/health/regressions.ts";
-import {
-  type Baseline,
-  emptyBaseline,
-  isReverted,
-} from "../../../../lib/rollout/model/baseline.ts";
+import { type Baseline, isReverted } from "../../../../lib/rollout/model/baseline.ts";
 import type { Condition } from "../../../../lib/rollout/model/conditions.ts";
 import { faultsWith, healthOf, type Input, nodeFault, outcomesOf } from "./conditions.ts";
+
+/** A baseline that knows no node, fault or workload. */
+const emptyBaseline: Baseline = {
+  joined: [],
+  faults: [],
+  workloads: {},
+  updatedAt: 0,
+  changes: [],
+  hasDisrupted: false,
+  regressions: {},
+};
 
 const failingService = (hostname: string, service: string) =>
   nodeFault(hostname, "ServiceRunning", service);

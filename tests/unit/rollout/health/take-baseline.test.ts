@@ -6,7 +6,7 @@ import {
   findWorsened,
 } from "../../../../lib/rollout/health/regressions.ts";
 import { baselineFor, refreshBaseline } from "../../../../lib/rollout/health/take-baseline.ts";
-import { type Baseline, emptyBaseline } from "../../../../lib/rollout/model/baseline.ts";
+import type { Baseline } from "../../../../lib/rollout/model/baseline.ts";
 import { asKnownFault, type Condition } from "../../../../lib/rollout/model/conditions.ts";
 import {
   type App,
@@ -36,7 +36,6 @@ describe("a stored baseline", () => {
     ["has rolled its only change back", "kept", { ...untouched, hasDisrupted: true }, []],
     ["has changed nothing, beside an unverified node", "kept", untouched, ["w2"]],
     ["has changed nothing", "replaced", untouched, []],
-    ["is malformed, beside an unverified node", "replaced", emptyBaseline, ["w2"]],
   ])("that %s is %s a month later", (_, expected, stored, unverified) => {
     const health = healthOf({ readAt: now + 30 * 86_400, faults: [ups], unverified });
     expect(baselineFor(stored, health).faults.length > 0 ? "replaced" : "kept").toBe(expected);

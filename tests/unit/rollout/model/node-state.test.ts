@@ -13,11 +13,9 @@ import {
   discardRestoredChange,
   failUnrecordedChange,
   forgetImage,
-  generationOf,
   hasManualCordon,
   isNewNode,
   isUnverified,
-  pendingChangeOf,
   recordGeneration,
   recordImage,
   recordReinstall,
@@ -83,24 +81,6 @@ describe("reading", () => {
   test("a node is new until its generation is recorded", () => {
     const nodes = [{ unverified: edit }, { generation: "1" }].map(nodeWith);
     expect(nodes.map(isNewNode)).toEqual([true, false]);
-  });
-
-  test.each([
-    "",
-    "{",
-    "null",
-    { kind: "other" },
-    { ...upgrade, healthBefore: null },
-    { ...upgrade, healthBefore: { bootId: "a" } },
-    { ...upgrade, healthBefore: { ...healthBefore, faults: [null] } },
-    { ...upgrade, healthBefore: { ...healthBefore, etcdLinks: [1] } },
-    { ...upgrade, healthBefore: { ...healthBefore, hardware: { ...hardware, resources: "a" } } },
-  ])("the malformed change %j is still pending", (unverified) => {
-    expect(pendingChangeOf(nodeWith({ unverified }))).toEqual({ kind: "config" });
-  });
-
-  test.each(["-1", "0", "0.5", "Infinity", "a"])("the generation %s counts as 1", (generation) => {
-    expect(generationOf(nodeWith({ generation }))).toBe(1);
   });
 
   test("a cordon without phoebe's label is a manual one", () => {

@@ -1,0 +1,81 @@
+/** Holds the stored formats to their frozen fixtures, and tests how unreadable data is reported. */
+import { globSync, readFileSync } from "node:fs";
+import { describe, expect, test } from "vitest";
+import { fromStored, type StoredFormat, toStored } from "../../../lib/util/stored.ts";
+import { type FormatName, formats, listFields, readFixture } from "../../formats/formats.ts";
+
+const place = { name: "The data", ifDamaged: "Delete it." };
+
+test("every format of the package has fixtures", () => {
+  const names = globSync("{lib,cli,components}/**/*.ts").flatMap((file) =>
+    [...readFileSync(file, "utf8").matchAll(/const (\w+)Format = \{\s+version:/g)].map(
+      ([, name]) => name,
+    ),
+  );
+  expect(names.sort()).toEqual(Object.keys(formats).sort());
+});
+
+describe.each(Object.keys(formats) as FormatName[])("the format of the %s", (name) => {
+  const format: StoredFormat<object> = formats[name];
+  const samplesOf = (version: number) => Object.values(readFixture(name, version).samples);
+  const [sample] = samplesOf(format.version);
+
+  test("has not changed without a new version", () => {
+    const advice = "Raise the version and add a fixture, as CONTRIBUTING.md describes";
+    expect(listFields(format), advice).toEqual(readFixture(name, format.version).fields);
+  });
+
+  test("reads what every version has stored", () => {
+    for (let version = 1; version <= format.version; version++) {
+      expect(samplesOf(version)).not.toEqual([]);
+      for (const stored of samplesOf(version)) fromStored(format, JSON.stringify(stored), place);
+    }
+  });
+
+  test("asks for an update if the data is newer", () => {
+    expect(() => fromStored(format, { ...sample, format: format.version + 1 }, place)).toThrow(
+      /^The data was written by a newer version of phoebe.*Update phoebe/s,
+    );
+  });
+
+  test("counts the data as damaged if any field has another type", () => {
+    for (const key of Object.keys(sample))
+      expect(() => fromStored(format, { ...sample, [key]: [[null]] }, place), key).toThrow(
+        /^The data is damaged.*Delete it/s,
+      );
+  });
+});
+
+test.each([undefined, "", "{", "null", "7", "[]", "{}", '{"format":0}', '{"format":"1.5"}'])(
+  "%j is damaged, and not empty",
+  (stored) => expect(() => fromStored(formats.result, stored, place)).toThrow("is damaged"),
+);
+
+test.each(['{"format":1,"runId":"hunter2"', '{"format":1,"generation":"hunter2"}'])(
+  "the error for %s quotes no value",
+  (stored) => expect(() => fromStored(formats.result, stored, place)).toThrow(/^(?!.*hunter2)/s),
+);
+
+test.each([
+  { unverified: "" },
+  { unverified: '{"kind":"other"}' },
+  { unverified: '{"kind":"upgrade","healthBefore":{"bootId":"a"}}' },
+  { installed: "one-word" },
+  ...["-1", "0", "0.5", "Infinity"].map((generation) => ({ generation })),
+])("a node's record with %j is damaged", (values) => {
+  expect(() => fromStored(formats.record, { format: "1", ...values }, place)).toThrow("is damaged");
+});
+
+test("a step gets the default of each setting that an older version did not store", () => {
+  expect(fromStored(formats.settings, '{"format":1,"nodeTimeoutSeconds":900}', place)).toEqual({
+    nodeTimeoutSeconds: 900,
+    drainTimeoutSeconds: 300,
+    storageTimeoutSeconds: 3600,
+    minReadySeconds: 30,
+    allow: [],
+  });
+});
+
+test("a value that could not be read back is not written", () => {
+  expect(() => toStored(formats.result, { generation: Number.NaN })).toThrow();
+});
