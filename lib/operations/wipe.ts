@@ -154,7 +154,10 @@ export function readFromAllNodes<Node extends NodeRef, T>(
     return answers as T[];
   };
   // A node that does not answer may still have the cluster's data.
-  return waitFor(context, "all of the nodes to answer", readOnce, { code: "etcd-data-unknown" });
+  return waitFor(context, "all of the nodes to answer", readOnce, {
+    code: "etcd-data-unknown",
+    steps: () => [{ action: "fix-config" }],
+  });
 }
 
 /**

@@ -67,4 +67,5 @@ test.each([
   [3801000779, "a member is removed while a config keeps the API down"],
   [3804000045, "a worker loses its disk while the rollout is idle"],
   [3908000614, "a downgrade past broken kubelets during a restore"],
+  [8501001938, "a first config that cuts every control plane node off"],
 ])("the printed steps work in scenario %i: %s", (number) => playNumber(number));

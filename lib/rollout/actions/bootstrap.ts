@@ -7,7 +7,7 @@ import pMap from "p-map";
 import type { SnapshotFile } from "../../clients/talos/api.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import { assertMembersDeclared } from "../gates/etcd.ts";
-import { retryUnlessMet } from "../model/conditions.ts";
+import { type Condition, retryUnlessMet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
 import type { Approval, NodeEntry } from "../model/step.ts";
@@ -90,8 +90,16 @@ function findNodeWithEtcdData(
   return waitFor(context, "every control plane node to answer before the bootstrap", check, {
     code: "etcd-data-unknown",
     explain: () => explainNodes(context, controlPlane),
+    steps: (unmet) => (unmet.some(mayNeedOtherConfig) ? [{ action: "fix-config" }] : []),
   });
 }
+
+/**
+ * Whether a corrected config could help a node that `askForEtcdData` lists: its installation fails,
+ * or it is installed but cannot report on etcd. No config can be sent to a node that is silent.
+ */
+const mayNeedOtherConfig = ({ type, reason }: Condition) =>
+  type !== "Installed" || reason === "Failing";
 
 /**
  * Lists the hostnames of the workers that have joined a cluster. A worker that does not answer is

@@ -169,7 +169,6 @@ const waits = {
         "A node that is back in maintenance mode needs a higher generation, or maintenanceAddress " +
           "if it has another address. If its disk is permanently gone, remove its entry.",
       ),
-      fixConfig,
     ],
     topic: "unreachable",
   }),
