@@ -9,7 +9,7 @@ import type { Stack } from "../../lib/config/load.ts";
 import { allowSetting, readAllowVariable } from "../../lib/config/overrides.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
-import { longWaitSeconds } from "../../lib/rollout/model/wait.ts";
+import type { Wait } from "../../lib/rollout/model/events.ts";
 import { formatEnding, formatJobEnding } from "../../lib/rollout/progress/ending.ts";
 import { formatActivity, formatCount, formatOutcome } from "../../lib/rollout/progress/format.ts";
 import {
@@ -89,10 +89,8 @@ function describeRun() {
   return { command: "pulumi up", operator: currentProcess().name, startedAt: systemClock.now() };
 }
 
-const waitsLong = ({ activity }: Progress) =>
-  activity?.waitingFor !== undefined && systemClock.now() - activity.since >= longWaitSeconds;
-
-function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
+/** Returns a function that brings Pulumi's rows up to date with a run's progress. */
+export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
   const nodeRows = new Map(rows.nodes.map((row) => [row.hostname, row]));
   const shown = new Map<pulumi.Resource | undefined, string>();
   const show = (row: pulumi.Resource | undefined, text: string) => {
@@ -108,21 +106,38 @@ function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     if (row && (activity || shown.has(row))) show(row, activity ? statusOf(activity) : idle);
   };
 
+  // A terminal shows only one line for each row. So the notice of a long wait takes the stack's row
+  // and the cluster's row, where the later lines of a node do not replace it.
+  const stackRow = undefined;
+  let notice: Wait["notice"];
+  const showNotice = (next: Wait["notice"]) => {
+    // Pulumi ignores an empty status, so a row cannot be cleared.
+    if (next?.cause !== notice?.cause) show(stackRow, next?.cause ?? "the long wait has ended");
+    if (next) show(rows.cluster, next.advice);
+    notice = next;
+  };
+  const showLine = (hostname: string, line: string) => {
+    if (line === notice?.cause || line === notice?.advice) return;
+    show(nodeRows.get(hostname) ?? (notice ? stackRow : rows.cluster), line);
+  };
+
   let linesShown = 0;
   return (run) => {
+    showNotice(findNotice(run));
     // Without a terminal, Pulumi prints each line of the steps. In a terminal, the short status
     // below replaces the line at once.
     for (const { hostname = "", line } of run.logged?.slice(linesShown) ?? [])
-      show(nodeRows.get(hostname) ?? rows.cluster, line);
+      showLine(hostname, line);
     linesShown = run.logged?.length ?? 0;
     if (!hasWork(run)) return;
     const { activity } = run.cluster;
-    // A row has no room for the cause and the remedy of a long wait, which are in the log.
-    const idle = run.nodes.some(waitsLong) ? "see .phoebe/logs" : formatCount(run.nodes);
-    show(rows.cluster, activity ? statusOf(activity) : idle);
+    if (!notice) show(rows.cluster, activity ? statusOf(activity) : formatCount(run.nodes));
     for (const node of run.nodes) showNode(nodeRows.get(node.hostname), node);
   };
 }
+
+const findNotice = ({ cluster, nodes }: RunProgress) =>
+  [cluster, ...nodes].map(({ activity }) => activity?.waitingFor?.notice).find(Boolean);
 
 /**
  * Calls `callback` once, when the process exits or receives SIGINT or SIGTERM. After Ctrl-C, Pulumi

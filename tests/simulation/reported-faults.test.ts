@@ -145,8 +145,8 @@ test("a node that hangs in its shutdown has to be power-cycled, which the wait s
   declareUpgrade(sim);
   const run = await sim.up();
   expectFailed(run, ["node-not-back", "has not finished its shutdown"]);
-  expect(run.remedies[0]).toMatchObject({ instruction: expect.stringMatching(/^Power-cycle w1/) });
-  expect(run.log.join("\n")).toMatch(/taking long: .*shutdown\. Only if .*Power-cycle w1/);
+  expect(run.nextSteps[0]).toMatchObject({ instruction: expect.stringMatching(/^Power-cycle w1/) });
+  expect(run.log.join("\n")).toMatch(/after 5m: .*shutdown\n.*if stuck: Power-cycle w1/);
 
   hang.mockRestore();
   sim.powerCycle("w1");

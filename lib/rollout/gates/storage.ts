@@ -12,7 +12,7 @@ import type { ReadContext } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { trendTracker } from "../model/stall.ts";
-import { attempt, orUnknown, pauseAfter, remedyOfferer, sleep } from "../model/wait.ts";
+import { attempt, noticeWriter, orUnknown, pauseAfter, sleep } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
 import { anyApiServer, getNode, listNodes } from "../observe/kubernetes.ts";
 import {
@@ -169,7 +169,7 @@ function trackProgress(context: ReadContext, node: NodeRef) {
   const limit = cluster.storageTimeoutSeconds;
   const start = clock.now();
   const trendsOf = trendTracker();
-  const offerRemedy = remedyOfferer(context);
+  const noticeFor = noticeWriter(context);
   let logged = { summary: "", at: start };
 
   return async (problems: Problems): Promise<void> => {
@@ -183,12 +183,13 @@ function trackProgress(context: ReadContext, node: NodeRef) {
     const summary = abbreviate(messagesOf(problems), "; ");
     const reason = truncate(summary, 400) || "healthy, checking once more";
     const wait = { condition: "healthy storage", reason, topic: "storage", endsAt: start + limit };
-    report({ type: "waiting", wait });
+    const notice =
+      problems.length > 0 ? noticeFor(reason, () => ({ code: "storage-degraded" })) : undefined;
+    report({ type: "waiting", wait: { ...wait, notice } });
     if (problems.length === 0) return;
 
     if (stalled.length > 0 || now - start >= limit)
       throw await degradedError(context, node, problems, stalled);
-    offerRemedy(reason, () => ({ code: "storage-degraded" }));
     if (summary === logged.summary && now - logged.at < 60) return;
     log(`waiting for healthy storage: ${summary}`);
     logged = { summary, at: now };

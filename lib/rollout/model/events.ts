@@ -31,6 +31,8 @@ export interface Wait {
   readonly topic?: string;
   /** When the run gives up unless something changes, in seconds since the Unix epoch. */
   readonly endsAt?: number;
+  /** Once the wait is long: two logged lines, which a display keeps in view until the wait ends. */
+  readonly notice?: { readonly cause: string; readonly advice: string };
 }
 
 /** A change that has been made, for the summary. */

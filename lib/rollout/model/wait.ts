@@ -9,6 +9,7 @@ import { kindOf, type Stop, type StopNode } from "../stop/stop.ts";
 import { describeRemediesInline } from "../stop/stop-text.ts";
 import { type Condition, hostnamesIn, UnmetError } from "./conditions.ts";
 import type { Clock, ReadContext } from "./context.ts";
+import type { Wait } from "./events.ts";
 
 /** The timeout of a wait, and how to build the error if the wait times out. */
 export interface WaitOptions {
@@ -59,7 +60,7 @@ export async function waitFor<T>(
   } = options;
   const start = context.clock.now();
   const loggedAt = new Map<string, number>();
-  const offerRemedy = remedyOfferer(context);
+  const noticeFor = noticeWriter(context);
   let explanation = { at: 0, lines: [] as readonly string[] };
 
   for (;;) {
@@ -80,9 +81,10 @@ export async function waitFor<T>(
     if (elapsed >= timeoutSeconds) throw timeoutError(stop, result, options);
     const reason = truncate(cause, 400);
     const endsAt = endOfWait(options, start + timeoutSeconds);
+    const notice = noticeFor(reason, () => timeoutError(stop, result, options).stop);
     context.report({
       type: "waiting",
-      wait: { condition: what, reason, topic: kindOf({ code }).topic, endsAt },
+      wait: { condition: what, reason, topic: kindOf({ code }).topic, endsAt, notice },
     });
     // Long waits log less often.
     if (
@@ -92,34 +94,40 @@ export async function waitFor<T>(
       context.log(`waiting for ${what}: ${reason}`);
       loggedAt.set(cause, elapsed);
     }
-    offerRemedy(reason, () => timeoutError(stop, result, options).stop);
     await sleep(context, pauseAfter(elapsed, 0.5, options.maxPauseSeconds ?? 15));
   }
 }
 
 /** After this time, a wait is unusual enough that the user may want to step in. */
-export const longWaitSeconds = 300;
+const longWaitSeconds = 300;
 
 /**
- * Returns a function to call at each attempt of a wait. Once the wait is long, that function logs
- * the cause, and the advice of the expected stop that the user can follow while the run goes on.
+ * Returns a function to call at each attempt of a wait. Once the wait is long, that function returns
+ * a notice: the cause, and the first advice of the expected stop that the user can follow while the
+ * run goes on. The notice is logged once, and is replaced only if the advice changes.
  */
-export function remedyOfferer({ clock, log }: WaitContext) {
-  let dueAt = clock.now() + longWaitSeconds;
-  return (cause: string, expectedStop: () => Stop): void => {
-    if (clock.now() < dueAt) return;
-    dueAt = Infinity;
-    const stop = expectedStop();
-    const { topic, remedies } = kindOf(stop);
-    const byHand = [...(stop.remedies ?? []), ...remedies].filter(({ action }) =>
-      ["repair", "uncordon"].includes(action),
-    );
-    const remedy = [
-      byHand.length > 0 && `Only if that does not end by itself: ${describeRemediesInline(byHand)}`,
-      topic && `See ${runbook[topic]}.`,
-    ].filter(Boolean);
-    if (remedy.length > 0) log(`this is taking long: ${cause}. ${remedy.join(" ")}`);
+export function noticeWriter({ clock, log }: WaitContext) {
+  const start = clock.now();
+  let notice: Wait["notice"];
+  return (cause: string, expectedStop: () => Stop): Wait["notice"] => {
+    const elapsed = clock.now() - start;
+    if (elapsed < longWaitSeconds) return undefined;
+    const advice = adviceDuringWait(expectedStop());
+    if (advice === notice?.advice) return notice;
+    notice = { cause: `after ${Math.floor(elapsed / 60)}m: ${cause}`, advice };
+    log(notice.cause);
+    log(notice.advice);
+    return notice;
   };
+}
+
+function adviceDuringWait(stop: Stop): string {
+  const { topic, steps } = kindOf(stop);
+  const byHand = [...(stop.steps ?? []), ...steps].find(({ action }) =>
+    ["repair", "uncordon"].includes(action),
+  );
+  const advice = byHand ? `if stuck: ${describeStepsInline([byHand])}` : "still waiting.";
+  return topic ? `${advice} See ${runbook[topic]}.` : advice;
 }
 
 /**

@@ -1,0 +1,90 @@
+/** What Pulumi's display shows of a long wait. */
+import type * as pulumi from "@pulumi/pulumi";
+import { describe, expect, test, vi } from "vitest";
+import { showStatus } from "../../../../components/program/log.ts";
+import { createDisplay } from "../../../../components/program/progress.ts";
+import type { ProgressEvent } from "../../../../lib/rollout/model/events.ts";
+import { waitFor } from "../../../../lib/rollout/model/wait.ts";
+import {
+  applyEvent,
+  initialProgress,
+  type RunProgress,
+} from "../../../../lib/rollout/progress/state.ts";
+import { repair } from "../../../../lib/rollout/stop/next-step.ts";
+import { RetryableError } from "../../../../lib/util/errors.ts";
+
+vi.mock("../../../../components/program/log.ts");
+
+const cause = /^after 5m: it has not finished its shutdown$/;
+const advice = /^if stuck: Power-cycle w1\. See /;
+
+/**
+ * Displays a wait of 15 minutes. Without a terminal, Pulumi prints every status. In a terminal, it
+ * shows the latest status of each row.
+ */
+async function displayWait(hostname: string | undefined) {
+  const printed: string[] = [];
+  const rows = new Map<unknown, string>();
+  const screens = new Map<number, string[]>();
+  vi.mocked(showStatus).mockImplementation((text, row) => {
+    printed.push(text);
+    rows.set(row, text);
+  });
+  const row = { hostname: "w1" } as pulumi.Resource & { hostname: string };
+  const display = createDisplay({ cluster: {} as pulumi.Resource, nodes: [row] });
+
+  let now = 0;
+  let run: RunProgress = {
+    id: "1",
+    command: "pulumi up",
+    operator: "ada",
+    startedAt: 0,
+    nodes: [{ hostname: "w1", ...initialProgress("pending") }],
+    cluster: initialProgress("pending"),
+  };
+  const report = (event: ProgressEvent) => {
+    run = applyEvent(run, { ...event, hostname, at: now });
+  };
+  const refresh = async (seconds: number) => {
+    display(run);
+    screens.set(now, [...rows.values()]);
+    now += seconds;
+  };
+  const context = {
+    report,
+    log: (line: string) => report({ type: "logged", line }),
+    clock: { now: () => now, sleep: refresh },
+    signal: new AbortController().signal,
+    cluster: { nodeTimeoutSeconds: 1800 },
+  };
+  const check = async () => {
+    if (now < 900) throw new RetryableError("it has not finished its shutdown");
+  };
+  report({ type: "phase", phase: "rebooting" });
+  await waitFor(context, "w1", check, { steps: () => [repair("Power-cycle w1.")] });
+  await refresh(0);
+
+  const screenAt = (time: number) => [...screens].findLast(([at]) => at <= time)?.[1] ?? [];
+  return { printed, screenAt };
+}
+
+describe.each([
+  ["a node", "w1"],
+  ["the cluster", undefined],
+])("a long wait of %s", (_, hostname) => {
+  test("prints its cause and its first advice once without a terminal", async () => {
+    const { printed } = await displayWait(hostname);
+    expect(printed.filter((line) => cause.test(line))).toHaveLength(1);
+    expect(printed.filter((line) => advice.test(line))).toHaveLength(1);
+  });
+
+  test("keeps both in a terminal's rows, from its fifth minute to its end", async () => {
+    const { screenAt } = await displayWait(hostname);
+    expect(screenAt(290)).not.toContainEqual(expect.stringMatching(advice));
+    for (const time of [330, 890]) {
+      expect(screenAt(time)).toContainEqual(expect.stringContaining("finished its shutdown"));
+      expect(screenAt(time)).toContainEqual(expect.stringMatching(advice));
+    }
+    expect(screenAt(Infinity).join()).not.toMatch(/shutdown|Power-cycle/);
+  });
+});
