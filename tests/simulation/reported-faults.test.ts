@@ -145,8 +145,12 @@ test("a node that hangs in its shutdown has to be power-cycled, which the wait s
   declareUpgrade(sim);
   const run = await sim.up();
   expectFailed(run, ["node-not-back", "has not finished its shutdown"]);
-  expect(run.nextSteps[0]).toMatchObject({ instruction: expect.stringMatching(/^Power-cycle w1/) });
+  expect(run.remedies[0]).toMatchObject({ instruction: expect.stringMatching(/^Power-cycle w1/) });
   expect(run.log.join("\n")).toMatch(/after 5m: .*shutdown\n.*if stuck: Power-cycle w1/);
+
+  const hint = "hangs in its shutdown, power-cycle it";
+  expect((await sim.up()).error).toContain(hint);
+  expect(await previewText(sim)).toContain(hint);
 
   hang.mockRestore();
   sim.powerCycle("w1");
@@ -205,6 +209,24 @@ describe("a failure that is final is not offered more time", () => {
     expect(actionsOf(await sim.up())).not.toContain("wait");
   });
 });
+
+test.each([
+  ["before the first node", true],
+  ["at a node's gate", false],
+])(
+  "storage that is degraded %s is to be repaired where its copy has failed",
+  async (_, looksAhead) => {
+    const { sim } = await ordinaryCluster({ storage: "ceph" });
+    sim.user.looksForStops = looksAhead;
+    sim.inject("replicaFailed", "c2");
+    sim.wait(300);
+    declareUpgrade(sim);
+    const run = await sim.up();
+    expect(run.remedies[0], run.error).toMatchObject({
+      instruction: expect.stringMatching(/^Repair the storage on c2,/),
+    });
+  },
+);
 
 describe("a revert that stops at storage", () => {
   test("does not advise a pause for a node that is already back", async () => {

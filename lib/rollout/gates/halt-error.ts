@@ -246,7 +246,7 @@ async function explainStop(
   return new StopError(withRemedies(stop, mayGoBack ? remediesAgainst(damage, goBack) : []));
 }
 
-/** Adds to the stop of a revert at degraded storage which copies have failed, and what that means. */
+/** Adds to the stop of a revert at degraded storage what the failed copies mean for it. */
 async function explainCopies(
   context: Context,
   peers: readonly NodeRef[],
@@ -260,12 +260,8 @@ async function explainCopies(
   const failedOn = failed.flatMap(({ nodeName }) =>
     nodeName ? hostnameOfNode(peers, nodeName) : [],
   );
-  const facts = [...(stop.facts ?? []), ...failed.flatMap(({ fault }) => fault ?? [])];
   const [next] = stop.nodes ?? [];
-  return withRemedies(
-    { ...stop, facts },
-    next ? adviseRevert(next.hostname, failedOn, baseline) : [],
-  );
+  return withRemedies(stop, next ? adviseRevert(next.hostname, failedOn, baseline) : []);
 }
 
 /**

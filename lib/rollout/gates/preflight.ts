@@ -11,9 +11,9 @@ import { trendTracker } from "../model/stall.ts";
 import { attempt, orUnknown, waitFor } from "../model/wait.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { combineStops, factsOf, StopError } from "../stop/error.ts";
-import { withRemedies } from "../stop/stop.ts";
+import { type Stop, withRemedies } from "../stop/stop.ts";
 import { runPreflightChecks } from "./preflight-checks.ts";
-import { uncordonRemedies } from "./storage.ts";
+import { uncordonRemedies, withFailedCopies } from "./storage.ts";
 
 /** How many reads may fail before the checks are skipped. One lost request must not skip them. */
 const maxFailedReads = 3;
@@ -56,7 +56,10 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
   });
   if (stalled.length === 0) return;
 
-  const stops = stalled.map(({ stop }) => stop);
+  const stops = await explainStorage(
+    context,
+    stalled.map(({ stop }) => stop),
+  );
   const mayNeedNodes = stops.some(
     ({ code }) => code === "storage-degraded" || code === "health-check-fails",
   );
@@ -64,4 +67,17 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
   throw new StopError(
     withRemedies(combineStops("preflight", stops), uncordonRemedies(kubeNodes ?? [])),
   );
+}
+
+/** Joins the stops at degraded storage into one stop, which says where copies have failed. */
+async function explainStorage(context: ReadContext, stops: readonly Stop[]): Promise<Stop[]> {
+  const atStorage = stops.filter(({ code }) => code === "storage-degraded");
+  const others = stops.filter((stop) => !atStorage.includes(stop));
+  if (atStorage.length === 0) return others;
+  const joined: Stop = {
+    code: "storage-degraded",
+    facts: atStorage.flatMap(({ facts = [] }) => facts),
+    remedies: atStorage.flatMap(({ remedies = [] }) => remedies),
+  };
+  return [...others, await withFailedCopies(context, joined)];
 }

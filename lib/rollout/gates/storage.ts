@@ -29,6 +29,7 @@ import {
 } from "../observe/storage/checks.ts";
 import { StopError } from "../stop/error.ts";
 import type { Remedy } from "../stop/remedy.ts";
+import type { Stop } from "../stop/stop.ts";
 
 type Problems = readonly StorageCondition[];
 
@@ -211,7 +212,25 @@ async function degradedError(
     ...uncordonRemedies(kubeNodes),
     ...allowFaults(stalled, context.overrides.allow),
   ];
-  return new StopError({ code: "storage-degraded", ...situation, remedies });
+  return new StopError(
+    await withFailedCopies(context, { code: "storage-degraded", ...situation, remedies }),
+  );
+}
+
+/**
+ * Adds to a `storage-degraded` stop which copies have failed, and on which nodes. Returns the stop
+ * unchanged if the storage system does not show that, or if a request fails.
+ */
+export async function withFailedCopies(context: ReadContext, stop: Stop): Promise<Stop> {
+  const read = async () => {
+    const api = await anyApiServer(context);
+    const problems = withoutAllowed(awaitedIn(await readStorage(context, api)), allowedIn(context));
+    return pMap(problems, (problem) => findCopies(api, problem), { concurrency: 4 });
+  };
+  const failed = ((await orUnknown(read())) ?? []).flat().filter(({ fault }) => fault);
+  const failedOn = new Set(failed.flatMap(({ nodeName }) => nodeName ?? []));
+  const facts = [...(stop.facts ?? []), ...failed.flatMap(({ fault }) => fault ?? [])];
+  return { ...stop, facts, about: abbreviate([...failedOn]) };
 }
 
 /** Builds the advice to uncordon the cordoned Nodes, which often hold the missing replicas. */

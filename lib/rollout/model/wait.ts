@@ -122,11 +122,11 @@ export function noticeWriter({ clock, log }: WaitContext) {
 }
 
 function adviceDuringWait(stop: Stop): string {
-  const { topic, steps } = kindOf(stop);
-  const byHand = [...(stop.steps ?? []), ...steps].find(({ action }) =>
+  const { topic, remedies } = kindOf(stop);
+  const byHand = [...(stop.remedies ?? []), ...remedies].find(({ action }) =>
     ["repair", "uncordon"].includes(action),
   );
-  const advice = byHand ? `if stuck: ${describeStepsInline([byHand])}` : "still waiting.";
+  const advice = byHand ? `if stuck: ${describeRemediesInline([byHand])}` : "still waiting.";
   return topic ? `${advice} See ${runbook[topic]}.` : advice;
 }
 

@@ -452,7 +452,7 @@ async function readDetails(
     runsOtherImage(node, observedNode) ? readImageVariant(context, node) : {},
     probeNewEndpoint(context, node, observedNode),
   ]);
-  if (!machine || !isUp(machine.stage)) throw new RetryableError(`it is ${machine?.stage}`);
+  if (!machine || !isUp(machine.stage)) throw new RetryableError(describeStage(machine?.stage));
 
   // A reinstalled machine still has the Node of its previous installation, so only a matching boot
   // ID proves that the machine has joined.
@@ -474,6 +474,12 @@ async function readDetails(
     newEndpointAnswers,
     network: await readEditedNetwork(context, address, observedNode.active, node.machineConfig),
   };
+}
+
+/** Says why a machine that answers is not up. A shutdown can hang, as on a busy volume. */
+function describeStage(stage: string | undefined): string {
+  const isShuttingDown = stage === "rebooting" || stage === "shutting down";
+  return `it is ${stage}${isShuttingDown ? "; if it hangs in its shutdown, power-cycle it" : ""}`;
 }
 
 /** Reads an unfinished installation, and the disks that a corrected config would select. */

@@ -252,11 +252,17 @@ const gates = {
     remedies: [waitForStorage],
     topic: "storage",
   }),
-  "storage-degraded": ({ node }) => ({
+  "storage-degraded": ({ node, about: failedOn }) => ({
     // A check in advance (gates/preflight-checks.ts) names no node. Its facts name the storage
     // system.
     headline: node && `${node} was not changed, because storage is degraded`,
-    remedies: [repair("Repair the storage.")],
+    remedies: [
+      repair(
+        failedOn
+          ? `Repair the storage on ${failedOn}, where a copy of the data has failed.`
+          : "Repair the storage.",
+      ),
+    ],
     topic: "storage",
   }),
   "pods-not-rendered": ({ node }) => ({

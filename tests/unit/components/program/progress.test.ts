@@ -10,7 +10,7 @@ import {
   initialProgress,
   type RunProgress,
 } from "../../../../lib/rollout/progress/state.ts";
-import { repair } from "../../../../lib/rollout/stop/next-step.ts";
+import { repair } from "../../../../lib/rollout/stop/remedy.ts";
 import { RetryableError } from "../../../../lib/util/errors.ts";
 
 vi.mock("../../../../components/program/log.ts");
@@ -61,7 +61,7 @@ async function displayWait(hostname: string | undefined) {
     if (now < 900) throw new RetryableError("it has not finished its shutdown");
   };
   report({ type: "phase", phase: "rebooting" });
-  await waitFor(context, "w1", check, { steps: () => [repair("Power-cycle w1.")] });
+  await waitFor(context, "w1", check, { remedies: () => [repair("Power-cycle w1.")] });
   await refresh(0);
 
   const screenAt = (time: number) => [...screens].findLast(([at]) => at <= time)?.[1] ?? [];
