@@ -2,7 +2,7 @@
 import { waitFor } from "../../lib/rollout/model/wait.ts";
 import { listItems } from "../../lib/rollout/observe/kubernetes.ts";
 import { findStorageSystems } from "../../lib/rollout/observe/storage/checks.ts";
-import type { StorageObject } from "../../lib/rollout/observe/storage/system.ts";
+import type { StorageObject } from "../../lib/storage/objects.ts";
 import type { LabConnection } from "../connect.ts";
 
 /**

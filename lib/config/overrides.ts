@@ -5,6 +5,7 @@
  */
 
 import { rotatableSecrets } from "../machine-config/immutable.ts";
+import { storageSystems } from "../storage/systems.ts";
 import { didYouMean } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
@@ -36,6 +37,8 @@ export interface OverrideKind {
   readonly ends?: string;
   /** Whether it may be in the stack file. A pattern selects the names that may. */
   readonly mayBePermanent: boolean | RegExp;
+  /** The last words that the stack file accepts, to suggest for a misspelled word. */
+  readonly permanentEndings?: readonly string[];
 }
 
 const word = String.raw`[\w.-]+`;
@@ -82,34 +85,7 @@ export const overrideKinds: readonly OverrideKind[] = [
     allows: "An APIService may be unavailable",
     mayBePermanent: true,
   },
-  {
-    form: "ceph/<namespace>/<name>/<check>=<size>",
-    example: "ceph/rook-ceph/rook-ceph/PG_DEGRADED=32",
-    pattern: matching(`${word}/${word}/${word}${size}`),
-    allows:
-      "A Ceph health check may fail. For `PG_DEGRADED`, the size is the degraded plus the " +
-      "undersized placement groups, and a recovery is still awaited. Any other check can cost " +
-      "data, and is only for one run",
-    mayBePermanent: /\/PG_DEGRADED\b/,
-  },
-  {
-    form: "longhorn/<namespace>/<claim>=<replicas>",
-    example: "longhorn/media/library=1",
-    // No name allows a rebuild.
-    pattern: matching(`(?!RebuildsFinished)${word}(/${word})?${size}`),
-    allows:
-      "A Longhorn volume may lack that many replicas. A rebuild is still awaited. A volume " +
-      "without a claim goes by its own name. `longhorn/VolumesAvailable=<volumes>` allows " +
-      "faulted volumes, for one run",
-    mayBePermanent: /^longhorn\/(?![A-Z])/,
-  },
-  {
-    form: "cloudnativepg/<namespace>/<name>=<instances>",
-    example: "cloudnativepg/db/postgres=1",
-    pattern: matching(`${word}/${word}${size}`),
-    allows: "A CloudNativePG cluster may lack that many instances",
-    mayBePermanent: true,
-  },
+  ...storageSystems.map(({ override }) => override),
   {
     form: "node/<node>/<part>",
     example: "node/w1/nvidia.com/gpu",
@@ -232,9 +208,9 @@ export function findOverrideProblem(name: string, where: "stack file" | "run"): 
     return `cannot name "${first}"${didYouMean(first, choices, `. It takes ${choices.join(", ")}`)}`;
   if (!kind.pattern.test(rest.join("/"))) return `should be ${form}, such as ${example}`;
   if (where === "run" || mayBePermanent(name)) return undefined;
-  const check = prefix === "ceph" ? split(rest.at(-1) ?? "")[0] : "";
+  const [ending] = split(rest.at(-1) ?? "");
   const remedy = `. Remove this ${prefix} name, and set PHOEBE_ALLOW=${name}`;
-  return `is only for one run${didYouMean(check, ["PG_DEGRADED"], remedy)}`;
+  return `is only for one run${didYouMean(ending, kind.permanentEndings ?? [], remedy)}`;
 }
 
 /** Whether a text is a valid name. Some faults have none, like storage that cannot be read. */

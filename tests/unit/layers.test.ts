@@ -34,6 +34,7 @@ const layers = [
   "lib/rollout/stop/",
   "lib/setup/",
   "lib/config/",
+  "lib/storage/",
   "lib/machine-config/",
   "lib/clients/",
   "lib/util/",

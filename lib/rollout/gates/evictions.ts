@@ -6,12 +6,12 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import type { DrainBlocker } from "../../storage/system.ts";
 import type { ReadContext } from "../model/context.ts";
 import { hasManualCordon } from "../model/node-state.ts";
 import { controllerOf, isMirrorPod, isPodReady } from "../model/pods.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { listActivePods, listItems, listPodsOn } from "../observe/kubernetes.ts";
-import type { DrainBlocker } from "../observe/storage/system.ts";
 import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
 import type { Remedy } from "../stop/remedy.ts";
 import type { Stop, StopNode } from "../stop/stop.ts";

@@ -2,6 +2,7 @@
 
 import { createHash } from "node:crypto";
 import type { ContainerExit, Pod } from "../../clients/kubernetes/types.ts";
+import { storageSystems } from "../../storage/systems.ts";
 import { truncate } from "../../util/redact.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
@@ -204,11 +205,15 @@ const isTerminating = ({ metadata }: Pod) => metadata.deletionTimestamp !== unde
 
 /**
  * Whether a pod is meant to keep running, and has a controller of a kind that is not read. Static
- * pods and CloudNativePG's instances are left out, because they have checks of their own.
+ * pods and a database's instances are left out, because they have checks of their own.
  */
 function isOfOtherController(pod: Pod): boolean {
   const [kind = ""] = ownerOf(pod).split("/");
-  const hasOwnCheck = kind === "Node" || pod.metadata.labels?.["cnpg.io/cluster"] !== undefined;
+  const hasOwnCheck =
+    kind === "Node" ||
+    storageSystems.some(
+      ({ checkedPodLabel: label }) => label && label in (pod.metadata.labels ?? {}),
+    );
   const isLongRunning = pod.spec.restartPolicy === "Always" && !isTerminating(pod);
   return controllerOf(pod) !== undefined && !isKnownKind(kind) && isLongRunning && !hasOwnCheck;
 }

@@ -48,7 +48,7 @@
  * | TokensAccepted     | an API server accepts the tokens that it issues                      |
  * | EtcdMemberHealthy  | it votes, has the common leader and no alarm, and passes its check   |
  *
- * | Storage            | True if (observe/storage/)                                           |
+ * | Storage            | True if (lib/storage/)                                               |
  * |--------------------|----------------------------------------------------------------------|
  * | VolumeReplicated   | a Longhorn volume is not degraded without a rebuild                  |
  * | RebuildsFinished   | Longhorn rebuilds no volume                                          |
@@ -69,6 +69,7 @@
 
 import { z } from "zod";
 import type { Role } from "../../machine-config/parse.ts";
+import type { StorageConditionType } from "../../storage/system.ts";
 import { RetryableError } from "../../util/errors.ts";
 
 const subjectKinds = [
@@ -126,12 +127,7 @@ export type ConditionType =
   | "EtcdMemberListed"
   | "EtcdMemberHealthy"
   | "ReplicasAvailable"
-  | "VolumeReplicated"
-  | "RebuildsFinished"
-  | "VolumesAvailable"
-  | "CephCheckPassed"
-  | "StatusCurrent"
-  | "InstancesReady"
+  | StorageConditionType
   | "CheckPassed";
 
 /**

@@ -2,9 +2,10 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { LabelSelector, Pod } from "../../clients/kubernetes/types.ts";
+import type { StorageSystem } from "../../storage/system.ts";
+import { storageSystems } from "../../storage/systems.ts";
 import { listItems } from "./kubernetes.ts";
-import { findStorageSystems, listNamespacesOf, storageSystems } from "./storage/checks.ts";
-import type { StorageSystem } from "./storage/system.ts";
+import { findStorageSystems, listNamespacesOf } from "./storage/checks.ts";
 
 /** A policy/v1 PodDisruptionBudget. */
 export interface Budget {

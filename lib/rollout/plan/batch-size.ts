@@ -1,6 +1,7 @@
 /** Decides how many workers change together, which depends on whether their storage is checked. */
 
 import type { HealthCheck } from "../../config/health-checks.ts";
+import { storageSystems } from "../../storage/systems.ts";
 import { pluralize } from "../../util/strings.ts";
 import { type Action, reboots } from "../model/plan.ts";
 import type { DriverUse } from "../observe/storage/drivers.ts";
@@ -12,9 +13,8 @@ import type { PlanSources } from "./sources.ts";
  * data between nodes.
  */
 const exemptDrivers = [
-  // phoebe checks these. A Ceph that Rook does not manage runs outside a Talos cluster.
-  /^driver\.longhorn\.io$/,
-  /(^|\.)(rbd|cephfs|nfs)\.csi\.ceph\.com$/,
+  // phoebe checks these.
+  ...storageSystems.flatMap(({ csiDrivers }) => csiDrivers),
   // A volume is on one node, so no other node has a replica to rebuild.
   /^(local|hostPath)$/,
   /^((local|zfs)\.csi\.openebs\.io|topolvm\.io)$/,

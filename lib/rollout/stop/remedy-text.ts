@@ -1,6 +1,7 @@
 /** Puts a remedy into words. */
 
 import { allowSetting, mayBePermanent } from "../../config/overrides.ts";
+import { storageSystems } from "../../storage/systems.ts";
 import type { OverrideRemedy, Remedy, RemovalReason, Revert } from "./remedy.ts";
 
 /** A sentence or two, and then any lines that the user can copy. */
@@ -159,7 +160,10 @@ function describeAllowing(
 
 /** The risk of allowing each kind of name. The first pattern that matches applies. */
 const risks: readonly (readonly [RegExp, string])[] = [
-  [/^(ceph|longhorn|cloudnativepg|skip\/storage)\//, "can lose data"],
+  ...storageSystems.map(
+    ({ name, overrideRisk }) => [new RegExp(`^${name.toLowerCase()}/`), overrideRisk] as const,
+  ),
+  [/^skip\/storage\//, "can lose data"],
   [/^skip\/snapshot\//, "can lose etcd's data"],
   [/^skip\/etcd\//, "can stop the cluster"],
   [/^skip\/drain\//, "reboots the node with its pods still running"],

@@ -11,6 +11,7 @@ import type { KubernetesNode } from "../../../clients/kubernetes/types.ts";
 import type { Partition } from "../../../clients/talos/api.ts";
 import { documentsIn } from "../../../machine-config/parse.ts";
 import { volumeIdOf, volumeKeysIn } from "../../../machine-config/volumes.ts";
+import type { Copy, KnownData, Volume } from "../../../storage/data.ts";
 import { RetryableError } from "../../../util/errors.ts";
 import { valueAt } from "../../../util/values.ts";
 import type { ReadContext } from "../../model/context.ts";
@@ -24,7 +25,7 @@ import { disposablePathsOf, identityPaths, isWithin, relate } from "./disposable
 import { findContent, hasContent } from "./files.ts";
 import { findInstallLosses } from "./install.ts";
 import type { DataLoss } from "./loss.ts";
-import { type Copy, type KnownData, readKnownData, type Volume } from "./volumes.ts";
+import { readKnownData } from "./volumes.ts";
 
 /** A reset of some of a running node's partitions. */
 export interface PartitionWipe {

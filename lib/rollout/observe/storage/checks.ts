@@ -8,25 +8,20 @@
 
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
 import type { Pod } from "../../../clients/kubernetes/types.ts";
+import type { ListResources } from "../../../storage/objects.ts";
+import type {
+  DataCopy,
+  DrainBlocker,
+  StorageProblem,
+  StorageSystem,
+} from "../../../storage/system.ts";
+import { storageSystems } from "../../../storage/systems.ts";
 import { describePod, nodeNameIn } from "../../health/workloads.ts";
 import { type Condition, condition, conditionId, unmet } from "../../model/conditions.ts";
 import type { ReadContext } from "../../model/context.ts";
 import { isMirrorPod, isPodReady, readinessChangedAt } from "../../model/pods.ts";
 import { type Awaited, hasProgressed } from "../../model/stall.ts";
 import { listItems } from "../kubernetes.ts";
-import { ceph } from "./ceph.ts";
-import { cloudNativePg } from "./cloudnative-pg.ts";
-import { longhorn } from "./longhorn.ts";
-import type {
-  DataCopy,
-  DrainBlocker,
-  ListResources,
-  StorageProblem,
-  StorageSystem,
-} from "./system.ts";
-
-/** The supported storage systems. */
-export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
 
 /** A condition of a storage system, with how to wait for it. */
 export type StorageCondition = Condition &
@@ -47,7 +42,8 @@ export async function findStorageSystems(api: KubernetesClient): Promise<Storage
   return storageSystems.filter(({ group }) => groups.some(({ name }) => name === group));
 }
 
-const listerFor =
+/** Returns the function with which a storage system lists its own objects. */
+export const listerFor =
   (api: KubernetesClient, { group, version }: StorageSystem): ListResources =>
   (plural) =>
     listItems(api, `/apis/${group}/${version}/${plural}`);

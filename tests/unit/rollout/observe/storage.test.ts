@@ -7,8 +7,8 @@ import {
   awaitedIn,
   findDrainBlockers,
   readStorage,
-  storageSystems,
 } from "../../../../lib/rollout/observe/storage/checks.ts";
+import { storageSystems } from "../../../../lib/storage/systems.ts";
 
 /** Kubernetes objects by resource name, such as `volumes`. */
 type Objects = Record<string, object[]>;

@@ -1,13 +1,13 @@
-import {
-  type ListResources,
-  qualifiedName,
-  type StorageObject,
-  type StorageProblem,
-  type StorageSystem,
-} from "./system.ts";
+import { type DataSource, type KnownData, pathOf, type Volume } from "./data.ts";
+import { type ListResources, qualifiedName, type StorageObject } from "./objects.ts";
+import type { StorageProblem, StorageSystem } from "./system.ts";
 
 interface CephCluster extends StorageObject {
-  readonly spec: { readonly external?: { readonly enable?: boolean } };
+  readonly spec: {
+    readonly dataDirHostPath?: string;
+    readonly external?: { readonly enable?: boolean };
+    readonly mon?: { readonly count?: number };
+  };
   readonly status?: {
     readonly ceph?: {
       readonly health?: string;
@@ -50,6 +50,22 @@ export const ceph: StorageSystem = {
   pdbSelectorSubstring: "rook-ceph-",
   healthFrom: "cephclusters",
   pdbNamespacesFrom: "cephclusters",
+  // A Ceph that Rook does not manage has the same drivers, but runs outside a Talos cluster.
+  csiDrivers: [/(^|\.)(rbd|cephfs|nfs)\.csi\.ceph\.com$/],
+  override: {
+    form: "ceph/<namespace>/<name>/<check>=<limit>",
+    example: "ceph/rook-ceph/rook-ceph/PG_DEGRADED=32",
+    pattern: /^[\w.-]+\/[\w.-]+\/[\w.-]+(=[1-9]\d*)?$/,
+    allows:
+      "The rollout continues while this Ceph health check fails. For `PG_DEGRADED`, the limit is " +
+      "the number of degraded placement groups plus the number of undersized placement groups. " +
+      "phoebe still waits while Ceph is recovering. Overriding any other health check can lose " +
+      "data, so such an override is accepted only in `PHOEBE_ALLOW`",
+    mayBePermanent: /\/PG_DEGRADED\b/,
+    permanentEndings: ["PG_DEGRADED"],
+  },
+  overrideRisk: "can lose data",
+  readData,
 
   async readHealth(list, now) {
     const clusters = await listLocalClusters(list);
@@ -140,5 +156,68 @@ function sizeOf(
     // Degraded data may recover by itself, unless a placement group is undersized, which means that
     // Ceph has no OSD for the missing replica.
     mayBeRecovering: summary.includes("degraded") && !summary.includes("undersized"),
+  };
+}
+
+/** The Ceph health checks under which an OSD may have the only copy of an object. */
+const unreplicatedChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY"];
+
+/** Implements `StorageSystem.readData`. */
+async function readData({
+  list,
+  listPods,
+  readyCopiesOf,
+  hostnameOf,
+}: DataSource): Promise<KnownData> {
+  const [clusters, pods] = await Promise.all([
+    list<CephCluster>("cephclusters"),
+    listPods("app in (rook-ceph-mon,rook-ceph-osd)"),
+  ]);
+  const directoryOf = ({ spec }: CephCluster) => spec.dataDirHostPath ?? "/var/lib/rook";
+
+  const volumesOf = (cluster: CephCluster): Volume[] => {
+    const { namespace, name } = cluster.metadata;
+    const podsOf = (app: string) =>
+      pods.filter(
+        ({ metadata }) => metadata.namespace === namespace && metadata.labels?.app === app,
+      );
+    const [monitors, osds] = [podsOf("rook-ceph-mon"), podsOf("rook-ceph-osd")];
+    const { details = {} } = cluster.status?.ceph ?? {};
+    // Rook reports "error" if it cannot query Ceph, as when the monitors have no quorum.
+    const answers = cluster.status?.ceph !== undefined && !details.error;
+    const count = Math.max(cluster.spec.mon?.count ?? 0, monitors.length);
+    const monitor: Volume = {
+      name,
+      path: pathOf(directoryOf(cluster), "mon-*"),
+      description: `a monitor of the Ceph cluster ${namespace}/${name}`,
+      // Without a majority of its monitors, Ceph stops.
+      replication: {
+        copies: answers ? readyCopiesOf(monitors) : [],
+        needed: Math.floor(count / 2) + 1,
+      },
+    };
+    // Kubernetes does not show which OSD holds which data.
+    const isReplicated = answers && !unreplicatedChecks.some((check) => details[check]);
+    const replication = { copies: isReplicated ? readyCopiesOf(osds) : [], needed: 1 };
+    return [
+      monitor,
+      ...osds.map(({ metadata, spec }) => {
+        // The OSD of a drained node is pending, and only its selector names the node.
+        const node = spec.nodeName ?? spec.nodeSelector?.["kubernetes.io/hostname"];
+        return {
+          hostname: node && hostnameOf(node),
+          name: `osd.${metadata.labels?.["ceph-osd-id"]}`,
+          description: `an OSD of the Ceph cluster ${namespace}/${name}`,
+          replication,
+        };
+      }),
+    ];
+  };
+  return {
+    volumes: clusters.filter(({ spec }) => !spec.external?.enable).flatMap(volumesOf),
+    // Logs, crash dumps and keyrings, which Rook writes again.
+    disposable: clusters.flatMap((cluster) =>
+      [cluster.metadata.namespace, "exporter"].map((name) => pathOf(directoryOf(cluster), name)),
+    ),
   };
 }

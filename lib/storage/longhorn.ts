@@ -1,5 +1,7 @@
-import { abbreviate } from "../../../util/strings.ts";
-import type { ListResources, StorageObject, StorageProblem, StorageSystem } from "./system.ts";
+import { abbreviate } from "../util/strings.ts";
+import { type Copy, type DataSource, type KnownData, pathOf } from "./data.ts";
+import type { ListResources, StorageObject } from "./objects.ts";
+import type { StorageProblem, StorageSystem } from "./system.ts";
 
 interface Volume extends StorageObject {
   readonly spec?: { readonly numberOfReplicas?: number };
@@ -23,7 +25,28 @@ interface Engine {
 }
 
 interface Replica {
-  readonly spec: { volumeName: string; nodeID?: string; healthyAt?: string; failedAt?: string };
+  readonly metadata: { readonly deletionTimestamp?: string };
+  readonly spec: {
+    readonly volumeName: string;
+    readonly nodeID?: string;
+    readonly diskID?: string;
+    readonly diskPath?: string;
+    readonly dataDirectoryName?: string;
+    /** `v2` keeps replicas on block devices. */
+    readonly dataEngine?: string;
+    readonly healthyAt?: string;
+    readonly failedAt?: string;
+  };
+}
+
+interface LonghornNode {
+  readonly spec?: { readonly disks?: Record<string, { readonly path: string }> };
+  readonly status?: {
+    readonly diskStatus?: Record<
+      string,
+      { readonly diskUUID?: string; readonly conditions?: { type: string; status: string }[] }
+    >;
+  };
 }
 
 /** The checks for Longhorn volumes. */
@@ -35,6 +58,21 @@ export const longhorn: StorageSystem = {
   pdbSelectorSubstring: "longhorn.io/",
   healthFrom: "volumes",
   pdbNamespacesFrom: "settings",
+  csiDrivers: [/^driver\.longhorn\.io$/],
+  override: {
+    form: "longhorn/<namespace>/<claim>=<replicas>",
+    example: "longhorn/media/library=1",
+    // No override accepts a rebuild.
+    pattern: /^(?!RebuildsFinished)[\w.-]+(\/[\w.-]+)?(=[1-9]\d*)?$/,
+    allows:
+      "The rollout continues while this Longhorn volume is missing up to this number of replicas. " +
+      "phoebe still waits for a running rebuild. If a volume has no PersistentVolumeClaim, use " +
+      "the volume's name instead of `<namespace>/<claim>`. `longhorn/VolumesAvailable=<volumes>` " +
+      "accepts faulted volumes, and can be set only in `PHOEBE_ALLOW`",
+    mayBePermanent: /^longhorn\/(?![A-Z])/,
+  },
+  overrideRisk: "can lose data",
+  readData,
 
   async readHealth(list) {
     const volumes = await list<Volume>("volumes");
@@ -232,4 +270,49 @@ async function findVolumesOnlyOn(list: ListResources, nodeName: string): Promise
 function volumeName({ metadata, status }: Volume): string {
   const { namespace, pvcName } = status?.kubernetesStatus ?? {};
   return pvcName ? `${namespace}/${pvcName}` : metadata.name;
+}
+
+/** Implements `StorageSystem.readData`. */
+async function readData({ list, hostnameOf }: DataSource): Promise<KnownData> {
+  const [volumes, replicas, nodes] = await Promise.all([
+    list<Volume>("volumes"),
+    list<Replica>("replicas"),
+    list<LonghornNode>("nodes"),
+  ]);
+  const readyDisks = nodes
+    .flatMap(({ status }) => Object.values(status?.diskStatus ?? {}))
+    .filter(({ conditions = [] }) =>
+      conditions.some(({ type, status }) => type === "Ready" && status === "True"),
+    )
+    .flatMap(({ diskUUID }) => diskUUID ?? []);
+  // Check the replica's disk too. Longhorn sets `failedAt` only while a volume is attached, so a
+  // detached volume's replica looks healthy even after its disk was wiped. A wiped disk gets
+  // another UUID, and so is not in `readyDisks`.
+  const isHealthy = ({ metadata, spec }: Replica) =>
+    spec.healthyAt &&
+    !spec.failedAt &&
+    !metadata.deletionTimestamp &&
+    readyDisks.includes(spec.diskID ?? "");
+  const placeOf = ({ spec }: Replica): Copy => ({
+    hostname: hostnameOf(spec.nodeID ?? ""),
+    path:
+      spec.dataEngine !== "v2" && spec.diskPath && spec.dataDirectoryName
+        ? pathOf(spec.diskPath, "replicas", spec.dataDirectoryName)
+        : undefined,
+  });
+
+  const byVolume = Map.groupBy(replicas, ({ spec }) => spec.volumeName);
+  return {
+    volumes: volumes.flatMap((volume) => {
+      const { name } = volume.metadata;
+      const description = `the Longhorn volume ${volumeName(volume)}`;
+      const all = byVolume.get(name) ?? [];
+      const replication = { copies: all.filter(isHealthy).map(placeOf), needed: 1 };
+      // A failed replica is still data, which Longhorn can salvage.
+      return all.map((replica) => ({ ...placeOf(replica), name, description, replication }));
+    }),
+    disposable: nodes
+      .flatMap(({ spec }) => Object.values(spec?.disks ?? {}))
+      .map(({ path }) => pathOf(path, "longhorn-disk.cfg")),
+  };
 }

@@ -1,22 +1,30 @@
-/** The interface to storage systems that replicate data across nodes. */
-import type { Pod } from "../../../clients/kubernetes/types.ts";
-import type { ConditionType, Fault } from "../../model/conditions.ts";
+/**
+ * The interface to storage systems that replicate data across nodes. To support another system,
+ * implement `StorageSystem` in a file of this folder, and add it to the list in systems.ts.
+ */
+import type { Pod } from "../clients/kubernetes/types.ts";
+import type { DataSource, KnownData } from "./data.ts";
+import type { ListResources } from "./objects.ts";
 
-/** A custom resource of a storage system. */
-export interface StorageObject {
-  readonly metadata: {
-    readonly name: string;
-    readonly namespace: string;
-    readonly annotations?: Record<string, string>;
-  };
-}
-
-/** Lists the system's objects of one resource, such as `volumes`. */
-export type ListResources = <T>(plural: string) => Promise<(T & StorageObject)[]>;
+/** The conditions that storage systems report. rollout/model/conditions.ts describes them. */
+export type StorageConditionType =
+  | "VolumeReplicated"
+  | "RebuildsFinished"
+  | "VolumesAvailable"
+  | "CephCheckPassed"
+  | "StatusCurrent"
+  | "InstancesReady";
 
 /** A condition of a storage system that is not True. `readStorage` adds the system's name. */
-export interface StorageProblem extends Fault {
-  readonly type: ConditionType;
+export interface StorageProblem {
+  readonly type: StorageConditionType;
+  /** The default is False. */
+  readonly status?: "Unknown";
+  /** An identifier for the cause, such as `Rebuilding`. */
+  readonly reason: string;
+  readonly message: string;
+  /** How many replicas or volumes are affected. An override's limit is compared with it. */
+  readonly count?: number;
   /** The volume or cluster that it is about, unless it is about the whole system. */
   readonly part?: string;
   /** The work that is left, if the system reports that. It falls during a recovery. */
@@ -25,7 +33,7 @@ export interface StorageProblem extends Fault {
   readonly total?: number;
   /** Whether the current status alone suggests that the problem will clear by itself. */
   readonly mayBeRecovering?: boolean;
-  /** `no-wait` is for permanent problems, which are only reported. See model/stall.ts. */
+  /** `no-wait` is for permanent problems, which are only reported. See rollout/model/stall.ts. */
   readonly waitPolicy: "until-stalled" | "no-wait";
   /** How long a healthy recovery may show no progress, for example before it starts. */
   readonly delaySeconds?: number;
@@ -57,11 +65,38 @@ interface StorageHealth {
   readonly refreshedAt?: Readonly<Record<string, string>>;
 }
 
-/** The checks for one storage system. Register new ones in `storageSystems` in checks.ts. */
+/**
+ * The override that accepts a storage system's problems, as a row of the table in
+ * config/overrides.ts. A problem's override is `<system's name in lower case>/<part>=<count>`.
+ */
+interface StorageOverride {
+  readonly form: string;
+  readonly example: string;
+  /** Matches what follows the first slash. */
+  readonly pattern: RegExp;
+  /** The description in the reference, without its last full stop. */
+  readonly allows: string;
+  /** Whether the stack file accepts the override. A pattern selects the overrides that it accepts. */
+  readonly mayBePermanent: boolean | RegExp;
+  /** The last words that the stack file accepts, to suggest for a misspelled word. */
+  readonly permanentEndings?: readonly string[];
+}
+
+/** Everything that phoebe knows about one storage system. */
 export interface StorageSystem {
   readonly name: string;
   readonly group: string;
   readonly version: string;
+  readonly override: StorageOverride;
+  /** What using the override risks. It completes "To go on anyway, which …". */
+  readonly overrideRisk: string;
+  /**
+   * Matches the CSI drivers that this system's checks cover. The preview warns of a driver that
+   * nothing checks. Empty if the system has no driver of its own.
+   */
+  readonly csiDrivers: readonly RegExp[];
+  /** A label of the pods that `readHealth` covers, so that they do not also count as a workload. */
+  readonly checkedPodLabel?: string;
   /** The resource whose objects report the health, such as `volumes`. */
   readonly healthFrom: string;
   /**
@@ -78,6 +113,8 @@ export interface StorageSystem {
     source: CopySource,
     problem: { readonly part: string; readonly reason: string },
   ): Promise<DataCopy[]>;
+  /** Lists the system's data on the nodes, so that a wipe does not erase a last copy. */
+  readData(source: DataSource): Promise<KnownData>;
   /** What would block a drain forever, and how to permit it. */
   findDrainBlockers?(
     list: ListResources,
@@ -85,7 +122,3 @@ export interface StorageSystem {
     pods: readonly Pod[],
   ): Promise<DrainBlocker[]>;
 }
-
-/** Returns `<namespace>/<name>`. */
-export const qualifiedName = ({ metadata }: StorageObject) =>
-  `${metadata.namespace}/${metadata.name}`;

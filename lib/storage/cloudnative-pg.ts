@@ -1,10 +1,10 @@
-import type { Pod } from "../../../clients/kubernetes/types.ts";
-import {
-  qualifiedName,
-  type StorageObject,
-  type StorageProblem,
-  type StorageSystem,
-} from "./system.ts";
+import type { Pod } from "../clients/kubernetes/types.ts";
+import type { Claim, DataSource, KnownData } from "./data.ts";
+import { qualifiedName, type StorageObject } from "./objects.ts";
+import type { StorageProblem, StorageSystem } from "./system.ts";
+
+/** The label whose value is the name of a pod's or a claim's PostgreSQL cluster. */
+const clusterLabel = "cnpg.io/cluster";
 
 interface Cluster extends StorageObject {
   readonly spec: {
@@ -23,6 +23,19 @@ export const cloudNativePg: StorageSystem = {
   pdbSelectorSubstring: "cnpg.io/",
   healthFrom: "clusters",
   pdbNamespacesFrom: "clusters",
+  csiDrivers: [],
+  checkedPodLabel: clusterLabel,
+  override: {
+    form: "cloudnativepg/<namespace>/<name>=<instances>",
+    example: "cloudnativepg/db/postgres=1",
+    pattern: /^[\w.-]+\/[\w.-]+(=[1-9]\d*)?$/,
+    allows:
+      "The rollout continues while up to this number of instances of this CloudNativePG cluster " +
+      "are not ready",
+    mayBePermanent: true,
+  },
+  overrideRisk: "can lose data",
+  readData,
 
   async readHealth(list) {
     return { problems: (await list<Cluster>("clusters")).flatMap(findProblems) };
@@ -59,7 +72,7 @@ const podsOf = (cluster: StorageObject, pods: readonly Pod[]) =>
   pods.filter(
     ({ metadata }) =>
       metadata.namespace === cluster.metadata.namespace &&
-      metadata.labels?.["cnpg.io/cluster"] === cluster.metadata.name &&
+      metadata.labels?.[clusterLabel] === cluster.metadata.name &&
       !metadata.labels["cnpg.io/poolerName"],
   );
 
@@ -82,4 +95,31 @@ function findProblems(object: Cluster): StorageProblem[] {
       delaySeconds: annotations["cnpg.io/fencedInstances"] ? 0 : 900,
     },
   ];
+}
+
+/** Implements `StorageSystem.readData`. */
+async function readData({
+  listClaims,
+  listPods,
+  readyCopiesOf,
+  persistentVolumes,
+}: DataSource): Promise<KnownData> {
+  const [claims, instances] = await Promise.all([
+    listClaims(clusterLabel),
+    listPods("cnpg.io/podRole=instance"),
+  ]);
+  const clusterOf = ({ metadata }: Claim | Pod) =>
+    `${metadata.namespace}/${metadata.labels?.[clusterLabel]}`;
+
+  // Start from the claims, because they outlive their pods, as when the node is drained or the
+  // cluster hibernates.
+  const volumes = claims.flatMap((claim) => {
+    const volume = persistentVolumes.find(({ name }) => name === claim.spec.volumeName);
+    // Any user's claim can name any volume, so check that the volume is bound to this claim.
+    if (volume?.claim !== `${claim.metadata.namespace}/${claim.metadata.name}`) return [];
+    const copies = readyCopiesOf(instances.filter((pod) => clusterOf(pod) === clusterOf(claim)));
+    const description = `the PostgreSQL cluster ${clusterOf(claim)}`;
+    return [{ ...volume, description, replication: { copies, needed: 1 } }];
+  });
+  return { volumes, disposable: [] };
 }
