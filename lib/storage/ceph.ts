@@ -61,7 +61,7 @@ export const ceph: StorageSystem = {
       "the number of degraded placement groups plus the number of undersized placement groups. " +
       "phoebe still waits while Ceph is recovering. Overriding any other health check can lose " +
       "data, so such an override is accepted only in `PHOEBE_ALLOW`",
-    mayBePermanent: /\/PG_DEGRADED\b/,
+    mayBePermanent: /\/PG_DEGRADED$/,
     permanentEndings: ["PG_DEGRADED"],
   },
   overrideRisk: "can lose data",

@@ -28,6 +28,7 @@ import { UserError } from "../../lib/util/errors.ts";
 import { quoteScalar } from "../../lib/util/quote.ts";
 import { resetFilter } from "../../lib/util/redact.ts";
 import { replaceScalars, scalarsIn } from "../../lib/util/yaml-scalars.ts";
+import { pulumiShowingConfig, sopsDecrypting } from "../fake-programs.ts";
 import { defaultSettings, project, stackFile } from "../project.ts";
 import { sourcesOf } from "../unit/rollout/plan/plans.ts";
 
@@ -99,8 +100,10 @@ function projectWith(patch: string): string {
     },
   ]);
   const decrypted = patch.replace(quoteScalar(encrypted), markers.sops);
-  writeScript(join(root, "bin/pulumi"), [`echo '${JSON.stringify(Object.fromEntries(config))}'`]);
-  writeScript(join(root, "bin/sops"), [`echo '${decrypted}'`]);
+  writeScript(join(root, "bin/pulumi"), [
+    pulumiShowingConfig(JSON.stringify(Object.fromEntries(config))),
+  ]);
+  writeScript(join(root, "bin/sops"), [sopsDecrypting("patches/global/time.yaml", decrypted)]);
   vi.stubEnv("PATH", `${join(root, "bin")}:${process.env.PATH}`);
   onTestFinished(() => void vi.unstubAllEnvs());
   return root;

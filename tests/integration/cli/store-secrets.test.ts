@@ -6,6 +6,7 @@ import { stringify } from "yaml";
 import { storeSecrets } from "../../../cli/store-secrets.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { bundleValues, openSecrets } from "../../../lib/config/secrets/bundle.ts";
+import { sopsDecrypting } from "../../fake-programs.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
 
 interface Item {
@@ -25,12 +26,16 @@ vi.mock("@1password/sdk", () => {
     vaults: { list: async () => [{ id: "1", title: "home" }] },
     items: { list: async () => items, create: async (item: Item) => items.push(item) },
     secrets: {
-      resolveAll: async () => ({
-        individualResponses: Object.fromEntries(items.flatMap(responsesOf)),
+      resolveAll: async (references: string[]) => ({
+        individualResponses: Object.fromEntries(
+          items.flatMap(responsesOf).filter(([reference]) => references.includes(`${reference}`)),
+        ),
       }),
     },
   };
-  return { default: { createClient: async () => client } };
+  const createClient = async ({ auth }: { auth: unknown }) =>
+    auth === "ops_test" ? client : Promise.reject(new Error("invalid token"));
+  return { default: { createClient } };
 });
 
 beforeEach(() => {
@@ -60,7 +65,7 @@ test("--from decrypts talhelper's SOPS file before storing it in 1Password", asy
   const token = "ENC[AES256_GCM,data:YQ==,iv:YQ==,tag:YQ==,type:str]";
   const { root } = cliProject(
     { "old.yaml": stringify({ ...bundle, trustdinfo: { token }, sops: { mac: token } }) },
-    { sops: `printf %s '${JSON.stringify(bundle)}'` },
+    { sops: sopsDecrypting("old.yaml", JSON.stringify(bundle)) },
   );
   vi.stubEnv("PATH", join(root, "bin"));
   await storeSecrets(join(root, "new.yaml"), { ...target, from: join(root, "old.yaml") });

@@ -8,6 +8,7 @@ import { formatMachine } from "../../../cli/init/format.ts";
 import { openSelectedStack } from "../../../cli/stack.ts";
 import { readStackFile } from "../../../lib/config/settings.ts";
 import type { Machine } from "../../../lib/setup/new-stack.ts";
+import { pulumiShowingConfig } from "../../fake-programs.ts";
 import { defaultSettings, stackFile } from "../../project.ts";
 import { cliProject } from "./phoebe.ts";
 
@@ -17,7 +18,9 @@ function pulumiWithSecrets(secrets: object) {
     `phoebe:${key}`,
     { value: typeof value === "string" ? value : JSON.stringify(value), secret: key in secrets },
   ]);
-  return { pulumi: `printf %s '${JSON.stringify(Object.fromEntries(entries))}'` };
+  return {
+    pulumi: pulumiShowingConfig(JSON.stringify(Object.fromEntries(entries)), "org/infra/home"),
+  };
 }
 
 describe("project-level config", () => {

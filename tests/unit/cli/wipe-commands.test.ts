@@ -131,3 +131,8 @@ describe("restore", () => {
     expect(() => recordStore.read()).toThrow("home-0a1b2c3d.db.restoring");
   });
 });
+
+test("restore passes --erase-data on, and --yes consents to losing no data", async () => {
+  expect((await requestOfRestore({ yes: true })).eraseData).toEqual([]);
+  expect((await requestOfRestore({ eraseData: ["c1:/var/a"] })).eraseData).toEqual(["c1:/var/a"]);
+});

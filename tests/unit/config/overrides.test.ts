@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { parseCluster } from "../../../lib/config/cluster.ts";
 import {
   allowSetting,
   findOverrideProblem,
@@ -6,6 +7,8 @@ import {
   overrideKinds,
   readAllowVariable,
 } from "../../../lib/config/overrides.ts";
+import { storageSystems } from "../../../lib/storage/systems.ts";
+import { defaultSettings } from "../../project.ts";
 
 test.each(overrideKinds)("the example of $form is a name", ({ example }) => {
   expect(findOverrideProblem(example, "run")).toBeUndefined();
@@ -36,6 +39,12 @@ test.each([
   "ceph/rook-ceph/rook-ceph/PG_AVAILABILITY=1",
   "ceph/rook-ceph/rook-ceph/MON_DOWN",
   "longhorn/VolumesAvailable=1",
+  "ceph/rook-ceph/rook-ceph/OSD_DOWN=32",
+  "ceph/PG_DEGRADED/rook-ceph/MON_DOWN",
+  "node/w1/boot",
+  "node/w1/cri",
+  "node/c1/etcd",
+  "node/c1/kube-apiserver",
   "node/w1/kubelet",
   "node/w1/kubelet=1",
   "node/w1/NodeReady",
@@ -44,6 +53,26 @@ test.each([
 ])("%s may not be in the stack file", (name) => {
   expect(findOverrideProblem(name, "run")).toBeUndefined();
   expect(findOverrideProblem(name, "stack file")).toContain(`set PHOEBE_ALLOW=${name}`);
+});
+
+test("the stack file accepts the examples of exactly these kinds of override", () => {
+  const accepted = overrideKinds.filter(
+    ({ example }) => !findOverrideProblem(example, "stack file"),
+  );
+  // Each storage system decides this for itself.
+  const others = accepted.filter(
+    (kind) => !storageSystems.some(({ override }) => override === kind),
+  );
+  expect(others.map(({ form }) => form.split("/")[0]).join(" ")).toBe(
+    "pdb pod deployment statefulset daemonset controller apiservice node quorum downgrade machine " +
+      "rebuild",
+  );
+});
+
+test("the stack file's schema refuses an override that is accepted only in PHOEBE_ALLOW", () => {
+  const parse = (override: string) => () => parseCluster({ ...defaultSettings, allow: [override] });
+  expect(parse("node/c1/nvidia.com/gpu")).not.toThrow();
+  expect(parse("node/c1/etcd")).toThrow("PHOEBE_ALLOW=node/c1/etcd");
 });
 
 test("a mistyped Ceph check is not taken for one that is only for one run", () => {

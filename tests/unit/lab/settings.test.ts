@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
 import { readDeclaredSettings } from "../../../lab/settings.ts";
 import { syncScriptOf, writeScript } from "../../../lab/shell.ts";
+import { pulumiShowingConfig } from "../../fake-programs.ts";
 import { stackFile } from "../../project.ts";
 import { cliProject } from "../cli/phoebe.ts";
 import { labFolder } from "./fixtures.ts";
@@ -17,7 +18,7 @@ const pulumiConfigOutput = JSON.stringify({
 });
 
 /** Returns a lab's folder, and a function that writes the stack file and reads it for that lab. */
-function createLab(pulumi = `printf %s '${pulumiConfigOutput}'`) {
+function createLab(pulumi = pulumiShowingConfig(pulumiConfigOutput)) {
   const { root } = cliProject({}, { pulumi });
   vi.stubEnv("PATH", join(root, "bin"));
   const folder = labFolder();

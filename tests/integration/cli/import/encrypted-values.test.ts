@@ -35,7 +35,7 @@ async function importBeside(
   [file, values]: [string, object],
   ...options: string[]
 ) {
-  const sops = `case "$2" in *${file}) echo '${JSON.stringify(values)}';; *) echo No key. >&2; exit 1;; esac`;
+  const sops = `case "$*" in "--decrypt "*${file}) echo '${JSON.stringify(values)}';; *) echo No key. >&2; exit 1;; esac`;
   const { root, run } = cliProject(
     { "Pulumi.home.yaml": undefined, "c1.yaml": config.text, ".gitignore": "c1.yaml\n", ...files },
     { sops },

@@ -7,6 +7,7 @@ import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
 import type { Bundle } from "../../../../lib/config/secrets/bundle.ts";
 import { readStackFile } from "../../../../lib/config/settings.ts";
 import { secretsOf } from "../../../../lib/setup/import/read.ts";
+import { sopsDecrypting } from "../../../fake-programs.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 import { installer, nodeConfig } from "../../setup/import/helpers.ts";
 
@@ -32,7 +33,9 @@ const encrypted = `${stringify(bundle, (_, value) =>
   typeof value === "string" ? `ENC[AES256_GCM,data:${count++},type:str]` : value,
 )}sops:\n  mac: ENC[AES256_GCM,data:mac,type:str]\n`;
 const files = { "talos/talsecret.sops.yaml": encrypted };
-const decryptsTo = (content: Bundle) => ({ sops: `echo '${JSON.stringify(content)}'` });
+const decryptsTo = (content: Bundle) => ({
+  sops: sopsDecrypting("talos/talsecret.sops.yaml", JSON.stringify(content)),
+});
 
 test("a SOPS file with the same secrets is used instead of a plaintext copy", async () => {
   const { stdout, ...result } = await importBeside(files, decryptsTo(bundle));

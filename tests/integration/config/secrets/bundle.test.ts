@@ -102,7 +102,7 @@ describe("reading secrets", () => {
         /TOKEN/,
       ),
       ...encrypted("apps/web/manifests/a.yaml", secret, /^data/),
-      "bin/sops": '#!/bin/sh\ncat "$2.decrypted"\n',
+      "bin/sops": '#!/bin/sh\n[ "$1" = --decrypt ] && cat "$2.decrypted"\n',
     });
     chmodSync(join(root, "bin/sops"), 0o755);
     vi.stubEnv("PATH", `${join(root, "bin")}:${process.env.PATH}`);

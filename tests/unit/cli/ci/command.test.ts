@@ -9,6 +9,7 @@ import { formatComment } from "../../../../cli/ci/comment.ts";
 import { postComment } from "../../../../cli/ci/github.ts";
 import { aboutNodes, refusal } from "../../../../lib/rollout/model/finding.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
+import { pulumiShowingConfig } from "../../../fake-programs.ts";
 import { project, stackFile } from "../../../project.ts";
 import { listen } from "../../../proxies.ts";
 import { planWith, upgrade } from "../../rollout/plan/plans.ts";
@@ -67,18 +68,28 @@ describe("ci preview with an encrypted setting", () => {
     const pulumi = `
       if [ "$1" = config ]; then ${configScript}; exit; fi
       echo "certSANs: hidden.example"
+      echo "unreachable: hidden.example" >&2
+      echo "arguments: $*"
       exit 1`;
     const files = { "Pulumi.home.yaml": stackFile({ endpoint: { secure: "v1:a:b" } }) };
-    const { run } = cliProject(files, { pulumi });
+    const { root, run } = cliProject(files, { pulumi });
     const { stdout: log } = await run("ci", "preview", "out", "--stack", "home");
-    return { log, comment: (await run("ci", "comment", "out")).stdout };
+    return { root, log, comment: (await run("ci", "comment", "out")).stdout };
   }
 
   test("keeps its value out of the job's log and the comment", async () => {
-    const { log, comment } = await previewAndComment(`echo '${JSON.stringify(config)}'`);
-    expect(log + comment).not.toContain("hidden.example");
-    expect(log).toContain("certSANs: (redacted)");
-    expect(comment).toContain("certSANs: (redacted)");
+    const { root, log, comment } = await previewAndComment(
+      pulumiShowingConfig(JSON.stringify(config)),
+    );
+    // The job uploads the saved file.
+    for (const text of [log, comment, readFileSync(join(root, "out/preview.txt"), "utf8")]) {
+      expect(text).not.toContain("hidden.example");
+      expect(text).toContain("certSANs: (redacted)");
+      expect(text).toContain("unreachable: (redacted)");
+    }
+    expect(log).toMatch(
+      /^arguments: preview --diff --non-interactive --color=never --stack=home$/m,
+    );
   });
 
   test("does not run if the value to hide cannot be read", async () => {

@@ -6,13 +6,14 @@ import { text } from "node:stream/consumers";
 import { deflateRawSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
 import { readFromZip } from "../../../../cli/ci/zip.ts";
-import { git, project } from "../../../project.ts";
+import { pulumiShowingConfig, sopsEncrypting as sops } from "../../../fake-programs.ts";
+import { git, project, stackFile } from "../../../project.ts";
 import { listen } from "../../../proxies.ts";
 import { cliProject } from "../phoebe.ts";
 
 const takesSnapshot = 'echo "$PHOEBE_BACKUP_DIR" > ran; echo etcd > "$PHOEBE_BACKUP_DIR/a.db"';
-/** Writes `encrypted` to the file that follows `--output`. */
-const sops = 'while [ "$1" != --output ]; do shift; done; echo encrypted > "$2"';
+const awaitsEmpty = 'while [ -s "$PHOEBE_BACKUP_DIR/a.db" ]; do /bin/sleep 0.1; done';
+const readEncrypted = (root: string) => readFileSync(join(root, "out/snapshots/a.db.sops"), "utf8");
 
 describe("the snapshots of ci up", () => {
   test.each<[string, (root: string) => string, Record<string, string>?]>([
@@ -46,12 +47,12 @@ describe("the snapshots of ci up", () => {
 
   test.each([
     ["after a failure", "exit 1"],
-    ["while Pulumi runs", "until [ -s out/snapshots/a.db.sops ]; do /bin/sleep 0.1; done"],
+    ["while Pulumi runs, and not again once they are empty", awaitsEmpty],
   ])("are encrypted for a key %s, and no plaintext stays", async (_, then) => {
     const { root, run } = cliProject({}, { pulumi: `${takesSnapshot}; ${then}`, sops });
     await run("ci", "up", "out", "--snapshots", "age1key");
     expect(globSync("out/snapshots/*", { cwd: root })).toEqual(["out/snapshots/a.db.sops"]);
-    expect(readFileSync(join(root, "out/snapshots/a.db.sops"), "utf8")).toBe("encrypted\n");
+    expect(readEncrypted(root)).toBe("age1key: etcd\n");
     expect(existsSync(readFileSync(join(root, "ran"), "utf8").trim())).toBe(false);
   });
 
@@ -60,18 +61,18 @@ describe("the snapshots of ci up", () => {
     const { root, run } = cliProject({}, { pulumi, sops });
     expect((await run("ci", "up", "out", "--snapshots", "age1key")).exitCode).not.toBe(0);
     expect(globSync("out/snapshots/*", { cwd: root })).toEqual(["out/snapshots/a.db.sops"]);
+    expect(readEncrypted(root)).toBe("age1key: etcd\n");
     expect(existsSync(readFileSync(join(root, "ran"), "utf8").trim())).toBe(false);
   });
 
   test("are emptied once they are encrypted, so that SIGKILL leaves no plaintext", async () => {
     const RUNNER_TEMP = project();
-    const awaitsEmpty = 'while [ -s "$PHOEBE_BACKUP_DIR/a.db" ]; do /bin/sleep 0.1; done';
     const pulumi = `${takesSnapshot}; ${awaitsEmpty}; kill -9 $PPID`;
     const { root, run } = cliProject({}, { pulumi, sops }, { RUNNER_TEMP });
     await run("ci", "up", "out", "--snapshots", "age1key");
     const left = globSync(join(RUNNER_TEMP, "*/a.db"));
     expect(left.map((file) => readFileSync(file, "utf8"))).toEqual([""]);
-    expect(existsSync(join(root, "out/snapshots/a.db.sops"))).toBe(true);
+    expect(readEncrypted(root)).toBe("age1key: etcd\n");
   });
 
   test("are unencrypted only in the folder that GitHub empties after a killed job", async () => {
@@ -89,7 +90,31 @@ describe("the snapshots of ci up", () => {
   });
 });
 
+test("ci up keeps an encrypted setting out of the job's log", async () => {
+  const config = { "phoebe:endpoint": { value: "https://hidden.example:6443", secret: true } };
+  const pulumi = `
+    if [ "$1" = up ]; then echo "out: hidden.example"; echo "error: hidden.example" >&2; exit; fi
+    ${pulumiShowingConfig(JSON.stringify(config))}`;
+  const files = { "Pulumi.home.yaml": stackFile({ endpoint: { secure: "v1:a:b" } }) };
+  const { run } = cliProject(files, { pulumi });
+  const { stdout } = await run("ci", "up", "out", "--stack", "home", "--snapshots", project());
+  expect(stdout.split("\n").sort()).toEqual(["error: (redacted)", "out: (redacted)"]);
+});
+
+test("ci up runs Pulumi on its stack, with a preview, and without the stack's outputs", async () => {
+  const { run } = cliProject({}, { pulumi: 'echo "$*"' });
+  const { stdout } = await run("ci", "up", "out", "--stack", "home", "--snapshots", project());
+  expect(stdout).toBe("up --yes --non-interactive --color=never --suppress-outputs --stack=home");
+});
+
 describe("the report of ci up", () => {
+  test("hides a credential that an error quotes", async () => {
+    const failingSops = 'echo "cannot use $SOPS_AGE_KEY" >&2; exit 1';
+    const { root, run } = cliProject({}, { sops: failingSops }, { SOPS_AGE_KEY: "AGE-SECRET-1" });
+    await run("ci", "up", "out", "--snapshots", "age1key");
+    expect(readFileSync(join(root, "out/up.txt"), "utf8")).toContain("cannot use (redacted)");
+  });
+
   async function reportOn(pulumi: string) {
     const { run } = cliProject({}, { pulumi });
     const { stdout: log } = await run("ci", "up", "out", "--snapshots", project());
@@ -168,6 +193,8 @@ async function onGitHub(answers: Record<string, unknown>, files: Record<string, 
   const writes: string[] = [];
   let head = "";
   const server = createServer(async (request, response) => {
+    if (!request.headers.authorization?.endsWith(" a-token-for-tests"))
+      return response.writeHead(401).end();
     const url = new URL(request.url ?? "", "http://github");
     const path = url.pathname.replace("/repos/ada/home/", "").replace(head, "HEAD");
     if (request.method !== "GET") {
@@ -266,6 +293,13 @@ describe("ci merged", () => {
     ],
   ])("%s", async (_, changes, outputs) => {
     expect(await merged(changes)).toMatchObject({ outputs, exitCode: 0 });
+  });
+
+  test("hides a credential that its error quotes", async () => {
+    const { report } = await merged({}, "a-token-for-tests");
+    const { stdout, cwd } = await report();
+    expect(stdout).toContain("(redacted)");
+    expect(readFileSync(join(cwd, "o/up.txt"), "utf8")).not.toContain("a-token-for-tests");
   });
 
   test("finds the pull request in a repository that previews nothing", async () => {

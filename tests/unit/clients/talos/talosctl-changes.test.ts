@@ -95,3 +95,11 @@ test.each([
   vi.mocked(runProgram).mockRejectedValue(new ProgramError(output));
   await expect(talos.install(node, "installer")).rejects.toMatchObject({ kind });
 });
+
+test("talosctl gets the stack's credentials as /dev/fd/3", async () => {
+  await talos.reboot(node);
+  const [, talosconfig = ""] = vi.mocked(runProgram).mock.lastCall?.[2]?.inputs ?? [];
+  const { context, contexts } = JSON.parse(talosconfig);
+  expect(contexts[context]).toMatchObject({ ca: "ca", crt: "crt", key: "key" });
+  expect(commands()).toEqual([expect.stringContaining("--talosconfig /dev/fd/3")]);
+});

@@ -2,12 +2,14 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import * as pulumi from "@pulumi/pulumi";
 import { serializeProperties } from "@pulumi/pulumi/runtime/rpc.js";
+import { execa } from "execa";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { saveEnding, throwForPulumi } from "../../../../components/program/log.ts";
+import { log, saveEnding, showStatus, throwForPulumi } from "../../../../components/program/log.ts";
 import { reportPlan } from "../../../../components/program/report.ts";
 import { refusal } from "../../../../lib/rollout/model/finding.ts";
 import { allowForRun } from "../../../../lib/rollout/stop/override-remedies.ts";
 import { UserError } from "../../../../lib/util/errors.ts";
+import { packageScript } from "../../../../lib/util/paths.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
 import { project } from "../../../project.ts";
 import { planWith } from "../../rollout/plan/plans.ts";
@@ -42,4 +44,33 @@ test("a refusal in a job gives its name as a setting for the stack file", () => 
   const remedies = allowForRun(["downgrade/v1.14.2"], []);
   const plan = planWith({ prevented: { refusals: [refusal("Newer", ...remedies)] } });
   expect(() => reportPlan(plan)).toThrow("phoebe:allow: [downgrade/v1.14.2]");
+});
+
+test.each<[string, (text: string) => void]>([
+  ["a message", (text) => log("info", text)],
+  ["a row's status", showStatus],
+])("%s has no secrets", (_, show) => {
+  // Without an engine, Pulumi's logger prints to the console.
+  const print = vi.spyOn(console, "log").mockReturnValue();
+  onTestFinished(() => print.mockRestore());
+  registerSecrets(["correct-horse-battery"]);
+  show("key: correct-horse-battery");
+  expect(print.mock.calls.join()).toContain("key: (redacted)");
+});
+
+test("an unexpected error has no secrets, not even in its stack", () => {
+  registerSecrets(["correct-horse-battery"]);
+  const hidden = expect.stringContaining("key: (redacted)");
+  expect(() => throwForPulumi(new Error("key: correct-horse-battery"))).toThrow(
+    expect.objectContaining({ message: hidden, stack: hidden }),
+  );
+});
+
+test("the summary has no secrets", async () => {
+  const load = (path: string) => `(await import(${JSON.stringify(packageScript(path))}))`;
+  const script = `
+    ${load("lib/util/redact.ts")}.registerSecrets(["correct-horse-battery"]);
+    ${load("components/program/log.ts")}.printNow("key: correct-horse-battery");`;
+  const { stdout } = await execa(process.execPath, ["--input-type=module", "-e", script]);
+  expect(stdout).toBe("key: (redacted)");
 });

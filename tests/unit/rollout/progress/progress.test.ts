@@ -1,16 +1,23 @@
 /** A run's log and its summary. */
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Context } from "../../../../lib/rollout/model/context.ts";
 import { trackNode } from "../../../../lib/rollout/model/events.ts";
 import { formatActivity } from "../../../../lib/rollout/progress/format.ts";
+import {
+  createJournal,
+  openSharedJournal,
+  shareJournal,
+} from "../../../../lib/rollout/progress/journal.ts";
 import { withProgress } from "../../../../lib/rollout/progress/run.ts";
+import { initialProgress } from "../../../../lib/rollout/progress/state.ts";
 import { runbook } from "../../../../lib/rollout/stop/catalog.ts";
 import { limitOutput } from "../../../../lib/steps/output-limit.ts";
 import { UserError } from "../../../../lib/util/errors.ts";
+import { registerSecrets } from "../../../../lib/util/redact.ts";
 
 let root: string;
 let printed: string[];
@@ -119,3 +126,17 @@ test.each(Object.keys(runbook))(
       expect(formatActivity({ phase, since: 0, waitingFor }, 0)).toMatch(/^[\w ]{8,15} ≤60m$/);
   },
 );
+
+test("neither the log nor the events that steps share have secrets", () => {
+  const secret = "correct-horse-battery";
+  registerSecrets([secret]);
+  const cluster = { name: "home", controlPlane: [] } as unknown as Context["cluster"];
+  const start = { operator: "ada", startedAt: 0, nodes: [], cluster: initialProgress("pending") };
+  shareJournal(root, cluster, createJournal(root, "home", { ...start, command: `up ${secret}` }));
+  openSharedJournal(root, cluster)?.record({ type: "logged", line: `event ${secret}`, at: 1 });
+
+  const folder = join(root, ".phoebe/logs");
+  const written = readdirSync(folder).map((file) => readFileSync(join(folder, file), "utf8"));
+  expect(written.join()).toContain("event (redacted)");
+  expect(written.join()).not.toContain(secret);
+});

@@ -1,0 +1,35 @@
+import { expect, test } from "vitest";
+import type { NodeSpec } from "../../../../lib/rollout/model/declared.ts";
+import type { InstallDisks } from "../../../../lib/rollout/observe/install-disk.ts";
+import { checkErasedData } from "../../../../lib/rollout/validation/install-data.ts";
+
+/** An install disk with two partitions, whose UUIDs are `photos` and `videos`. */
+const disks = {
+  all: [{ dev_path: "/dev/sda" }],
+  selected: ["/dev/sda"],
+  volumes: [
+    { parent: "/dev/sda", device: "/dev/sda1", uuid: "photos" },
+    { parent: "/dev/sda", device: "/dev/sda2", uuid: "videos" },
+  ],
+} as unknown as InstallDisks;
+
+const severitiesOf = (eraseData: string[] | undefined, generation: number) =>
+  checkErasedData({ hostname: "w1", eraseData } as unknown as NodeSpec, disks, generation).map(
+    ({ severity }) => severity,
+  );
+
+test.each([
+  [undefined, "blocker"],
+  [["photos"], "blocker"],
+  [["videos"], "blocker"],
+  [["photos", "photos"], "blocker"],
+  [["photos", "video"], "blocker"],
+  [["/dev/sda1", "/dev/sda2"], "blocker"],
+  [["videos", "photos"], "warning"],
+])("a reinstall over two partitions with eraseData %j gets a %s", (eraseData, severity) => {
+  expect(severitiesOf(eraseData, 1)).toEqual([severity]);
+});
+
+test("a first installation over two partitions only gets a warning", () => {
+  expect(severitiesOf(undefined, 0)).toEqual(["warning"]);
+});
