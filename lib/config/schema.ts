@@ -5,6 +5,7 @@
 
 import { isIP } from "node:net";
 import { z } from "zod";
+import { storageSystems } from "../storage/systems.ts";
 import { normalizeAddress } from "../util/address.ts";
 import { parseWith } from "../util/config-error.ts";
 import { dnsLabel } from "../util/strings.ts";
@@ -367,7 +368,8 @@ export const clusterSchema = z.strictObject({
   storageTimeout: count()
     .default(defaultSeconds.storageTimeout)
     .describe(
-      "How many seconds phoebe waits for Longhorn, Rook-Ceph or CloudNativePG to recover " +
+      "How many seconds phoebe waits for replicated storage " +
+        `(${storageSystems.map(({ name }) => name).join(", ")}) to recover ` +
         "before it takes the next node down. If the recovery makes no progress, the rollout " +
         "stops sooner.",
     ),
