@@ -49,7 +49,7 @@ const workload = (kind: string, example: string): OverrideKind => ({
   form: `${kind.toLowerCase()}/<namespace>/<name>=<pods>`,
   example: `${kind.toLowerCase()}/${example}=1`,
   pattern: matching(`${word}/${word}${size}`),
-  allows: `A ${kind} may lack that many pods. If it lacks more, the rollout halts again`,
+  allows: `Lets the run continue while the ${kind}'s pods are down, up to the limit`,
   mayBePermanent: true,
 });
 
@@ -59,14 +59,16 @@ export const overrideKinds: readonly OverrideKind[] = [
     form: "pdb/<namespace>/<name>",
     example: "pdb/home/plex",
     pattern: matching(`${word}/${word}`),
-    allows: "A drain deletes the pods that this PodDisruptionBudget does not let it evict",
+    allows:
+      "Lets a drain delete the pods that this PodDisruptionBudget protects. The app may be down " +
+      "until its pods start again",
     mayBePermanent: true,
   },
   {
     form: "pod/<namespace>/<name>",
     example: "pod/default/debug",
     pattern: matching(`${word}/${word}`),
-    allows: "A drain deletes this pod, although no controller will replace it",
+    allows: "Lets a drain delete a pod that has no controller. Nothing will recreate the pod",
     mayBePermanent: true,
   },
   workload("Deployment", "media/plex"),
@@ -75,14 +77,14 @@ export const overrideKinds: readonly OverrideKind[] = [
   {
     ...workload("Controller", "shop/checkout-7d4b9c"),
     allows:
-      "That many pods of any other controller, such as the ReplicaSet of an Argo Rollout, may be " +
-      "unavailable. If more are, the rollout halts again",
+      "Works like the three overrides above, but for any other kind of controller, such as the " +
+      "ReplicaSet of an Argo Rollout",
   },
   {
     form: "apiservice/<name>",
     example: "apiservice/v1beta1.metrics.k8s.io",
     pattern: matching(word),
-    allows: "An APIService may be unavailable",
+    allows: "Lets the run continue while this APIService is unavailable",
     mayBePermanent: true,
   },
   ...storageSystems.map(({ override }) => override),
@@ -91,18 +93,17 @@ export const overrideKinds: readonly OverrideKind[] = [
     example: "node/w1/nvidia.com/gpu",
     pattern: matching(`${word}(/${word})+${size}`),
     allows:
-      "One service, setting, device or condition of a node may fail. With `virtual-ip`, that IP " +
-      "may move to a link that the node seems to lack. If all nodes do, the cluster's endpoint " +
-      "goes down. With `address`, the declared address may be in the pod or Service subnet, and an " +
-      "edit's subnets for the kubelet or etcd may match none of the node's present addresses. A " +
-      "disk, and what a node cannot work without, is only for one run",
+      "Lets the run continue although one service, setting or device of this node has failed. " +
+      "See [Overrides for one node](#overrides-for-one-node)",
     mayBePermanent: /^node\/[^/]+\/(?![A-Z]|disk\/|(boot|cri|kubelet|etcd|kube-apiserver)$)/,
   },
   {
     form: "control-plane/<component>/<node>",
     example: "control-plane/etcd/c1",
     pattern: matching(`${word}(/${word})?`),
-    allows: "A regression of etcd or of a Kubernetes component. The `etcd` gate still applies",
+    allows:
+      "Lets the run continue although etcd or a Kubernetes component has become unhealthy on " +
+      "this node. phoebe still checks etcd before it reboots a control plane node",
     mayBePermanent: false,
   },
   {
@@ -111,16 +112,18 @@ export const overrideKinds: readonly OverrideKind[] = [
     pattern: matching("two-nodes"),
     choices: ["two-nodes"],
     allows:
-      "A control plane of two nodes may reboot. etcd and the Kubernetes API are unavailable " +
-      "while either is down",
+      "Lets phoebe reboot a control plane node in a cluster that has only two control plane " +
+      "nodes. etcd and the Kubernetes API are unavailable while either node is down",
     mayBePermanent: true,
   },
   {
     form: "downgrade/<running version>",
     example: "downgrade/v1.14.8",
     pattern: versionPattern,
-    allows: "Talos or Kubernetes may go back from this version, within its minor version",
-    ends: "When nothing runs that version",
+    allows:
+      "Lets phoebe downgrade Talos or Kubernetes within the same minor version. Specify the " +
+      "version that is running now, not the version that you want",
+    ends: "When no node runs that version any more",
     mayBePermanent: true,
   },
   {
@@ -128,8 +131,9 @@ export const overrideKinds: readonly OverrideKind[] = [
     example: "drift/w2",
     pattern: matching(word),
     allows:
-      "A manual change to this node's image may be reverted, a custom image replaced, and a " +
-      "volume removed with its only passphrase",
+      "Lets phoebe replace a Talos image that was installed on this node by hand, or that you " +
+      "built yourself. It also lets phoebe remove a volume that only a passphrase can open. " +
+      "**Save the passphrase first, or you lose the volume's data**",
     mayBePermanent: false,
   },
   {
@@ -137,7 +141,9 @@ export const overrideKinds: readonly OverrideKind[] = [
     example: "rotate/trustdinfo.token",
     pattern: matching(word),
     choices: rotatableSecrets,
-    allows: "This key of the secrets file may differ from the one that the nodes have",
+    allows:
+      "Lets phoebe replace this secret on the nodes with the new value from your secrets file. " +
+      "See [Rotate credentials](../guides/rotate-credentials.md)",
     mayBePermanent: false,
   },
   {
@@ -145,29 +151,35 @@ export const overrideKinds: readonly OverrideKind[] = [
     example: "machine/w2",
     pattern: matching(word),
     allows:
-      "A machine is installed although it seems to lack a link, an address or the disk space " +
-      "that its config needs. If it does, it has to be reset",
-    ends: "When the node is installed",
+      "Lets phoebe install a new machine that seems to be missing a network link, an address or " +
+      "the disk space that its config needs. If something really is missing, you will have to " +
+      "reset the machine",
+    ends: "When the node has been installed",
     mayBePermanent: true,
   },
   {
     form: "rebuild/<namespace>/<release>",
-    example: "rebuild/cni",
+    example: "rebuild/kube-system/cilium",
     pattern: matching(`(cni|${word}/${word})`),
     allows:
-      "The rebuild check only warns about this release, such as a chart that renders only in a " +
-      "cluster. `rebuild/cni` says that something else installs the CNI",
+      "Makes the [rebuild check](../guides/add-an-app.md#check-that-a-cluster-can-be-rebuilt) " +
+      "report a warning instead of an error for this Helm release. If something other than " +
+      "phoebe installs your CNI, use `rebuild/cni`",
     mayBePermanent: true,
   },
   {
-    form: "skip/<gate>/<node>@<state>",
+    form: "skip/<check>/<node>@<state>",
     example: "skip/drain/w1@3f2a9c",
     pattern: matching(`${word}/${word}(@[0-9a-f]{6})?`),
     choices: skippableGates,
-    allows: "A whole safety check is left out for one node. This is the last resort",
+    allows:
+      "Skips one [safety check](../guides/troubleshoot.md#skip-a-safety-check) for one node. " +
+      "Use this only as a last resort. **Skipping the etcd check can take the cluster down.** " +
+      "Copy the override from the error message, because `<state>` is a code for the node's " +
+      "current config and boot",
     ends:
-      "When the node reboots or gets another config. Without `@<state>`, when it has been " +
-      "repaired, removed or restored",
+      "When the node reboots or gets a new config. If the override has no `@<state>`, it " +
+      "expires when the node has been repaired, removed or restored",
     mayBePermanent: false,
   },
 ];

@@ -8,13 +8,13 @@ import {
   fluxFileSchema,
   fluxReleaseSchema,
 } from "../../lib/config/apps/schemas.ts";
-import { overrideKinds } from "../../lib/config/overrides.ts";
 import { stackFileSchema } from "../../lib/config/schema.ts";
 import { clusterObjects } from "./cluster-objects.ts";
 import { documentCommand } from "./commands.ts";
 import { documentExports } from "./exports.ts";
 import { documentKeys, type JsonSchema } from "./keys.ts";
 import { code, sentence, table } from "./markdown.ts";
+import { documentOverrides } from "./overrides.ts";
 import { statusFields } from "./status-fields.ts";
 import { variables } from "./variables.ts";
 
@@ -66,15 +66,7 @@ const pages: Record<string, string[]> = {
       "variables, such as `PULUMI_CONFIG_PASSPHRASE` and `SOPS_AGE_KEY`.",
     ...documentSections(variables),
   ],
-  overrides: [
-    "# Names that allow a run to go on",
-    "A stop that you may overrule prints its name. To allow it for one run:",
-    "```sh\nPHOEBE_ALLOW=drift/w2,deployment/media/plex=1 pulumi up\n```",
-    "A name that describes a lasting fact can be in the stack file instead:",
-    "```yaml\nphoebe:allow:\n  - pdb/home/plex\n```",
-    "A name allows one fact, up to the size after its `=`, which is 1 by default.",
-    nameTable(),
-  ],
+  overrides: documentOverrides(),
   "cluster-objects": [
     "# Objects in the cluster",
     "phoebe keeps the progress of a rollout in the cluster, so that any run can continue it. No pod " +
@@ -103,18 +95,6 @@ function documentSections(sections: Record<string, Record<string, string>>): str
     const rows = Object.entries(descriptions).map(([name, text]) => [code(name), sentence(text)]);
     return [`## ${title}`, table(["Name", "Description"], rows)];
   });
-}
-
-function nameTable(): string {
-  const rows = overrideKinds.map(
-    ({ form, allows, ends = "When you remove it", mayBePermanent }) => [
-      code(form),
-      sentence(allows),
-      sentence(ends),
-      mayBePermanent instanceof RegExp ? "Some" : mayBePermanent ? "Yes" : "No",
-    ],
-  );
-  return table(["Name", "Allows", "Ends", "In the stack file"], rows);
 }
 
 function exitCodeTable(): string {

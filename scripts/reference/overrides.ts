@@ -1,0 +1,100 @@
+/** Writes the page that explains overrides. Its table comes from `lib/config/overrides.ts`. */
+
+import { overrideKinds } from "../../lib/config/overrides.ts";
+import { code, sentence, table } from "./markdown.ts";
+
+/** Returns the page's Markdown blocks. */
+export function documentOverrides(): string[] {
+  return [introduction, expiry, expiryTable(), list, overrideTable(), nodeOverrides];
+}
+
+const introduction = `# Overrides
+
+When phoebe finds a problem, it stops the run. Sometimes you know that the problem is harmless, or
+you decide to accept the risk. An *override* tells phoebe to continue despite one specific problem.
+
+For example, suppose that Plex does not start again after a node is upgraded, and that you want to
+fix Plex later. The override \`deployment/media/plex=1\` lets the upgrade continue while one pod of
+the Deployment \`plex\` in the namespace \`media\` is down. Any other problem still stops the run.
+
+You do not have to work out an override yourself. If an error can be overridden, the error message
+shows the override to use.
+
+## Use an override for one run
+
+Set the environment variable \`PHOEBE_ALLOW\` when you run the command:
+
+\`\`\`sh
+PHOEBE_ALLOW=deployment/media/plex=1 pulumi up
+\`\`\`
+
+To use several overrides, separate them with commas:
+
+\`\`\`sh
+PHOEBE_ALLOW=drift/w2,deployment/media/plex=1 pulumi up
+\`\`\`
+
+## Make an override permanent
+
+Some problems come up in every upgrade. For example, an app with a single pod may have a
+PodDisruptionBudget that blocks every drain. To accept such a problem in every run, add the override
+to \`phoebe:allow\` in your stack file, \`Pulumi.<stack>.yaml\`:
+
+\`\`\`yaml
+phoebe:allow:
+  - pdb/home/plex
+\`\`\`
+
+Some overrides are too risky to be permanent, so phoebe accepts them only in \`PHOEBE_ALLOW\`. The
+[list below](#all-overrides) shows which overrides can be permanent.
+
+## Set a limit
+
+Some overrides end in \`=\` and a number. That number is the override's *limit*.
+
+For example, \`daemonset/apps/gpu-driver=2\` lets the run continue while up to two pods of that
+DaemonSet are down. If a third pod goes down, the run stops again. If you leave out \`=2\`, the limit
+is one pod.`;
+
+const expiry = `## When an override expires
+
+Most overrides stay in effect until you remove them. If you have exported \`PHOEBE_ALLOW\` in your
+shell, the overrides apply to every run in that shell until you unset the variable.
+
+The following overrides expire by themselves. After that, they have no effect, even if they are
+still set:`;
+
+const list = "## All overrides";
+
+const nodeOverrides = `## Overrides for one node
+
+An override that starts with \`node/\` accepts the failure of one part of a node. For example,
+\`node/w1/nvidia.com/gpu\` lets the run continue although w1 no longer has its GPU after a reboot.
+
+If the part is a disk, or something that the node cannot work without, such as the kubelet, the
+override cannot be permanent.
+
+Two of these overrides are for network changes that phoebe would otherwise refuse:
+
+- \`node/<node>/virtual-ip\` lets you move the virtual IP to a network link that phoebe cannot find
+  on the node. Use this override only if you know that the link will appear later. **If the link is
+  missing on every control plane node, the cluster's endpoint goes down.**
+- \`node/<node>/address\` lets you set subnets for the kubelet or etcd that match none of the node's
+  current addresses. Use this override if the node will get a matching address later. In the stack
+  file, the same override also lets the node's \`address\` be inside the pod or Service subnet.`;
+
+function expiryTable(): string {
+  const rows = overrideKinds.flatMap(({ form, ends }) =>
+    ends ? [[code(form), sentence(ends)]] : [],
+  );
+  return table(["Override", "When it expires"], rows);
+}
+
+function overrideTable(): string {
+  const rows = overrideKinds.map(({ form, example, allows, mayBePermanent }) => [
+    code(form),
+    `${sentence(allows)}${example === form ? "" : ` Example: ${code(example)}`}`,
+    mayBePermanent instanceof RegExp ? "In some cases" : mayBePermanent ? "Yes" : "No",
+  ]);
+  return table(["Override", "What it does", "Can be permanent"], rows);
+}
