@@ -111,8 +111,10 @@ export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
   const stackRow = undefined;
   let notice: Wait["notice"];
   const showNotice = (next: Wait["notice"]) => {
-    // Pulumi ignores an empty status, so a row cannot be cleared.
-    if (next?.cause !== notice?.cause) show(stackRow, next?.cause ?? "the long wait has ended");
+    // A narrow terminal cuts a row after a few words, so those say where the whole text is. Pulumi
+    // ignores an empty status, so a row cannot be cleared.
+    if (next?.cause !== notice?.cause)
+      show(stackRow, next ? `see .phoebe/logs: ${next.cause}` : "the long wait has ended");
     if (next) show(rows.cluster, next.advice);
     notice = next;
   };

@@ -100,8 +100,8 @@ const nodeSchema = z.strictObject(
       .describe(
         "Identifies the node's machine by its hardware. If the machine at the node's address " +
           "does not report all of these identifiers, the run stops before it changes anything. A " +
-          "pin protects you from mistakes, but not from an attacker who impersonates the " +
-          "machine.",
+          "pin protects you from mistakes, but not from an attacker who " +
+          "impersonates the machine.",
       ),
     installDisk: z
       .union([disk, diskSelector], { error: diskError })

@@ -42,7 +42,12 @@ export function toStored<T extends object>({ version, schema }: StoredFormat<T>,
 export function fromStored<T>(format: StoredFormat<T>, stored: unknown, place: StoredPlace): T {
   const data = typeof stored === "string" ? parseJson(stored) : stored;
   const failure = (...lines: string[]) =>
-    new UserError([...lines, `See ${docLink("guides/install.md#update-phoebe")}.`].join("\n"));
+    new UserError(
+      [
+        ...lines,
+        `See ${docLink("guides/install.md#if-phoebe-cannot-read-what-it-has-stored")}.`,
+      ].join("\n"),
+    );
   const damaged = (reason: string) =>
     failure(`${place.name} is damaged: ${reason}.`, place.ifDamaged);
 

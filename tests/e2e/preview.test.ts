@@ -65,7 +65,7 @@ test("a preview predicts every boot, and a bad edit does no harm", async () => {
   });
 
   await lab.writeCredentials();
-  await readUnreadableData(lab, w1.hostname);
+  await readUnreadableData(lab, "plan-w1");
   await rotateEncryptionKey(lab);
   await makeBadEdits(lab);
 });

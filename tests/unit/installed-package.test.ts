@@ -10,6 +10,7 @@ import empty from "google-protobuf/google/protobuf/empty_pb.js";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
 import manifest from "../../package.json" with { type: "json" };
+import { readFixture } from "../formats/formats.ts";
 import { commandIn, createInstalledProject } from "../installed-package.ts";
 import { git, stackFile } from "../project.ts";
 
@@ -58,9 +59,11 @@ test("a command finds the package's templates", async () => {
 });
 
 test("a step starts, and the stack trace of a bug names its functions", async () => {
-  const input = JSON.stringify({ kind: "rollout", secrets: [] });
-  const { all } = await node(["--eval", 'import("phoebe/step")'], { input });
-  expect(all).toMatch(/TypeError.*\n +at (\w+\.)?runRolloutStep \(.*\/rollout-[\w-]+\.js:\d+/s);
+  const input = JSON.stringify(readFixture("request", 1).samples.ready);
+  // phoebe never writes a run token that is not JSON.
+  const env = { RUN: "{", RUN_SETTINGS: '{"format":1}' };
+  const { all } = await node(["--eval", 'import("phoebe/step")'], { input, env });
+  expect(all).toMatch(/SyntaxError.*\n +at (\w+\.)?runRolloutStep \(.*\/rollout-[\w-]+\.js:\d+/s);
 });
 
 test("the program starts, and checks its settings", async () => {

@@ -15,7 +15,7 @@ import { RetryableError } from "../../../../lib/util/errors.ts";
 
 vi.mock("../../../../components/program/log.ts");
 
-const cause = /^after 5m: it has not finished its shutdown$/;
+const cause = /^see \.phoebe\/logs: after 5m: it has not finished its shutdown$/;
 const advice = /^if stuck: Power-cycle w1\. See /;
 
 /**

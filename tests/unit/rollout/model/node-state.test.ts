@@ -136,7 +136,8 @@ describe("transitions", () => {
             value?.startsWith("{") ? JSON.parse(value) : value,
           ]),
     );
-    expect(Object.fromEntries(written)).toEqual(expected);
+    const { format: _format, ...values } = Object.fromEntries(written);
+    expect(values).toEqual(expected);
   });
 
   test("one request removes the cordon and its label, and a later one the change", async () => {
