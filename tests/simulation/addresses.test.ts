@@ -3,7 +3,7 @@
  * config. Static addresses start at 192.0.2.11 for c1 and 192.0.2.21 for w1. DHCP's are 100 higher.
  */
 import { expect, test } from "vitest";
-import { converge, expectStopped, previewText, smallCluster } from "./helpers.ts";
+import { converge, expectFailed, expectStopped, previewText, smallCluster } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -71,7 +71,13 @@ test("an initial config that does not assign the declared address is refused", a
 test("an older Talos on the disk is refused, since it would stay at the DHCP address", async () => {
   const sim = await clusterWithNewWorker();
   sim.preinstallTalos("w2", "v1.13.0");
-  expectStopped(await sim.up(), /without the static address.*talosctl -n 192.0.2.122 wipe/s);
+  expectStopped(await sim.up(), [
+    "disk-has-other-talos",
+    {
+      fact: "static address",
+      advice: { action: "wipe-disk", command: expect.stringContaining("-n 192.0.2.122 wipe") },
+    },
+  ]);
 });
 
 test.each([
@@ -90,7 +96,10 @@ test("a machine that inherits an unreachable node's DHCP lease is not erased", a
   sim.stack.remove("w3");
   sim.inject("unreachable", "w2");
   sim.losePulumiState();
-  expectStopped(await sim.up(), /it was installed before.*192.0.2.122 may be another one/);
+  expectStopped(await sim.up(), [
+    "blocked",
+    /it was installed before.*192.0.2.122 may be another one/,
+  ]);
 });
 
 test("reinstalling at a maintenanceAddress warns that it may erase another machine", async () => {
@@ -175,7 +184,7 @@ test("restore does not erase another machine that waits at a node's static addre
   sim.wait(120);
   sim.addNode("w1").dhcpAddress = sim.stack.node("c1").address;
   sim.stack.remove("w1");
-  expectStopped(await sim.restore(), "in maintenance mode at both");
+  expectStopped(await sim.restore(), ["refused", "in maintenance mode at both"]);
 });
 
 test("a node that goes silent without accepting the reset is not removed", async () => {
@@ -183,6 +192,6 @@ test("a node that goes silent without accepting the reset is not removed", async
   assignStaticAddress(sim, "w1");
   await converge(sim);
   sim.before("reset w1", () => sim.inject("powerOff", "w1"));
-  expect((await sim.removeNode("w1", "reset")).error).toContain("to enter maintenance mode");
+  expectFailed(await sim.removeNode("w1", "reset"), ["not-reset"]);
   expect(sim.nodeObject("w1")).toBeDefined();
 });

@@ -20,16 +20,9 @@ import {
 } from "./helpers.ts";
 import { harmfulSchematic, type Json, merge } from "./model/machine-config.ts";
 import { type Setup, Simulation } from "./simulation.ts";
-import type { RunResult } from "./user.ts";
 
-const halted = "The rollout is halted";
 const workers = ["w1", "w2", "w3", "w4"];
 const withWorkers = (setup?: Setup) => smallCluster({ workers: 4, ...setup });
-
-function acceptedBy({ error }: RunResult): string[] {
-  expect(error).toContain("PHOEBE_ALLOW=");
-  return /PHOEBE_ALLOW=(\S+)/.exec(error)?.[1]?.split(",") ?? [];
-}
 
 /** A rollout that has halted, because its edit broke a DaemonSet's pod on w1. */
 async function haltedAtW1() {
@@ -45,9 +38,12 @@ describe("a kubelet that dies after its node looked healthy", () => {
     // It is healthy again some 15 s after the request.
     sim.after("upgrade w1", () => sim.later(30, () => sim.inject("kubeletDown", "w1")));
     const run = await sim.up();
-    expect(run.error).toMatch(/w1 .*kubelet.*\nChanged so far: Talos on c1, w1\./s);
+    expectFailed(run, [
+      "verification-failed",
+      { nodes: ["w1"], fact: "kubelet", changed: { upgrade: ["c1", "w1"] } },
+    ]);
     expect(disruptionsOf(run)).toEqual(["drain c1", "upgrade c1", "drain w1", "upgrade w1"]);
-    expectStopped(await sim.up(), "w1");
+    expectStopped(await sim.up(), ["verification-failed", { nodes: ["w1"] }]);
   });
 
   test("halts the rollout even if its node had passed verification", async () => {
@@ -55,7 +51,7 @@ describe("a kubelet that dies after its node looked healthy", () => {
     sim.stack.patch("needsReboot", ...workers);
     sim.before("reboot w2", () => sim.inject("kubeletDown", "w1"));
     const run = await sim.up();
-    expect(run.error).toMatch(/halted.*- w1: its kubelet is unhealthy.*the config on w1, w2\./s);
+    expectFailed(run, ["halted", { fact: /^w1: .*kubelet/m, changed: { config: ["w1", "w2"] } }]);
     expect(disruptionsOf(run)).not.toContain("drain w3");
   });
 
@@ -63,13 +59,13 @@ describe("a kubelet that dies after its node looked healthy", () => {
     const sim = await smallCluster();
     sim.stack.patch("kubelet");
     sim.before("applyConfig w1", () => sim.inject("kubeletDown", "c1"));
-    expect((await sim.up()).error).toMatch(/halted.*c1: its kubelet/s);
+    expectFailed(await sim.up(), ["halted", "c1: its kubelet"]);
   });
 
   test("gets its config rolled back", async () => {
     const sim = await withWorkers();
     sim.stack.patch("kubeletDiesSoon", ...workers);
-    expect((await sim.up()).error).toMatch(/w1 .* was rolled back(?!.*Changed so far)/s);
+    expectFailed(await sim.up(), ["rolled-back", { nodes: ["w1"], changed: {} }]);
     expect(harmedIn(sim)).toEqual([]);
   });
 
@@ -102,8 +98,8 @@ describe("minReadySeconds", () => {
     sim.after("applyConfig w1", () => Object.assign(sim.machine("w1"), { crashingExtension }));
     sim.stack.patch("kubelet", "w1");
     const run = await sim.up();
-    expect(run.error).toMatch(/was rolled back.*ext-tailscale keeps restarting/s);
-    await converge(sim, { allow: acceptedBy(run) });
+    expectFailed(run, ["rolled-back", "ext-tailscale keeps restarting"]);
+    await converge(sim, { allow: advisedSkips(run) });
   });
 
   test("tolerates a check that fails for a moment in between", async () => {
@@ -134,8 +130,11 @@ describe("while a worker is NotReady", () => {
   test("the last working one does not reboot", async () => {
     const sim = await withW1NotReady();
     sim.stack.patch("needsReboot", "w2");
-    expectStopped(await sim.up(), /w1 .*NotReady.*paused: true/s);
-    expectStopped(await sim.reboot("w2"), /w1 .*NotReady/);
+    expectStopped(await sim.up(), [
+      "peer-down",
+      { fact: /w1 .*NotReady/, advice: { action: "pause", hostnames: ["w1"] } },
+    ]);
+    expectStopped(await sim.reboot("w2"), ["peer-down", /w1 .*NotReady/]);
   });
 
   test("pausing it does not get the last working one past its disruption budget", async () => {
@@ -147,7 +146,7 @@ describe("while a worker is NotReady", () => {
     sim.inject("drainBlocked", "w2");
     sim.stack.patch("needsReboot", "w2");
     const run = await sim.up();
-    expect(run.error).toContain("violate its budget");
+    expectFailed(run, ["drain-blocked", "violate its budget"]);
     expect(disruptionsOf(run)).toEqual(["drain w2"]);
     await converge(sim, { allow: advisedSkips(run) });
   });
@@ -165,7 +164,7 @@ describe("while a worker is NotReady", () => {
     sim.wait(120);
     sim.stack.patch("kubelet", "c1", "w2");
     sim.before("applyConfig w2", () => sim.inject("kubeletDown", "w1"));
-    expect((await sim.up()).error).toContain(halted);
+    expectFailed(await sim.up(), ["halted"]);
   });
 });
 
@@ -175,7 +174,10 @@ describe("an edit without a reboot", () => {
     async (storage) => {
       const sim = await Simulation.running({ workers: 1, storage });
       sim.stack.patch("breakReplication");
-      expect((await sim.up()).error).toMatch(/halted.*(Longhorn|Ceph).*the config on c1\./s);
+      expectFailed(await sim.up(), [
+        "halted",
+        { fact: /Longhorn|Ceph/, changed: { config: ["c1"] } },
+      ]);
       expect(harmedIn(sim)).toEqual(["c1"]);
       sim.stack.revert("breakReplication");
       await converge(sim);
@@ -193,7 +195,7 @@ describe("an edit without a reboot", () => {
       expect((await sim.up()).outcome).toBe("killed");
       expect(harmedIn(sim)).toEqual(["c1"]);
       sim.wait(86_400);
-      expect((await sim.up()).error).toMatch(/halted.*(Longhorn|Ceph)/s);
+      expectFailed(await sim.up(), ["halted", /Longhorn|Ceph/]);
       expect(harmedIn(sim)).toEqual(["c1"]);
       sim.stack.revert("breakReplication");
       await converge(sim);
@@ -207,21 +209,21 @@ describe("an edit without a reboot", () => {
     const engine = { spec: { volumeName: "other" }, status: { replicaModeMap: { a: "WO" } } };
     rewriteApi(/longhorn.*\/engines/, () => ({ items: [engine] }));
     sim.stack.patch("breakReplication");
-    expect((await sim.up()).error).toMatch(/halted.*2 volumes are rebuilding/s);
+    expectFailed(await sim.up(), ["halted", "2 volumes are rebuilding"]);
     expect(harmedIn(sim)).toEqual(["c1"]);
   });
 
   test("that restarts nothing is compared too", async () => {
     const sim = await withWorkers();
     sim.stack.patch("breakPodsLive");
-    expect((await sim.up()).error).toContain(halted);
+    expectFailed(await sim.up(), ["halted"]);
     expect(harmedIn(sim)).toEqual(["c1"]);
   });
 
   test("reaches one batch of workers", async () => {
     const sim = await withWorkers({ stack: { maxUnavailableWorkers: 2 } });
     sim.stack.patch("breakPods", ...workers);
-    expect((await sim.up()).error).toContain("lacks 2 of 5 pods");
+    expectFailed(await sim.up(), ["halted", "2 of 5 pods"]);
     expect(harmedIn(sim)).toEqual(["w1", "w2"]);
   });
 });
@@ -259,8 +261,8 @@ describe("a halt", () => {
       const { sim } = await haltedAtW1();
       sim.wait(seconds);
       sim.losePulumiState();
-      expectStopped(await sim.up(), halted);
-      expectStopped(await sim.reboot("w3"), halted);
+      expectStopped(await sim.up(), ["halted"]);
+      expectStopped(await sim.reboot("w3"), ["halted"]);
     },
   );
 
@@ -273,7 +275,7 @@ describe("a halt", () => {
     );
     await sim.up();
     sim.wait(7200);
-    expectStopped(await sim.up(), halted);
+    expectStopped(await sim.up(), ["halted"]);
   });
 
   test("is not passed by a node that has only had the rollout's upgrade", async () => {
@@ -281,13 +283,13 @@ describe("a halt", () => {
     sim.stack.talosVersion = "v1.14.2";
     sim.stack.patch("breakPods");
     await sim.up();
-    expectStopped(await sim.up(), halted);
+    expectStopped(await sim.up(), ["halted"]);
   });
 
   test("is not passed by a node that only looks broken for a moment", async () => {
     const { sim } = await haltedAtW1();
     sim.injectFor(15, "kubeletDown", "w2");
-    expectStopped(await sim.up(), halted);
+    expectStopped(await sim.up(), ["halted"]);
   });
 
   test("ends with a revert", async () => {
@@ -316,7 +318,10 @@ describe("a halt", () => {
 
   test("goes on for one more pod with the printed setting", async () => {
     const { sim, run } = await haltedAtW1();
-    expect((await sim.up({ allow: acceptedBy(run) })).error).toContain("apps/agent=2");
+    expectFailed(await sim.up({ allow: advisedSkips(run) }), [
+      "halted",
+      { override: "daemonset/apps/agent=2" },
+    ]);
     expect(harmedIn(sim)).toEqual(["w1", "w2"]);
   });
 
@@ -337,7 +342,7 @@ describe("a halt", () => {
 
   test("does not keep the damaged node from being removed", async () => {
     const { sim } = await haltedAtW1();
-    expectStopped(await sim.removeNode("w2", "reset"), halted);
+    expectStopped(await sim.removeNode("w2", "reset"), ["halted"]);
     expect((await sim.removeNode("w1", "reset")).error).toBe("");
   });
 });
@@ -347,7 +352,7 @@ describe("a rollout of workers is halted by", () => {
     const sim = await Simulation.running({ workers: 2 });
     sim.stack.patch("kubelet", "w1", "w2");
     sim.before("applyConfig w1", () => rewriteEtcdStatus(sim.machine("c2"), { errors: "corrupt" }));
-    expect((await sim.up()).error).toMatch(/halted.*c2.*the config on w1\./s);
+    expectFailed(await sim.up(), ["halted", { fact: "c2", changed: { config: ["w1"] } }]);
   });
 
   test("a Longhorn volume that loses its last replica", async () => {
@@ -355,7 +360,10 @@ describe("a rollout of workers is halted by", () => {
     const items = [{ metadata: { name: "photos" }, status: { robustness: "faulted" } }];
     sim.stack.patch("kubelet", "w1", "w2");
     sim.before("applyConfig w1", () => rewriteApi(/longhorn.*\/volumes/, () => ({ items })));
-    expect((await sim.up()).error).toMatch(/halted.*no healthy replica of photos.*config on w1\./s);
+    expectFailed(await sim.up(), [
+      "halted",
+      { fact: "no healthy replica of photos", changed: { config: ["w1"] } },
+    ]);
   });
 
   test("an extension whose config was to follow the upgrade, and never came", async () => {
@@ -369,7 +377,7 @@ describe("a rollout of workers is halted by", () => {
     );
     await sim.up();
     sim.stack.revert("kubelet");
-    expect((await sim.up()).error).toMatch(/halted.*w1: its ext-/s);
+    expectFailed(await sim.up(), ["halted", "w1: its ext-"]);
   });
 
   test("a node that goes down during a drain, even if the drained one has a minor fault", async () => {
@@ -380,7 +388,7 @@ describe("a rollout of workers is halted by", () => {
       sim.inject("powerOff", "w1");
     });
     const run = await sim.up();
-    expect(run.error).toMatch(/w1 .*unreachable/);
+    expectFailed(run, ["peer-down", /w1 .*unreachable/]);
     expect(disruptionsOf(run)).toEqual(["drain w2"]);
   });
 });
@@ -389,7 +397,7 @@ test("phoebe reboot stops at the first regression", async () => {
   const sim = await withWorkers();
   sim.before("reboot w2", () => sim.inject("kubeletDown", "c1"));
   const run = await sim.reboot("w2", "w3");
-  expect(run.error).toMatch(/halted.*a reboot on w2\./s);
+  expectFailed(run, ["halted", { changed: { reboot: ["w2"] } }]);
   expect(disruptionsOf(run)).toEqual(["drain w2", "reboot w2"]);
 });
 
@@ -435,7 +443,7 @@ describe("a fault that is older than the run", () => {
     const sim = await withWorkers();
     for (const machine of sim.cluster.machines) machine.hasIdleExtension = true;
     sim.stack.patch("breakPods");
-    expect((await sim.up()).error).toContain(halted);
+    expectFailed(await sim.up(), ["halted"]);
     expect(harmedIn(sim)).toEqual(["c1"]);
   });
 
@@ -486,7 +494,7 @@ test("no node changes while the workloads cannot be read, unless the gate is ski
   rewriteApi(/deployments$/, throwing(new ApiError(500, "etcdserver: request timed out")));
   sim.stack.patch("kubelet", "w1");
   const run = await sim.up();
-  expectStopped(run, "request timed out");
+  expectStopped(run, ["api-unavailable", "request timed out"]);
   await converge(sim, { allow: advisedSkips(run) });
 });
 

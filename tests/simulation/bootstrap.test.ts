@@ -1,7 +1,7 @@
 /** Tests when etcd is bootstrapped: only if nothing says, or may say, that the cluster exists. */
 import { describe, expect, test } from "vitest";
 import { ignoreCalls, setService } from "./decisions.ts";
-import { expectStopped, rewriteService, rewriteTalos } from "./helpers.ts";
+import { expectFailed, expectStopped, rewriteService, rewriteTalos } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
 
 type Arrange = (sim: Simulation) => unknown;
@@ -44,8 +44,8 @@ describe("etcd is not bootstrapped", () => {
   test.each(["c1", "c2"])("while the data directory of %s may not be mounted", async (hostname) => {
     const sim = new Simulation({ controlPlane: 2 });
     rewriteService(sim.machine(hostname), "etcd", { state: "Waiting" });
-    const { error, changes } = await sim.up();
-    expect(error).toContain("its etcd is Waiting and has no data");
-    expect(changes).not.toContain("bootstrap c1");
+    const run = await sim.up();
+    expectFailed(run, ["etcd-data-unknown", "its etcd is Waiting and has no data"]);
+    expect(run.changes).not.toContain("bootstrap c1");
   });
 });

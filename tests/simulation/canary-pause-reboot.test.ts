@@ -9,6 +9,7 @@ import {
   expectStopped,
   expectSuccess,
   previewText,
+  type Reason,
   smallCluster,
 } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
@@ -37,7 +38,10 @@ describe("a canary", () => {
     sim.stack.node("w1").talosVersion = "v1.14.2";
     await converge(sim);
     sim.stack.node("w1").talosVersion = undefined;
-    expectStopped(await sim.up(), "talosVersion in a node's entry");
+    expectStopped(await sim.up(), [
+      "blocked",
+      { advice: { action: "set-version", key: "talosVersion" } },
+    ]);
   });
 
   test("is not downgraded even if it was unreachable during planning", async () => {
@@ -46,7 +50,7 @@ describe("a canary", () => {
     await converge(sim);
     sim.stack.node("w1").talosVersion = undefined;
     sim.injectFor(60, "unreachable", "w1");
-    expectStopped(await sim.up(), "newer than the declared");
+    expectStopped(await sim.up(), ["blocked", "newer than the declared"]);
   });
 
   test("that does not come back halts the rest", async () => {
@@ -55,7 +59,7 @@ describe("a canary", () => {
     sim.stack.node("w1").talosVersion = "v1.14.2";
     await sim.up();
     sim.stack.talosVersion = "v1.14.2";
-    expectStopped(await sim.up(), "w1");
+    expectStopped(await sim.up(), ["preflight", "w1"]);
   });
 });
 
@@ -124,9 +128,9 @@ describe("phoebe reboot", () => {
     expect(sim.differences()).toEqual([]);
   });
 
-  test.each([
+  test.each<[string, Reason]>([
     ["w9", "Unknown node w9"],
-    ["w1", "Paused nodes are never changed"],
+    ["w1", ["paused"]],
   ])("refuses %s before it reboots another node", async (hostname, reason) => {
     const sim = await smallCluster();
     sim.stack.node("w1").paused = true;
@@ -136,14 +140,14 @@ describe("phoebe reboot", () => {
   test("refuses a control plane node that is declared as a worker", async () => {
     const sim = await Simulation.running();
     sim.stack.node("c3").role = "worker";
-    expectStopped(await sim.reboot("c3"), "its role is not the declared one");
+    expectStopped(await sim.reboot("c3"), ["refused", "its role is not the declared one"]);
   });
 
   test("stops at a node that fails verification, and stays halted", async () => {
     const sim = await Simulation.running();
     sim.inject("losesDiskOnReboot", "c1");
     expect(rebootedBy(await sim.reboot())).toEqual(["c1"]);
-    expectStopped(await sim.reboot("c2"), /c1.*has not passed verification/);
+    expectStopped(await sim.reboot("c2"), ["halted", /c1.*has not passed verification/]);
   });
 
   test.each(["drain c1", "reboot c1"])("uncordons the node after a kill at %s", async (call) => {

@@ -25,7 +25,7 @@ describe("a config that Talos rejects", () => {
     async (patch) => {
       const sim = await smallCluster();
       sim.stack.patch(patch);
-      expectStopped(await sim.up(), "rejects the config");
+      expectStopped(await sim.up(), ["config-rejected"]);
       expect(sim.isCordoned("c1")).toBe(false);
     },
   );
@@ -50,7 +50,7 @@ describe("a config that Talos rejects", () => {
           ? Promise.reject(new ClientError("rejected", "invalid"))
           : applyConfig.call(this, address, config, options);
       });
-      expect((await sim.up()).error).toContain("rejects the config");
+      expectFailed(await sim.up(), ["config-rejected"]);
       expect(isUnverified(sim.cluster.nodes.get("w1"))).toBe(expected);
     },
   );
@@ -58,9 +58,10 @@ describe("a config that Talos rejects", () => {
   test("is explained with Talos's whole reason, without secrets", async () => {
     const sim = await smallCluster();
     sim.stack.patch("rejected");
-    expect((await sim.up()).error).toContain(
+    expectFailed(await sim.up(), [
+      "config-rejected",
       'the key "invalid" is not allowed near "(redacted)": remove it',
-    );
+    ]);
   });
 });
 
@@ -83,9 +84,9 @@ describe("try mode", () => {
     async (...patches) => {
       const sim = await smallCluster();
       for (const patch of patches) sim.stack.patch(patch);
-      const { error, changes } = await sim.up();
-      expect(error).toMatch(/c1 .* has reverted/);
-      expect(changes.at(-1)).toBe("applyConfig c1 try");
+      const run = await sim.up();
+      expectFailed(run, ["config-reverted", { nodes: ["c1"] }]);
+      expect(run.changes.at(-1)).toBe("applyConfig c1 try");
       expect(sim.machine("c1").isReachable).toBe(true);
       expect(sim.isCordoned("c1")).toBe(false);
     },
@@ -166,10 +167,10 @@ describe("a rollback", () => {
   ] as const)("begins at once, and quotes the component's error (%s)", async (patch, cause) => {
     const sim = await Simulation.running({ stack: { nodeTimeoutSeconds: 600 } });
     sim.stack.patch(patch);
-    const { error, seconds } = await sim.up();
-    expect(error).toContain("was rolled back");
-    expect(error).toContain(cause);
-    expect(seconds).toBeLessThan(150);
+    const run = await sim.up();
+    expectFailed(run, ["rolled-back"]);
+    expectFailed(run, ["rolled-back", cause]);
+    expect(run.seconds).toBeLessThan(150);
     sim.stack.revert(patch);
     expect(sim.differences()).toEqual([]);
   });
@@ -182,7 +183,7 @@ describe("a rollback", () => {
     sim.onEveryCall((call, mutates) => {
       if (mutates && call.startsWith("applyConfig w1")) times.push(sim.cluster.scheduler.now);
     });
-    expect((await sim.up()).error).toMatch(/was rolled back.*unknown flag.*kubelet has exited/s);
+    expectFailed(await sim.up(), ["rolled-back", /unknown flag.*kubelet has exited/s]);
     expect((times.at(-1) ?? 0) - (times.at(-2) ?? 0)).toSatisfy(
       (gap: number) => gap > 70 && gap < 90,
     );
@@ -214,9 +215,9 @@ describe("a rollback", () => {
       (call) => call.startsWith("applyConfig") && staticPodConfig.value?.breaks.apiServer === true,
       () => sim.injectFor(300, "kubeletDown", "c1"),
     );
-    const { error, seconds } = await sim.up();
-    expect(error).toContain("was rolled back");
-    expect(seconds).toBeGreaterThan(300);
+    const run = await sim.up();
+    expectFailed(run, ["rolled-back"]);
+    expect(run.seconds).toBeGreaterThan(300);
   });
 
   test("does not reboot if etcd would lose quorum, and leaves the node cordoned", async () => {
@@ -235,7 +236,7 @@ describe("a rollback", () => {
     const sim = await smallCluster();
     sim.stack.patch("haltBoot");
     const run = await sim.up();
-    expect(run.error).toContain("was rolled back");
+    expectFailed(run, ["rolled-back"]);
     expect(disruptionsOf(run)).toEqual(["drain c1", "reboot c1", "reboot c1"]);
     expect(sim.isCordoned("c1")).toBe(false);
   });
@@ -271,7 +272,7 @@ describe("an old, unrelated fault", () => {
   test("does not hide a config that the kubelet rejects, nor fail the run after its revert", async () => {
     const sim = await withKubeletDown();
     sim.stack.patch("crashKubelet", "w1");
-    expect((await sim.up()).error).toMatch(/was rolled back.*unknown flag/s);
+    expectFailed(await sim.up(), ["rolled-back", "unknown flag"]);
     sim.stack.revert("crashKubelet");
     await converge(sim);
   });
@@ -288,7 +289,7 @@ describe("an old, unrelated fault", () => {
       (call) => call.startsWith("applyConfig") && staticPodConfig.value?.breaks.apiServer === true,
       () => sim.injectFor(200, "kubeletDown", "c1"),
     );
-    expect((await sim.up()).error).toContain("was rolled back");
+    expectFailed(await sim.up(), ["rolled-back"]);
     expect(sim.machine("c1").isHealthy).toBe(true);
   });
 
@@ -297,7 +298,7 @@ describe("an old, unrelated fault", () => {
     const old = { component: "kube-scheduler", error: "out of memory" };
     rewriteTalos("componentFailures", (failures) => [...failures, old]);
     sim.stack.patch("crashApiServer", "c1");
-    expect((await sim.up()).error).toContain("was rolled back");
+    expectFailed(await sim.up(), ["rolled-back"]);
   });
 });
 
@@ -306,7 +307,7 @@ test("a failed repair says why it is not rolled back", async () => {
   sim.drift("c1", "crashApiServer");
   sim.wait(120);
   sim.stack.patch("unknownSysctl", "c1");
-  expect((await sim.up()).error).toContain("not rolled back, because it was failing");
+  expectFailed(await sim.up(), ["not-rolled-back", { about: /^it was failing/ }]);
 });
 
 describe.each([
@@ -317,20 +318,21 @@ describe.each([
   test("fails the edit that adds it, also after a kill", async () => {
     const sim = await smallCluster();
     sim.stack.patch(patch, "w1");
-    expect((await sim.up()).error).toContain(cause);
+    expectFailed(await sim.up(), ["rolled-back", cause]);
 
     sim.after(
       () => sim.machine("w1").active?.isIneffective === true,
       () => sim.kill(),
     );
     expect((await sim.up()).outcome).toBe("killed");
-    expect((await sim.up()).error).toContain(cause);
+    expectFailed(await sim.up(), ["verification-failed", cause]);
   });
 
   test("fails a first install", async () => {
-    expect((await new Simulation({ controlPlane: 1, patches: [patch] }).up()).error).toContain(
+    expectFailed(await new Simulation({ controlPlane: 1, patches: [patch] }).up(), [
+      "verification-failed",
       cause,
-    );
+    ]);
   });
 
   test("is only a warning for an unrelated edit", async () => {
@@ -385,5 +387,5 @@ test("a rollback restores the last config read, without a later manual change", 
   sim.stack.patch("unmatchedVolume", "w1");
   const isApply = (call: string, mutates: boolean) => mutates && call.startsWith("applyConfig w1");
   sim.before(isApply, () => sim.drift("w1", "label"));
-  expect((await sim.up()).error).toContain("was rolled back");
+  expectFailed(await sim.up(), ["rolled-back"]);
 });

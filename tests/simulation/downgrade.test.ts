@@ -2,7 +2,14 @@
 
 import { describe, expect, test } from "vitest";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
-import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectFailed,
+  expectStopped,
+  previewText,
+  smallCluster,
+} from "./helpers.ts";
 import { brokenReleases } from "./model/machine-config.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { downgradesFrom } from "./stack.ts";
@@ -45,10 +52,10 @@ describe("a reverted patch upgrade", () => {
     "is blocked with the whole setting if PHOEBE_ALLOW is %j",
     async (versions) => {
       const sim = await reverted(newer);
-      expectStopped(
-        await sim.up({ allow: downgradesFrom(versions) }),
-        /[=,]downgrade\/v1.14.2,downgrade\/v1.35.2$/,
-      );
+      expectStopped(await sim.up({ allow: downgradesFrom(versions) }), [
+        "blocked",
+        { override: /(^|,)downgrade\/v1.14.2,downgrade\/v1.35.2$/ },
+      ]);
       await converge(sim, both);
     },
   );
@@ -153,7 +160,10 @@ describe("a rollout that has halted is reverted", () => {
       await sim.up();
       sim.wait(600);
       sim.stack.kubernetesVersion = brokenReleases.apiServer;
-      expect((await sim.up()).error).toContain("kube-apiserver on c1 keeps crashing");
+      expectFailed(await sim.up(), [
+        "kubernetes-incomplete",
+        "kube-apiserver on c1 keeps crashing",
+      ]);
 
       sim.stack.revert("network");
       Object.assign(sim.stack, initial);
@@ -168,9 +178,9 @@ describe("a rollout that has halted is reverted", () => {
     const sim = await smallCluster({ controlPlane: 3 });
     sim.stack.kubernetesVersion = "v1.36.0";
     sim.after("upgradeComponents c1", () => sim.drift("c1", "crashApiServer"));
-    const { error } = await sim.up();
-    expect(error).toContain("is incomplete");
-    expect(error).not.toContain("revert");
+    const run = await sim.up();
+    expectFailed(run, ["kubernetes-incomplete"]);
+    expect(run.error).not.toContain("revert");
     await converge(sim);
   });
 

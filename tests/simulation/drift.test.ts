@@ -4,7 +4,14 @@
  */
 import { describe, expect, test } from "vitest";
 import { plainSchematic } from "../../lib/clients/talos/api.ts";
-import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectFailed,
+  expectStopped,
+  previewText,
+  smallCluster,
+} from "./helpers.ts";
 import { kubeletImage, type Patch, patches } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
@@ -40,7 +47,10 @@ describe("drift", () => {
     sim.wait(120);
     const advice = /c1: .*set phoebe:talosVersion.* to v1.14.2/s;
     expect(await previewText(sim)).toMatch(advice);
-    expectStopped(await sim.up(), advice);
+    expectStopped(await sim.up(), [
+      "blocked",
+      { fact: /^c1: /, advice: { action: "set-version", key: "talosVersion", version: "v1.14.2" } },
+    ]);
     // The node's steps only log the advice. The cluster's final readiness check fails the run.
     const targeted = await targetedUp(sim, "c1");
     expect(targeted.changes).toEqual([]);
@@ -67,7 +77,10 @@ describe("drift", () => {
   test("a newer kubelet is not downgraded", async () => {
     const sim = await smallCluster();
     sim.drift("w1", kubeletImage("v1.35.2"));
-    expectStopped(await sim.up(), "set phoebe:kubernetesVersion to v1.35.2");
+    expectStopped(await sim.up(), [
+      "blocked",
+      { advice: { action: "set-version", key: "kubernetesVersion", version: "v1.35.2" } },
+    ]);
   });
 
   test.each<[string, Patch]>([
@@ -127,7 +140,7 @@ describe("drift", () => {
     await converge(sim);
     sim.upgradeByHand(name, "v1.14.1");
     sim.wait(120);
-    expectStopped(await sim.up(), `PHOEBE_ALLOW=drift/${name}`);
+    expectStopped(await sim.up(), ["blocked", { override: `drift/${name}` }]);
     await converge(sim, { allow: [`drift/${name}`] });
   });
 
@@ -146,7 +159,7 @@ describe("drift", () => {
     const { schematicId } = sim.stack;
     const restoreDisk = sim.inject("losesDiskOnReboot", "c1");
     sim.stack.schematicId = otherSchematic;
-    expect((await sim.up()).error).toContain("lacks the disk");
+    expectFailed(await sim.up(), ["verification-failed", "the disk"]);
     restoreDisk();
     sim.stack.schematicId = schematicId;
     await converge(sim);
@@ -179,7 +192,7 @@ describe("drift", () => {
     machine.installed = { ...machine.image, schematicId: otherSchematic };
     sim.powerCycle("c1");
     sim.wait(120);
-    expectStopped(await sim.up(), "PHOEBE_ALLOW=drift/c1");
+    expectStopped(await sim.up(), ["blocked", { override: "drift/c1" }]);
   });
 
   test("a manual change can be declared instead, and then removed as an edit", async () => {

@@ -14,6 +14,7 @@ import {
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   reportAsLearner,
   rewriteEtcdStatus,
@@ -133,7 +134,10 @@ describe("etcd", () => {
     const sim = await Simulation.running();
     sim.stack.patch("needsReboot", "c1");
     sim.inject("etcdDown", "c2");
-    expectStopped(await sim.up(), /quorum without c1:\n- c2/);
+    expectStopped(await sim.up(), [
+      "etcd-member-unhealthy",
+      { waitedFor: "quorum without c1", fact: /^c2/ },
+    ]);
   });
 
   test("is checked again right before the reboot", async () => {
@@ -156,7 +160,7 @@ describe("etcd", () => {
   test("loses the quorum of two members only with quorum/two-nodes", async () => {
     const sim = await Simulation.running({ controlPlane: 2 });
     sim.stack.patch("needsReboot", "c1");
-    expectStopped(await sim.up(), "quorum/two-nodes");
+    expectStopped(await sim.up(), ["preflight", { permanentOverride: "quorum/two-nodes" }]);
     sim.stack.allow = ["quorum/two-nodes"];
     await converge(sim);
   });
@@ -169,7 +173,7 @@ test("a node that fails during the wait for etcd prevents the reboot", async () 
     sim.later(30, () => sim.inject("powerOff", "w1"));
   });
   const run = await sim.reboot("c1");
-  expect(run.error).toMatch(/w1.* is unreachable/);
+  expectFailed(run, ["peer-down", /w1.* is unreachable/]);
   expect(disruptionsOf(run)).toEqual(["drain c1"]);
 });
 
@@ -191,14 +195,17 @@ describe("a control plane node is not rebooted while another member", () => {
   ])("%s", async (problem, arrange) => {
     const sim = await Simulation.running();
     arrange(sim.machine("c2"));
-    expectStopped(await sim.reboot("c1"), `c2 (192.0.2.12) ${problem}`);
+    expectStopped(await sim.reboot("c1"), ["etcd-member-unhealthy", `c2 (192.0.2.12) ${problem}`]);
   });
 
   test("has never started, and so has no name", async () => {
     const sim = await Simulation.running();
     const unnamed = { id: "ffff", hostname: "", address: "192.0.2.19", learner: true };
     rewriteTalos("etcdMembers", (members) => [...members, unnamed]);
-    expectStopped(await sim.reboot("c1"), "an unnamed member (192.0.2.19)");
+    expectStopped(await sim.reboot("c1"), [
+      "etcd-member-unhealthy",
+      "an unnamed member (192.0.2.19)",
+    ]);
   });
 });
 
@@ -213,19 +220,25 @@ test("Kubernetes is not upgraded while a member is unhealthy", async () => {
   const sim = await Simulation.running();
   sim.stack.kubernetesVersion = "v1.35.2";
   rewriteEtcdStatus(sim.machine("c2"), { errors: "NOSPACE" });
-  expectStopped(await sim.up(), /etcd to be healthy.*NOSPACE/s);
+  expectStopped(await sim.up(), [
+    "etcd-member-unhealthy",
+    { waitedFor: "etcd to be healthy", fact: "NOSPACE" },
+  ]);
 });
 
 describe("one of two members", () => {
   test("is not upgraded without quorum/two-nodes", async () => {
     const sim = await Simulation.running({ controlPlane: 2 });
     sim.stack.talosVersion = "v1.14.2";
-    expectStopped(await sim.up(), "quorum/two-nodes");
+    expectStopped(await sim.up(), ["preflight", { permanentOverride: "quorum/two-nodes" }]);
   });
 
   test("is not rebooted on request without quorum/two-nodes", async () => {
     const sim = await Simulation.running({ controlPlane: 2 });
-    expectStopped(await sim.reboot("c1"), "quorum/two-nodes");
+    expectStopped(await sim.reboot("c1"), [
+      "two-members",
+      { permanentOverride: "quorum/two-nodes" },
+    ]);
   });
 
   test("may restart its API server, which leaves etcd running", async () => {
@@ -288,7 +301,10 @@ test("a reinstall that waits for a firewalled member says how to repair that one
   sim.wipe("c1");
   sim.stack.node("c1").generation++;
   sim.wait(120);
-  expectStopped(await sim.up(), /c3 .* fails Talos's health check.*edit machineconfig/s);
+  expectStopped(await sim.up(), [
+    "etcd-member-unhealthy",
+    { fact: /c3 .* Talos's health check/, advice: { action: "edit-on-node" } },
+  ]);
   sim.drift("c3", "correctEtcdFirewall");
   sim.wait(60);
   await converge(sim);
@@ -303,7 +319,10 @@ test("two members that wait for each other to join again are told a way out", as
   await sim.up();
   const c3 = sim.stack.node("c3");
   c3.generation++;
-  expectStopped(await sim.up(), "waiting to join too, remove the entry of c3");
+  expectStopped(await sim.up(), [
+    "etcd-member-unhealthy",
+    { advice: { action: "remove-node", because: "waiting-to-join", hostnames: ["c3"] } },
+  ]);
   expect((await sim.removeNode("c3", "lost")).error).toBe("");
   await converge(sim);
   sim.stack.nodes.push(c3);

@@ -5,6 +5,7 @@ import { declareUpgrade, expectOneRun, ordinaryCluster } from "./everyday.ts";
 import { runWithAdvice } from "./generated/advice.ts";
 import {
   converge,
+  expectFailed,
   expectStopped,
   killUpAfter,
   previewText,
@@ -26,7 +27,7 @@ describe("a worker that is switched off", () => {
     sim.wait(900);
     edit(sim);
     const run = await sim.up();
-    expectStopped(run, "w1");
+    expectStopped(run, ["preflight", "w1"]);
     expect(run.seconds).toBeLessThan(120);
     expect(actionsOf(run).slice(0, 2)).toEqual(["repair", "pause"]);
 
@@ -153,9 +154,9 @@ test("if all nodes become unreachable, the error advises checking the local netw
     sim.inject("apiUnreachable");
     for (const { hostname } of sim.cluster.machines) sim.inject("unreachable", hostname);
   });
-  const { error } = await sim.up();
-  expect(error).toContain("Check this computer's connection");
-  expect(error).not.toMatch(/no quorum|back online/);
+  const run = await sim.up();
+  expectFailed(run, ["api-unavailable", { instruction: "Check this computer's connection" }]);
+  expect(run.error).not.toMatch(/no quorum|back online/);
 });
 
 describe("a registry", () => {
@@ -173,7 +174,7 @@ describe("a registry", () => {
     const repair = sim.inject("pullFails", "c2");
     stack.patch({ machine: { network: { nameservers: ["192.0.2.53"] } } });
     declareUpgrade(sim);
-    expectStopped(await sim.up(), /c2.*\b(alone|first)\b/s);
+    expectStopped(await sim.up(), ["image-needs-config", { nodes: ["c2"] }]);
 
     stack.talosVersion = running;
     sim.after("applyConfig c2", repair);
@@ -247,7 +248,7 @@ describe("a GPU that is advertised again", () => {
 
     sim.inject("losesDiskOnReboot", "c2");
     declareUpgrade(sim);
-    expect((await sim.up()).error).toMatch(/c2.*disk/s);
+    expectFailed(await sim.up(), ["verification-failed", { nodes: ["c2"], fact: "disk" }]);
   });
 });
 
@@ -264,7 +265,7 @@ test("a control plane of two nodes needs one line", async () => {
   const { sim } = await ordinaryCluster({ controlPlane: 2 });
   declareUpgrade(sim);
   const run = await sim.up();
-  expectStopped(run, "quorum/two-nodes");
+  expectStopped(run, ["preflight", { permanentOverride: "quorum/two-nodes" }]);
   sim.stack.allow = lastingNamesOf(run);
   await converge(sim);
   await expectOneRun(sim);

@@ -134,7 +134,7 @@ describe("Ceph", () => {
     sim.onEveryCall(() => storage.undersized.objects++);
     declareUpgrade(sim);
     const run = await sim.up();
-    expectStopped(run, pool);
+    expectStopped(run, ["preflight", { permanentOverride: pool }]);
     expect(run.seconds).toBeLessThan(600);
   });
 });
@@ -289,7 +289,7 @@ describe.each([
     const { sim, halt } = await halted();
     for (const run of [halt, await sim.up()]) {
       expectFailed(run, ["halted", quote]);
-      expect(run.error).toContain("because c2 became unhealthy");
+      expectFailed(run, ["halted", { nodes: ["c2"] }]);
       expect(actionsOf(run)).toEqual(["go-back", "allow"]);
     }
   });
@@ -326,7 +326,10 @@ describe.each([
     sim.after("upgrade c3", () => Object.assign(data, { failsOn: withUpgrade }));
     await sim.up();
     revert(sim);
-    expect((await sim.up()).error).toMatch(/failed on c2\. .*paused: true for c1, c3 /);
+    expectFailed(await sim.up(), [
+      "storage-degraded",
+      { instruction: /failed on c2\. .*paused: true for c1, c3 / },
+    ]);
     for (const paused of [true, false]) {
       for (const hostname of ["c1", "c3"]) sim.stack.node(hostname).paused = paused;
       await converge(sim);

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { declareUpgrade, expectOneDecision, expectOneRun, ordinaryCluster } from "./everyday.ts";
-import { converge, rewriteApi } from "./helpers.ts";
+import { converge, expectFailed, rewriteApi } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
 import type { AppOptions } from "./model/workloads.ts";
 import { actionsOf, lastingNamesOf, oneRunNamesOf } from "./stops.ts";
@@ -97,7 +97,10 @@ describe("an app that needs 12 minutes to start", () => {
     const sim = await withSlowApp();
     declareUpgrade(sim);
     const run = await sim.up();
-    expect(run.error).toMatch(/apps\/prometheus.*more time.*nodeTimeout/s);
+    expectFailed(run, [
+      "halted",
+      { fact: "apps/prometheus", advice: { action: "wait", limit: "phoebe:nodeTimeout" } },
+    ]);
     expect(actionsOf(run)[0]).toBe("wait");
     await converge(sim);
   });

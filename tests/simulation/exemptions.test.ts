@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   expectSuccess,
   rewriteApi,
@@ -44,7 +45,7 @@ describe("a pod that restarted eight minutes before the rollout", () => {
     const { sim, csi } = await withRestartOnW3();
     csi.failsOn = isUpgraded;
     const run = await sim.up();
-    expect(run.error).toContain("apps/csi");
+    expectFailed(run, ["halted", "apps/csi"]);
     expect(upgradesOf(run)).toEqual(["upgrade c1"]);
   });
 
@@ -54,7 +55,7 @@ describe("a pod that restarted eight minutes before the rollout", () => {
     api.crashedAt.set(sim.machine("w3"), sim.cluster.scheduler.now - 480);
     api.failsOn = isUpgraded;
     const run = await sim.up();
-    expect(run.error).toContain("apps/api");
+    expectFailed(run, ["halted", "apps/api"]);
     expect(upgradesOf(run)).not.toContain("upgrade w2");
   });
 
@@ -74,7 +75,7 @@ describe("a workload that is updated during the rollout", () => {
     sim.after("upgrade c1", () => csi.version++);
     csi.failsOn = (machine) => !machine.isControlPlane && isUpgraded(machine);
     const run = await sim.up();
-    expect(run.error).toContain("apps/csi");
+    expectFailed(run, ["halted", "apps/csi"]);
     expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
   });
 
@@ -85,7 +86,7 @@ describe("a workload that is updated during the rollout", () => {
     csi.failsOn = (machine) =>
       machine.hostname === "w3" || (!machine.isControlPlane && isUpgraded(machine));
     const run = await sim.up();
-    expect(run.error).toContain("apps/csi");
+    expectFailed(run, ["halted", "apps/csi"]);
     expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
   });
 
@@ -93,7 +94,7 @@ describe("a workload that is updated during the rollout", () => {
     const { sim, workloads } = await beforeUpgrade();
     const csi = workloads.add("DaemonSet", "csi");
     csi.failsOn = isUpgraded;
-    expect((await sim.up()).error).toContain("apps/csi");
+    expectFailed(await sim.up(), ["halted", "apps/csi"]);
     csi.version++;
     return { sim, csi };
   }
@@ -101,7 +102,7 @@ describe("a workload that is updated during the rollout", () => {
   test.each([0, 7200])("does not lift its halt of %i s ago by that", async (seconds) => {
     const { sim } = await haltedAndUpdated();
     sim.wait(seconds);
-    expectStopped(await sim.up(), "apps/csi");
+    expectStopped(await sim.up(), ["halted", "apps/csi"]);
   });
 
   test("lifts its halt if the update repairs it", async () => {
@@ -114,7 +115,7 @@ describe("a workload that is updated during the rollout", () => {
     const sim = await smallCluster();
     const app = sim.cluster.workloads.add("Deployment", "api", { failsOn: isUpgraded });
     sim.stack.talosVersion = "v1.14.2";
-    expect((await sim.up()).error).toContain("apps/api");
+    expectFailed(await sim.up(), ["halted", "apps/api"]);
     Object.assign(app, { version: 2, working: 0 });
     sim.stack.talosVersion = "v1.14.1";
     await converge(sim, { allow: ["downgrade/v1.14.2"] });
@@ -138,7 +139,7 @@ describe("a pod that is down when the rollout begins", () => {
     for (const pod of workloads.podsOf(csi)) pod.start(sim.cluster.scheduler.now);
     csi.failsOn = breaksOnWorkers;
     const run = await sim.up();
-    expect(run.error).toContain("apps/csi");
+    expectFailed(run, ["halted", "apps/csi"]);
     expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
   });
 
@@ -148,7 +149,7 @@ describe("a pod that is down when the rollout begins", () => {
     for (const pod of workloads.podsOf(csi)) pod.start(sim.cluster.scheduler.now);
     csi.failsOn = (machine) => machine.hostname === "w3" || breaksOnWorkers(machine);
     const run = await sim.up();
-    expect(run.error).toContain("apps/csi");
+    expectFailed(run, ["halted", "apps/csi"]);
     expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
   });
 
@@ -186,7 +187,7 @@ describe("an autoscaler", () => {
     Object.assign(plex, { on: ["w1"], failsOn: isUpgraded });
     sim.after("upgrade c1", () => plex.replicas++);
     const run = await sim.up();
-    expect(run.error).toContain("apps/plex");
+    expectFailed(run, ["halted", "apps/plex"]);
     expect(upgradesOf(run)).toEqual(["upgrade c1", "upgrade w1"]);
   });
 
@@ -207,7 +208,7 @@ describe("an autoscaler", () => {
     api.failsOn = isUpgraded;
     sim.after("drain c1", () => api.replicas++);
     const run = await sim.up();
-    expect(run.error).toContain("apps/api");
+    expectFailed(run, ["halted", "apps/api"]);
     expect(upgradesOf(run)).toEqual(["upgrade c1"]);
   });
 });
@@ -289,7 +290,7 @@ describe("a rollout that is killed, and resumed the next day", () => {
         : workloads.add("DaemonSet", "ingress", { failsOn: isUpgraded });
     await killAndUpdateOvernight(sim, call, app);
     const run = await sim.up();
-    expect(run.error).toMatch(/halted.*apps\/ingress/s);
+    expectFailed(run, ["halted", "apps/ingress"]);
     expect(upgradesOf(run)).not.toContain("upgrade w2");
   });
 
@@ -307,7 +308,7 @@ describe("a rollout that is killed, and resumed the next day", () => {
     });
     await killAndUpdateOvernight(sim, call, app, updates);
     const run = await sim.up();
-    expect(run.error).toContain(`${kind} apps/shop`);
+    expectFailed(run, ["halted", `${kind} apps/shop`]);
     expect(upgradesOf(run)).not.toContain("upgrade w2");
   });
 
@@ -318,7 +319,7 @@ describe("a rollout that is killed, and resumed the next day", () => {
     await sim.up();
     sim.wait(86_400);
     const run = await sim.up();
-    expect(run.error).toMatch(/halted.*apps\/plex/s);
+    expectFailed(run, ["halted", "apps/plex"]);
     expect(upgradesOf(run)).toEqual(["upgrade c1"]);
   });
 });
@@ -335,7 +336,7 @@ test.each(["longhorn", "ceph"] as const)("%s is compared once it has healed", as
   sim.stack.patch("kubelet");
   sim.stack.patch("breakReplication", "c3");
   sim.after("applyConfig c1", heal);
-  expect((await sim.up()).error).toMatch(/halted.*(Longhorn|Ceph)/s);
+  expectFailed(await sim.up(), ["halted", /Longhorn|Ceph/]);
 });
 
 describe("a lasting fault of storage stays excused", () => {
@@ -382,9 +383,9 @@ test("a volume that a rolled-back edit has left faulted still halts two hours la
   rewriteApi(/longhorn.*volumes/, ({ items }) => ({ items: [...items, photos] }));
   sim.stack.patch("crashKubelet", "w1");
   sim.after("applyConfig w1", () => Object.assign(photos.status, { robustness: "faulted" }));
-  expect((await sim.up()).error).toContain("rolled back");
+  expectFailed(await sim.up(), ["rolled-back"]);
   sim.stack.revert("crashKubelet");
   sim.stack.patch("kubelet");
   sim.wait(7200);
-  expect((await sim.up()).error).toMatch(/halted.*photos/s);
+  expectFailed(await sim.up(), ["halted", "photos"]);
 });

@@ -5,6 +5,7 @@ import { declareUpgrade, ordinaryCluster } from "./everyday.ts";
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   expectSuccess,
   previewText,
   rewriteApi,
@@ -40,6 +41,7 @@ test("after a reboot has lost a data disk, allowing that comes last, with its ri
     expect(actionsOf(run)[0]).toBe("repair");
     expect(actionsOf(run)).toContain("go-back");
     expect(actionsOf(run).at(-1)).toBe("allow");
+    expectFailed(run, ["verification-failed", { override: "node/c1/disk/" }]);
     expect(run.error).toContain("can cost every other node that disk too");
   }
   expect(sim.cluster.machines.filter(({ hasDataDisk }) => !hasDataDisk)).toHaveLength(1);
@@ -186,9 +188,10 @@ test("a drain that times out says what the pods of the budget are waiting for", 
   sim.stack.patch("needsReboot", "c1");
   const run = await sim.up();
   expect([codesOf(run), actionsOf(run)[0]]).toEqual([["drain-blocked"], "wait"]);
-  expect(run.error).toMatch(
+  expectFailed(run, [
+    "drain-blocked",
     /it waits for the pod apps\/api\S+ on c\d: containers with unready status/,
-  );
+  ]);
 });
 
 describe("a timeout is named by its setting, and raising that setting lets the run finish", () => {
@@ -197,7 +200,10 @@ describe("a timeout is named by its setting, and raising that setting lets the r
     // A rebuild takes at least half of this time.
     sim.cluster.storage.rebuildSeconds = 900;
     declareUpgrade(sim);
-    expect((await sim.up()).error).toContain("raise phoebe:storageTimeout");
+    expectFailed(await sim.up(), [
+      "storage-recovering",
+      { advice: { action: "wait", limit: "phoebe:storageTimeout" } },
+    ]);
     sim.stack.storageTimeoutSeconds = 1200;
     await converge(sim);
   });
@@ -213,13 +219,16 @@ describe("a timeout is named by its setting, and raising that setting lets the r
     });
     sim.wait(600);
     declareUpgrade(sim);
-    expect((await sim.up()).error).toContain("raise phoebe:drainTimeout");
+    expectFailed(await sim.up(), [
+      "drain-blocked",
+      { advice: { action: "wait", limit: "phoebe:drainTimeout" } },
+    ]);
     sim.stack.drainTimeoutSeconds = 600;
     await converge(sim);
   });
 });
 
-describe("every failed wait names its cause and a troubleshooting section", () => {
+describe("the text of every failed wait has its cause and a troubleshooting section", () => {
   const holdLease = (sim: Simulation) => {
     sim.cluster.lease = { object: {}, holders: [], renewedAt: 0 };
     rewriteApi(/leases\/phoebe/, () => ({

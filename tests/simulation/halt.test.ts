@@ -6,6 +6,7 @@ import { answerOf } from "./decisions.ts";
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   harmedIn,
   rewriteTalos,
@@ -22,7 +23,7 @@ async function haltedAtW1(edit?: (sim: Simulation) => void) {
   const sim = await smallCluster({ workers: 3 });
   edit?.(sim);
   sim.stack.patch("breakPods", ...workers);
-  expect((await sim.up()).error).toContain(agent);
+  expectFailed(await sim.up(), ["halted", agent]);
   expect(harmedIn(sim)).toEqual(["w1"]);
   return sim;
 }
@@ -69,7 +70,7 @@ describe("the revert of a bad edit", () => {
     await sim.up();
     sim.wait(86_400);
     sim.stack.patch("breakPods", "w1", "w2");
-    expect((await sim.up()).error).toContain(agent);
+    expectFailed(await sim.up(), ["halted", agent]);
     await expectRevertedFirst(sim);
   });
 
@@ -77,7 +78,7 @@ describe("the revert of a bad edit", () => {
     const sim = await smallCluster({ workers: 3, storage: "longhorn" });
     const edits = ["breakReplication", "needsReboot"] as const;
     for (const patch of edits) sim.stack.patch(patch, "w1");
-    expect((await sim.up()).error).toContain("Longhorn");
+    expectFailed(await sim.up(), ["halted", "Longhorn"]);
     for (const patch of edits) sim.stack.revert(patch);
     await converge(sim);
   });
@@ -98,11 +99,11 @@ test("going back begins with the newest change, and stops once it makes things w
   const sim = await smallCluster({ workers: 3 });
   sim.stack.patch("kubelet", ...workers);
   sim.stack.patch("breakPodsLive", "w3");
-  expect((await sim.up()).error).toContain(agent);
+  expectFailed(await sim.up(), ["halted", agent]);
   sim.stack.revert("kubelet", "w1", "w2");
   sim.stack.patch("breakPods", "w1", "w2");
   const run = await sim.up();
-  expect(run.error).toContain(agent);
+  expectFailed(run, ["halted", agent]);
   expect(run.changes).toEqual(["applyConfig w2 no-reboot"]);
 });
 
@@ -110,7 +111,7 @@ describe("a change that does not go back", () => {
   async function expectHalted(edit: string) {
     const sim = await haltedAtW1();
     otherEdits[edit]?.(sim);
-    expectStopped(await sim.up(), agent);
+    expectStopped(await sim.up(), ["halted", agent]);
   }
 
   test("such as a Talos upgrade does not pass a halt", () => expectHalted("a Talos upgrade"));
@@ -134,7 +135,7 @@ test("a node that is only unverified by its drain does not reboot while a peer i
   await sim.up();
   sim.inject("powerOff", "w2");
   sim.wait(120);
-  expectStopped(await sim.up(), /w2 .*unreachable/);
+  expectStopped(await sim.up(), ["peer-down", /w2 .*unreachable/]);
 });
 
 test("an unverified node is not changed beside a dead peer for a controller that cannot connect", async () => {
@@ -147,7 +148,7 @@ test("an unverified node is not changed beside a dead peer for a controller that
   const failure = { controller: "k8s.NodeApplyController", error: "connection refused" };
   rewriteTalos("controllerFailures", () => [{ ...failure, count: 9, runSeconds: 0, failedAt: 0 }]);
   sim.stack.revert("kubelet");
-  expectStopped(await sim.up(), /w2 .*unreachable/);
+  expectStopped(await sim.up(), ["peer-down", /w2 .*unreachable/]);
 });
 
 test("a regression that appears during the wait for storage stops the next drain", async () => {
@@ -161,7 +162,7 @@ test("a regression that appears during the wait for storage stops the next drain
     }),
   );
   const run = await sim.up();
-  expect(run.error).toContain("apps/csi");
+  expectFailed(run, ["halted", "apps/csi"]);
   expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
 });
 
@@ -181,9 +182,10 @@ describe("damage that closes a disruption budget", () => {
 
   test("is named before the drain that it blocks", async () => {
     const { run } = await stoppedByBudget();
-    expect(run.error).toMatch(
-      /^w1 .* drained:\n- c1 became unhealthy.*apps\/api.*CrashLoopBackOff/,
-    );
+    expectFailed(run, [
+      "drain-blocked",
+      { nodes: ["w1"], fact: /^c1 became unhealthy.*apps\/api.*CrashLoopBackOff/ },
+    ]);
   });
 
   test("is named before the preflight's stop in the next run", async () => {
@@ -192,7 +194,10 @@ describe("damage that closes a disruption budget", () => {
   });
 
   test("does not get the budget overruled for good without a warning", async () => {
-    expect((await stoppedByBudget()).run.error).toContain("Only if it is always like this");
+    expectFailed((await stoppedByBudget()).run, [
+      "drain-blocked",
+      { permanentOverride: "pdb/apps/api" },
+    ]);
   });
 });
 
@@ -202,13 +207,13 @@ test("a halt that outlasts the revert does not advise it again", async () => {
   sim.cluster.workloads.add("StatefulSet", "vault", { on: ["w1"], pinnedBy: "volume", unsealedAt });
   sim.stack.talosVersion = "v1.14.2";
   sim.stack.patch("sysctl");
-  expect((await sim.up()).error).toContain("To go back");
+  expectFailed(await sim.up(), ["halted", { advice: { action: "go-back", isPartial: false } }]);
 
   sim.stack.talosVersion = "v1.14.1";
   sim.stack.revert("sysctl");
-  const { error } = await sim.up({ allow: ["downgrade/v1.14.2"] });
-  expect(error).toContain("Every change of this rollout has been undone");
-  expect(error).not.toMatch(/To go back|Changed so far/);
+  const run = await sim.up({ allow: ["downgrade/v1.14.2"] });
+  expectFailed(run, ["halted", { instruction: "has been undone" }]);
+  expect(run.error).not.toMatch(/To go back|Changed so far/);
 });
 
 test("a halt does not call the rollout undone while a reverted node is unverified", async () => {
@@ -240,7 +245,7 @@ test("a node that got a second edit during a halt can go back to the first", asy
   sim.after("applyConfig c1 staged", () => sim.kill());
   await sim.up();
   sim.stack.patch("breakPodsAtBoot");
-  expect((await sim.up()).error).toContain("The rollout is halted");
+  expectFailed(await sim.up(), ["halted"]);
   sim.stack.revert("breakPodsAtBoot");
   await converge(sim);
 });

@@ -40,7 +40,10 @@ describe("a health check", () => {
     sim.inject("backupRunning");
     sim.stack.patch("needsReboot", "w1");
     const run = await sim.up();
-    expectStopped(run, /false for media\/photos.*ALLOW=skip\/checks\/w1@/s);
+    expectStopped(run, [
+      "health-check-fails",
+      { fact: "false for media/photos", override: "skip/checks/w1@" },
+    ]);
     expect(run.seconds).toBeGreaterThan(3600);
     await converge(sim, { allow: advisedSkips(run) });
   });
@@ -48,7 +51,7 @@ describe("a health check", () => {
   test("holds back phoebe reboot", async () => {
     const sim = await withCheck();
     sim.inject("backupRunning");
-    expectStopped(await sim.reboot(), "your health checks");
+    expectStopped(await sim.reboot(), ["health-check-fails"]);
   });
 
   test("does not apply to a change without a reboot, or to a NotReady node", async () => {
@@ -90,7 +93,7 @@ describe("a health check", () => {
     sim.injectFor(300, "backupRunning");
     sim.later(200, () => sim.inject("replicaFailed", "w2"));
     sim.stack.patch("needsReboot", "w1");
-    expectStopped(await sim.up(), "storage is degraded");
+    expectStopped(await sim.up(), ["storage-degraded"]);
   });
 
   test("is passed by one worker at a time", async () => {
@@ -155,7 +158,7 @@ test("a removal waits for the checks although every other node is paused", async
   });
   sim.stack.node("c1").paused = true;
   sim.inject("backupRunning");
-  expectStopped(await sim.removeNode("w1", "reset"), "your health checks");
+  expectStopped(await sim.removeNode("w1", "reset"), ["health-check-fails"]);
 });
 
 test.each(rowsOf(true, false, false, false))(

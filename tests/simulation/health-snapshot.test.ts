@@ -21,7 +21,7 @@ test("an extension that has just restarted is not excused from an edit of its co
   ]);
   const kind = "ExtensionServiceConfig";
   sim.stack.patch({ apiVersion: "v1alpha1", kind, name: "vpn", environment: ["typo"] });
-  expect((await sim.up()).error).toMatch(/c1 .* was rolled back.*ext-vpn/s);
+  expectFailed(await sim.up(), ["rolled-back", { nodes: ["c1"], fact: "ext-vpn" }]);
 });
 
 test("a health check that fails just before a change does not prevent its rollback", async () => {
@@ -37,7 +37,7 @@ test("a health check that fails just before a change does not prevent its rollba
       flaps && each.name === "kubelet" ? { ...each, healthy: false } : each,
     );
   });
-  expect((await sim.up()).error).toContain("was rolled back");
+  expectFailed(await sim.up(), ["rolled-back"]);
 });
 
 test("a volume that fails with its old and its new config fails the edit, but not its revert", async () => {
@@ -50,7 +50,7 @@ test("a volume that fails with its old and its new config fails the edit, but no
     provisioning,
   };
   sim.stack.patch(edit, "w1");
-  expect((await sim.up()).error).toMatch(/was rolled back.*no disks matched/s);
+  expectFailed(await sim.up(), ["rolled-back", "no disks matched"]);
   sim.stack.revert(edit);
   await converge(sim);
 });
@@ -97,9 +97,9 @@ test("a regression between a worker's upgrade and its next reboot stops that reb
       csi.failsOn = ({ hostname }) => hostname === "c1";
     }),
   );
-  const { error, changes } = await sim.up();
-  expect(error).toContain("apps/csi");
-  expect(changes).not.toContain("reboot w1");
+  const run = await sim.up();
+  expectFailed(run, ["halted", "apps/csi"]);
+  expect(run.changes).not.toContain("reboot w1");
 });
 
 test("gates that never pass together end the run, instead of holding the lease", async () => {
@@ -135,8 +135,8 @@ test.each(["verified", "unverified"])(
       if (call === "GET /readyz" && !sim.machine("w1").isReachable && ++requests % 3 !== 0)
         throw noAnswer;
     });
-    const { error, changes } = await sim.up();
-    expect(error).toMatch(/w1 .* is unreachable/);
-    expect(changes).not.toContain("reboot c1");
+    const run = await sim.up();
+    expectFailed(run, ["peer-down", /w1 .* is unreachable/]);
+    expect(run.changes).not.toContain("reboot c1");
   },
 );

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 import {
   converge,
+  expectFailed,
   expectStopped,
   recordAsOtherRun,
   rewriteTalos,
@@ -14,11 +15,11 @@ import { Simulation } from "./simulation.ts";
 async function expectRolledBackFromFirst(sim: Simulation, patch: PatchName): Promise<string> {
   const before = sim.cluster.machines.map(({ persisted }) => persisted?.text);
   sim.stack.patch(patch);
-  const { error, changes } = await sim.up();
-  expect(error).toMatch(/c1 .* failed verification .* and was rolled back/);
-  expect(changes.filter((change) => !change.includes(" c1"))).toEqual([]);
+  const run = await sim.up();
+  expectFailed(run, ["rolled-back", { nodes: ["c1"] }]);
+  expect(run.changes.filter((change) => !change.includes(" c1"))).toEqual([]);
   expect(sim.cluster.machines.map(({ persisted }) => persisted?.text)).toEqual(before);
-  return error;
+  return run.error;
 }
 
 describe("a typo in the audit policy", () => {
@@ -37,7 +38,7 @@ describe("a typo in the audit policy", () => {
     const sim = await Simulation.running();
     sim.stack.patch("needsReboot");
     sim.stack.patch("auditTypo");
-    expect((await sim.up()).error).toMatch(/was rolled back.*omitStage/s);
+    expectFailed(await sim.up(), ["rolled-back", "omitStage"]);
   });
 
   test("that is already there leaves no API server after a power cut, until it is reverted", async () => {
@@ -103,7 +104,7 @@ describe("an edit that cuts off an etcd member", () => {
     const sim = await Simulation.running({ controlPlane: 2 });
     sim.stack.remove("c2");
     sim.stack.patch("etcdFirewall");
-    expect((await sim.up()).error).toContain("c2 cannot connect to etcd on c1");
+    expectFailed(await sim.up(), ["rolled-back", "c2 cannot connect to etcd on c1"]);
     expect(sim.machine("c1").hasHiddenDamage).toBe(false);
   });
 
@@ -120,7 +121,10 @@ describe("an edit that cuts off an etcd member", () => {
     const sim = await Simulation.running();
     sim.stack.patch("blackholeRoute", "c1");
     sim.after("applyConfig c1 try", () => sim.inject("etcdDown", "c3"));
-    expect((await sim.up()).error).toContain("unknown whether c1 can connect to etcd on c3");
+    expectFailed(await sim.up(), [
+      "not-rolled-back",
+      "unknown whether c1 can connect to etcd on c3",
+    ]);
   });
 
   test("does not reach the second node if the run is killed", async () => {
@@ -131,7 +135,7 @@ describe("an edit that cuts off an etcd member", () => {
       () => sim.kill(),
     );
     await sim.up();
-    expectStopped(await sim.up(), "c2 cannot connect to etcd on c1");
+    expectStopped(await sim.up(), ["verification-failed", "c2 cannot connect to etcd on c1"]);
     sim.stack.revert("etcdFirewall");
     await converge(sim);
   });
@@ -139,7 +143,10 @@ describe("an edit that cuts off an etcd member", () => {
   test("that is already on two members keeps the third from rebooting, and can be reverted", async () => {
     const sim = await Simulation.running();
     for (const hostname of ["c1", "c2"]) sim.drift(hostname, "etcdFirewall");
-    expectStopped(await sim.reboot("c3"), "c2 (192.0.2.12) fails Talos's health check");
+    expectStopped(await sim.reboot("c3"), [
+      "etcd-member-unhealthy",
+      "c2 (192.0.2.12) fails Talos's health check",
+    ]);
     await converge(sim);
   });
 });
@@ -169,13 +176,13 @@ test("verification quotes a component that fails for another reason than its con
   const sim = await smallCluster();
   sim.stack.node("w1").talosVersion = "v1.14.2";
   sim.after("upgrade w1", () => sim.inject("kubeletDown", "w1"));
-  expect((await sim.up()).error).toContain("kubelet: cgroup mount is read-only");
+  expectFailed(await sim.up(), ["verification-failed", "kubelet: cgroup mount is read-only"]);
 });
 
 test("a Kubernetes upgrade quotes the API server that does not start", async () => {
   const sim = await smallCluster();
   sim.stack.kubernetesVersion = brokenReleases.apiServer;
-  expect((await sim.up()).error).toContain("on c1, kube-apiserver: unknown flag");
+  expectFailed(await sim.up(), ["kubernetes-incomplete", "on c1, kube-apiserver: unknown flag"]);
 });
 
 test("an unverified node with a failing controller is repaired before a cordoned one", async () => {

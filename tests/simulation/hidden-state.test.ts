@@ -3,6 +3,7 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 import { ClientError } from "../../lib/util/errors.ts";
 import {
   converge,
+  expectFailed,
   expectStopped,
   previewText,
   rewriteTalos,
@@ -34,9 +35,12 @@ test("after a failed key sync, STATE's keys are rolled back before the node rebo
   rewriteTalos("osSettings", () => ({ volumes: { STATE } }));
   sim.stack.patch(stateKeys(tpm), "w1");
 
-  const { error, changes } = await sim.up();
-  expect(error).toContain("encryption keys of STATE has no effect: error adding key slot 1");
-  expect(changes.slice(-3)).toEqual([
+  const run = await sim.up();
+  expectFailed(run, [
+    "rolled-back",
+    "encryption keys of STATE has no effect: error adding key slot 1",
+  ]);
+  expect(run.changes.slice(-3)).toEqual([
     "applyConfig w1 no-reboot",
     "applyConfig w1 staged",
     "reboot w1",
@@ -86,7 +90,10 @@ describe("a new schematic whose extension service waits for its config", () => {
   test("fails after a config that does not start the service", async () => {
     const sim = await withService("ext-nut");
     sim.stack.patch("label");
-    expect((await sim.up()).error).toMatch(/halted.*c1: its ext-nut.*the config on c1\./s);
+    expectFailed(await sim.up(), [
+      "halted",
+      { fact: "c1: its ext-nut", changed: { upgrade: ["c1", "c2", "c3"], config: ["c1"] } },
+    ]);
   });
 });
 
@@ -104,7 +111,7 @@ test("a manual rollback is not undone if the API was unreachable during planning
   sim.upgradeByHand("w1", "v1.14.0");
   sim.wait(120);
   sim.injectFor(60, "apiUnreachable");
-  expectStopped(await sim.up(), "changed outside phoebe");
+  expectStopped(await sim.up(), ["blocked", "changed outside phoebe"]);
 });
 
 describe("an older Talos on the disk has to be wiped", () => {
@@ -114,7 +121,13 @@ describe("an older Talos on the disk has to be wiped", () => {
     sim.wait(60);
     sim.preinstallTalos("w1", "v1.13.3");
     sim.stack.node("w1").generation++; // Permits the reinstall.
-    expectStopped(await sim.up(), /too old to rejoin.*wipe disk sda/s);
+    expectStopped(await sim.up(), [
+      "disk-has-other-talos",
+      {
+        fact: "too old to rejoin",
+        advice: { action: "wipe-disk", command: expect.stringContaining("wipe disk sda") },
+      },
+    ]);
   });
 
   test.each([
@@ -124,7 +137,13 @@ describe("an older Talos on the disk has to be wiped", () => {
   ])("if system volumes are declared (%#)", async (patch) => {
     const sim = new Simulation({ controlPlane: 1, patches: [patch] });
     sim.preinstallTalos("c1", "v1.13.3");
-    expectStopped(await sim.up(), /system volumes.*wipe disk sda/s);
+    expectStopped(await sim.up(), [
+      "disk-has-other-talos",
+      {
+        fact: "system volumes",
+        advice: { action: "wipe-disk", command: expect.stringContaining("wipe disk sda") },
+      },
+    ]);
   });
 });
 
@@ -162,7 +181,7 @@ test("the repair of a failed installation does not reveal a secret in its error"
     installation?.error ? { error: `no disk matches ${referencedSecret}` } : installation,
   );
   expect(await previewText(sim)).toContain("no disk matches");
-  expect((await sim.up()).error).toContain("no disk matches");
+  expectFailed(await sim.up(), ["no-answer", "no disk matches"]);
 });
 
 test("the old pod's error does not reveal a secret of the replaced config", async () => {
@@ -176,8 +195,8 @@ test("the old pod's error does not reveal a secret of the replaced config", asyn
     rewriteTalos("componentFailures", () => failures);
     rewriteTalos("staticPods", () => []);
   });
-  const { error } = await sim.up();
-  expect(error).toContain("kube-apiserver failed: bad (redacted)");
+  const run = await sim.up();
+  expectFailed(run, ["rollback-failed", "kube-apiserver failed: bad (redacted)"]);
   expect(sim.history()).not.toContain("bad hunter2-old");
 });
 
@@ -191,5 +210,5 @@ test.each([
 
   sim.stack.kubernetesVersion = "v1.35.2";
   sim.before("upgradeKubernetes", throwing(new ClientError("unavailable", `bad ${secret}`)));
-  expect((await sim.up()).error).toContain("is incomplete:\n- bad (redacted)");
+  expectFailed(await sim.up(), ["kubernetes-incomplete", /^bad \(redacted\)/]);
 });

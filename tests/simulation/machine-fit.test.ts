@@ -3,7 +3,15 @@ import { describe, expect, test } from "vitest";
 import type { MachineFacts } from "../../lib/clients/talos/api.ts";
 import { formatFinding } from "../../lib/rollout/format/plan.ts";
 import { ClientError } from "../../lib/util/errors.ts";
-import { converge, expectStopped, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
+import {
+  converge,
+  expectFailed,
+  expectRefused,
+  expectStopped,
+  rewriteTalos,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
 import type { Patch } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
@@ -43,8 +51,7 @@ test.each<[string, Patch, RegExp, RegExp | undefined]>([
 ])("%s is refused, and fails if it is allowed", async (_, patch, refusal, failure) => {
   const sim = newCluster(patch);
   const run = await sim.up();
-  expectStopped(run, refusal);
-  expect(run.error).toContain("PHOEBE_ALLOW=machine/c1");
+  expectRefused(run, refusal, "machine/c1");
   expect(sim.machine("c1").installed).toBeUndefined();
 
   sim.stack.allow = ["machine/c1"];
@@ -217,11 +224,11 @@ describe("addresses", () => {
     test("a typo in validSubnets is refused, because it only shows at the next boot", async () => {
       const sim = await smallCluster();
       sim.stack.patch(other, "w1");
-      expectStopped(await sim.up(), /validSubnets matches none.*PHOEBE_ALLOW=node\/w1\/address/s);
+      expectRefused(await sim.up(), "validSubnets matches none", "node/w1/address");
 
       await converge(sim, { allow: ["node/w1/address"] });
       sim.stack.patch("needsReboot", "w1");
-      expect((await sim.up()).error).toContain("no suitable node IP found");
+      expectFailed(await sim.up(), ["rollback-failed", "no suitable node IP found"]);
       sim.stack.revert(other, "w1");
       await converge(sim);
     });
@@ -368,7 +375,7 @@ describe("a running node's virtual IP", () => {
   test("is not moved to a link that the machines lack, unless that is allowed", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("virtualIpOnMissingLink");
-    expectStopped(await sim.up(), /link enp3s0.*It has eth0.*PHOEBE_ALLOW=node\/c1\/virtual-ip/);
+    expectRefused(await sim.up(), /enp3s0.*eth0/, "node/c1/virtual-ip");
     sim.stack.allow = ["node/c1/virtual-ip", "node/c2/virtual-ip", "node/c3/virtual-ip"];
     expect(await findingsOf(sim)).toMatch(/^warned c1, c2, c3: .*link enp3s0/);
   });

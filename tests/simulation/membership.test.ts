@@ -7,8 +7,10 @@ import { identify } from "../../lib/rollout/observe/observe.ts";
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   previewText,
+  type Reason,
   rewriteNode,
   rewriteTalos,
   smallCluster,
@@ -27,9 +29,9 @@ describe("a new cluster", () => {
   test("is bootstrapped although a worker cannot install Talos", async () => {
     const sim = new Simulation({ controlPlane: 1, workers: 1 });
     const fix = sim.inject("installFails", "w1");
-    const { error, changes } = await sim.up();
-    expect(error).toMatch(/w1 .*cannot install Talos: no disk matched/);
-    expect(changes).toContain("bootstrap c1");
+    const run = await sim.up();
+    expectFailed(run, ["nodes-not-ready", /w1 .*cannot install Talos: no disk matched/]);
+    expect(run.changes).toContain("bootstrap c1");
     sim.after("applyConfig w1", fix);
     await converge(sim);
   });
@@ -69,18 +71,24 @@ describe("a new cluster", () => {
     },
   );
 
-  test.each([
-    [{ dataPartition: "sda6" }, "wipe disk sda6"],
-    [{ bootable: false }, "was interrupted"],
-    [{ talosVersion: "v1.9.0" }, "Talos v1.9.0 cannot join"],
-  ])("sends nothing to a preinstalled machine with %o", async (found, advice) => {
+  test.each<[object, Reason]>([
+    [
+      { dataPartition: "sda6" },
+      [
+        "disk-has-cluster",
+        { advice: { action: "wipe-disk", command: expect.stringContaining("wipe disk sda6") } },
+      ],
+    ],
+    [{ bootable: false }, ["installation-interrupted"]],
+    [{ talosVersion: "v1.9.0" }, ["disk-has-other-talos", "Talos v1.9.0 cannot join"]],
+  ])("sends nothing to a preinstalled machine with %o", async (found, reason) => {
     rewriteTalos("existingInstallation", () => ({
       talosVersion: "v1.14.1",
       disk: "sda",
       bootable: true,
       ...found,
     }));
-    expectStopped(await new Simulation({ controlPlane: 1 }).up(), advice);
+    expectStopped(await new Simulation({ controlPlane: 1 }).up(), reason);
   });
 });
 
@@ -102,7 +110,7 @@ describe("a previously installed node in maintenance mode", () => {
         else sim.cluster.nodes.delete("w1");
         const advice = `generation in the stack file to ${generation}`;
         expect(await previewText(sim)).toContain(advice);
-        expectStopped(await sim.up(), advice);
+        expectStopped(await sim.up(), ["blocked", { advice: { action: "reinstall", generation } }]);
         sim.stack.node("w1").generation = generation;
         await converge(sim);
       }
@@ -113,9 +121,9 @@ describe("a previously installed node in maintenance mode", () => {
     const sim = await smallCluster();
     sim.stack.patch("needsReboot");
     sim.after("reboot c1", () => sim.wipe("c1"));
-    const { error, changes } = await sim.up();
-    expect(error).toContain("came back in maintenance mode");
-    expect(changes.at(-1)).toBe("reboot c1");
+    const run = await sim.up();
+    expectFailed(run, ["back-in-maintenance"]);
+    expect(run.changes.at(-1)).toBe("reboot c1");
   });
 });
 
@@ -130,7 +138,7 @@ describe("a wiped cluster", () => {
   test("is not mistaken for a new one", async () => {
     const sim = await wipedCluster();
     expect((await sim.preview()).work.actions).toEqual([]);
-    expectStopped(await sim.up(), "it was installed before");
+    expectStopped(await sim.up(), ["blocked", "it was installed before"]);
   });
 
   test.each(["Pulumi's state", "a snapshot"])(
@@ -142,9 +150,9 @@ describe("a wiped cluster", () => {
       else sim.cluster.snapshots.length = 0;
       const advice = /not bootstrapped again.*restore-a-cluster/s;
       expect(await previewText(sim)).toMatch(advice);
-      const { error, changes } = await sim.up();
-      expect(error).toMatch(advice);
-      expect(changes).not.toContain("bootstrap c1");
+      const run = await sim.up();
+      expectFailed(run, ["cluster-existed", { advice: { action: "restore" } }]);
+      expect(run.changes).not.toContain("bootstrap c1");
     },
   );
 });
@@ -163,13 +171,16 @@ describe("without Pulumi's state or a snapshot", () => {
     const sim = await lostControlPlane();
     await sim.preview();
     sim.inject("unreachable", "w1");
-    expect((await sim.confirm()).error).toContain("does not start a new cluster");
+    expectFailed(await sim.confirm(), ["bootstrap-not-planned"]);
   });
 
   test("no empty cluster is bootstrapped under a worker that has joined", async () => {
     const sim = await lostControlPlane();
     expect(await previewText(sim)).toMatch(/w1 joined this cluster before.*not bootstrapped again/);
-    expect((await sim.up()).error).toMatch(/w1 joined this cluster before.*phoebe restore/s);
+    expectFailed(await sim.up(), [
+      "cluster-existed",
+      { fact: "w1 joined this cluster before", advice: { action: "restore" } },
+    ]);
     expect((await sim.restore()).outcome).toBe("succeeded");
   });
 
@@ -196,7 +207,7 @@ test("a new node that joins under another hostname fails at once, with both name
     rewriteTalos("hostname", () => "talos-abc");
     rewriteNode("c1", (node) => ({ ...node, metadata: { ...node.metadata, name: "talos-abc" } }));
   });
-  expect((await sim.up()).error).toMatch(/^c1 .* has joined with the hostname talos-abc/);
+  expectFailed(await sim.up(), ["wrong-hostname", { nodes: ["c1"], about: /^talos-abc/ }]);
 });
 
 describe("the preview shows the bootstrap", () => {
@@ -236,7 +247,7 @@ test("no second cluster is bootstrapped beside an undeclared control plane node"
   sim.inject("etcdDown", "c1");
   sim.stack.remove("c1");
   sim.addNode("c2");
-  expect((await sim.up()).error).toContain("nodes that are not declared: c1");
+  expectFailed(await sim.up(), ["cluster-existed", "nodes that are not declared: c1"]);
 });
 
 describe("remove-node", () => {
@@ -249,29 +260,32 @@ describe("remove-node", () => {
       sim.wait(120);
       if (state === "unregistered") sim.after("hostname w1", () => sim.cluster.nodes.delete("w1"));
       // "single" is the name of the simulated volume that has only one replica.
-      expectStopped(await sim.removeNode("w1", "reset"), "Longhorn volume single");
+      expectStopped(await sim.removeNode("w1", "reset"), ["only-copy", "Longhorn volume single"]);
     },
   );
 
   test("refuses to break etcd's quorum", async () => {
     const sim = await Simulation.running();
     sim.inject("etcdDown", "c2");
-    expectStopped(await sim.removeNode("c3", "reset"), "would lose its quorum");
+    expectStopped(await sim.removeNode("c3", "reset"), ["removal-loses-quorum"]);
   });
 
   test("does not wipe another machine at the node's address", async () => {
     const sim = await smallCluster();
     rewriteTalos("hostname", () => "w9");
-    expectStopped(await sim.removeNode("w1", "reset"), "is the node w9");
+    expectStopped(await sim.removeNode("w1", "reset"), ["wrong-machine", "is the node w9"]);
     sim.machine("w1").isInOtherCluster = true;
-    expectStopped(await sim.removeNode("w1", "reset"), "another cluster");
+    expectStopped(await sim.removeNode("w1", "reset"), ["wrong-machine", "another cluster"]);
   });
 
   test("does not wipe the only node that can hold the endpoint's virtual IP", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("removeVirtualIp", "c2", "c3");
     await converge(sim);
-    expectStopped(await sim.removeNode("c1", "reset"), "move the endpoint first");
+    expectStopped(await sim.removeNode("c1", "reset"), [
+      "is-endpoint",
+      { advice: { action: "redeclare", to: "move-endpoint" } },
+    ]);
   });
 
   describe("for the node whose address is the endpoint", () => {
@@ -279,7 +293,10 @@ describe("remove-node", () => {
 
     test("refuses a reset", async () => {
       const sim = await Simulation.running({ patches: [endpoint] });
-      expectStopped(await sim.removeNode("c1", "reset"), "move the endpoint first");
+      expectStopped(await sim.removeNode("c1", "reset"), [
+        "is-endpoint",
+        { advice: { action: "redeclare", to: "move-endpoint" } },
+      ]);
     });
 
     test("warns if the machine is lost", async () => {
@@ -294,15 +311,15 @@ describe("remove-node", () => {
   });
 
   test("asks for the address of an unknown node", async () => {
-    expectStopped(await (await smallCluster()).removeNode("w9", "reset"), "--address");
+    expectStopped(await (await smallCluster()).removeNode("w9", "reset"), ["unknown-node"]);
   });
 
   test("removes a lost node only once the cluster cannot reach it either", async () => {
     const sim = await Simulation.running();
     sim.inject("unreachable", "c3");
-    expectStopped(await sim.removeNode("c3", "lost"), "is not lost");
+    expectStopped(await sim.removeNode("c3", "lost"), ["not-lost"]);
     sim.inject("powerOff", "c3");
-    expectStopped(await sim.removeNode("c3", "lost"), "its Node is Ready");
+    expectStopped(await sim.removeNode("c3", "lost"), ["not-lost", "its Node is Ready"]);
     sim.wait(120);
     expect((await sim.removeNode("c3", "lost")).error).toBe("");
     expect([sim.cluster.members.length, sim.cluster.nodes.size]).toEqual([2, 2]);
@@ -316,7 +333,7 @@ describe("without Pulumi's state, a wiped machine is not mistaken for a new one"
     sim.wait(120);
     sim.inject("unreachable", "c1");
     sim.cluster.snapshots.length = 0;
-    expectStopped(await targetedUp(sim, "w1"), "whether it was installed before");
+    expectStopped(await targetedUp(sim, "w1"), ["node-absent", "whether it was installed before"]);
   });
 
   test("if its peers are unreachable, and there is a snapshot", async () => {
@@ -324,7 +341,7 @@ describe("without Pulumi's state, a wiped machine is not mistaken for a new one"
     sim.wipe("c1");
     sim.wait(120);
     for (const hostname of ["c2", "c3"]) sim.inject("unreachable", hostname);
-    expectStopped(await targetedUp(sim, "c1"), "whether it was installed before");
+    expectStopped(await targetedUp(sim, "c1"), ["node-absent", "whether it was installed before"]);
   });
 });
 
@@ -336,7 +353,15 @@ describe("a new control plane node is not installed", () => {
     const sim = await Simulation.running();
     sim.addNode("c4").etcdData = "otherCluster";
     sim.preinstallTalos("c4");
-    expectStopped(await sim.up(), /has a cluster's data.*wipe disk sda6 .*--drop-partition/s);
+    expectStopped(await sim.up(), [
+      "disk-has-cluster",
+      {
+        advice: {
+          action: "wipe-disk",
+          command: expect.stringMatching(/wipe disk sda6 .*--drop-partition/),
+        },
+      },
+    ]);
     expectNotInstalled(sim);
   });
 
@@ -344,7 +369,7 @@ describe("a new control plane node is not installed", () => {
     const sim = await Simulation.running();
     sim.inject("powerOff", "c3");
     sim.addNode("c4");
-    expectStopped(await sim.up(), "c3");
+    expectStopped(await sim.up(), ["node-absent", { nodes: ["c3"] }]);
     expectNotInstalled(sim);
   });
 
@@ -370,7 +395,10 @@ describe("an older Talos on the disk is not started", () => {
     const sim = new Simulation({ controlPlane: 2 });
     sim.preinstallTalos("c1", "v1.13.3");
     sim.inject("unreachable", "c2");
-    expectStopped(await targetedUp(sim, "c1"), "the other control plane nodes");
+    expectStopped(await targetedUp(sim, "c1"), [
+      "no-answer",
+      { waitedFor: "the other control plane nodes" },
+    ]);
   });
 });
 
@@ -383,7 +411,7 @@ test("a raised generation is used up even if the reinstall fails", async () => {
   await sim.up();
   sim.wipe("w1");
   sim.heal();
-  expectStopped(await sim.up(), "generation in the stack file to 3");
+  expectStopped(await sim.up(), ["blocked", { advice: { action: "reinstall", generation: 3 } }]);
 });
 
 test("a raised generation is not used up while its node is paused", async () => {
@@ -408,7 +436,7 @@ test("a generation that is lowered and raised again permits no reinstall", async
   sim.wait(120);
   sim.cluster.nodes.delete("w1");
   sim.stack.node("w1").generation = 2;
-  expectStopped(await sim.up(), "generation in the stack file to 3");
+  expectStopped(await sim.up(), ["blocked", { advice: { action: "reinstall", generation: 3 } }]);
 });
 
 test("a machine that returns to maintenance mode is installed only once in a run", async () => {
@@ -425,9 +453,9 @@ test("a machine that returns to maintenance mode is installed only once in a run
     }
     return services;
   });
-  const { error, changes } = await sim.up();
-  expect(error).toContain("came back in maintenance mode");
-  expect(changes).toEqual(["applyConfig w2 maintenance"]);
+  const run = await sim.up();
+  expectFailed(run, ["back-in-maintenance"]);
+  expect(run.changes).toEqual(["applyConfig w2 maintenance"]);
 });
 
 test("Kubernetes is not upgraded once an undeclared etcd member has joined", async () => {
@@ -488,7 +516,7 @@ describe("a node's initial config", () => {
     sim.addNode("w1");
     sim.preinstallTalos("w1", "v1.13.0");
     sim.stack.patch("unknownSysctl", "w1");
-    expect((await sim.up()).error).toContain("vm.unknown has no effect");
+    expectFailed(await sim.up(), ["config-ineffective", "vm.unknown has no effect"]);
     expect(sim.machine("w1").active?.isIneffective).toBe(true);
   });
 
@@ -504,6 +532,6 @@ describe("a node's initial config", () => {
     sim.wait(60);
     sim.stack.node("w1").generation++;
     sim.stack.patch("unmatchedVolume", "w1");
-    expect((await sim.up()).error).toContain("no disks matched");
+    expectFailed(await sim.up(), ["verification-failed", "no disks matched"]);
   });
 });

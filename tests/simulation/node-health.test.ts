@@ -122,7 +122,7 @@ describe("a healthy node is not rebooted", () => {
     const sim = await smallCluster({ workers: 2 });
     arrange(sim);
     sim.wait(120);
-    expectStopped(await sim.reboot("w1"), reason);
+    expectStopped(await sim.reboot("w1"), ["peer-down", reason]);
   });
 
   test("while the services of a control plane node are unknown", async () => {
@@ -131,7 +131,7 @@ describe("a healthy node is not rebooted", () => {
       if (address === sim.machine("c1").address) throw noAnswer;
       return services;
     });
-    expectStopped(await sim.reboot("w1"), "c1 (192.0.2.11): no answer");
+    expectStopped(await sim.reboot("w1"), ["peer-down", "c1 (192.0.2.11): no answer"]);
   });
 
   test("while a worker that a killed run rebooted is still broken", async () => {
@@ -140,7 +140,7 @@ describe("a healthy node is not rebooted", () => {
     sim.after("reboot w2", () => sim.kill());
     await sim.reboot("w2");
     sim.wait(120);
-    expectStopped(await sim.reboot("w1"), /w2.*has not passed verification/);
+    expectStopped(await sim.reboot("w1"), ["peer-down", /w2.*has not passed verification/]);
   });
 
   test("as a repair, merely because its own health check gets no answer", async () => {
@@ -152,6 +152,6 @@ describe("a healthy node is not rebooted", () => {
         return services;
       }),
     );
-    expectStopped(await sim.reboot("w1"), /w2.* is unreachable/);
+    expectStopped(await sim.reboot("w1"), ["peer-down", /w2.* is unreachable/]);
   });
 });

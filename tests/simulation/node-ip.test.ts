@@ -34,7 +34,7 @@ test("an upgrade that moves the address stops at that node, and so does the next
 
 test("the advised subnet brings the address back, and the upgrade completes", async () => {
   const { sim, run } = await haltedUpgrade();
-  expect(run.error).toMatch(/validSubnets.*advertisedSubnets/s);
+  expectFailed(run, ["verification-failed", { instruction: /validSubnets.*advertisedSubnets/ }]);
   sim.stack.patch(ownSubnet);
   addVpnWithUpgrade(sim, "w2");
   await converge(sim);
@@ -43,7 +43,7 @@ test("the advised subnet brings the address back, and the upgrade completes", as
 
 test("the new address can be accepted", async () => {
   const { sim, run } = await haltedUpgrade();
-  expect(run.error).toContain("PHOEBE_ALLOW=node/w1/node-ip");
+  expectFailed(run, ["verification-failed", { override: "node/w1/node-ip" }]);
   await converge(sim, { allow: ["node/w1/node-ip"] });
 });
 

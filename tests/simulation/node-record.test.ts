@@ -31,7 +31,7 @@ describe("a worker that erases the annotations of its Node", () => {
   test("does not let its failed upgrade spread", async () => {
     const sim = await afterFailedUpgrade();
     erase(sim);
-    expectStopped(await sim.up(), "lacks the disk");
+    expectStopped(await sim.up(), ["verification-failed", "the disk"]);
   });
 
   test("does not hold up the repair of the control plane", async () => {
@@ -94,7 +94,7 @@ test("a reinstall keeps the record, so the same generation permits no second one
   sim.stack.node("w1").generation = 2;
   await converge(sim);
   loseDiskAndState();
-  expectStopped(await sim.up(), "it was installed before");
+  expectStopped(await sim.up(), ["blocked", "it was installed before"]);
 });
 
 // The kubelet is the authority on its Node's status, so phoebe cannot tell this from a real fault.

@@ -1,7 +1,6 @@
 /** Tests the `peers` gate: which states of the other nodes let w1 be disrupted. */
 import { describe, expect, test } from "vitest";
 import { assertPeersAllow } from "../../lib/rollout/gates/peers.ts";
-import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import {
   declaredNode,
   type Input,
@@ -290,12 +289,12 @@ describe("a control plane node whose kubelet failed without a record", () => {
   test("halts a Kubernetes upgrade", async () => {
     const sim = await withFailedKubelet();
     sim.stack.kubernetesVersion = "v1.35.2";
-    expectStopped(await sim.up(), "c1 (192.0.2.11): its kubelet");
+    expectStopped(await sim.up(), ["peer-down", "c1 (192.0.2.11): its kubelet"]);
   });
 
   test("halts another node's reboot", async () => {
     const sim = await withFailedKubelet();
-    expectStopped(await sim.reboot("w1"), "c1 (192.0.2.11): its kubelet");
+    expectStopped(await sim.reboot("w1"), ["peer-down", "c1 (192.0.2.11): its kubelet"]);
   });
 });
 
@@ -304,7 +303,10 @@ describe("a halted rollout", () => {
     const sim = await smallCluster();
     sim.inject("powerOff", "w1");
     sim.stack.patch("needsReboot", "c1");
-    expectStopped(await sim.up(), /w1 .* is unreachable.*paused: true/s);
+    expectStopped(await sim.up(), [
+      "preflight",
+      { fact: /w1 .* is unreachable/, advice: { action: "pause", hostnames: ["w1"] } },
+    ]);
     sim.stack.node("w1").paused = true;
     await converge(sim);
   });
@@ -313,11 +315,11 @@ describe("a halted rollout", () => {
     const sim = await smallCluster({ workers: 2 });
     const restoreDisk = sim.inject("losesDiskOnReboot", "w1");
     sim.stack.talosVersion = "v1.14.2";
-    expect((await sim.up()).error).toContain("lacks the disk /dev/sdb");
+    expectFailed(await sim.up(), ["verification-failed", "the disk /dev/sdb"]);
 
     sim.stack.patch("needsReboot", "c1");
-    expectStopped(await sim.up(), "lacks the disk /dev/sdb");
-    expectStopped(await targetedUp(sim, "c1"), runbook.peers);
+    expectStopped(await sim.up(), ["verification-failed", "the disk /dev/sdb"]);
+    expectStopped(await targetedUp(sim, "c1"), ["peer-down"]);
     expect(sim.isCordoned("w1")).toBe(true);
     restoreDisk();
     await converge(sim);

@@ -82,7 +82,7 @@ describe("a new machine", () => {
   test("that takes the address after the step has planned gets no config", async () => {
     const sim = pinAll(new Simulation({ controlPlane: 1 }));
     sim.after("existingInstallation c1", () => swapHardware(sim, "c1"));
-    expectStopped(await sim.up(), mismatch("c1"));
+    expectStopped(await sim.up(), ["refused", mismatch("c1")]);
   });
 
   test("that takes the address between two attempts gets no config", async () => {
@@ -91,7 +91,7 @@ describe("a new machine", () => {
       swapHardware(sim, "c1");
       throw noAnswer;
     });
-    expectStopped(await sim.up(), mismatch("c1"));
+    expectStopped(await sim.up(), ["wrong-machine", mismatch("c1")]);
   });
 });
 
@@ -118,7 +118,7 @@ describe("a running node that differs from its pin", () => {
     const sim = pinAll(await smallCluster());
     sim.stack.talosVersion = "v1.14.2";
     sim.after("hardwareIds c1", () => swapHardware(sim, "c1"));
-    expectStopped(await sim.up(), mismatch("c1"));
+    expectStopped(await sim.up(), ["refused", mismatch("c1")]);
   });
 
   test("does not stop a run while it is paused", async () => {
@@ -148,7 +148,7 @@ describe("after the loss of quorum", () => {
     async (command) => {
       const sim = await withoutQuorum();
       swapHardware(sim, "c2");
-      expectStopped(await sim[command](), mismatch("c2"));
+      expectStopped(await sim[command](), ["wrong-machine", mismatch("c2")]);
     },
   );
 });

@@ -8,6 +8,7 @@ import { formatPlan, formatRefusals } from "../../lib/rollout/format/plan.ts";
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   previewText,
   recordCalls,
@@ -309,16 +310,16 @@ describe("the order of a run", () => {
     // New inputs make Pulumi run the `apply` steps, with the approvals that it has stored.
     for (const hostname of ["c1", "w1"]) sim.stack.node(hostname).generation++;
     sim.after("componentFailures c1", () => sim.drift("w1", "kubelet"));
-    expectStopped(await sim.up(), /w1 .* more than this run planned/);
+    expectStopped(await sim.up(), ["exceeds-plan", { nodes: ["w1"] }]);
   });
 
   test("a step stops if its node needs a more disruptive change than was planned", async () => {
     const sim = await smallCluster();
     sim.stack.patch("sysctl");
     sim.after("applyConfig c1", () => sim.drift("w1", "kubelet"));
-    const { error, changes } = await sim.up();
-    expect(error).toMatch(/w1 .* more than this run planned/);
-    expect(changes).toEqual(["applyConfig c1 no-reboot"]);
+    const run = await sim.up();
+    expectFailed(run, ["exceeds-plan", { nodes: ["w1"] }]);
+    expect(run.changes).toEqual(["applyConfig c1 no-reboot"]);
     await converge(sim);
   });
 
@@ -374,7 +375,10 @@ describe("a paused node", () => {
     sim.stack.node("c5").paused = true;
     sim.stack.patch("needsReboot", "c1");
     expect(await previewText(sim)).toMatch(/etcd keeps 4 of 5.*member of c5 is down, even if/s);
-    expectStopped(await sim.up(), /member of c5.*Pausing a node does not help/);
+    expectStopped(await sim.up(), [
+      "etcd-member-unhealthy",
+      { nodes: ["c5"], advice: { action: "remove-node", because: "gone", hostnames: ["c5"] } },
+    ]);
 
     sim.wait(120);
     expect((await sim.removeNode("c5", "lost")).error).toBe("");
@@ -385,10 +389,13 @@ describe("a paused node", () => {
     const sim = await Simulation.running({ workers: 1, patches: ["sysctl"] });
     sim.stack.node("c3").paused = true;
     sim.stack.kubernetesVersion = "v1.36.0";
-    expectStopped(
-      await sim.up(),
-      /c3: .*holds the Kubernetes upgrade back.*remove-node c3 --reset/s,
-    );
+    expectStopped(await sim.up(), [
+      "blocked",
+      {
+        fact: /c3: .*Kubernetes upgrade/,
+        advice: { action: "remove-node", because: "beyond-repair", hostnames: ["c3"] },
+      },
+    ]);
     expect((await sim.removeNode("c3", "reset")).error).toBe("");
     await converge(sim);
   });
@@ -398,9 +405,12 @@ describe("a paused node", () => {
     sim.stack.kubernetesVersion = "v1.36.0";
     sim.addNode("c4");
     sim.inject("unreachable", "c4");
-    const { error } = await sim.up();
-    expect(error).toMatch(/the control plane:\n- c4.*Bring c4 back online/s);
-    expect(error).not.toContain("paused");
+    const run = await sim.up();
+    expectFailed(run, [
+      "member-absent",
+      { nodes: ["c4"], waitedFor: "the control plane", fact: /^c4/ },
+    ]);
+    expect(run.error).not.toContain("paused");
   });
 
   test.each(["running", "off"])(

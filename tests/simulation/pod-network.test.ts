@@ -1,7 +1,7 @@
 /** After a change, a node's pods still have to reach other nodes, and to resolve names. */
 
 import { describe, expect, test } from "vitest";
-import { converge, recordCalls, smallCluster } from "./helpers.ts";
+import { converge, expectFailed, recordCalls, smallCluster } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
 
 const configsOf = (sim: Simulation) => sim.cluster.machines.map(({ active }) => active);
@@ -13,14 +13,14 @@ test.each([
   const sim = await Simulation.running({ workers: 2 });
   const before = configsOf(sim);
   sim.stack.patch(patch, "w1", "w2");
-  const { stops, error, changes } = await sim.up();
-  expect(stops).toMatchObject([{ code: "rolled-back", nodes: [{ hostname: "w1" }] }]);
-  expect(error).toMatch(cause);
-  expect(changes.join()).not.toContain("w2");
+  const run = await sim.up();
+  expect(run.stops).toMatchObject([{ code: "rolled-back", nodes: [{ hostname: "w1" }] }]);
+  expectFailed(run, ["rolled-back", cause]);
+  expect(run.changes.join()).not.toContain("w2");
   expect(configsOf(sim)).toEqual(before);
   expect(sim.cluster.probePods.names).toEqual([]);
 
-  expect(error).toContain(`PHOEBE_ALLOW=node/w1/${probe}`);
+  expectFailed(run, ["rolled-back", { override: `node/w1/${probe}` }]);
   await converge(sim, { allow: [`node/w1/${probe}`, `node/w2/${probe}`] });
 });
 
@@ -36,7 +36,10 @@ describe("the only control plane node", () => {
   test("has to reach a pod on a worker", async () => {
     const sim = await smallCluster();
     sim.stack.patch("closedTunnelPort");
-    expect((await sim.up()).error).toMatch(/c1 .* was rolled back.*cannot reach a new pod on w1/s);
+    expectFailed(await sim.up(), [
+      "rolled-back",
+      { nodes: ["c1"], fact: "cannot reach a new pod on w1" },
+    ]);
   });
 
   test("has to reach it in the run after a kill, too", async () => {
@@ -44,7 +47,7 @@ describe("the only control plane node", () => {
     sim.stack.patch("closedTunnelPort");
     sim.after("applyConfig c1 no-reboot", () => sim.kill());
     await sim.up();
-    expect((await sim.up()).error).toContain("cannot reach a new pod on w1");
+    expectFailed(await sim.up(), ["rolled-back", "cannot reach a new pod on w1"]);
   });
 
   test.each([
@@ -72,16 +75,16 @@ test("under a NetworkPolicy that denies everything, both tests are skipped", asy
 test("in an air gap, the pod network is still tested, but DNS is not", async () => {
   const sim = await smallCluster({ patches: ["deadNameserver"] });
   sim.stack.patch("closedTunnelPort", "w1");
-  const { error, log } = await sim.up();
-  expect(error).toMatch(/w1 .* was rolled back.*cannot be reached/s);
-  expect(log.join("\n")).toMatch(/that check is skipped: it cannot pull the image for a test/);
+  const run = await sim.up();
+  expectFailed(run, ["rolled-back", { nodes: ["w1"], fact: "cannot be reached" }]);
+  expect(run.log.join("\n")).toMatch(/that check is skipped: it cannot pull the image for a test/);
 });
 
 test("one lost lookup before a change does not exempt the change from the test", async () => {
   const sim = await smallCluster();
   sim.cluster.probePods.lostLookups = 1;
   sim.stack.patch("wrongClusterDns", "w1");
-  expect((await sim.up()).error).toContain("cannot resolve names");
+  expectFailed(await sim.up(), ["rolled-back", "cannot resolve names"]);
 });
 
 test("DNS pods that are down for ten seconds before a change do not exempt it either", async () => {
@@ -92,7 +95,7 @@ test("DNS pods that are down for ten seconds before a change do not exempt it ei
     sim.later(10, () => Object.assign(probePods, { lostLookups: 0 })),
   );
   sim.stack.patch("wrongClusterDns", "w1");
-  expect((await sim.up()).error).toContain("cannot resolve names");
+  expectFailed(await sim.up(), ["rolled-back", "cannot resolve names"]);
 });
 
 test("a pod outside PHOEBE_PROBE_SUBNET is not contacted", async () => {

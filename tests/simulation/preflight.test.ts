@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import {
   converge,
+  expectFailed,
   expectStopped,
   previewText,
   recordCalls,
@@ -45,7 +46,7 @@ describe("images", () => {
     sim.stack.talosVersion = "v1.14.2";
     sim.inject("pullFails", "w1");
     sim.inject("pullFails", "w2");
-    expectStopped(await sim.up(), /w1 .* cannot pull.*\n- w2 .* cannot pull/);
+    expectStopped(await sim.up(), ["preflight", /w1 .* cannot pull.*\nw2 .* cannot pull/]);
   });
 
   test("each goes to the namespace in which Talos looks for it", async () => {
@@ -119,7 +120,7 @@ describe("images", () => {
     sim.stack.talosVersion = "v1.14.2";
     sim.stack.patch(patch, "w1");
     const endFault = sim.inject("pullFails", "w1");
-    expectStopped(await sim.up(), "apply it alone first");
+    expectStopped(await sim.up(), ["image-needs-config"]);
     sim.stack.talosVersion = "v1.14.1";
     await converge(sim);
     endFault();
@@ -155,7 +156,7 @@ describe("a drain that may not finish", () => {
     sim.stack.patch("needsReboot");
     await sim.preview();
     sim.before("GET /apis/policy/v1/poddisruptionbudgets", throwing(noAnswer));
-    expectStopped(await sim.confirm(), "- pod/apps/debug");
+    expectStopped(await sim.confirm(), ["preflight", { permanentOverride: "pod/apps/debug" }]);
   });
 
   test("keeps a pod without a controller, on a cordoned node where others stay", async () => {
@@ -163,7 +164,10 @@ describe("a drain that may not finish", () => {
     addBarePod(sim);
     sim.cluster.workloads.add("Deployment", "zigbee", { on: ["w1"], pinnedBy: "nodeSelector" });
     sim.cordonByHand("w1");
-    expectStopped(await sim.reboot("w1"), "- pod/apps/debug");
+    expectStopped(await sim.reboot("w1"), [
+      "drain-blocked",
+      { permanentOverride: "pod/apps/debug" },
+    ]);
   });
 
   test("deletes no pod of two budgets if only one is allowed", async () => {
@@ -174,7 +178,7 @@ describe("a drain that may not finish", () => {
     rewriteApi(/poddisruptionbudgets/, ({ items: [own] }) => ({
       items: [own, { ...own, metadata: { name: "all", namespace: "apps" } }],
     }));
-    expect((await sim.reboot("w1")).error).toContain("- pdb/apps/all");
+    expectFailed(await sim.reboot("w1"), ["drain-blocked", { permanentOverride: "pdb/apps/all" }]);
     expect(pods.map(({ isTerminating }) => isTerminating)).toEqual([false]);
   });
 

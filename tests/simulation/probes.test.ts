@@ -6,6 +6,7 @@ import { ApiError, ClientError } from "../../lib/util/errors.ts";
 import { answerOf, declaredNode, ignoreCalls, rowsOf, setNodeReady } from "./decisions.ts";
 import {
   converge,
+  expectFailed,
   recordCalls,
   rewriteApi,
   rewriteTalos,
@@ -32,9 +33,9 @@ test.each([
   const before = sim.cluster.machines.map(({ active }) => active);
   const movesIp = patch === "virtualIpOnMissingLink";
   sim.stack.patch(patch, ...(movesIp ? ["c1"] : []));
-  const { error } = await sim.up({ allow: movesIp ? ["node/c1/virtual-ip"] : [] });
-  expect(error).toMatch(/c1 .* was rolled back/);
-  expect(error).toMatch(cause);
+  const run = await sim.up({ allow: movesIp ? ["node/c1/virtual-ip"] : [] });
+  expectFailed(run, ["rolled-back", { nodes: ["c1"] }]);
+  expectFailed(run, ["rolled-back", cause]);
   expect(sim.cluster.machines.map(({ active }) => active)).toEqual(before);
   expect(sim.cluster.probePods.names).toEqual([]);
   sim.stack.revert(patch);
@@ -45,15 +46,21 @@ test("the last control plane node that can hold the virtual IP keeps it", async 
   const sim = await Simulation.running();
   sim.stack.patch("virtualIpOnMissingLink", "c1", "c2", "c3");
   sim.stack.allow = ["node/c1/virtual-ip", "node/c2/virtual-ip", "node/c3/virtual-ip"];
-  expect((await sim.up()).error).toMatch(/c3 .* was rolled back.*endpoint/s);
+  expectFailed(await sim.up(), ["rolled-back", { nodes: ["c3"], fact: "endpoint" }]);
 });
 
 test("an upgrade after which no image can be pulled halts, until pulls work again", async () => {
   const sim = await smallCluster();
   sim.stack.talosVersion = "v1.14.2";
   sim.after("upgrade c1", () => sim.inject("pullFails", "c1"));
-  expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/s);
-  expect((await sim.up()).error).toMatch(/c1 .*cannot pull an image/s);
+  expectFailed(await sim.up(), [
+    "verification-failed",
+    { nodes: ["c1"], fact: "cannot pull an image" },
+  ]);
+  expectFailed(await sim.up(), [
+    "verification-failed",
+    { nodes: ["c1"], fact: "cannot pull an image" },
+  ]);
   expect(sim.machine("w1").image.talosVersion).toBe("v1.14.1");
   sim.machine("c1").faults.clear();
   await converge(sim);
@@ -70,13 +77,13 @@ test("a kill during a probe leaves nothing, and the next run still probes", asyn
   expect(sim.cluster.probePods.names).toHaveLength(2);
   sim.wait(60);
   expect(sim.cluster.probePods.names).toEqual([]);
-  expect((await sim.up()).error).toMatch(cannotStart);
+  expectFailed(await sim.up(), ["verification-failed", cannotStart]);
 });
 
 test("an edit that cuts a node off its registry on purpose can be allowed", async () => {
   const sim = await smallCluster();
   sim.stack.patch("deadNameserver", "w1");
-  expect((await sim.up()).error).toContain("PHOEBE_ALLOW=node/w1/image-pull");
+  expectFailed(await sim.up(), ["rolled-back", { override: "node/w1/image-pull" }]);
   await converge(sim, { allow: ["node/w1/image-pull"] });
 });
 
@@ -84,7 +91,7 @@ test("one lost request does not exempt a change from a probe", async () => {
   const sim = await smallCluster();
   sim.stack.patch("missingRuntime", "w1");
   sim.before(createPod, throwing(new ClientError("unavailable", "connection reset")));
-  expect((await sim.up()).error).toMatch(cannotStart);
+  expectFailed(await sim.up(), ["rolled-back", cannotStart]);
 });
 
 test("a harmless edit is not probed", async () => {
@@ -165,7 +172,7 @@ describe("a probe that did not pass before decides nothing", () => {
       /w1 .* that check is skipped: .*cannot pull an image/,
     );
     sim.stack.patch("missingRuntime");
-    expect((await sim.up()).error).toMatch(cannotStart);
+    expectFailed(await sim.up(), ["rolled-back", cannotStart]);
   });
 
   test("under an admission policy", async () => {
@@ -192,7 +199,7 @@ describe("a new node", () => {
     const sim = await smallCluster();
     sim.addNode("w2");
     sim.stack.patch("missingRuntime", "w2");
-    expect((await sim.up()).error).toMatch(cannotStart);
+    expectFailed(await sim.up(), ["verification-failed", cannotStart]);
     sim.stack.revert("missingRuntime");
     await converge(sim);
   });
@@ -200,8 +207,11 @@ describe("a new node", () => {
   test("fails if its virtual IP does not come up", async () => {
     const sim = newCluster();
     sim.stack.patch("virtualIpOnMissingLink", "c1");
-    const { error } = await sim.up({ allow: ["machine/c1"] });
-    expect(error).toMatch(/c1 .*endpoint .* does not answer .*virtual IP/s);
+    const run = await sim.up({ allow: ["machine/c1"] });
+    expectFailed(run, [
+      "verification-failed",
+      { nodes: ["c1"], fact: /endpoint .* does not answer .*virtual IP/ },
+    ]);
     sim.stack.revert("virtualIpOnMissingLink");
     await converge(sim);
   });
@@ -210,9 +220,9 @@ describe("a new node", () => {
     const sim = newCluster();
     const idleExtensionAwaits = 'file "/dev/virtio-ports/org.qemu.guest_agent.0" to exist';
     Object.assign(sim.machine("w1"), { hasIdleExtension: true, idleExtensionAwaits });
-    const cause = /w1 .*ext-nut-client .* reboots it after 70 minutes: Waiting for file/s;
-    expect((await sim.up()).error).toMatch(cause);
-    expect((await sim.up()).error).toMatch(cause);
+    const cause = /ext-nut-client .* reboots it after 70 minutes: Waiting for file/s;
+    expectFailed(await sim.up(), ["verification-failed", { nodes: ["w1"], fact: cause }]);
+    expectFailed(await sim.up(), ["verification-failed", { nodes: ["w1"], fact: cause }]);
   });
 
   test("only warns of an endpoint that something else has to provide", async () => {
@@ -285,12 +295,15 @@ describe("the API server has to reach the kubelet", () => {
     const sim = await cluster();
     const before = sim.cluster.machines.map(({ active }) => active);
     sim.stack.patch("servingCertificates", "w1", "w2");
-    const { error, changes } = await sim.up();
-    expect(error).toMatch(/w1 .* was rolled back.*logs and exec fail.*approver.*internal error/s);
-    expect(changes.join()).not.toContain("w2");
+    const run = await sim.up();
+    expectFailed(run, [
+      "rolled-back",
+      { nodes: ["w1"], fact: /logs and exec fail.*approver.*internal error/s },
+    ]);
+    expect(run.changes.join()).not.toContain("w2");
     expect(sim.cluster.machines.map(({ active }) => active)).toEqual(before);
 
-    expect(error).toContain("PHOEBE_ALLOW=node/w1/kubelet-api");
+    expectFailed(run, ["rolled-back", { override: "node/w1/kubelet-api" }]);
     await converge(sim, { allow: ["node/w1/kubelet-api", "node/w2/kubelet-api"] });
   });
 
@@ -343,7 +356,7 @@ describe("the API server has to reach the kubelet", () => {
         w1.startedAt.kubelet += 5;
       },
     );
-    expect((await sim.up()).error).toMatch(/was rolled back.*logs and exec fail/s);
+    expectFailed(await sim.up(), ["rolled-back", "logs and exec fail"]);
   });
 });
 
@@ -351,5 +364,5 @@ test("a test pod that is slow once does not exempt a change from the probes", as
   const sim = await smallCluster();
   sim.stack.patch("missingRuntime", "w1");
   sim.cluster.probePods.overduePods = 1;
-  expect((await sim.up()).error).toMatch(cannotStart);
+  expectFailed(await sim.up(), ["rolled-back", cannotStart]);
 });

@@ -43,10 +43,10 @@ describe.each<{ patch: Patch; fault: OsSettingsStatus; cause: string }>([
     const { schematicId } = sim.stack;
     sim.stack.schematicId = otherSchematic;
     const run = await sim.up();
-    expect(run.error).toContain(cause);
+    expectFailed(run, ["verification-failed", cause]);
     expect(disruptionsOf(run)).toEqual(["drain c1", "upgrade c1"]);
     expect(disruptionsOf(await sim.up())).toEqual([]);
-    expect((await sim.reboot("c2")).error).toContain("c1 (192.0.2.11) has not passed");
+    expectFailed(await sim.reboot("c2"), ["halted", "c1 (192.0.2.11) has not passed"]);
 
     sim.stack.schematicId = schematicId;
     await converge(sim);
@@ -62,7 +62,7 @@ describe.each<{ patch: Patch; fault: OsSettingsStatus; cause: string }>([
   test("halts phoebe reboot", async () => {
     const sim = await breakingWhen(({ cluster }) => cluster.machines[0]?.boots === 2);
     const run = await sim.reboot();
-    expect(run.error).toContain(cause);
+    expectFailed(run, ["verification-failed", cause]);
     expect(disruptionsOf(run)).toEqual(["drain c1", "reboot c1"]);
   });
 
@@ -91,7 +91,10 @@ describe("a node that has no GPU after its reboot", () => {
 
   test("fails verification, with the setting that accepts it", async () => {
     const sim = await losingGpu();
-    expect((await sim.up()).error).toMatch(/lacks the resource gpu.*=node\/w1\/gpu/s);
+    expectFailed(await sim.up(), [
+      "rollback-failed",
+      { fact: "the resource gpu", override: "node/w1/gpu" },
+    ]);
     await converge(sim, { allow: ["node/w1/gpu"] });
     expect(sim.isCordoned("w1")).toBe(false);
   });

@@ -33,7 +33,7 @@ describe("a drained node is not rebooted", () => {
     const sim = await smallCluster();
     sim.after("drained w1", () => change(sim));
     const run = await sim.reboot("w1");
-    expect(run.error).toContain(reason);
+    expectFailed(run, ["stale", reason]);
     expect(disruptionsOf(run)).toEqual(["drain w1"]);
   });
 
@@ -67,9 +67,9 @@ test("a rollback does not overwrite a config that was applied after the failed o
   const sim = await smallCluster();
   sim.stack.patch("crashKubelet", "w1");
   sim.after("applyConfig w1", () => sim.later(1, () => sim.drift("w1", "sysctl")));
-  const { error, changes } = await sim.up();
-  expect(error).toContain("does not run the config that this run applied");
-  expect(changes).toEqual(["applyConfig w1 no-reboot"]);
+  const run = await sim.up();
+  expectFailed(run, ["rollback-failed", "does not run the config that this run applied"]);
+  expect(run.changes).toEqual(["applyConfig w1 no-reboot"]);
 });
 
 test("one planned installation does not erase a disk twice", async () => {
@@ -79,9 +79,9 @@ test("one planned installation does not erase a disk twice", async () => {
     (call) => call === "services c1" && sim.machine("c1").runsServices,
     () => sim.wipe("c1"),
   );
-  const { error, changes } = await sim.up();
-  expect(error).toContain("came back in maintenance mode");
-  expect(changes).toEqual(["applyConfig c1 maintenance"]);
+  const run = await sim.up();
+  expectFailed(run, ["back-in-maintenance"]);
+  expect(run.changes).toEqual(["applyConfig c1 maintenance"]);
 });
 
 describe("phoebe reboot refuses a machine", () => {
@@ -90,7 +90,7 @@ describe("phoebe reboot refuses a machine", () => {
     sim.addNode("w2");
     sim.inject("installFails", "w2");
     await sim.up();
-    expectStopped(await sim.reboot("w2"), "Talos is not installed");
+    expectStopped(await sim.reboot("w2"), ["not-yet-installed"]);
   });
 
   test.each<[string, (sim: Simulation) => unknown]>([
@@ -102,7 +102,7 @@ describe("phoebe reboot refuses a machine", () => {
   ])("that %s", async (reason, arrange) => {
     const sim = await smallCluster();
     arrange(sim);
-    expectStopped(await sim.reboot("w1"), reason);
+    expectStopped(await sim.reboot("w1"), ["wrong-machine", reason]);
   });
 });
 
@@ -124,7 +124,7 @@ describe("a Talos upgrade", () => {
   test("evicts no pod if the image cannot be pulled", async () => {
     const sim = await pendingUpgrade();
     sim.inject("pullFails", "w1");
-    expectStopped(await sim.up(), "cannot pull");
+    expectStopped(await sim.up(), ["image-unavailable"]);
   });
 
   test("does not boot into a config that was staged during the drain", async () => {
@@ -150,9 +150,9 @@ test("a step fails if its change has become unsafe since the plan", async () => 
   const sim = await smallCluster();
   sim.stack.patch("sysctl");
   sim.after("applyConfig c1", () => sim.drift("w1", "podSubnet"));
-  const { error, changes } = await sim.up();
-  expect(error).toMatch(/w1 .* was not changed:\n- the pod subnets/);
-  expect(changes).toEqual(["applyConfig c1 no-reboot"]);
+  const run = await sim.up();
+  expectFailed(run, ["refused", { nodes: ["w1"], fact: /^the pod subnets/ }]);
+  expect(run.changes).toEqual(["applyConfig c1 no-reboot"]);
 });
 
 test("phoebe reboot continues if a reboot's acknowledgement is lost", async () => {
@@ -225,7 +225,7 @@ describe("between the plan and the reboot", () => {
     sim.stack.patch({ machine: { install: { wipe: true } } }, "c1");
     sim.drift("c1", "kubelet", "staged");
     sim.before("applyConfig c1", () => sim.powerCycle("c1"));
-    expectStopped(await sim.up(), "needs more than this run planned");
+    expectStopped(await sim.up(), ["exceeds-plan"]);
   });
 
   test("a node that has not joined is planned again if it has rebooted meanwhile", async () => {
@@ -237,7 +237,7 @@ describe("between the plan and the reboot", () => {
       sim.drift("c1", "needsReboot", "reboot");
       sim.wait(60);
     });
-    expectStopped(await sim.up(), "needs more than this run planned");
+    expectStopped(await sim.up(), ["exceeds-plan"]);
   });
 
   test("a node that joins just before its reboot is verified", async () => {
@@ -252,7 +252,7 @@ describe("between the plan and the reboot", () => {
       sim.machine("w1").reportedReady.follow(true, 0);
       sim.cluster.reconcile();
     });
-    expect((await sim.up()).error).toContain("not allowed outside of /var");
+    expectFailed(await sim.up(), ["not-rolled-back", "not allowed outside of /var"]);
     expect(sim.recordOf("w1")).toHaveProperty("unverified");
   });
 

@@ -4,8 +4,10 @@ import { removeNode } from "../../lib/operations/remove-node.ts";
 import { ignoreCalls, rowsOf, setNodeReady } from "./decisions.ts";
 import {
   disruptionsOf,
+  expectFailed,
   expectStopped,
   expectSuccess,
+  type Reason,
   reportAsLearner,
   rewriteEtcdStatus,
   rewriteTalos,
@@ -26,7 +28,7 @@ describe("--lost", () => {
   test("keeps a node that comes back while it is watched", async () => {
     const { sim, powerOn } = await withLostMember({ stack: { nodeTimeoutSeconds: 900 } });
     sim.later(45, powerOn);
-    expectStopped(await sim.removeNode("c3", "lost"), "is not lost");
+    expectStopped(await sim.removeNode("c3", "lost"), ["not-lost"]);
   });
 
   test.each<[string, string, (sim: Simulation) => unknown, string]>([
@@ -48,7 +50,7 @@ describe("--lost", () => {
     sim.inject("kubeletDown", hostname);
     sim.wait(120);
     arrange(sim);
-    expectStopped(await sim.removeNode(hostname, "lost"), reason);
+    expectStopped(await sim.removeNode(hostname, "lost"), ["not-lost", reason]);
   });
 
   // Kubernetes sets the status Unknown once the kubelet has stopped reporting.
@@ -80,13 +82,13 @@ describe("--lost", () => {
     const run = await sim.command((context) =>
       removeNode(context, { ...removal, peers: [], eraseData: [], askConsent: async () => {} }),
     );
-    expectStopped(run, `it answers at ${sim.machine("w1").address}`);
+    expectStopped(run, ["not-lost", `it answers at ${sim.machine("w1").address}`]);
   });
 
   test("keeps the member if another one fails while the prompt is open", async () => {
     const { sim } = await withLostMember();
     sim.user.askConsent = async () => rewriteEtcdStatus(sim.machine("c2"), { errors: "NOSPACE" });
-    expectStopped(await sim.removeNode("c3", "lost"), "would lose its quorum");
+    expectStopped(await sim.removeNode("c3", "lost"), ["removal-loses-quorum"]);
   });
 
   test("does not count a learner towards the quorum that must remain", async () => {
@@ -122,7 +124,7 @@ describe("--reset", () => {
     const sim = await smallCluster({ workers: 2 });
     sim.inject("kubeletDown", "w2");
     sim.wait(120);
-    expectStopped(await sim.removeNode("w1", "reset"), "w2");
+    expectStopped(await sim.removeNode("w1", "reset"), ["peer-down", "w2"]);
   });
 
   test("checks storage again if it has degraded during the later checks", async () => {
@@ -132,7 +134,7 @@ describe("--reset", () => {
       sim.inject("replicaFailed", "w2");
       sim.wait(120);
     });
-    expectStopped(await sim.removeNode("w1", "reset"), "storage is degraded");
+    expectStopped(await sim.removeNode("w1", "reset"), ["storage-degraded"]);
   });
 
   test("drains the node even if no other can take its pods", async () => {
@@ -141,19 +143,27 @@ describe("--reset", () => {
     expect(disruptionsOf(await sim.removeNode("w1", "reset"))).toEqual(["drain w1", "reset w1"]);
   });
 
-  test.each<[string, (sim: Simulation) => unknown, string]>([
-    ["another etcd member fails", (sim) => sim.inject("etcdDown", "c2"), "quorum without c3"],
-    ["another node takes its address", () => rewriteTalos("hostname", () => "c9"), "the node c9"],
+  test.each<[string, (sim: Simulation) => unknown, Reason]>([
+    [
+      "another etcd member fails",
+      (sim) => sim.inject("etcdDown", "c2"),
+      ["etcd-member-unhealthy", { waitedFor: "quorum without c3" }],
+    ],
+    [
+      "another node takes its address",
+      () => rewriteTalos("hostname", () => "c9"),
+      ["wrong-machine", "c9"],
+    ],
     [
       "it gets a volume's last replica",
       (sim) => sim.cluster.storage.addDetached("single", [sim.machine("c3")]),
-      "Longhorn volume single",
+      ["only-copy", "Longhorn volume single"],
     ],
   ])("uncordons and keeps the node if %s during the drain", async (_, change, reason) => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.after("drained c3", () => change(sim));
     const run = await sim.removeNode("c3", "reset");
-    expect(run.error).toContain(reason);
+    expectFailed(run, reason);
     expect(disruptionsOf(run)).toEqual(["drain c3"]);
     expect(sim.isCordoned("c3")).toBe(false);
   });
@@ -164,7 +174,7 @@ describe("--reset", () => {
   ])("keeps the Node of a machine that %s", async (_, interrupt) => {
     const sim = await smallCluster();
     sim.after("reset w1", () => interrupt(sim));
-    expect((await sim.removeNode("w1", "reset")).error).toContain("to enter maintenance mode");
+    expectFailed(await sim.removeNode("w1", "reset"), ["not-reset"]);
     expect(sim.nodeObject("w1")).toBeDefined();
   });
 });
@@ -174,7 +184,10 @@ test("pulumi up leaves the cordon of an interrupted removal, and names it", asyn
   sim.after("drained w1", () => sim.kill());
   await sim.removeNode("w1", "reset");
   sim.stack.patch("needsReboot");
-  expectStopped(await sim.up(), "uncordon w1");
+  expectStopped(await sim.up(), [
+    "storage-degraded",
+    { advice: { action: "uncordon", hostnames: ["w1"] } },
+  ]);
 });
 
 test("a node that a killed rollout left drained can be removed", async () => {
@@ -191,7 +204,7 @@ test("a member that accepts its reset and does not carry it out has a way out", 
   sim.wait(3600);
   const machine = sim.machine("c3");
   machine.reset = () => machine.reboot();
-  expect((await sim.removeNode("c3", "reset")).error).toContain("phoebe remove-node c3 --lost");
+  expectFailed(await sim.removeNode("c3", "reset"), ["not-reset", { nodes: ["c3"] }]);
   sim.inject("powerOff", "c3");
   sim.wait(120);
   await expectSuccess(sim, sim.removeNode("c3", "lost"));

@@ -7,7 +7,7 @@ import {
   converge,
   disruptionsOf,
   expectFailed,
-  expectStopped,
+  expectRefused,
   previewText,
   rewriteApi,
   throwing,
@@ -96,7 +96,7 @@ describe("a volume that was encrypted by hand", () => {
     const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
     sim.drift("w1", volume(passphrase));
     sim.wait(120);
-    expectStopped(await sim.up(), /would lose every key.*PHOEBE_ALLOW=drift\/w1/);
+    expectRefused(await sim.up(), "would lose every key", "drift/w1");
     await converge(sim, { allow: ["drift/w1"] });
   });
 
@@ -240,7 +240,10 @@ describe("a revert that stops at storage", () => {
     await sim.up();
     const run = await goBack(sim);
     expectFailed(run, ["storage-degraded", /osd.* on c2/]);
-    expect(run.error).toContain("Going back on c2 has not repaired the copy");
+    expectFailed(run, [
+      "storage-degraded",
+      { instruction: "Going back on c2 has not repaired the copy" },
+    ]);
     expect(run.error).not.toContain("paused: true");
   });
 
@@ -258,7 +261,7 @@ describe("a revert that stops at storage", () => {
     declareUpgrade(sim);
     await sim.up();
     const run = await goBack(sim);
-    expect(run.error).toMatch(/all are on c1, .*safe to go on/);
+    expectFailed(run, ["storage-degraded", { instruction: /all are on c1, .*safe to/ }]);
     await converge(sim, { allow: advisedSkips(run) });
   });
 });

@@ -1,12 +1,13 @@
 /** Tests `phoebe restore` on a cluster that has quorum. */
 import { describe, expect, test } from "vitest";
-import type { Reason } from "./helpers.ts";
 import {
   converge,
   declineConsent,
+  expectFailed,
   expectStopped,
   expectSuccess,
   giveLeaseToOtherRun,
+  type Reason,
   smallCluster,
 } from "./helpers.ts";
 import { parseConfig } from "./model/machine-config.ts";
@@ -30,7 +31,7 @@ describe("restore --replace", () => {
   test("saves a working cluster, restores it, and leaves the workers' disks alone", async () => {
     const sim = await Simulation.running({ workers: 1 });
     sim.machine("w1").volumePaths = ["/var/photos"];
-    expectStopped(await sim.restore(), "add --replace");
+    expectStopped(await sim.restore(), ["has-quorum"]);
 
     sim.user.askConsent = async () => sim.wait(600);
     const { changes } = await expectSuccess(sim, sim.restore(replace));
@@ -94,16 +95,12 @@ describe("restore --replace", () => {
 
   test.each<[string, (sim: Simulation) => unknown, Reason]>([
     ["the user declines", declineConsent, "declined"],
-    ["the data cannot be saved", (sim) => sim.inject("snapshotFails"), "a copy of the etcd data"],
-    [
-      "a member does not answer",
-      (sim) => sim.inject("unreachable", "c3"),
-      "may still have the cluster's data",
-    ],
+    ["the data cannot be saved", (sim) => sim.inject("snapshotFails"), ["snapshot-failed"]],
+    ["a member does not answer", (sim) => sim.inject("unreachable", "c3"), ["etcd-data-unknown"]],
     [
       "a member holds a volume",
       (sim) => Object.assign(sim.machine("c2"), { volumePaths: ["/var/photos"] }),
-      "c2:/var/photos",
+      ["only-copy", "c2:/var/photos"],
     ],
     [
       "only etcd knows of an undeclared member",
@@ -135,7 +132,7 @@ describe("restore --replace", () => {
         giveLeaseToOtherRun(sim);
         sim.after("GET /apis/coordination", () => giveLeaseToOtherRun(sim));
       },
-      "Another run is changing the cluster",
+      ["other-run"],
     ],
   ])("wipes nothing if %s", async (_, arrange, reason) => {
     const sim = await Simulation.running();
@@ -158,7 +155,7 @@ describe("after a restore has stopped before the workers", () => {
   async function unfinishedRestore() {
     const sim = await smallCluster({ workers: 2 });
     const heal = sim.inject("unreachable", "w1");
-    expect((await sim.restore(replace)).error).toContain("w1");
+    expectFailed(await sim.restore(replace), ["restore-unfinished", "w1"]);
     heal();
     return sim;
   }
@@ -166,7 +163,7 @@ describe("after a restore has stopped before the workers", () => {
   test("a restore a week later is not taken for the rest of it", async () => {
     const sim = await unfinishedRestore();
     sim.wait(7 * 86400);
-    expectStopped(await sim.restore(), /is not resumed.*add --replace/s);
+    expectStopped(await sim.restore(), ["restore-expired"]);
   });
 
   test("it is finished without --replace", async () => {

@@ -8,9 +8,11 @@ import {
   converge,
   declineConsent,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   expectSuccess,
   killAtEveryCall,
+  type Reason,
   recordAsOtherRun,
   rewriteService,
   rewriteTalos,
@@ -61,7 +63,7 @@ test("a manual rollback is noticed after restoring a pre-upgrade snapshot", asyn
 
   sim.upgradeByHand("w1", "v1.14.1");
   sim.wait(120);
-  expectStopped(await sim.up(), "PHOEBE_ALLOW=drift/w1");
+  expectStopped(await sim.up(), ["blocked", { override: "drift/w1" }]);
 });
 
 test("a restore leaves a manual config change to the next run", async () => {
@@ -74,7 +76,7 @@ test("a restore leaves a manual config change to the next run", async () => {
 test("a worker that loses its disk during a restore can be paused, as the stop advises", async () => {
   const sim = await clusterWithoutQuorum();
   sim.after("bootstrap", () => sim.wipe("w1"));
-  expect((await sim.restore()).error).toContain("paused: true");
+  expectFailed(await sim.restore(), ["restore-unfinished", { advice: { action: "pause" } }]);
   sim.stack.node("w1").paused = true;
   await expectSuccess(sim, sim.restore());
 });
@@ -89,7 +91,7 @@ describe("restore succeeds", () => {
       "bootstrap c1",
       "reboot w1",
     ]);
-    expectStopped(await sim.restore(), "has quorum");
+    expectStopped(await sim.restore(), ["has-quorum"]);
   });
 
   test("after a kill at any call", { timeout: 0 }, async () => {
@@ -117,7 +119,10 @@ describe("restore succeeds", () => {
     const sim = await smallCluster();
     sim.wipe("c1");
     sim.stack.node("c1").generation++; // Permits the reinstall.
-    expect((await sim.up()).error).toContain("phoebe restore backups/0-first.db");
+    expectFailed(await sim.up(), [
+      "cluster-existed",
+      { advice: { action: "restore", snapshot: "backups/0-first.db" } },
+    ]);
     await expectRestored(sim);
   });
 
@@ -146,7 +151,10 @@ describe("restore succeeds", () => {
   test("once an unreachable worker is paused, and reboots the other workers", async () => {
     const sim = await clusterWithoutQuorum({ workers: 2 });
     sim.inject("unreachable", "w1");
-    expect((await sim.restore()).error).toMatch(/w1.*paused: true/s);
+    expectFailed(await sim.restore(), [
+      "restore-unfinished",
+      { fact: "w1", advice: { action: "pause" } },
+    ]);
     expect(sim.cluster.hasApiServer).toBe(true);
 
     sim.stack.node("w1").paused = true;
@@ -195,18 +203,18 @@ describe("restore succeeds", () => {
 });
 
 describe("restore changes nothing", () => {
-  test.each<[string, (sim: Simulation) => unknown, string]>([
-    ["only the API is unreachable", (sim) => sim.inject("apiUnreachable"), "has quorum"],
-    ["one member is down", (sim) => sim.inject("etcdDown", "c1"), "has quorum"],
+  test.each<[string, (sim: Simulation) => unknown, Reason]>([
+    ["only the API is unreachable", (sim) => sim.inject("apiUnreachable"), ["has-quorum"]],
+    ["one member is down", (sim) => sim.inject("etcdDown", "c1"), ["has-quorum"]],
     [
       "the members are still booting",
       (sim) => ["c1", "c2", "c3"].map((name) => sim.powerCycle(name)),
-      "has quorum",
+      ["has-quorum"],
     ],
     [
       "etcd's status is unknown",
       () => rewriteTalos("etcdStatuses", throwing(noAnswer)),
-      "does not report its etcd as unhealthy",
+      ["etcd-data-unknown", "does not report its etcd as unhealthy"],
     ],
   ])("if %s", async (_, arrange, reason) => {
     const sim = await Simulation.running();
@@ -214,30 +222,38 @@ describe("restore changes nothing", () => {
     expectStopped(await sim.restore(), reason);
   });
 
-  test.each<[string, (sim: Simulation) => unknown, string]>([
+  test.each<[string, (sim: Simulation) => unknown, Reason]>([
     ["the user declines", declineConsent, "declined"],
     [
       "the survivor is unreachable",
       (sim) => sim.inject("unreachable", "c3"),
-      "may still have the cluster's data",
+      ["etcd-data-unknown"],
     ],
     [
       "the survivor is paused",
       (sim) => Object.assign(sim.stack.node("c3"), { paused: true }),
-      "Paused",
+      ["paused"],
     ],
-    ["the survivor is not declared", (sim) => sim.stack.remove("c3"), "not declared:\n- c3"],
-    ["its data cannot be saved", (sim) => sim.inject("snapshotFails"), "a copy of the etcd data"],
+    [
+      "the survivor is not declared",
+      (sim) => sim.stack.remove("c3"),
+      ["undeclared-control-plane", /^c3/],
+    ],
+    ["its data cannot be saved", (sim) => sim.inject("snapshotFails"), ["snapshot-failed"]],
     [
       "a machine is another cluster's",
       (sim) => Object.assign(sim.machine("c1"), { isInOtherCluster: true }),
-      "another cluster",
+      ["wrong-machine", "another cluster"],
     ],
-    ["a machine has an older Talos", (sim) => sim.preinstallTalos("c2", "v1.13.0"), "on its disk"],
+    [
+      "a machine has an older Talos",
+      (sim) => sim.preinstallTalos("c2", "v1.13.0"),
+      ["disk-has-other-talos"],
+    ],
     [
       "the volumes are unknown",
       () => rewriteTalos("listFiles", throwing(noAnswer)),
-      "c3:/var (its files cannot be listed",
+      ["only-copy", "c3:/var (its files cannot be listed"],
     ],
   ])("if quorum is lost, but %s", async (_, arrange, reason) => {
     const sim = await clusterWithoutQuorum();
@@ -247,13 +263,16 @@ describe("restore changes nothing", () => {
 
   test("if the snapshot's Secrets are encrypted with another key", async () => {
     const sim = await clusterWithoutQuorum();
-    expectStopped(await sim.restore({ findKeyProblem: () => "another key" }), "another key");
+    expectStopped(await sim.restore({ findKeyProblem: () => "another key" }), [
+      "snapshot-does-not-fit",
+      "another key",
+    ]);
   });
 
   test("while EPHEMERAL holds data, until the user wipes it", async () => {
     const sim = await clusterWithoutQuorum();
     sim.machine("c3").volumePaths = ["/var/mnt/local"];
-    expectStopped(await sim.restore(), "c3:/var/mnt/local");
+    expectStopped(await sim.restore(), ["only-copy", "c3:/var/mnt/local"]);
     expect(sim.cluster.snapshots.at(-1)?.label).toBe("rescued-c3");
 
     sim.machine("c3").reset(["EPHEMERAL"]);
@@ -264,14 +283,14 @@ describe("restore changes nothing", () => {
     const sim = await Simulation.running();
     for (const hostname of ["c1", "c2"]) sim.inject("etcdDown", hostname);
     sim.user.askConsent = async () => sim.heal();
-    expectStopped(await sim.restore(), "has quorum");
+    expectStopped(await sim.restore(), ["has-quorum"]);
   });
 
   test("if an interrupted restore has started etcd from another snapshot", async () => {
     const sim = await clusterWithoutQuorum();
     sim.after("bootstrap", () => sim.kill());
     await sim.restore();
-    expectStopped(await sim.restore({ path: "other.db" }), "has quorum");
+    expectStopped(await sim.restore({ path: "other.db" }), ["has-quorum"]);
   });
 });
 
@@ -280,24 +299,24 @@ describe("restore does not ask for consent", () => {
     const sim = await Simulation.running({ stack: { nodeTimeoutSeconds: 600 } });
     for (const hostname of ["c1", "c2"]) sim.injectFor(30, "etcdDown", hostname);
     declineConsent(sim);
-    expectStopped(await sim.restore(), "has quorum");
+    expectStopped(await sim.restore(), ["has-quorum"]);
   });
 
-  test.each<[string, (sim: Simulation) => unknown, string]>([
+  test.each<[string, (sim: Simulation) => unknown, Reason]>([
     [
       "the survivor's etcd may still start",
       (sim) => rewriteService(sim.machine("c3"), "etcd", { state: "Preparing" }),
-      "may still start",
+      ["etcd-data-unknown", "may still start"],
     ],
     [
       "the survivor reports no partition for etcd",
       () => rewriteTalos("partitions", (partitions) => partitions.slice(0, 1)),
-      "no partition that holds etcd",
+      ["no-etcd-partition"],
     ],
     [
       "only the snapshot knows the undeclared survivor",
       (sim) => sim.stack.remove("c3"),
-      "not declared:\n- c3",
+      ["undeclared-control-plane", /^c3/],
     ],
   ])("if %s", async (_, arrange, reason) => {
     const sim = await clusterWithoutQuorum();
@@ -332,7 +351,7 @@ describe("restore does not ask for consent", () => {
     const sim = await clusterWithoutQuorum();
     sim.machine("c3").volumePaths = [path];
     declineConsent(sim);
-    expectStopped(await sim.restore(), path);
+    expectStopped(await sim.restore(), ["only-copy", path]);
   });
 });
 
@@ -347,9 +366,9 @@ describe("a confirmed restore", () => {
   const discoverStranger = () =>
     rewriteTalos("discoveredControlPlane", () => [{ hostname: "c9", addresses: ["192.0.2.19"] }]);
 
-  test.each<[string, (sim: Simulation) => unknown, string]>([
-    ["the survivor has rebooted", (sim) => sim.powerCycle("c3"), "has rebooted"],
-    ["an undeclared member has appeared", discoverStranger, "not declared:\n- c9"],
+  test.each<[string, (sim: Simulation) => unknown, Reason]>([
+    ["the survivor has rebooted", (sim) => sim.powerCycle("c3"), ["stale", "has rebooted"]],
+    ["an undeclared member has appeared", discoverStranger, ["undeclared-control-plane", /^c9/]],
   ])("wipes nothing if %s since the prompt opened", async (_, change, reason) => {
     const sim = await clusterWithoutQuorum();
     sim.user.askConsent = async () => void change(sim);
@@ -359,20 +378,28 @@ describe("a confirmed restore", () => {
   test("wipes no further member once quorum has returned", async () => {
     const sim = await Simulation.running({ controlPlane: 5 });
     for (const hostname of ["c3", "c4", "c5"]) sim.injectUntil("reset c1", "etcdDown", hostname);
-    const { error, changes } = await sim.restore();
-    expect(error).toContain("has quorum");
-    expect(changes).toEqual(["reset c1"]);
+    const run = await sim.restore();
+    expectFailed(run, ["has-quorum"]);
+    expect(run.changes).toEqual(["reset c1"]);
   });
 
-  test.each<[string, (sim: Simulation) => unknown, string]>([
-    ["a power cut has prevented the wipe", (sim) => sim.powerCycle("c3"), "was not emptied"],
-    ["an undeclared member appears after the wipe", discoverStranger, "not declared:\n- c9"],
+  test.each<[string, (sim: Simulation) => unknown, Reason]>([
+    [
+      "a power cut has prevented the wipe",
+      (sim) => sim.powerCycle("c3"),
+      ["stale", "was not emptied"],
+    ],
+    [
+      "an undeclared member appears after the wipe",
+      discoverStranger,
+      ["undeclared-control-plane", /^c9/],
+    ],
   ])("does not start etcd if %s", async (_, change, reason) => {
     const sim = await clusterWithoutQuorum();
     sim.after("reset c3", () => change(sim));
-    const { error, changes } = await sim.restore();
-    expect(error).toContain(reason);
-    expect(changes).not.toContain("bootstrap c1");
+    const run = await sim.restore();
+    expectFailed(run, reason);
+    expect(run.changes).not.toContain("bootstrap c1");
   });
 
   test("does not repeat a wipe whose acknowledgement is lost", async () => {
@@ -396,14 +423,17 @@ describe("a confirmed restore", () => {
     sim.wait(120);
     sim.powerCycle("c1");
     sim.wait(120);
-    expectStopped(await sim.restore(), "has quorum");
+    expectStopped(await sim.restore(), ["has-quorum"]);
   });
 });
 
 test("a restore installs no Kubernetes that is two minor versions from the survivor's", async () => {
   const sim = await clusterWithoutQuorum();
   sim.stack.kubernetesVersion = "v1.37.0";
-  expectStopped(await sim.restore(), "set phoebe:kubernetesVersion to v1.35.1");
+  expectStopped(await sim.restore(), [
+    "versions-apart",
+    { advice: { action: "set-version", key: "kubernetesVersion", version: "v1.35.1" } },
+  ]);
   sim.stack.kubernetesVersion = "v1.36.0";
   await expectSuccess(sim, sim.restore());
   await converge(sim);
@@ -427,8 +457,8 @@ test("resuming a restore does not end a halt that began since", async () => {
   await sim.restore();
   sim.wait(300);
   sim.stack.patch("breakPods");
-  expect((await sim.up()).error).toContain("halted");
+  expectFailed(await sim.up(), ["halted"]);
   sim.wait(60);
   await expectSuccess(sim, sim.restore());
-  expectStopped(await sim.up(), "halted");
+  expectStopped(await sim.up(), ["halted"]);
 });

@@ -3,12 +3,12 @@ import { describe, expect, test } from "vitest";
 import { readFacts, selectGates } from "../../lib/rollout/gates/select.ts";
 import { repairScopeOf } from "../../lib/rollout/model/skips.ts";
 import { areAllApiServersDown } from "../../lib/rollout/observe/observe.ts";
-import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import { ClientError } from "../../lib/util/errors.ts";
 import { answerOf, declaredNode, ignoreCalls, rowsOf, setNodeReady } from "./decisions.ts";
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   killUpAfter,
   rewriteApi,
@@ -93,14 +93,14 @@ describe("without the Kubernetes API", () => {
     const sim = await smallCluster();
     sim.stack.patch(patch, "c1");
     sim.inject(fault);
-    expectStopped(await sim.up(), runbook.api);
+    expectStopped(await sim.up(), ["api-unavailable"]);
   });
 
   test("a refused connection does not prove that the API servers are down", async () => {
     const sim = await smallCluster();
     sim.stack.patch("needsReboot", "c1");
     rewriteApi(/./, throwing(new ClientError("unavailable", "connection refused")));
-    expectStopped(await sim.up(), "connection refused");
+    expectStopped(await sim.up(), ["api-unavailable", "connection refused"]);
   });
 
   test("an unreachable API does not count as a NotReady report", async () => {
@@ -109,7 +109,7 @@ describe("without the Kubernetes API", () => {
     sim.inject("apiUnreachable");
     sim.wait(120);
     sim.stack.patch("needsReboot", "w1");
-    expectStopped(await sim.up(), runbook.api);
+    expectStopped(await sim.up(), ["api-unavailable"]);
   });
 
   test("an edit that restarts nothing is still applied", async () => {
@@ -144,7 +144,10 @@ describe("without the Kubernetes API", () => {
     sim.wait(60);
     rewriteTalos("etcdMembers", throwing(new ClientError("unavailable", "no member list")));
     // The etcd gate needs the list too, and would hide a missing check.
-    expectStopped(await sim.up({ allow: ["skip/etcd/c1", "skip/etcd/c2"] }), "no member list");
+    expectStopped(await sim.up({ allow: ["skip/etcd/c1", "skip/etcd/c2"] }), [
+      "no-answer",
+      "no member list",
+    ]);
   });
 
   test("etcd's quorum is still checked while every API server is down", async () => {
@@ -153,7 +156,7 @@ describe("without the Kubernetes API", () => {
     sim.inject("etcdDown", "c3");
     sim.stack.node("c3").paused = true;
     sim.wait(60);
-    expectStopped(await sim.up(), runbook.etcd);
+    expectStopped(await sim.up(), ["etcd-unavailable"]);
   });
 });
 
@@ -197,7 +200,7 @@ describe("when no API server answers", () => {
     sim.stack.patch("crashKubelet", "c1");
     await killUpAfter(sim, "applyConfig c1");
     endOutage();
-    expect((await sim.up()).error).toContain("unknown flag");
+    expectFailed(await sim.up(), ["cannot-start", "unknown flag"]);
   });
 
   test("a wiped node is not mistaken for a new one after the state was lost", async () => {
@@ -206,7 +209,7 @@ describe("when no API server answers", () => {
     sim.wait(60);
     sim.losePulumiState();
     sim.inject("apiUnauthorized");
-    expectStopped(await sim.up(), "whether it was installed before");
+    expectStopped(await sim.up(), ["node-absent", "whether it was installed before"]);
   });
 });
 
@@ -221,14 +224,14 @@ describe("a config that ends an outage, but does not take full effect,", () => {
 
   test("halts the next run", async () => {
     const sim = await withPendingRepair("unknownSysctl");
-    expect((await sim.up()).error).toContain("has no effect");
+    expectFailed(await sim.up(), ["not-rolled-back", "has no effect"]);
     sim.stack.patch("needsReboot", "w1");
-    expectStopped(await sim.up(), "vm.unknown");
+    expectStopped(await sim.up(), ["verification-failed", "vm.unknown"]);
   });
 
   test("is not mistaken for a manual change when it is reverted", async () => {
     const sim = await withPendingRepair("unmatchedVolume");
-    expect((await sim.up()).error).toContain("has no effect");
+    expectFailed(await sim.up(), ["not-rolled-back", "has no effect"]);
     sim.stack.revert("unmatchedVolume");
     await converge(sim);
   });
@@ -248,7 +251,7 @@ test("a NotReady node that recovers is not rebooted without a drain", async () =
     () => Boolean(sim.recordOf("w1").unverified),
     () => sim.heal(),
   );
-  expectStopped(await sim.reboot("w1"), "has become Ready");
+  expectStopped(await sim.reboot("w1"), ["stale", "has become Ready"]);
 });
 
 test("the checks that an outage skips apply again once an API server runs", async () => {
@@ -269,5 +272,5 @@ test("an outage of the control plane does not let a worker skip its checks", asy
   sim.drift("c1", "crashApiServer");
   sim.wait(60);
   sim.stack.patch("needsReboot", "w1");
-  expectStopped(await targetedUp(sim, "w1"), "connection refused");
+  expectStopped(await targetedUp(sim, "w1"), ["api-unavailable", "connection refused"]);
 });

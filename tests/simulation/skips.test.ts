@@ -2,11 +2,11 @@
 import { describe, expect, test } from "vitest";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import { gates } from "../../lib/rollout/model/gate-table.ts";
-import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import {
   advisedSkips,
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   skipsWithoutApi,
   smallCluster,
@@ -80,14 +80,14 @@ describe("a skip", () => {
     const sim = await smallCluster({ storage: "longhorn" });
     sim.inject("storageError");
     sim.stack.patch("needsReboot", "w1");
-    expectStopped(await sim.up({ allow: ["skip/storage/w1"] }), runbook.storage);
+    expectStopped(await sim.up({ allow: ["skip/storage/w1"] }), ["storage-degraded"]);
   });
 
   test("for one node does not cover the removal of another", async () => {
     const sim = await smallCluster({ workers: 2 });
     sim.inject("drainBlocked", "w2");
     sim.user.exported = { allow: ["skip/drain/w1"] };
-    expect((await sim.removeNode("w2", "reset")).error).toContain("violate its budget");
+    expectFailed(await sim.removeNode("w2", "reset"), ["drain-blocked", "violate its budget"]);
   });
 
   test("shows in the preview, with what it does now", async () => {
@@ -118,6 +118,9 @@ describe("skipping gates", () => {
     const sim = await smallCluster({ storage: "longhorn" });
     sim.cluster.storage.addDetached("single", [sim.machine("w1")]);
     const allow = gates.map((gate) => `skip/${gate}/w1`);
-    expectStopped(await sim.removeNode("w1", "reset", { allow }), "Longhorn volume single");
+    expectStopped(await sim.removeNode("w1", "reset", { allow }), [
+      "only-copy",
+      "Longhorn volume single",
+    ]);
   });
 });

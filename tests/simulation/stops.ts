@@ -27,6 +27,14 @@ export function oneRunNamesOf(run: Stopped): string[] {
 export const lastingNamesOf = (run: Stopped) =>
   overrideRemediesOf(run).flatMap(({ names }) => (names.every(mayBePermanent) ? names : []));
 
+/** The overrides for which the advice is `phoebe:allow` rather than `PHOEBE_ALLOW`. */
+export const stackFileOverridesOf = (run: Stopped) =>
+  overrideRemediesOf(run).flatMap((remedy) => (remedy.in === "stack file" ? remedy.names : []));
+
+/** The sentences of the remedies that have no other data. */
+export const instructionsOf = ({ remedies }: Stopped) =>
+  remedies.flatMap((remedy) => ("instruction" in remedy ? [remedy.instruction] : []));
+
 /** The codes of a run's stops. */
 export const codesOf = ({ stops }: { readonly stops: readonly Stop[] }) =>
   stops.map(({ code }) => code);

@@ -3,13 +3,13 @@ import { describe, expect, test } from "vitest";
 import { isStorageHealthy } from "../../lib/rollout/gates/storage.ts";
 import type { RolloutChange } from "../../lib/rollout/health/halt.ts";
 import { imageIdOf } from "../../lib/rollout/model/node-state.ts";
-import { runbook } from "../../lib/rollout/stop/catalog.ts";
 import { ApiError } from "../../lib/util/errors.ts";
 import { answerOf, declaredNode } from "./decisions.ts";
 import {
   advisedSkips,
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   expectSuccess,
   previewText,
@@ -33,10 +33,10 @@ describe("storage", () => {
     sim.inject("storageError");
     sim.wait(120);
     expect(await previewText(sim)).toContain("Ceph: Possible data damage");
-    expectStopped(
-      await sim.up(),
-      /Possible data damage.*lose data, set:\s+PHOEBE_ALLOW=ceph\S+PG_DAMAGED/s,
-    );
+    expectStopped(await sim.up(), [
+      "preflight",
+      { fact: "Possible data damage", override: "ceph/storage/rook-ceph/PG_DAMAGED" },
+    ]);
   });
 
   test("a Ceph status from before the previous node returned does not count", async () => {
@@ -48,7 +48,7 @@ describe("storage", () => {
       rewriteApi(/cephclusters/, () => ({ items }));
     });
     const run = await sim.up();
-    expect(run.error).toContain(runbook.storage);
+    expectFailed(run, ["storage-degraded"]);
     expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
   });
 
@@ -74,7 +74,7 @@ describe("storage", () => {
   test("an error never counts as healthy", async () => {
     const sim = await pendingReboot("longhorn");
     rewriteApi(/longhorn/, throwing(new ApiError(500, "webhook failed")));
-    expectStopped(await sim.up(), "webhook failed");
+    expectStopped(await sim.up(), ["storage-degraded", "webhook failed"]);
   });
 
   test.each([
@@ -96,7 +96,7 @@ describe("storage", () => {
     const sim = await pendingReboot("longhorn");
     sim.inject("storageError");
     const run = await sim.up();
-    expectStopped(run, "- longhorn/shared=1");
+    expectStopped(run, ["preflight", { permanentOverride: "longhorn/shared=1" }]);
     expect(run.seconds).toBeLessThan(1200);
   });
 
@@ -128,7 +128,7 @@ describe("storage", () => {
     sim.cluster.storage.addDetached("single", [sim.machine("w1")]);
     rewriteApi(/settings/, () => ({ items: [] }));
     expect(await previewText(sim)).toContain("w1 cannot be drained");
-    expectStopped(await sim.up(), "allow-if-replica-is-stopped");
+    expectStopped(await sim.up(), ["preflight", { instruction: "allow-if-replica-is-stopped" }]);
   });
 
   test("a resumed run removes its own cordon, and no manual one", async () => {
@@ -171,7 +171,8 @@ describe("the storage gate", () => {
 
   test("stops at any other error, and offers its name only for one run", async () => {
     const run = await upgradeWithCeph(cephError("OSD_FULL"));
-    expectStopped(run, "can lose data, set:\n     PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_FULL");
+    expectStopped(run, ["preflight", { override: "ceph/storage/rook-ceph/OSD_FULL" }]);
+    expect(run.error).toContain("can lose data");
     expect(run.error).not.toContain("phoebe:allow");
   });
 
@@ -184,7 +185,7 @@ describe("the storage gate", () => {
 
   test("gives up early if Rook no longer refreshes Ceph's status", async () => {
     const run = await upgradeWithCeph(() => ({ lastChecked: "2001-01-01T00:00:00Z" }));
-    expectStopped(run, "has not been refreshed");
+    expectStopped(run, ["storage-degraded", "has not been refreshed"]);
     expect(run.seconds).toBeLessThan(600);
   });
 
@@ -201,7 +202,8 @@ describe("the storage gate", () => {
       PG_DEGRADED: { message: "9 pgs undersized" },
     };
     const run = await upgradeWithCeph((status) => ({ ...status, details }));
-    expectStopped(run, "can lose data, set:\n     PHOEBE_ALLOW=ceph/storage/rook-ceph/OSD_DOWN=9");
+    expectStopped(run, ["preflight", { override: "ceph/storage/rook-ceph/OSD_DOWN=9" }]);
+    expect(run.error).toContain("can lose data");
   });
 });
 
@@ -228,7 +230,7 @@ test("a node is not drained if the last reading of storage gets no answer", asyn
     (call) => call.includes("spec.nodeName") && Boolean(sim.cluster.lease?.holders.length),
     () => rewriteApi(/cephclusters/, throwing(noAnswer)),
   );
-  expectStopped(await sim.up(), "storage is degraded");
+  expectStopped(await sim.up(), ["storage-degraded"]);
 });
 
 test("skipping the peers gate does not excuse a replica's node that goes silent", async () => {
@@ -238,9 +240,9 @@ test("skipping the peers gate does not excuse a replica's node that goes silent"
   const allow = advisedSkips(await sim.up());
   sim.heal();
   sim.after("drained w1", () => sim.inject("unreachable", "w2"));
-  const { error, changes } = await sim.up({ allow });
-  expect(error).toContain("the nodes that hold replicas");
-  expect(changes).not.toContain("reboot w1");
+  const run = await sim.up({ allow });
+  expectFailed(run, ["no-answer", { waitedFor: "the nodes that hold replicas" }]);
+  expect(run.changes).not.toContain("reboot w1");
 });
 
 test("a storage timeout names the cordoned nodes before it offers a name", async () => {

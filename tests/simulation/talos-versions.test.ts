@@ -1,7 +1,14 @@
 /** Documents and versions of Talos that the lab does not have. */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { ClientError } from "../../lib/util/errors.ts";
-import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectFailed,
+  expectStopped,
+  previewText,
+  smallCluster,
+} from "./helpers.ts";
 import { FakeTalos } from "./model/talos-api.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -38,7 +45,7 @@ describe("a document of an unknown kind", () => {
   test("is reverted if it cuts the connection", async () => {
     const sim = await smallCluster();
     sim.stack.patch(document("KubeInventedConfig", { name: "apid" }), "w1");
-    expect((await sim.up()).error).toMatch(/w1 .* has reverted/);
+    expectFailed(await sim.up(), ["config-reverted", { nodes: ["w1"] }]);
     expect(sim.machine("w1").isReachable).toBe(true);
   });
 
@@ -46,9 +53,9 @@ describe("a document of an unknown kind", () => {
     const sim = await Simulation.running({ controlPlane: 3, workers: 0 });
     sim.stack.patch(document("InventedConfig"), "c1");
     sim.inject("etcdDown", "c2");
-    const { error, changes } = await sim.up();
-    expect(error).toMatch(/c2/);
-    expect(changes.filter((change) => change.startsWith("applyConfig"))).toEqual([]);
+    const run = await sim.up();
+    expectFailed(run, ["etcd-member-unhealthy", /c2/]);
+    expect(run.changes.filter((change) => change.startsWith("applyConfig"))).toEqual([]);
   });
 });
 
@@ -70,7 +77,7 @@ describe.each([
   test("a flag that stops etcd is rolled back", async () => {
     const sim = await Simulation.running({ workers: 0, stack: { talosVersion: "v1.15.0" } });
     sim.stack.patch(patchOf({ extraArgs: { "unknown-flag": "true" } }), "c1");
-    expect((await sim.up()).error).toContain("was rolled back");
+    expectFailed(await sim.up(), ["rolled-back"]);
   });
 });
 

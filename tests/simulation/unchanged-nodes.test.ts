@@ -5,7 +5,7 @@
 
 import { describe, expect, test } from "vitest";
 import { declareUpgrade, expectOneRun, ordinaryCluster } from "./everyday.ts";
-import { converge, expectStopped } from "./helpers.ts";
+import { converge, expectFailed, expectStopped } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
 import type { App } from "./model/pod.ts";
 import type { Simulation } from "./simulation.ts";
@@ -85,7 +85,7 @@ test("an agent that is killed every two minutes on upgraded nodes halts by the t
   const { sim, workloads } = await sixNodes();
   workloads.add("DaemonSet", "leaky", { crashes: { on: isUpgraded, afterSeconds: 120 } });
   declareUpgrade(sim);
-  expect((await sim.up()).error).toContain("apps/leaky");
+  expectFailed(await sim.up(), ["halted", "apps/leaky"]);
   expect(upgradedIn(sim).length).toBeLessThanOrEqual(3);
 });
 
@@ -103,7 +103,7 @@ test("a newer tag that does not help lifts no halt", async () => {
   expect(advisesToWait(await expectHalt(sim, ["c1"], "deployment/apps/plex=1"))).toBe(false);
   plex.version++;
   sim.wait(300);
-  expectStopped(await sim.up(), "apps/plex");
+  expectStopped(await sim.up(), ["halted", "apps/plex"]);
 });
 
 test.each<[string, Partial<App>]>([
@@ -119,7 +119,7 @@ test.each<[string, Partial<App>]>([
   await expectHalt(sim, ["c1"], "deployment/apps/plex=1");
   plex.version++;
   sim.wait(300);
-  expectStopped(await sim.up(), "apps/plex");
+  expectStopped(await sim.up(), ["halted", "apps/plex"]);
 });
 
 test("a pod that was failing on an unchanged node already does not put waiting first", async () => {
@@ -136,7 +136,7 @@ describe("a halt first advises to wait or repair", () => {
     sim.stack.patch("sysctl");
     sim.after("applyConfig c1", () => sim.inject("powerOff", "w3"));
     const run = await sim.up();
-    expect(run.error).toMatch(/is halted.*Ceph.*Bring w3 back online/s);
+    expectFailed(run, ["halted", { fact: "Ceph", instruction: "Bring w3 back online" }]);
     expect(advisesToWait(run)).toBe(true);
   });
 
@@ -184,7 +184,10 @@ describe("a halt first advises to wait or repair", () => {
     declareUpgrade(sim);
     const run = await sim.up();
     expect(run.stops[0]?.code).not.toBe("halted");
-    expect(run.error).toMatch(/another cause.*To go back/s);
+    expectFailed(run, [
+      "drain-blocked",
+      { instruction: "another cause", advice: { action: "go-back", isPartial: false } },
+    ]);
   });
 
   test("if the upgrade only breaks clients on unchanged nodes, and going back still works", async () => {

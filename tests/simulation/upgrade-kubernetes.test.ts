@@ -4,6 +4,7 @@ import { applyStep } from "../../lib/rollout/apply.ts";
 import {
   converge,
   disruptionsOf,
+  expectFailed,
   expectStopped,
   killUpAfter,
   rewriteApi,
@@ -46,9 +47,9 @@ describe("a Kubernetes upgrade", () => {
     sim.stack.kubernetesVersion = "v1.36.0";
     const containers = [{ name: "kube-proxy", image: "kube-proxy:v1.35.1" }];
     rewriteApi(/daemonsets\/kube-proxy$/, () => ({ spec: { template: { spec: { containers } } } }));
-    const { error, changes } = await sim.up();
-    expect(error).toContain("kube-proxy runs kube-proxy:v1.35.1");
-    expect(changes.filter((change) => change.startsWith("applyConfig"))).toEqual([]);
+    const run = await sim.up();
+    expectFailed(run, ["kubernetes-incomplete", "kube-proxy runs kube-proxy:v1.35.1"]);
+    expect(run.changes.filter((change) => change.startsWith("applyConfig"))).toEqual([]);
   });
 });
 
