@@ -37,7 +37,8 @@ export const formatNextSteps = (commands: readonly string[]) =>
 
 /** Says that a file of keys exists only on this computer. */
 export const formatBackupStep = (file: string) =>
-  `Back up ${file}: it holds ${file.endsWith(".json") ? "your patches' secrets" : "the cluster's keys"}, and git ignores it.`;
+  `Back up ${file}: it holds ${file.endsWith(".json") ? "your patches'" : "the cluster's"} secrets, ` +
+  "and git ignores it.";
 
 /** Breaks a line between words at 100 columns, and indents the rest. */
 export function wrap(line: string): string {

@@ -38,7 +38,7 @@ export async function removeNodeCommand(hostname: string, options: Options): Pro
   const { nodes } = declare(stack);
   if (nodes.some((node) => node.hostname === hostname || node.nodeName === hostname)) {
     throw new UserError(
-      `${hostname} is declared. Remove its entry from the stack file and run pulumi up first. ` +
+      `${hostname} is declared. Remove the node from the stack file and run pulumi up first. ` +
         "The node keeps running until you remove it.",
     );
   }

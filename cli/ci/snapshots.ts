@@ -42,10 +42,11 @@ export async function keepSnapshots<T>(
   resultsFolder: string,
   run: (backupDir: string) => Promise<T>,
 ): Promise<T> {
-  if (!place) throw refusal("no place is named for etcd's snapshots, and the job would lose them");
+  if (!place) throw refusal("no place is set for etcd's snapshots, and the job would lose them");
   if (place.startsWith("age1")) return encryptDuring(run, place, join(resultsFolder, "snapshots"));
   // The value is not quoted, because it may be a private key.
-  if (!isAbsolute(place)) throw refusal("the place for snapshots is no path and no public key");
+  if (!isAbsolute(place))
+    throw refusal("the place for snapshots is neither an absolute path nor a public key");
   assertLastingFolder(place, resultsFolder);
   return run(place);
 }

@@ -123,7 +123,7 @@ export async function report(
   await postComment(currentRepository(), pullRequest, { marker, text, onlyReplaces });
 }
 
-const withoutPlan = "No saved plan bound the run.";
+const withoutPlan = "The run was not limited to a saved plan.";
 
 /** Returns Markdown. The ending is untrusted, so it appears only inside a code block. */
 function formatReport({ status, hadPlan }: Outcome, ending: string | undefined): string {
@@ -138,7 +138,9 @@ function formatReport({ status, hadPlan }: Outcome, ending: string | undefined):
   const advice = [
     `The ${log} has Pulumi's own errors.`,
     "To run `pulumi up`, merge a change, or run the job again.",
-    ...(hadPlan ? ["A saved plan bound this run. To run without it, start the job by hand."] : []),
+    ...(hadPlan
+      ? ["This run was limited to a saved plan. To run without it, start the job by hand."]
+      : []),
     ...(hadPlan === false ? [withoutPlan] : []),
     `See ${docLink("guides/ci.md#get-out-of-a-halt")}.`,
   ];

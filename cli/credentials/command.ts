@@ -74,7 +74,9 @@ function save(config: ClientConfig, options: CredentialOptions): void {
     `Wrote the context ${context} to ${file}${options.merge ? ", and selected it" : ""}.`,
   );
   if (kept)
-    console.log("Kept the present certificate, which lasts longer. To replace it, add --force.");
+    console.log(
+      "Kept the existing certificate, which is valid for longer. To replace it, add --force.",
+    );
 
   const expiry = expiryOf({ ...credentials, ...kept });
   const time = `${expiry.toISOString().slice(0, 16).replace("T", " ")} UTC`;

@@ -162,7 +162,7 @@ export function writeClientConfig(
 function readConfig(kind: ClientConfigKind, { schema }: Format<unknown>, file: string): unknown {
   const content = parseYaml(file, readFileSync(file, "utf8"), { secret: true, kubernetes: true });
   if (content === undefined || schema.safeParse(content).success) return content;
-  throw new UserError(`${file} is not a ${kind}. Move it, or name another file with --out.`);
+  throw new UserError(`${file} is not a ${kind}. Move it, or specify another file with --out.`);
 }
 
 /**
@@ -200,7 +200,7 @@ function checkReplaced(
       [
         `Nothing was written, because ${where} has credentials that would be lost:`,
         ...new Set(lost.map(({ line }) => line)),
-        `To keep them, ${toKeep}, or name another file with --out.`,
+        `To keep them, ${toKeep}, or specify another file with --out.`,
         "To replace them, as after a CA rotation, add --force.",
       ].join("\n"),
     );

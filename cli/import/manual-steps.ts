@@ -88,8 +88,8 @@ function describeScripts(files: Files): Note[] {
   if (scripts.length === 0) return [];
   const more = scripts.length > maxScripts ? [`and ${scripts.length - maxScripts} more`] : [];
   const advice =
-    "these commands are not evaluated. Add what they create and the stack lacks, such as CRDs " +
-    `from a URL or Secrets: ${docLink("guides/add-an-app.md")}`;
+    "these commands are not evaluated. Add anything that they create and that is missing from " +
+    `the stack, such as CRDs from a URL or Secrets: ${docLink("guides/add-an-app.md")}`;
   const detail = [advice, ...scripts.slice(0, maxScripts), ...more].join("\n");
   return [{ path: "Bootstrap scripts", detail }];
 }

@@ -81,7 +81,7 @@ function formatRebuildLine(name: string, { rebuild, rebuildFile }: Ending): stri
   if (rebuild === "passes") return "The stack could also rebuild the cluster, with its apps.";
   if (rebuild === "nodes-only")
     return "The stack manages only the nodes. After a rebuild, install your apps yourself.";
-  return `To see what a rebuild would lack: phoebe validate --rebuild --stack ${name}`;
+  return `To see what a rebuild still needs: phoebe validate --rebuild --stack ${name}`;
 }
 
 /** Formats the file that lists what a rebuild still needs. */

@@ -36,7 +36,7 @@ export async function verifyStack(
         `Wrote ${file}, but what it kept of your files is invalid:\n${error.message}`,
       );
     disableApps(projectRoot, name);
-    const detail = `is not used yet. Fix this, then name the folder in phoebe:apps:\n${error.message}`;
+    const detail = `is not used yet. Fix this, then list the folder in phoebe:apps:\n${error.message}`;
     return { rebuild: await check(), notes: [{ path: `stacks/${name}/apps`, detail }] };
   }
 }

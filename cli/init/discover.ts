@@ -47,7 +47,8 @@ function expandTarget(target: string): string[] {
   const [, prefix] = ipaddr.IPv4.parseCIDR(target);
   if (prefix < shortestPrefix)
     throw new UserError(
-      `${target} is too large to scan. Name the machines, or a /${shortestPrefix} at most.`,
+      `${target} is too large to scan. List the machines' addresses, or use a ` +
+        `/${shortestPrefix} at most.`,
     );
 
   const [a, b, c = 0, d = 0] = ipaddr.IPv4.networkAddressFromCIDR(target).octets;

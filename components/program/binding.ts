@@ -70,7 +70,7 @@ export function limitsFrom(previews: readonly ConfirmedPreview[], stack: OpenedS
 export function bindUpdate(stack: OpenedStack, limits: Limits): Binding {
   const binding = { ...identify(stack), limits };
   const warn = (cause: string) =>
-    log("warn", `This preview does not bind an update, because ${cause}. Use PHOEBE_PLAN.`);
+    log("warn", `The update cannot be limited to this preview, because ${cause}. Use PHOEBE_PLAN.`);
 
   const cli = findPulumiProcess();
   if (!cli) warn("no process named pulumi runs the program");

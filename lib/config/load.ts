@@ -80,8 +80,8 @@ export interface OpenedStack extends Stack {
 const noAppsWarning: Problem = {
   path: "apps",
   detail:
-    "is not set, so phoebe installs no CNI. Name a directory of apps, or set [] if the CNI is " +
-    "installed another way",
+    "is not set, so phoebe installs no CNI. Set it to a directory of apps, or to [] if the CNI " +
+    "is installed another way",
 };
 
 /** Whether Talos installs a CNI: its own, or the one in an inline manifest. */

@@ -212,17 +212,19 @@ export function findOverrideProblem(name: string, where: "stack file" | "run"): 
   if (!kind) {
     const all = overrideKinds.map(({ form }) => [prefixOf(form), ...rest].join("/"));
     const spelledOut = [kubectlNames[prefix] ?? prefix, ...rest].join("/");
-    return `is not a name${didYouMean(spelledOut, all, `. See ${allowReference}`)}`;
+    return `is not a known override${didYouMean(spelledOut, all, `. See ${allowReference}`)}`;
   }
   const { choices, form, example } = kind;
   const [first = ""] = rest;
-  if (choices && !choices.includes(first))
-    return `cannot name "${first}"${didYouMean(first, choices, `. It takes ${choices.join(", ")}`)}`;
+  if (choices && !choices.includes(first)) {
+    const hint = didYouMean(first, choices, `. The choices are ${choices.join(", ")}`);
+    return `does not accept "${first}"${hint}`;
+  }
   if (!kind.pattern.test(rest.join("/"))) return `should be ${form}, such as ${example}`;
   if (where === "run" || mayBePermanent(name)) return undefined;
   const [ending] = split(rest.at(-1) ?? "");
-  const remedy = `. Remove this ${prefix} name, and set PHOEBE_ALLOW=${name}`;
-  return `is only for one run${didYouMean(ending, kind.permanentEndings ?? [], remedy)}`;
+  const remedy = `. Remove it from the stack file, and set PHOEBE_ALLOW=${name} for one run`;
+  return `is accepted only in PHOEBE_ALLOW${didYouMean(ending, kind.permanentEndings ?? [], remedy)}`;
 }
 
 /** Whether a text is a valid name. Some faults have none, like storage that cannot be read. */
@@ -267,6 +269,6 @@ export function allowSetting(names: readonly string[], current: readonly string[
 /** The lines that tell a user to put these names into the stack file. */
 export const permanentOverrideAdvice = (lead: string, names: readonly string[]) =>
   [
-    `${lead}, add to phoebe:allow in the stack file:`,
+    `${lead}, add its override to phoebe:allow in the stack file:`,
     ...[...new Set(names)].map((name) => `  - ${name}`),
   ].join("\n");

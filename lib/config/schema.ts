@@ -160,7 +160,7 @@ const nodeSchema = z.strictObject(
       ),
     groups: z
       .array(hostname(), { error: "expected a list of names, such as [gpu, storage]" })
-      .refine((names) => new Set(names).size === names.length, { error: "names a group twice" })
+      .refine((names) => new Set(names).size === names.length, { error: "lists a group twice" })
       .default([])
       .describe(
         "The groups that this node belongs to, such as `[gpu, storage]`. For each group, in " +
@@ -375,10 +375,12 @@ export const clusterSchema = z.strictObject({
     ),
   allow: z
     .array(
-      z.string({ error: "expected a name such as pdb/home/plex" }).superRefine((name, check) => {
-        const message = findOverrideProblem(name, "stack file");
-        if (message) check.addIssue({ code: "custom", message });
-      }),
+      z
+        .string({ error: "expected an override such as pdb/home/plex" })
+        .superRefine((name, check) => {
+          const message = findOverrideProblem(name, "stack file");
+          if (message) check.addIssue({ code: "custom", message });
+        }),
       { error: "expected a list such as [pdb/home/plex]" },
     )
     .default([])

@@ -20,8 +20,8 @@ type ImmutableSetting = SettingWith<"immutable">;
 
 /** The refusal of a role change, with the steps to take instead. */
 export const roleChangeRefusal =
-  "a node's role cannot change. Remove its entry from the stack file, run pulumi up and " +
-  "phoebe remove-node <hostname> --reset, and then add it again";
+  "a node's role cannot change. Remove the node from the stack file, run pulumi up and phoebe " +
+  "remove-node <hostname> --reset, and then add it again";
 
 /** What to do if the secrets file is lost, or is older than the cluster's last rotation. */
 export const currentSecretsAdvice = `take the current secrets from a node: see ${docLink(
@@ -29,7 +29,7 @@ export const currentSecretsAdvice = `take the current secrets from a node: see $
 )}`;
 
 const secretsHint =
-  "Check that phoebe:secrets names this cluster's secrets. If they were rotated, " +
+  "Check that phoebe:secrets refers to this cluster's secrets. If they were rotated, " +
   currentSecretsAdvice;
 
 const rotationHint = (key: string) =>
@@ -193,7 +193,8 @@ function describeLostKey({ resource, key }: MissingKey, after: Documents): strin
   }
   const renamed = keysFor(after, resource).find(({ secret }) => secret && secret === key.secret);
   const problem = renamed
-    ? `would become unreadable as ${describeKey(renamed)}: each one names its key. Keep the name`
+    ? `would become unreadable as ${describeKey(renamed)}: each object stores the name of its ` +
+      "key. Keep the key's name"
     : "would become unreadable, because that key is no longer declared. To rotate it, see " +
       docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key") +
       `. If the cluster has the newer key, ${currentSecretsAdvice}`;

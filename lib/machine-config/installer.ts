@@ -22,5 +22,6 @@ export const releaseOf = (version: string) =>
 
 /** What the import and `phoebe validate` say about a custom installer image. */
 export const customInstallerAdvice =
-  "phoebe upgrades only to images from Image Factory, and asks for consent before it replaces " +
-  "a custom image. Add what the image has to the schematic, then remove the image from the patch";
+  "phoebe upgrades only to images from Image Factory, and replaces a custom image only if you " +
+  "set an override. Add the custom image's contents to the schematic, then remove the image " +
+  "from the patch";

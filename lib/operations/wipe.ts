@@ -219,7 +219,7 @@ export async function saveEtcdData(context: Context, node: NodeRef, label: strin
   const { talos, snapshots, overrides } = context;
   const scope = repairScopeOf(node);
   if (!savesEtcdData(context, node)) {
-    context.log(`skipping the snapshot gate for ${node.hostname}, as PHOEBE_ALLOW says`);
+    context.log(`skipping the snapshot check for ${node.hostname}, as PHOEBE_ALLOW says`);
     return undefined;
   }
   const write = async (file: string) => {

@@ -158,7 +158,7 @@ function findReasonsToWait(
     // A node that DHCP has moved does not come back by itself.
     if (node.paused || observedNode?.state !== "unreachable" || observedNode.movedTo) return [];
     const kubeNode = nodeObjectOf(observed, node);
-    const hint = kubeNode ? " (switch it on, or set paused: true to go on without it)" : "";
+    const hint = kubeNode ? " (switch it on, or set paused: true to continue without it)" : "";
     const isAwaited = inGracePeriod.nodes || !kubeNode || isUnverified(kubeNode);
     return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
   });

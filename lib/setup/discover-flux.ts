@@ -60,8 +60,8 @@ export class AmbiguousClusterError extends UserError {
 
   constructor(folders: readonly string[]) {
     super(
-      `Flux could start in ${folders.join(" or ")}. Name this cluster's folder: ` +
-        `--flux-path ${folders[0]}`,
+      `Flux could start in ${folders.join(" or ")}. Specify this cluster's folder: --flux-path ` +
+        `${folders[0]}`,
     );
     this.folders = folders;
   }

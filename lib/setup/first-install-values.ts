@@ -38,7 +38,9 @@ export function proposeOverlay(
   const advice = "To change them for the first install, add values to its release.yaml";
   const wanted = mergeLayers(repository, helmfile);
   if (!wanted)
-    return { note: `gets the HelmRelease's values, and the helmfile's cannot be read. ${advice}` };
+    return {
+      note: `gets the HelmRelease's values, because the helmfile's values cannot be read. ${advice}`,
+    };
   const values = difference(fromFlux, wanted);
   if (Object.keys(values).length === 0) return {};
   if (Object.keys(wanted).length === 0)
@@ -64,8 +66,8 @@ export function proposeCrdOverlay(
   const values = difference(fromFlux, deepMerge(Object.fromEntries(aboutCrds), own));
   if (Object.keys(values).length === 0) return {};
   const note =
-    "gets its CRDs with the helmfile's values, because not all of its HelmRelease's can be read. " +
-    "See values in its release.yaml";
+    "gets its CRDs with the helmfile's values, because not all of its HelmRelease's values can " +
+    "be read. See values in its release.yaml";
   return { keys: { values }, note };
 }
 

@@ -12,7 +12,7 @@ import { valueAt } from "../util/values.ts";
 
 /** What the user has to do about an upgrade object of tuppr. */
 export const tupprAdvice =
-  "tuppr upgrades this cluster too. Decide which of the two does it from now on: " +
+  "tuppr upgrades this cluster too. Decide whether tuppr or phoebe does the upgrades from now on: " +
   docLink("guides/migrate.md#from-tuppr");
 
 /** Returns tuppr's upgrade objects. Those in a folder with the cluster's name exclude the others. */

@@ -59,7 +59,8 @@ export const cloudNativePg: StorageSystem = {
       .filter((cluster) => podsOf(cluster, pods).length > 0)
       .map((cluster) => ({
         fact: `${qualifiedName(cluster)} has its only instance on this node`,
-        remedy: "Set instances: 2, or enablePDB: false to let it stop.",
+        remedy:
+          "Set instances: 2, or set enablePDB: false to let the database stop during the reboot.",
       }));
   },
 };

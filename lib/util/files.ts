@@ -123,7 +123,7 @@ export function explainFailure<T>(name: string, action: () => T): T {
     if (description === undefined) throw error;
     const reasons: Record<string, string> = {
       ENOENT: "does not exist",
-      ENOTDIR: "cannot be read: it names a file where a folder is expected",
+      ENOTDIR: "cannot be read: its path has a file where a folder is expected",
       EISDIR: "is a folder, not a file",
     };
     throw new UnreadableError(name, reasons[String(code)] ?? `cannot be read: ${description}`);

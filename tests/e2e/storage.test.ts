@@ -92,7 +92,9 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
     async () => {
       await lab.configure({ maxUnavailableWorkers: 2 });
       const { text } = await lab.up({ PHOEBE_ALLOW: "pdb/default/slow" });
-      expect(text).toMatch(/deleting default\/slow-\S+, as pdb\/default\/slow allows/);
+      expect(text).toMatch(
+        /deleting default\/slow-\S+, because of the override pdb\/default\/slow/,
+      );
       expect(text).toContain(
         "waiting for healthy storage: Longhorn: 1 volume is rebuilding, 2 GiB left",
       );
@@ -127,7 +129,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
 
   await step("PHOEBE_ALLOW skips the storage check", async () => {
     const { exitCode, all } = await removeWorker({ PHOEBE_ALLOW: "skip/storage/data-w3" });
-    expect(all).toContain("skipping the storage gate for data-w3");
+    expect(all).toContain("skipping the storage check for data-w3");
     expect(exitCode, all).toBe(0);
   });
 });

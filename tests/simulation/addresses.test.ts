@@ -98,7 +98,7 @@ test("a machine that inherits an unreachable node's DHCP lease is not erased", a
   sim.losePulumiState();
   expectStopped(await sim.up(), [
     "blocked",
-    /it was installed before.*192.0.2.122 may be another one/,
+    /it was installed before.*192.0.2.122 may be a different machine/,
   ]);
 });
 
@@ -108,7 +108,9 @@ test("reinstalling at a maintenanceAddress warns that it may erase another machi
   sim.wipe("w2");
   sim.wait(120);
   sim.stack.node("w2").generation = 2; // Permits the reinstall.
-  expect(JSON.stringify((await sim.preview()).shown.warnings)).toContain("may be another one");
+  expect(JSON.stringify((await sim.preview()).shown.warnings)).toContain(
+    "may be a different machine",
+  );
   await converge(sim);
 });
 
@@ -162,7 +164,7 @@ test.each(["c3", "w1"])(
 );
 
 test.each(["reset", "restore"] as const)(
-  "%s warns that the machine at an unreachable node's maintenanceAddress may be another one",
+  "%s warns that the machine at an unreachable node's maintenanceAddress may be a different machine",
   async (command) => {
     const sim = new Simulation({ controlPlane: 1, workers: 0 });
     const lease = assignStaticAddress(sim, "c1");

@@ -154,7 +154,7 @@ describe("while a worker is NotReady", () => {
   test("an edit without a reboot reaches every node, with a warning", async () => {
     const sim = await withW1NotReady();
     sim.stack.patch("kubelet");
-    expect(await previewText(sim)).toMatch(/unhealthy before this run.*w1: its kubelet/);
+    expect(await previewText(sim)).toMatch(/existed before this run.*w1: its kubelet/);
     await converge(sim);
   });
 
@@ -240,18 +240,18 @@ describe("a halt", () => {
     const { sim, run } = await haltedAtW1();
     expect(run.error).toMatchInlineSnapshot(`
       "The rollout is halted, because w1 became unhealthy during it:
-      - DaemonSet apps/agent lacks 1 of 5 pods (agent-1 on w1: CrashLoopBackOff (Error, exit code 1))
+      - DaemonSet apps/agent has 1 of 5 pods unavailable (agent-1 on w1: CrashLoopBackOff (Error, exit code 1))
       Changed so far: the config on w1.
       What you can do, the safest first:
       1. To go back, undo your edit, and run:
            pulumi up
-      2. To go on anyway, which can spread the fault to the other nodes, set (or use phoebe:allow, for every run):
+      2. To continue anyway, which can spread the problem to the other nodes, set (or add the override to phoebe:allow to make it permanent):
            PHOEBE_ALLOW=daemonset/apps/agent=1
       See docs/guides/troubleshoot.md#a-regression-halts-the-rollout."
     `);
     expect(harmedIn(sim)).toEqual(["w1"]);
     expect(await previewText(sim)).toMatch(
-      /halted, because w1 .*\n- DaemonSet apps\/agent.*\nChanged so far: the config on w1.\nUntil that clears/,
+      /halted, because w1 .*\n- DaemonSet apps\/agent.*\nChanged so far: the config on w1.\nUntil this is resolved/,
     );
   });
 
@@ -406,9 +406,7 @@ describe("a fault that is older than the run", () => {
     const sim = await smallCluster();
     rewriteApi(/kube-system\/leases\/kube-scheduler$/, () => ({ spec: {} }));
     sim.stack.talosVersion = "v1.14.2";
-    expect(await previewText(sim)).toMatch(
-      /unhealthy before this run.*kube-scheduler has no leader/,
-    );
+    expect(await previewText(sim)).toMatch(/existed before this run.*kube-scheduler has no leader/);
     expect((await converge(sim)).log.join("\n")).toMatch(
       /c1 has an earlier problem: kube-scheduler/,
     );

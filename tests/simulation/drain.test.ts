@@ -66,7 +66,9 @@ test("a drain logs the PodDisruptionBudgets that block it, except those of stora
   const metadata = { namespace: "ns", labels, ownerReferences: [{ controller: true }] };
   rewriteApi(/nodeName%3Dw1/, () => ({ items: [{ metadata, status: {} }] }));
   sim.stack.patch("needsReboot", "w1");
-  expect((await converge(sim)).log.join().match(/budget \S+/g)).toEqual(["budget ns/web"]);
+  expect((await converge(sim)).log.join().match(/(?<=PodDisruptionBudget )\S+/g)).toEqual([
+    "ns/web",
+  ]);
 });
 
 describe("while a drain is planned", () => {

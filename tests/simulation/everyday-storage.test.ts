@@ -246,7 +246,7 @@ describe("CloudNativePG", () => {
     const database = storage.addDatabase("pg", ["c1", "c2", "c3"]);
     database.failsOn = ({ hostname }) => hostname === "c3";
     declareUpgrade(sim);
-    expect(await previewText(sim)).toContain("Only if it is always like this");
+    expect(await previewText(sim)).toContain("Only if this state is normal");
   });
 
   test("needs one line for an instance that never starts, and waits for the others", async () => {

@@ -159,7 +159,9 @@ describe("a driver that the upgrade breaks, and whose pods all restarted before 
   test("is warned of if they had only just restarted", async () => {
     const { outcome, log } = await upgradeAfterRestart(5);
     expect(outcome).toBe("succeeded");
-    expect(log.join("\n")).toMatch(/warning: worse than before.*apps\/nfs-driver lacks 3 of 3/);
+    expect(log.join("\n")).toMatch(
+      /warning: worse than before.*apps\/nfs-driver has 3 of 3 pods unavailable/,
+    );
   });
 });
 

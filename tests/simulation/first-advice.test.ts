@@ -42,7 +42,7 @@ test("after a reboot has lost a data disk, allowing that comes last, with its ri
     expect(actionsOf(run)).toContain("go-back");
     expect(actionsOf(run).at(-1)).toBe("allow");
     expectFailed(run, ["verification-failed", { override: "node/c1/disk/" }]);
-    expect(run.error).toContain("can cost every other node that disk too");
+    expect(run.error).toContain("can make every other node lose that disk too");
   }
   expect(sim.cluster.machines.filter(({ hasDataDisk }) => !hasDataDisk)).toHaveLength(1);
 });
@@ -147,7 +147,7 @@ describe("an etcd member with corrupt data", () => {
   test("is not reinstalled by a higher generation, which the preview says", async () => {
     const { sim } = await withCorruptMember();
     sim.stack.node("c2").generation = 2;
-    expect(await previewText(sim)).toContain("does not reinstall a machine that runs");
+    expect(await previewText(sim)).toContain("does not reinstall a running machine");
     const run = await sim.up();
     expect(run.remedies).toContainEqual(removal);
     expect(run.error).not.toContain("CNI");
@@ -254,7 +254,11 @@ describe("the text of every failed wait has its cause and a troubleshooting sect
     ["checksum is wrong", "etcd", (sim) => sim.inject("snapshotFails")],
     ["to come back:\n- no answer", "unreachable", (sim) => sim.inject("hangsOnReboot", "c1")],
     ["its previous system", "unhealthy", (sim) => sim.inject("upgradeFallsBack", "c1")],
-    ["lacks the resource cpu", "unhealthy", (sim) => sim.after("upgrade c1", () => loseCpu(sim))],
+    [
+      "no longer has the resource cpu",
+      "unhealthy",
+      (sim) => sim.after("upgrade c1", () => loseCpu(sim)),
+    ],
     ["Unauthorized", "api", (sim) => sim.after("drained", () => sim.inject("apiUnauthorized"))],
     ["is unreachable", "peers", (sim) => sim.inject("unreachable", "w1")],
   ])("%s", async (cause, section, injectFault) => {

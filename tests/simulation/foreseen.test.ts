@@ -106,7 +106,7 @@ describe("the encryption of Secrets", () => {
       keys(key("key1", a)),
       /^refused.*key2.* as the secretbox key key1/,
     ],
-    ["a renamed legacy key", legacy, keys(key("key1", a)), /^refused.*key2.*Keep the name/],
+    ["a renamed legacy key", legacy, keys(key("key1", a)), /^refused.*key2.*Keep the key's name/],
     ["another provider", keys(old), keys(key("key2", a, "aesgcm")), /^refused.*aesgcm key key2/],
     ["another secret", keys(old), keys(key("key2", b)), /^refused.*no longer declared/],
     ["no encryption", keys(old), keys(identity), /^refused.*no longer declared/],

@@ -103,7 +103,9 @@ test("the plan warns if an unhealthy node gets its config before its upgrade", a
   sim.stack.patch("kubelet");
   expect(await previewText(sim)).not.toContain("upgrade alone first");
   sim.inject("kubeletDown", "w1");
-  expect(await previewText(sim)).toMatch(/w1.*old Talos and schematic.*upgrade alone first/);
+  expect(await previewText(sim)).toMatch(
+    /w1.*old Talos version and schematic.*upgrade alone first/,
+  );
 });
 
 test("a manual rollback is not undone if the API was unreachable during planning", async () => {

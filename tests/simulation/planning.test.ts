@@ -392,7 +392,7 @@ describe("a paused node", () => {
     expectStopped(await sim.up(), [
       "blocked",
       {
-        fact: /c3: .*Kubernetes upgrade/,
+        fact: /c3: Kubernetes cannot be upgraded/,
         advice: { action: "remove-node", because: "beyond-repair", hostnames: ["c3"] },
       },
     ]);

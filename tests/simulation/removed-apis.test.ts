@@ -77,5 +77,5 @@ test("a tenant's managers add one short line, with no sentence of their own", as
   const { planText = "" } = await converge(sim);
   const lines = planText.split("\n").filter((line) => line.includes("curl"));
   expect(lines).toEqual([expect.stringMatching(/^Warning: Kubernetes .{1,700} and 496 more\./)]);
-  expect(lines[0]).not.toContain("To go on");
+  expect(lines[0]).not.toContain("To continue");
 });

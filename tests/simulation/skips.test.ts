@@ -42,7 +42,7 @@ describe("a skip", () => {
     expect(allow).toEqual([expect.stringMatching(`^${skip}@`)]);
     const run = await sim.up({ allow });
     expect(run.changes).toContain("reboot c1");
-    expect(run.log.join()).toMatch(/skipping the \w+ gate for c1/);
+    expect(run.log.join()).toMatch(/skipping the \w+ check for c1/);
 
     sim.stack.revert("needsReboot");
     expect((await sim.up({ allow })).changes).not.toContain("reboot c1");
@@ -103,13 +103,13 @@ describe("a skip", () => {
       "skip/drain/w9",
     ] as const;
     const text = formatPlan(await sim.preview({ allow })).join("\n");
-    expect(text).toMatch(/peers\/w1 .* skips the peers gate for w1 until it is healthy/);
+    expect(text).toMatch(/peers\/w1 .* skips the peers check for w1 until it is healthy/);
     expect(text).toMatch(
       /drain\/w2 .* w2 is healthy. skip\/drain\/w2@\w{6} would cover its next change/,
     );
     expect(text).toMatch(/peers\/w2@000000 .* has ended/);
     expect(text).toMatch(/drain\/w3 .* has no effect/);
-    expect(text).toMatch(/drain\/w9 .* names no declared node/);
+    expect(text).toMatch(/drain\/w9 .* is not in the stack file/);
   });
 });
 

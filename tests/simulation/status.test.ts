@@ -114,7 +114,7 @@ test.each<[string, (sim: Simulation) => unknown]>([
   ],
   ["refuses the tokens of pods", () => rewriteApi(/tokenreviews/, () => ({ status: {} }))],
   [
-    "certificate lacks 172.18.0.1",
+    "certificate does not include 172.18.0.1",
     () => rewriteApi(/services/, () => ({ spec: { clusterIP: "172.18.0.1" } })),
   ],
 ])("status reports: %s", async (problem, injectFault) => {

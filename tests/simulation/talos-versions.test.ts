@@ -29,7 +29,7 @@ describe("a document of an unknown kind", () => {
     const sim = await smallCluster();
     sim.stack.patch(document(kind, { encryption: { provider: "a" } }), "w1");
     expect((await sim.preview()).work.actions).toMatchObject([{ mode: "restart", tryFirst: true }]);
-    expect(await previewText(sim)).toContain(`does not know what changing a ${kind} needs`);
+    expect(await previewText(sim)).toContain(`does not know the effects of changing a ${kind}`);
 
     const run = await converge(sim);
     expect(run.changes.slice(-2)).toEqual(["applyConfig w1 try", "applyConfig w1 no-reboot"]);

@@ -52,7 +52,9 @@ export function findPulumiSyntax(object: KubernetesObject): Problem[] {
   if (providerGroup.test(object.apiVersion))
     problems.push({
       path: "apiVersion",
-      detail: "names a resource of Pulumi, not of Kubernetes. For a chart, write a release.yaml",
+      detail:
+        "belongs to a Pulumi resource, not to a Kubernetes object. For a chart, write a " +
+        "release.yaml",
     });
   // Such fields are the provider's and the engine's bookkeeping, such as `__inputs`.
   const internal = Object.keys(object).filter((key) => /^__/.test(key) && !specialKey.test(key));

@@ -45,7 +45,7 @@ export function readRelease(
   const content = readPlainYaml(reading.root, file);
   const { todo } = parseWith(todoSchema, content, file);
   if (todo) {
-    const detail = `is skipped until you settle and delete its todo: ${todo}`;
+    const detail = `is skipped until you resolve and delete its todo: ${todo}`;
     reading.warn(file, detail);
     return [
       { type: "incomplete-release", release: { ...location, problem: { path: file, detail } } },

@@ -66,7 +66,7 @@ export function checkInstallExtensions(
       const detail =
         `Talos ignores ${pathOf("systemExtensions", "legacy")}. Remove the key, and list the ` +
         "extensions under customization.systemExtensions.officialExtensions in " +
-        (schematic ?? "a schematic, which phoebe:schematic names");
+        (schematic ?? "a schematic, and set phoebe:schematic to its path");
       problems.set(`${path} ${schematic}`, { path: path ?? hostname, detail });
     }
   }

@@ -140,8 +140,8 @@ export function assertSecretsUnshared(
     if (other === stackFile) continue;
     if (!identifiersOf(root, readSource(root, other)).some((id) => identifiers.has(id))) continue;
     const detail =
-      `${other} has the same secrets, so the two clusters would join each other. ` +
-      "Run talosctl gen secrets -o <file> for the new cluster, and name that file here";
+      `${other} has the same secrets, so the two clusters would join each other. Run talosctl ` +
+      "gen secrets -o <file> for the new cluster, and specify that file here";
     throw new ConfigError(stackFile, [{ path: "secrets", value: source, detail }]);
   }
 }

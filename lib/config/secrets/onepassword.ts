@@ -54,7 +54,7 @@ const reasons: Partial<Record<ResolveReferenceError["type"], string>> = {
   noMatchingSections: "there is no such section in the item",
   fieldNotFound: "there is no such field in the item",
   tooManyMatchingFields:
-    "several fields have this name: name the section too, or use the field's ID",
+    "several fields have this name: specify the section too, or use the field's ID",
 };
 
 /** Explains why a reference failed, without the SDK's own message, which may quote a secret. */

@@ -134,7 +134,7 @@ const allows = ({ allow }: Stack, subject: string) =>
 
 function downgradeIfAllowed(stack: Stack, finding: Finding): Finding {
   if (finding.severity !== "error" || !allows(stack, finding.subject)) return finding;
-  return warning(finding.path, `(allowed as rebuild/${finding.subject}) ${finding.detail}`);
+  return warning(finding.path, `(overridden by rebuild/${finding.subject}) ${finding.detail}`);
 }
 
 function conclude(all: readonly Finding[]): Rebuild {
@@ -170,6 +170,6 @@ export function formatRebuild(rebuild: Rebuild, shownAs?: "warning"): string {
     each.severity === "error" ? `rebuild/${each.subject}` : [],
   );
   if (names.length > 0)
-    lines.push(...permanentOverrideAdvice("If an error is mistaken", names).split("\n"));
+    lines.push(...permanentOverrideAdvice("If an error is a false alarm", names).split("\n"));
   return [formatVerdict(rebuild), ...lines].join("\n  ");
 }

@@ -67,7 +67,10 @@ function stepsForSilence({ hostname, kexec }: NodeRef & { readonly kexec?: boole
   return [
     { action: "wait", limit: "phoebe:nodeTimeout" },
     powerCycle,
-    edit("If it hangs in its firmware at every reboot, set reboot: kexec in its entry."),
+    edit(
+      "If it hangs in its firmware at every reboot, set reboot: kexec for the node in the " +
+        "stack file.",
+    ),
   ];
 }
 

@@ -54,7 +54,8 @@ export async function pullImages(context: Context, node: NodePulls): Promise<voi
     });
   }
   context.log(
-    `warning: ${nameOf(node)} cannot pull ${facts.join("; ")}. Going on, because that may work later in this run`,
+    `warning: ${nameOf(node)} cannot pull ${facts.join("; ")}. Continuing, because the pull ` +
+      "may work later in this run",
   );
 }
 

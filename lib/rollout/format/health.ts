@@ -60,11 +60,11 @@ export function describeHealth(
     isHalted &&
       [
         ...describeSituation(haltSituationOf(regressions, changed), { maxFacts: 5 }),
-        "Until that clears, only a revert or the repair of a broken node goes ahead.",
+        "Until this is resolved, pulumi up only reverts the rollout or repairs a broken node.",
         `See ${runbook.regression}.`,
       ].join("\n"),
     earlier.length > 0 &&
-      "These were unhealthy before this run, and are not blamed on it: " +
+      "These problems existed before this run, so they do not count as regressions: " +
         `${abbreviate([...new Set(earlier.map(describeFault))], "; ")}.`,
   ];
   return messages.filter((message) => message !== false);

@@ -89,7 +89,7 @@ export function warningsAndStopsOf(plan: Plan): WarningOrStop[] {
   const blocked = [
     ...plan.prevented.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
     ...(plan.prevented.postponed.talos || plan.prevented.postponed.kubernetes
-      ? ["Version upgrades are postponed until then."]
+      ? ["Version upgrades are postponed until that is resolved."]
       : []),
     ...(plan.prevented.blocked.length > 0
       ? ["pulumi up makes the other changes that it can, and then fails."]
@@ -149,7 +149,7 @@ function formatPlannedWork(plan: Plan): string[] {
       ? [row(plan.work.bootstrapsOn, "bootstraps etcd: a new, empty cluster")]
       : []),
     ...plan.work.labeledLater.map((hostname) =>
-      row(hostname, "labels and taints: set once its Node can be read, if they differ"),
+      row(hostname, "labels and taints: updated if they differ, once the Node can be read"),
     ),
     ...formatUnread(plan, row),
     ...plan.shown.paused.map(({ hostname, missing, notes = [] }) =>
@@ -321,7 +321,7 @@ function formatKubernetesUpgrade(upgrade: PlannedKubernetesUpgrade): string[] {
   return [
     describeKubernetesUpgrade(upgrade),
     ...(manifests.length > 0
-      ? [`  re-applies manifests over others' changes: ${manifests.join(", ")}`]
+      ? [`  re-applies manifests, overwriting changes made by others: ${manifests.join(", ")}`]
       : []),
   ];
 }

@@ -68,6 +68,6 @@ function describeInterruption({ cause, hostnames }: ApiInterruption): string {
     case "virtual-ip":
       return "The Kubernetes API is interrupted while the virtual IP's node restarts its API server.";
     case "name-of-virtual-ip":
-      return "The Kubernetes API is interrupted if its endpoint is a name of the virtual IP.";
+      return "The Kubernetes API is interrupted if its endpoint is a DNS name for the virtual IP.";
   }
 }

@@ -113,8 +113,9 @@ export function obstaclesBlockDrain(
   const remedyFor = ({ name, clears }: EvictionObstacle) => {
     if (name.startsWith("pod/")) return "Delete the pod yourself, once it is no longer needed.";
     return clears === "once its pods are ready"
-      ? "Repair the budget's pods that are not ready. Deleting a ready one can stop the app."
-      : "Give the budget room, with another replica or a lower limit.";
+      ? "Repair the PodDisruptionBudget's pods that are not ready. Deleting a ready pod can " +
+          "stop the app."
+      : "Add a replica, or relax the PodDisruptionBudget, so that it allows an eviction.";
   };
   return {
     code: "drain-blocked",
@@ -159,7 +160,7 @@ function obstaclesOf(pod: Pod, budgets: readonly Budget[]): EvictionObstacle[] {
   const covering = budgets.filter((budget) => covers(budget, pod) && !budget.isOfStorage);
   // Kubernetes never evicts a pod that several budgets select.
   if (covering.length > 1) {
-    const message = `the disruption budgets ${covering.map(idOf).join(" and ")} select the same pod`;
+    const message = `the PodDisruptionBudgets ${covering.map(idOf).join(" and ")} select the same pod`;
     return covering.map((budget) => ({ ...lasting, name: `pdb/${idOf(budget)}`, message }));
   }
   return covering.filter((budget) => refusesEviction(budget, pod)).map((each) => closed(each, pod));
@@ -171,7 +172,7 @@ function closed(budget: Budget, pod: Pod): EvictionObstacle {
     desiredHealthy = 0,
     expectedPods = desiredHealthy,
   } = budget.status ?? {};
-  const message = `the disruption budget ${idOf(budget)} allows no eviction`;
+  const message = `the PodDisruptionBudget ${idOf(budget)} allows no eviction`;
   const common = { name: `pdb/${idOf(budget)}`, message, pods: [pod] };
   if (isOfOperator(budget)) return { ...common, clears: "during the drain" };
   if (currentHealthy >= expectedPods) return { ...common, clears: "never" };

@@ -190,7 +190,8 @@ async function withFailedCopies(
 
 const repairAfterRevert: Remedy = {
   action: "repair",
-  instruction: "Every change of this rollout has been undone, so repair this by hand.",
+  instruction:
+    "Every change of this rollout has been undone, so repair the remaining problem by hand.",
 };
 
 interface RolloutScope {
@@ -274,8 +275,9 @@ function adviseRevert(next: string, failedOn: readonly string[], baseline: Basel
   if (failedOn.length === 0) {
     return [
       repair(
-        "Ask the storage system which copies are down (in Ceph: ceph osd tree down). If you find " +
-          `some, and all are on ${next}, its reboot costs no data, and it is safe to go on anyway.`,
+        "Ask the storage system which copies are down (in Ceph: ceph osd tree down). If some " +
+          `copies are down, and all are on ${next}, rebooting that node loses no data, and it is ` +
+          "safe to continue anyway.",
       ),
     ];
   }
@@ -289,8 +291,8 @@ function adviseRevert(next: string, failedOn: readonly string[], baseline: Basel
     const others = remaining.filter((hostname) => !first.includes(hostname));
     return [
       edit(
-        `A copy has failed on ${abbreviate(first)}. To go back there first, set paused: true for ` +
-          `${others.join(", ")} during one run.`,
+        `A copy has failed on ${abbreviate(first)}. To revert there first, set paused: true ` +
+          `for ${others.join(", ")} during one run.`,
       ),
     ];
   }
@@ -298,8 +300,9 @@ function adviseRevert(next: string, failedOn: readonly string[], baseline: Basel
   if (back.length === 0) return [];
   return [
     repair(
-      `Going back on ${abbreviate(back)} has not repaired the copy there, so repair or replace it ` +
-        `by hand. Going on is only safe if all data has a working copy on another node than ${next}.`,
+      `Going back on ${abbreviate(back)} has not repaired the copy there, so repair or replace ` +
+        "that copy by hand. It is safe to continue only if all data has a working copy on a node " +
+        `other than ${next}.`,
     ),
   ];
 }

@@ -211,8 +211,8 @@ async function checkDrain(
     warnings: [
       ...uncertain.map(
         ({ name, message }) =>
-          `${hostname}: ${message}. Its operator has to move the pod during the drain. If it ` +
-          `does not do that, the name ${name} lets phoebe delete the pod`,
+          `${hostname}: ${message}. Its operator has to move the pod during the drain. If the ` +
+          `operator does not move it, the override ${name} lets phoebe delete the pod`,
       ),
       ...(staying.length > 0
         ? [

@@ -49,11 +49,16 @@ export async function assertNoStops(context: ReadContext, scope: PreflightScope)
       ({ id, mayBeRecovering }) => trends.get(id) === "stalled" && !mayBeRecovering,
     );
   };
-  const stalled = await waitFor(context, "what would stop this run to clear", findStalled, {
-    timeoutSeconds: Infinity,
-    endsAt: () => Math.min(deadline, trendsOf.stallsAt()),
-    code: "preflight",
-  });
+  const stalled = await waitFor(
+    context,
+    "the problems that would stop this run to clear",
+    findStalled,
+    {
+      timeoutSeconds: Infinity,
+      endsAt: () => Math.min(deadline, trendsOf.stallsAt()),
+      code: "preflight",
+    },
+  );
   if (stalled.length === 0) return;
 
   const stops = await explainStorage(

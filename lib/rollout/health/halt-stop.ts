@@ -62,7 +62,7 @@ export function remediesAgainst(
   goBack: readonly Remedy[],
 ): readonly Remedy[] {
   if (firstAdviceFor(regressions) === "go back") return goBack;
-  const instruction = "This may have another cause than the rollout. If so, repair that.";
+  const instruction = "The rollout may not be the cause. If you find another cause, repair it.";
   return [{ action: "wait" }, { action: "repair", instruction }, ...goBack];
 }
 

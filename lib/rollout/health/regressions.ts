@@ -386,7 +386,8 @@ export const workloadIdOf = ({ kind, name }: Workload) => digestOf([kind, name])
 /** Builds a False `ReplicasAvailable` condition for a workload. */
 function workloadCondition(workload: Workload, problem?: string): Condition {
   const { kind, name, desired, unavailable, cause } = workload;
-  const lack = kind === "APIService" ? "is unavailable" : `lacks ${unavailable} of ${desired} pods`;
+  const lack =
+    kind === "APIService" ? "is unavailable" : `has ${unavailable} of ${desired} pods unavailable`;
   return condition({ kind: "workload", name: kind, part: name }, "ReplicasAvailable", {
     reason: "Unavailable",
     message: `${kind} ${name} ${problem ?? `${lack}${cause && ` (${cause})`}`}`,

@@ -119,8 +119,8 @@ export function certificateCondition(
     !isValid && {
       reason: "ServiceAddressMissing",
       message:
-        `pods cannot reach the API: its certificate lacks ${address}, the address of the Service ` +
-        "kubernetes",
+        `pods cannot reach the API: its certificate does not include ${address}, the address ` +
+        "of the Service kubernetes",
     },
   );
 }

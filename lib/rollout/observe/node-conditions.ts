@@ -276,7 +276,7 @@ export function hardwareConditions(node: NodeRef, before: Hardware, now: Hardwar
   const missing = (part: string, what: string) =>
     condition(nodeSubject(node, part), "HardwarePresent", {
       reason: "Missing",
-      message: `since it rebooted it lacks ${what}`,
+      message: `since it rebooted, it no longer has ${what}`,
     });
   return [
     ...Object.entries(before.disks)

@@ -239,8 +239,8 @@ function asConfigured(system: SystemState): ObservedNode {
 }
 
 const tooOldToRead =
-  "it is in maintenance mode, with a Talos that is too old to be read. Boot it from the ISO that " +
-  "phoebe render names above its config";
+  "it is in maintenance mode, with a Talos version that is too old to be read. Boot it from " +
+  "the ISO whose URL phoebe render prints above the node's config";
 
 const unreachable = (reason: string): ObservedNode => ({ state: "unreachable", reason });
 

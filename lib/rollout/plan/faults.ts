@@ -40,7 +40,7 @@ export function findBrokenNodes(
     const remedies: Remedy[] = [
       {
         action: "repair",
-        instruction: "If that lasts, repair it: phoebe status quotes the cause.",
+        instruction: "If the problem persists, repair the node. phoebe status shows the cause.",
       },
     ];
     // Removing a member needs the other members to have quorum, which a working API proves.

@@ -69,7 +69,7 @@ function formatBlocked(run: RunProgress): string[] {
     return [];
   return [
     ...blocked.map((finding) => `Blocked: ${formatFinding(finding)}`),
-    "Decide that first, because it may be the cause of the following.",
+    "Resolve that first, because a blocked node may have caused the error below.",
   ];
 }
 
@@ -85,7 +85,7 @@ function formatFailures(run: RunProgress, limits: FactLimits): string[] {
     const lines = formatFailure(failure, format);
     const resume =
       typeof failure === "string"
-        ? [...cordons, `To resume after that, run ${run.command} again.`]
+        ? [...cordons, `When you have fixed the problem, run ${run.command} again.`]
         : [];
     return [...lines, ...resume, ...mentionOthers(failure, others)];
   }

@@ -67,8 +67,8 @@ export const switchOn = (hostnames: readonly string[]) =>
 /** The advice for a node that answers at another address than the declared one. */
 export const correctAddress = (hostname: string, address: string) =>
   edit(
-    `Correct the address of ${hostname} to ${address} in the stack file, or have DHCP give it the ` +
-      "declared one again.",
+    `Correct the address of ${hostname} to ${address} in the stack file, or have DHCP give the ` +
+      "node its declared address again.",
   );
 
 /** The advice for nodes that do not answer. Without the Talos API, only the console is left. */
@@ -80,8 +80,8 @@ const bringBack = (hostnames: readonly string[]): Remedy[] => [
 /** The advice for etcd members that do not work. */
 const repairMember = (hostnames: readonly string[]): Remedy[] => [
   repair(
-    `Repair the etcd member${hostnames.length > 0 ? ` of ${hostnames.join(", ")}` : ""}, or bring ` +
-      "it back. Pausing a node does not help.",
+    `Repair the etcd member${hostnames.length > 0 ? ` of ${hostnames.join(", ")}` : ""}, or ` +
+      "bring the node back online. Pausing a node does not help.",
   ),
   ...forNodes(
     hostnames,
@@ -120,7 +120,10 @@ const waits = {
   "node-not-back": () => ({ remedies: [], topic: "unreachable" }),
   "peer-down": ({ hostnames }) => ({
     remedies: [
-      repair(`Repair ${hostnames.join(", ") || "the other nodes"}, or bring it back.`),
+      repair(
+        `Repair ${hostnames.join(", ") || "the other nodes"}, or bring any stopped machine ` +
+          "back online.",
+      ),
       fixConfig,
     ],
     topic: "peers",
@@ -148,12 +151,12 @@ const waits = {
   "health-check-fails": () => ({
     remedies: [
       { action: "wait", limit: "the check's timeout" },
-      repair("Otherwise fix what the check finds, or change the check."),
+      repair("Otherwise, fix the problem that the health check reports, or change the check."),
     ],
     topic: "checks",
   }),
   "nodes-not-ready": () => ({
-    remedies: [waitForNode, repair("Repair what is quoted above."), fixConfig],
+    remedies: [waitForNode, repair("Fix the problem shown above."), fixConfig],
     topic: "unhealthy",
   }),
   "config-ineffective": ({ node }) => ({
@@ -166,22 +169,26 @@ const waits = {
     remedies: [
       ...bringBack(hostnames),
       edit(
-        "A node that is back in maintenance mode needs a higher generation, or maintenanceAddress " +
-          "if it has another address. If its disk is permanently gone, remove its entry.",
+        "If the node is back in maintenance mode, raise its generation, or set " +
+          "maintenanceAddress if it has another address. If its disk is permanently gone, remove " +
+          "the node from the stack file.",
       ),
     ],
     topic: "unreachable",
   }),
   "not-in-maintenance": () => ({
-    remedies: [waitForNode, edit("If DHCP has given it another address, set maintenanceAddress.")],
+    remedies: [
+      waitForNode,
+      edit("If DHCP has given the machine another address, set maintenanceAddress."),
+    ],
     topic: "unreachable",
   }),
   "not-reset": ({ hostnames }) => ({
     remedies: [
       waitForNode,
       command(
-        `If it cannot be reset, power it off, run phoebe remove-node ${hostnames[0]} --lost, and ` +
-          "wipe its disk before it boots again.",
+        `If the machine cannot be reset, power it off, run phoebe remove-node ${hostnames[0]} ` +
+          "--lost, and wipe its disk before it boots again.",
       ),
     ],
     topic: "unreachable",
@@ -189,13 +196,13 @@ const waits = {
   "node-still-running": () => ({
     remedies: [
       wait,
-      repair("Check the address: the machine in maintenance mode may be another one."),
+      repair("Check the address: a different machine may be in maintenance mode there."),
     ],
     topic: "unreachable",
   }),
   "data-unknown": () => ({ remedies: [wait], topic: "storage" }),
   "never-calm": () => ({
-    headline: "The safety checks never passed together",
+    headline: "The safety checks never all passed at the same time",
     remedies: [wait],
     topic: "peers",
   }),
@@ -204,7 +211,7 @@ const waits = {
 /** The stops that planning causes, including those of a step that finds more work than planned. */
 const planning = {
   stale: () => ({
-    headline: "The cluster has changed since this was planned",
+    headline: "The cluster has changed since the plan was made",
     remedies: [runAgain],
   }),
   "exceeds-plan": ({ node }) => ({
@@ -213,15 +220,15 @@ const planning = {
   }),
   refused: ({ node }) => ({
     headline: `${node || "The cluster"} was not changed`,
-    remedies: [edit("Correct that in the stack file or the patches.")],
+    remedies: [edit("Correct the problem in the stack file or the patches.")],
   }),
-  blocked: () => ({ headline: "These need your decision", remedies: [] }),
+  blocked: () => ({ headline: "These problems need your decision", remedies: [] }),
   "keeps-changing": ({ node }) => ({
     headline: `${node} keeps changing`,
-    remedies: [repair("Stop any other tool that manages it.")],
+    remedies: [repair("Stop any other tool that manages the node.")],
   }),
   paused: ({ hostnames, node }) => ({
-    headline: `Paused nodes are never changed, and this needs ${node}`,
+    headline: `This command has to change ${node}, but paused nodes are never changed`,
     remedies: [{ action: "unpause", hostnames }],
   }),
   "other-run": () => ({
@@ -230,12 +237,12 @@ const planning = {
     topic: "lease",
   }),
   preflight: () => ({
-    headline: "The rollout has not started. These would stop it halfway",
+    headline: "The rollout has not started. These problems would stop it halfway",
     remedies: [],
     topic: "preflight",
   }),
   "would-stop": () => ({
-    headline: "pulumi up changes no healthy node until this has cleared",
+    headline: "pulumi up will not change a healthy node until these problems are resolved",
     remedies: [],
   }),
 } satisfies Catalog;
@@ -277,15 +284,16 @@ const gates = {
   }),
   "two-members": ({ about: source }) => ({
     headline:
-      `etcd ${source === "inference" ? "did not list its members, but seems to have two" : "has two members"}, ` +
-      "and loses its quorum while one reboots",
+      "etcd " +
+      `${source === "inference" ? "did not list its members, but seems to have two" : "has two members"}, ` +
+      "and loses its quorum while either member reboots",
     remedies: [edit("Add a third control plane node.")],
   }),
   "undeclared-members": () => ({
     headline:
-      "etcd has members that are not declared here. They count towards its quorum, and may " +
+      "etcd has members that are not in the stack file. They count towards its quorum, and may " +
       "belong to another stack with the same secrets",
-    remedies: [edit("Declare them.")],
+    remedies: [edit("Declare these nodes in the stack file.")],
   }),
   "image-unavailable": ({ node }) => ({
     headline: `${node} cannot pull an image`,
@@ -296,7 +304,8 @@ const gates = {
     headline: `${node} cannot pull an image that it needs before its new config`,
     remedies: [
       edit(
-        "If the new config is the fix, keep the running versions and schematic, and apply it alone first.",
+        "If the new config fixes the pull, apply it alone first, without changing the versions " +
+          "or the schematic.",
       ),
     ],
     topic: "pull",
@@ -355,14 +364,14 @@ const changes = {
   }),
   "not-installed": ({ node, about: version }) => ({
     headline: `${node} did not install Talos ${version}, and runs its previous system`,
-    remedies: [repair("Repair what is quoted above, and run pulumi up again.")],
+    remedies: [repair("Fix the problem shown above, and run pulumi up again.")],
     topic: "installer",
   }),
   "previous-system": ({ node, about: image }) => ({
     headline:
-      `${node} came back with its previous system (${image}). Either the new one did not boot, or ` +
-      "Talos reverted the installation because the shutdown failed",
-    remedies: [repair("Look for the cause on its console, such as a busy volume."), fixEdit],
+      `${node} came back with its previous system (${image}). Either the new system did not ` +
+      "boot, or Talos reverted the installation because the shutdown failed",
+    remedies: [repair("Check the node's console for the cause, such as a busy volume."), fixEdit],
     topic: "unhealthy",
   }),
   "kubernetes-incomplete": ({ about: version }) => ({
@@ -379,42 +388,47 @@ const changes = {
 /** The stops of installations and of the bootstrap. */
 const installations = {
   "wrong-machine": ({ node }) => ({
-    headline: `${node} was not changed, because another machine answers for it`,
-    remedies: [edit("Correct its address, its hostname or its pin.")],
+    headline: `${node} was not changed, because a different machine answers at its address`,
+    remedies: [edit("Correct the node's address, hostname or pin in the stack file.")],
   }),
   "wrong-hostname": ({ node, about: hostname }) => ({
     headline: `${node} has joined with the hostname ${hostname}`,
     remedies: [
       edit(
-        "Use that name in its entry, or remove the patch that deletes its hostname and reinstall it.",
+        "Use that hostname in the stack file. Or remove the patch that deletes the hostname, " +
+          "and reinstall the node.",
       ),
     ],
   }),
   "installation-interrupted": ({ node }) => ({
-    headline: `The installation of Talos on ${node} was interrupted, and it cannot boot from its disk`,
+    headline:
+      `The installation of Talos on ${node} was interrupted, and the machine cannot boot from ` +
+      "its disk",
     remedies: [
-      command("Then power-cycle it, raise its generation in the stack file, and run pulumi up."),
+      command(
+        "Then power-cycle the machine, raise its generation in the stack file, and run pulumi up.",
+      ),
     ],
   }),
   "disk-has-cluster": ({ node }) => ({
-    headline: `${node} still has a cluster's data on its disk, and its etcd would start with that`,
+    headline: `${node} still has a cluster's data on its disk, and etcd would start with that data`,
     remedies: [repair("Check that this is the right machine.")],
   }),
   "disk-has-other-talos": ({ node, about: declared }) => ({
-    headline: `${node} has a Talos on its disk that cannot be used`,
+    headline: `${node} has a Talos installation on its disk that cannot be used`,
     remedies: [command(`Then power-cycle the machine with the ISO image of ${declared}.`)],
   }),
   "bootstrap-not-planned": () => ({
     headline:
       "No control plane node has etcd's data, and this run's plan does not start a new cluster",
-    remedies: [repair("Run pulumi preview, which says why."), restore],
+    remedies: [repair("Run pulumi preview to see the reason."), restore],
     topic: "lostCluster",
   }),
   "cluster-existed": ({ about: name }) => ({
     headline: `Cluster ${name} is not bootstrapped again`,
     remedies: [
-      edit("If a node still has the data, declare it."),
-      command("To start empty, run phoebe reset."),
+      edit("If a node still has the cluster's data, declare that node in the stack file."),
+      command("To start again with an empty cluster, run phoebe reset."),
     ],
     topic: "lostCluster",
   }),
@@ -431,12 +445,17 @@ const operations = {
     remedies: [command("To reset a machine anyway, add --address <ip>.")],
   }),
   "other-node-name": ({ node, about: name }) => ({
-    headline: `${node} was not reset: its config names the Node ${name}, which has another address`,
+    headline:
+      `${node} was not reset: its config uses the Node name ${name}, but that Node has another ` +
+      "address",
     remedies: [command("If that is the same machine, pass the Node's address with --address.")],
   }),
   "not-lost": ({ node, hostnames }) => ({
     headline: `${node} is not lost. Nothing was changed`,
-    remedies: [wait, command(`To remove it, run phoebe remove-node ${hostnames[0]} --reset.`)],
+    remedies: [
+      wait,
+      command(`To remove the node, run phoebe remove-node ${hostnames[0]} --reset.`),
+    ],
   }),
   "is-endpoint": ({ node, hostnames }) => ({
     headline: `${node} was not reset: no other node has the address of the cluster's endpoint`,
@@ -450,7 +469,7 @@ const operations = {
   }),
   "only-copy": () => ({
     headline: "Nothing was erased, because no other copy of this data is known to be healthy",
-    remedies: [repair("Move, replicate or copy it (talosctl -n <ip> copy <path> <folder>).")],
+    remedies: [repair("Move, replicate or copy the data (talosctl -n <ip> copy <path> <folder>).")],
     topic: "wipe",
   }),
   "has-quorum": ({ node }) => ({
@@ -465,7 +484,7 @@ const operations = {
     headline:
       "etcd has quorum. A restore from this file stopped more than an hour ago, and is not resumed",
     remedies: [
-      command("To finish it, reboot the workers that have not rebooted since."),
+      command("To finish the restore, reboot the workers that have not rebooted since it began."),
       command("To take the cluster back to the snapshot again, add --replace."),
     ],
   }),
@@ -486,16 +505,26 @@ const operations = {
     remedies: [],
   }),
   "settings-differ": ({ node, about: other }) => ({
-    headline: `After the restore, ${node} would differ from ${other} in what cannot change later. Nothing was changed`,
-    remedies: [edit(`Declare what ${other} runs. For a key or a CA, ${currentSecretsAdvice}.`)],
+    headline:
+      `After the restore, ${node} would differ from ${other} in settings that cannot be ` +
+      "changed later. Nothing was changed",
+    remedies: [
+      edit(`Declare the values that ${other} has. For a key or a CA, ${currentSecretsAdvice}.`),
+    ],
   }),
   "no-etcd-partition": ({ node }) => ({
     headline: `${node} reports no partition that holds etcd`,
-    remedies: [wait, repair("Check its disk on its console.")],
+    remedies: [wait, repair("Check the disk on the node's console.")],
   }),
   "undeclared-control-plane": () => ({
     headline: "etcd may still run on nodes that are not declared",
-    remedies: [wait, edit("Declare them. Cluster discovery forgets a dead node after 30 minutes.")],
+    remedies: [
+      wait,
+      edit(
+        "Declare these nodes in the stack file. Cluster discovery forgets a dead node after 30 " +
+          "minutes.",
+      ),
+    ],
   }),
 } satisfies Catalog;
 

@@ -29,14 +29,14 @@ export function describeRemedy(remedy: Remedy, command?: string): RemedyText {
     case "check-boot-order":
       return [
         `If the disk of ${nodes} is intact, remove the installer's medium or correct the boot ` +
-          "order, and power-cycle it.",
+          "order, and power-cycle the machine.",
       ];
     case "uncordon":
       return [`Unpause or uncordon ${nodes}, because a cordoned node takes no replicas.`];
     case "edit-on-node":
       return [
-        `If a firewall rule keeps ${nodes} out of etcd, correct it in the patches and with ` +
-          "talosctl -n <ip> edit machineconfig.",
+        `If a firewall rule keeps ${nodes} out of etcd, correct the rule both in the patches ` +
+          "and with talosctl -n <ip> edit machineconfig.",
       ];
     case "fix-edit":
       return ["Fix or revert the edit, and run pulumi up."];
@@ -56,24 +56,27 @@ export function describeRemedy(remedy: Remedy, command?: string): RemedyText {
       return remedy.to === "move-endpoint"
         ? [`Declare ${nodes} again, and move the endpoint first.`]
         : [
-            `If a config has broken the API, declare ${nodes} again with paused: true, correct ` +
-              "the config, and run pulumi up.",
+            `If a machine config has broken the Kubernetes API, declare ${nodes} again with ` +
+              "paused: true, correct the config, and run pulumi up.",
           ];
     case "up":
       return ["Run pulumi up."];
     case "go-back":
       return describeGoingBack(remedy);
     case "pause":
-      return [`To go on without ${nodes}, set paused: true in its entry.`];
+      return [`To continue without ${nodes}, set paused: true for it in the stack file.`];
     case "reset-at-console":
-      return [`If a config has cut ${nodes} off, reset it at its console, which erases it.`];
+      return [
+        `If a config has made ${nodes} unreachable, reset it at its console. This erases the node.`,
+      ];
     case "reinstall":
       return [
-        `To erase and reinstall it, check installDisk (talosctl -n ${remedy.address} get disks ` +
-          `--insecure) and raise its generation in the stack file${remedy.generation ? ` to ${remedy.generation}` : ""}.`,
+        `To erase and reinstall the node, check installDisk (talosctl -n ${remedy.address} get ` +
+          "disks --insecure) and raise its generation in the stack " +
+          `file${remedy.generation ? ` to ${remedy.generation}` : ""}.`,
       ];
     case "wipe-disk":
-      return ["If nobody needs what is on it, erase it:", remedy.command];
+      return ["If nobody needs the data on the disk, erase it:", remedy.command];
     case "remove-node":
       return [describeRemoval(remedy.hostnames, remedy.because)];
     case "restore":
@@ -82,9 +85,12 @@ export function describeRemedy(remedy: Remedy, command?: string): RemedyText {
       ];
     case "erase-data":
       return remedy.in === "entry"
-        ? [`To lose that data, set eraseData: ${JSON.stringify(remedy.names)} in its entry.`]
+        ? [
+            `To erase that data anyway, set eraseData: ${JSON.stringify(remedy.names)} for the ` +
+              "node in the stack file.",
+          ]
         : [
-            "To lose that data, add:",
+            "To erase that data anyway, add:",
             remedy.names.map((name) => `--erase-data ${quoted(name)}`).join(" \\\n"),
           ];
     case "allow":
@@ -100,16 +106,19 @@ function describeRemoval(hostnames: readonly string[], because: RemovalReason): 
   const remove = `phoebe remove-node ${hostnames.length > 1 ? "<hostname>" : first}`;
   switch (because) {
     case "gone":
-      return `If the machine or the disk of ${nodes} is gone, remove its entry and run ${remove} --lost.`;
+      return (
+        `If the machine or the disk of ${nodes} is gone, remove the node from the stack file ` +
+        `and run ${remove} --lost.`
+      );
     case "waiting-to-join":
       return (
-        `If another member is waiting to join too, remove the entry of ${nodes}, run ${remove} ` +
-        "--lost, and add it again later."
+        `If another member is waiting to join too, remove ${nodes} from the stack file, run ` +
+        `${remove} --lost, and add it again later.`
       );
     case "beyond-repair":
       return (
-        `If ${nodes} cannot be repaired, as with corrupt etcd data, remove its entry, run ` +
-        `${remove} --reset, and add it again.`
+        `If ${nodes} cannot be repaired, for example because its etcd data is corrupt, remove ` +
+        `it from the stack file, run ${remove} --reset, and add it again.`
       );
     case "undeclared":
       return `To remove ${nodes} instead, run ${remove} --reset, or --lost if the machine is gone.`;
@@ -123,12 +132,12 @@ function describeGoingBack({ running, previous, allow, isPartial, isCommit }: Re
   // otherwise look like a typo.
   const from = running.length > 0 ? ` from ${running.join(" and ")}` : "";
   const undo = isPartial
-    ? `To undo any edit besides the new minor version${were}, revert it`
+    ? `The new minor version has to stay${were}. To undo any other edit, revert that edit`
     : `To go back${from}, undo your edit${were},`;
   if (!isCommit)
     return [`${undo} and run:`, `${allow.length > 0 ? `${allowSetting(allow)} ` : ""}pulumi up`];
-  if (allow.length === 0) return [`${undo} and merge that.`];
-  return [`${undo} and merge that with this in the stack file:`, stackFileLine(allow)];
+  if (allow.length === 0) return [`${undo} and merge the revert.`];
+  return [`${undo} and merge the revert with this line in the stack file:`, stackFileLine(allow)];
 }
 
 /** One line of YAML, so that it can also be copied from within a sentence. */
@@ -140,22 +149,30 @@ function describeAllowing(
 ): RemedyText {
   const risks = [...new Set(names.map(riskOf))].join(" and ");
   if (where === "stack file") {
-    const text = `Only if it is always like this, add to phoebe:allow in the stack file. That ${risks}:`;
+    const text =
+      "Only if this state is normal for your cluster, add an override to phoebe:allow in the " +
+      `stack file. The override ${risks}:`;
     return [text, ...names.map((name) => `- ${name}`)];
   }
   if (where === "commit") {
-    const text = `To go on anyway, which ${risks}, merge this into the stack file, and remove it afterwards:`;
+    const text =
+      `To continue anyway, which ${risks}, add this line to the stack file and merge it. ` +
+      "Remove the line afterwards:";
     return [text, stackFileLine(names)];
   }
   if (where === "terminal") {
-    const text = `The stack file cannot allow this. To go on anyway, which ${risks}, run on your computer:`;
+    const text =
+      `This override is accepted only in PHOEBE_ALLOW. To continue anyway, which ${risks}, run ` +
+      "this on your computer:";
     return [text, `${allowSetting(names, kept)} pulumi up`];
   }
-  const lasting = names.every(mayBePermanent) ? " (or use phoebe:allow, for every run)" : "";
+  const lasting = names.every(mayBePermanent)
+    ? " (or add the override to phoebe:allow to make it permanent)"
+    : "";
   const setting = allowSetting(names, kept);
   // The command may already begin with a `PHOEBE_ALLOW=`, which the new setting replaces.
   const line = command ? `${setting} ${command.replace(/^PHOEBE_ALLOW=\S* /, "")}` : setting;
-  return [`To go on anyway, which ${risks}, ${command ? "run" : "set"}${lasting}:`, line];
+  return [`To continue anyway, which ${risks}, ${command ? "run" : "set"}${lasting}:`, line];
 }
 
 /** The risk of allowing each kind of name. The first pattern that matches applies. */
@@ -176,9 +193,9 @@ const risks: readonly (readonly [RegExp, string])[] = [
   [/^drift\//, "overwrites what was changed by hand"],
   [/^machine\//, "can leave a machine that has to be reset"],
   [/^node\/[^/]+\/virtual-ip$/, "can take the cluster's endpoint down"],
-  [/^node\/[^/]+\/disk\//, "can cost every other node that disk too"],
+  [/^node\/[^/]+\/disk\//, "can make every other node lose that disk too"],
 ];
 
 /** Says what allowing a name risks, as a predicate such as "can lose data". */
 export const riskOf = (name: string) =>
-  risks.find(([pattern]) => pattern.test(name))?.[1] ?? "can spread the fault to the other nodes";
+  risks.find(([pattern]) => pattern.test(name))?.[1] ?? "can spread the problem to the other nodes";

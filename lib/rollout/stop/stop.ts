@@ -62,7 +62,7 @@ export function remediesOf(stop: Stop): Remedy[] {
   const remedies = [...kindOf(stop).remedies, ...(stop.remedies ?? [])];
   if (stop.mayClear) remedies.unshift({ action: "wait" });
   if (remedies.every(isBypass))
-    remedies.push({ action: "repair", instruction: "Repair what is quoted above." });
+    remedies.push({ action: "repair", instruction: "Fix the problem shown above." });
   return orderRemedies(remedies);
 }
 

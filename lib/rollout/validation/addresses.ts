@@ -50,8 +50,8 @@ export const refuseAmbiguity = ({ address, maintenanceAddress }: NodeRef) =>
 /** Warns that DHCP may have given an installed node's former address to another machine. */
 export const warnOfStaleDhcpLease = ({ address, maintenanceAddress }: NodeSpec) =>
   warning(
-    `${address} does not answer, and the machine in maintenance mode at ${maintenanceAddress} may ` +
-      "be another one",
+    `${address} does not answer, and the machine in maintenance mode at ${maintenanceAddress} ` +
+      "may be a different machine",
     repair("Compare maintenanceAddress with the address on the node's console."),
   );
 
@@ -78,7 +78,10 @@ export function checkFirstAddress(
   return [
     warning(
       `its config assigns ${assigned.join(", ")}, but not ${address}, where phoebe will look for it`,
-      edit(`If it moves, set address: ${assigned[0]} and maintenanceAddress: ${address}.`),
+      edit(
+        `If the node is meant to move, set address: ${assigned[0]} and maintenanceAddress: ` +
+          `${address}.`,
+      ),
     ),
   ];
 }
@@ -119,7 +122,7 @@ export function checkAddressSource({ node, active, config }: ConfigEdit): Findin
   return [
     warning(
       "a link in its config has neither an address nor dhcp: true, which turns off DHCP on that link",
-      edit(`Check that ${address} is on another one.`),
+      edit(`Check that ${address} is on another link.`),
     ),
   ];
 }

@@ -43,7 +43,10 @@ export function findUnknownNodes(allow: readonly string[], { nodes }: Declared):
     if (!["drift", "machine", "node"].includes(kind) || hostnames.includes(hostname)) return [];
     const suggestion = didYouMean(hostname, hostnames, "");
     const remedies = suggestion ? [] : [edit("Remove it.")];
-    return refusal(`${name} names no declared node${suggestion}`, ...remedies);
+    return refusal(
+      `the override ${name} refers to a node that is not in the stack file${suggestion}`,
+      ...remedies,
+    );
   });
 }
 
@@ -55,7 +58,9 @@ export function describeAllowed(
 ): Finding[] {
   const skips = skipsIn(allowedForRun).map((skip) => {
     const node = nodes.find(({ hostname }) => hostname === skip.hostname);
-    const effect = node ? describeEffect(skip, node, observed) : "names no declared node";
+    const effect = node
+      ? describeEffect(skip, node, observed)
+      : "refers to a node that is not in the stack file";
     return `${skip.name} in PHOEBE_ALLOW ${effect}`;
   });
   // The nodes that are downgraded have a warning of their own.
@@ -66,7 +71,7 @@ export function describeAllowed(
 
 function describeEffect(skip: Skip, node: NodeRef, observed: Observed): string {
   const { gate, hostname, stateId } = skip;
-  const skipsGate = `skips the ${gate} gate for`;
+  const skipsGate = `skips the ${gate} check for`;
   const active = `${skipsGate} ${hostname} until it ${stateId ? "has changed" : "is healthy"}`;
   const observedNode = observed.nodes.get(hostname);
   if (observedNode?.state !== "configured") return active;

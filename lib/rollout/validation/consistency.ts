@@ -25,7 +25,7 @@ export function findControlPlanePins({ nodes, kubernetesVersion }: Declared): Fi
     .map((version) =>
       refusal(
         `a patch pins a control plane image to ${version}, but kubernetesVersion is ${kubernetesVersion}`,
-        edit("Make them agree."),
+        edit("Set both to the same version."),
       ),
     );
 }

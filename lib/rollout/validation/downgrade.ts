@@ -69,7 +69,7 @@ export function findNewerVersions(
         outdatedKubernetes &&
         minorOf(running) > Math.max(minorOf(outdatedKubernetes), minorOf(declared));
       if (isAhead && node.role === "worker") {
-        const message = `${fact}, and than the control plane, which has to catch up first`;
+        const message = `${fact}, and also newer than the control plane, which has to be upgraded first`;
         return blocker(message, { action: "pause", hostnames: [node.hostname] });
       }
       const key = product === "Talos" ? "talosVersion" : "kubernetesVersion";

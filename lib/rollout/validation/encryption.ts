@@ -37,7 +37,7 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
 
   const describe = ({ resource, key }: MissingKey, writer: string, reader: string) =>
     `${reader} cannot read the ${describeResource(resource)} that ${writer} writes, because it ` +
-    `lacks ${describeKey(key)}`;
+    `does not have ${describeKey(key)}`;
   const [conflict] = others.flatMap(({ node: { hostname }, config }) => [
     ...unreadable(declared, config).map((key) => describe(key, "this node", hostname)),
     ...unreadable(config, declared).map((key) => describe(key, hostname, "this node")),
@@ -61,14 +61,14 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
         warning(
           `it writes ${describeResource(resource)} with ${describeKey(key)} before all API ` +
             "servers can read them",
-          edit(`Add it after the current key first. See ${guide}.`),
+          edit(`First add the new key after the current key. See ${guide}.`),
         ),
       ),
     ...dropped.map(({ resource, key }) =>
       warning(
         `${describeKey(key)} is removed. ${describeResource(resource)} that were last written ` +
           "with it become unreadable, also in snapshots",
-        repair(`Rewrite them first. See ${guide}.`),
+        repair(`Rewrite those objects before you remove the key. See ${guide}.`),
       ),
     ),
   ];

@@ -108,7 +108,7 @@ export function checkFirewall(own: ConfigEdit): Finding[] {
   ];
 }
 
-const addRule = edit("Allow that in a NetworkRuleConfig.");
+const addRule = edit("Allow that traffic in a NetworkRuleConfig.");
 
 const formatPorts = (ports: readonly Port[]) =>
   `${ports[0]?.protocol.toUpperCase()} port ${ports.map(({ number }) => number).join(" or ")}`;

@@ -66,8 +66,9 @@ export function findNodeRename(node: NodeRef, { active }: ConfiguredNode): Findi
   if (running === nodeNameOf(node)) return [];
   return [
     refusal(
-      `its Node is named ${running}, and the declared config names it ${nodeNameOf(node)}`,
-      edit("Keep the kubelet's hostname-override as it runs, or remove the node and add it again."),
+      `its Node is named ${running}, but the declared config would rename it to ` +
+        `${nodeNameOf(node)}`,
+      edit("Keep the kubelet's current hostname-override, or remove the node and add it again."),
     ),
   ];
 }

@@ -39,7 +39,9 @@ export function checkInstallDisk(
 
   if (declared && !declared.includes(first)) {
     const message = `a patch overrides installDisk (${installDisk}), and would erase ${first}`;
-    return [refusal(message, edit("Remove the disk from the patch, or make them agree."))];
+    return [
+      refusal(message, edit("Remove the disk from the patch, or set both to the same disk.")),
+    ];
   }
   if (!all.filter(isWritable).some(({ dev_path }) => dev_path === first))
     return [refusal(`installDisk selects ${first}, which is read-only. It has ${list(all)}`)];
@@ -54,7 +56,7 @@ function refuseBootMedium(address: string, disk: string, all: readonly Disk[]): 
   const wipe = wipeCommand(address, disk.slice("/dev/".length));
   return refusal(
     `installDisk selects ${disk}, which holds an ISO image, so the machine has probably booted ` +
-      `from it. Besides that, it has ${others}`,
+      `from it. Besides that disk, it has ${others}`,
     edit("Set installDisk to another disk."),
     command(`If Talos does belong on ${disk}, erase it first (${wipe}).`),
   );
@@ -73,7 +75,7 @@ function checkExisting(
   return [
     refusal(
       `${fact}, although installDisk is ${installDisk}`,
-      edit(`To keep it, set installDisk: ${talosOn}.`),
+      edit(`To keep that installation, set installDisk: ${talosOn}.`),
       command(
         `Otherwise remove that disk, or erase it (${wipe}), and boot the machine from an ISO ` +
           "image, the network or the declared disk.",

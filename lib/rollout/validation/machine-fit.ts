@@ -220,8 +220,10 @@ function checkBoot(node: NodeSpec, facts: ObservedFacts, disks?: InstallDisks): 
 
   const overlay = imageTraitsOf(facts.platform, facts.schematic).find(isOverlay);
   if (overlay && node.imageTraits && !node.imageTraits.some(isOverlay)) {
-    const message = `it has booted with the ${overlay}, which its schematic lacks`;
-    findings.push(warning(message, edit("Add it, or the board may not start again.")));
+    const message = `it has booted with the ${overlay}, which is not in its schematic`;
+    findings.push(
+      warning(message, edit("Add the overlay to the schematic, or the board may not start again.")),
+    );
   }
 
   const usesTpm = [...volumeKeysIn(documentsIn(node.machineConfig)).values()]

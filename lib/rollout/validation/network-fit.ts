@@ -65,7 +65,7 @@ export function checkLinks(
   return [
     ...reportMissingLinks(incomplete, links, isFatal),
     ...[...new Set(unplugged.map(({ name }) => name))].map((name) =>
-      warning(`the link ${name} has no carrier`, repair("Check its cable, or name another link.")),
+      warning(`the link ${name} has no carrier`, repair("Check its cable, or use another link.")),
     ),
     ...findBondsOfOwnVlan(machineConfig).map((name) =>
       warning(
@@ -101,8 +101,8 @@ function describeMissingLink({ name, missing }: LinkUse, links: ObservedNetwork[
     .map(({ id, hardwareAddr }) => (hardwareAddr ? `${id} (${hardwareAddr})` : id));
   const owner = missing.includes(name) ? "" : `, for ${name}`;
   return (
-    `its config names the link ${missing.join(" and ")}${owner}, which matches no single link of ` +
-    `the machine. It has ${present.join(", ") || "no physical link"}`
+    `its config uses the link ${missing.join(" and ")}${owner}, which matches no single link ` +
+    `of the machine. It has ${present.join(", ") || "no physical link"}`
   );
 }
 

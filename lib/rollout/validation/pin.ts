@@ -26,7 +26,9 @@ export function checkPin(
   return [
     refusal(
       `the machine at ${address} is not the pinned one: ${differences.join("; ")}`,
-      edit("Check the address. If the hardware was replaced, update pin in the node's entry."),
+      edit(
+        "Check the address. If the hardware was replaced, update the node's pin in the stack file.",
+      ),
     ),
   ];
 }

@@ -165,7 +165,9 @@ export function checkKubePrism(
       refusal(
         `${release} reaches the Kubernetes API through KubePrism at localhost:${port}, which ` +
           "would be closed",
-        edit("Keep it until a pulumi up has changed the release's k8sServiceHost."),
+        edit(
+          "Keep KubePrism on that port until a pulumi up has changed the release's k8sServiceHost.",
+        ),
       ),
     );
   });

@@ -72,7 +72,8 @@ export function findUpgradeRefusals(
   if (secureBoot !== undefined && secureBoot !== node.installerImage.includes("-secureboot/")) {
     refusals.push(
       refusal(
-        `it was installed ${secureBoot ? "with" : "without"} SecureBoot, which no upgrade changes`,
+        `it was installed ${secureBoot ? "with" : "without"} SecureBoot, and an upgrade cannot ` +
+          "change that",
         edit(`Set secureBoot to ${secureBoot}, or reinstall the machine.`),
       ),
     );

@@ -34,7 +34,8 @@ export async function findEncryptedSecrets(
       if (!(error instanceof UserError)) throw error;
       const detail =
         "is not used, because it could not be decrypted. If it holds this cluster's secrets, " +
-        "name it in phoebe:secrets, and delete the plaintext copy once pulumi preview works";
+        "set phoebe:secrets to its path, and delete the plaintext copy once pulumi preview " +
+        "works";
       notes.push({ path: file, detail });
     }
   }

@@ -51,8 +51,8 @@ function* talosNotes(
   if (customInstaller)
     yield `a patch keeps the custom installer image ${customInstaller}. ${customInstallerAdvice}`;
   else if (node.schematic?.id === "") {
-    yield "it runs a custom Talos image, which phoebe replaces only with your consent. Add what " +
-      "the image has to the schematic";
+    yield "it runs a custom Talos image, which phoebe replaces only if you set an override. Add " +
+      "the custom image's contents to the schematic";
   }
   if (!readSetting(node.documents, "install"))
     yield "a patch deletes the install section, so installDisk has no effect";
@@ -64,14 +64,14 @@ function* talosNotes(
   }
 
   if (!readSetting(node.documents, "hostname")) {
-    yield "its config does not set the hostname, so a reinstall may change it. To pin it, remove " +
-      "the patch that deletes the hostname";
+    yield "its config does not set the hostname, so a reinstall may change it. To keep the " +
+      "hostname fixed, remove the patch that deletes the hostname";
   }
 
   const { talosVersion } = cluster.nodes.find(({ hostname }) => hostname === node.hostname) ?? {};
   if (talosVersion) {
-    yield `already on Talos ${talosVersion}. To finish the upgrade, raise phoebe:talosVersion ` +
-      "and remove the nodes' own";
+    yield `already on Talos ${talosVersion}. To finish the upgrade, raise phoebe:talosVersion and ` +
+      "remove talosVersion from the nodes in the stack file";
   }
   const support = findSupportWarning(talosVersion ?? cluster.talosVersion);
   if (support) yield support;
@@ -86,7 +86,8 @@ function* kubernetesNotes(cluster: Cluster, { role, documents }: SourceNode): Ge
     if (component === "kube-proxy" && !deploysKubeProxy(documents)) continue;
     const image = String(readSetting(documents, setting) ?? "Talos's default image");
     if (versionOfImage(image) !== cluster.kubernetesVersion || image.includes("@"))
-      yield `a patch pins ${component} to ${image}. Remove that before you upgrade Kubernetes`;
+      yield `a patch pins ${component} to ${image}. Remove the image from the patch before you ` +
+        "upgrade Kubernetes";
   }
 }
 
@@ -111,7 +112,9 @@ export function plaintextNotes(
       : "The import cannot replace a YAML key, a hostname or a network address with a reference";
     return {
       path: isStackFile || lines.length === 0 ? path : `${path}:${lines.join(",")}`,
-      detail: `has a value in plain text that you keep encrypted. Review it before you commit it. ${remedy}`,
+      detail:
+        "has a value in plain text that you keep encrypted elsewhere. Review the file before " +
+        `you commit it. ${remedy}`,
     };
   });
 }

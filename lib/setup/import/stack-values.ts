@@ -114,7 +114,9 @@ function checkHostnames(
     );
   const unknown = [...(addresses?.keys() ?? []), ...(installDisks?.keys() ?? [])]
     .filter((hostname) => !byHostname.has(hostname))
-    .map((hostname) => `An option names ${hostname}, but the nodes are ${[...byHostname.keys()]}.`);
+    .map(
+      (hostname) => `An option refers to ${hostname}, but the nodes are ${[...byHostname.keys()]}.`,
+    );
   const problems = [...duplicates, ...unknown];
   if (problems.length > 0) throw new UserError(problems.join("\n"));
 }
@@ -146,7 +148,7 @@ function kubernetesVersionOf(nodes: readonly SourceNode[], options: SettingOptio
   if (version && versions.size === 1) return version;
   const found = version ? `Kubernetes ${[...versions].join(" and ")}` : "no Kubernetes version";
   throw new UserError(
-    `The control plane's configs name ${found}. Add --kubernetes-version <version>`,
+    `The control plane's configs specify ${found}. Add --kubernetes-version <version>`,
   );
 }
 
@@ -160,7 +162,7 @@ function talosVersionOf(
 
   const fix = "Add --talos-version <version>";
   const { talosVersion: tag } = talosImageOf(node);
-  if (!tag) throw new UserError(`${node.hostname}: its config names no Talos version. ${fix}`);
+  if (!tag) throw new UserError(`${node.hostname}: its config specifies no Talos version. ${fix}`);
   // An upgrade does not update the installer image in the config. The tag is stale if that Talos
   // version does not support the Kubernetes version, or one of the config's document kinds.
   const isStale =

@@ -99,7 +99,7 @@ describe("a step of the rollout", () => {
 
   test("hides the secrets that it was given", async () => {
     const { finish } = start(waiting, { env: { PHOEBE_ALLOW: "from-the-vault" } });
-    expect((await finish()).stderr).toContain("PHOEBE_ALLOW: (redacted) is not a name");
+    expect((await finish()).stderr).toContain("PHOEBE_ALLOW: (redacted) is not a known override");
   });
 
   test("exits on SIGINT", async () => {

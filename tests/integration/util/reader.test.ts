@@ -73,7 +73,9 @@ test.each(["apps", "patches", "patches/global", "apps/kube-system/manifests"])(
 
 test.each(["apps", "patches"])("a file is refused in place of the folder %s", async (path) => {
   const message = await refusalOf(path, (file) => writeFileSync(file, ""));
-  expect(message).toContain(`${path} cannot be read: it names a file where a folder is expected`);
+  expect(message).toContain(
+    `${path} cannot be read: its path has a file where a folder is expected`,
+  );
 });
 
 test.each(["secrets", "patches", "schematic", "apps"])("%s cannot contain NUL", async (key) => {

@@ -19,15 +19,15 @@ test.each([
   ["deploymnet/media/plex=1", "did you mean deployment/media/plex=1?"],
   ["poddisruptionbudget/home/plex", "did you mean pdb/home/plex?"],
   ["skip/drian/w1", "did you mean drain?"],
-  ["skip/data/w1", "It takes lease"],
+  ["skip/data/w1", "The choices are lease"],
   ["skip/storage/w1@always", "should be skip/"],
   ["rotate/trustdinfo.tokn", "did you mean trustdinfo.token?"],
-  ["rotate/certs.os.key", "cannot name"],
+  ["rotate/certs.os.key", "does not accept"],
   ["downgrade/1.14.8", "such as downgrade/v1.14.8"],
   ["deployment/plex", "should be deployment/<namespace>/<name>=<pods>"],
   ["deployment/media/plex=0", "should be"],
   ["longhorn/RebuildsFinished=3", "should be"],
-  ["all", "is not a name"],
+  ["all", "is not a known override"],
 ])("PHOEBE_ALLOW=%s is an error", (name, message) => {
   expect(() => readAllowVariable({ PHOEBE_ALLOW: `drift/w1,${name}` })).toThrow(message);
 });

@@ -68,7 +68,7 @@ test.each(["kubeconfig", "talosconfig"])("%s shortens a lifetime only for --ttl"
 
   const first = await merge("--ttl=1000d");
   const second = await merge();
-  expect(second).toContain("Kept the present certificate");
+  expect(second).toContain("Kept the existing certificate");
   expect(expiryIn(second)).toBe(expiryIn(first));
   const third = await merge("--ttl=1h");
   expect(third).not.toContain("Kept");

@@ -17,8 +17,8 @@ const readEncrypted = (root: string) => readFileSync(join(root, "out/snapshots/a
 
 describe("the snapshots of ci up", () => {
   test.each<[string, (root: string) => string, Record<string, string>?]>([
-    ["no place is named", () => ""],
-    ["no path and no public key", () => "AGE-SECRET-KEY-1ABC"],
+    ["no place is set", () => ""],
+    ["neither an absolute path nor a public key", () => "AGE-SECRET-KEY-1ABC"],
     ["not a folder that the job can write to", () => join(project(), "unmounted")],
     ["is in the checkout", (root) => join(root, "bin")],
     ["GitHub deletes", () => project(), { RUNNER_ENVIRONMENT: "github-hosted" }],
@@ -129,7 +129,9 @@ describe("the report of ci up", () => {
   });
 
   test.each([0, 1])("says that no plan has bound a run with the exit code %i", async (code) => {
-    expect((await reportOn(`exit ${code}`)).report).toContain("No saved plan bound the run.");
+    expect((await reportOn(`exit ${code}`)).report).toContain(
+      "The run was not limited to a saved plan.",
+    );
   });
 
   test("lets the cluster's text become neither Markdown nor a workflow command", async () => {

@@ -21,10 +21,10 @@ test.each([
 });
 
 test.each([
-  ["helm.sh/v3", "Release", "a resource of Pulumi"],
-  ["helm.sh/v4", "Chart", "a resource of Pulumi"],
-  ["yaml/v2", "ConfigFile", "a resource of Pulumi"],
-  ["kustomize/v2", "Directory", "a resource of Pulumi"],
+  ["helm.sh/v3", "Release", "a Pulumi resource"],
+  ["helm.sh/v4", "Chart", "a Pulumi resource"],
+  ["yaml/v2", "ConfigFile", "a Pulumi resource"],
+  ["kustomize/v2", "Directory", "a Pulumi resource"],
   ["v1", "ConfigMapPatch", "expected the kind"],
   ["core/v1", "SecretPatch", "expected the kind"],
   ["apps/v1", "DeploymentList", "expected the kind"],

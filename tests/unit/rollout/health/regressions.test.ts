@@ -417,8 +417,8 @@ describe("after the upgrade of w1, but not of w2", () => {
   });
 
   test.each([
-    ["has left", [onW2, onW2], "lacks 1 of 3 pods (it no longer runs on w1)"],
-    ["fails on", [down, onW2], "lacks 1 of 2 pods (web-0 on w1"],
+    ["has left", [onW2, onW2], "has 1 of 3 pods unavailable (it no longer runs on w1)"],
+    ["fails on", [down, onW2], "has 1 of 2 pods unavailable (web-0 on w1"],
   ])("a DaemonSet that %s a node with an upgrade and a config says so", (_, pods, text) => {
     const changes = [upgradeOfW1, { ...upgradeOfW1, kind: "config" } as const];
     const baseline = { ...baselineOf(daemons(up, onW2)), changes };
@@ -509,7 +509,7 @@ describe("after the upgrade of w1, but not of w2", () => {
   describe("a workload that is worse", () => {
     const worsened = (before: App[], after: App) =>
       findWorsened(baselineOf(...before), readingOf(after)).map(({ message }) => message);
-    const lacksOne = [expect.stringContaining("apps/web lacks 1 of")];
+    const lacksOne = [expect.stringContaining("apps/web has 1 of")];
 
     test.each<[string, App[], App, unknown[]]>([
       ["is updated, and works nowhere", [{ pods: [up] }], updated({ pods: [down] }), lacksOne],

@@ -123,7 +123,7 @@ describe("a reboot", () => {
 test("a database with one instance blocks a drain, unless its PDB is disabled", async () => {
   const blockers = (objects: Objects) => findDrainBlockers(apiWith(objects), "w1", [pod("w1")]);
   expect((await blockers(postgres(1, 1)))[0]?.remedy).toContain(
-    "Set instances: 2, or enablePDB: false",
+    "Set instances: 2, or set enablePDB: false",
   );
   expect(await blockers(postgres(1, 1, { enablePDB: false }))).toEqual([]);
   expect(await blockers(postgres(2, 2))).toEqual([]);

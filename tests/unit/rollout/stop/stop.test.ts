@@ -76,8 +76,8 @@ describe.each(Object.keys(catalog) as StopCode[])("the stop %s", (code) => {
 });
 
 test.each([
-  ["node/w1/disk/sdb", "can cost every other node that disk too"],
-  ["node/w1/pod-start", "can spread the fault to the other nodes"],
+  ["node/w1/disk/sdb", "can make every other node lose that disk too"],
+  ["node/w1/pod-start", "can spread the problem to the other nodes"],
   ["longhorn/longhorn-system/pvc-1", "can lose data"],
   ["skip/checks/w1@1a2b", "interrupts whatever your health checks protect"],
   ["pdb/apps/api", "deletes those pods"],
