@@ -15,7 +15,7 @@ function failHealthCheck(sim: Simulation, seconds: number): void {
 }
 
 test.each([
-  [5, "config"],
+  [5, "apply"],
   [3600, "repair"],
 ])("after a health check fails for %i s, an edit is in the phase %s", async (seconds, phase) => {
   const sim = await smallCluster();

@@ -72,7 +72,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     sim.drift("w2", "crashKubelet");
     sim.wait(120);
     sim.stack.patch("needsReboot", "w1");
-    recordAsOtherRun(sim, "w1", { cordoned: true, unverified: "{}" });
+    recordAsOtherRun(sim, "w1", { cordoned: true, unverified: '{"kind":"config"}' });
     await converge(sim);
   });
 
@@ -100,7 +100,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.stack.patch("needsReboot", "c3");
     await killUpAfter(sim, "reboot c3");
-    recordAsOtherRun(sim, "c2", { unverified: "{}" });
+    recordAsOtherRun(sim, "c2", { unverified: '{"kind":"config"}' });
     sim.stack.patch("etcd", "c2", "c3");
     await converge(sim);
   });

@@ -216,8 +216,8 @@ async function checkDrain(
       ),
       ...(staying.length > 0
         ? [
-            `${hostname}: pods that cannot move go down with the node, despite disruption ` +
-              `budgets: ${describeWorkloads(staying)}`,
+            `${hostname}: these pods cannot move to another node, so they go down with it, even ` +
+              `if they have a PodDisruptionBudget: ${describeWorkloads(staying)}`,
           ]
         : []),
     ],

@@ -150,7 +150,7 @@ describe("a schematic's step", () => {
     const { finish } = await submitTo(async (request, response) =>
       response.end(JSON.stringify({ id: `ID of ${await text(request)}` })),
     );
-    expect(await finish()).toMatchObject({ code: 0, stdout: '{"id":"ID of a: b"}\n' });
+    expect(await finish()).toMatchObject({ code: 0, stdout: '{"format":1,"id":"ID of a: b"}\n' });
   });
 
   test("quotes a refusal without secrets", async () => {
