@@ -49,7 +49,7 @@ const workload = (kind: string, example: string): OverrideKind => ({
   form: `${kind.toLowerCase()}/<namespace>/<name>=<pods>`,
   example: `${kind.toLowerCase()}/${example}=1`,
   pattern: matching(`${word}/${word}${size}`),
-  allows: `Lets the run continue while the ${kind}'s pods are down, up to the limit`,
+  allows: `Lets the run continue while up to \`<pods>\` pods of this ${kind} are down`,
   mayBePermanent: true,
 });
 
@@ -131,8 +131,9 @@ export const overrideKinds: readonly OverrideKind[] = [
     example: "drift/w2",
     pattern: matching(word),
     allows:
-      "Lets phoebe replace a Talos image that was installed on this node by hand, or that you " +
-      "built yourself. It also lets phoebe remove a volume that only a passphrase can open. " +
+      "Lets phoebe replace this node's Talos image, if someone installed the image by hand or " +
+      "you built it yourself. The override also lets phoebe remove an encrypted volume from the " +
+      "node's config, although that config may have the only copy of the volume's passphrase. " +
       "**Save the passphrase first, or you lose the volume's data**",
     mayBePermanent: false,
   },
@@ -142,7 +143,8 @@ export const overrideKinds: readonly OverrideKind[] = [
     pattern: matching(word),
     choices: rotatableSecrets,
     allows:
-      "Lets phoebe replace this secret on the nodes with the new value from your secrets file. " +
+      "Lets phoebe replace one of the cluster's secrets on the nodes, after you have changed " +
+      "that secret in your secrets file. `<key>` is the secret's path in the file. " +
       "See [Rotate credentials](../guides/rotate-credentials.md)",
     mayBePermanent: false,
   },
@@ -175,8 +177,8 @@ export const overrideKinds: readonly OverrideKind[] = [
     allows:
       "Skips one [safety check](../guides/troubleshoot.md#skip-a-safety-check) for one node. " +
       "Use this only as a last resort. **Skipping the etcd check can take the cluster down.** " +
-      "Copy the override from the error message, because `<state>` is a code for the node's " +
-      "current config and boot",
+      "Copy the override from the error message. `<state>` is a code that changes whenever the " +
+      "node reboots or gets a new config",
     ends:
       "When the node reboots or gets a new config. If the override has no `@<state>`, it " +
       "expires when the node has been repaired, removed or restored",

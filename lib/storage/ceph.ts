@@ -57,10 +57,10 @@ export const ceph: StorageSystem = {
     example: "ceph/rook-ceph/rook-ceph/PG_DEGRADED=32",
     pattern: /^[\w.-]+\/[\w.-]+\/[\w.-]+(=[1-9]\d*)?$/,
     allows:
-      "The rollout continues while this Ceph health check fails. For `PG_DEGRADED`, the limit is " +
-      "the number of degraded placement groups plus the number of undersized placement groups. " +
-      "phoebe still waits while Ceph is recovering. Overriding any other health check can lose " +
-      "data, so such an override is accepted only in `PHOEBE_ALLOW`",
+      "Lets the run continue while this Ceph health check fails. **This can lose data.** Only an " +
+      "override for `PG_DEGRADED` can be permanent. Its limit is the number of degraded " +
+      "placement groups plus the number of undersized placement groups. With that override, " +
+      "phoebe still waits while Ceph is recovering",
     mayBePermanent: /\/PG_DEGRADED$/,
     permanentEndings: ["PG_DEGRADED"],
   },

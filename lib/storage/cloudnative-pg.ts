@@ -30,8 +30,8 @@ export const cloudNativePg: StorageSystem = {
     example: "cloudnativepg/db/postgres=1",
     pattern: /^[\w.-]+\/[\w.-]+(=[1-9]\d*)?$/,
     allows:
-      "The rollout continues while up to this number of instances of this CloudNativePG cluster " +
-      "are not ready",
+      "Lets the run continue while up to `<instances>` instances of this CloudNativePG cluster " +
+      "are not ready. **This can lose data**",
     mayBePermanent: true,
   },
   overrideRisk: "can lose data",

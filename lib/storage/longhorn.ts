@@ -65,10 +65,11 @@ export const longhorn: StorageSystem = {
     // No override accepts a rebuild.
     pattern: /^(?!RebuildsFinished)[\w.-]+(\/[\w.-]+)?(=[1-9]\d*)?$/,
     allows:
-      "The rollout continues while this Longhorn volume is missing up to this number of replicas. " +
-      "phoebe still waits for a running rebuild. If a volume has no PersistentVolumeClaim, use " +
-      "the volume's name instead of `<namespace>/<claim>`. `longhorn/VolumesAvailable=<volumes>` " +
-      "accepts faulted volumes, and can be set only in `PHOEBE_ALLOW`",
+      "Lets the run continue while this Longhorn volume is missing up to `<replicas>` replicas. " +
+      "**This can lose data.** phoebe still waits for a running rebuild. If a volume has no " +
+      "PersistentVolumeClaim, use the volume's name instead of `<namespace>/<claim>`. To continue " +
+      "while volumes are faulted, use `longhorn/VolumesAvailable=<number of volumes>`, which " +
+      "cannot be permanent",
     mayBePermanent: /^longhorn\/(?![A-Z])/,
   },
   overrideRisk: "can lose data",

@@ -10,8 +10,9 @@ export function documentOverrides(): string[] {
 
 const introduction = `# Overrides
 
-When phoebe finds a problem, it stops the run. Sometimes you know that the problem is harmless, or
-you decide to accept the risk. An *override* tells phoebe to continue despite one specific problem.
+When phoebe finds a problem during a run of \`pulumi up\`, it stops the run. Sometimes you know that
+the problem is harmless, or you decide to accept the risk. An *override* tells phoebe to continue
+despite one specific problem.
 
 For example, suppose that Plex does not start again after a node is upgraded, and that you want to
 fix Plex later. The override \`deployment/media/plex=1\` lets the upgrade continue while one pod of
@@ -38,11 +39,13 @@ PHOEBE_ALLOW=drift/w2,deployment/media/plex=1 pulumi up
 
 Some problems come up in every upgrade. For example, an app with a single pod may have a
 PodDisruptionBudget that blocks every drain. To accept such a problem in every run, add the override
-to \`phoebe:allow\` in your stack file, \`Pulumi.<stack>.yaml\`:
+to the list \`phoebe:allow\` in your *stack file*. That is the file with your cluster's nodes and
+versions, such as \`Pulumi.home.yaml\`:
 
 \`\`\`yaml
-phoebe:allow:
-  - pdb/home/plex
+config:
+  phoebe:allow:
+    - pdb/home/plex
 \`\`\`
 
 Some overrides are too risky to be permanent, so phoebe accepts them only in \`PHOEBE_ALLOW\`. The
@@ -61,8 +64,9 @@ const expiry = `## When an override expires
 Most overrides stay in effect until you remove them. If you have exported \`PHOEBE_ALLOW\` in your
 shell, the overrides apply to every run in that shell until you unset the variable.
 
-The following overrides expire by themselves. After that, they have no effect, even if they are
-still set:`;
+The following overrides stop applying by themselves. Remove them anyway, because an override applies
+again if the same situation returns. For example, \`downgrade/v1.14.8\` applies again after your next
+upgrade to v1.14.8.`;
 
 const list = "## All overrides";
 
@@ -71,8 +75,8 @@ const nodeOverrides = `## Overrides for one node
 An override that starts with \`node/\` accepts the failure of one part of a node. For example,
 \`node/w1/nvidia.com/gpu\` lets the run continue although w1 no longer has its GPU after a reboot.
 
-If the part is a disk, or something that the node cannot work without, such as the kubelet, the
-override cannot be permanent.
+You cannot make an override permanent for a disk, or for a part that the node needs in order to work,
+such as the kubelet. Set such an override in \`PHOEBE_ALLOW\`.
 
 Two of these overrides are for network changes that phoebe would otherwise refuse:
 
@@ -80,8 +84,8 @@ Two of these overrides are for network changes that phoebe would otherwise refus
   on the node. Use this override only if you know that the link will appear later. **If the link is
   missing on every control plane node, the cluster's endpoint goes down.**
 - \`node/<node>/address\` lets you set subnets for the kubelet or etcd that match none of the node's
-  current addresses. Use this override if the node will get a matching address later. In the stack
-  file, the same override also lets the node's \`address\` be inside the pod or Service subnet.`;
+  current addresses. Use this override if the node will get a matching address later. You also need
+  this override, in \`phoebe:allow\`, if the node's \`address\` is inside the pod or Service subnet.`;
 
 function expiryTable(): string {
   const rows = overrideKinds.flatMap(({ form, ends }) =>
