@@ -2,15 +2,16 @@
 
 import * as pulumi from "@pulumi/pulumi";
 import type { RecordedStep } from "../../lib/rollout/plan/sources.ts";
-import { fromState, requestFormat, resultFormat } from "../../lib/steps/stored.ts";
+import { fromState, requestFormat, resultFormat, settingsFormat } from "../../lib/steps/stored.ts";
 import { registerSecrets } from "../../lib/util/redact.ts";
 import { awaitOutput } from "./await-output.ts";
 
-/** The standard input and output of a step's last successful run. Both are absent if it is new. */
+/** What Pulumi has stored of a step's last successful run. It is empty if the step is new. */
 export interface LastRun {
   readonly stdin?: string;
   /** Pulumi only reveals the output of a step that is going to run again. */
   readonly stdout?: string;
+  readonly environment?: { readonly RUN_SETTINGS?: string };
 }
 
 /**
@@ -22,7 +23,11 @@ export function lastRunReader(stepName: string) {
   let stored: LastRun | undefined;
   const store = async ({ oldInputs, oldOutputs }: pulumi.ResourceHookArgs) => {
     stored = await awaitOutput(
-      pulumi.output({ stdin: oldInputs?.stdin, stdout: oldOutputs?.stdout }),
+      pulumi.output({
+        stdin: oldInputs?.stdin,
+        stdout: oldOutputs?.stdout,
+        environment: oldInputs?.environment,
+      }),
     );
   };
   return {
@@ -39,10 +44,12 @@ export function lastRunReader(stepName: string) {
  *
  * @throws {UserError} If its format is newer, or it is damaged.
  */
-export function parseLastRun({ stdin, stdout }: LastRun): RecordedStep | undefined {
+export function parseLastRun({ stdin, stdout, environment }: LastRun): RecordedStep | undefined {
   if (!stdin) return undefined;
   const { input, secrets } = fromState(requestFormat, stdin);
   // The nodes may still have secrets that are no longer declared.
   registerSecrets(secrets);
+  // The step would fail to read its settings only when its turn comes, after other nodes' changes.
+  if (environment?.RUN_SETTINGS) fromState(settingsFormat, environment.RUN_SETTINGS);
   return { input, record: stdout ? fromState(resultFormat, stdout) : undefined };
 }

@@ -1,7 +1,8 @@
 /**
- * The names by which a user overrules a stop. `PHOEBE_ALLOW` takes them for one run, and
- * `phoebe:allow` in the stack file takes those that describe a lasting fact. A name allows one
- * fact, at the size that it states. `docs/reference/overrides.md` is generated from the table.
+ * The overrides with which a user lets a run continue despite one specific problem, such as
+ * `daemonset/apps/agent=2`. The number after `=` is the override's limit. `PHOEBE_ALLOW` takes
+ * overrides for one run, and `phoebe:allow` in the stack file takes permanent ones.
+ * `docs/reference/overrides.md` is generated from the table.
  */
 
 import { rotatableSecrets } from "../machine-config/immutable.ts";
@@ -11,7 +12,7 @@ import { UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
 import { versionPattern } from "../util/versions.ts";
 
-/** The gates that a `skip/` name can leave out. Nothing skips the `data` gate. */
+/** The gates that a `skip/` override can leave out. Nothing skips the `data` gate. */
 export const skippableGates = [
   "lease",
   "baseline",
@@ -35,7 +36,7 @@ export interface OverrideKind {
   readonly allows: string;
   /** When it stops having an effect, although it is still set. */
   readonly ends?: string;
-  /** Whether it may be in the stack file. A pattern selects the names that may. */
+  /** Whether it may be in the stack file. A pattern selects the overrides that may. */
   readonly mayBePermanent: boolean | RegExp;
   /** The last words that the stack file accepts, to suggest for a misspelled word. */
   readonly permanentEndings?: readonly string[];
@@ -190,10 +191,10 @@ const prefixOf = (name: string) => name.split("/")[0] as string;
 const kindOf = (name: string) =>
   overrideKinds.find(({ form }) => prefixOf(form) === prefixOf(name));
 
-/** The page that lists the names. */
+/** The page that lists the overrides. */
 const allowReference = docLink("reference/overrides.md");
 
-/** Whether a name describes a lasting fact, and so may be in the stack file. */
+/** Whether an override may be permanent, which means that the stack file accepts it. */
 export function mayBePermanent(name: string): boolean {
   const rule = kindOf(name)?.mayBePermanent ?? false;
   return typeof rule === "boolean" ? rule : rule.test(split(name)[0]);
@@ -207,7 +208,7 @@ const kubectlNames: Readonly<Record<string, string>> = {
   ds: "daemonset",
 };
 
-/** Says what is wrong with a name. Undefined if it is valid. */
+/** Says what is wrong with an override. Undefined if it is valid. */
 export function findOverrideProblem(name: string, where: "stack file" | "run"): string | undefined {
   const [prefix = "", ...rest] = name.split("/");
   const kind = kindOf(name);
@@ -229,13 +230,13 @@ export function findOverrideProblem(name: string, where: "stack file" | "run"): 
   return `is accepted only in PHOEBE_ALLOW${didYouMean(ending, kind.permanentEndings ?? [], remedy)}`;
 }
 
-/** Whether a text is a valid name. Some faults have none, like storage that cannot be read. */
+/** Whether a text is a valid override. Some faults have none, like storage that cannot be read. */
 export const isOverride = (text: string) => findOverrideProblem(text, "run") === undefined;
 
 /**
- * Reads `PHOEBE_ALLOW`, whose names are separated by commas or spaces.
+ * Reads `PHOEBE_ALLOW`, whose overrides are separated by commas or spaces.
  *
- * @throws {UserError} Names every invalid entry.
+ * @throws {UserError} Lists every invalid entry.
  */
 export function readAllowVariable(env: NodeJS.ProcessEnv): string[] {
   const names = (env.PHOEBE_ALLOW ?? "").split(/[\s,]+/).filter(Boolean);
@@ -247,28 +248,28 @@ export function readAllowVariable(env: NodeJS.ProcessEnv): string[] {
   return names;
 }
 
-/** A name without its size, and the size. That of a name without one is 1. */
-function split(name: string): [fact: string, size: number] {
-  const [fact = "", size = "1"] = name.split("=");
-  return [fact, Number(size)];
+/** Splits an override into what it is about, and its limit. The default limit is 1. */
+function split(name: string): [problem: string, limit: number] {
+  const [problem = "", limit = "1"] = name.split("=");
+  return [problem, Number(limit)];
 }
 
-/** Whether one of the allowed names is about the same fact, and is at least as large. */
+/** Whether one of the `allowed` overrides is about the same problem, with a high enough limit. */
 export function isAllowed(allowed: readonly string[], name: string): boolean {
-  const [fact, size] = split(name);
-  return allowed.map(split).some(([other, limit]) => other === fact && limit >= size);
+  const [problem, needed] = split(name);
+  return allowed.map(split).some(([other, limit]) => other === problem && limit >= needed);
 }
 
 /**
- * The setting that allows these names for one run. It keeps those that are set, so that following
- * it does not bring back an earlier stop.
+ * The setting that sets these overrides for one run. It keeps the current overrides, so that
+ * following it does not bring back an earlier stop.
  */
 export function allowSetting(names: readonly string[], current: readonly string[] = []): string {
   const kept = current.filter((name) => !isAllowed(names, name));
   return `PHOEBE_ALLOW=${[...new Set([...kept, ...names])].join()}`;
 }
 
-/** The lines that tell a user to put these names into the stack file. */
+/** The lines that tell a user to put these overrides into the stack file. */
 export const permanentOverrideAdvice = (lead: string, names: readonly string[]) =>
   [
     `${lead}, add its override to phoebe:allow in the stack file:`,

@@ -509,7 +509,7 @@ test("a run that was killed before its last comparison leaves work for the next"
 test("the baseline outlasts a run that ends while another operator changes a node", async () => {
   const sim = await smallCluster();
   sim.stack.patch("label", "c1");
-  const unverified = JSON.stringify({ runId: "other" });
+  const unverified = JSON.stringify({ kind: "config" });
   sim.after("applyConfig c1", () => recordAsOtherRun(sim, "w1", { unverified }));
   await converge(sim);
   expect(sim.cluster.baseline).toBeDefined();

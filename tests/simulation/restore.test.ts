@@ -42,7 +42,7 @@ async function expectRestored(sim: Simulation): Promise<void> {
 }
 
 test.each([
-  ['{"format":2}', "a newer version of phoebe"],
+  ['{"format":99}', "a newer version of phoebe"],
   ['{"format":1,"snapshotHash":', "is damaged"],
 ])(
   "the progress file %s stops a restore before any wipe, until it is gone",
@@ -139,11 +139,19 @@ describe("restore succeeds", () => {
     await converge(sim);
   });
 
+  test("in a second run, if the first finds a damaged record in the snapshot", async () => {
+    const sim = await clusterWithoutQuorum();
+    sim.after("GET /api/v1/nodes/c1", () => recordAsOtherRun(sim, "w1", { unverified: "{" }));
+    expect((await sim.restore()).error).toMatch(/delete configmap.*restore is not finished/s);
+    sim.cluster.records.delete(sim.nodeObject("w1").metadata.uid);
+    await expectRestored(sim);
+  });
+
   test("although a change in the snapshot expects a disk that is gone", async () => {
     const sim = await clusterWithoutQuorum();
     const hardware = { disks: { a: "sdz" }, resources: [] };
     const healthBefore = { bootId: "old", configId: "", faults: [], hardware };
-    const unverified = JSON.stringify({ healthBefore });
+    const unverified = JSON.stringify({ kind: "config", healthBefore });
     sim.after("GET /api/v1/nodes/c1", () => recordAsOtherRun(sim, "w1", { unverified }));
     await expectRestored(sim);
   });

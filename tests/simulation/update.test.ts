@@ -116,7 +116,7 @@ describe.each([
 ])("the $what", ({ store, damage, command, runCommand }) => {
   test("stops every command before any change if it is newer", async () => {
     const sim = await killedRollout();
-    store(sim, { format: "2" });
+    store(sim, { format: "99" });
     expectStopped(await sim.up(), "a newer version of phoebe");
     expectStopped(await sim.reboot("w2"), "a newer version of phoebe");
     sim.stack.nodes = sim.stack.nodes.filter(({ hostname }) => hostname !== "w2");
@@ -143,7 +143,7 @@ test("all damaged records are reported at once", async () => {
 
 test("a lease that a newer version has released stops nothing", async () => {
   const sim = await haltedRollout();
-  storeLease(sim, { format: "2", holders: "" });
+  storeLease(sim, { format: "99", holders: "" });
   sim.stack.revert("breakPods");
   await converge(sim);
 });

@@ -25,6 +25,7 @@ import {
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
 import { combineStops, StalePlanError, StopError } from "../../rollout/stop/error.ts";
 import type { Remedy } from "../../rollout/stop/remedy.ts";
+import { UserError } from "../../util/errors.ts";
 import { minorOf } from "../../util/versions.ts";
 import {
   type AskConsent,
@@ -114,7 +115,12 @@ export async function restoreCluster(
   await finishEtcd(context, restore.controlPlane[0]).finally(renew);
   const record = recordStore.read() ?? { bootIds: {}, sentAt: 0 };
   await resynchronizeNodes(context, request.nodes, record, renew).catch((error) => {
-    if (!(error instanceof StopError)) throw error;
+    if (!(error instanceof UserError) || context.signal.aborted) throw error;
+    if (!(error instanceof StopError)) {
+      // The snapshot may have brought back a record or a baseline that cannot be read.
+      const advice = "The restore is not finished. Afterwards, run it again within an hour.";
+      throw new UserError(`${error.message}\n${advice}`);
+    }
     const stop = combineStops("restore-unfinished", [error.stop]);
     // A restore refuses to run while a control plane node is paused.
     const pausesMember = (remedy: Remedy) =>

@@ -216,7 +216,7 @@ async function checkDrain(
       ),
       ...(staying.length > 0
         ? [
-            `${hostname}: these pods cannot move to another node, so they go down with it, even ` +
+            `${hostname}: these pods cannot move, so they go down with the node, even ` +
               `if they have a PodDisruptionBudget: ${describeWorkloads(staying)}`,
           ]
         : []),

@@ -98,9 +98,9 @@ export const findUndoneChange = ({ changes }: Baseline, hostname: string, set: r
 /**
  * Returns what a config change replaces and sets, as one digest for each setting.
  *
- * The digests are stored in a ConfigMap, so they are HMACs keyed with the machine token. `replaces`
- * uses the new config's token, and `sets` uses the active config's. A change's `replaces` and its
- * revert's `sets` thus use the same token, and match even if the change rotates the token.
+ * The digests are stored in a ConfigMap, so they are HMACs keyed with the machine token. `replaced`
+ * uses the new config's token, and `set` uses the active config's. A change's `replaced` and its
+ * revert's `set` thus use the same token, and match even if the change rotates the token.
  */
 export function replacedValuesOf(
   active: string,

@@ -1,5 +1,6 @@
 /** Stored data that this version cannot read stops a run, and the advice leads out of that. */
 import { expect } from "vitest";
+import { configDocument } from "../fixtures.ts";
 import { type Lab, step } from "../lab.ts";
 
 /** Needs a cluster that matches its stack, and has this node. */
@@ -7,6 +8,7 @@ export async function readUnreadableData(lab: Lab, hostname: string): Promise<vo
   const failUp = async () => {
     const { exitCode, all } = await lab.spawn("pulumi", ["up", "--yes"]);
     expect(exitCode, all).not.toBe(0);
+    expect(all).not.toContain("Updating (");
     return all;
   };
   const importState = async (state: string) => {
@@ -16,8 +18,15 @@ export async function readUnreadableData(lab: Lab, hostname: string): Promise<vo
 
   await step("a newer format in Pulumi's state stops pulumi up in its preview", async () => {
     const state = await lab.run("pulumi", "stack", "export", "--show-secrets");
-    await importState(state.replaceAll(/(?<=\{\\+"format\\+":)1/g, "2"));
-    expect(await failUp()).toContain("was written by a newer version of phoebe");
+    const patch = "patches/worker/unapplied.yaml";
+    lab.write(patch, configDocument("SysctlConfig", { params: { "vm.swappiness": "20" } }));
+    // First the steps' requests. Then their settings, which only a step that runs would read.
+    for (const nextField of ["kind", "nodeTimeoutSeconds"]) {
+      const version = new RegExp(String.raw`(?<="format\\+":)\d+(?=,\\+"${nextField})`, "g");
+      await importState(state.replaceAll(version, "99"));
+      expect(await failUp(), nextField).toContain("was written by a newer version of phoebe");
+    }
+    lab.remove(patch);
     await importState(state);
     lab.remove("state.json");
   });

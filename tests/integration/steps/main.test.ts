@@ -65,8 +65,8 @@ describe("a step of the rollout", () => {
   });
 
   test.each([
-    ["settings", { RUN_SETTINGS: '{"format":2}' }, "a newer version of phoebe"],
-    ["result", { PULUMI_COMMAND_STDOUT: '{"format":2}' }, "a newer version of phoebe"],
+    ["settings", { RUN_SETTINGS: '{"format":99}' }, "a newer version of phoebe"],
+    ["result", { PULUMI_COMMAND_STDOUT: '{"format":99}' }, "a newer version of phoebe"],
     ["settings", { RUN_SETTINGS: '{"format":1,"allow":7}' }, "is damaged: allow is"],
     ["result", { PULUMI_COMMAND_STDOUT: "{" }, "is damaged"],
   ])("fails if it cannot read its stored %s: %j", async (_, env, message) => {

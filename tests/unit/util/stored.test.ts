@@ -67,7 +67,9 @@ test.each([
 });
 
 test("a step gets the default of each setting that an older version did not store", () => {
-  expect(fromStored(formats.settings, '{"format":1,"nodeTimeoutSeconds":900}', place)).toEqual({
+  expect(
+    fromStored(formats.settings, '{"format":1,"nodeTimeoutSeconds":900}', place),
+  ).toMatchObject({
     nodeTimeoutSeconds: 900,
     drainTimeoutSeconds: 300,
     storageTimeoutSeconds: 3600,

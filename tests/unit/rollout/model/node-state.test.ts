@@ -143,7 +143,7 @@ describe("transitions", () => {
   test("one request removes the cordon and its label, and a later one the change", async () => {
     expect(await send(changing, completeChange)).toEqual([
       { metadata: { labels: { [cordonLabel]: null } }, spec: { unschedulable: null } },
-      { data: { unverified: null } },
+      { data: { unverified: null, format: expect.any(String) } },
     ]);
   });
 });
