@@ -245,7 +245,7 @@ describe("a halt", () => {
       What you can do, the safest first:
       1. To go back, undo your edit, and run:
            pulumi up
-      2. To continue anyway, which can spread the problem to the other nodes, set (or add the override to phoebe:allow to make it permanent):
+      2. To continue anyway, which can spread the problem to the other nodes, use this override once, or add it to phoebe:allow:
            PHOEBE_ALLOW=daemonset/apps/agent=1
       See docs/guides/troubleshoot.md#a-regression-halts-the-rollout."
     `);

@@ -166,13 +166,13 @@ function describeAllowing(
       "this on your computer:";
     return [text, `${allowSetting(names, kept)} pulumi up`];
   }
-  const lasting = names.every(mayBePermanent)
-    ? " (or add the override to phoebe:allow to make it permanent)"
-    : "";
   const setting = allowSetting(names, kept);
   // The command may already begin with a `PHOEBE_ALLOW=`, which the new setting replaces.
   const line = command ? `${setting} ${command.replace(/^PHOEBE_ALLOW=\S* /, "")}` : setting;
-  return [`To continue anyway, which ${risks}, ${command ? "run" : "set"}${lasting}:`, line];
+  const lead = `To continue anyway, which ${risks},`;
+  if (!names.every(mayBePermanent)) return [`${lead} ${command ? "run" : "set"}:`, line];
+  const [these, them] = names.length > 1 ? ["these overrides", "them"] : ["this override", "it"];
+  return [`${lead} use ${these} once, or add ${them} to phoebe:allow:`, line];
 }
 
 /** The risk of allowing each kind of name. The first pattern that matches applies. */
