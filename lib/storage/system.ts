@@ -88,7 +88,7 @@ export interface StorageSystem {
   readonly group: string;
   readonly version: string;
   readonly override: StorageOverride;
-  /** What using the override risks. It completes "To go on anyway, which …". */
+  /** What using the override risks. It completes "To continue anyway, which …". */
   readonly overrideRisk: string;
   /**
    * Matches the CSI drivers that this system's checks cover. The preview warns of a driver that

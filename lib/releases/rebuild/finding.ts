@@ -3,7 +3,7 @@ import type { Source } from "./sources.ts";
 
 /**
  * One result of the rebuild check. Only what is certain is an error, because operators also create
- * things at run time. The name `rebuild/<subject>` allows an error. A note is a next step
+ * things at run time. The override `rebuild/<subject>` allows an error. A note is a task
  * that a healthy stack may have ahead of it.
  */
 export type Finding = Pick<Problem, "path" | "detail"> &

@@ -94,8 +94,20 @@ export const hasOutlivedCrashes = (pod: Pod, now: number) =>
 /** Whether a pod is in a crash loop, even if it is Ready, as a running pod without probes is. */
 export const isCrashLooping = (pod: Pod, now: number) => crashesIn(pod, now).some(isCrashLoop);
 
-/** Like `isCrashLooping`, but a container may run up to ten minutes between crashes (OOM kills). */
-export const keepsCrashing = (pod: Pod, now: number) => crashesIn(pod, now).some(crashesRepeatedly);
+/**
+ * Like `isCrashLooping`, but a container may run up to ten minutes between crashes (OOM kills).
+ *
+ * Such a long run does not count if it ended before the pod's sandbox was created. A crash keeps
+ * the sandbox, but a reboot replaces it. Without this, a node that reboots twice within ten minutes
+ * would look broken, because programs such as kube-proxy exit with an error when they are stopped.
+ */
+export function keepsCrashing(pod: Pod, now: number): boolean {
+  const sandbox = pod.status.conditions?.find(({ type }) => type === "PodReadyToStartContainers");
+  const sandboxCreatedAt = secondsOf(sandbox?.lastTransitionTime);
+  return crashesIn(pod, now).some((crashes) =>
+    crashes.endedAt < sandboxCreatedAt ? isCrashLoop(crashes) : crashesRepeatedly(crashes),
+  );
+}
 
 /** Whether a container is in a crash loop, even if it happens to be running. */
 export function isContainerCrashLooping(container: ContainerStatus, now: number): boolean {
@@ -103,8 +115,11 @@ export function isContainerCrashLooping(container: ContainerStatus, now: number)
   return crashes !== undefined && isCrashLoop(crashes);
 }
 
+/** A container's crashes, and when the last one happened, in seconds since the Unix epoch. */
+type ContainerCrashes = Crashes & { readonly endedAt: number };
+
 /** The recent crashes of a pod's containers. Init containers that have completed are ignored. */
-function crashesIn({ status }: Pod, now: number): Crashes[] {
+function crashesIn({ status }: Pod, now: number): ContainerCrashes[] {
   const { initContainerStatuses = [], containerStatuses = [] } = status;
   const unfinished = initContainerStatuses.filter(({ state }) => state?.terminated?.exitCode !== 0);
   return [...unfinished, ...containerStatuses].flatMap((each) => recentCrashesOf(each, now) ?? []);
@@ -114,7 +129,7 @@ function crashesIn({ status }: Pod, now: number): Crashes[] {
  * Returns a container's recent crashes, or undefined if it has none. An exit caused by a reboot is
  * not a crash: it follows a long run, or has the reason `Unknown`.
  */
-function recentCrashesOf(container: ContainerStatus, now: number): Crashes | undefined {
+function recentCrashesOf(container: ContainerStatus, now: number): ContainerCrashes | undefined {
   const { restartCount = 0, state, lastState } = container;
   // For a part of each back-off, the container's state is `terminated`, and has the newest exit.
   const { startedAt, finishedAt, reason } = state?.terminated ?? lastState?.terminated ?? {};
@@ -122,7 +137,7 @@ function recentCrashesOf(container: ContainerStatus, now: number): Crashes | und
   const isRecent = end - start < crashMemorySeconds && now - end < crashMemorySeconds;
   if (reason === "Unknown" || !isRecent) return undefined;
   const upSeconds = state?.running && now - secondsOf(state.running.startedAt);
-  return { runs: restartCount + 1, lastRunSeconds: end - start, upSeconds };
+  return { runs: restartCount + 1, lastRunSeconds: end - start, upSeconds, endedAt: end };
 }
 
 const secondsOf = (time: string | undefined) => Date.parse(time ?? "") / 1000;
