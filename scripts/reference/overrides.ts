@@ -40,12 +40,11 @@ PHOEBE_ALLOW=drift/w2,deployment/media/plex=1 pulumi up
 Some problems come up in every upgrade. For example, an app with a single pod may have a
 PodDisruptionBudget that blocks every drain. To accept such a problem in every run, add the override
 to the list \`phoebe:allow\` in your *stack file*. That is the file with your cluster's nodes and
-versions, such as \`Pulumi.home.yaml\`:
+versions, such as \`Pulumi.home.yaml\`. Put the list under \`config\`, beside the other settings:
 
 \`\`\`yaml
-config:
-  phoebe:allow:
-    - pdb/home/plex
+phoebe:allow:
+  - pdb/home/plex
 \`\`\`
 
 Some overrides are too risky to be permanent, so phoebe accepts them only in \`PHOEBE_ALLOW\`. The
