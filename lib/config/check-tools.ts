@@ -7,6 +7,7 @@ import { UncheckedError, UserError } from "../util/errors.ts";
 import { exists, readExternalFile } from "../util/reader.ts";
 import { minorOf, supportedTalos, truncateToMinor } from "../util/versions.ts";
 import type { Cluster } from "./schema.ts";
+import { isSopsEncrypted } from "./secrets/detection.ts";
 
 /** The tools that have a minimum version, and the arguments that print their version. */
 const versionRequirements: Partial<Record<ToolName, { minimum: string; args: Arguments }>> = {
@@ -19,7 +20,7 @@ const versionRequirements: Partial<Record<ToolName, { minimum: string; args: Arg
 export function toolsToLoadStack(root: string, { secrets }: Cluster): ToolName[] {
   const path = typeof secrets === "string" ? resolve(root, secrets) : "";
   const text = exists(path) ? readExternalFile(path).toString() : "";
-  return /^sops:/m.test(text) ? ["talosctl", "sops"] : ["talosctl"];
+  return isSopsEncrypted(text) ? ["talosctl", "sops"] : ["talosctl"];
 }
 
 /**

@@ -17,7 +17,7 @@ import { fileField, locationOf } from "./secrets/references.ts";
 export const mainFiles = ["talconfig.yaml", "talconfig.yml", "topf.yaml", "topf.yml"];
 
 /** Returns a top-level value without parsing the file, which may be a template or encrypted. */
-function readKey(root: string, path: string, key: string): string | undefined {
+export function readKey(root: string, path: string, key: string): string | undefined {
   try {
     const text = readOptionalText(root, path) ?? "";
     return new RegExp(String.raw`^${key}: *["']?([^\s"']+)`, "m").exec(text)?.[1];

@@ -53,3 +53,6 @@ const clusterId = /^cluster:[\s{]+(secret: \S+\s+)?id:/m;
 /** Whether a file is a cluster's secrets file. A machine config has a cluster ID too. */
 export const holdsClusterSecrets = (text: string) =>
   clusterId.test(text) && !/^machine:/m.test(text);
+
+/** Whether a YAML file is encrypted with SOPS, which adds its metadata as a top-level key. */
+export const isSopsEncrypted = (text: string) => /^sops:/m.test(text);

@@ -46,8 +46,9 @@ export function findLostPassphrases(
   allowedForRun: readonly string[],
 ): Finding[] {
   const declared = documentsIn(machineConfig);
+  const declaredKeys = volumeKeysIn(declared);
   return [...volumeKeysIn(documentsIn(active))]
-    .filter(([volume]) => !declared.has(volume) && !volumeKeysIn(declared).has(volume))
+    .filter(([volume]) => !declared.has(volume) && !declaredKeys.has(volume))
     .filter(([, keys]) => keys.length > 0 && keys.every(isPassphrase))
     .map(([volume]) =>
       refusal(

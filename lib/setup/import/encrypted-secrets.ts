@@ -3,7 +3,7 @@ import { relative } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { Repository } from "../../config/apps/flux/repository.ts";
 import { type Bundle, readBundleFile } from "../../config/secrets/bundle.ts";
-import { holdsClusterSecrets } from "../../config/secrets/detection.ts";
+import { holdsClusterSecrets, isSopsEncrypted } from "../../config/secrets/detection.ts";
 import { UserError } from "../../util/errors.ts";
 import type { Note } from "./notes.ts";
 
@@ -16,7 +16,7 @@ export async function findEncryptedSecrets(
   bundle: Bundle,
 ): Promise<{ file?: string; notes: Note[] }> {
   const candidates = [...new Repository(root).texts].filter(
-    ([, text]) => /^sops:/m.test(text) && holdsClusterSecrets(text),
+    ([, text]) => isSopsEncrypted(text) && holdsClusterSecrets(text),
   );
   const notes: Note[] = [];
   for (const [path] of candidates) {

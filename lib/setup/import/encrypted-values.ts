@@ -3,7 +3,7 @@ import { relative, resolve } from "node:path";
 import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
 import type { Repository } from "../../config/apps/flux/repository.ts";
-import { holdsClusterSecrets } from "../../config/secrets/detection.ts";
+import { holdsClusterSecrets, isSopsEncrypted } from "../../config/secrets/detection.ts";
 import { UserError } from "../../util/errors.ts";
 import { readArgument } from "../../util/files.ts";
 import { isInside } from "../../util/git.ts";
@@ -19,7 +19,7 @@ export function findEncryptedFiles(repository: Repository, oldFiles: readonly st
   const root = repository.projectRoot;
   return [...repository.texts]
     .filter(([path]) => oldFiles.some((old) => isInside(resolve(root, old), path)))
-    .filter(([, text]) => /^sops:/m.test(text) && !holdsClusterSecrets(text))
+    .filter(([, text]) => isSopsEncrypted(text) && !holdsClusterSecrets(text))
     .map(([path]) => path);
 }
 
