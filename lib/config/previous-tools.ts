@@ -16,11 +16,14 @@ import { fileField, locationOf } from "./secrets/references.ts";
 /** The main files of talhelper and TOPF. */
 export const mainFiles = ["talconfig.yaml", "talconfig.yml", "topf.yaml", "topf.yml"];
 
-/** Returns a top-level value without parsing the file, which may be a template or encrypted. */
-export function readKey(root: string, path: string, key: string): string | undefined {
+/** Returns a top-level value without parsing the text, which may be a template or encrypted. */
+export const findTopLevelValue = (text: string, key: string) =>
+  new RegExp(String.raw`^${key}: *["']?([^\s"']+)`, "m").exec(text)?.[1];
+
+/** Returns a top-level value of a file. Undefined if the file cannot be read. */
+function readKey(root: string, path: string, key: string): string | undefined {
   try {
-    const text = readOptionalText(root, path) ?? "";
-    return new RegExp(String.raw`^${key}: *["']?([^\s"']+)`, "m").exec(text)?.[1];
+    return findTopLevelValue(readOptionalText(root, path) ?? "", key);
   } catch (error) {
     if (!(error instanceof UnreadableError)) throw error;
     return undefined;

@@ -2,7 +2,11 @@
 import { existsSync, globSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
-import { findMainFiles, mainFiles as mainFileNames, readKey } from "../../config/previous-tools.ts";
+import {
+  findMainFiles,
+  findTopLevelValue,
+  mainFiles as mainFileNames,
+} from "../../config/previous-tools.ts";
 import { isInside } from "../../util/git.ts";
 import { readOptionalText } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
@@ -38,7 +42,7 @@ export function findOldFiles(root: string, clusterName: string, used: readonly s
 function patchesNamedBy(path: string): string[] {
   const folder = dirname(path);
   const text = readOptionalText(folder, basename(path)) ?? "";
-  const patchesDir = readKey(folder, basename(path), "patchesDir") ?? ".";
+  const patchesDir = findTopLevelValue(text, "patchesDir") ?? ".";
   const names = basename(path).startsWith("topf")
     ? topfFolders.map((name) => join(patchesDir, name))
     : [...text.matchAll(/["']@(?:\.\/)?(\.\.\/[^"'\s]+|\w[\w.-]*)/g)].map(([, name = ""]) => name);
