@@ -35,7 +35,7 @@ export interface DrainPlan {
  * is respected. In two cases, it evicts only the pods that can run on another node:
  *
  * - No other node accepts all kinds of pods, as with a cluster's only worker. A node that is
- *   switched off accepts no pods.
+ *   switched off, or that the user has cordoned, accepts no pods.
  * - The user has cordoned the node, so that an evicted pod could not return to it.
  *
  * @param now - Seconds since the Unix epoch.
@@ -47,7 +47,9 @@ export async function planDrain(
   before: "reboot" | "reset",
   now: number,
 ): Promise<DrainPlan> {
-  const others = nodes.filter((other) => other !== kubeNode && !isSwitchedOff(other, now));
+  const others = nodes.filter(
+    (other) => other !== kubeNode && !isSwitchedOff(other, now) && !hasManualCordon(other),
+  );
   const pods = (await listPodsOn(api, kubeNode.metadata.name)).filter(isDrained);
   const hasRoom = before === "reset" || others.some((other) => canAcceptPods(other, kubeNode));
   if (pods.length === 0 || before === "reset" || (hasRoom && !hasManualCordon(kubeNode)))

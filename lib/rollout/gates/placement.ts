@@ -42,9 +42,9 @@ export function matchesLabels(
 /**
  * Returns the taints that keep pods off a Node permanently. Taints that begin with `node.` are left
  * out, because they only report a state, like `node.kubernetes.io/unreachable` and
- * `node.cilium.io/agent-not-ready`. So a NotReady or cordoned Node still counts as a place for
- * pods. Otherwise the last working node would reboot without regard to its pods' disruption
- * budgets.
+ * `node.cilium.io/agent-not-ready`. So a Node that is NotReady, or that phoebe has cordoned, still
+ * counts as a place for pods. Otherwise the last working node would reboot without regard to its
+ * pods' disruption budgets.
  */
 const lastingTaintsOf = ({ spec }: KubernetesNode) =>
   (spec.taints ?? []).filter(
