@@ -6,6 +6,24 @@ service:
   # Must match the kubelet's clusterDNS, by default the tenth address of the service subnet.
   clusterIP: 10.96.0.10
 replicaCount: 2
+# Prefer different nodes. The pods may still share a node if no other node can take them.
+topologySpreadConstraints:
+  - topologyKey: kubernetes.io/hostname
+    maxSkew: 1
+    whenUnsatisfiable: ScheduleAnyway
+    labelSelector:
+      matchLabels:
+        k8s-app: kube-dns
+    # Do not count the old pods during an update, or both new pods could end up on one node.
+    matchLabelKeys: [pod-template-hash]
+# A drain evicts the second pod only once the first pod's replacement is Ready.
+podDisruptionBudget:
+  maxUnavailable: 1
+  # A pod that is not Ready serves no lookups, so it must not block a drain.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+# By default, the chart keeps each new pod unready for 30 seconds, and a drain would wait for that.
+readinessProbe:
+  initialDelaySeconds: 0
 priorityClassName: system-cluster-critical
 serviceAccount:
   create: true

@@ -9,6 +9,7 @@ priorityClassName: ""
 rollingUpdate:
   maxUnavailable: 1
   maxSurge: 25%
+podDisruptionBudget: {}
 service:
   name: ""
 serviceAccount:
