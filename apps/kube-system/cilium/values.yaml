@@ -23,8 +23,19 @@ securityContext:
 # Announces LoadBalancer addresses on the local network. See after/pool.yaml.
 l2announcements:
   enabled: true
-# Restart the agents when their configuration changes, so that it takes effect.
+# Restart the agents, Envoy and the operator when their configuration changes, so that it takes
+# effect.
 rollOutCiliumPods: true
+# Replace one agent at a time, so that an agent that cannot start affects only one node. A node that
+# is down counts towards this limit, so no working agent is replaced until that node is back.
+updateStrategy:
+  rollingUpdate:
+    maxUnavailable: 1
+envoy:
+  rollOutPods: true
+  updateStrategy:
+    rollingUpdate:
+      maxUnavailable: 1
 operator:
   replicas: 1
   rollOutPods: true
