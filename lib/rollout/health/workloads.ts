@@ -103,6 +103,8 @@ export interface WorkloadObjects {
   readonly pods: readonly Pod[];
   /** The declared nodes, for the hostnames of the pods' Nodes. */
   readonly nodes: readonly NodeRef[];
+  /** When the nodes whose pods may have crashed booted, in seconds since the Unix epoch. */
+  readonly bootTimes?: ReadonlyMap<string, number>;
 }
 
 /** The nodes and the time for which the pods' states are computed. */
@@ -120,7 +122,7 @@ interface Scope {
  * because they do not say where a pod is, and count a crash-looping pod as available while it runs.
  */
 export function workloadsIn(
-  { controllers, apiServices, pods, nodes }: WorkloadObjects,
+  { controllers, apiServices, pods, nodes, bootTimes }: WorkloadObjects,
   scope: Scope,
 ): Workload[] {
   const hostnameOf = (pod: Pod) => {
@@ -135,7 +137,8 @@ export function workloadsIn(
       const hostname = hostnameOf(object);
       const id = (workload.kind === "DaemonSet" && hostname) || digestOf(object.metadata.name);
       const mayFlap = mayBeFlapping(object, scope.now);
-      return { object, pod: { id, hostname, mayFlap, ...stateOf(object, hostname, scope) } };
+      const state = stateOf(object, hostname, scope, bootTimes?.get(hostname ?? ""));
+      return { object, pod: { id, hostname, mayFlap, ...state } };
     });
     const down = judged.filter(({ pod }) => !isAvailable(pod));
     // Prefer to quote a pod that has failed: it explains more than a pod that is being moved.
@@ -177,6 +180,7 @@ function stateOf(
   pod: Pod,
   hostname: string | undefined,
   scope: Scope,
+  bootedAt: number | undefined,
 ): Pick<WorkloadPod, "state" | "startingSince" | "readySince"> {
   const { changed, now } = scope;
   if (isOutside(hostname, scope)) return { state: "working" };
@@ -184,18 +188,18 @@ function stateOf(
   if (!pod.spec.nodeName) return { state: "unscheduled" };
   if (isPodReady(pod)) {
     const isOnChanged = changed.includes(hostname ?? "");
-    if (isOnChanged ? keepsCrashing(pod, now) : isCrashLooping(pod, now))
+    if (isOnChanged ? keepsCrashing(pod, now, bootedAt) : isCrashLooping(pod, now))
       return { state: "between crashes" };
-    return { state: availableStateOf(pod, now), readySince: readySince(pod) };
+    return { state: availableStateOf(pod, now, bootedAt), readySince: readySince(pod) };
   }
-  const since = startingSince(pod, now);
+  const since = startingSince(pod, now, bootedAt);
   if (since !== undefined) return { state: "starting", startingSince: since };
   return { state: cannotPullImage(pod) ? "cannot pull" : "failed" };
 }
 
-function availableStateOf(pod: Pod, now: number): PodState {
-  if (!hasCrashedRecently(pod, now)) return "working";
-  return hasOutlivedCrashes(pod, now) ? "recovered" : "restarted";
+function availableStateOf(pod: Pod, now: number, bootedAt: number | undefined): PodState {
+  if (!hasCrashedRecently(pod, now, bootedAt)) return "working";
+  return hasOutlivedCrashes(pod, now, bootedAt) ? "recovered" : "restarted";
 }
 
 const isOutside = (hostname: string | undefined, { compared }: Scope) =>

@@ -54,13 +54,13 @@ export const controllerOf = ({ metadata }: Pod) =>
  * Returns the time at which a pod began starting, in seconds since the Unix epoch. Undefined unless
  * the pod is on a node, is not Ready, and shows no sign of a failure.
  */
-export function startingSince(pod: Pod, now: number): number | undefined {
+export function startingSince(pod: Pod, now: number, bootedAt?: number): number | undefined {
   const ready = pod.status.conditions?.find(({ type }) => type === "Ready");
   const isStuck = ({ state }: ContainerStatus) =>
     !["ContainerCreating", "PodInitializing", undefined].includes(state?.waiting?.reason);
   if (!ready?.lastTransitionTime || ready.status === "True" || pod.metadata.deletionTimestamp)
     return undefined;
-  const hasFailed = containersOf(pod).some(isStuck) || hasCrashedRecently(pod, now);
+  const hasFailed = containersOf(pod).some(isStuck) || hasCrashedRecently(pod, now, bootedAt);
   return hasFailed ? undefined : secondsOf(ready.lastTransitionTime);
 }
 
@@ -77,7 +77,8 @@ export const cannotPullImage = (pod: Pod) =>
   );
 
 /** Whether one of a pod's containers has crashed soon after its start, in the last ten minutes. */
-export const hasCrashedRecently = (pod: Pod, now: number) => crashesIn(pod, now).length > 0;
+export const hasCrashedRecently = (pod: Pod, now: number, bootedAt?: number) =>
+  crashesIn(pod, now, bootedAt).length > 0;
 
 /** How long a container has to run after a crash before the crash counts as a single incident. */
 const recoverySeconds = 120;
@@ -86,28 +87,17 @@ const recoverySeconds = 120;
  * Whether each container that has crashed recently has since run for minutes, and clearly longer
  * than before its crash.
  */
-export const hasOutlivedCrashes = (pod: Pod, now: number) =>
-  crashesIn(pod, now).every(
+export const hasOutlivedCrashes = (pod: Pod, now: number, bootedAt?: number) =>
+  crashesIn(pod, now, bootedAt).every(
     (crashes) => hasRecovered(crashes) && (crashes.upSeconds ?? 0) >= recoverySeconds,
   );
 
 /** Whether a pod is in a crash loop, even if it is Ready, as a running pod without probes is. */
 export const isCrashLooping = (pod: Pod, now: number) => crashesIn(pod, now).some(isCrashLoop);
 
-/**
- * Like `isCrashLooping`, but a container may run up to ten minutes between crashes (OOM kills).
- *
- * Such a long run does not count if it ended before the pod's sandbox was created. A crash keeps
- * the sandbox, but a reboot replaces it. Without this, a node that reboots twice within ten minutes
- * would look broken, because programs such as kube-proxy exit with an error when they are stopped.
- */
-export function keepsCrashing(pod: Pod, now: number): boolean {
-  const sandbox = pod.status.conditions?.find(({ type }) => type === "PodReadyToStartContainers");
-  const sandboxCreatedAt = secondsOf(sandbox?.lastTransitionTime);
-  return crashesIn(pod, now).some((crashes) =>
-    crashes.endedAt < sandboxCreatedAt ? isCrashLoop(crashes) : crashesRepeatedly(crashes),
-  );
-}
+/** Like `isCrashLooping`, but a container may run up to ten minutes between crashes (OOM kills). */
+export const keepsCrashing = (pod: Pod, now: number, bootedAt?: number) =>
+  crashesIn(pod, now, bootedAt).some(crashesRepeatedly);
 
 /** Whether a container is in a crash loop, even if it happens to be running. */
 export function isContainerCrashLooping(container: ContainerStatus, now: number): boolean {
@@ -118,11 +108,23 @@ export function isContainerCrashLooping(container: ContainerStatus, now: number)
 /** A container's crashes, and when the last one happened, in seconds since the Unix epoch. */
 type ContainerCrashes = Crashes & { readonly endedAt: number };
 
-/** The recent crashes of a pod's containers. Init containers that have completed are ignored. */
-function crashesIn({ status }: Pod, now: number): ContainerCrashes[] {
+/**
+ * Lists the recent crashes of a pod's containers. Init containers that have completed are ignored.
+ *
+ * An exit before the node's boot counts only as part of a crash loop. Programs such as kube-proxy
+ * exit with an error when they are stopped, so a node that reboots twice within ten minutes would
+ * otherwise look broken. A new sandbox is no sign of a reboot, because Talos's out-of-memory
+ * handler kills the sandbox too.
+ *
+ * @param bootedAt - When the pod's node booted, in seconds since the Unix epoch. If that is not
+ *   known, every exit counts.
+ */
+function crashesIn({ status }: Pod, now: number, bootedAt = -Infinity): Crashes[] {
   const { initContainerStatuses = [], containerStatuses = [] } = status;
   const unfinished = initContainerStatuses.filter(({ state }) => state?.terminated?.exitCode !== 0);
-  return [...unfinished, ...containerStatuses].flatMap((each) => recentCrashesOf(each, now) ?? []);
+  return [...unfinished, ...containerStatuses]
+    .flatMap((each) => recentCrashesOf(each, now) ?? [])
+    .filter((crashes) => crashes.endedAt >= bootedAt || isCrashLoop(crashes));
 }
 
 /**

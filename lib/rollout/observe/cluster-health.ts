@@ -3,6 +3,7 @@
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { Pod } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import type { ClusterHealth } from "../health/regressions.ts";
 import {
@@ -15,12 +16,14 @@ import {
 } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
-import { findNode } from "../model/node-names.ts";
+import { findNode, hostnameOfNode } from "../model/node-names.ts";
 import { isUnverified } from "../model/node-state.ts";
-import { attempt } from "../model/wait.ts";
+import { hasCrashedRecently } from "../model/pods.ts";
+import { attempt, orUnknown } from "../model/wait.ts";
 import { checkControlPlane } from "./control-plane.ts";
 import { checkMembers, isMemberOf, readMembership } from "./etcd.ts";
 import { hasRegistered, listNodes, readyApiServer } from "./kubernetes.ts";
+import { bootTimeOf } from "./node-conditions.ts";
 import { readConfirmedHealth } from "./read-node.ts";
 import { readStorage } from "./storage/checks.ts";
 import { listWorkloads } from "./workloads.ts";
@@ -58,6 +61,7 @@ export async function readClusterHealth(
       ),
     ),
   ]);
+  const bootTimes = await readBootTimes(context, joined, workloads.pods);
   const report =
     storage instanceof RetryableError
       ? {
@@ -85,12 +89,32 @@ export async function readClusterHealth(
     unverified: hostnamesOf(joined.filter((node) => isUnverified(findNode(kubeNodes, node)))),
     // Remove duplicates: every API server reports the same leader election faults.
     faults: [...new Map(faults.map((fault) => [conditionId(fault), fault])).values()],
-    workloads: { ...workloads, nodes },
+    workloads: { ...workloads, nodes, bootTimes },
     unknownStorage: report.unknown,
     refreshedAt: Object.fromEntries(
       Object.entries(report.refreshedAt).filter(([name]) => !isOutdated(name)),
     ),
   };
+}
+
+/**
+ * Reads when nodes booted, by hostname. The time only serves to tell a crash from a shutdown, so a
+ * node is asked only if one of its pods seems to have crashed. A silent node is left out.
+ */
+async function readBootTimes(
+  { talos, clock }: ReadContext,
+  nodes: readonly NodeRef[],
+  pods: readonly Pod[],
+): Promise<Map<string, number>> {
+  const withCrashes = pods
+    .filter((pod) => hasCrashedRecently(pod, clock.now()))
+    .map(({ spec }) => hostnameOfNode(nodes, spec.nodeName ?? ""));
+  const read = async ({ hostname, address }: NodeRef) =>
+    [hostname, bootTimeOf((await orUnknown(talos.serviceStarts(address))) ?? {})] as const;
+  const times = await Promise.all(
+    nodes.filter(({ hostname }) => withCrashes.includes(hostname)).map(read),
+  );
+  return new Map(times.filter(([, time]) => Number.isFinite(time)));
 }
 
 async function checkEtcd(context: ReadContext, controlPlane: readonly NodeRef[]) {

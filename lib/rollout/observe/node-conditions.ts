@@ -136,6 +136,13 @@ export const mayBeBrief = ({ type, reason }: Condition) =>
 
 const hasEnded = (state: string) => state === "Finished" || state === "Skipped";
 
+/**
+ * Returns when a node booted, which is when its oldest service started, in seconds since the Unix
+ * epoch. The result is not finite if there is no service, or if a time cannot be read.
+ */
+export const bootTimeOf = (serviceStarts: Readonly<Record<string, string>>) =>
+  Math.min(...Object.values(serviceStarts).map((time) => Date.parse(time) / 1000));
+
 /** Services that start within this time of the first service count as started by the boot. */
 const bootSeconds = 60;
 
@@ -154,7 +161,7 @@ export function restartingServiceConditions(
   now: number,
 ): Condition[] {
   const startOf = (name: string) => Date.parse(starts[name] ?? "") / 1000;
-  const bootedAt = Math.min(...Object.keys(starts).map(startOf));
+  const bootedAt = bootTimeOf(starts);
   const hasRestarted = (name: string) =>
     !(name in starts) || startOf(name) > Math.max(bootedAt + bootSeconds, now - crashMemorySeconds);
   return services
