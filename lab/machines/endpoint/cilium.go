@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -16,6 +17,10 @@ import (
 
 	"phoebe.dev/lab/machines/controlplane"
 )
+
+// crdDelay is how long Cilium's operator runs before it creates its CRDs. Helm checks a release
+// every two seconds, so it returns earlier unless it waits for an agent.
+const crdDelay = 3 * time.Second
 
 // simulateCiliumOperator creates Cilium's CRDs and assigns load balancer IPs (LB IPAM), as long as
 // the operator's Deployment is ready.
@@ -28,9 +33,17 @@ func (s *serviceController) simulateCiliumOperator(
 	if !slices.ContainsFunc(operators.Items, func(d appsv1.Deployment) bool {
 		return d.Status.ReadyReplicas > 0
 	}) {
-		s.hasCRDs = false
+		s.hasCRDs, s.operatorReadyAt = false, time.Time{}
 
 		return err
+	}
+
+	if s.operatorReadyAt.IsZero() {
+		s.operatorReadyAt = time.Now()
+	}
+
+	if time.Since(s.operatorReadyAt) < crdDelay {
+		return nil
 	}
 
 	if !s.hasCRDs {
@@ -90,7 +103,8 @@ func (s *serviceController) assignIPs(
 }
 
 // ciliumCRDs lists Cilium 1.20's user-facing CRDs: kind, plural, scope and versions, with the
-// storage version first. The lab creates them without schemas.
+// storage version first. The lab creates them without schemas. The agents wait for the last CRD in
+// this list: see kubelet/cilium.go.
 const ciliumCRDs = `
 CiliumBGPAdvertisement ciliumbgpadvertisements Cluster v2
 CiliumBGPClusterConfig ciliumbgpclusterconfigs Cluster v2

@@ -145,8 +145,9 @@ func (b Backend) virtualIPs() []netip.Addr {
 type serviceController struct {
 	routes routeTable // empty unless a CNI is ready
 
-	client  *controlplane.Client
-	hasCRDs bool // Cilium's CRDs were created since its operator became ready
+	client          *controlplane.Client
+	operatorReadyAt time.Time // zero while Cilium's operator is not ready
+	hasCRDs         bool      // Cilium's CRDs were created since its operator became ready
 }
 
 // sync reads the Services from the cluster, updates s.routes and assigns missing addresses. Like

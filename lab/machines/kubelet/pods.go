@@ -97,6 +97,10 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 		return k.updatePodStatus(ctx, pod, k.refusedStatus(pod, ip, index))
 	}
 
+	if name, isLookup := lookedUpName(pod); isLookup {
+		return k.finishLookup(ctx, pod, ip, name)
+	}
+
 	owner := metav1.GetControllerOf(pod)
 	if owner != nil && owner.Kind == "Job" || pod.Spec.RestartPolicy == corev1.RestartPolicyNever {
 		return k.updatePodStatus(ctx, pod, k.podStatus(pod, corev1.PodSucceeded, ip, false))
@@ -105,6 +109,7 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 	isNonCNIDaemonSet := owner != nil && owner.Kind == "DaemonSet" && !IsCNI(&pod.Spec)
 
 	ready := !isNonCNIDaemonSet || k.DaemonSetsFail == nil || !k.DaemonSetsFail()
+	ready = ready && !k.awaitsCiliumCRDs(ctx, pod)
 
 	return k.updatePodStatus(ctx, pod, k.podStatus(pod, corev1.PodRunning, ip, ready))
 }
