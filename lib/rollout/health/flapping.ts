@@ -4,27 +4,50 @@
  *
  * One flaky app looks the same, so the pods only count as failed if they form a pattern that points
  * at the upgrade. Like any regression, that halts the rollout only if it lasts for the node timeout.
+ *
+ * Pods that were unsteady before the rollout are no part of that pattern. Kubernetes keeps only a
+ * pod's last change of readiness, which does not show whether such pods have become worse, so they
+ * get a warning at most.
  */
-import { isAvailable, type Workload, type WorkloadPod } from "./workloads.ts";
+import { digestOf, isAvailable, type Workload, type WorkloadPod } from "./workloads.ts";
 
 /** How many workloads have to flap on upgraded nodes, if none can be compared with itself. */
 const minWorkloads = 3;
 
-/** Returns the workloads, with the flapping pods on these nodes counted as unavailable. */
+/** Identifies a pod across a drain: by its workload, and for a DaemonSet also by its node. */
+const lastingIdOf = ({ kind, name }: Workload, { hostname }: WorkloadPod) =>
+  digestOf([kind, name, kind === "DaemonSet" ? hostname : ""]);
+
+/** Lists the pods that may already be flapping, for a new baseline. */
+export function listUnsteady(workloads: readonly Workload[]): string[] {
+  const ids = workloads.flatMap((workload) =>
+    workload.pods.filter((pod) => pod.isUnsteady).map((pod) => lastingIdOf(workload, pod)),
+  );
+  return [...new Set(ids)];
+}
+
+/**
+ * Returns the workloads, with the flapping pods on upgraded nodes counted as unavailable.
+ *
+ * @param unsteady - What `listUnsteady` returned before the rollout.
+ */
 export function withFlappingPods(
   workloads: readonly Workload[],
   upgraded: readonly string[],
+  unsteady: readonly string[] = [],
 ): Workload[] {
   const isUpgraded = ({ hostname = "" }: WorkloadPod) => upgraded.includes(hostname);
-  const flapsOnUpgraded = (pod: WorkloadPod) => pod.mayFlap && isUpgraded(pod);
-  const flapsElsewhere = (pod: WorkloadPod) => pod.mayFlap && !isUpgraded(pod);
-  const countWith = (test: (pod: WorkloadPod) => unknown) =>
-    workloads.filter(({ pods }) => pods.some(test)).length;
-  const isWidespread = countWith(flapsOnUpgraded) >= minWorkloads + 2 * countWith(flapsElsewhere);
+  const isElsewhere = (pod: WorkloadPod) => !isUpgraded(pod);
+  const flapsElsewhere = (pod: WorkloadPod) => pod.mayFlap && isElsewhere(pod);
+  const newlyFlappingIn = (workload: Workload) =>
+    workload.pods.filter((pod) => pod.mayFlap && !unsteady.includes(lastingIdOf(workload, pod)));
+  const countWith = (test: (pod: WorkloadPod) => boolean) =>
+    workloads.filter((workload) => newlyFlappingIn(workload).some(test)).length;
+  const isWidespread = countWith(isUpgraded) >= minWorkloads + 2 * countWith(isElsewhere);
 
   return workloads.map((workload) => {
-    const flapping = workload.pods.filter(flapsOnUpgraded);
-    const others = workload.pods.filter((pod) => !isUpgraded(pod) && isAvailable(pod));
+    const flapping = newlyFlappingIn(workload).filter(isUpgraded);
+    const others = workload.pods.filter((pod) => isElsewhere(pod) && isAvailable(pod));
     const differsByNode =
       flapping.length >= 2 && others.length >= 2 && !workload.pods.some(flapsElsewhere);
     if (flapping.length === 0 || !(isWidespread || differsByNode)) return workload;

@@ -24,7 +24,7 @@
  * Any other workload that is worse only gets a warning (`findWorsened`). On a changed node, a pod
  * that keeps crashing counts as failed even if it runs for minutes (workloads.ts). If a DaemonSet
  * no longer has a pod on a node whose Talos was upgraded, that pod counts as failed too. So do pods
- * that keep losing their readiness on upgraded nodes, and not on the others (flapping.ts).
+ * that begin to flap on upgraded nodes, and not on the others (flapping.ts).
  *
  * The first advice is to undo the rollout ("go back") if at least one regression points at it:
  *
@@ -312,7 +312,11 @@ export function findWorsened(baseline: Baseline, health: ClusterHealth): Conditi
     const lacksMore = workload.unavailable > lackingExcept(before, flakyStates).length;
     return lacksMore ? workloadCondition(workload) : [];
   });
-  const all = [...findRegressions(baseline, health, { isLast: true }), ...workloads];
+  // These would be regressions if their pods had been steady. A later entry replaces such a guess.
+  const inDoubt = findRegressedWorkloads({ ...baseline, unsteady: [] }, health).map((workload) =>
+    workloadCondition(workload, "loses its readiness at times, but may have done so before"),
+  );
+  const all = [...inDoubt, ...findRegressions(baseline, health, { isLast: true }), ...workloads];
   return [...new Map(all.map((fault) => [conditionId(fault), fault])).values()];
 }
 
@@ -331,7 +335,8 @@ export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Wo
   const upgraded = compared.filter((node) =>
     baseline.changes.some(({ hostname, kind }) => hostname === node && kind === "upgrade"),
   );
-  return withFlappingPods(workloadsIn(health.workloads, scope), upgraded).map((workload) => {
+  const workloads = workloadsIn(health.workloads, scope);
+  return withFlappingPods(workloads, upgraded, baseline.unsteady).map((workload) => {
     if (workload.kind !== "DaemonSet") return workload;
     const working = baseline.workloads[workloadIdOf(workload)]?.working ?? [];
     const workedOn = upgraded.filter((node) => working.includes(node));

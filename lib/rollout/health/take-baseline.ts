@@ -8,6 +8,7 @@ import { failingIn } from "../model/baseline.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
 import { asKnownFault, hostnameIn, isEssential } from "../model/conditions.ts";
 import { keyOf, severitiesOf } from "./faults.ts";
+import { listUnsteady } from "./flapping.ts";
 import {
   type ClusterHealth,
   comparedWorkloads,
@@ -56,9 +57,11 @@ export function baselineFor(
     hasDisrupted: false,
     regressions: {},
   };
+  const workloads = comparedWorkloads(baseline, health);
   return {
     ...baseline,
-    workloads: entriesOf(comparedWorkloads(baseline, health), health.readAt),
+    workloads: entriesOf(workloads, health.readAt),
+    unsteady: listUnsteady(workloads),
   };
 }
 

@@ -14,6 +14,7 @@ import {
   hasOutlivedCrashes,
   isCrashLooping,
   isPodReady,
+  isUnsteady,
   keepsCrashing,
   mayBeFlapping,
   readySince,
@@ -48,6 +49,8 @@ export interface WorkloadPod {
   readonly readySince?: number;
   /** Whether its readiness has just changed, long after its start. flapping.ts judges that. */
   readonly mayFlap?: boolean;
+  /** Whether the pod has yet to show that it keeps its readiness. The baseline records that. */
+  readonly isUnsteady?: boolean;
 }
 
 type PodState =
@@ -136,9 +139,12 @@ export function workloadsIn(
     const judged = own.map((object) => {
       const hostname = hostnameOf(object);
       const id = (workload.kind === "DaemonSet" && hostname) || digestOf(object.metadata.name);
-      const mayFlap = mayBeFlapping(object, scope.now);
+      const readiness = {
+        mayFlap: mayBeFlapping(object, scope.now),
+        isUnsteady: isUnsteady(object, scope.now),
+      };
       const state = stateOf(object, hostname, scope, bootTimes?.get(hostname ?? ""));
-      return { object, pod: { id, hostname, mayFlap, ...state } };
+      return { object, pod: { id, hostname, ...readiness, ...state } };
     });
     const down = judged.filter(({ pod }) => !isAvailable(pod));
     // Prefer to quote a pod that has failed: it explains more than a pod that is being moved.

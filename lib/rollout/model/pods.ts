@@ -37,13 +37,27 @@ const steadySeconds = 120;
  * had started long before. That stays true of a pod that keeps losing its readiness without a
  * restart. For a pod that starts slowly, or has failed one probe, it soon ends.
  */
-export function mayBeFlapping(pod: Pod, now: number): boolean {
+export const mayBeFlapping = (pod: Pod, now: number) => hasLateChange(pod, now - steadySeconds);
+
+/** How long a pod that has lost its readiness once is expected to lose it again. */
+const flapMemorySeconds = 1800;
+
+/**
+ * Whether a pod has not shown that it keeps its readiness. Either the pod has only just become
+ * Ready, or its readiness has changed in the last half hour, long after its containers started.
+ */
+export const isUnsteady = (pod: Pod, now: number) =>
+  now - (readinessChangedAt(pod) ?? -Infinity) < steadySeconds ||
+  hasLateChange(pod, now - flapMemorySeconds);
+
+/** Whether a pod's readiness has changed since this time, and long after its containers started. */
+function hasLateChange(pod: Pod, since: number): boolean {
   const changedAt = readinessChangedAt(pod) ?? Number.NaN;
   const starts = (pod.status.containerStatuses ?? []).map(({ state }) =>
     secondsOf(state?.running?.startedAt),
   );
   const startedAt = starts.length > 0 ? Math.max(...starts) : Number.NaN;
-  return changedAt - startedAt > steadySeconds && now - changedAt < steadySeconds;
+  return changedAt - startedAt > steadySeconds && changedAt > since;
 }
 
 /** The owner reference of the controller that would replace a pod. Undefined if there is none. */
