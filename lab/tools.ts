@@ -167,21 +167,26 @@ export function goPlugin(plugin: "command" | "kubernetes"): Tool {
   const name = `${plugin}-plugin`;
   const module = `tools/${name}`;
   const sdk = createRequire(import.meta.url)(`@pulumi/${plugin}/package.json`).pulumi.version;
-  const hash = createHash("sha256");
-  for (const file of ["go.mod", "main.go"])
-    hash.update(readFileSync(join(packageRoot, "lab", module, file)));
   return {
     name,
-    version: `v${sdk}-${hash.digest("hex").slice(0, 8)}`,
+    version: `v${sdk}-${digestOfSource(module)}`,
     downloads: [],
     source: { module, packages: { [name]: "." }, variables: { "main.version": `v${sdk}` } },
   };
 }
 
+/** Identifies the source of one of the lab's own programs, so that an edit causes a new build. */
+function digestOfSource(module: string): string {
+  const hash = createHash("sha256");
+  for (const file of ["go.mod", "main.go"])
+    hash.update(readFileSync(join(packageRoot, "lab", module, file)));
+  return hash.digest("hex").slice(0, 8);
+}
+
 /** The Go program that `lab/plugins/kubernetes.ts` runs to install Helm releases. */
 export function helmHelper(): Tool {
   const module = "tools/helm";
-  const version = pinnedVersion(module, "helm.sh/helm/v3");
+  const version = `${pinnedVersion(module, "helm.sh/helm/v3")}-${digestOfSource(module)}`;
   const name = "helm-release";
   return { name, version, downloads: [], source: { module, packages: { [name]: "." } } };
 }

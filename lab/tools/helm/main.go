@@ -29,6 +29,7 @@ type request struct {
 	Timeout         int  // in seconds; 0 means Helm's default of five minutes
 	Update          bool // upgrade an existing release instead of installing one
 	ResetValues     bool // without it, an upgrade with no values reuses the previous ones
+	SkipAwait       bool // return without waiting for the workloads
 }
 
 func run() error {
@@ -54,7 +55,7 @@ func run() error {
 
 	if release.Update {
 		upgrade := action.NewUpgrade(configuration)
-		upgrade.Namespace, upgrade.Wait, upgrade.Timeout = release.Namespace, true, timeout
+		upgrade.Namespace, upgrade.Wait, upgrade.Timeout = release.Namespace, !release.SkipAwait, timeout
 		upgrade.ResetValues = release.ResetValues
 		_, err = upgrade.Run(release.Name, chart, release.Values)
 
@@ -64,7 +65,7 @@ func run() error {
 	install := action.NewInstall(configuration)
 	install.ReleaseName = release.Name
 	install.Namespace = release.Namespace
-	install.Wait = true
+	install.Wait = !release.SkipAwait
 	install.Timeout = timeout
 	_, err = install.Run(chart, release.Values)
 
