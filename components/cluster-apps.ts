@@ -14,13 +14,13 @@ import {
   prerequisitesOf,
 } from "../lib/releases/observe.ts";
 import type { Corrections } from "../lib/releases/task.ts";
-import { type AppAccess, HelmRelease } from "./helm-release.ts";
+import { type AppAccess, HelmRelease, type HelmReleaseArgs } from "./helm-release.ts";
 import { manageObjects } from "./kubernetes-objects.ts";
 import { reportFlux } from "./program/flux.ts";
 import { Step } from "./step.ts";
 
 /** The arguments of {@link ClusterApps}. */
-export interface ClusterAppsArgs {
+export interface ClusterAppsArgs extends Pick<HelmReleaseArgs, "rollout" | "tracker"> {
   /** The declared apps, with their secrets filled in. */
   readonly stack: ChartSettings & Pick<OpenedStack, "namespaces" | "manifests" | "releases">;
   /** The state of the declared releases and objects in the cluster. */
@@ -32,7 +32,7 @@ export interface ClusterAppsArgs {
   /**
    * The rollout's steps that the CNI's release (`cni`) and the other releases (`others`) wait for.
    */
-  readonly waitsFor: Readonly<Record<"cni" | "others", readonly pulumi.Resource[]>>;
+  readonly waitsFor: Readonly<Record<"cni" | "others", readonly pulumi.Input<pulumi.Resource>[]>>;
 }
 
 /**
@@ -42,6 +42,8 @@ export interface ClusterAppsArgs {
 export class ClusterApps extends pulumi.ComponentResource {
   /** The release that provides the pod network, if the stack declares one. */
   readonly cni: HelmRelease | undefined;
+  /** The releases that run pods, by `<namespace>/<release>`. */
+  readonly releases = new Map<string, HelmRelease>();
   readonly #args: ClusterAppsArgs;
   /** The resources that write releases and objects to the cluster. */
   readonly #writers: pulumi.Resource[] = [];
@@ -70,7 +72,7 @@ export class ClusterApps extends pulumi.ComponentResource {
     stages.push(...this.#createOnce("flux-manifests", fluxManifests, missingObjects, stages));
 
     // The stack lists releases in dependency order.
-    const releases = new Map<string, HelmRelease>();
+    const { releases } = this;
     for (const release of stack.releases.filter(({ lifecycle }) => lifecycle !== "crds")) {
       const component = this.#createRelease(release, [
         ...stages,
@@ -116,13 +118,21 @@ export class ClusterApps extends pulumi.ComponentResource {
    * Creates a release, and the objects in its `after/` folder. The objects are siblings of the
    * release rather than its children, so that dependent releases do not also wait for the objects.
    */
-  #createRelease(release: Release, after: readonly pulumi.Resource[]): HelmRelease {
-    const { stack, access } = this.#args;
+  #createRelease(release: Release, after: readonly pulumi.Input<pulumi.Resource>[]): HelmRelease {
+    const { stack, access, rollout, tracker } = this.#args;
     const key = releaseKeyOf(release);
     const observed = this.#args.observed.releases.get(key);
     const component = new HelmRelease(
       key,
-      { release, charts: stack, access, observed, corrections: this.#correctionsOf([key]) },
+      {
+        release,
+        charts: stack,
+        access,
+        observed,
+        corrections: this.#correctionsOf([key]),
+        rollout,
+        tracker,
+      },
       { parent: this, dependsOn: [...after] },
     );
     this.#writers.push(component.installer);

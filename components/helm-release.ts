@@ -6,10 +6,15 @@ import { connectApps } from "../lib/releases/connect.ts";
 import type { ObservedRelease } from "../lib/releases/observe.ts";
 import { prepareManagedRelease } from "../lib/releases/releases.ts";
 import type { Corrections } from "../lib/releases/task.ts";
+import { releaseSpecOf } from "../lib/rollout/declare.ts";
+import { failureOf } from "../lib/rollout/model/events.ts";
 import { explainRelease } from "../lib/rollout/observe/pod-errors.ts";
+import { hasOwnStep, releaseStepNameOf } from "../lib/rollout/plan/steps.ts";
 import type { AppRequest } from "../lib/steps/protocol.ts";
 import { awaitOutput } from "./program/await-output.ts";
 import { log, throwForPulumi } from "./program/log.ts";
+import type { ReleaseTracker } from "./program/releases.ts";
+import { createStepAfter, type Rollout } from "./rollout-step.ts";
 import { Step, type WithInputs } from "./step.ts";
 
 /** What the step of an app needs besides its task: the cluster, a kubeconfig and the secrets. */
@@ -27,20 +32,38 @@ export interface HelmReleaseArgs {
   readonly observed?: ObservedRelease;
   /** Set if the release's values are to be corrected, because Flux has never synced. */
   readonly corrections?: Corrections;
+  readonly rollout: Rollout;
+  readonly tracker: ReleaseTracker;
 }
 
 /**
  * A Helm release. Its lifecycle decides which resources it has. Deleting the component removes
- * nothing from the cluster.
+ * nothing from the cluster. Whatever depends on the component waits until the release is ready.
  */
 export class HelmRelease extends pulumi.ComponentResource {
   /** The resource that installs the release. */
   readonly installer: Release | Step;
+  /** The step that waits for the release's workloads. Undefined if Helm does that. */
+  readonly #verifier: Promise<Step> | undefined;
 
   constructor(name: string, args: HelmReleaseArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:HelmRelease", name, {}, opts);
     const isManaged = args.release.lifecycle === "managed";
     this.installer = isManaged ? this.#manage(name, args) : this.#installIfAbsent(name, args);
+    if (hasOwnStep(releaseSpecOf(args.release))) {
+      const dependsOn = [this.installer];
+      this.#verifier = createStepAfter(dependsOn, releaseStepNameOf(name), args.rollout, {
+        parent: this,
+        dependsOn,
+      });
+    }
+  }
+
+  /** Pulumi awaits this before it lists the children for another resource's `dependsOn`. */
+  protected override async initialize(): Promise<void> {
+    // `super()` calls this method before the fields are set.
+    await Promise.resolve();
+    await this.#verifier;
     this.registerOutputs();
   }
 
@@ -48,11 +71,13 @@ export class HelmRelease extends pulumi.ComponentResource {
     const { release, charts, observed } = args;
     // An imported release has the timeout 0, which stands for Helm's default.
     const { namespace, name, version, values, timeout = 0 } = release;
-    const { importable, failedRevision, hasStaleValues } =
+    const { importable, failedRevision, hasStaleValues, isOutdated } =
       observed?.lifecycle === "managed" ? observed : {};
     const inputs = {
       // Otherwise Helm reuses the previous values when none are declared.
       resetValues: true,
+      // The next step waits instead. lib/rollout/health/release.ts says why.
+      skipAwait: true,
       // A refresh makes Pulumi forget a failed upgrade, so change an input to make Pulumi try
       // again.
       description: failedRevision ? `Upgrade after failed revision ${failedRevision}` : undefined,
@@ -61,8 +86,14 @@ export class HelmRelease extends pulumi.ComponentResource {
     // example after an import.
     const ignoreChanges = [
       ...(hasStaleValues ? [] : ["resetValues"]),
+      ...(isOutdated || failedRevision ? [] : ["skipAwait"]),
       ...(failedRevision ? [] : ["description"]),
     ];
+    const noteChange = new pulumi.ResourceHook(
+      `${resourceName}-changes`,
+      () => void args.rollout.changedReleases.add(resourceName),
+      { onDryRun: true },
+    );
     return new Release(
       resourceName,
       { namespace, name, chart: chartPath(charts, release), version, values, timeout, ...inputs },
@@ -72,8 +103,8 @@ export class HelmRelease extends pulumi.ComponentResource {
         ignoreChanges,
         import: importable ? releaseKeyOf(release) : undefined,
         hooks: {
-          beforeCreate: [preparationHook(resourceName, args, "create")],
-          beforeUpdate: [preparationHook(resourceName, args, "update")],
+          beforeCreate: [noteChange, preparationHook(resourceName, args, "create")],
+          beforeUpdate: [noteChange, preparationHook(resourceName, args, "update")],
           onError: [explanationHook(resourceName, args)],
         },
       },
@@ -102,6 +133,7 @@ export class HelmRelease extends pulumi.ComponentResource {
     const isMissing =
       corrections !== undefined ||
       (observed && observed.lifecycle !== "managed" && observed.needsInstall);
+    if (isMissing && args.release.cni) args.rollout.changedReleases.add(resourceName);
     return new Step(
       resourceName,
       { request: { kind: "app", ...access, task }, trigger: { when: "new-or-missing", isMissing } },
@@ -111,8 +143,9 @@ export class HelmRelease extends pulumi.ComponentResource {
 }
 
 /**
- * Returns a hook that refuses an unsafe install or upgrade, deletes the revisions that a killed run
- * left pending, upgrades the CRDs, and undoes a failed upgrade. It does not run in a preview.
+ * Returns a hook that refuses an unsafe install or upgrade, adds the release to the baseline, deletes
+ * the revisions that a killed run left pending, upgrades the CRDs, and undoes a failed upgrade. It
+ * does not run in a preview.
  *
  * Hooks are the only code outside a step that writes to the cluster. This hook has to run exactly
  * when the provider installs or upgrades the release. Only Pulumi's engine knows when that is,
@@ -121,13 +154,19 @@ export class HelmRelease extends pulumi.ComponentResource {
  */
 function preparationHook(
   resourceName: string,
-  { release, charts, access }: HelmReleaseArgs,
+  { release, charts, access, tracker }: HelmReleaseArgs,
   operation: "create" | "update",
 ): pulumi.ResourceHook {
   const prepare = async () => {
     const context = connectApps(await awaitOutput(pulumi.output(access.kubeconfig)));
     const chart = chartPath(charts, release);
-    await prepareManagedRelease(context, { ...release, chart }, operation).catch(throwForPulumi);
+    const beforeChange = () => tracker.begin(release, operation);
+    await prepareManagedRelease(context, { ...release, chart }, operation, beforeChange).catch(
+      (error) => {
+        tracker.fail(release, failureOf(error));
+        throwForPulumi(error);
+      },
+    );
   };
   return new pulumi.ResourceHook(`${resourceName}-before-${operation}`, prepare, {
     onDryRun: false,
@@ -138,9 +177,10 @@ function preparationHook(
  * Returns a hook that says why a failed release's pods are not ready, which the provider's error
  * omits.
  */
-function explanationHook(resourceName: string, { release, access }: HelmReleaseArgs) {
+function explanationHook(resourceName: string, { release, access, tracker }: HelmReleaseArgs) {
   return new pulumi.ErrorHook(`${resourceName}-on-error`, async () => {
     if (pulumi.runtime.isDryRun()) return false;
+    tracker.fail(release, `Helm could not apply ${resourceName}. Pulumi shows Helm's error.`);
     const { api } = connectApps(await awaitOutput(pulumi.output(access.kubeconfig)));
     for (const cause of await explainRelease(api, release))
       log("warn", `${releaseKeyOf(release)} is not ready: ${cause}`);

@@ -3,8 +3,9 @@ import type * as pulumi from "@pulumi/pulumi";
 import type { Credentials } from "../lib/clients/credentials.ts";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
 import { type ClusterSettings, isControlPlane } from "../lib/rollout/model/declared.ts";
-import { type Approval, type StepInput, splitSettings } from "../lib/rollout/model/step.ts";
-import { onlyRunsPlannedWork, stepsOf } from "../lib/rollout/plan/steps.ts";
+import { type StepInput, splitSettings } from "../lib/rollout/model/step.ts";
+import { onlyRunsPlannedWork, type PlannedStep, stepsOf } from "../lib/rollout/plan/steps.ts";
+import { awaitOutput } from "./program/await-output.ts";
 import { Step, type Trigger } from "./step.ts";
 import { secretsToHide } from "./step-secrets.ts";
 
@@ -15,10 +16,10 @@ export interface Rollout {
   readonly credentials: pulumi.Input<Credentials>;
   /** The source of the secret values that a step must not print. */
   readonly stack: Parameters<typeof secretsToHide>[0];
-  /**
-   * What the plan allows each step to do, by the step's name. A step without work has no approval.
-   */
-  readonly approvals: ReadonlyMap<string, Approval | undefined>;
+  /** The releases that this run has changed so far, or would change if it is a preview. */
+  readonly changedReleases: Set<string>;
+  /** Returns a step's input, and what the plan allows the step to do. */
+  stepNamed(name: string): PlannedStep;
 }
 
 /** Divides a plan's work among the steps. It creates no resource. */
@@ -26,9 +27,16 @@ export function rolloutOf(
   { stack, declared, plan }: PlannedStack,
   credentials: pulumi.Input<Credentials>,
 ): Rollout {
-  const steps = stepsOf(declared, plan, randomUUID());
-  const approvals = new Map(steps.map(({ name, approval }) => [name, approval]));
-  return { cluster: declared.cluster, credentials, stack, approvals };
+  const runId = randomUUID();
+  const changedReleases = new Set<string>();
+  const stepNamed = (name: string) => {
+    const step = stepsOf(declared, plan, runId, [...changedReleases]).find(
+      (each) => each.name === name,
+    );
+    if (!step) throw new Error(`the plan has no step ${name}`);
+    return step;
+  };
+  return { cluster: declared.cluster, credentials, stack, changedReleases, stepNamed };
 }
 
 /** The arguments of {@link RolloutStep}. */
@@ -41,11 +49,10 @@ export class RolloutStep extends Step {
 
   constructor(name: string, args: RolloutStepArgs, opts?: pulumi.CustomResourceOptions) {
     const { rollout, ...input } = args;
-    const { credentials, stack, approvals } = rollout;
-    if (!approvals.has(name)) throw new Error(`the plan has no step ${name}`);
+    const { credentials, stack } = rollout;
+    const { approval } = rollout.stepNamed(name);
     const when = onlyRunsPlannedWork(input) ? "planned" : "new-or-changed";
-    const trigger: Trigger =
-      input.kind === "backup" ? { when: "new" } : { when, approval: approvals.get(name) };
+    const trigger: Trigger = input.kind === "backup" ? { when: "new" } : { when, approval };
 
     const [cluster, settings] = splitSettings(rollout.cluster);
     const secrets = secretsToHide(stack, { withCaKeys: hasControlPlaneConfig(input) });
@@ -53,6 +60,24 @@ export class RolloutStep extends Step {
     super(name, { request, settings, trigger }, opts);
     this.input = input;
   }
+}
+
+/**
+ * Creates a step that verifies releases, once the engine has dealt with them. Only then is it known
+ * whether they have changed, and so whether the step has work. The engine decides that, because it
+ * also depends on a refresh, an import or an earlier failure.
+ *
+ * @param installers - The resources that install or update the releases.
+ */
+export async function createStepAfter(
+  installers: readonly pulumi.Resource[],
+  name: string,
+  rollout: Rollout,
+  opts: pulumi.CustomResourceOptions,
+): Promise<RolloutStep> {
+  // A resource gets its URN when its operation has finished, also in a preview.
+  await Promise.all(installers.map(({ urn }) => awaitOutput(urn)));
+  return new RolloutStep(name, { ...rollout.stepNamed(name).input, rollout }, opts);
 }
 
 const hasControlPlaneConfig = (input: StepInput) =>

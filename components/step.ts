@@ -17,7 +17,7 @@ import { type LastRun, lastRunReader } from "./program/last-run.ts";
  * | `when` | It is new | Its request changed | It has work | Used for |
  * |---|---|---|---|---|
  * | `new-or-changed` | runs | runs | runs | configs, `bootstrap`, `ready`, schematics |
- * | `planned` | no | no | runs | `repair`, `preflight`, upgrades |
+ * | `planned` | no | no | runs | `repair`, `preflight`, upgrades, `finish`, `<release>-ready` |
  * | `new-or-missing` | runs | no | runs | CRDs, and what Flux takes over |
  * | `new` | runs | no | never has any | `backup` |
  *

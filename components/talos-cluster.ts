@@ -10,6 +10,7 @@
  *               ├─ workers, in batches of `maxUnavailableWorkers` ──┬─ ready ── backup
  *               └─ bootstrap ───────────────────────────────────────┘    │
  *                  └─ kubeconfig ── namespaces, CRDs, manifests ──────── CNI ── other releases
+ *                                                                               └─ finish
  * ```
  *
  * A worker gets its Talos version and its config in one step. In a new cluster, the nodes' steps
@@ -18,7 +19,11 @@
  * No node is Ready without a CNI. So unless the CNI is known to be healthy, `ready` waits for the
  * CNI, and the other releases wait for the CNI and for the nodes' configs. If the CNI of a running
  * cluster is missing or unhealthy, its release may be the repair, and does not even wait for
- * `bootstrap`.
+ * `bootstrap`. In a new cluster, the other releases wait for `ready`, so that their pods do not all
+ * go to the first Ready node.
+ *
+ * If an earlier run has left the change of a release unverified, this run may be its revert, which no
+ * halt may block. The apps then wait for no step, and `preflight` waits for the apps instead.
  *
  * The user's provider (`cluster.provider`) waits for the same resources as the other releases. If
  * the stack has no CNI, the user's resources may install a CNI, so the provider waits only for what
@@ -38,11 +43,14 @@ import * as pulumi from "@pulumi/pulumi";
 import { kubeconfigFor, talosconfigFor } from "../lib/clients/credentials.ts";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
 import { hasTalosCni } from "../lib/rollout/declare.ts";
+import { hasChangedRelease } from "../lib/rollout/model/baseline.ts";
 import { isControlPlane, sortByHostname } from "../lib/rollout/model/declared.ts";
+import { createsCluster } from "../lib/rollout/model/plan.ts";
+import { baselineIn } from "../lib/rollout/observe/observe.ts";
 import { entryOf, workerBatchesOf } from "../lib/rollout/plan/steps.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { Bootstrap } from "./bootstrap.ts";
-import { ClusterApps, type ClusterAppsArgs } from "./cluster-apps.ts";
+import { ClusterApps } from "./cluster-apps.ts";
 import { ClusterSecrets } from "./cluster-secrets.ts";
 import { Kubeconfig, selectIssuer } from "./kubeconfig.ts";
 import { connectionSettings, KubernetesProvider } from "./kubernetes-provider.ts";
@@ -52,8 +60,9 @@ import type { LoadedStack } from "./program/load-stack.ts";
 import { throwForPulumi } from "./program/log.ts";
 import { oncePerRun } from "./program/once-per-run.ts";
 import { followRun } from "./program/progress.ts";
+import { trackReleases } from "./program/releases.ts";
 import { reportPreview } from "./program/report.ts";
-import { type Rollout, RolloutStep, rolloutOf } from "./rollout-step.ts";
+import { createStepAfter, type Rollout, RolloutStep, rolloutOf } from "./rollout-step.ts";
 import { Schematic } from "./schematic.ts";
 import { secretsToHide } from "./step-secrets.ts";
 import { TalosNode } from "./talos-node.ts";
@@ -104,6 +113,7 @@ export class TalosCluster extends pulumi.ComponentResource {
   readonly talosconfig: pulumi.Output<string>;
 
   readonly #created: Promise<Created>;
+  #finish: Promise<RolloutStep> | undefined;
   #provider: Provider | undefined;
 
   /**
@@ -179,7 +189,15 @@ export class TalosCluster extends pulumi.ComponentResource {
     const secrets = new ClusterSecrets("secrets", { clusterName, nodes, bundle }, { parent: this });
 
     const rollout = rolloutOf(planned, secrets.talosCredentials);
-    const { controlPlane, workers, steps } = this.#createNodes(planned, rollout, schematics);
+    const order = releaseOrderOf(planned);
+    const areAppsFirst = order === "before nodes";
+    const [allApps, setAllApps] = pulumi.deferredOutput<pulumi.Resource>();
+    const { controlPlane, workers, steps } = this.#createNodes(
+      planned,
+      rollout,
+      schematics,
+      areAppsFirst ? [allApps] : [],
+    );
 
     const bootstrap = new Bootstrap(
       "bootstrap",
@@ -187,7 +205,8 @@ export class TalosCluster extends pulumi.ComponentResource {
       { parent: this, dependsOn: configStepsOf(controlPlane) },
     );
 
-    const apiAvailable = planned.cniState === "missing-or-unhealthy" ? [] : [bootstrap];
+    const apiAvailable =
+      areAppsFirst || planned.cniState === "missing-or-unhealthy" ? [] : [bootstrap];
     const isIssuerRunning =
       observed.api.state === "ready" &&
       observed.nodes.get(selectIssuer(nodes).hostname)?.state === "configured";
@@ -215,33 +234,45 @@ export class TalosCluster extends pulumi.ComponentResource {
       },
       { parent: this, dependsOn: apiAvailable },
     );
-    const createApps = (waitsFor: ClusterAppsArgs["waitsFor"]) =>
-      new ClusterApps(
-        "apps",
-        {
-          stack,
-          observed: planned.apps,
-          flux: planned.flux,
-          access: { cluster, kubeconfig: kubeconfig.forStack, secrets: secretsToHide(stack) },
-          waitsFor,
-        },
-        { parent: this, providers: [provider], dependsOn: apiAvailable },
-      );
-    const createReady = (cni?: pulumi.Resource) =>
-      new RolloutStep(
-        "ready",
-        { kind: "ready", nodes: sortByHostname(nodes).map(entryOf), expectsCni, apps, rollout },
-        { parent: this, dependsOn: [bootstrap, ...configStepsOf(workers), ...(cni ? [cni] : [])] },
-      );
 
-    const earlyReady = planned.cniState === "healthy" ? createReady() : undefined;
-    const waitsFor = earlyReady
-      ? { cni: [earlyReady], others: [earlyReady] }
-      : { cni: [], others: configStepsOf([...controlPlane, ...workers]) };
-    const { cni } = createApps(waitsFor);
-    const ready = earlyReady ?? createReady(cni);
+    const [nodesReady, setNodesReady] = pulumi.deferredOutput<pulumi.Resource>();
+    const configSteps = configStepsOf([...controlPlane, ...workers]);
+    const waitsFor = {
+      "before nodes": { cni: [], others: [] },
+      "after nodes": { cni: [nodesReady], others: [nodesReady] },
+      "new cluster": { cni: [], others: [nodesReady] },
+      "CNI first": { cni: [], others: configSteps },
+    }[order];
+    const clusterApps = new ClusterApps(
+      "apps",
+      {
+        stack,
+        observed: planned.apps,
+        flux: planned.flux,
+        access: { cluster, kubeconfig: kubeconfig.forStack, secrets: secretsToHide(stack) },
+        waitsFor,
+        rollout,
+        tracker: trackReleases(planned),
+      },
+      { parent: this, providers: [provider], dependsOn: apiAvailable },
+    );
+    setAllApps(pulumi.output(clusterApps));
+    const { cni, releases } = clusterApps;
+
+    const awaitedCni = cni && order !== "after nodes" ? [cni] : [];
+    const ready = new RolloutStep(
+      "ready",
+      { kind: "ready", nodes: sortByHostname(nodes).map(entryOf), expectsCni, apps, rollout },
+      { parent: this, dependsOn: [bootstrap, ...configStepsOf(workers), ...awaitedCni] },
+    );
+    setNodesReady(pulumi.output(ready));
     // Talos's own Flannel has no release to wait for.
     const network = cni ?? (nodes.some(hasTalosCni) ? ready : undefined);
+    const installers = [...releases.values()].map(({ installer }) => installer);
+    this.#finish = createStepAfter(installers, "finish", rollout, {
+      parent: this,
+      dependsOn: [ready, clusterApps],
+    });
     // This takes only the first etcd snapshot. Upgrades take their own.
     const backup = new RolloutStep(
       "backup",
@@ -253,7 +284,7 @@ export class TalosCluster extends pulumi.ComponentResource {
 
     const allSteps = [...steps, bootstrap.step, ready, backup];
     if (pulumi.runtime.isDryRun()) reportPreview(planned, allSteps, createsMachines);
-    else followRun(planned, { cluster: this, nodes: [...controlPlane, ...workers] });
+    else followRun(planned, { cluster: this, nodes: [...controlPlane, ...workers], releases });
 
     return {
       clusterId: bundle.cluster.id,
@@ -262,7 +293,8 @@ export class TalosCluster extends pulumi.ComponentResource {
       providerKubeconfig: kubeconfig.forStack,
       providerWaitsFor: [
         ...apiAvailable,
-        ...(network ? [network, ...waitsFor.others] : waitsFor.cni),
+        ...(network ? [network, ...configSteps] : []),
+        ...(order === "after nodes" ? [ready] : []),
       ],
     };
   }
@@ -275,6 +307,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     { declared, plan }: PlannedStack,
     rollout: Rollout,
     schematics: readonly Schematic[],
+    beforePreflight: readonly pulumi.Input<pulumi.Resource>[],
   ) {
     const { nodes, kubernetesVersion } = declared;
     const images = schematics.map(({ verified }) => verified);
@@ -290,7 +323,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     const preflight = new RolloutStep(
       "preflight",
       { kind: "preflight", rollout },
-      { parent: this, dependsOn: after(repair) },
+      { parent: this, dependsOn: [...after(repair), ...beforePreflight] },
     );
 
     // Kubernetes is upgraded after the last node's Talos, and before the first node's config.
@@ -340,6 +373,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     await Promise.resolve();
     await this.#created;
     this.registerOutputs({ kubeconfig: this.kubeconfig, talosconfig: this.talosconfig });
+    await this.#finish;
   }
 }
 
@@ -355,6 +389,15 @@ function assertOnlyCluster(name: string): void {
       "phoebe init or phoebe import.",
   );
   throwForPulumi(error);
+}
+
+/** Decides where the releases come in the graph. The top of this file gives the reasons. */
+function releaseOrderOf({ stack, observed, plan, cniState }: PlannedStack) {
+  if (hasChangedRelease(baselineIn(observed))) return "before nodes";
+  if (cniState === "healthy") return "after nodes";
+  return createsCluster(plan.work) && stack.releases.some(({ cni }) => cni)
+    ? "new cluster"
+    : "CNI first";
 }
 
 /** The outputs in a user's unit test. The configs have the real form, but no credentials. */

@@ -25,6 +25,7 @@ import {
   hasWork,
   initialProgress,
   type Progress,
+  partsOf,
   type RunProgress,
 } from "../../lib/rollout/progress/state.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
@@ -40,6 +41,8 @@ const refreshIntervalMs = 500;
 export interface ProgressRows {
   readonly cluster: pulumi.Resource;
   readonly nodes: readonly (pulumi.Resource & { readonly hostname: string })[];
+  /** By `<namespace>/<release>`. */
+  readonly releases?: ReadonlyMap<string, pulumi.Resource>;
 }
 
 /**
@@ -91,7 +94,8 @@ function describeRun() {
 
 /** Returns a function that brings Pulumi's rows up to date with a run's progress. */
 export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
-  const nodeRows = new Map(rows.nodes.map((row) => [row.hostname, row]));
+  const nodeRows = new Map(rows.releases);
+  for (const row of rows.nodes) nodeRows.set(row.hostname, row);
   const shown = new Map<pulumi.Resource | undefined, string>();
   const show = (row: pulumi.Resource | undefined, text: string) => {
     if (shown.get(row) !== text) showStatus(text, row);
@@ -133,13 +137,16 @@ export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     linesShown = run.logged?.length ?? 0;
     if (!hasWork(run)) return;
     const { activity } = run.cluster;
-    if (!notice) show(rows.cluster, activity ? statusOf(activity) : formatCount(run.nodes));
-    for (const node of run.nodes) showNode(nodeRows.get(node.hostname), node);
+    if (!notice) show(rows.cluster, activity ? statusOf(activity) : formatCount(run));
+    for (const each of [...run.nodes, ...(run.releases ?? [])])
+      showNode(nodeRows.get(each.hostname), each);
   };
 }
 
-const findNotice = ({ cluster, nodes }: RunProgress) =>
-  [cluster, ...nodes].map(({ activity }) => activity?.waitingFor?.notice).find(Boolean);
+const findNotice = (run: RunProgress) =>
+  partsOf(run)
+    .map(({ activity }) => activity?.waitingFor?.notice)
+    .find(Boolean);
 
 /**
  * Calls `callback` once, when the process exits or receives SIGINT or SIGTERM. After Ctrl-C, Pulumi

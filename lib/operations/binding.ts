@@ -56,7 +56,13 @@ const maxNamed = 6;
  * archive.
  */
 export function digestInputs(stack: OpenedStack): Binding["inputs"] {
-  const { nodes, apps: _apps, localApiClients: _clients, ...settings } = declare(stack);
+  const {
+    nodes,
+    apps: _apps,
+    releases: _releases,
+    localApiClients: _clients,
+    ...settings
+  } = declare(stack);
   const parts: [name: string, content: unknown][] = [
     ["the settings", [settings, nodes.map(({ hostname }) => hostname)]],
     ...nodes.map((node): [string, unknown] => [`node ${node.hostname}`, node]),

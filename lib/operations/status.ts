@@ -35,6 +35,7 @@ import {
 import { findUndeclaredSystemDisk } from "../rollout/observe/install-disk.ts";
 import { isNodeReady, readyApiServer, reportedVersionsOf } from "../rollout/observe/kubernetes.ts";
 import {
+  baselineIn,
   inKubernetes,
   mayHaveJoined,
   nodeObjectOf,
@@ -112,6 +113,7 @@ export async function readStatus(
   );
   const differences = [
     plan.work.actions,
+    plan.work.unverifiedReleases,
     // Declared changes that phoebe will not make, or not without a decision by the user.
     plan.prevented.refusals,
     plan.prevented.blocked,
@@ -121,8 +123,12 @@ export async function readStatus(
     endpoint.filter(({ reason }) => reason === "VirtualIpDown"),
     ...unpaused.map(({ conditions }) => unmet(conditions)),
   ];
+  // Only a run may start the test pods that would show whether the cluster works.
+  const isUntested = baselineIn(observed)?.awaitsProbes === true;
   const isDifferent =
-    plan.work.kubernetesUpgrade !== undefined || differences.some(({ length }) => length > 0);
+    isUntested ||
+    plan.work.kubernetesUpgrade !== undefined ||
+    differences.some(({ length }) => length > 0);
   return {
     verdict: isUnknown && !isOutage ? "unknown" : isDifferent ? "different" : "as declared",
     nodes: nodes.map(({ conditions, causes = [], notes = [], ...node }) => ({

@@ -6,6 +6,7 @@ import { assertPinnedMachine } from "../rollout/gates/pin.ts";
 import { retryUnlessMet, unansweredBy } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
+import { warn } from "../rollout/model/events.ts";
 import { refusedStopOf } from "../rollout/model/finding.ts";
 import { repairScopeOf, skippedGates, skipRemedies } from "../rollout/model/skips.ts";
 import { attempt, waitFor } from "../rollout/model/wait.ts";
@@ -219,7 +220,10 @@ export async function saveEtcdData(context: Context, node: NodeRef, label: strin
   const { talos, snapshots, overrides } = context;
   const scope = repairScopeOf(node);
   if (!savesEtcdData(context, node)) {
-    context.log(`skipping the snapshot check for ${node.hostname}, as PHOEBE_ALLOW says`);
+    warn(context, {
+      about: node.hostname,
+      text: "skipping the snapshot check, as PHOEBE_ALLOW says",
+    });
     return undefined;
   }
   const write = async (file: string) => {

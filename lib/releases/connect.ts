@@ -13,9 +13,9 @@ const waitSeconds = 120;
 /** Creates the Kubernetes and Helm clients. The kubeconfig must point at a control plane node. */
 export function connectApps(
   kubeconfig: string,
-  options: Partial<Pick<AppsContext, "signal" | "log">> = {},
+  options: Partial<Pick<AppsContext, "signal" | "log" | "report">> = {},
 ): AppsContext {
-  const { signal = new AbortController().signal, log = () => {} } = options;
+  const { signal = new AbortController().signal, log = () => {}, report = () => {} } = options;
   const { server, ...credentials } = readKubeconfig(kubeconfig);
   const helm = new Helm(server, credentials, signal);
   return {
@@ -34,6 +34,6 @@ export function connectApps(
     cluster: { nodeTimeoutSeconds: waitSeconds },
     signal,
     log,
-    report: () => {},
+    report,
   };
 }

@@ -1,4 +1,5 @@
 /** Reads the state of the declared Helm releases and manifests. */
+import { isDeepStrictEqual } from "node:util";
 import {
   type Apps,
   identityOf,
@@ -32,6 +33,8 @@ export type ObservedRelease =
       readonly failedRevision?: number;
       /** Set if the release runs with values although none are declared. */
       readonly hasStaleValues?: true;
+      /** Set if the deployed version or values differ from the declared ones, and are not Flux's. */
+      readonly isOutdated?: true;
     }
   | {
       readonly lifecycle: "bootstrap" | "crds";
@@ -215,13 +218,22 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
   const wasDeclared = isPhoebeRevision(deployed.metadata) && !hasStaleValues;
   const secrets = wasDeclared ? [] : findUndeclaredSecrets(content.config, release.values);
   const changes = podNetworkChanges(content, release.values);
-  if (authorOf(deployed) === "helm-controller") warnings.push(fluxWarning(release, version));
+  const isOfFlux = authorOf(deployed) === "helm-controller";
+  const isSame =
+    version === release.version && isDeepStrictEqual(content.config ?? {}, release.values);
+  const isOutdated = (!isSame && !isOfFlux) || undefined;
+  if (isOfFlux) warnings.push(fluxWarning(release, version));
   if (secrets.length > 0) warnings.push(secretsWarning(secrets));
   warnings.push(...changes.filter(({ breaking }) => !breaking).map(describeChange));
 
   const refusals = changes.filter(({ breaking }) => breaking).map(describeChange);
   const importable = secrets.length === 0 ? { name, version } : undefined;
-  return { key, observed: { ...state, importable, hasStaleValues }, warnings, refusals };
+  return {
+    key,
+    observed: { ...state, importable, hasStaleValues, isOutdated },
+    warnings,
+    refusals,
+  };
 }
 
 function authorOf({ metadata }: Revision): string {

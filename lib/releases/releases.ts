@@ -114,6 +114,7 @@ function assertPodNetworkKept(release: ManagedRelease, revisions: readonly Revis
 /**
  * Prepares a managed release for the provider's operation. An update also upgrades its CRDs.
  *
+ * @param beforeChange - Runs after the checks, and before anything is written.
  * @throws {UserError} If the provider is about to create a release that has to be imported, or to
  * break the pod network.
  */
@@ -121,6 +122,7 @@ export async function prepareManagedRelease(
   context: AppsContext,
   release: ManagedRelease,
   operation: "create" | "update",
+  beforeChange: () => Promise<void> = async () => {},
 ): Promise<void> {
   const { api } = context;
   const revisions = await waitForApi(context, waitDescription, () => listRevisions(api, release));
@@ -131,6 +133,7 @@ export async function prepareManagedRelease(
     );
   }
   assertPodNetworkKept(release, revisions);
+  await beforeChange();
   await waitForApi(context, waitDescription, () => clearPendingRevisions(api, release));
   if (operation === "create") return;
   await upgradeCrds(context, release);

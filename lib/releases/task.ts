@@ -34,12 +34,27 @@ export async function runAppTask(context: AppsContext, task: AppTask): Promise<s
   }
   if (task.kind === "crds")
     return `Created ${await createCrds(context, task.release)} CRDs. Existing ones are unchanged.`;
-  if (await installIfAbsent(context, task.release)) return "Installed.";
+  if (await installIfAbsent(context, task.release)) {
+    reportChange(context, task.release, true);
+    return "Installed.";
+  }
   if (
     !outdated.includes(releaseKeyOf(task.release)) ||
     !(await correctRelease(context, task.release))
   )
     return "Already installed. Left unchanged.";
   await requestRetry(context, failing);
+  reportChange(context, task.release, false);
   return "Corrected its values.";
+}
+
+/** Adds a release to the run's summary. */
+function reportChange({ report }: AppsContext, release: BootstrapRelease, isInstall: boolean) {
+  const hostname = releaseKeyOf(release);
+  report({
+    type: "changed",
+    hostname,
+    change: { type: "release", version: release.chart.version, isInstall },
+  });
+  report({ type: "finished", hostname });
 }

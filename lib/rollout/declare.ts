@@ -15,6 +15,7 @@ import {
   isControlPlane,
   type NodeRef,
   type NodeSpec,
+  type ReleaseSpec,
   refOf,
   sortByHostname,
 } from "./model/declared.ts";
@@ -73,9 +74,18 @@ export function declare(stack: OpenedStack): Declared {
         .filter(({ createOnly }) => !createOnly)
         .flatMap((folder) => folder.objects.map(identityOf)),
     ].sort(),
+    releases: stack.releases.filter(({ lifecycle }) => lifecycle !== "crds").map(releaseSpecOf),
     localApiClients: stack.releases.flatMap(asLocalApiClient),
   };
 }
+
+/** Extracts what the rollout needs from a release. */
+export const releaseSpecOf = (release: Release): ReleaseSpec => ({
+  name: releaseKeyOf(release),
+  isManaged: release.lifecycle === "managed",
+  isCni: release.cni,
+  timeoutSeconds: release.timeout,
+});
 
 /** Returns the release if it reaches the Kubernetes API at localhost, going by Cilium's values. */
 function asLocalApiClient(release: Release): Declared["localApiClients"] {

@@ -1,8 +1,9 @@
 import { readKubeconfig } from "../clients/credentials.ts";
+import { systemClock } from "../clients/system.ts";
 import { releaseKeyOf } from "../config/apps/types.ts";
 import { connectApps } from "../releases/connect.ts";
 import { type AppTask, runAppTask } from "../releases/task.ts";
-import { safeMessageOf } from "../rollout/model/events.ts";
+import { type ProgressEvent, safeMessageOf } from "../rollout/model/events.ts";
 import { registerSecrets } from "../util/redact.ts";
 import { stringsIn } from "../util/values.ts";
 import type { AppRequest, StepHost } from "./protocol.ts";
@@ -17,12 +18,18 @@ export async function runAppStep({ task, kubeconfig }: AppRequest, host: StepHos
     record(line);
     host.log(line);
   };
+  const report = (event: ProgressEvent) =>
+    host.journal?.record({ hostname: subject, ...event, at: systemClock.now() });
 
   try {
-    log(await runAppTask(connectApps(kubeconfig, { signal: host.signal, log }), task));
+    log(await runAppTask(connectApps(kubeconfig, { signal: host.signal, log, report }), task));
     return {};
   } catch (error) {
     record(safeMessageOf(error));
+    report({
+      type: "failed",
+      failure: `${subject} could not be installed. Pulumi shows the error.`,
+    });
     throw error;
   }
 }

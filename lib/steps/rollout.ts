@@ -1,9 +1,7 @@
 import { applyStep } from "../rollout/apply.ts";
 import { connect } from "../rollout/connect.ts";
-import type { Context } from "../rollout/model/context.ts";
-import type { StepInput, StepRecord } from "../rollout/model/step.ts";
-import type { Journal } from "../rollout/progress/journal.ts";
-import { withJournal } from "../rollout/progress/run.ts";
+import { type StepRecord, subjectOf } from "../rollout/model/step.ts";
+import { withoutOutput } from "../rollout/progress/run.ts";
 import { StopError } from "../rollout/stop/error.ts";
 import { UserError } from "../util/errors.ts";
 import { registerSecrets } from "../util/redact.ts";
@@ -25,7 +23,7 @@ export async function runRolloutStep(
   );
   try {
     const record = await applyStep(
-      journal ? withoutOutput(context, journal, input) : context,
+      journal ? withoutOutput(context, journal, subjectOf(input)) : context,
       input,
       // An approval needs no format, because it is only used by the run that has made it.
       token && JSON.parse(token),
@@ -37,15 +35,4 @@ export async function runRolloutStep(
     if (!journal || !(error instanceof StopError)) throw error;
     throw new UserError("Stopped. The run's summary says why, and what to do next.");
   }
-}
-
-/**
- * Returns a context that logs to the journal instead of printing. The program displays the lines,
- * because Pulumi would repeat all of a failed step's output in its error, next to the summary.
- */
-function withoutOutput(context: Context, journal: Journal, input: StepInput): Context {
-  const hostname = "node" in input ? input.node.hostname : undefined;
-  const log = (line: string) =>
-    journal.record({ type: "logged", hostname, line, at: context.clock.now() });
-  return withJournal({ ...context, log }, journal);
 }

@@ -12,7 +12,7 @@ import { fromStored, type StoredFormat } from "../util/stored.ts";
 
 /** A rollout step's standard input. */
 export const requestFormat = {
-  version: 1,
+  version: 2,
   schema: z.object({
     kind: z.literal("rollout"),
     cluster: clusterRefSchema,

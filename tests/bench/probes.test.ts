@@ -1,7 +1,7 @@
 /** The time that the probes add to each node's change. */
 import { expect, test } from "vitest";
 import { connectToLab } from "../../lab/connect.ts";
-import { findPassingProbes } from "../../lib/rollout/actions/probes.ts";
+import { findRequiredProbes } from "../../lib/rollout/probes/probes.ts";
 import { Lab, nodes, root, virtualIpPatch } from "../e2e/lab.ts";
 import { measureSeconds, median, report } from "./measure.ts";
 
@@ -19,7 +19,8 @@ test("the probes of a control plane node", async () => {
 
   // A single node has no test of the pod network.
   const probed = { node, config: active, peers: [] };
-  const probe = async () => expect(await findPassingProbes(context, probed)).toHaveLength(6);
+  const probe = async () =>
+    expect(await findRequiredProbes(context, probed, { isReady: true })).toHaveLength(6);
   const samples: number[] = [];
   for (let round = 0; round < 9; round++) samples.push(await measureSeconds(probe));
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { connectToLab } from "../../lab/connect.ts";
-import { runProbePod } from "../../lib/rollout/actions/probe-pod.ts";
+import { runProbePod } from "../../lib/rollout/probes/probe-pod.ts";
 import { oneLine } from "./assertions.ts";
 import { configDocument } from "./fixtures.ts";
 import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";

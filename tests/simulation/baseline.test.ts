@@ -407,9 +407,7 @@ describe("a fault that is older than the run", () => {
     rewriteApi(/kube-system\/leases\/kube-scheduler$/, () => ({ spec: {} }));
     sim.stack.talosVersion = "v1.14.2";
     expect(await previewText(sim)).toMatch(/existed before this run.*kube-scheduler has no leader/);
-    expect((await converge(sim)).log.join("\n")).toMatch(
-      /c1 has an earlier problem: kube-scheduler/,
-    );
+    expect((await converge(sim)).log.join("\n")).toMatch(/c1: an earlier problem: kube-scheduler/);
   });
 
   test("such as an extension without a config does not fail an upgrade that is resumed", async () => {
@@ -502,7 +500,7 @@ test("a run that was killed before its last comparison leaves work for the next"
   sim.before("DELETE", () => sim.kill());
   await sim.up();
   expect(await previewText(sim)).toContain("An earlier rollout is unfinished");
-  expect((await converge(sim)).steps).toEqual(["ready"]);
+  expect((await converge(sim)).steps).toEqual(["ready", "finish"]);
   expect(await previewText(sim)).toBe("");
 });
 

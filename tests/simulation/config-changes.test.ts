@@ -266,7 +266,7 @@ describe("an old, unrelated fault", () => {
   test("is a warning for an edit that restarts a worker's kubelet", async () => {
     const sim = await withKubeletDown();
     sim.stack.patch("kubelet", "w1");
-    expect((await converge(sim)).log.join("\n")).toContain("w1 has an earlier problem");
+    expect((await converge(sim)).log.join("\n")).toContain("w1: an earlier problem");
   });
 
   test("does not hide a config that the kubelet rejects, nor fail the run after its revert", async () => {

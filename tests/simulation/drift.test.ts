@@ -25,7 +25,7 @@ describe("drift", () => {
       expect(await previewText(sim)).toMatch(
         /with the cluster:\nw1 .*\n.*vm.swappiness: "60" → "10"$/,
       );
-      expect((await converge(sim)).steps).toEqual(["w1-apply", "ready"]);
+      expect((await converge(sim)).steps).toEqual(["w1-apply", "ready", "finish"]);
       expect(await previewText(sim)).toBe("");
       expect((await sim.up()).steps).toEqual([]);
     }

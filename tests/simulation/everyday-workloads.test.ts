@@ -160,7 +160,7 @@ describe("a driver that the upgrade breaks, and whose pods all restarted before 
     const { outcome, log } = await upgradeAfterRestart(5);
     expect(outcome).toBe("succeeded");
     expect(log.join("\n")).toMatch(
-      /warning: worse than before.*apps\/nfs-driver has 3 of 3 pods unavailable/,
+      /warning: after this rollout.*apps\/nfs-driver has 3 of 3 pods unavailable/,
     );
   });
 });
@@ -179,7 +179,7 @@ test("an update that is Ready for a minute, and then crashes, only gets a warnin
     update();
   });
   const { log } = await expectOneRun(sim);
-  expect(log.join("\n")).toMatch(/warning: worse than before.*apps\/feed/);
+  expect(log.join("\n")).toMatch(/warning: after this rollout.*apps\/feed/);
 });
 
 describe("a fault that only a reboot reveals", () => {

@@ -83,7 +83,7 @@ test("a new node is verified like a changed one", async () => {
 test("an extension without a config is only a warning for a new node", async () => {
   const sim = new Simulation({ controlPlane: 1, workers: 1 });
   sim.machine("w1").hasIdleExtension = true;
-  expect((await converge(sim)).log.join("\n")).toContain("w1 has a problem: its ext-nut-client");
+  expect((await converge(sim)).log.join("\n")).toContain("w1: a problem: its ext-nut-client");
 });
 
 test("a regression between a worker's upgrade and its next reboot stops that reboot", async () => {

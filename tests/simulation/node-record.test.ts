@@ -104,7 +104,7 @@ test("a worker that claims to be NotReady is repaired first, with a warning", as
   sim.stack.patch("kubelet");
   const { changes, log } = await sim.up();
   expect(changes).toEqual(["w2", "c1", "w1"].map((name) => `applyConfig ${name} no-reboot`));
-  expect(log.join("\n")).toContain("warning: w2 has an earlier problem");
+  expect(log.join("\n")).toContain("warning: w2: an earlier problem");
 });
 
 test("a recorded worker that claims not to have registered keeps its turn", async () => {

@@ -515,7 +515,7 @@ describe("the steps that run", () => {
   test("include no repair or upgrade after an edit of the config", async () => {
     const sim = await Simulation.running({ controlPlane: 1, workers: 1 });
     sim.stack.patch("label", "c1");
-    expect((await sim.up()).steps).toEqual(["c1-apply", "ready"]);
+    expect((await sim.up()).steps).toEqual(["c1-apply", "ready", "finish"]);
   });
 });
 

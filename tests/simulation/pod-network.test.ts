@@ -2,7 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import { converge, expectFailed, recordCalls, smallCluster } from "./helpers.ts";
+import { recordUp } from "./record-up.ts";
 import { Simulation } from "./simulation.ts";
+import { defaultTimeouts } from "./stack.ts";
 
 const configsOf = (sim: Simulation) => sim.cluster.machines.map(({ active }) => active);
 
@@ -68,8 +70,8 @@ test("under a NetworkPolicy that denies everything, both tests are skipped", asy
   sim.cluster.probePods.areIsolated = true;
   sim.stack.patch("needsReboot");
   const log = (await converge(sim)).log.join("\n");
-  expect(log).toMatch(/w1 .* that check is skipped: a new pod on it cannot be reached/);
-  expect(log).toMatch(/w1 .* that check is skipped: a new pod on it cannot resolve names/);
+  expect(log).toMatch(/w1: skipped the check.*: a new pod on it cannot be reached/);
+  expect(log).toMatch(/w1: skipped the check.*: a new pod on it cannot resolve names/);
 });
 
 test("in an air gap, the pod network is still tested, but DNS is not", async () => {
@@ -77,7 +79,7 @@ test("in an air gap, the pod network is still tested, but DNS is not", async () 
   sim.stack.patch("closedTunnelPort", "w1");
   const run = await sim.up();
   expectFailed(run, ["rolled-back", { nodes: ["w1"], fact: "cannot be reached" }]);
-  expect(run.log.join("\n")).toMatch(/that check is skipped: it cannot pull the image for a test/);
+  expect(run.log.join("\n")).toMatch(/skipped the check.*: it cannot pull the image for a test/);
 });
 
 test("one lost lookup before a change does not exempt the change from the test", async () => {
@@ -104,4 +106,115 @@ test("a pod outside PHOEBE_PROBE_SUBNET is not contacted", async () => {
   const calls = recordCalls(sim, /\/proxy\//);
   await converge(sim, { probeSubnet: "192.0.2.0/24" });
   expect(calls).toEqual([]);
+});
+
+describe("a run cannot switch a probe off", () => {
+  /** A cluster whose DNS pods are on w1. */
+  async function withDnsOnW1(options: { startSeconds?: number; pinnedBy?: "nodeSelector" }) {
+    const sim = await smallCluster({ stack: defaultTimeouts });
+    const { workloads, probePods } = sim.cluster;
+    const dns = workloads.add("Deployment", "dns", { replicas: 2, on: ["w1", "w1"], ...options });
+    probePods.hasDns = () => workloads.readyCountOf(dns) > 0;
+    return sim;
+  }
+
+  describe.each([
+    ["start slowly elsewhere", { startSeconds: 90 }],
+    ["can run nowhere else", { pinnedBy: "nodeSelector" }],
+  ] as const)("by draining DNS pods that %s", (_, options) => {
+    test("so a harmless upgrade skips nothing", async () => {
+      const sim = await withDnsOnW1(options);
+      sim.stack.node("w1").talosVersion = "v1.14.2";
+      expect((await converge(sim)).log.join("\n")).not.toContain("skipped");
+    });
+
+    test("so a wrong clusterDNS is rolled back", async () => {
+      const sim = await withDnsOnW1(options);
+      sim.stack.patch("needsReboot", "w1");
+      sim.stack.patch("wrongClusterDns", "w1");
+      expectFailed(await sim.up(), ["rolled-back", "cannot resolve names"]);
+    });
+  });
+
+  test.each(["wrongClusterDns", "closedTunnelPort"] as const)(
+    "by being slow for 90 seconds before the edit %s",
+    async (patch) => {
+      const sim = await smallCluster();
+      sim.cluster.probePods.slowUntil = sim.cluster.scheduler.now + 90;
+      sim.stack.patch(patch);
+      expectFailed(await sim.up(), ["rolled-back", { nodes: ["c1"] }]);
+    },
+  );
+
+  test("by being slow until the edit", async () => {
+    const sim = await smallCluster();
+    sim.cluster.probePods.slowUntil = Infinity;
+    sim.after("applyConfig w1 no-reboot", () =>
+      Object.assign(sim.cluster.probePods, { slowUntil: 0 }),
+    );
+    sim.stack.patch("wrongClusterDns", "w1");
+    expectFailed(await sim.up(), ["rolled-back", "cannot resolve names"]);
+  });
+
+  test("by a Kubernetes upgrade that breaks all lookups, which halts until it is reverted", async () => {
+    const sim = await smallCluster();
+    sim.cluster.probePods.hasDns = () => sim.cluster.kubeProxyVersion !== "v1.35.2";
+    sim.stack.kubernetesVersion = "v1.35.2";
+    const run = await sim.up();
+    expectFailed(run, ["halted", "cannot resolve names"]);
+    expect(run.remedies[0]?.action).toBe("go-back");
+    expect(run.changes.join()).not.toContain("w1");
+    expectFailed(await sim.up(), ["halted", "cannot resolve names"]);
+    sim.stack.kubernetesVersion = "v1.35.1";
+    await converge(sim, { allow: ["downgrade/v1.35.2"] });
+  });
+
+  test("by a revert after which lookups still fail", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("breakPods", "w1");
+    expectFailed(await sim.up(), ["halted", "agent"]);
+    sim.cluster.probePods.hasDns = () => false;
+    sim.stack.revert("breakPods");
+    expectFailed(await sim.up(), ["halted", "cannot resolve names"]);
+    expect(sim.differences()).toEqual([]);
+  });
+});
+
+describe("the summary", () => {
+  const warningsIn = (summary: string) => summary.replaceAll("\n  ", " ").match(/^Warning: .*/gm);
+
+  test("lists each skipped check once, with its reason", async () => {
+    const sim = await smallCluster();
+    sim.cluster.probePods.hasDns = () => false;
+    sim.stack.talosVersion = "v1.14.2";
+    expect(warningsIn((await recordUp(sim)).summary)).toEqual([
+      expect.stringMatching(/c1, w1: skipped the check cluster-dns, .* cannot resolve names/),
+    ]);
+  });
+
+  test("lists an app that was updated during the run, and is crashing", async () => {
+    const sim = await smallCluster({ workers: 0 });
+    const app = sim.cluster.workloads.add("Deployment", "photos", { badVersion: 2 });
+    sim.after("upgrade c1", () => app.version++);
+    sim.stack.talosVersion = "v1.14.2";
+    const { state, summary } = await recordUp(sim);
+    expect([state, warningsIn(summary)]).toEqual(["finished", [expect.stringContaining("photos")]]);
+  });
+
+  test("warns of a new node whose pods are cut off", async () => {
+    const sim = await smallCluster();
+    sim.addNode("w2");
+    sim.stack.patch("closedTunnelPort", "w2");
+    expect(warningsIn((await recordUp(sim)).summary)).toEqual([
+      expect.stringContaining("w2: the check pod-network does not pass"),
+    ]);
+  });
+
+  test("warns of a new cluster without DNS", async () => {
+    const sim = new Simulation({ controlPlane: 1, workers: 1 });
+    sim.cluster.probePods.hasDns = () => false;
+    expect(warningsIn((await recordUp(sim)).summary)).toEqual([
+      expect.stringContaining("c1, w1: the check cluster-dns does not pass"),
+    ]);
+  });
 });

@@ -40,7 +40,7 @@ test("an upgrade reports each phase, and a rising count of finished nodes", asyn
   );
   expect([...phases].join()).toBe("checking,draining,upgrading,rebooting,verifying");
 
-  const counts = history.map(({ nodes }) => formatCount(nodes));
+  const counts = history.map(formatCount);
   expect(counts).toEqual(counts.toSorted());
   expect([counts.at(-1), state]).toEqual(["3 of 3 nodes done", "finished"]);
   expect(summary).toMatch(/w1 +done .*Talos v1.14.1 → v1.14.2/);

@@ -1,13 +1,15 @@
 /** Simulates `pulumi up`, and records the progress that its steps report. */
+
 import { allowSetting } from "../../lib/config/overrides.ts";
 import { applyStep } from "../../lib/rollout/apply.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
-import { stepsOf } from "../../lib/rollout/plan/steps.ts";
+import { subjectOf } from "../../lib/rollout/model/step.ts";
 import { formatEnding } from "../../lib/rollout/progress/ending.ts";
 import { formatActivity } from "../../lib/rollout/progress/format.ts";
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
 import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";
+import { applyEdit, stepsWithReleases } from "./model/releases.ts";
 import { planRun } from "./plan-run.ts";
 import type { Simulation } from "./simulation.ts";
 
@@ -22,7 +24,7 @@ export async function recordUp(sim: Simulation, allow: readonly string[] = []) {
   const waits = new Set<string>();
   const latest = () => history.at(-1) as RunProgress;
 
-  const { remedies } = await sim.command(
+  const { remedies, stops, seconds } = await sim.command(
     async (context) => {
       const planned = await planRun(context, declared, "up");
       planLines.push(...formatPlan(planned.plan));
@@ -37,8 +39,12 @@ export async function recordUp(sim: Simulation, allow: readonly string[] = []) {
         for (const { hostname, activity } of latest().nodes)
           if (activity?.waitingFor) waits.add(`${hostname}  ${formatActivity(activity, at)}`);
       };
-      for (const { input, approval } of stepsOf(declared, planned.plan, id))
+      const { releases } = sim.stack;
+      for (const { input, approval } of stepsWithReleases(planned, releases, id)) {
+        const release = releases.find(({ name }) => name === subjectOf(input));
+        await applyEdit({ ...context, report }, planned, release);
         if (approval) await applyStep({ ...context, report }, input, approval, undefined);
+      }
     },
     { allow },
   );
@@ -50,5 +56,7 @@ export async function recordUp(sim: Simulation, allow: readonly string[] = []) {
     waits,
     summary: formatEnding(latest(), sim.cluster.scheduler.now).join("\n"),
     remedies,
+    stops,
+    seconds,
   };
 }

@@ -42,7 +42,7 @@ describe("a skip", () => {
     expect(allow).toEqual([expect.stringMatching(`^${skip}@`)]);
     const run = await sim.up({ allow });
     expect(run.changes).toContain("reboot c1");
-    expect(run.log.join()).toMatch(/skipping the \w+ check for c1/);
+    expect(run.log.join()).toMatch(/c1: skipping the \w+ check/);
 
     sim.stack.revert("needsReboot");
     expect((await sim.up({ allow })).changes).not.toContain("reboot c1");

@@ -1,4 +1,5 @@
 /** A simulated stack file with its patches. */
+
 import type { HealthCheck } from "../../lib/config/health-checks.ts";
 import type { Pin } from "../../lib/config/pin.ts";
 import { nodeNameIn } from "../../lib/machine-config/node-name.ts";
@@ -12,6 +13,7 @@ import {
 } from "../../lib/rollout/model/declared.ts";
 import { installerOf } from "./model/machine.ts";
 import { baseConfig, type Patch, patchConfig } from "./model/machine-config.ts";
+import type { SimulatedRelease } from "./model/releases.ts";
 
 /** A node's entry in the stack file. */
 export interface StackNode {
@@ -49,6 +51,8 @@ export class Stack {
   minReadySeconds = 30;
   healthChecks: HealthCheck[] = [];
   nodes: StackNode[] = [];
+  /** Only `recordUp` applies their edits. */
+  releases: SimulatedRelease[] = [];
   localApiClients: Declared["localApiClients"] = [];
   /** Former entries, by hostname. */
   readonly removed = new Map<string, StackNode>();
@@ -94,7 +98,13 @@ export class Stack {
       backupDir: "backups",
       healthChecks: this.healthChecks,
     };
-    const apps = { expectsCni: true, apps: [], localApiClients: this.localApiClients };
+    const releases = this.releases.map(({ edit: _edit, ...spec }) => spec);
+    const apps = {
+      expectsCni: true,
+      apps: releases.map(({ name }) => `release ${name}`),
+      releases,
+      localApiClients: this.localApiClients,
+    };
     const isoUrls = Object.fromEntries(
       nodes.map(({ hostname, talosVersion }) => [
         hostname,

@@ -24,6 +24,7 @@ const layers = [
   "lib/rollout/",
   "lib/rollout/actions/",
   "lib/rollout/gates/",
+  "lib/rollout/probes/",
   "lib/rollout/progress/",
   "lib/rollout/plan/",
   "lib/rollout/validation/",

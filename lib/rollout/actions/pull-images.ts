@@ -3,6 +3,7 @@
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeImage, nameOf } from "../model/declared.ts";
+import { warn } from "../model/events.ts";
 import type { NodePulls, PlannedPull } from "../model/plan.ts";
 import { hideQuotedValues } from "../model/show-changes.ts";
 import { attempt, orUnknown, sleep, waitFor } from "../model/wait.ts";
@@ -53,10 +54,11 @@ export async function pullImages(context: Context, node: NodePulls): Promise<voi
       mayClear: !facts.some((fact) => finalAnswers.test(fact)),
     });
   }
-  context.log(
-    `warning: ${nameOf(node)} cannot pull ${facts.join("; ")}. Continuing, because the pull ` +
+  warn(context, {
+    text:
+      `${nameOf(node)} cannot pull ${facts.join("; ")}. Continuing, because the pull ` +
       "may work later in this run",
-  );
+  });
 }
 
 /**
@@ -77,10 +79,11 @@ async function pull(
 
   let error = await tryOnce();
   if (failedAs(error, "unsupported")) {
-    context.log(
-      `warning: the Talos of ${nameOf(node)} is too old for this talosctl to pull ${reference} in ` +
+    warn(context, {
+      text:
+        `the Talos of ${nameOf(node)} is too old for this talosctl to pull ${reference} in ` +
         "advance. The node pulls it when it needs it",
-    );
+    });
     return undefined;
   }
   const stops = image.onFailure !== "warn";

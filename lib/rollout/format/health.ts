@@ -43,8 +43,12 @@ export function describeHealth(
   const isHalted = !mayClear(baseline, health, regressions, rollout.nodeTimeoutSeconds);
   const awaited = health.unverified.length > 0 ? health.unverified.join(", ") : "the cluster";
 
+  const unverified = stored !== undefined && describeUnverified(stored);
+
   const messages = [
+    unverified,
     stored !== undefined &&
+      !unverified &&
       regressions.length === 0 &&
       [
         "An earlier rollout is unfinished, and pulumi up continues it.",
@@ -60,7 +64,8 @@ export function describeHealth(
     isHalted &&
       [
         ...describeSituation(haltSituationOf(regressions, changed), { maxFacts: 5 }),
-        "Until this is resolved, pulumi up only reverts the rollout or repairs a broken node.",
+        "Until this is resolved, pulumi up only reverts the rollout, repairs a broken node or " +
+          "changes a release.",
         `See ${runbook.regression}.`,
       ].join("\n"),
     earlier.length > 0 &&
@@ -68,4 +73,20 @@ export function describeHealth(
         `${abbreviate([...new Set(earlier.map(describeFault))], "; ")}.`,
   ];
   return messages.filter((message) => message !== false);
+}
+
+/** Says what still has to be tested. Only a run may start test pods, so the result is not known. */
+function describeUnverified({ releases, awaitsProbes, regressions }: Baseline): string | false {
+  if (releases) {
+    return (
+      `The last change of ${releases.join(" and ")} has not passed verification, and pulumi up ` +
+      `checks it again. If that change has broken something, undo your edit first. See ${runbook.release}.`
+    );
+  }
+  return (
+    awaitsProbes === true &&
+    Object.keys(regressions).length > 0 &&
+    "An earlier rollout has not passed its checks of the pod network and DNS, and pulumi up repeats " +
+      `them. See ${runbook.regression}.`
+  );
 }

@@ -17,7 +17,7 @@ import {
   type Regression,
 } from "../health/regressions.ts";
 import { baselineFor } from "../health/take-baseline.ts";
-import { type Baseline, isReverted } from "../model/baseline.ts";
+import { type Baseline, isReverted, releasesIn } from "../model/baseline.ts";
 import { conditionId, hostnamesIn } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
@@ -30,6 +30,8 @@ import { readClusterHealth } from "../observe/cluster-health.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { readStartFailure } from "../observe/pod-errors.ts";
 import { awaitedIn, findCopies, readStorage } from "../observe/storage/checks.ts";
+import { isFailedProbe } from "../probes/cluster.ts";
+import { undoReleaseEdit } from "../stop/catalog.ts";
 import { StopError } from "../stop/error.ts";
 import { edit, type Remedy, repair } from "../stop/remedy.ts";
 import { type NodeChanged, type Stop, withRemedies } from "../stop/stop.ts";
@@ -108,7 +110,13 @@ export async function haltError(
     ...unverified.map((node) => `${nameOf(node)} has not passed verification`),
     ...(await explainNodes(context, affected)),
   ];
-  const stop = { ...situation, facts, changed: hasGoneBack ? [] : changed };
+  const releases = releasesIn(baseline);
+  const stop = {
+    ...situation,
+    about: abbreviate(releases),
+    facts,
+    changed: hasGoneBack ? [] : changed,
+  };
 
   const stalled = regressions.filter(
     (each) => !recovering.map(conditionId).includes(conditionId(each)),
@@ -131,9 +139,14 @@ export async function haltError(
   const remedies: (Remedy | false)[] = [
     // An unverified node is cordoned on purpose.
     ...(needsRoom && unverified.length === 0 ? uncordonRemedies(kubeNodes) : []),
-    ...(hasGoneBack ? [repairAfterRevert] : remediesAgainst(stalled, goBack)),
+    ...adviseUndoing(stalled, hasGoneBack ? undefined : goBack, releases),
     areStarting && { action: "wait", limit: "phoebe:nodeTimeout" },
-    affected.length > 0 && { action: "pause", hostnames: affected.map(({ hostname }) => hostname) },
+    // A probe may fail on any node, wherever its cause is.
+    affected.length > 0 &&
+      !stalled.some(isFailedProbe) && {
+        action: "pause",
+        hostnames: affected.map(({ hostname }) => hostname),
+      },
     ...allowFaults(stalled, context.overrides.allow),
   ];
   const advised = withRemedies(
@@ -186,6 +199,21 @@ async function withFailedCopies(
     )})`,
     firstAdvice: isElsewhere ? "wait or repair" : regression.firstAdvice,
   };
+}
+
+/**
+ * Returns the advice to undo what the rollout has done to nodes and releases.
+ *
+ * @param goBack - Undefined if the nodes have already gone back.
+ */
+function adviseUndoing(
+  regressions: readonly Regression[],
+  goBack: readonly Remedy[] | undefined,
+  releases: readonly string[],
+): readonly Remedy[] {
+  if (!goBack && releases.length === 0) return [repairAfterRevert];
+  const ofReleases = releases.length > 0 ? [undoReleaseEdit(releases.join(" and "))] : [];
+  return remediesAgainst(regressions, [...ofReleases, ...(goBack ?? [])]);
 }
 
 const repairAfterRevert: Remedy = {

@@ -13,6 +13,7 @@
  * user accepts it. The plan puts reverts first, and undoes the newest change first (plan/node.ts).
  *
  * Some work is not checked by this gate:
+ * - a change of a Helm release, which may be the repair (actions/release.ts)
  * - work on a machine that has not joined
  * - settings that only the installer reads
  * - discarding a staged config
@@ -40,6 +41,8 @@ export interface RolloutChange extends Omit<RecordedChange, "hostname"> {
   readonly batch: Batch;
   /** Whether the change reboots a node or may restart a service. */
   readonly disrupts: boolean;
+  /** Whether the change may affect a service, so that the probes have to run before it. */
+  readonly needsProbes?: boolean;
 }
 
 /** What the regressions mean for a change. */
@@ -75,6 +78,19 @@ export function judgeChange<T extends Condition>(
 /** Whether a change restores something that the rollout has replaced, on each of its nodes. */
 export const isRevert = (baseline: Baseline, { hostnames, set }: RolloutChange) =>
   hostnames.every((hostname) => findUndoneChange(baseline, hostname, set) >= 0);
+
+/**
+ * Lists the baseline's probes that a node has to pass after its change. A revert or a repair cannot
+ * be held to them, because the cause of their failure may be on another node. The baseline then
+ * awaits the probes, so that they still have to pass before the rollout continues or ends.
+ */
+export function probesRequiredBy(
+  baseline: Baseline | undefined,
+  change: RolloutChange | undefined,
+) {
+  if (!baseline || !change || baseline.awaitsProbes || isRevert(baseline, change)) return [];
+  return change.hostnames.flatMap((hostname) => baseline.probes?.[hostname] ?? []);
+}
 
 /**
  * Returns a node's faults. `health` leaves out a node that has no Node object, so the missing Node

@@ -386,7 +386,8 @@ const isOn = (hostnames: readonly string[], { hostname }: WorkloadPod) =>
   hostname !== undefined && hostnames.includes(hostname);
 
 /** The key of a workload's entry in the baseline. */
-export const workloadIdOf = ({ kind, name }: Workload) => digestOf([kind, name]);
+export const workloadIdOf = ({ kind, name }: Pick<Workload, "kind" | "name">) =>
+  digestOf([kind, name]);
 
 /** Builds a False `ReplicasAvailable` condition for a workload. */
 function workloadCondition(workload: Workload, problem?: string): Condition {

@@ -4,7 +4,7 @@
  */
 
 import type { Baseline, KnownWorkload } from "../model/baseline.ts";
-import { failingIn } from "../model/baseline.ts";
+import { emptyBaseline, failingIn, hasChangedRelease } from "../model/baseline.ts";
 import type { Condition, KnownFault } from "../model/conditions.ts";
 import { asKnownFault, hostnameIn, isEssential } from "../model/conditions.ts";
 import { keyOf, severitiesOf } from "./faults.ts";
@@ -19,8 +19,18 @@ import {
 } from "./regressions.ts";
 import type { Workload, WorkloadPod } from "./workloads.ts";
 
-/** Whether a rollout has changed a node, even if it then rolled the node back. */
-export const hasBegun = ({ changes, hasDisrupted }: Baseline) => hasDisrupted || changes.length > 0;
+/** Whether a rollout has changed a node or a release, even if it then rolled the node back. */
+export const hasBegun = (baseline: Baseline) =>
+  baseline.hasDisrupted || baseline.changes.length > 0 || hasChangedRelease(baseline);
+
+/** How long the results of the probes count as current while nothing is changed. */
+const probesCurrentSeconds = 600;
+
+/** Returns the stored probes, unless a run has left them long ago, without changing anything. */
+export const currentProbesIn = (stored: Baseline | undefined, now: number) =>
+  stored && (hasBegun(stored) || now - stored.updatedAt < probesCurrentSeconds)
+    ? stored.probes
+    : undefined;
 
 /**
  * Whether a new baseline has to be taken. A baseline normally lasts until a run succeeds. It is
@@ -49,13 +59,12 @@ export function baselineFor(
     ({ subject }) => !health.unverified.includes(hostnameIn(subject) ?? ""),
   );
   const baseline: Baseline = {
+    ...emptyBaseline(health.readAt),
     joined: health.joined,
     faults: faults.map(asKnownFault),
-    workloads: {},
-    updatedAt: health.readAt,
-    changes: [],
-    hasDisrupted: false,
-    regressions: {},
+    probes: currentProbesIn(stored, health.readAt),
+    // The releases of a new cluster still have to be verified.
+    releases: stored?.releases,
   };
   const workloads = comparedWorkloads(baseline, health);
   return {

@@ -75,15 +75,28 @@ export const isAvailable = ({ state }: WorkloadPod) =>
 
 /** A Deployment, StatefulSet or DaemonSet. */
 export interface Controller {
-  readonly metadata: { name: string; namespace: string; uid: string };
+  readonly metadata: {
+    name: string;
+    namespace: string;
+    uid: string;
+    generation?: number;
+    annotations?: Record<string, string>;
+  };
   readonly spec: {
     readonly replicas?: number;
+    readonly paused?: boolean;
+    readonly updateStrategy?: {
+      readonly type?: string;
+      readonly rollingUpdate?: { readonly partition?: number };
+    };
     readonly template: {
       readonly metadata?: { readonly annotations?: object };
-      readonly spec?: object;
+      readonly spec?: Readonly<Record<string, unknown>>;
     };
   };
   readonly status?: {
+    readonly observedGeneration?: number;
+    readonly conditions?: readonly { type: string; message?: string }[];
     readonly desiredNumberScheduled?: number;
     readonly numberMisscheduled?: number;
   };
@@ -211,7 +224,8 @@ function availableStateOf(pod: Pod, now: number, bootedAt: number | undefined): 
 const isOutside = (hostname: string | undefined, { compared }: Scope) =>
   hostname !== undefined && !compared.includes(hostname);
 
-const isTerminating = ({ metadata }: Pod) => metadata.deletionTimestamp !== undefined;
+/** Whether a pod has been deleted, and has not ended yet. */
+export const isTerminating = ({ metadata }: Pod) => metadata.deletionTimestamp !== undefined;
 
 /**
  * Whether a pod is meant to keep running, and has a controller of a kind that is not read. Static
@@ -298,7 +312,7 @@ export function nodeNameIn({
  * are counted too, because the status may not include a joining node yet, whose pod would then hide
  * a broken pod.
  */
-function daemonCountOf({ status }: Controller, pods: readonly Pod[]): number {
+export function daemonCountOf({ status }: Controller, pods: readonly Pod[]): number {
   const reported = (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
   const nodes = new Set(pods.filter((pod) => !isTerminating(pod)).map(nodeNameIn));
   return Math.max(reported, nodes.size);

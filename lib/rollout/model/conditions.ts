@@ -31,7 +31,7 @@
  * | Stable             | it has not restarted                                                 |
  *
  * Before and after a change that may affect a service, the node is also tested actively
- * (actions/probes.ts):
+ * (probes/probes.ts):
  *
  * | PodStarts          | a new pod starts                                                     |
  * | ImagePulls         | that pod's image can be pulled again                                 |

@@ -103,6 +103,8 @@ export interface Declared {
   readonly expectsCni: boolean;
   /** Names of the releases and objects, so that a plan can name those that were removed. */
   readonly apps: readonly string[];
+  /** The Helm releases that run pods, in the order of their installation. */
+  readonly releases: readonly ReleaseSpec[];
   /**
    * The Helm releases that reach the Kubernetes API at a port of localhost, such as KubePrism's.
    */
@@ -112,6 +114,20 @@ export interface Declared {
   /** The URL of each node's ISO, by hostname, for messages. */
   readonly isoUrls?: Readonly<Record<string, string>>;
 }
+
+/** The schema of `ReleaseSpec`. */
+export const releaseSpecSchema = z.object({
+  /** `<namespace>/<release>`. */
+  name: z.string(),
+  /** False for a release that is installed once, and then left to Flux. */
+  isManaged: z.boolean(),
+  /** Whether the release provides the pod network. */
+  isCni: z.boolean(),
+  /** How long one of its workloads may go without progress, if the user has set that. */
+  timeoutSeconds: z.number().optional(),
+});
+/** What a rollout has to know about a Helm release. */
+export type ReleaseSpec = Readonly<z.infer<typeof releaseSpecSchema>>;
 
 /** Whether a node has the control plane role. */
 export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "controlplane";

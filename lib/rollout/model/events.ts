@@ -39,6 +39,7 @@ export interface Wait {
 export type CompletedChange =
   | { readonly type: "upgrade"; readonly from: string; readonly to: string }
   | { readonly type: "kubernetes"; readonly to: string }
+  | { readonly type: "release"; readonly version: string; readonly isInstall: boolean }
   | {
       readonly type:
         | "install"
@@ -54,7 +55,17 @@ export type CompletedChange =
 /** The structured details of a `StopError`, or the message of any other error. */
 export type Failure = Stop | string;
 
-/** An event without a hostname is about the whole cluster. */
+/** Something that the user has to know, although it does not stop the run. */
+export interface Warning {
+  readonly text: string;
+  /** The node or release that the text is about. The summary joins those that have the same text. */
+  readonly about?: string;
+}
+
+/**
+ * An event without a hostname is about the whole cluster. An event about a Helm release has
+ * `<namespace>/<release>` in place of the hostname.
+ */
 export type ProgressEvent = { readonly hostname?: string } & (
   | { readonly type: "phase"; readonly phase: ProgressPhase }
   /** Without `wait`, the current wait has ended. */
@@ -69,6 +80,7 @@ export type ProgressEvent = { readonly hostname?: string } & (
   | { readonly type: "damaged" }
   /** A line that a step's process has logged, for the Pulumi program to display. */
   | { readonly type: "logged"; readonly line: string }
+  | ({ readonly type: "warning" } & Warning)
   | { readonly type: "skipped" }
   /**
    * `step` is the kind of step that ended, such as `upgrade` or `apply`. The node may have work left
@@ -81,6 +93,20 @@ export type ProgressEvent = { readonly hostname?: string } & (
 interface Reporting {
   report(event: ProgressEvent): void;
   readonly signal: AbortSignal;
+}
+
+/**
+ * Logs a warning, and adds it to the run's summary.
+ *
+ * @param logged - A longer form of the text, for the log.
+ */
+export function warn(
+  context: Pick<Reporting, "report"> & { log(line: string): void },
+  { text, about }: Warning,
+  logged = text,
+): void {
+  context.log(`warning: ${about ? `${about}: ` : ""}${logged}`);
+  context.report({ type: "warning", text, about });
 }
 
 /**

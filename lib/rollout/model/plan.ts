@@ -194,7 +194,15 @@ export interface Work {
    * `ready` step sets their labels and taints.
    */
   readonly labeledLater: readonly string[];
+  /** The nodes that this run or an unfinished run installs. The `finish` step tests their network. */
+  readonly newNodes: readonly string[];
+  /** The releases that an earlier run has changed, and has not verified. */
+  readonly unverifiedReleases: readonly string[];
 }
+
+/** Whether a run starts a new cluster, perhaps on machines that an earlier run has installed. */
+export const createsCluster = ({ isNewCluster, bootstrapsOn }: Work) =>
+  isNewCluster || bootstrapsOn !== undefined;
 
 /** What prevents the run, or a part of it. */
 export interface Prevented {

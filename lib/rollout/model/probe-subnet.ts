@@ -1,5 +1,6 @@
 import { subnetContains } from "../../util/address.ts";
 import type { ReadContext } from "./context.ts";
+import { warn } from "./events.ts";
 
 /**
  * Whether `PHOEBE_PROBE_SUBNET` allows contacting a host other than a declared node. The variable
@@ -8,10 +9,12 @@ import type { ReadContext } from "./context.ts";
  * these checks for a real cluster behind a tunnel.
  */
 export function mayProbe(
-  { overrides: { probeSubnet }, log }: Pick<ReadContext, "overrides" | "log">,
+  context: Pick<ReadContext, "overrides" | "log" | "report">,
   host: string,
 ): boolean {
+  const { probeSubnet } = context.overrides;
   if (probeSubnet === undefined || subnetContains(probeSubnet, host)) return true;
-  log(`not checking ${host}, because it is outside PHOEBE_PROBE_SUBNET`);
+  const text = "the checks of addresses outside PHOEBE_PROBE_SUBNET were skipped";
+  warn(context, { text }, `not checking ${host}, because it is outside PHOEBE_PROBE_SUBNET`);
   return false;
 }

@@ -158,5 +158,6 @@ function findStartFault(
     const message = "it cannot pull the image for a test of the pod network";
     return { ...pull, status: "Unknown", message };
   }
-  return isOverdue ? untested("the test pod has given no result") : undefined;
+  const message = "a test pod on it has given no result in time";
+  return isOverdue ? { status: "Unknown", reason: "Overdue", message } : undefined;
 }

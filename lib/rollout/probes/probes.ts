@@ -4,17 +4,25 @@
  * connection between pods, the next boot, or the next client of the cluster's endpoint.
  *
  * A probe creates a pod, so probes run only during a change, and never during planning. A probe
- * that did not pass before the change, as in an air-gapped cluster or under an admission policy, is
- * not run after the change.
+ * that has never passed, as in an air-gapped cluster or under an admission policy, is skipped with a
+ * warning. cluster.ts runs the probes on all nodes.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { quoteFault } from "../health/facts.ts";
 import type { Condition, ConditionType, Subject } from "../model/conditions.ts";
-import { condition, failing, isFailing, nodeSubject, requestFailed } from "../model/conditions.ts";
+import {
+  condition,
+  failing,
+  isFailing,
+  nodeSubject,
+  requestFailed,
+  unmet,
+} from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import { warn } from "../model/events.ts";
 import type { HealthSnapshot } from "../model/health-snapshot.ts";
 import { findNode } from "../model/node-names.ts";
 import { attempt, sleep } from "../model/wait.ts";
@@ -33,58 +41,111 @@ export interface ProbedNode {
   readonly peers: readonly NodeRef[];
 }
 
-/**
- * How long the test pod may take. The first attempt before a change is short, because a registry
- * that never answers would delay every change.
- */
-const podSeconds = { first: 15, usual: 45 };
+/** How long a test pod may take: usually, and after an earlier test pod has been too slow. */
+export const podSeconds = { usual: 45, slow: 120 };
 
-/** How long evicted DNS pods are given to become Ready on another node. */
-const dnsRestartSeconds = 15;
+/** How long restarting DNS pods or API servers are given before a probe is tried again. */
+const restartSeconds = 15;
 
 /** The probes that one test pod answers together. */
 const podProbes: readonly ConditionType[] = ["PodStarts", "ImagePulls", "KubeletAnswers"];
 
 /** The probes that fail if a packet is lost. */
-const networkProbes: readonly ConditionType[] = ["PodReachable", "NamesResolve", "EndpointAnswers"];
+export const networkProbes: readonly ConditionType[] = [
+  "PodReachable",
+  "NamesResolve",
+  "EndpointAnswers",
+];
 
-/** Runs all probes before a change. Returns the probes that pass, and logs the others. */
-export async function findPassingProbes(
+/** The type of each probe's condition. */
+export const allProbes: readonly ConditionType[] = [
+  ...podProbes,
+  ...networkProbes,
+  "TimeServerAnswers",
+];
+
+/** Whether a probe has no result, because its test pod was too slow. */
+export const isOverdue = ({ reason }: Condition) => reason === "Overdue";
+
+/**
+ * Finds out which probes work on a node before a change. A probe without a clear result gets up to
+ * three attempts, so that a lost request or a slow pod does not turn the probe off.
+ *
+ * @param options.known - The probes that have already passed. They do not run again.
+ * @param options.isReady - Whether the node was just seen to be Ready, so that a failed request is
+ *   likely to succeed after a pause.
+ * @returns The last result of each probe that has run.
+ */
+export async function tryProbes(
   context: Context,
   probed: ProbedNode,
-): Promise<ConditionType[]> {
-  const { node, config } = probed;
-  const types = [...podProbes, ...networkProbes, "TimeServerAnswers"] as const;
-  const first = await runProbes(context, probed, types, podSeconds.first);
-  // Otherwise one lost request, or one slow pod, would turn a probe off for this change.
-  const canPull = first.some(({ type, status }) => type === "ImagePulls" && status === "True");
-  const inconclusive = first.filter(
-    ({ type, status, reason }) =>
-      ["RequestFailed", "Overdue"].includes(reason) ||
-      // The first pull of a test's image may be slow.
-      (reason === "PullFailed" && canPull) ||
-      (networkProbes.includes(type) && status === "False"),
-  );
-  // The drain may just have evicted the DNS pods.
-  if (isFailing(first, "NamesResolve")) await sleep(context, dnsRestartSeconds);
-  const retried = inconclusive.map(({ type }) => type);
-  const conditions = [
-    ...first.filter((each) => !inconclusive.includes(each)),
-    ...(await runProbes(context, probed, retried)),
-  ];
+  { known = [], isReady }: { readonly known?: readonly ConditionType[]; readonly isReady: boolean },
+): Promise<Condition[]> {
+  const types = allProbes.filter((type) => !known.includes(type));
+  let results = await runProbes(context, probed, types);
+  let earlier: readonly Condition[] = [];
+  const isUnanswered = ({ reason }: Condition) => reason === "RequestFailed";
 
-  const faults = conditions.filter(({ status }) => status !== "True");
-  for (const text of new Set(faults.map((fault) => quoteFault(fault, [config]))))
-    context.log(
-      `${node.hostname} fails a check before its change, so that check is skipped: ${text}`,
+  for (const seconds of [podSeconds.usual, podSeconds.slow]) {
+    const canPull = results.some(({ type, status }) => type === "ImagePulls" && status === "True");
+    // A packet may have been lost, and the first pull of a test's image may be slow.
+    const mayBeChance = ({ type, status, reason }: Condition) =>
+      networkProbes.includes(type) &&
+      (status === "False" || (reason === "PullFailed" && canPull)) &&
+      !earlier.some((other) => other.type === type && other.reason === reason);
+    const unclear = results.filter(
+      (each) => isOverdue(each) || isUnanswered(each) || mayBeChance(each),
     );
-  return conditions.filter((each) => !faults.includes(each)).map(({ type }) => type);
+    if (isFailing(unclear, "NamesResolve") || (isReady && unclear.some(isUnanswered)))
+      await sleep(context, restartSeconds);
+    const timeout = unclear.some(isOverdue) ? seconds : podSeconds.usual;
+    const retried = await runProbes(context, probed, typesOf(unclear), timeout);
+    earlier = results;
+    results = [...results.filter((each) => !unclear.includes(each)), ...retried];
+  }
+  return results;
+}
+
+/** Lists the probes that these conditions are the results of. */
+export const typesOf = (results: readonly Condition[]) => results.map(({ type }) => type);
+
+/**
+ * Selects the probes that a node has to pass after its change, and warns of the others. A probe that
+ * was only slow has not failed, and so is required too.
+ *
+ * @param options - As for `tryProbes`.
+ */
+export async function findRequiredProbes(
+  context: Context,
+  probed: ProbedNode,
+  options: Parameters<typeof tryProbes>[2],
+): Promise<ConditionType[]> {
+  const results = await tryProbes(context, probed, options);
+  const skipped = unmet(results).filter((each) => !isOverdue(each));
+  warnOfSkipped(context, probed, skipped);
+  return [...(options.known ?? []), ...typesOf(results.filter((each) => !skipped.includes(each)))];
+}
+
+/** Warns that these failed probes decide nothing. Their errors differ by node, and are only logged. */
+export function warnOfSkipped(
+  context: Context,
+  { node, config }: ProbedNode,
+  faults: readonly Condition[],
+): void {
+  for (const [message, alike] of Map.groupBy(faults, (fault) => fault.message)) {
+    const names = alike.map(({ subject }) => subject.part).sort();
+    const checks = `${names.length > 1 ? "checks" : "check"} ${names.join(", ")}`;
+    const lead = `skipped the ${checks}, which did not pass before the change`;
+    const logged = `${lead}: ${quoteFault(alike[0] as Condition, [config])}`;
+    warn(context, { about: node.hostname, text: `${lead}: ${message}` }, logged);
+  }
 }
 
 /**
  * The probes that a node has to pass after its change: those that passed before. A new node has
  * already pulled its images and set its clock, so it only has to start a pod and pass the endpoint
- * probe. Its kubelet is not probed, because a new cluster gets its certificate approver later.
+ * probe. Its kubelet is not probed, because a new cluster gets its certificate approver later. Its
+ * network is tested at the end of the run, when the cluster has DNS (`probeNewNodes`).
  */
 export const probesAfter = (before: HealthSnapshot | undefined): readonly ConditionType[] =>
   before?.isNew ? ["PodStarts", "EndpointAnswers"] : (before?.probes ?? []);
@@ -217,10 +278,10 @@ async function probeEndpoint(context: Context, node: NodeRef, config: string) {
   if (failing(conditions).length === 0) return conditions;
   const { holder = node } = (await findEndpointOutage(context, config)) ?? {};
   if (holder.hostname === node.hostname) return conditions;
-  context.log(
-    `the endpoint is not tested for ${node.hostname}, because its address is on ` +
-      `${holder.hostname}, whose API server is not ready`,
-  );
+  const text =
+    `skipped the check endpoint, because the endpoint's address is on ${holder.hostname}, whose ` +
+    "API server is not ready";
+  warn(context, { about: node.hostname, text });
   return [];
 }
 

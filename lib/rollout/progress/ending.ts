@@ -9,8 +9,8 @@ import { formatFinding } from "../format/plan.ts";
 import type { Failure } from "../model/events.ts";
 import { adviseForJob } from "../stop/override-remedies.ts";
 import { describeCordoned, headlineOf, type StopFormat } from "../stop/stop-text.ts";
-import { cordonedIn, formatFailure, formatTable } from "./format.ts";
-import { type Progress, type RunProgress, stateOf } from "./state.ts";
+import { cordonedIn, formatFailure, formatTable, formatWarnings } from "./format.ts";
+import { type Progress, partsOf, type RunProgress, stateOf } from "./state.ts";
 
 /** The summary has to fit a terminal of 24 lines, and the log's path follows it. */
 const maxLines = 23;
@@ -44,14 +44,19 @@ export function formatJobEnding(run: RunProgress, now: number): string[] {
       ? { ...progress, failure: adviseForJob(progress.failure) }
       : progress;
   const [nodes, cluster] = [run.nodes.map(adapt), adapt(run.cluster)];
+  const releases = run.releases?.map(adapt);
   const blocked = run.blocked?.map(adviseForJob);
   const limits = { maxFacts: 20, maxFactLength: 600 };
-  return formatBlock({ ...run, command: "the job", nodes, cluster, blocked }, now, limits);
+  return formatBlock(
+    { ...run, command: "the job", nodes, releases, cluster, blocked },
+    now,
+    limits,
+  );
 }
 
 const formatBlock = (run: RunProgress, now: number, limits: FactLimits) => [
   ...formatTable(run, now),
-  ...[...formatBlocked(run), ...formatFailures(run, limits)].flatMap(wrap),
+  ...[...formatWarnings(run), ...formatBlocked(run), ...formatFailures(run, limits)].flatMap(wrap),
 ];
 
 /** Whether the lines fit the terminal, counting the extra rows of lines that the terminal wraps. */
@@ -74,7 +79,7 @@ function formatBlocked(run: RunProgress): string[] {
 }
 
 function formatFailures(run: RunProgress, limits: FactLimits): string[] {
-  const all: readonly (Progress & { hostname?: string })[] = [...run.nodes, run.cluster];
+  const all = partsOf(run);
   const cordoned = cordonedIn(run);
   const cordons = describeCordoned(cordoned);
   const [failure, ...others] = all
@@ -94,7 +99,7 @@ function formatFailures(run: RunProgress, limits: FactLimits): string[] {
   const active = all.flatMap(({ hostname, activity }) =>
     activity ? `${activity.phase}${on(hostname)}` : [],
   );
-  const changed = run.nodes.flatMap((node) => (node.changes.length > 0 ? node.hostname : []));
+  const changed = all.flatMap(({ changes, hostname = [] }) => (changes.length > 0 ? hostname : []));
   return [
     ...(active.length > 0 ? [`Interrupted while ${active.join(", ")}. Nothing was undone.`] : []),
     ...(changed.length > 0 ? [`Changed in this run: ${abbreviate(changed)}.`] : []),

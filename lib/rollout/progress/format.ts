@@ -1,4 +1,5 @@
 /** Turns progress into text. */
+import { oneLine } from "../../util/lines.ts";
 import type { CompletedChange, Failure, ProgressEvent } from "../model/events.ts";
 import { describeCordoned, formatStop, type StopFormat } from "../stop/stop-text.ts";
 import {
@@ -20,10 +21,13 @@ function formatDuration(seconds: number): string {
   return `${Math.floor(minutes / 60)}h${remainder(minutes)}m`;
 }
 
-/** Formats overall progress, such as `3 of 7 nodes done`. */
-export function formatCount(nodes: readonly Pick<Progress, "outcome" | "isDamaged">[]): string {
-  const { done, total } = countNodes(nodes);
-  return `${done} of ${total} ${total === 1 ? "node" : "nodes"} done`;
+/** Formats overall progress, such as `3 of 7 nodes done` or `1 of 2 releases done`. */
+export function formatCount({ nodes, releases = [] }: RunProgress): string {
+  const counts = Object.entries({ node: nodes, release: releases }).flatMap(([noun, all]) => {
+    const { done, total } = countNodes(all);
+    return total > 0 ? `${done} of ${total} ${noun}${total === 1 ? "" : "s"}` : [];
+  });
+  return counts.length > 0 ? `${counts.join(" and ")} done` : "no node changed";
 }
 
 /** Pads every column to its widest cell. */
@@ -50,6 +54,7 @@ const labelByWaitTopic: Readonly<Record<string, string>> = {
   checks: "checks",
   preflight: "cluster",
   pull: "images",
+  release: "pods",
 };
 
 /**
@@ -82,6 +87,8 @@ const changeNames = {
 
 function formatChange(change: CompletedChange): string {
   if (change.type === "kubernetes") return `Kubernetes changed to ${change.to}`;
+  if (change.type === "release")
+    return `${change.isInstall ? "installation" : "update"}, chart ${change.version}`;
   if (change.type !== "upgrade") return changeNames[change.type];
   return change.from === change.to ? "new schematic" : `Talos ${change.from} → ${change.to}`;
 }
@@ -118,6 +125,7 @@ export function formatSummary(run: RunProgress, now: number, command: string): s
   const state = stateOf(run);
   return [
     ...formatTable(run, now),
+    ...formatWarnings(run),
     ...describeCordoned(cordonedIn(run)),
     // A run that has ended while still "running" was interrupted.
     ...(state === "running" ? [`To resume, run ${command} again.`] : []),
@@ -125,13 +133,21 @@ export function formatSummary(run: RunProgress, now: number, command: string): s
   ];
 }
 
+/** Lists each of a run's warnings once, with all the nodes or releases that it is about. */
+export function formatWarnings({ warnings = [] }: RunProgress): string[] {
+  return [...Map.groupBy(warnings, ({ text }) => oneLine(text))].map(([text, alike]) => {
+    const names = [...new Set(alike.flatMap(({ about }) => about ?? []))].sort();
+    return `Warning: ${names.length > 0 ? `${names.join(", ")}: ` : ""}${text}`;
+  });
+}
+
 /** The hostnames of the nodes that a run leaves cordoned. */
 export const cordonedIn = ({ nodes }: RunProgress) =>
   nodes.filter((node) => node.cordoned).map(({ hostname }) => hostname);
 
-/** What happened to each node in a run that has ended. */
+/** What happened to each node, and to each changed release, in a run that has ended. */
 export function formatTable(run: RunProgress, now: number): string[] {
-  const { nodes, cluster } = run;
+  const { nodes, releases = [], cluster } = run;
   const rowOf = (name: string, progress: Progress, isTimed = progress.outcome !== "unchanged") => {
     const seconds = isTimed ? secondsSpent(progress, now) : 0;
     const duration = seconds > 0 ? formatDuration(seconds) : "";
@@ -142,10 +158,12 @@ export function formatTable(run: RunProgress, now: number): string[] {
     if (group.length === 1) return rowOf(first.hostname, first);
     return rowOf(`${first.hostname} and ${group.length - 1} more`, first, false);
   });
+  for (const release of releases)
+    if (release.outcome !== "unchanged") rows.push(rowOf(release.hostname, release));
   if (formatDetails(cluster) && !isUntouched(cluster)) rows.push(rowOf("cluster", cluster));
 
   return [
-    `Summary: ${formatCount(nodes)} in ${formatDuration(now - run.startedAt)}`,
+    `Summary: ${formatCount(run)} in ${formatDuration(now - run.startedAt)}`,
     ...alignColumns(rows),
   ];
 }

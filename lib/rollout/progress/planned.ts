@@ -15,7 +15,8 @@ import { initialProgress, type Progress, type RunProgress } from "./state.ts";
 export function plannedProgress(
   declared: Declared,
   { plan, observed }: PlannedRun,
-): Pick<RunProgress, "blocked" | "nodes" | "cluster"> {
+): Pick<RunProgress, "blocked" | "nodes" | "releases" | "cluster"> {
+  const unverified = plan.work.unverifiedReleases;
   const missesUpgrade = (node: NodeSpec) => {
     const machine = observed.nodes.get(node.hostname);
     return (
@@ -31,6 +32,11 @@ export function plannedProgress(
       hostname: node.hostname,
       cordoned: hasOurCordon(nodeObjectOf(observed, node)),
       ...(missesUpgrade(node) ? initialProgress("skipped") : plannedNodeProgress(node, plan)),
+    })),
+    releases: declared.releases.map(({ name, isManaged }) => ({
+      hostname: name,
+      ...initialProgress(isManaged && unverified.includes(name) ? "pending" : "unchanged"),
+      lastStep: isManaged ? "finish" : undefined,
     })),
     cluster: plan.work.kubernetesUpgrade
       ? { ...initialProgress("pending"), lastStep: "kubernetes" }

@@ -75,6 +75,18 @@ export function withJournal<C extends Context>(context: C, journal: Journal): C 
   return { ...context, log, report };
 }
 
+/**
+ * Returns a context that logs to the journal instead of printing. The program displays the lines,
+ * because Pulumi would repeat all of a failed step's output in its error, next to the summary.
+ *
+ * @param hostname - The node or release on whose row the lines appear.
+ */
+export function withoutOutput(context: Context, journal: Journal, hostname?: string): Context {
+  const log = (line: string) =>
+    journal.record({ type: "logged", hostname, line, at: context.clock.now() });
+  return withJournal({ ...context, log }, journal);
+}
+
 /** Ends the log with the run's summary. Returns the summary with the log's path. */
 export function endLog(journal: Journal, lines: readonly string[]): string {
   const summary = lines.join("\n");

@@ -6,6 +6,7 @@ import type {
   ProgressEvent,
   ProgressPhase,
   Wait,
+  Warning,
 } from "../model/events.ts";
 import type { Finding } from "../model/finding.ts";
 import type { StepInput } from "../model/step.ts";
@@ -60,7 +61,10 @@ export interface RunProgress {
   readonly logged?: readonly { readonly hostname?: string; readonly line: string }[];
   /** What the plan leaves out until the user has decided. */
   readonly blocked?: readonly Finding[];
+  readonly warnings?: readonly Warning[];
   readonly nodes: readonly NodeProgress[];
+  /** The declared Helm releases, each with `<namespace>/<release>` in place of a hostname. */
+  readonly releases?: readonly NodeProgress[];
   readonly cluster: Progress;
 }
 
@@ -75,16 +79,19 @@ export function initialProgress(outcome: Progress["outcome"]): Progress {
 /** Returns the progress after an event. Events about nodes outside the run are ignored. */
 export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
   if (event.type === "logged") return { ...run, logged: [...(run.logged ?? []), event] };
-  // The end of the cluster-wide `ready` step also completes the new nodes that it waited for.
-  const isAffected = (node: NodeProgress) =>
+  if (event.type === "warning") return { ...run, warnings: [...(run.warnings ?? []), event] };
+  // The end of a cluster-wide step also completes the new nodes or releases that it has verified.
+  const isAffected = ({ hostname, lastStep }: NodeProgress) =>
     event.hostname === undefined
-      ? event.type === "finished" && event.step === "ready" && node.lastStep === "ready"
-      : event.hostname === node.hostname;
+      ? event.type === "finished" && lastStep !== undefined && event.step === lastStep
+      : event.hostname === hostname;
+  const update = (each: NodeProgress) => (isAffected(each) ? applyToProgress(each, event) : each);
   return {
     ...run,
     isTentative: run.isTentative && !startsWork(event),
     cluster: event.hostname === undefined ? applyToProgress(run.cluster, event) : run.cluster,
-    nodes: run.nodes.map((node) => (isAffected(node) ? applyToProgress(node, event) : node)),
+    nodes: run.nodes.map(update),
+    releases: run.releases?.map(update),
   };
 }
 
@@ -98,7 +105,7 @@ function startsWork(event: TimedEvent): boolean {
 
 function applyToProgress<T extends Progress>(
   progress: T,
-  event: Exclude<TimedEvent, { type: "logged" }>,
+  event: Exclude<TimedEvent, { type: "logged" | "warning" }>,
 ): T {
   const { activity, outcome, lastStep } = progress;
   const seconds = secondsSpent(progress, event.at);
@@ -113,6 +120,8 @@ function applyToProgress<T extends Progress>(
     case "changed":
       return {
         ...progress,
+        // Only Pulumi's engine knows which releases change, so a release becomes pending only now.
+        outcome: event.change.type === "release" ? "pending" : outcome,
         changes: [...progress.changes, event.change],
         installingSince:
           event.change.type === "install" ? event.at - seconds : progress.installingSince,
@@ -154,15 +163,22 @@ export function countNodes(nodes: readonly Pick<Progress, "outcome" | "isDamaged
   };
 }
 
+/** Lists the progress of each node, each release and the cluster. */
+export const partsOf = (run: RunProgress): readonly (Progress & { hostname?: string })[] => [
+  ...run.nodes,
+  ...(run.releases ?? []),
+  run.cluster,
+];
+
 /** Derives a run's state from its events. A run that was killed stays `running`. */
-export function stateOf({ nodes, cluster }: RunProgress): "running" | "finished" | "failed" {
-  const all = [...nodes, cluster];
+export function stateOf(run: RunProgress): "running" | "finished" | "failed" {
+  const all = partsOf(run);
   if (all.some(({ activity }) => activity)) return "running";
   if (all.some(({ outcome }) => outcome === "failed")) return "failed";
   return all.some(({ outcome }) => outcome === "pending") ? "running" : "finished";
 }
 
-/** Whether the run was planned to change anything, or has failed. */
-export function hasWork({ nodes, cluster }: RunProgress): boolean {
-  return countNodes([...nodes, cluster]).total > 0;
+/** Whether the run has anything to report: planned work, a failure or a warning. */
+export function hasWork(run: RunProgress): boolean {
+  return countNodes(partsOf(run)).total > 0 || run.warnings !== undefined;
 }

@@ -17,6 +17,7 @@ export const runbook = {
   lease: docLink("guides/troubleshoot.md#another-run-holds-the-lease"),
   peers: docLink("guides/troubleshoot.md#another-node-is-down"),
   regression: docLink("guides/troubleshoot.md#a-regression-halts-the-rollout"),
+  release: docLink("guides/troubleshoot.md#a-release-fails-verification"),
   storage: docLink("guides/troubleshoot.md#storage-is-degraded"),
   checks: docLink("guides/upgrade.md#add-your-own-health-checks"),
   drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
@@ -70,6 +71,10 @@ export const correctAddress = (hostname: string, address: string) =>
     `Correct the address of ${hostname} to ${address} in the stack file, or have DHCP give the ` +
       "node its declared address again.",
   );
+
+/** The advice for releases whose change has broken something. phoebe never rolls a release back. */
+export const undoReleaseEdit = (releases: string) =>
+  edit(`Undo or correct your edit of ${releases}, and run pulumi up. Nothing was rolled back.`);
 
 /** The advice for nodes that do not answer. Without the Talos API, only the console is left. */
 const bringBack = (hostnames: readonly string[]): Remedy[] => [
@@ -249,10 +254,12 @@ const planning = {
 
 /** The stops of the safety checks before a change. The node has not been changed. */
 const gates = {
-  halted: ({ node }) => ({
-    headline: `The rollout is halted, because ${node || "the cluster"} became unhealthy during it`,
+  halted: ({ node, about: releases }) => ({
+    headline:
+      `The rollout is halted, because ${node || "the cluster"} became unhealthy ` +
+      (releases ? `after the change of ${releases}` : "during it"),
     remedies: [],
-    topic: "regression",
+    topic: releases ? "release" : "regression",
   }),
   "storage-recovering": ({ node }) => ({
     headline: `${node ? `${node} was not changed` : "The rollout has stopped"}, because storage is still recovering`,
@@ -312,8 +319,13 @@ const gates = {
   }),
 } satisfies Catalog;
 
-/** The stops during and after a change of a running node. */
+/** The stops during and after a change of a running node or a release. */
 const changes = {
+  "release-not-ready": ({ about: release }) => ({
+    headline: `The release ${release} has not become ready`,
+    remedies: [],
+    topic: "release",
+  }),
   "config-rejected": ({ node }) => ({
     headline: `Talos on ${node} rejects the config`,
     remedies: [fixEdit],

@@ -93,13 +93,14 @@ function progressFrames(history: Recording["history"]): Frame[] {
 }
 
 /** Formats the statuses that `pulumi up` shows in the rows of Pulumi's display. */
-function formatProgress({ cluster, nodes }: RunProgress, now: number): string[] {
+function formatProgress(run: RunProgress, now: number): string[] {
+  const { cluster, nodes } = run;
   const rowOf = (name: string, { activity }: Progress, idle: string) => [
     name,
     activity ? formatActivity(activity, now) : idle,
   ];
   return alignColumns([
-    rowOf("cluster", cluster, formatCount(nodes)),
+    rowOf("cluster", cluster, formatCount(run)),
     ...nodes.map((node) =>
       rowOf(
         `  ${node.hostname}`,

@@ -22,6 +22,9 @@ export interface App {
    */
   readonly kind: string;
   readonly name: string;
+  /** The Helm release that it belongs to. */
+  release?: string;
+  hostNetwork?: boolean;
   /** A DaemonSet ignores it. */
   replicas: number;
   /** Raising it changes the pod template, and so replaces the pods. */
@@ -119,7 +122,8 @@ export class Pod {
     return {
       app: name,
       ...labels,
-      ...(kind === "Deployment" && { "pod-template-hash": "1a" }),
+      [kind === "Deployment" ? "pod-template-hash" : "controller-revision-hash"]:
+        `${this.version}a`,
       ...(leader?.index === this.index && leader.labels),
     };
   }
@@ -175,7 +179,9 @@ export class Pod {
     const { app, machine, index } = this;
     const { kind, name, pinnedBy, tolerates } = app;
     const owner =
-      kind === "Deployment" ? { kind: "ReplicaSet", name: `${name}-1a` } : { kind, name };
+      kind === "Deployment"
+        ? { kind: "ReplicaSet", name: `${name}-${this.version}a` }
+        : { kind, name };
     const claim = { name: "data", persistentVolumeClaim: { claimName: `${name}-${index}` } };
     return {
       metadata: {

@@ -18,6 +18,10 @@ export class ProbePods {
   areIsolated = false;
   /** How many of the next pods that look up a name get no answer. */
   lostLookups = 0;
+  /** Whether the cluster's DNS answers. */
+  hasDns = () => true;
+  /** Until this time, no pod gets a status from its kubelet. */
+  slowUntil = 0;
   /** The images that these pods have pulled, each after its node's name. */
   readonly #pulled = new Set<string>();
   readonly #cluster: Cluster;
@@ -64,7 +68,8 @@ export class ProbePods {
     if (!pod) throw new ApiError(404, "not found");
     if (subresource?.startsWith("log")) return this.#readLog(pod.spec);
     if (subresource) throw this.#connect(pod.spec, server);
-    const { state, events = [] } = pod.isOverdue ? {} : this.#start(pod.spec);
+    const isSlow = pod.isOverdue || this.#cluster.scheduler.now < this.slowUntil;
+    const { state, events = [] } = isSlow ? {} : this.#start(pod.spec);
     if (path.includes("/events")) return { items: events };
     const podIP = state && events.length === 0 ? "172.16.0.9" : undefined;
     return { ...pod, status: { podIP, containerStatuses: [{ name: "probe", state }] } };
@@ -105,7 +110,9 @@ export class ProbePods {
     this.#pulled.add(`${nodeName} ${image}`);
 
     const lacksDns =
-      this.areIsolated || machine.reconciledConfig.value?.machine.kubelet?.clusterDNS;
+      this.areIsolated ||
+      !this.hasDns() ||
+      machine.reconciledConfig.value?.machine.kubelet?.clusterDNS;
     if (command?.[0] === "nslookup" && (lacksDns || isLost)) {
       const message = ";; connection timed out; no servers could be reached";
       return { state: { terminated: { exitCode: 1, reason: "Error", message } } };

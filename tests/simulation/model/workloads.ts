@@ -125,13 +125,25 @@ export class Workloads {
   /** The objects of a resource, such as `deployments`. */
   list(plural: string): Json[] {
     this.reconcile();
+    if (plural === "replicasets" || plural === "controllerrevisions") {
+      return [...this.#pods.keys()]
+        .filter(({ kind }) => (kind === "Deployment") === (plural === "replicasets"))
+        .map(({ name, version }) => ({
+          metadata: { name: `${name}-${version}a`, ownerReferences: [{ uid: name }] },
+        }));
+    }
     return [...this.#pods]
       .filter(([{ kind }]) => `${kind.toLowerCase()}s` === plural)
-      .map(([{ name, replicas, version }, pods]) => {
+      .map(([{ name, replicas, version, release, hostNetwork }, pods]) => {
         const volumes = hostVolumesOf({ name });
         return {
-          metadata: { name, namespace: "apps", uid: name },
-          spec: { replicas, template: { spec: { version, volumes } } },
+          metadata: {
+            name,
+            namespace: "apps",
+            uid: name,
+            annotations: release && { "meta.helm.sh/release-name": release },
+          },
+          spec: { replicas, template: { spec: { version, volumes, hostNetwork } } },
           status: { desiredNumberScheduled: pods.length },
         };
       });

@@ -91,7 +91,7 @@ describe("Talos paths outside the table", () => {
       "lib/config/secrets/bundle.ts": ["cluster.id"],
       "lib/setup/import/write.ts": ["cluster"],
       // Kubernetes's default DNS domain.
-      "lib/rollout/actions/probe-network.ts": ["cluster.local"],
+      "lib/rollout/probes/probe-network.ts": ["cluster.local"],
       // The names that Talos gives to free text in any document, which are not single settings.
       "lib/setup/import/secrets.ts": [expect.stringContaining("extraArgs")],
       // They are looked for in talosctl's error, to add advice.

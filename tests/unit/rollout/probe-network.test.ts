@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { ContainerStatus } from "../../../lib/clients/kubernetes/types.ts";
-import { judgeConnectError, judgeLookup } from "../../../lib/rollout/actions/probe-network.ts";
 import type { Fault } from "../../../lib/rollout/model/conditions.ts";
+import { judgeConnectError, judgeLookup } from "../../../lib/rollout/probes/probe-network.ts";
 import { ApiError, ClientError } from "../../../lib/util/errors.ts";
 
 const statusOf = (fault: Fault | string | undefined) =>

@@ -5,7 +5,7 @@ import {
   faultOfError,
   judgeLogError,
   judgeProbePod,
-} from "../../../lib/rollout/actions/probe-pod.ts";
+} from "../../../lib/rollout/probes/probe-pod.ts";
 import { ApiError } from "../../../lib/util/errors.ts";
 
 const container = (state: ContainerStatus["state"]) => ({

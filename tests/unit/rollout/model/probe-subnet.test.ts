@@ -13,7 +13,9 @@ test.each([
   ["127.example", false],
 ])("a lab may probe %s: %s", (host, isAllowed) => {
   const log = vi.fn();
-  expect(mayProbe({ overrides: readOverrides(labEnvironment), log }, host)).toBe(isAllowed);
+  expect(mayProbe({ overrides: readOverrides(labEnvironment), log, report: vi.fn() }, host)).toBe(
+    isAllowed,
+  );
   expect(log).toHaveBeenCalledTimes(isAllowed ? 0 : 1);
 });
 

@@ -21,6 +21,8 @@ export const planWith = (fields: { [Group in keyof Plan]?: Partial<Plan[Group]> 
     needsReadinessCheck: false,
     needsComparison: false,
     labeledLater: [],
+    newNodes: [],
+    unverifiedReleases: [],
     ...fields.work,
   },
   prevented: {

@@ -1,0 +1,68 @@
+/** Reads the workloads of a Helm release. health/release.ts decides whether they are rolled out. */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { Pod } from "../../clients/kubernetes/types.ts";
+import type { ReleaseWorkload } from "../health/release.ts";
+import { type Controller, controllerKinds, ownerOf } from "../health/workloads.ts";
+import { listItems } from "./kubernetes.ts";
+
+/** One version of a workload's pod template: a ReplicaSet or a ControllerRevision. */
+interface TemplateRevision {
+  readonly metadata: Pick<Pod["metadata"], "name" | "labels" | "annotations"> & {
+    readonly ownerReferences?: readonly { readonly uid: string }[];
+  };
+  readonly revision?: number;
+}
+
+const numberOf = ({ revision, metadata }: TemplateRevision) =>
+  revision ?? Number(metadata.annotations?.["deployment.kubernetes.io/revision"] ?? 0);
+
+/** Whether a pod was made from a revision. A StatefulSet's pod has the whole name in its label. */
+function isOfRevision({ metadata: { labels = {} } }: Pod, revision: TemplateRevision | undefined) {
+  const hash = labels["pod-template-hash"] ?? labels["controller-revision-hash"];
+  return `-${revision?.metadata.name}`.endsWith(`-${hash}`);
+}
+
+/**
+ * Lists a release's workloads with their pods. Only the release's own namespace is read, because any
+ * tenant can give a workload Helm's annotations.
+ *
+ * @param release - `<namespace>/<release>`.
+ * @throws {ClientError} If a request fails.
+ */
+export async function listReleaseWorkloads(
+  api: KubernetesClient,
+  release: string,
+): Promise<ReleaseWorkload[]> {
+  const [namespace, name] = release.split("/");
+  const list = <T>(kind: string) =>
+    listItems<T>(api, `/apis/apps/v1/namespaces/${namespace}/${kind.toLowerCase()}s`);
+  const controllers = await Promise.all(
+    controllerKinds.map(async (kind) =>
+      (await list<Controller>(kind)).map((object) => ({ kind, object })),
+    ),
+  );
+  // Read these later, so that they are at least as recent as the workloads' statuses.
+  const [allPods, ...revisions] = await Promise.all([
+    listItems<Pod>(api, `/api/v1/namespaces/${namespace}/pods`),
+    list<TemplateRevision>("ReplicaSet"),
+    list<TemplateRevision>("ControllerRevision"),
+  ]);
+  const newestFirst = revisions.flat().sort((a, b) => numberOf(b) - numberOf(a));
+  const active = allPods.filter(
+    ({ status }) => !["Succeeded", "Failed"].includes(status.phase ?? ""),
+  );
+
+  return controllers
+    .flat()
+    .filter(({ object }) => object.metadata.annotations?.["meta.helm.sh/release-name"] === name)
+    .map(({ kind, object }) => {
+      const pods = active.filter(
+        (pod) => ownerOf(pod) === `${kind}/${namespace}/${object.metadata.name}`,
+      );
+      const newest = newestFirst.find(({ metadata }) =>
+        metadata.ownerReferences?.some(({ uid }) => uid === object.metadata.uid),
+      );
+      return { kind, object, pods, outdated: pods.filter((pod) => !isOfRevision(pod, newest)) };
+    });
+}

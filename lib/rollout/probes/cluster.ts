@@ -1,0 +1,224 @@
+/**
+ * Runs the probes on all nodes: once before a rollout, and after each change that can break every
+ * node at once, such as a Kubernetes upgrade or a change of Cilium.
+ */
+
+import pMap from "p-map";
+import { RetryableError } from "../../util/errors.ts";
+import { describeFault, quoteFault } from "../health/facts.ts";
+import { withoutAllowed } from "../health/faults.ts";
+import type { Regression } from "../health/regressions.ts";
+import { mayClearByItself } from "../health/verification.ts";
+import type { RequiredProbes } from "../model/baseline.ts";
+import {
+  type Condition,
+  type ConditionType,
+  isFailing,
+  unansweredBy,
+  unmet,
+} from "../model/conditions.ts";
+import { allowedIn, type Context } from "../model/context.ts";
+import { type NodeRef, nameOf } from "../model/declared.ts";
+import { warn } from "../model/events.ts";
+import { findNode } from "../model/node-names.ts";
+import { hasOurCordon } from "../model/node-state.ts";
+import { attempt, retryIfAny, waitUpTo } from "../model/wait.ts";
+import {
+  anyApiServer,
+  isNodeReady,
+  listActivePods,
+  listNodes,
+  withApi,
+} from "../observe/kubernetes.ts";
+import {
+  allProbes,
+  isOverdue,
+  networkProbes,
+  type ProbedNode,
+  podSeconds,
+  runProbes,
+  tryProbes,
+  typesOf,
+  warnOfSkipped,
+} from "./probes.ts";
+
+const inParallel = { concurrency: 8 };
+
+/**
+ * How long a probe may keep failing after its first failure. A Cilium agent has been seen to carry
+ * traffic only a minute after it was Ready. A longer wait would prolong an outage.
+ */
+export const recoverySecondsOf = ({ cluster }: Context) =>
+  Math.min(120, cluster.nodeTimeoutSeconds);
+
+/** Reads what the probes have to know about a node. @throws {ClientError} If it does not answer. */
+async function readProbedNode(context: Context, node: NodeRef, peers: readonly NodeRef[]) {
+  return { node, peers, config: (await context.talos.configs(node.address)).active };
+}
+
+/** Selects the nodes that can be tested, because they are Ready and answer. */
+async function findTestable(
+  context: Context,
+  nodes: readonly NodeRef[],
+  peers: readonly NodeRef[],
+) {
+  const kubeNodes = (await withApi(context, listNodes)).filter(isNodeReady);
+  const testable: ProbedNode[] = [];
+  const read = (node: NodeRef) =>
+    waitUpTo(context, 15, nameOf(node), async () =>
+      testable.push(await readProbedNode(context, node, peers)),
+    );
+  await Promise.all(nodes.filter((node) => findNode(kubeNodes, node)).map(read));
+  return testable;
+}
+
+/**
+ * Finds out which probes work on each node, for the baseline.
+ *
+ * @param peers - The declared nodes that are not paused.
+ * @param known - The probes that have already passed. They do not run again.
+ */
+export async function findWorkingProbes(
+  context: Context,
+  peers: readonly NodeRef[],
+  known: RequiredProbes = {},
+): Promise<RequiredProbes> {
+  const test = async (probed: ProbedNode) => {
+    const { hostname } = probed.node;
+    const results = await tryProbes(context, probed, { known: known[hostname], isReady: true });
+    const passed = typesOf(results.filter(({ status }) => status === "True"));
+    return {
+      hostname,
+      passed: [...(known[hostname] ?? []), ...passed],
+      slow: typesOf(results.filter(isOverdue)),
+    };
+  };
+  const tested = await pMap(await findTestable(context, peers, peers), test, inParallel);
+
+  // One node whose pods hang must not halt every rollout. But if no node has passed a probe, the
+  // slow nodes have to pass it later, or nothing would be tested.
+  const isUntested = (type: ConditionType) => !tested.some(({ passed }) => passed.includes(type));
+  const entries = tested.map(({ hostname, passed, slow }) => [
+    hostname,
+    [...passed, ...slow.filter(isUntested)],
+  ]);
+  return { ...known, ...Object.fromEntries(entries) };
+}
+
+/**
+ * Returns a function that probes all nodes, and lists the required probes that do not pass. Each
+ * further call repeats only those probes. Any other probe that fails causes a warning.
+ *
+ * @param peers - The declared nodes that are not paused.
+ */
+export function clusterProber(context: Context, peers: readonly NodeRef[]) {
+  const lastFaults = new Map<NodeRef, readonly Condition[]>();
+
+  const test = async (node: NodeRef, required: readonly ConditionType[] | undefined) => {
+    const last = lastFaults.get(node);
+    if (!required || last?.length === 0) return [];
+    const probed = await attempt(readProbedNode(context, node, peers));
+    if (probed instanceof RetryableError)
+      return withoutAllowed([unansweredBy(node, probed.message)], allowedIn(context));
+
+    const seconds = last?.some(isOverdue) ? podSeconds.slow : podSeconds.usual;
+    const all = unmet(await runProbes(context, probed, last ? typesOf(last) : allProbes, seconds));
+    const lost = all.filter(({ type }) => required.includes(type));
+    const faults = withoutAllowed(lost, allowedIn(context));
+    warnOfSkipped(
+      context,
+      probed,
+      all.filter((each) => !lost.includes(each)),
+    );
+    warnOfFailed(
+      context,
+      probed,
+      lost.filter((each) => !faults.includes(each)),
+    );
+    lastFaults.set(node, faults);
+    return faults.map((fault) => ({ ...fault, message: quoteFault(fault, [probed.config]) }));
+  };
+
+  return async (required: RequiredProbes = {}): Promise<Regression[]> => {
+    const faults = await pMap(peers, (node) => test(node, required[node.hostname]), inParallel);
+    return faults.flat().map((fault) => ({
+      ...fault,
+      firstAdvice: isFailedProbe(fault) ? "go back" : "wait or repair",
+    }));
+  };
+}
+
+/** Whether a condition is a probe's clear failure, for which nothing outside the cluster accounts. */
+export const isFailedProbe = (fault: Condition) =>
+  allProbes.includes(fault.type) &&
+  fault.status === "False" &&
+  !isOverdue(fault) &&
+  !mayClearByItself(fault);
+
+/**
+ * Tests the network of nodes for which there is no baseline. A failure is only a warning, because
+ * the cluster may get its DNS from Flux, or have a policy that isolates the test pods.
+ */
+export async function probeNewNodes(
+  context: Context,
+  nodes: readonly NodeRef[],
+  peers: readonly NodeRef[],
+): Promise<void> {
+  if (nodes.length === 0) return;
+  const testable = await findTestable(context, nodes, peers);
+  const text = "skipped the checks of its network, because it is not Ready or does not answer";
+  for (const node of nodes)
+    if (!testable.some((probed) => probed.node === node))
+      warn(context, { about: node.hostname, text });
+
+  const test = async (probed: ProbedNode) => {
+    let faults: Condition[] | undefined;
+    await waitUpTo(context, recoverySecondsOf(context), "the pod network and DNS", async () => {
+      faults = unmet(await runProbes(context, probed, faults ? typesOf(faults) : networkProbes));
+      // Do not wait for the endpoint, to which this computer may have no route.
+      const awaited = faults.filter(
+        ({ type, reason }) => type !== "EndpointAnswers" && reason !== "Refused",
+      );
+      retryIfAny(withoutAllowed(awaited, allowedIn(context)).map(describeFault));
+    });
+    warnOfFailed(context, probed, faults ?? []);
+  };
+  await pMap(testable, test, inParallel);
+}
+
+function warnOfFailed(
+  context: Context,
+  { node, config }: ProbedNode,
+  faults: readonly Condition[],
+) {
+  for (const fault of faults) {
+    const lead = `the check ${fault.subject.part} does not pass`;
+    const logged = `${lead}: ${quoteFault(fault, [config])}`;
+    warn(context, { about: node.hostname, text: `${lead}: ${fault.message}` }, logged);
+  }
+}
+
+/**
+ * Whether a node may fail these probes only because it is still drained. The probes may need a pod
+ * that can run nowhere else, such as the only DNS pod or an admission webhook. In that case a pod is
+ * waiting for a node, and the probes fail on the other nodes too.
+ *
+ * @throws {ClientError} If a request fails.
+ */
+export async function mayNeedEvictedPods(
+  context: Context,
+  probed: ProbedNode,
+  faults: readonly Condition[],
+): Promise<boolean> {
+  const api = await anyApiServer(context);
+  const ready = (await listNodes(api)).filter(isNodeReady);
+  const other = probed.peers.find(
+    (peer) => peer.hostname !== probed.node.hostname && findNode(ready, peer),
+  );
+  if (!other || !hasOurCordon(findNode(ready, probed.node))) return false;
+  // The connection between two nodes needs no pod that a drain evicts.
+  if (isFailing(faults, "PodReachable")) return false;
+  if ((await listActivePods(api)).every(({ spec }) => spec.nodeName)) return false;
+  const elsewhere = await runProbes(context, { ...probed, node: other }, typesOf(faults));
+  return elsewhere.every(({ status }) => status !== "True");
+}

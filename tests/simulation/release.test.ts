@@ -1,0 +1,231 @@
+/** A change of a managed release is verified like that of a node, whatever Helm says. */
+
+import { describe, expect, test } from "vitest";
+import { readStatus } from "../../lib/operations/status.ts";
+import { answerOf } from "./decisions.ts";
+import { recordCalls, smallCluster } from "./helpers.ts";
+import type { SimulatedRelease } from "./model/releases.ts";
+import { planRun } from "./plan-run.ts";
+import { recordUp } from "./record-up.ts";
+import type { Setup, Simulation } from "./simulation.ts";
+import { defaultTimeouts } from "./stack.ts";
+
+/** A cluster with two releases: `cilium` has the DaemonSet `agents`, and `dns` has `servers`. */
+async function clusterWithReleases(setup?: Setup) {
+  const sim = await smallCluster({ stack: defaultTimeouts, ...setup });
+  const { workloads, probePods } = sim.cluster;
+  const agents = workloads.add("DaemonSet", "agents", {
+    release: "cilium",
+    rolls: true,
+    hostNetwork: true,
+  });
+  const servers = workloads.add("Deployment", "servers", { release: "dns", replicas: 2 });
+  const cilium: SimulatedRelease = { name: "apps/cilium", isManaged: true, isCni: true };
+  const dns: SimulatedRelease = { name: "apps/dns", isManaged: true, isCni: false };
+  sim.stack.releases = [cilium, dns];
+  return { sim, workloads, probePods, agents, servers, cilium, dns };
+}
+
+async function expectSuccess(sim: Simulation, allow?: string[]) {
+  const run = await recordUp(sim, allow);
+  expect([run.state, sim.cluster.baseline], run.summary).toEqual(["finished", undefined]);
+  return { ...run, summary: run.summary.replace(/\s+/g, " ") };
+}
+
+async function expectStop(sim: Simulation, code: string, fact: string) {
+  const run = await recordUp(sim);
+  expect(run.stops, run.summary).toMatchObject([{ code }]);
+  expect(run.stops[0]?.facts?.join()).toContain(fact);
+  return run;
+}
+
+const verdictOf = (sim: Simulation) =>
+  answerOf(sim, async (context) => {
+    const declared = sim.stack.declare();
+    return (await readStatus(context, declared, await planRun(context, declared, "preview")))
+      .verdict;
+  });
+
+test("a run that changes nothing writes nothing", async () => {
+  const { sim } = await clusterWithReleases();
+  const calls = recordCalls(sim, /^(POST|PUT|PATCH|DELETE)/);
+  await expectSuccess(sim);
+  expect(calls).toEqual([]);
+});
+
+test("a harmless edit takes less than a minute, and is in the summary", async () => {
+  const { sim, servers, dns } = await clusterWithReleases();
+  dns.edit = () => servers.version++;
+  const { summary, seconds } = await expectSuccess(sim);
+  expect(summary).toMatch(/1 of 1 release done.*apps\/dns done .*update, chart 1.0.0$/);
+  expect(seconds).toBeLessThan(60);
+});
+
+test("what follows a first installation waits until its pods are Ready", async () => {
+  const { sim, workloads, agents, cilium, dns } = await clusterWithReleases();
+  let readyAgents = 0;
+  cilium.edit = () => Object.assign(agents, { version: 2, rolls: false, startSeconds: 200 });
+  dns.edit = () => {
+    readyAgents = workloads.readyCountOf(agents);
+  };
+  await expectSuccess(sim);
+  expect(readyAgents).toBe(2);
+});
+
+describe("an edit that leaves its pods Ready, and DNS dead,", () => {
+  async function afterTypo() {
+    const cluster = await clusterWithReleases();
+    const { sim, probePods, servers, dns } = cluster;
+    probePods.hasDns = () => servers.version !== 2;
+    dns.edit = () => servers.version++;
+    return { ...cluster, run: await expectStop(sim, "halted", "cannot resolve names") };
+  }
+
+  test("fails within minutes, and advises undoing it", async () => {
+    const { run } = await afterTypo();
+    expect(run.seconds).toBeLessThan(180);
+    expect(run.summary).toContain("1. Undo or correct your edit of apps/dns");
+  });
+
+  test("fails the status, and the next run on the next day", async () => {
+    const { sim } = await afterTypo();
+    sim.wait(86_400);
+    expect(await verdictOf(sim)).toBe("different");
+    await expectStop(sim, "halted", "cannot resolve names");
+  });
+
+  test("is not hidden by another edit", async () => {
+    const { sim, agents, cilium } = await afterTypo();
+    cilium.edit = () => agents.version++;
+    await expectStop(sim, "halted", "cannot resolve names");
+  });
+
+  test("halts a reboot", async () => {
+    const { sim } = await afterTypo();
+    expect(await sim.reboot("w1")).toMatchObject({ stops: [{ code: "halted" }], changes: [] });
+  });
+
+  test("is repaired by its revert, although a node is waiting for a change", async () => {
+    const { sim, servers, dns } = await afterTypo();
+    sim.stack.patch("kubelet");
+    dns.edit = () => servers.version--;
+    await expectSuccess(sim);
+    expect(await verdictOf(sim)).toBe("as declared");
+  });
+
+  test("can be accepted with the printed override", async () => {
+    const { sim, run } = await afterTypo();
+    const allow = run.remedies.flatMap((remedy) => (remedy.action === "allow" ? remedy.names : []));
+    expect((await expectSuccess(sim, allow)).summary).toContain("cluster-dns does not pass");
+  });
+});
+
+test("an edit that cuts the pods off fails, and its revert ends once they are back", async () => {
+  const { sim, probePods, cilium } = await clusterWithReleases();
+  cilium.edit = () => Object.assign(probePods, { areIsolated: true });
+  await expectStop(sim, "halted", "cannot be reached from another node");
+  cilium.edit = () => sim.later(80, () => Object.assign(probePods, { areIsolated: false }));
+  expect((await expectSuccess(sim)).seconds).toBeGreaterThan(80);
+});
+
+test("a release has to pass the probes that worked before the nodes of the same run", async () => {
+  const { sim, probePods, servers, dns } = await clusterWithReleases();
+  sim.stack.patch("kubelet", "w1");
+  sim.after("applyConfig w1 no-reboot", () =>
+    sim.later(25, () => Object.assign(probePods, { hasDns: () => false })),
+  );
+  dns.edit = () => servers.version++;
+  await expectStop(sim, "halted", "cannot resolve names");
+});
+
+test("a run that is killed after Helm leaves the verification to the next run", async () => {
+  const { sim, probePods, dns } = await clusterWithReleases();
+  dns.edit = () => Object.assign(probePods, { hasDns: () => false });
+  sim.before("GET /apis/apps/v1/namespaces/apps/", () => sim.kill());
+  await recordUp(sim);
+  await expectStop(sim, "halted", "cannot resolve names");
+});
+
+test("agents that crash stop each run before the next release, until the revert", async () => {
+  const { sim, agents, servers, cilium, dns } = await clusterWithReleases();
+  cilium.edit = () => Object.assign(agents, { version: 2, badVersion: 2 });
+  dns.edit = () => servers.version++;
+  await expectStop(sim, "release-not-ready", "CrashLoopBackOff");
+  await expectStop(sim, "release-not-ready", "CrashLoopBackOff");
+  expect(servers.version).toBe(1);
+  cilium.edit = () => agents.version--;
+  await expectSuccess(sim);
+});
+
+test("pods that crash soon after they were Ready fail the run", async () => {
+  const { sim, servers, dns } = await clusterWithReleases();
+  dns.edit = () => {
+    servers.version++;
+    sim.later(20, () => Object.assign(servers, { badVersion: 2 }));
+  };
+  await expectStop(sim, "release-not-ready", "apps/servers");
+});
+
+test("an edit that breaks another app halts", async () => {
+  const { sim, workloads, cilium } = await clusterWithReleases();
+  const shop = workloads.add("Deployment", "shop");
+  cilium.edit = () => Object.assign(shop, { failsOn: () => true });
+  await expectStop(sim, "halted", "apps/shop");
+});
+
+describe("an update completes", () => {
+  test("if it takes longer than the timeout, but makes progress", async () => {
+    const { sim, agents, cilium } = await clusterWithReleases({ workers: 2 });
+    cilium.edit = () => Object.assign(agents, { version: 2, startSeconds: 200 });
+    expect((await expectSuccess(sim)).seconds).toBeGreaterThan(600);
+  });
+
+  test.each([true, false])("on the other nodes while one is down (paused: %s)", async (paused) => {
+    const { sim, workloads, agents, cilium } = await clusterWithReleases({ workers: 2 });
+    sim.inject("kubeletDown", "w1");
+    sim.wait(900);
+    sim.stack.node("w1").paused = paused;
+    cilium.edit = () => agents.version++;
+    expect((await expectSuccess(sim)).summary).toContain("has 2 of 3 pods up to date");
+    expect(workloads.podsOf(agents).filter(({ version }) => version === 2)).toHaveLength(2);
+  });
+
+  test("if one node's agent has always crashed", async () => {
+    const { sim, agents, cilium } = await clusterWithReleases({ workers: 2 });
+    agents.failsOn = ({ hostname }) => hostname === "w2";
+    cilium.edit = () => agents.version++;
+    expect((await expectSuccess(sim)).summary).toContain("already had a problem");
+  });
+
+  test("if a second replica has never had room", async () => {
+    const { sim, workloads, dns } = await clusterWithReleases({ workers: 0 });
+    const pair = workloads.add("Deployment", "pair", {
+      release: "dns",
+      replicas: 2,
+      spreads: true,
+    });
+    dns.edit = () => pair.version++;
+    expect((await expectSuccess(sim)).summary).toContain("fit on no node");
+  });
+
+  test("if a pod of the CNI's release needs the next release", async () => {
+    const { sim, workloads, servers, cilium, dns } = await clusterWithReleases();
+    const isUnreadyOn = () => servers.version < 2;
+    cilium.edit = () => workloads.add("Deployment", "relay", { release: "cilium", isUnreadyOn });
+    dns.edit = () => servers.version++;
+    await expectSuccess(sim);
+  });
+
+  test("under a policy that isolates the test pods, and says what it has skipped", async () => {
+    const { sim, probePods, servers, dns } = await clusterWithReleases();
+    probePods.areIsolated = true;
+    dns.edit = () => servers.version++;
+    expect((await expectSuccess(sim)).summary).toContain("c1, w1: skipped the check cluster-dns");
+  });
+});
+
+test("a replica that has lost its room fails the run", async () => {
+  const { sim, servers, dns } = await clusterWithReleases();
+  dns.edit = () => Object.assign(servers, { version: 2, working: 1 });
+  await expectStop(sim, "release-not-ready", "0 nodes are available");
+});
