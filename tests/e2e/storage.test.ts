@@ -129,7 +129,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
 
   await step("PHOEBE_ALLOW skips the storage check", async () => {
     const { exitCode, all } = await removeWorker({ PHOEBE_ALLOW: "skip/storage/data-w3" });
-    expect(all).toContain("skipping the storage check for data-w3");
+    expect(all).toContain("data-w3: skipping the storage check");
     expect(exitCode, all).toBe(0);
   });
 });

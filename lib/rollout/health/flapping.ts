@@ -50,7 +50,8 @@ export function withFlappingPods(
     const others = workload.pods.filter((pod) => isElsewhere(pod) && isAvailable(pod));
     const differsByNode =
       flapping.length >= 2 && others.length >= 2 && !workload.pods.some(flapsElsewhere);
-    if (flapping.length === 0 || !(isWidespread || differsByNode)) return workload;
+    if (flapping.length === 0 || !(isWidespread || differsByNode))
+      return withoutOldFlapping(workload, unsteady);
 
     const pods = workload.pods.map(
       (pod): WorkloadPod =>
@@ -66,4 +67,24 @@ export function withFlappingPods(
       cause: `it keeps losing its readiness on ${[...hostnames].join(", ")}`,
     };
   });
+}
+
+/**
+ * Counts a workload's unsteady pods as available while they take turns to lose their readiness. Such
+ * a workload may never have all its pods Ready at once. A pod that stays down soon stops flapping.
+ */
+function withoutOldFlapping(workload: Workload, unsteady: readonly string[]): Workload {
+  const flapping = workload.pods.filter(
+    (pod) => pod.mayFlap && unsteady.includes(lastingIdOf(workload, pod)),
+  );
+  if (!flapping.some(isAvailable)) return workload;
+  const pods = workload.pods.map(
+    (pod): WorkloadPod =>
+      flapping.includes(pod) && pod.state === "starting" ? { ...pod, state: "working" } : pod,
+  );
+  return {
+    ...workload,
+    pods,
+    unavailable: Math.max(0, workload.desired - pods.filter(isAvailable).length),
+  };
 }
