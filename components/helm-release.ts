@@ -4,6 +4,7 @@ import { type ChartSettings, chartPath, resolveChart } from "../lib/config/apps/
 import { type Release as DeclaredRelease, releaseKeyOf } from "../lib/config/apps/types.ts";
 import { connectApps } from "../lib/releases/connect.ts";
 import type { ObservedRelease } from "../lib/releases/observe.ts";
+import { assertUpgradePasses } from "../lib/releases/plan.ts";
 import { prepareManagedRelease } from "../lib/releases/releases.ts";
 import type { Corrections } from "../lib/releases/task.ts";
 import { releaseSpecOf } from "../lib/rollout/declare.ts";
@@ -71,23 +72,22 @@ export class HelmRelease extends pulumi.ComponentResource {
     const { release, charts, observed } = args;
     // An imported release has the timeout 0, which stands for Helm's default.
     const { namespace, name, version, values, timeout = 0 } = release;
-    const { importable, failedRevision, hasStaleValues, isOutdated } =
+    const { importable, replaces, hasStaleValues } =
       observed?.lifecycle === "managed" ? observed : {};
     const inputs = {
       // Otherwise Helm reuses the previous values when none are declared.
       resetValues: true,
       // The next step waits instead. lib/rollout/health/release.ts says why.
       skipAwait: true,
-      // A refresh makes Pulumi forget a failed upgrade, so change an input to make Pulumi try
-      // again.
-      description: failedRevision ? `Upgrade after failed revision ${failedRevision}` : undefined,
+      // Pulumi compares the files with its state, which knows nothing of a rollback by hand, and
+      // may lack a killed or failed upgrade. So change an input to make Pulumi upgrade the release.
+      description: replaces ? `Replaces revision ${replaces}` : undefined,
     };
     // Ignore these inputs unless they are needed. Otherwise they would cause an upgrade, for
     // example after an import.
     const ignoreChanges = [
       ...(hasStaleValues ? [] : ["resetValues"]),
-      ...(isOutdated || failedRevision ? [] : ["skipAwait"]),
-      ...(failedRevision ? [] : ["description"]),
+      ...(replaces ? [] : ["skipAwait", "description"]),
     ];
     const noteChange = new pulumi.ResourceHook(
       `${resourceName}-changes`,
@@ -154,13 +154,17 @@ export class HelmRelease extends pulumi.ComponentResource {
  */
 function preparationHook(
   resourceName: string,
-  { release, charts, access, tracker }: HelmReleaseArgs,
+  { release, charts, access, rollout, tracker }: HelmReleaseArgs,
   operation: "create" | "update",
 ): pulumi.ResourceHook {
   const prepare = async () => {
     const context = connectApps(await awaitOutput(pulumi.output(access.kubeconfig)));
     const chart = chartPath(charts, release);
-    const beforeChange = () => tracker.begin(release, operation);
+    const beforeChange = async () => {
+      if (operation === "update")
+        await assertUpgradePasses(context, { ...release, chart }, rollout.cluster.allow);
+      await tracker.begin(release, operation);
+    };
     await prepareManagedRelease(context, { ...release, chart }, operation, beforeChange).catch(
       (error) => {
         tracker.fail(release, failureOf(error));

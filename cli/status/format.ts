@@ -9,18 +9,20 @@ import type { StackStatus } from "./read.ts";
 type Node = StackStatus["nodes"][number];
 
 /**
- * The table of nodes, followed by the lease, problems, the plan and the last snapshot.
+ * The tables of nodes and releases, followed by the lease, problems, the plan and the last snapshot.
  *
  * @param stackOption - The value of `--stack`, which a suggested command has to repeat.
  */
 export function formatStatus(status: StackStatus, stackOption?: string): string[] {
   const backup = `phoebe backup${stackOption ? ` --stack ${stackOption}` : ""}`;
-  const { nodes, problems, plan, snapshot, lease } = status;
+  const { nodes, releases, problems, plan, snapshot, lease } = status;
   return [
     ...formatTable(nodes),
     "",
+    ...(releases.length > 0 ? [...formatReleaseTable(releases), ""] : []),
     ...(lease ? [formatLease(lease)] : []),
     ...nodes.flatMap((node) => node.problems.map((problem) => `${node.hostname}: ${problem}`)),
+    ...releases.flatMap((each) => each.problems.map((problem) => `${each.name}: ${problem}`)),
     ...problems,
     ...status.flux.map(formatReadiness),
     ...(plan.prevented.refusals.length > 0
@@ -63,6 +65,24 @@ function formatTable(nodes: readonly Node[]): string[] {
     ]),
   ]);
   return [heading, ...nodes.map((node, index) => styleText(colorOf(node), rows[index] ?? ""))];
+}
+
+function formatReleaseTable(releases: StackStatus["releases"]): string[] {
+  const [heading = "", ...rows] = alignColumns([
+    ["RELEASE", "CHART", "LIFECYCLE", "STATUS"],
+    ...releases.map(({ name, version = "-", lifecycle, state }) => [
+      name,
+      version,
+      lifecycle,
+      state,
+    ]),
+  ]);
+  return [
+    heading,
+    ...rows.map((row, index) =>
+      styleText(releases[index]?.state === "ready" ? "green" : "yellow", row),
+    ),
+  ];
 }
 
 function colorOf({ state, config, kubernetes, problems, paused }: Node) {

@@ -1,11 +1,14 @@
 /** Collects what `phoebe status` prints. */
+
 import type { OpenedStack } from "../../lib/config/load.ts";
-import { connectToObserve, planStack } from "../../lib/operations/plan-stack.ts";
+import { connectToObserve, type PlannedStack, planStack } from "../../lib/operations/plan-stack.ts";
 import { type ClusterStatus, type NodeStatus, readStatus } from "../../lib/operations/status.ts";
 import { verdictOnFlux } from "../../lib/releases/flux/observe.ts";
 import type { Readiness } from "../../lib/releases/flux/readiness.ts";
+import { type ReleaseStatus, readReleaseStatus } from "../../lib/releases/status.ts";
 import { type LeaseHolder, readLeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import type { SnapshotStore } from "../../lib/rollout/model/context.ts";
+import { allowedIn } from "../../lib/rollout/model/context.ts";
 import { orUnknown } from "../../lib/rollout/model/wait.ts";
 
 /** What the stack file says about a node's part in a rollout. */
@@ -21,6 +24,7 @@ interface RolloutSettings {
 export interface StackStatus extends ClusterStatus {
   readonly clusterName: string;
   readonly nodes: readonly (NodeStatus & RolloutSettings)[];
+  readonly releases: readonly ReleaseStatus[];
   /** The state of each object that tells Flux what to sync. */
   readonly flux: readonly Readiness[];
   readonly snapshot: ReturnType<SnapshotStore["newest"]>;
@@ -34,16 +38,26 @@ export async function readStackStatus(
   signal?: AbortSignal,
 ): Promise<StackStatus> {
   const context = connectToObserve(stack, { signal });
-  const planned = await planStack(context, stack, "preview");
+  const planned = await planStack(context, stack, "status");
   const { declared, observed } = planned;
   const api = observed.api.state === "ready" ? context.kubernetes(observed.api.address) : undefined;
   const status = await readStatus(context, declared, planned);
   const lease = api && (await orUnknown(readLeaseHolder(api, context.clock.now())));
 
+  const scope = {
+    peers: declared.nodes.filter(({ paused }) => !paused),
+    allow: allowedIn(context),
+    now: context.clock.now(),
+  };
+  const releases = await Promise.all(
+    stack.releases.map((each) => readReleaseStatus(api, each, scope)),
+  );
+
   let { verdict } = status;
+  const isAppDifferent = releases.some(({ state }) => state !== "ready") || lacksObjects(planned);
+  if (verdict === "as declared" && isAppDifferent) verdict = "different";
   if (verdict === "as declared" && planned.flux) verdict = verdictOnFlux(planned.flux);
-  // A release is missing from `planned.apps` if its state could not be read.
-  if (api && planned.apps.releases.size < stack.releases.length) verdict = "unknown";
+  if (api && releases.some(({ state }) => state === "unknown")) verdict = "unknown";
   return {
     clusterName: stack.clusterName,
     ...status,
@@ -54,8 +68,16 @@ export async function readStackStatus(
       paused: node.paused,
       canary: node.talosVersion !== stack.talosVersion,
     })),
+    releases,
     flux: planned.flux?.readiness ?? [],
     snapshot: context.snapshots.newest(),
     lease,
   };
 }
+
+/** Whether a declared object is missing from the cluster. The plan's warnings list such objects. */
+const lacksObjects = ({ absentApps = [], apps }: PlannedStack) =>
+  absentApps.length > 0 ||
+  [apps, ...apps.releases.values()].some(
+    (each) => "missingObjects" in each && each.missingObjects?.length,
+  );

@@ -171,6 +171,25 @@ export const overrideKinds: readonly OverrideKind[] = [
     mayBePermanent: true,
   },
   {
+    form: "delete/<kind>/<namespace>/<name>",
+    example: "delete/persistentvolumeclaim/media/library",
+    pattern: matching(`${word}(/${word}){1,2}`),
+    choices: ["customresourcedefinition", "persistentvolumeclaim", "namespace"],
+    allows:
+      "Lets a Helm upgrade delete this object. A CRD and a Namespace have no `<namespace>`. " +
+      "**The data or the objects in it are deleted too**",
+    mayBePermanent: true,
+  },
+  {
+    form: "dry-run/<namespace>/<release>",
+    example: "dry-run/kube-system/coredns",
+    pattern: matching(`${word}/${word}`),
+    allows:
+      "Lets phoebe change this Helm release although its dry run has failed. If the dry run was " +
+      "right, Helm stops halfway. If the chart could not be rendered, deletions are not checked",
+    mayBePermanent: true,
+  },
+  {
     form: "skip/<check>/<node>@<state>",
     example: "skip/drain/w1@3f2a9c",
     pattern: matching(`${word}/${word}(@[0-9a-f]{6})?`),

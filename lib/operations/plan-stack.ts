@@ -1,17 +1,30 @@
 /** Plans a whole stack, nodes and apps, against the real cluster. */
 
+import { kubeconfigFor } from "../clients/credentials.ts";
+import { apiServerUrl } from "../clients/kubernetes/client.ts";
+import { releaseKeyOf } from "../config/apps/types.ts";
 import type { OpenedStack } from "../config/load.ts";
 import { kubernetesCredentials, talosCredentials } from "../config/secrets/certificates.ts";
+import { areFilesUntrusted } from "../config/secrets/command.ts";
+import { connectApps } from "../releases/connect.ts";
 import { type ObservedFlux, observeFlux } from "../releases/flux/observe.ts";
-import { absentApps, type ObservedApps, observeApps } from "../releases/observe.ts";
+import {
+  absentApps,
+  findAbsentObjects,
+  type ObservedApps,
+  observeApps,
+} from "../releases/observe.ts";
+import { planReleases } from "../releases/plan.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
 import { orUnknown } from "../rollout/model/wait.ts";
 import { isCniHealthy } from "../rollout/observe/cni.ts";
 import { isNewCluster } from "../rollout/observe/observe.ts";
+import { findOutdatedKubernetes } from "../rollout/observe/running.ts";
 import { observeRun } from "../rollout/observe-run.ts";
 import type { Limits } from "../rollout/plan/limits.ts";
 import { type PlannedRun, plan } from "../rollout/plan/plan.ts";
+import type { PlanSources } from "../rollout/plan/sources.ts";
 import { findRunningSchematics } from "./running-schematics.ts";
 
 /** The plan for a stack's nodes and apps, with its inputs. */
@@ -48,28 +61,77 @@ export function connectToObserve(stack: OpenedStack, options: Options = {}): Rea
 /**
  * Plans nodes and apps, without changing them. The caller must stop if the plan has `refusals`.
  *
+ * @param mode - `status` is like `preview`, but renders no chart, and so needs none.
  * @param confirmed - What each preview that the user has confirmed allows this run to do, oldest
  *   first.
  */
 export async function planStack(
   context: RealContext,
   stack: OpenedStack,
-  mode: "up" | "preview",
+  mode: "up" | "preview" | "status",
   confirmed: readonly Limits[] = [],
 ): Promise<PlannedStack> {
-  const nodes = await observeRun(context, declare(stack), mode, confirmed);
+  const nodes = await observeRun(
+    context,
+    declare(stack),
+    mode === "up" ? "up" : "preview",
+    confirmed,
+  );
   const { observed } = nodes;
   const { api } = observed;
   const client = api.state === "ready" ? context.kubernetes(api.address) : undefined;
-  const [apps, flux, runningSchematics] = await Promise.all([
+  const [apps, flux, runningSchematics, absentObjects = []] = await Promise.all([
     isNewCluster(observed) ? absentApps(stack) : observeApps(client, stack),
     client && observeFlux(client, stack, context.clock.now()),
     findRunningSchematics(stack, observed),
+    client && findAbsentObjects(client, stack),
   ]);
   const warnings = [...apps.warnings, ...(flux?.warnings ?? [])];
-  const sources = { ...nodes, runningSchematics, apps: { ...apps, warnings } };
+  const absentReleases = [...apps.releases]
+    .filter(([, each]) => "isAbsent" in each)
+    .map(([name]) => `release ${name}`);
+  const releases =
+    mode === "status"
+      ? undefined
+      : await planChangedReleases(context, stack, nodes, { apps, flux, absentObjects });
+  const sources = {
+    ...nodes,
+    runningSchematics,
+    apps: { ...apps, warnings },
+    releases,
+    absentApps: [...absentReleases, ...absentObjects],
+  };
   const planned = { ...sources, plan: plan(sources) };
   return { ...planned, stack, flux, cniState: await readCniState(context, planned) };
+}
+
+/** Plans the releases that differ from their files. Undefined without a Kubernetes API. */
+async function planChangedReleases(
+  { signal }: RealContext,
+  stack: OpenedStack,
+  { mode, declared, observed, allowedForRun }: PlanSources,
+  {
+    apps,
+    flux,
+    absentObjects,
+  }: Pick<PlannedStack, "apps" | "flux"> & { absentObjects: readonly string[] },
+) {
+  if (observed.api.state !== "ready") return undefined;
+  const kubeconfig = kubeconfigFor(
+    stack.clusterName,
+    apiServerUrl(observed.api.address),
+    kubernetesCredentials(stack.bundle),
+  );
+  const upgradesKubernetes =
+    findOutdatedKubernetes(declared.nodes, observed, declared.kubernetesVersion) !== undefined;
+  // While Flux has never synced, the run corrects such a release, and a warning says so.
+  const releases = stack.releases.filter((each) => !flux?.outdated.includes(releaseKeyOf(each)));
+  return planReleases(connectApps(kubeconfig, { signal }), { ...stack, releases }, apps, {
+    allow: { permanent: stack.allow, forRun: allowedForRun },
+    hasEarlierWork:
+      upgradesKubernetes || [...absentObjects, ...(apps.missingObjects ?? [])].length > 0,
+    mayReadCluster: mode === "up" || !areFilesUntrusted(),
+  });
 }
 
 async function readCniState(

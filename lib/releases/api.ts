@@ -1,7 +1,7 @@
 /** Kubernetes API helpers for installing Helm releases and manifests. */
 
 import type { hasCrdFiles, renderChart } from "../clients/helm/charts.ts";
-import type { HelmInstall } from "../clients/helm/install.ts";
+import type { Helm, HelmInstall } from "../clients/helm/install.ts";
 import type { KubernetesClient } from "../clients/kubernetes/client.ts";
 import type { ChartRef } from "../config/apps/types.ts";
 import { type WaitContext, waitFor } from "../rollout/model/wait.ts";
@@ -43,6 +43,7 @@ export interface AppsContext extends ApiContext {
     install(release: HelmInstall): Promise<void>;
     upgrade(release: HelmInstall): Promise<void>;
     rollBack(release: Pick<HelmInstall, "namespace" | "name">, revision: number): Promise<void>;
+    readonly dryRun: Helm["dryRun"];
     readonly renderChart: typeof renderChart;
     readonly hasCrdFiles: typeof hasCrdFiles;
   };

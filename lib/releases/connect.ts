@@ -24,6 +24,7 @@ export function connectApps(
       install: (release) => helm.install(release),
       upgrade: (release) => helm.upgrade(release),
       rollBack: (release, revision) => helm.rollBack(release, revision),
+      dryRun: (release) => helm.dryRun(release),
       renderChart: (release) => renderChart(release, signal),
       hasCrdFiles,
     },

@@ -2,8 +2,10 @@
  * Creates a chart's CRDs before Flux installs the chart (`lifecycle: crds`), and upgrades the CRDs
  * of the releases that Pulumi upgrades.
  */
+
 import type { HelmTemplate } from "../clients/helm/charts.ts";
 import type { KubernetesObject } from "../config/apps/types.ts";
+import { warn } from "../rollout/model/events.ts";
 import { orUnknown, retryIfAny } from "../rollout/model/wait.ts";
 import { UserError } from "../util/errors.ts";
 import type { AppsContext, BootstrapRelease } from "./api.ts";
@@ -51,7 +53,7 @@ export async function createCrds(context: AppsContext, release: BootstrapRelease
   const chart = await context.fetchChart(release.chart);
   const rendered = await renderCrds(context, { ...release, chart });
   if (rendered.length === 0)
-    context.log(`warning: with these values, the chart ${release.chart.chart} has no CRDs`);
+    warn(context, { text: `with these values, the chart ${release.chart.chart} has no CRDs` });
   const crds = rendered.map(({ crd, isTemplate }) =>
     isTemplate ? withHelmOwnership(release, crd) : crd,
   );
@@ -120,7 +122,8 @@ async function renderCrds(context: AppsContext, release: Renderable) {
     .map(({ object, isTemplate }) => ({ crd: object, isTemplate }));
 }
 
-async function readCapabilities(api: ApiReader) {
+/** Reads what a chart sees as `.Capabilities`. */
+export async function readCapabilities(api: ApiReader) {
   const [{ gitVersion }, { groups }] = await Promise.all([
     api.get<{ gitVersion: string }>("/version"),
     api.get<{ groups: { versions: { groupVersion: string }[] }[] }>("/apis"),

@@ -15,13 +15,20 @@ import { needsCrds } from "./crds.ts";
 import { needsInstall, readHistory } from "./history.ts";
 import { objectExists } from "./objects.ts";
 import {
+  authorOf,
   decodeRevision,
   isDeployed,
+  isPending,
   isPhoebeRevision,
   listRevisions,
   type Revision,
 } from "./revisions.ts";
-import { describeChange, findUndeclaredSecrets, podNetworkChanges } from "./values.ts";
+import {
+  describeChange,
+  findUndeclaredSecrets,
+  isAsDeclared,
+  podNetworkChanges,
+} from "./values.ts";
 
 /** The observed state of one declared release. It holds no Helm values. */
 export type ObservedRelease =
@@ -29,16 +36,20 @@ export type ObservedRelease =
       readonly lifecycle: "managed";
       /** The chart that runs, if the release is deployed and safe to import. */
       readonly importable?: { readonly name: string; readonly version: string };
-      /** The number of the newest revision, if it is phoebe's and has failed. */
-      readonly failedRevision?: number;
+      /** The number of the newest revision, if the run has to replace it: it has failed, or differs. */
+      readonly replaces?: number;
+      /** Set if Helm has no record of the release. */
+      readonly isAbsent?: true;
+      /** Set if the running values were once in the user's files, and so may be shown. */
+      readonly wasDeclared?: true;
       /** Set if the release runs with values although none are declared. */
       readonly hasStaleValues?: true;
-      /** Set if the deployed version or values differ from the declared ones, and are not Flux's. */
-      readonly isOutdated?: true;
     }
   | {
       readonly lifecycle: "bootstrap" | "crds";
       readonly needsInstall: boolean;
+      /** The version that runs, if the release's own files declare another version or other values. */
+      readonly differsFrom?: string;
       /** Names the objects that are applied after this release, and do not exist yet. */
       readonly missingObjects: readonly string[];
     };
@@ -139,6 +150,18 @@ export function prerequisitesOf({ manifests }: DeclaredApps) {
 }
 
 /**
+ * Names the objects that Pulumi keeps up to date, and that do not exist. They are new, or somebody
+ * has deleted them. An object that cannot be read is left out.
+ */
+export async function findAbsentObjects(api: ApiReader, stack: DeclaredApps): Promise<string[]> {
+  const afterReleases = stack.releases
+    .filter(({ lifecycle }) => lifecycle === "managed")
+    .flatMap((release) => objectsAfterRelease(stack, releaseKeyOf(release)));
+  return (await observeObjects(api, [...prerequisitesOf(stack).managed, ...afterReleases]))
+    .missingObjects;
+}
+
+/**
  * Turns a read error into a warning, so that it cannot block the repair of a node. The release is
  * checked again before it is changed.
  */
@@ -193,7 +216,12 @@ async function observeInstall(api: ApiReader, release: Release) {
   const warnings = isAbsent
     ? ["is not installed. pulumi up installs it."]
     : statusWarnings(revisions);
-  return { lifecycle: "bootstrap", needsInstall: isAbsent, warnings } as const;
+  // Only a release that comes from a HelmRelease has `options`, and Flux applies edits of that file.
+  const deployed = release.options ? undefined : revisions.find(isDeployed);
+  const content = deployed && decodeRevision(deployed);
+  const differsFrom =
+    content && !isAsDeclared(content, release) ? content.chart.metadata.version : undefined;
+  return { lifecycle: "bootstrap", needsInstall: isAbsent, differsFrom, warnings } as const;
 }
 
 async function observeManaged(api: ApiReader, release: Release): Promise<Observation> {
@@ -202,43 +230,70 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
   const warnings = statusWarnings(revisions);
   const deployed = revisions.find(isDeployed);
   const [newest] = revisions;
-  const hasFailed = newest?.status === "failed" && isPhoebeRevision(newest.metadata);
-  const state = {
-    lifecycle: "managed",
-    failedRevision: hasFailed ? newest.number : undefined,
-  } as const;
+  if (!newest)
+    return { key, observed: { lifecycle: "managed", isAbsent: true }, warnings, refusals: [] };
+  const hasFailed = newest.status === "failed" && isPhoebeRevision(newest.metadata);
+  const state = { lifecycle: "managed", replaces: hasFailed ? newest.number : undefined } as const;
   if (!deployed) return { key, observed: state, warnings, refusals: [] };
 
   const content = decodeRevision(deployed);
   const { name, version } = content.chart.metadata;
   const isEmpty = (values = {}) => Object.keys(values).length === 0;
   const hasStaleValues = (isEmpty(release.values) && !isEmpty(content.config)) || undefined;
-  // phoebe's own revision has values that were once declared. If none are, Helm may have
-  // reused them from another revision.
-  const wasDeclared = isPhoebeRevision(deployed.metadata) && !hasStaleValues;
-  const secrets = wasDeclared ? [] : findUndeclaredSecrets(content.config, release.values);
+  const difference = isAsDeclared(content, release)
+    ? undefined
+    : judgeDifference(release, revisions, deployed, hasStaleValues);
+  const { secrets = [], wasDeclared, isReplaced, warnings: ofDifference = [] } = difference ?? {};
   const changes = podNetworkChanges(content, release.values);
-  const isOfFlux = authorOf(deployed) === "helm-controller";
-  const isSame =
-    version === release.version && isDeepStrictEqual(content.config ?? {}, release.values);
-  const isOutdated = (!isSame && !isOfFlux) || undefined;
-  if (isOfFlux) warnings.push(fluxWarning(release, version));
-  if (secrets.length > 0) warnings.push(secretsWarning(secrets));
-  warnings.push(...changes.filter(({ breaking }) => !breaking).map(describeChange));
+  if (authorOf(deployed) === "helm-controller") warnings.push(fluxWarning(release, version));
+  warnings.push(
+    ...ofDifference,
+    ...changes.filter(({ breaking }) => !breaking).map(describeChange),
+  );
 
   const refusals = changes.filter(({ breaking }) => breaking).map(describeChange);
   const importable = secrets.length === 0 ? { name, version } : undefined;
+  const replaces = isReplaced ? newest.number : state.replaces;
   return {
     key,
-    observed: { ...state, importable, hasStaleValues, isOutdated },
+    observed: { ...state, importable, hasStaleValues, replaces, wasDeclared },
     warnings,
     refusals,
   };
 }
 
-function authorOf({ metadata }: Revision): string {
-  if (isPhoebeRevision(metadata)) return "pulumi up";
-  return metadata.managedFields?.[0]?.manager ?? "an unknown client";
+/**
+ * Decides about a deployed revision that differs from the user's files. The run replaces it, as it
+ * does a node's config. But unless the user has edited the release, the run leaves a revision of Flux
+ * alone, and also a revision whose values may be the only copy of a secret.
+ */
+function judgeDifference(
+  release: Release,
+  revisions: readonly Revision[],
+  deployed: Revision,
+  hasStaleValues?: true,
+) {
+  const { config } = decodeRevision(deployed);
+  const own = revisions.filter((each) => isPhoebeRevision(each.metadata) && !isPending(each));
+  // phoebe's own revisions have values that were once declared, and `helm rollback` copies those. If
+  // no values are declared, Helm may have reused them from another revision.
+  const hasSameValues = (other: Revision) =>
+    isDeepStrictEqual(decodeRevision(other).config, config);
+  const wasDeclared = (!hasStaleValues && own.some(hasSameValues)) || undefined;
+  const secrets = wasDeclared ? [] : findUndeclaredSecrets(config, release.values);
+  const [lastOwn] = own;
+  const isEdited = lastOwn !== undefined && !isAsDeclared(decodeRevision(lastOwn), release);
+  const isOfFlux = authorOf(deployed) === "helm-controller";
+  const isReplaced = isEdited || (secrets.length === 0 && !isOfFlux);
+
+  const warnings = secrets.length > 0 ? [secretsWarning(secrets)] : [];
+  if (lastOwn && !own.includes(deployed) && !isOfFlux) {
+    const effect = isReplaced
+      ? "pulumi up replaces that revision. To keep it, put its version and values into your files."
+      : `pulumi up leaves it alone. To undo it, run: helm rollback -n ${release.namespace} ${release.name} ${lastOwn.number}`;
+    warnings.push(`was changed outside of phoebe, in revision ${deployed.number}. ${effect}`);
+  }
+  return { secrets, wasDeclared, isReplaced, warnings };
 }
 
 function statusWarnings([newest]: readonly Revision[]): string[] {

@@ -117,6 +117,12 @@ export function decodeRevision({
   );
 }
 
+/** Says who has written a revision, such as `pulumi up`, `helm` or Flux's `helm-controller`. */
+export function authorOf({ metadata }: Revision): string {
+  if (isPhoebeRevision(metadata)) return "pulumi up";
+  return metadata.managedFields?.[0]?.manager ?? "an unknown client";
+}
+
 /** Deletes a revision's record unless it has changed since it was read. Its objects remain. */
 export async function deleteRevision(api: AppsApi, { metadata }: Revision): Promise<void> {
   const { namespace, name, uid, resourceVersion } = metadata;

@@ -1,7 +1,9 @@
 /** Compares a release's declared values with those that it runs with. */
 
 import { isDeepStrictEqual } from "node:util";
+import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
+import { isMapping } from "../util/values.ts";
 import type { RevisionContent } from "./revisions.ts";
 
 /** A port is the largest number that values commonly hold. A larger one may be a password. */
@@ -21,6 +23,40 @@ export function findUndeclaredSecrets(running: unknown, declared: unknown, path 
     findUndeclaredSecrets(value, known[key], path ? `${path}.${key}` : key),
   );
 }
+
+/**
+ * Returns the values that Pulumi's Kubernetes provider passes to Helm, which lack nulls and empty
+ * lists. See `excludeNulls` in the provider's helm_release.go.
+ */
+export function valuesForHelm<T>(value: T): T {
+  const isKept = (item: unknown) => item !== null && !isDeepStrictEqual(item, []);
+  if (Array.isArray(value)) return value.map(valuesForHelm).filter(isKept) as T;
+  if (!isMapping(value)) return value;
+  const entries = Object.entries(value).map(([key, item]) => [key, valuesForHelm(item)]);
+  return Object.fromEntries(entries.filter(([, item]) => isKept(item)));
+}
+
+/** Lists the declared values that differ from those of a revision. */
+export function changedValues(running: object = {}, declared: object): Difference[] {
+  const isEmpty = (value: unknown) => isDeepStrictEqual(value ?? {}, {});
+  // Helm stores values as JSON.
+  return diffTrees(
+    valuesForHelm(running),
+    valuesForHelm(JSON.parse(JSON.stringify(declared))),
+  ).filter(({ before, after }) => !isEmpty(before) || !isEmpty(after));
+}
+
+/** Whether two versions of a chart are the same. Helm ignores a leading `v` and build metadata. */
+export const isSameVersion = (a: string, b: string) =>
+  a.replace(/^v|[+_].*/g, "") === b.replace(/^v|[+_].*/g, "");
+
+/** Whether a revision has this version and these values. */
+export const isAsDeclared = (
+  { chart, config }: RevisionContent,
+  declared: { readonly version: string; readonly values: object },
+) =>
+  isSameVersion(chart.metadata.version, declared.version) &&
+  changedValues(config, declared.values).length === 0;
 
 /** A change to a Cilium value that describes the pod network. */
 export interface PodNetworkChange {

@@ -40,10 +40,13 @@ export class ClientError extends RetryableError {
 /** The Kubernetes API answered with a status outside 200-299. */
 export class ApiError extends ClientError {
   readonly status: number;
+  /** For an invalid object: each field that is wrong, and why, without the field's value. */
+  readonly invalidFields: readonly string[];
 
-  constructor(status: number, message: string) {
+  constructor(status: number, message: string, invalidFields: readonly string[] = []) {
     super(status === 429 || status >= 500 ? "unavailable" : "rejected", message);
     this.status = status;
+    this.invalidFields = invalidFields;
   }
 }
 

@@ -2,6 +2,7 @@
  * Kubernetes objects and Helm releases are updated in place, and are retained when their files are
  * deleted. Objects in a release's `after/` folder are applied after that release.
  */
+
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -10,6 +11,7 @@ import { waitForOutput } from "./processes.ts";
 import { adoptApps, filesToAdopt } from "./scenarios/adopt-apps.ts";
 import { installBootstrapRelease } from "./scenarios/bootstrap-release.ts";
 import { changeApps } from "./scenarios/change-apps.ts";
+import { verifyReleases } from "./scenarios/verify-releases.ts";
 
 const manifest = (kind: string, name: string, fields = "", apiVersion = "v1") =>
   `apiVersion: ${apiVersion}\nkind: ${kind}\nmetadata: { name: ${name} }\n${fields}`;
@@ -164,4 +166,5 @@ test("manifests and releases are updated, retained and adopted", async () => {
   await installBootstrapRelease(lab);
   await changeApps(lab);
   await adoptApps(lab);
+  await verifyReleases(lab);
 });

@@ -1,8 +1,10 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { parseJson } from "../../util/stored.ts";
+import { isMapping } from "../../util/values.ts";
 import { type Arguments, argv } from "../arguments.ts";
-import { runProgram } from "../process.ts";
+import { ProgramError, runProgram } from "../process.ts";
 
 /** The parts of `helm install` that can be turned off. */
 export interface InstallOptions {
@@ -68,6 +70,23 @@ export class Helm {
     });
   }
 
+  /**
+   * Returns the objects that an installation or upgrade would apply, as YAML, and changes nothing.
+   * The chart can read the cluster, so the result may contain any Secret.
+   *
+   * @throws {ProgramError} If Helm would refuse, or cannot reach the cluster.
+   */
+  async dryRun(
+    release: Pick<HelmInstall, "namespace" | "name" | "chart" | "values">,
+  ): Promise<string> {
+    const flags = argv`--install --dry-run=server --reset-values --values=- --output=json`;
+    const args = argv`upgrade ${release.name} ${release.chart} ${flags} ${await clientSideFlag()}`;
+    const options = { inputs: [JSON.stringify(release.values)], timeout: 120 };
+    const result = parseJson(await this.#run(release.namespace, args, options));
+    if (!isMapping(result)) throw new ProgramError("helm upgrade printed no JSON");
+    return String(result.manifest ?? "");
+  }
+
   /** Restores the objects of an earlier revision. It runs no hooks, and does not wait. */
   async rollBack(release: Pick<HelmInstall, "namespace" | "name">, revision: number) {
     const flags = argv`--no-hooks --history-max=0 ${await clientSideFlag()}`;
@@ -80,11 +99,15 @@ export class Helm {
     const kubeconfig = join(folder, "kubeconfig");
     try {
       writeFileSync(kubeconfig, this.#kubeconfig(), { mode: 0o600 });
-      await runProgram("helm", argv`${args} --namespace=${namespace} --kubeconfig=${kubeconfig}`, {
-        ...options,
-        env: this.#environment(),
-        signal: this.#signal,
-      });
+      return await runProgram(
+        "helm",
+        argv`${args} --namespace=${namespace} --kubeconfig=${kubeconfig}`,
+        {
+          ...options,
+          env: this.#environment(),
+          signal: this.#signal,
+        },
+      );
     } finally {
       rmSync(folder, { recursive: true, force: true });
     }

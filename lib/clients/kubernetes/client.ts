@@ -94,7 +94,11 @@ export class Kubernetes implements KubernetesClient {
       throw this.#unavailable(limit.aborted ? "timed out" : error.message);
     });
     if (status < 200 || status >= 300)
-      throw new ApiError(status, `${url} answers ${status}: ${reasonIn(content)}`);
+      throw new ApiError(
+        status,
+        `${url} answers ${status}: ${reasonIn(content)}`,
+        invalidFieldsIn(content),
+      );
     const answer = content.startsWith("{") ? parseJson(content) : content;
     if (answer === undefined) throw this.#unavailable(`${path} answers with invalid JSON`);
     return (options.verbatim ? answer : removeLineBreaks(answer)) as T;
@@ -160,8 +164,33 @@ async function send(url: string, request: HttpRequest) {
   }
 }
 
+/** A meta/v1 Status, which is the body of an error. */
+interface Status {
+  readonly message?: unknown;
+  readonly details?: { readonly causes?: readonly { field?: string; message?: string }[] };
+}
+
+/** Matches the value in a message such as `Invalid value: "x": must be a number`. */
+const quotedValue =
+  /^(Invalid value|Unsupported value|Duplicate value|Not found): ("(\\.|[^"\\])*"|[^:]*[{[].*[}\]](?=: |$)|[^:]*)/s;
+
+/** Lists the invalid fields in an error's body. Their values are left out, as they may be secret. */
+export function invalidFieldsIn(content: string): string[] {
+  const causes = parseJson(content)?.details?.causes;
+  return (
+    (Array.isArray(causes) ? causes : [])
+      .filter((cause) => cause?.field)
+      // Some messages go on with a diff, after their first line.
+      .map(
+        ({ field, message }) =>
+          `${field}: ${String(message).replace(quotedValue, "$1").split("\n")[0]}`,
+      )
+      .map((text) => truncate(oneLine(text), 300))
+  );
+}
+
 /** Undefined if the text is invalid. The parser's error would quote it. */
-function parseJson(content: string): { message?: unknown } | undefined {
+function parseJson(content: string): Status | undefined {
   try {
     return JSON.parse(content);
   } catch {

@@ -6,6 +6,9 @@ import { parseYaml } from "../../util/yaml.ts";
 
 const allowedVariable = "PHOEBE_ALLOWED_SECRETS_COMMAND";
 
+/** Whether the stack's files may be a stranger's. `phoebe ci preview` always sets the variable. */
+export const areFilesUntrusted = () => process.env[allowedVariable] !== undefined;
+
 /**
  * Runs the command of `phoebe:secrets` without a shell, and returns its output.
  * CI pins the command in an environment variable, because a pull request can edit the stack file.

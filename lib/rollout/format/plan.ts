@@ -13,6 +13,7 @@ import {
 import type { StepInput } from "../model/step.ts";
 import { describeRemediesInline } from "../stop/stop-text.ts";
 import { formatChange, formatSchematicChange } from "./change.ts";
+import { countReleases, formatReleases } from "./releases.ts";
 import { formatSummary, listDisks } from "./summary.ts";
 
 /** Something in a plan that needs the user's attention. */
@@ -45,7 +46,19 @@ export function formatWork(plan: Plan): string[] {
       ? "the cluster"
       : "the last recorded run, because no node is reachable";
   const heading = `Plan for the nodes, compared with ${source}:`;
-  if (work.length > 0) return [formatSummary(plan), heading, ...work];
+  const releases = formatReleases(plan.shown.releases);
+  if (work.length > 0)
+    return [
+      formatSummary(plan),
+      heading,
+      ...work,
+      ...(releases.length > 0 ? ["Plan for the releases:", ...releases] : []),
+    ];
+  if (releases.length > 0)
+    return [
+      `No node reboots. ${countReleases(plan.shown.releases) ?? "No release changes."}`,
+      ...releases,
+    ];
   return plan.shown.comparedWith === "record" ? [heading, "No changes."] : [];
 }
 

@@ -8,10 +8,18 @@ import {
   type Plan,
   reboots,
 } from "../model/plan.ts";
+import { countReleases } from "./releases.ts";
 
 /** For example `3 nodes reboot. No disk is erased. The Kubernetes API stays up.` */
 export function formatSummary(plan: Plan): string {
-  return [describeReboots(plan), describeDisks(plan), describeApi(plan)].filter(Boolean).join(" ");
+  return [
+    describeReboots(plan),
+    describeDisks(plan),
+    describeApi(plan),
+    countReleases(plan.shown.releases),
+  ]
+    .filter(Boolean)
+    .join(" ");
 }
 
 /** The nodes that were not read, and may be rebooted. */

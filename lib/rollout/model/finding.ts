@@ -15,7 +15,10 @@ export type Severity = "refusal" | "blocker" | "warning";
 /** A problem, and what the user can do about it. */
 export interface Finding {
   readonly severity: Severity;
-  /** Empty for the cluster. A check of one node also leaves it empty, and the plan adds the node. */
+  /**
+   * Empty for the cluster. A check of one node also leaves it empty, and the plan adds the node. A
+   * finding about a release has `<namespace>/<release>` here.
+   */
   readonly hostnames: readonly string[];
   /** What was found, without a full stop. */
   readonly message: string;

@@ -227,6 +227,7 @@ interface Shown {
   /** The newest etcd snapshot is recent enough for an upgrade, which then takes none. */
   readonly hasRecentSnapshot: boolean;
   readonly apiInterruption?: ApiInterruption;
+  readonly releases: readonly ReleaseChange[];
   readonly paused: readonly PausedNode[];
   readonly unread: readonly UnreadNode[];
   /** Running nodes of which Pulumi has no record, and that need no change. */
@@ -236,6 +237,27 @@ interface Shown {
   readonly warnings: readonly Finding[];
   /** What is unhealthy now, and what would stop the run, as text. Only for a preview with work. */
   readonly expectedStops: readonly string[];
+}
+
+/** A difference between a Helm release and its files (releases/plan.ts). */
+export interface ReleaseChange {
+  /** `<namespace>/<release>`. */
+  readonly name: string;
+  /** The version of the chart that runs. Absent if the release is not deployed. */
+  readonly from?: string;
+  readonly to: string;
+  readonly values: readonly ShownChange[];
+  /**
+   * What happens to each object that differs, such as `DaemonSet cilium`. `unknown` if the chart
+   * could not be rendered, and `next-install` if the release is left to Flux.
+   */
+  readonly effect:
+    | readonly {
+        readonly type: "creates" | "changes" | "restarts" | "deletes";
+        readonly object: string;
+      }[]
+    | "unknown"
+    | "next-install";
 }
 
 /** A paused node, and its pending actions. */

@@ -11,6 +11,7 @@ import { isForInstallation } from "../../machine-config/impact.ts";
 import { factAbout, isWithin } from "../../machine-config/lookup.ts";
 import { rawDocumentsIn, type SettingChange } from "../../machine-config/parse.ts";
 import { anywhere } from "../../machine-config/settings.ts";
+import type { Difference } from "../../util/diff.ts";
 import { oneLine } from "../../util/lines.ts";
 import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
 import { isMapping, stringsIn } from "../../util/values.ts";
@@ -66,6 +67,38 @@ export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
       before: JSON.stringify(mask(change.before, path, canShowOldValue)),
       after: JSON.stringify(mask(change.after, path, canShowNewValue, hideNewValue)),
       effect: effectOf(change),
+    };
+  });
+}
+
+/**
+ * Like `showChanges`, for the values of a Helm release.
+ *
+ * @param secrets - The contents of the release's Secrets. A value that is a part of one is hidden.
+ * @param showsOldValues - Whether the running values were once in the user's files.
+ */
+export function showValueChanges(
+  changes: readonly Difference[],
+  secrets: readonly string[],
+  showsOldValues: boolean,
+): ShownChange[] {
+  const isInSecret = (text: string) =>
+    secrets.some((secret) => secret === text || (text.length >= 6 && secret.includes(text)));
+  const isSafe = (text: string, path: string) =>
+    !secretPath.test(path) && !secretText.test(text) && !containsSecret(text) && !isInSecret(text);
+  const show = (value: unknown, path: string, canShow: typeof isSafe) =>
+    JSON.stringify(mask(value, path, canShow), (_, item) =>
+      typeof item === "number" && isInSecret(String(item)) ? redacted : item,
+    );
+  return changes.map(({ path: keys, before, after }) => {
+    const path = oneLine(keys.join("."));
+    const canShowOld = (text: string, at: string) =>
+      isSafe(text, at) && (showsOldValues || stringsIn(after).includes(text));
+    return {
+      path,
+      before: show(before, path, canShowOld),
+      after: show(after, path, isSafe),
+      effect: "now",
     };
   });
 }

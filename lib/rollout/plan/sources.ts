@@ -3,7 +3,8 @@
 import type { EtcdMember } from "../../clients/talos/api.ts";
 import type { ClusterHealth } from "../health/regressions.ts";
 import type { Declared } from "../model/declared.ts";
-import type { PreflightResult } from "../model/plan.ts";
+import type { Finding } from "../model/finding.ts";
+import type { PreflightResult, ReleaseChange } from "../model/plan.ts";
 import type { StepInput, StepRecord } from "../model/step.ts";
 import type { Observed } from "../observe/observe.ts";
 import type { RemovedApiUse } from "../observe/removed-apis.ts";
@@ -28,6 +29,13 @@ export interface PlanSources {
   readonly runningSchematics?: ReadonlyMap<string, string>;
   /** What was found about the Helm releases. */
   readonly apps?: Readonly<Record<"refusals" | "warnings", readonly string[]>>;
+  /** The releases that differ from their files, and the results of their dry runs. */
+  readonly releases?: {
+    readonly changes: readonly ReleaseChange[];
+    readonly findings: readonly Finding[];
+  };
+  /** Those of `Declared.apps` that Pulumi keeps up to date, and that are not in the cluster. */
+  readonly absentApps?: readonly string[];
   /** The steps in Pulumi's state, which only the end of a preview can read. */
   readonly record?: readonly RecordedStep[];
 }

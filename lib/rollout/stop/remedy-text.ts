@@ -188,6 +188,8 @@ const risks: readonly (readonly [RegExp, string])[] = [
   [/^skip\/checks\//, "interrupts whatever your health checks protect"],
   [/^skip\/peers\//, "takes a second node down"],
   [/^(pdb|pod)\//, "deletes those pods"],
+  [/^delete\//, "deletes that data"],
+  [/^dry-run\//, "can leave the release half changed"],
   [/^quorum\//, "takes the Kubernetes API down at each reboot"],
   [/^downgrade\//, "downgrades the nodes"],
   [/^drift\//, "overwrites what was changed by hand"],

@@ -41,7 +41,7 @@ export async function changeApps(lab: Lab): Promise<void> {
     lab.write(`${folder}/values.yaml`, "data: { bad: '1' }\nneverReady: true\n");
     expect
       .soft(await lab.expectUpFails())
-      .toMatch(/sample is not ready: pod .*unable to apply caps/);
+      .toMatch(/sample has not become ready.*unable\s+to\s+apply\s+caps/s);
     lab.remove(`${folder}/values.yaml`);
     await lab.run("pulumi", "refresh", "--yes", "--skip-preview");
     await lab.up();

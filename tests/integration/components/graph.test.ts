@@ -15,6 +15,7 @@ import { type Bundle, bundleValues } from "../../../lib/config/secrets/bundle.ts
 import type { PlannedStack } from "../../../lib/operations/plan-stack.ts";
 import { absentApps, type ObservedApps } from "../../../lib/releases/observe.ts";
 import { declare } from "../../../lib/rollout/declare.ts";
+import { emptyBaseline } from "../../../lib/rollout/model/baseline.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
 import { plan } from "../../../lib/rollout/plan/plan.ts";
 import { stepsOf } from "../../../lib/rollout/plan/steps.ts";
@@ -45,6 +46,10 @@ beforeAll(async () => {
 const requestOf = (name: string) =>
   JSON.parse(JSON.parse(registrationOf(name).unmaskedInputs).stdin.value);
 const observedCluster = (drifted?: string) => observe(stack, drifted);
+const newMachines = (): Observed => ({
+  nodes: new Map(stack.nodes.map(({ hostname }) => [hostname, { state: "maintenance" }])),
+  api: { state: "unknown", reason: "" },
+});
 const register = (observed?: Observed, apps?: ObservedApps, cniState?: PlannedStack["cniState"]) =>
   registerCluster(stack, { observed, apps, cniState });
 
@@ -151,6 +156,47 @@ describe("the order", () => {
     expectChain("w3-apply", "ready", "kube-system/cilium", "web/site");
   });
 
+  test("a release's objects, the next release and the last step wait until it is ready", () => {
+    expectChain(
+      "kube-system/cilium",
+      "kube-system/cilium-ready",
+      "web/site",
+      "web/site-ready",
+      "s",
+      "finish",
+    );
+  });
+
+  test("in a new cluster, only the CNI is installed before all nodes are Ready", async () => {
+    onTestFinished(() => register());
+    await register(newMachines());
+    expectChain("kube-system/cilium-ready", "ready", "web/site");
+  });
+
+  test("after a release has failed, no halt of the nodes can block its revert", async () => {
+    onTestFinished(() => register());
+    const observed = observedCluster("w1");
+    const baseline = {
+      ...emptyBaseline(0),
+      joined: ["c1"],
+      releases: ["web/site"],
+      resourceVersion: "1",
+    };
+    await register(
+      { ...observed, api: { ...observed.api, baseline } as Observed["api"] },
+      undefined,
+      "healthy",
+    );
+    expect(waitsFor("web/site", "repair")).toBe(false);
+    expectChain("web/site-ready", "preflight", "finish");
+    const hasWork = (name: string) => registrationOf(name).ignoreChanges.length === 0;
+    expect(["kube-system/cilium-ready", "web/site-ready", "finish"].map(hasWork)).toEqual([
+      false,
+      true,
+      true,
+    ]);
+  });
+
   test("a missing or unhealthy CNI waits for no node, unlike the other releases", async () => {
     onTestFinished(() => register());
     await register(observedCluster("w1"), undefined, "missing-or-unhealthy");
@@ -161,11 +207,6 @@ describe("the order", () => {
 });
 
 describe("the rollout's steps have the order and the inputs that the simulation tests", () => {
-  const newMachines = (): Observed => ({
-    nodes: new Map(stack.nodes.map(({ hostname }) => [hostname, { state: "maintenance" }])),
-    api: { state: "unknown", reason: "" },
-  });
-
   test.each([
     { hostnames: "c1", maxUnavailableWorkers: 1, isNew: false },
     { hostnames: "w2 c3 c1 w3 c2 w1", maxUnavailableWorkers: 1, isNew: false },
@@ -193,8 +234,10 @@ describe("the rollout's steps have the order and the inputs that the simulation 
     const waitsInSimulation = (later: string, earlier: string): boolean =>
       later === earlier || !!simulated.get(later)?.some((name) => waitsInSimulation(name, earlier));
     const names = [...simulated.keys()];
+    // Only the resource graph says where the releases come.
+    const ordered = names.filter((name) => !name.includes("/"));
     const orderBy = (waits: typeof waitsFor) =>
-      names.map((later) => [later, names.filter((earlier) => waits(later, earlier))]);
+      ordered.map((later) => [later, ordered.filter((earlier) => waits(later, earlier))]);
 
     const commands = [...registrations].filter(([, { type }]) => type === "command:local:Command");
     expect(commands.map(([name]) => name).sort()).toEqual(names.toSorted());

@@ -48,6 +48,7 @@ async function statusText(sim: Simulation): Promise<string> {
       nodes: status.nodes.map((node) => ({ ...node, ...settings })),
       snapshot: context.snapshots.newest(),
       lease: undefined,
+      releases: [],
       flux: [],
     });
   });

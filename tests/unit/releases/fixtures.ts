@@ -110,6 +110,7 @@ export function fakeClients(
       install: vi.fn(),
       upgrade: vi.fn(),
       rollBack: vi.fn(),
+      dryRun: vi.fn(),
       renderChart: vi.fn(),
       hasCrdFiles: vi.fn(),
     },

@@ -105,7 +105,11 @@ test("editing the values of a release that Pulumi deployed gives no warning", as
 test("values that Helm may have reused in Pulumi's revision are not imported", async () => {
   const deployed = revision(2, "deployed", { ...byProvider, config: { url: "hunter2" } });
   const { releases } = await observe([deployed], { values: {} });
-  expect(releases.get("system/app")).toEqual({ lifecycle: "managed", hasStaleValues: true });
+  expect(releases.get("system/app")).toEqual({
+    lifecycle: "managed",
+    replaces: 2,
+    hasStaleValues: true,
+  });
 });
 
 test("the repository index lists a chart only if its declared version is deployed", async () => {

@@ -36,6 +36,7 @@ export const planWith = (fields: { [Group in keyof Plan]?: Partial<Plan[Group]> 
     unreachable: [],
     etcdMembers: { names: [], source: "etcd" },
     hasRecentSnapshot: false,
+    releases: [],
     paused: [],
     unread: [],
     adopted: [],

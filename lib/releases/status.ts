@@ -1,0 +1,125 @@
+/** Reads the rows of the Helm releases in `phoebe status`. */
+
+import pMap from "p-map";
+import type { KubernetesClient } from "../clients/kubernetes/client.ts";
+import { type Release, releaseKeyOf } from "../config/apps/types.ts";
+import { withoutAllowed } from "../rollout/health/faults.ts";
+import { judgeWorkload } from "../rollout/health/release.ts";
+import { emptyBaseline } from "../rollout/model/baseline.ts";
+import { messagesOf } from "../rollout/model/conditions.ts";
+import type { NodeRef } from "../rollout/model/declared.ts";
+import { listReleaseWorkloads } from "../rollout/observe/release.ts";
+import { UserError } from "../util/errors.ts";
+import { abbreviate } from "../util/strings.ts";
+import { needsCrds } from "./crds.ts";
+import { describeObject, inNamespace } from "./diff.ts";
+import { readHistory } from "./history.ts";
+import { objectExists } from "./objects.ts";
+import { parseRendered } from "./rendered.ts";
+import { decodeRevision, isDeployed, listRevisions, type Revision } from "./revisions.ts";
+import { isAsDeclared } from "./values.ts";
+
+/** The state of one declared release. It holds no values. */
+export interface ReleaseStatus extends Pick<Release, "lifecycle"> {
+  /** `<namespace>/<release>`. */
+  readonly name: string;
+  /** The version of the deployed chart. */
+  readonly version?: string;
+  /** Only a `managed` release can be `different` from its files, or `incomplete`. */
+  readonly state:
+    | "ready"
+    | "missing"
+    | "failed"
+    | "different"
+    | "incomplete"
+    | "not ready"
+    | "unknown";
+  readonly problems: readonly string[];
+}
+
+/** What decides whether a workload is ready. */
+interface Scope {
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  readonly allow: readonly string[];
+  /** Seconds since the Unix epoch. */
+  readonly now: number;
+}
+
+/** Reads a release's state, which is `unknown` without a Kubernetes API or if a request fails. */
+export async function readReleaseStatus(
+  api: KubernetesClient | undefined,
+  release: Release,
+  scope: Scope,
+): Promise<ReleaseStatus> {
+  const row = {
+    name: releaseKeyOf(release),
+    lifecycle: release.lifecycle,
+    state: "unknown",
+    problems: [],
+  } as const;
+  try {
+    return api ? { ...row, ...(await readState(api, release, scope)) } : row;
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    return { ...row, problems: [error.message] };
+  }
+}
+
+async function readState(
+  api: KubernetesClient,
+  release: Release,
+  scope: Scope,
+): Promise<Partial<ReleaseStatus>> {
+  if (release.lifecycle === "crds")
+    return { state: (await needsCrds(api, release)) ? "missing" : "ready" };
+  const isManaged = release.lifecycle === "managed";
+  const revisions = await (isManaged ? listRevisions : readHistory)(api, release);
+  const deployed = revisions.find(isDeployed);
+  if (!deployed) return { state: revisions.length > 0 ? "failed" : "missing" };
+
+  const content = decodeRevision(deployed);
+  const workloads = await listReleaseWorkloads(api, releaseKeyOf(release));
+  const conditions = workloads.map(
+    (each) => judgeWorkload(each, { ...scope, baseline: emptyBaseline(scope.now) }).condition,
+  );
+  const unready = messagesOf(withoutAllowed(conditions, scope.allow));
+  const lost = isManaged ? await describeLostObjects(api, release, deployed) : [];
+  const differs = isManaged && !isAsDeclared(content, release);
+  const states = [
+    ["failed", revisions[0]?.status === "failed"],
+    ["different", differs],
+    ["incomplete", lost.length > 0],
+    ["not ready", unready.length > 0 || revisions[0] !== deployed],
+  ] as const;
+  const [state = "ready"] = states.find(([, applies]) => applies) ?? [];
+  return {
+    version: content.chart.metadata.version,
+    state,
+    problems: [
+      ...(differs ? ["it differs from its files. Run pulumi preview."] : []),
+      ...lost,
+      ...unready,
+    ],
+  };
+}
+
+/** Says which objects of a revision have been deleted. Pulumi misses that, even with a refresh. */
+async function describeLostObjects(
+  api: KubernetesClient,
+  { namespace, name }: Release,
+  deployed: Revision,
+) {
+  const objects = parseRendered(decodeRevision(deployed).manifest ?? "")
+    .map(({ object }) => inNamespace(object, namespace))
+    // Kubernetes may delete these once they have finished.
+    .filter(({ kind }) => kind !== "Job" && kind !== "Pod");
+  const exists = await pMap(objects, (object) => objectExists(api, object), { concurrency: 8 });
+  const lost = objects
+    .filter((_, index) => !exists[index])
+    .map((object) => describeObject(object, namespace));
+  if (lost.length === 0) return [];
+  return [
+    `it lacks ${abbreviate(lost)}. To restore the release's objects, run: helm rollback -n ${namespace} ${name} ${deployed.number}`,
+  ];
+}

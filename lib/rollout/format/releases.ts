@@ -1,0 +1,42 @@
+/** Turns the changes of Helm releases into text. */
+
+import { abbreviate } from "../../util/strings.ts";
+import type { ReleaseChange } from "../model/plan.ts";
+import { formatChange } from "./change.ts";
+
+/** For example `2 releases change.` Undefined if the run changes no release. */
+export function countReleases(releases: readonly ReleaseChange[]): string | undefined {
+  const { length } = releases.filter(({ effect }) => effect !== "next-install");
+  if (length === 0) return undefined;
+  return length === 1 ? "1 release changes." : `${length} releases change.`;
+}
+
+/** Formats a row for each release, with its changed values and objects below. */
+export function formatReleases(releases: readonly ReleaseChange[]): string[] {
+  const width = Math.max(...releases.map(({ name }) => name.length));
+  return releases.flatMap((release) => {
+    const [summary, ...objects] = describeEffect(release);
+    const details = [...release.values.flatMap(formatChange), ...objects];
+    return [`${release.name.padEnd(width)}   ${summary}`, ...details.map((line) => `  ${line}`)];
+  });
+}
+
+function describeEffect({ from, to, values, effect }: ReleaseChange): string[] {
+  const cause = from === to ? "values" : `${from ?? "not deployed"} → ${to}`;
+  if (effect === "unknown") return [`${cause}: the effect is not known`];
+  if (effect === "next-install")
+    return [`${cause}: only applies to a rebuild, because the release is left to Flux`];
+  if (!from) return [`new: installs ${to}`];
+
+  const objectsOf = (wanted: string) =>
+    effect.flatMap(({ type, object }) => (type === wanted ? object : []));
+  const listed = (type: string) =>
+    objectsOf(type).length > 0 ? [`${type} ${abbreviate(objectsOf(type))}`] : [];
+  const isRepeated = from === to && values.length === 0;
+  return [
+    `${isRepeated ? "applied again" : cause}: restarts ${objectsOf("restarts").join(", ") || "nothing"}`,
+    ...listed("creates"),
+    ...listed("changes"),
+    ...objectsOf("deletes").map((object) => `deletes ${object}`),
+  ];
+}

@@ -1,0 +1,33 @@
+/** Adds to the plan what was found about the Helm releases and Kubernetes objects. */
+
+import { abbreviate } from "../../util/strings.ts";
+import { type Finding, refusal, warning } from "../model/finding.ts";
+import type { ReleaseChange } from "../model/plan.ts";
+import type { PlanSources } from "./sources.ts";
+
+/** Lists the releases that differ from their files, and the apps' refusals and warnings. */
+export function planApps(sources: PlanSources): { releases: ReleaseChange[]; findings: Finding[] } {
+  const { apps, releases } = sources;
+  const deleted = findDeleted(sources);
+  // Pulumi does not notice a deletion until it has refreshed its state.
+  const missing = `missing from the cluster: ${abbreviate(deleted)}. To create what is missing, run pulumi up --refresh`;
+  return {
+    releases: (releases?.changes ?? []).filter(({ name }) => !deleted.includes(`release ${name}`)),
+    findings: [
+      ...(apps?.refusals ?? []).map((message) => refusal(message)),
+      ...(apps?.warnings ?? []).map((message) => warning(message)),
+      ...(releases?.findings ?? []),
+      ...(deleted.length > 0 ? [warning(missing)] : []),
+    ],
+  };
+}
+
+/**
+ * Selects the absent apps that somebody may have deleted. Only a preview can tell them from new apps,
+ * by Pulumi's state. An update leaves that to its preview, if it has had one.
+ */
+function findDeleted({ absentApps = [], record, confirmed }: PlanSources): readonly string[] {
+  if (!record) return confirmed.length > 0 ? [] : absentApps;
+  const recorded = record.flatMap(({ input }) => (input.kind === "ready" ? input.apps : []));
+  return absentApps.filter((name) => recorded.includes(name));
+}

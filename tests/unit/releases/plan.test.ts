@@ -1,0 +1,307 @@
+/** The plan for a release. Every revision has version 2.0.0 of Cilium's chart. */
+import { describe, expect, test } from "vitest";
+import { invalidFieldsIn } from "../../../lib/clients/kubernetes/client.ts";
+import { ProgramError } from "../../../lib/clients/process.ts";
+import type { Release } from "../../../lib/config/apps/types.ts";
+import { observeApps } from "../../../lib/releases/observe.ts";
+import { assertUpgradePasses, type PlanOptions, planReleases } from "../../../lib/releases/plan.ts";
+import { formatFinding } from "../../../lib/rollout/format/plan.ts";
+import { formatReleases } from "../../../lib/rollout/format/releases.ts";
+import { withSeverity } from "../../../lib/rollout/model/finding.ts";
+import { ApiError } from "../../../lib/util/errors.ts";
+import {
+  byFlux,
+  byInstallStep,
+  byProvider,
+  declaredRelease,
+  fakeClients,
+  httpError,
+  revision,
+} from "./fixtures.ts";
+
+const object = (apiVersion: string, kind: string, name: string, fields = {}) => ({
+  apiVersion,
+  kind,
+  metadata: { name },
+  ...fields,
+});
+const deployment = (spec: object) => object("apps/v1", "Deployment", "dns", { spec });
+const configMap = (data: object) => object("v1", "ConfigMap", "settings", { data });
+const secretWith = (value: string) => object("v1", "Secret", "tls", { data: { a: btoa(value) } });
+const widget = (spec: object) => object("example.com/v1", "Widget", "one", { spec });
+const claim = object("v1", "PersistentVolumeClaim", "photos");
+const crd = object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "widgets.example.com", {
+  spec: {
+    group: "example.com",
+    names: { plural: "widgets" },
+    versions: [{ name: "v1", served: true }],
+  },
+});
+type Manifest = ReturnType<typeof object>;
+const yamlOf = (objects: readonly Manifest[]) =>
+  objects.map((each) => JSON.stringify(each)).join("\n---\n");
+
+/** A cluster with the objects `before`, and a chart that renders the objects `after`. */
+function upgrading(
+  before: readonly Manifest[],
+  after: readonly Manifest[],
+  config: object = { replicas: 2 },
+) {
+  const answers: Record<string, object> = { "/version": {}, "/apis": { groups: [] } };
+  for (const each of before) {
+    const base = each.apiVersion === "v1" ? "/api/v1" : `/apis/${each.apiVersion}`;
+    const resource = { name: `${each.kind.toLowerCase()}s`, kind: each.kind };
+    answers[base] = { resources: [resource] };
+    answers[`${base}/${resource.name}/${each.metadata.name}`] = each;
+  }
+  const clients = fakeClients(
+    [revision(1, "deployed", { ...byProvider, config, manifest: yamlOf(before) })],
+    answers,
+  );
+  clients.helm.dryRun.mockResolvedValue(yamlOf(after));
+  clients.helm.renderChart.mockResolvedValue(yamlOf(after));
+  return clients;
+}
+
+async function planFor(
+  clients: ReturnType<typeof fakeClients>,
+  declared: Partial<Release> = {},
+  options: Partial<PlanOptions> = {},
+) {
+  const releases = [declaredRelease({ version: "2.0.0", values: { replicas: 3 }, ...declared })];
+  const stack = { clusterName: "home", releases, manifests: [] };
+  const apps = await observeApps(clients.api, stack);
+  const { changes, findings } = await planReleases(clients, stack, apps, {
+    ...allowing(),
+    hasEarlierWork: false,
+    mayReadCluster: true,
+    ...options,
+  });
+  return {
+    lines: formatReleases(changes),
+    refusals: withSeverity("refusal", findings).map(formatFinding).join("\n"),
+    warnings: [...apps.warnings, ...withSeverity("warning", findings).map(formatFinding)].join(
+      "\n",
+    ),
+  };
+}
+const allowing = (...forRun: string[]) => ({ allow: { permanent: [], forRun } });
+
+test("an unchanged release is not rendered, although the provider has dropped its empty values", async () => {
+  const clients = upgrading([], []);
+  const values = { replicas: 2, limits: { cpu: null }, tolerations: [] };
+  expect(await planFor(clients, { version: "v2.0.0", values })).toEqual({
+    lines: [],
+    refusals: "",
+    warnings: "",
+  });
+  expect(clients.helm.dryRun).not.toHaveBeenCalled();
+});
+
+test("a new version shows what restarts, and sends only dry runs", async () => {
+  const clients = upgrading(
+    [deployment({ template: { a: 1 } })],
+    [deployment({ template: { b: 2 } })],
+  );
+  const { lines } = await planFor(clients, { version: "2.0.1", values: { replicas: 2 } });
+  expect(lines).toEqual(["system/app   2.0.0 → 2.0.1: restarts Deployment dns"]);
+  expect(clients.api.request.mock.calls).toEqual([
+    [
+      "/apis/apps/v1/deployments/dns?dryRun=All",
+      { method: "PATCH", body: { spec: { template: { a: null, b: 2 } } } },
+    ],
+  ]);
+});
+
+test("an edit of only a ConfigMap says that nothing restarts", async () => {
+  const { lines } = await planFor(upgrading([configMap({ a: "2" })], [configMap({ a: "3" })]));
+  expect(lines).toEqual([
+    "system/app   values: restarts nothing",
+    "  replicas: 2 → 3",
+    "  changes ConfigMap settings",
+  ]);
+});
+
+test("an edit of a bootstrap release only applies to a rebuild", async () => {
+  const clients = fakeClients([revision(1, "deployed", byInstallStep)]);
+  const { lines } = await planFor(clients, { lifecycle: "bootstrap", version: "2.1.0" });
+  expect(lines.join()).toContain("2.0.0 → 2.1.0: only applies to a rebuild");
+});
+
+test.each([
+  ["2.1.4", /^$/],
+  ["2.3.0", /one minor version at a time.*newest 2\.1 version/],
+])("the warnings for Cilium %s match %s", async (version, expected) => {
+  expect((await planFor(upgrading([], []), { version })).warnings).toMatch(expected);
+});
+
+test("no value of a Secret is shown, wherever it appears", async () => {
+  const clients = upgrading([secretWith("user:old-canary")], [secretWith("user:new-canary")], {
+    login: "old-canary",
+  });
+  clients.api.request.mockRejectedValue(httpError(400, "denied new-canary"));
+  const plan = await planFor(clients, { values: { login: "new-canary" } });
+  expect(plan.lines).toContain("  login: (redacted) → (redacted)");
+  expect(JSON.stringify(plan)).not.toContain("canary");
+});
+
+test("the chart of a pull request cannot read the cluster", async () => {
+  const clients = upgrading([claim], []);
+  expect((await planFor(clients, {}, { mayReadCluster: false })).refusals).toContain("photos");
+  expect(clients.helm.dryRun).not.toHaveBeenCalled();
+});
+
+test.each([
+  [
+    'Invalid value: {"matchLabels":{"a":"x: y"}}: field is immutable',
+    "Invalid value: field is immutable",
+  ],
+  [
+    'Invalid value: v1.LabelSelector{MatchLabels:map[string]string{"a":"x"}}: field is immutable',
+    "Invalid value: field is immutable",
+  ],
+  [
+    'Unsupported value: "a: \\"b": supported values: "TCP"',
+    'Unsupported value: supported values: "TCP"',
+  ],
+  ["Invalid value: -1: must be positive", "Invalid value: must be positive"],
+  ["Forbidden: spec is immutable\n- old\n+ new", "Forbidden: spec is immutable"],
+])("the API server's reason %j is quoted without its value", (message, expected) => {
+  const body = JSON.stringify({ details: { causes: [{ field: "spec", message }] } });
+  expect(invalidFieldsIn(body)).toEqual([`spec: ${expected}`]);
+});
+
+describe("a new selector", () => {
+  const immutable = new ApiError(422, "invalid", ["spec.selector: field is immutable"]);
+  function failingWith(error: Error) {
+    const clients = upgrading([deployment({ selector: "a" })], [deployment({ selector: "b" })]);
+    clients.api.request.mockRejectedValue(error);
+    return clients;
+  }
+
+  test("is refused with a way forward, whatever else the run does", async () => {
+    const { refusals } = await planFor(failingWith(immutable), {}, { hasEarlierWork: true });
+    expect(refusals).toMatch(
+      /spec.selector.*kubectl delete -n system deployment dns.*dry-run\/system\/app/,
+    );
+  });
+
+  test("passes with the override", async () => {
+    expect(
+      (await planFor(failingWith(immutable), {}, allowing("dry-run/system/app"))).refusals,
+    ).toBe("");
+  });
+
+  test("passes if only the merge patch is rejected", async () => {
+    const clients = failingWith(immutable);
+    clients.api.request.mockRejectedValueOnce(immutable).mockResolvedValueOnce({});
+    expect((await planFor(clients)).refusals).toBe("");
+  });
+
+  test.each([httpError(500, "failed calling webhook"), httpError(404, "no namespace")])(
+    "is no refusal after %s",
+    async (error) => {
+      expect(await planFor(failingWith(error))).toMatchObject({
+        refusals: "",
+        warnings: expect.stringContaining("left out Deployment dns"),
+      });
+    },
+  );
+});
+
+test.each([true, false])(
+  "a rejected custom resource is refused unless its CRD may change (%s)",
+  async (hasCrds) => {
+    const clients = upgrading([widget({ size: 1 })], [widget({ size: 9 })]);
+    clients.api.request.mockRejectedValue(httpError(422));
+    clients.helm.hasCrdFiles.mockResolvedValue(hasCrds);
+    expect((await planFor(clients)).refusals === "").toBe(hasCrds);
+  },
+);
+
+test.each([
+  ['no matches for kind "Widget"', false, true],
+  ['no matches for kind "Widget"', true, false],
+  ["values don't meet the specifications of the schema", true, true],
+  ["another operation (install/upgrade/rollback) is in progress", false, false],
+])(
+  "Helm's error %s, with earlier work %s, refuses: %s",
+  async (message, hasEarlierWork, refuses) => {
+    const clients = upgrading([], [widget({})]);
+    clients.helm.dryRun.mockRejectedValue(new ProgramError(message));
+    const { refusals, warnings } = await planFor(clients, {}, { hasEarlierWork });
+    expect([refusals.includes(message), warnings.includes(message)]).toEqual([refuses, !refuses]);
+  },
+);
+
+describe("a deletion", () => {
+  test.each([
+    ["delete/customresourcedefinition/widgets.example.com", crd],
+    ["delete/persistentvolumeclaim/system/photos", claim],
+    ["delete/namespace/jobs", object("v1", "Namespace", "jobs")],
+  ])("needs the override %s", async (override, deleted) => {
+    const clients = upgrading([deleted], []);
+    expect((await planFor(clients, {}, allowing("dry-run/system/app"))).refusals).toContain(
+      override,
+    );
+    const { refusals, lines } = await planFor(clients, {}, allowing(override));
+    expect([refusals, lines.at(-1)]).toEqual([
+      "",
+      `  deletes ${deleted.kind} ${deleted.metadata.name}`,
+    ]);
+  });
+
+  test.each([
+    ["has no objects passes", async () => ({ items: [] }), false],
+    ["cannot be listed is refused", () => Promise.reject(httpError(500)), true],
+  ])("of a CRD that %s", async (_, list, isRefused) => {
+    const clients = upgrading([crd], []);
+    const get = clients.api.get.getMockImplementation() as (path: string) => Promise<object>;
+    clients.api.get.mockImplementation((path) => (path.includes("/widgets?") ? list() : get(path)));
+    expect((await planFor(clients)).refusals !== "").toBe(isRefused);
+  });
+
+  test("is not listed if Helm keeps the object", async () => {
+    const metadata = { name: "photos", annotations: { "helm.sh/resource-policy": "keep" } };
+    expect(JSON.stringify(await planFor(upgrading([{ ...claim, metadata }], [])))).not.toContain(
+      "photos",
+    );
+  });
+
+  test("is checked again right before the upgrade, which fails if that is not possible", async () => {
+    const clients = upgrading([claim], []);
+    await expect(assertUpgradePasses(clients, declaredRelease(), [])).rejects.toThrow("its data");
+    for (const render of [clients.helm.dryRun, clients.helm.renderChart])
+      render.mockRejectedValue(new ProgramError("helm timed out after 120 s"));
+    await expect(assertUpgradePasses(clients, declaredRelease(), [])).rejects.toThrow("timed out");
+  });
+});
+
+describe("a revision that somebody else has deployed", () => {
+  function planAfter(options: Parameters<typeof revision>[2]) {
+    const own = ["old", "new"].map((mode, index) =>
+      revision(index + 1, "superseded", { ...byProvider, config: { mode } }),
+    );
+    const clients = fakeClients([...own, revision(3, "deployed", options)]);
+    clients.helm.dryRun.mockResolvedValue("");
+    return planFor(clients, { values: { mode: "new" } });
+  }
+
+  test("is replaced if it is a rollback", async () => {
+    const { lines, warnings } = await planAfter({ config: { mode: "old" } });
+    expect(lines).toContain('  mode: "old" → "new"');
+    expect(warnings).toContain("changed outside of phoebe, in revision 3");
+  });
+
+  test("is left alone if it may have the only copy of a secret", async () => {
+    const { lines, warnings } = await planAfter({ config: { mode: "new", login: "hunter2" } });
+    expect([lines, warnings]).toEqual([
+      [],
+      expect.stringContaining("helm rollback -n system app 2"),
+    ]);
+  });
+
+  test("is left alone if it is Flux's", async () => {
+    expect((await planAfter({ ...byFlux, config: { mode: "old" } })).lines).toEqual([]);
+  });
+});

@@ -1,0 +1,95 @@
+import { expect, test } from "vitest";
+import type { KubernetesClient } from "../../../lib/clients/kubernetes/client.ts";
+import type { Release } from "../../../lib/config/apps/types.ts";
+import { readReleaseStatus } from "../../../lib/releases/status.ts";
+import {
+  byProvider,
+  declaredRelease,
+  fakeClients,
+  httpError,
+  revision,
+  secret,
+} from "./fixtures.ts";
+
+const workloads = "/apis/apps/v1/namespaces/system";
+
+/** A cluster with these revisions. Its other lists are empty, unless `lists` has their items. */
+function clusterWith(
+  revisions: ReturnType<typeof revision>[],
+  lists: Record<string, object[]> = {},
+) {
+  const { api } = fakeClients();
+  api.get.mockImplementation(async (path) => ({
+    metadata: {},
+    items: path.includes("/secrets") ? revisions : (lists[path.replace(/\?.*/, "")] ?? []),
+  }));
+  return api as typeof api & KubernetesClient;
+}
+
+const statusIn = (api: KubernetesClient | undefined, declared: Partial<Release> = {}) =>
+  readReleaseStatus(api, declaredRelease({ version: "2.0.0", ...declared }), {
+    peers: [],
+    allow: [],
+    now: 0,
+  });
+const deployed = revision(1, "deployed", byProvider);
+
+test("a release that matches its files is ready", async () => {
+  expect(await statusIn(clusterWith([deployed]))).toEqual({
+    name: "system/app",
+    lifecycle: "managed",
+    version: "2.0.0",
+    state: "ready",
+    problems: [],
+  });
+});
+
+test.each([
+  ["was uninstalled", "missing", []],
+  ["failed to install", "failed", [revision(1, "failed", byProvider)]],
+  ["failed to upgrade", "failed", [deployed, revision(2, "failed", byProvider)]],
+  ["is being upgraded", "not ready", [deployed, revision(2, "pending-upgrade", byProvider)]],
+  ["was rolled back", "different", [revision(3, "deployed", { config: { key: "hunter2" } })]],
+])("a release that %s is %s", async (_, state, revisions) => {
+  const status = await statusIn(clusterWith(revisions));
+  expect(status.state).toBe(state);
+  expect(JSON.stringify(status)).not.toContain("hunter2");
+});
+
+test("Flux may give a bootstrap release another version", async () => {
+  const status = await statusIn(clusterWith([deployed]), {
+    version: "1.0.0",
+    lifecycle: "bootstrap",
+  });
+  expect(status).toMatchObject({ state: "ready", version: "2.0.0" });
+});
+
+test("a deleted object is named, with the command that restores it", async () => {
+  const manifest = JSON.stringify(secret);
+  const status = await statusIn(
+    clusterWith([revision(4, "deployed", { ...byProvider, manifest })]),
+  );
+  expect(status.state).toBe("incomplete");
+  expect(status.problems.join()).toMatch(/Secret git.*helm rollback -n system app 4$/);
+});
+
+test("a release whose Deployment has no pods is not ready", async () => {
+  const annotations = { "meta.helm.sh/release-name": "app" };
+  const deployment = {
+    metadata: { name: "dns", namespace: "system", generation: 1, annotations },
+    spec: { replicas: 2 },
+    status: { observedGeneration: 1 },
+  };
+  const status = await statusIn(
+    clusterWith([deployed], { [`${workloads}/deployments`]: [deployment] }),
+  );
+  expect(status.state).toBe("not ready");
+  expect(status.problems.join()).toContain("dns");
+});
+
+test("the state is unknown without an answer from the Kubernetes API", async () => {
+  const api = clusterWith([deployed]);
+  api.get.mockRejectedValue(httpError(500));
+  expect((await statusIn(api)).state).toBe("unknown");
+  expect((await statusIn(undefined)).state).toBe("unknown");
+});
