@@ -1,10 +1,10 @@
 /** Downloads, verifies and caches chart archives. */
 
 import { existsSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { pullChart } from "../../clients/helm/charts.ts";
 import { ProgramError } from "../../clients/process.ts";
-import { ConfigError, ErrorCollector } from "../../util/config-error.ts";
+import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";
 import { readExternalFile } from "../../util/reader.ts";
@@ -17,6 +17,15 @@ export type ChartSettings = Pick<
   Cluster,
   "clusterName" | "chartMirror" | "cacheDir" | "verifyChartDigests"
 >;
+
+/** A chart's source has answered, but lacks the declared version or has another archive for it. */
+export class WrongChartError extends UserError {}
+
+/**
+ * How Helm says that a repository's index or a registry lacks a version. A refused login and a
+ * missing index read differently.
+ */
+const missingVersion = /chart ".+ not found in \S+ (repository|index)|\/\S+:\S+: not found$/;
 
 /** The folder of the charts of managed releases, relative to the project. */
 export const chartFolder = ({ clusterName, cacheDir = "" }: ChartSettings) =>
@@ -82,8 +91,11 @@ export async function fetchChart(
   const file = `${ref.chart}-${ref.version}.tgz`;
   if (!repository.includes("://")) {
     const path = resolve(root, repository, file);
-    const missing = { path: "chartMirror", value: repository, detail: `has no ${file}` };
-    if (!existsSync(path)) throw new ConfigError("configuration", [missing]);
+    // The folder may exist only on the computer that runs Pulumi.
+    if (!existsSync(dirname(path)))
+      throw new UserError(`The chartMirror folder ${repository} does not exist.`);
+    if (!existsSync(path))
+      throw new WrongChartError(`The chartMirror folder ${repository} has no ${file}.`);
     assertDigest(ref, readExternalFile(path));
     return path;
   }
@@ -111,7 +123,8 @@ async function download(ref: ChartRef, signal?: AbortSignal): Promise<Buffer> {
   } catch (error) {
     if (!(error instanceof ProgramError)) throw error;
     const login = ref.repository.startsWith("oci://") ? "helm registry login" : "helm repo add";
-    throw new UserError(
+    const Failure = missingVersion.test(error.message) ? WrongChartError : UserError;
+    throw new Failure(
       `Cannot download the chart ${ref.chart} ${ref.version} from ${ref.repository}: ` +
         `${error.message}. Check the version and the URL. If it is private, run ${login} first.`,
     );
@@ -123,8 +136,9 @@ const matchesDigest = ({ digest }: ChartRef, archive: Buffer) =>
 
 function assertDigest(ref: ChartRef, archive: Buffer): void {
   if (matchesDigest(ref, archive)) return;
-  throw new UserError(
+  throw new WrongChartError(
     `The chart ${ref.chart} ${ref.version} has the digest sha256:${sha256(archive)}, but its ` +
-      `release.yaml expects ${ref.digest}. Find out why before you update the digest.`,
+      `release.yaml expects ${ref.digest}. If you have changed the version, update the digest ` +
+      "too. Otherwise, find out why the archive has changed.",
   );
 }

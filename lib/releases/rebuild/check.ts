@@ -5,7 +5,7 @@
 
 import pMap from "p-map";
 import { findTool, notInstalled } from "../../clients/tools.ts";
-import { fetchChart, resolveChart } from "../../config/apps/charts.ts";
+import { fetchChart, resolveChart, WrongChartError } from "../../config/apps/charts.ts";
 import { type Release, releaseKeyOf } from "../../config/apps/types.ts";
 import type { Stack } from "../../config/load.ts";
 import { permanentOverrideAdvice, readAllowVariable } from "../../config/overrides.ts";
@@ -87,16 +87,19 @@ function describeNodesOnly(stack: Stack): string {
   return `This stack manages only the nodes. After a rebuild, install ${missing} yourself.`;
 }
 
-async function fetchAll(root: string, stack: Stack): Promise<Map<Release, Chart>> {
+/** Returns the chart of each release, or why there is none. */
+export async function fetchAll(root: string, stack: Stack): Promise<Map<Release, Chart>> {
   const signal = AbortSignal.timeout(downloadSeconds * 1000);
   const fetchOne = async (release: Release): Promise<Chart> => {
-    if (!findTool("helm")) return { unavailable: notInstalled("helm") };
+    if (!findTool("helm")) return { state: "unknown", reason: notInstalled("helm") };
     try {
       return { path: await fetchChart(root, resolveChart(stack, release), signal) };
     } catch (error) {
-      if (signal.aborted) return { unavailable: `no chart after ${downloadSeconds} s` };
+      if (signal.aborted)
+        return { state: "unknown", reason: `no chart after ${downloadSeconds} s` };
       if (!(error instanceof UserError)) throw error;
-      return { unavailable: error.message.replace(/\s*\n\s*/g, ": ") };
+      const state = error instanceof WrongChartError ? "broken" : "unknown";
+      return { state, reason: error.message.replace(/\s*\n\s*/g, ": ") };
     }
   };
   const fetchEntry = async (release: Release) => [release, await fetchOne(release)] as const;

@@ -13,7 +13,7 @@ import { parseRendered } from "../rendered.ts";
 import { builtInKinds, kindsDefinedBy } from "./kinds.ts";
 
 /** A release's chart: the path of its archive, or why there is none. */
-export type Chart = { readonly path: string } | { readonly unavailable: string };
+export type Chart = { readonly path: string } | Exclude<Content, { state: "known" }>;
 
 /** What a source creates. `unknown` if phoebe cannot read it, `broken` if it cannot be installed. */
 type Content =
@@ -120,11 +120,11 @@ function parseInline(text: string): Content {
 
 async function renderRelease(
   release: Release,
-  chart: Chart = { unavailable: "its chart was not loaded" },
+  chart: Chart = { state: "unknown", reason: "its chart was not loaded" },
   kubernetesVersion: string,
   earlier: readonly Source[],
 ): Promise<Content> {
-  if ("unavailable" in chart) return { state: "unknown", reason: chart.unavailable };
+  if ("state" in chart) return chart;
   const kinds = [...builtInKinds(kubernetesVersion), ...kindsDefinedBy(earlier.flatMap(objectsOf))];
   const apiVersions = [...new Set(kinds.flatMap((kind) => [kind.replace(/\/\w+$/, ""), kind]))];
   try {

@@ -1,4 +1,5 @@
 /** The rebuild check, with the real Helm. */
+import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { packStandIn } from "../../../../lab/chart-mirror.ts";
@@ -6,6 +7,7 @@ import { readApps } from "../../../../lib/config/apps/read.ts";
 import { readStack } from "../../../../lib/config/load.ts";
 import { checkRebuild } from "../../../../lib/releases/rebuild/check.ts";
 import { starterApps } from "../../../../lib/setup/project.ts";
+import { sha256 } from "../../../../lib/util/strings.ts";
 import { project } from "../../../project.ts";
 import {
   type App,
@@ -28,6 +30,14 @@ const patch = (cluster: object) => ({ "patches/controller/a.yaml": manifest({ cl
 const flannel = patch({ network: { cni: { name: "flannel" } } });
 const inline = (contents: string) => patch({ inlineManifests: [{ name: "a", contents }] });
 const containing = (...texts: string[]) => texts.map((text) => expect.stringContaining(text));
+
+/** Checks a project whose packed charts are cached, and whose other charts are out of reach. */
+function checkOffline(root: string) {
+  const chartMirror = "http://127.0.0.1:1";
+  const cache = join(root, ".charts", sha256(chartMirror).slice(0, 16));
+  cpSync(join(root, "mirror"), cache, { recursive: true });
+  return check(root, { chartMirror });
+}
 
 /** Returns the findings about one subject, for a stack that need not be complete otherwise. */
 async function findingsAbout(subject: RegExp, ...args: Parameters<typeof projectWith>) {
@@ -55,7 +65,7 @@ test("a machine config document of a newer Talos leaves the stack unchecked", as
 test("the starter apps pass with the lab's charts, and lack only a repository", async () => {
   const root = project(Object.fromEntries(starterApps(".")));
   for (const release of readApps(root, "apps").releases) packStandIn(join(root, "mirror"), release);
-  expect(await check(root, { verifyChartDigests: false })).toMatchObject({
+  expect(await check(root)).toMatchObject({
     verdict: "passes",
     findings: containing("note GitOps: the controller has nothing to sync"),
   });
@@ -193,7 +203,7 @@ describe("rendering", () => {
 
   test("an unavailable chart makes the verdict unchecked, and so does a failure after it", async () => {
     expect(
-      await check(projectWith({ network: { release: { cni: true } }, flux, a: broken })),
+      await checkOffline(projectWith({ network: { release: { cni: true } }, flux, a: broken })),
     ).toMatchObject({
       verdict: "unchecked",
       findings: containing(
@@ -203,8 +213,17 @@ describe("rendering", () => {
     });
   });
 
+  test.each([
+    [{ version: "2.0.0" }, "has no a-2.0.0.tgz"],
+    [{ digest: `sha256:${"0".repeat(64)}` }, "update the digest"],
+  ])("a chart that does not match %j fails", async (release, reason) => {
+    expect(
+      await check(projectWith({ network, flux, a: { release, templates: "" } })),
+    ).toMatchObject({ verdict: "fails", findings: containing(reason) });
+  });
+
   test("an error outranks an unavailable chart", async () => {
-    expect((await check(projectWith({ network, a: broken, b: {} }))).verdict).toBe("fails");
+    expect((await checkOffline(projectWith({ network, a: broken, b: {} }))).verdict).toBe("fails");
   });
 
   test("a release with a todo is an error, and others may still name it", async () => {

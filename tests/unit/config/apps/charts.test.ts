@@ -4,7 +4,13 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, expect, test, vi } from "vitest";
 import { pullChart } from "../../../../lib/clients/helm/charts.ts";
-import { chartPath, fetchChart, fetchCharts } from "../../../../lib/config/apps/charts.ts";
+import { ProgramError } from "../../../../lib/clients/process.ts";
+import {
+  chartPath,
+  fetchChart,
+  fetchCharts,
+  WrongChartError,
+} from "../../../../lib/config/apps/charts.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { defaultSettings, project } from "../../../project.ts";
 import { declaredRelease } from "../../releases/fixtures.ts";
@@ -65,4 +71,17 @@ test("fetchCharts skips the releases that Flux takes over", async () => {
   ];
   await fetchCharts(project(), cluster, releases);
   expect(pull).not.toHaveBeenCalled();
+});
+
+test.each([
+  ['chart "a" version "2.0.0" not found in https://a.example repository', true],
+  ['chart "a" matching 2.0.0 not found in private index', true],
+  ['failed to perform "FetchReference" on source: a.example/charts/a:2.0.0: not found', true],
+  ["failed to fetch https://a.example/index.yaml : 404 Not Found", false],
+  ['GET "https://a.example/v2/a/manifests/2.0.0": response status code 403: Forbidden', false],
+  ["dial tcp: lookup a.example: no such host", false],
+])("Helm's error %j proves that a version is missing: %s", async (message, isWrong) => {
+  pull.mockRejectedValue(new ProgramError(message));
+  const error = await fetchChart(project(), pinned).catch((error) => error);
+  expect(error instanceof WrongChartError).toBe(isWrong);
 });
