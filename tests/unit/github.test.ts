@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
+import { starterApps } from "../../lib/setup/project.ts";
 import { jobs, steps, workflows } from "./github.fixtures.ts";
 
 test("every action is pinned by its commit", () => {
@@ -135,4 +136,17 @@ test("this repository uses the Renovate rules that phoebe integrate writes", () 
     customManagers: expect.arrayContaining(customManagers),
     packageRules: expect.arrayContaining(packageRules),
   });
+});
+
+test("Renovate proposes each minor version of Cilium separately", () => {
+  expect(JSON.parse(readFileSync("cli/renovate.json", "utf8")).packageRules).toContainEqual(
+    expect.objectContaining({
+      matchDepNames: expect.arrayContaining(["cilium"]),
+      separateMultipleMinor: true,
+    }),
+  );
+});
+
+test("the starter apps have no digest, which Renovate would leave behind", () => {
+  expect(starterApps(".").filter(([, text]) => /^digest:/m.test(text))).toEqual([]);
 });

@@ -46,11 +46,7 @@ function repository(files: Record<string, string> = {}) {
 
 /** Checks the apps that `phoebe init` starts with. `files` replace theirs. */
 function checkStarterApps(files: Record<string, string> = {}): Promise<string> {
-  // A stand-in does not have the real chart's digest.
-  const starter = globSync("apps/**/*.yaml").map((file) => [
-    `talos/${file}`,
-    read(file).replace(/^digest:.*/m, ""),
-  ]);
+  const starter = globSync("apps/**/*.yaml").map((file) => [`talos/${file}`, read(file)]);
   const project = repository({ ...Object.fromEntries(starter), ...files });
   const { root } = project;
   for (const release of readApps(root, "apps").releases) packStandIn(join(root, "mirror"), release);
