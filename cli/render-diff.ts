@@ -25,22 +25,37 @@ export async function diffAgainst(
   stack: string | undefined,
   writeCurrent: (folder: string) => void,
 ): Promise<{ patch: string; nodes: NodeDiff[] }> {
-  const cancelSignal = abortOnSignals();
-  const run = execa({ cwd: projectRoot, cancelSignal });
-  const folder = mkdtempSync(join(tmpdir(), "phoebe-render-"));
-  const [checkout, before] = [join(folder, "checkout"), join(folder, "before")];
-  try {
-    const { stdout: prefix } = await run`git rev-parse --show-prefix`;
-    await run("git", argv`worktree add --quiet --detach ${checkout} ${commit}`);
-
-    const project = join(checkout, prefix);
+  return withCheckout(commit, async (project, folder, cancelSignal) => {
+    const before = join(folder, "before");
     mkdirSync(before);
     if (hasStack(project, stack)) {
       const args = ["render", "--out", before, ...(stack ? ["--stack", stack] : [])];
-      await run(process.execPath, [prepareCliScript(project), ...args], { cwd: project });
+      const script = prepareCliScript(project);
+      await execa(process.execPath, [script, ...args], { cwd: project, cancelSignal });
     }
     writeCurrent(join(folder, "after"));
     return { patch: await formatPatch(folder), nodes: await compareNodes(folder) };
+  });
+}
+
+/**
+ * Checks out another commit for the duration of a comparison.
+ *
+ * @param compare - Gets the project's folder in that commit, which may not exist, and a temporary
+ *   folder.
+ */
+export async function withCheckout<T>(
+  commit: string,
+  compare: (project: string, folder: string, signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const cancelSignal = abortOnSignals();
+  const run = execa({ cwd: projectRoot, cancelSignal });
+  const folder = mkdtempSync(join(tmpdir(), "phoebe-render-"));
+  const checkout = join(folder, "checkout");
+  try {
+    const { stdout: prefix } = await run`git rev-parse --show-prefix`;
+    await run("git", argv`worktree add --quiet --detach ${checkout} ${commit}`);
+    return await compare(join(checkout, prefix), folder, cancelSignal);
   } catch (error) {
     cancelSignal.throwIfAborted();
     if (!(error instanceof ExecaError)) throw error;

@@ -22,11 +22,20 @@ import {
 } from "../../lib/util/git.ts";
 import { packageScript, projectRoot } from "../../lib/util/paths.ts";
 import { resolveInRepository } from "../../lib/util/reader.ts";
+import { filterText } from "../../lib/util/redact.ts";
 import { sortVersions, versionPattern } from "../../lib/util/versions.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
-import { diffFile, formatComment, type ResultFile, type Status, sections } from "./comment.ts";
+import {
+  diffFile,
+  formatComment,
+  type ResultFile,
+  releaseDiffFile,
+  type Status,
+  sections,
+} from "./comment.ts";
 import { currentRepository, postComment, runUrl } from "./github.ts";
+import { formatReleaseDiff } from "./release-diff.ts";
 import { registerSecureSettings, runAndShow } from "./run.ts";
 
 /**
@@ -82,7 +91,9 @@ export async function check(resultsFolder: string, { base }: { base: string }): 
   ];
 
   for (const [file] of checks) startResult(resultsFolder, file);
-  rmSync(diffPath, { force: true });
+  startResult(resultsFolder, "releases.txt");
+  for (const file of [diffFile, releaseDiffFile])
+    rmSync(join(resultsFolder, file), { force: true });
   for (const [file, args] of checks) {
     const exitCode = await runAndRecord(resultsFolder, file, process.execPath, [
       packageScript("cli/main.ts"),
@@ -94,7 +105,31 @@ export async function check(resultsFolder: string, { base }: { base: string }): 
     saveStatus(resultsFolder, file, status);
     if (status === "failed") return exitCodes.error;
   }
+  await recordReleases(resultsFolder, base);
   return exitCodes.success;
+}
+
+/** Shows and saves how the releases differ from a commit. If none does, there is no result. */
+async function recordReleases(resultsFolder: string, base: string): Promise<void> {
+  const record = (text: string, status: Status) => {
+    console.log(text);
+    writeFileSync(join(resultsFolder, "releases.txt"), filterText(text));
+    saveStatus(resultsFolder, "releases.txt", status);
+  };
+  const { compareReleases } = await import("./compare-releases.ts");
+  try {
+    const diffs = await compareReleases(base);
+    if (diffs.length === 0) return rmSync(join(resultsFolder, "releases.txt.status"));
+    const json = JSON.stringify(diffs, (_, each) =>
+      typeof each === "string" ? filterText(each) : each,
+    );
+    writeFileSync(join(resultsFolder, releaseDiffFile), json);
+    const status = diffs.every(({ objects }) => objects) ? "passed" : "unchecked";
+    record(diffs.map(formatReleaseDiff).join("\n\n"), status);
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    record(`The releases were not compared.\n${error.message}`, "unchecked");
+  }
 }
 
 /**
@@ -166,7 +201,7 @@ export async function comment(
   assertNoCommittedLinkIn(resultsFolder);
   const contents = sections
     .flatMap(({ file }) => [file, `${file}.status`])
-    .concat(diffFile)
+    .concat(diffFile, releaseDiffFile)
     .filter((file) => existsSync(join(resultsFolder, file)))
     .map((file) => [file, readFileSync(join(resultsFolder, file), "utf8")]);
   const text = formatComment(Object.fromEntries(contents), runUrl());

@@ -5,6 +5,7 @@ import type { Plan } from "../../lib/rollout/model/plan.ts";
 import { type NodeDiff, nodeDiffsSchema } from "../config-edits.ts";
 import { codeBlock, maxLength } from "./code-block.ts";
 import { groupDiff, summarizeDiff } from "./config-diff.ts";
+import { summarizeReleases } from "./release-diff.ts";
 
 const notice =
   "This pull request's own code produced these results. Approve it, or a job, only after " +
@@ -14,6 +15,7 @@ const notice =
 export const sections = [
   { file: "plan.json", title: "Plan", language: "" },
   { file: "render.txt", title: "Machine configs", language: "diff" },
+  { file: "releases.txt", title: "Releases", language: "" },
   { file: "validation.txt", title: "Validation", language: "" },
   { file: "preview.txt", title: "Preview", language: "diff" },
 ] as const;
@@ -24,6 +26,9 @@ export type ResultFile = (typeof sections)[number]["file"];
 /** The differences of the machine configs. `render.txt` has only the warnings and errors. */
 export const diffFile = "config-diff.json";
 
+/** The releases that differ, for the heading. It is absent if none does. */
+export const releaseDiffFile = "release-diff.json";
+
 const icons = { failed: "❌", "did not finish": "❌", unchecked: "⚠️", passed: "✅" };
 
 /** How a check ended. It is saved beside the check's output, in `<file>.status`. */
@@ -31,7 +36,7 @@ export type Status = keyof typeof icons;
 
 /** The contents of a results folder, by file name. */
 export type Results = Partial<
-  Record<ResultFile | `${ResultFile}.status` | typeof diffFile, string>
+  Record<ResultFile | `${ResultFile}.status` | typeof diffFile | typeof releaseDiffFile, string>
 >;
 
 /** Every pull request gets these checks, so the lack of one is not a pass. */
@@ -41,7 +46,7 @@ type Section = (typeof sections)[number] & { readonly status: Status; readonly t
 
 /**
  * Returns Markdown: the verdict, then each result. The results are untrusted, so they appear only
- * inside code blocks, except for counts and version numbers.
+ * inside code blocks, except for counts, and validated chart names and version numbers.
  */
 export function formatComment(results: Results, runUrl?: string): string {
   const all = sections.flatMap((section) => readSection(section, results) ?? []);
@@ -89,7 +94,9 @@ const wrap = (text: string) =>
 
 function formatVerdict(all: readonly Section[], results: Results): string {
   const nodes = readDiff(results);
-  const changes = nodes ? summarizeDiff(nodes) : [];
+  const releases = summarizeReleases(results[releaseDiffFile]);
+  const mentionsNodes = nodes && (nodes.length > 0 || releases.length === 0);
+  const changes = [...(mentionsNodes ? summarizeDiff(nodes) : []), ...releases];
   const worst = (Object.keys(icons) as Status[]).find((status) =>
     all.some((section) => section.status === status),
   ) as Status;
@@ -104,7 +111,7 @@ function formatVerdict(all: readonly Section[], results: Results): string {
   return `${icons[worst]} ${phrases[worst].join("; ")}`;
 }
 
-/** What changes and what failed is open. The rest is folded. */
+/** What changes on the nodes and what failed is open. The rest is folded. */
 function formatSection({ file, title, language, status, text = "" }: Section, limit: number) {
   const isChange = file === "plan.json" || file === "render.txt";
   const open = isChange || status === "failed" ? " open" : "";

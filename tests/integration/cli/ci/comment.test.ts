@@ -1,11 +1,20 @@
 /** The verdict and the diff of the pull request comment. A guide quotes `comment.md`. */
 
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
+import { findTool } from "../../../../lib/clients/tools.ts";
 import { stackFile } from "../../../project.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
+import {
+  cniPlugin,
+  manifest,
+  mirrored,
+  object,
+  packChart,
+  workload,
+} from "../../../unit/releases/rebuild/fixtures.ts";
 
 async function commitAll(root: string): Promise<void> {
   const git = execa({ cwd: root });
@@ -88,4 +97,47 @@ test.each([
   await run("render", "--diff", "HEAD", "--save-diff", "diff.json");
   const saved = JSON.parse(readFileSync(join(root, "diff.json"), "utf8"));
   expect(saved).toContainEqual({ ...names, edits: [expect.anything()] });
+});
+
+test("the comment on a chart bump lists the changed objects, without their contents", async () => {
+  const file = "apps/kube-system/cilium/release.yaml";
+  const { root, run } = cliProject(
+    {
+      "Pulumi.home.yaml": stackFile(mirrored),
+      "patches/controller/dns.yaml": "cluster: { coreDNS: { disabled: false } }",
+    },
+    { helm: `exec "${findTool("helm")}" "$@"` },
+  );
+  const declare = (version: string) => {
+    const secret = (name: string, key: string) => ({
+      ...object("v1", "Secret", name),
+      stringData: { key },
+    });
+    const templates = manifest(
+      cniPlugin("agent"),
+      workload("Deployment", "operator", { hostname: version }),
+      secret("login", `hunter2-${version}`),
+      secret("ca", "hunter2-{{ randAlpha 20 }}"),
+    );
+    rmSync(join(root, "mirror"), { recursive: true, force: true });
+    packChart(root, "cilium", version, { templates });
+    const chart = { chart: "cilium", version, repository: "https://helm.example" };
+    writeFileSync(join(root, file), manifest({ ...chart, lifecycle: "bootstrap", cni: true }));
+  };
+  declare("1.20.1");
+  await commitAll(root);
+  declare("1.20.2");
+
+  const log = await run("ci", "check", "out", "--base", "HEAD");
+  const { stdout } = await run("ci", "comment", "out");
+  expect(stdout).toContain("### ✅ cilium 1.20.1 → 1.20.2; all checks pass");
+  expect(stdout).toContain(
+    [
+      "If the release is already installed, this edit only applies to a rebuild.",
+      "changes Secret login",
+      "may change Secret ca, which has generated content",
+      "restarts Deployment operator",
+    ].join("\n  "),
+  );
+  expect(stdout + log.stdout + log.stderr).not.toContain("hunter2");
 });

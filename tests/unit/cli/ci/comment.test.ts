@@ -20,3 +20,18 @@ test.each<[Results, string]>([
 ])("the verdict on %j", (results, verdict) => {
   expect(formatComment({ ...passed, ...results }).split("\n")[0]).toContain(verdict);
 });
+
+test.each([
+  [{}, "cilium 1.20.1 → 1.20.2"],
+  [{ to: "1.23.0" }, "cilium 1.20.1 → 1.23.0; ⚠️ Cilium skips a minor version"],
+  [{ to: "1.20.1", changesValues: true }, "cilium has new values"],
+  [{ from: undefined }, "cilium 1.20.2 added"],
+  [{ to: undefined }, "cilium 1.20.1 removed"],
+  [{ chart: "www.example.com" }, "1 release change"],
+  [{ to: "1.20.2\n[a](b)" }, "1 release change"],
+  [{ chart: 1 }, "Unknown release changes"],
+])("the heading for a release with %j", (edit, phrase) => {
+  const release = { chart: "cilium", from: "1.20.1", to: "1.20.2", changesValues: false, ...edit };
+  const comment = formatComment({ ...passed, "release-diff.json": JSON.stringify([release]) });
+  expect(comment.split("\n")[0]).toBe(`### ✅ ${phrase}; all checks pass`);
+});
