@@ -25,9 +25,14 @@ export async function signIn(environment: NodeJS.ProcessEnv = process.env): Prom
   if (token) registerSecrets([token]);
   const { default: sdk } = await import("@1password/sdk");
   const auth = token || new sdk.DesktopAuth(account as string);
-  return callSdk(() =>
+  // The SDK prints a stack trace if it cannot load the desktop app's library, and then also throws.
+  const printError = console.error;
+  console.error = () => {};
+  const client = callSdk(() =>
     sdk.createClient({ auth, integrationName: "phoebe", integrationVersion: "1.0.0" }),
   );
+  console.error = printError;
+  return client;
 }
 
 /** Resolves `op://` references in one call, because 1Password limits the requests per day. */
@@ -64,10 +69,19 @@ function reasonOf(error: ResolveReferenceError | undefined): string {
   );
 }
 
+/** The SDK has no error codes, and blames a failed connection on the versions of its libraries. */
+function explainSdkError(message: string): string {
+  if (message.includes("error sending request"))
+    return "1Password cannot be reached. Check your network, and HTTPS_PROXY if you use a proxy.";
+  if (message.includes("Native library is not available"))
+    return "The 1Password desktop app was not found. Install it, or set OP_SERVICE_ACCOUNT_TOKEN.";
+  return `The 1Password request failed: ${message.split("\n")[0]}`;
+}
+
 /**
  * Makes one SDK call, through the proxy if one is set. Calls must not overlap.
  *
- * @throws {UserError} With the first line of the SDK's error.
+ * @throws {UserError} With one line that says why the call failed.
  */
 export async function callSdk<T>(call: () => Promise<T>): Promise<T> {
   // The SDK's WebAssembly core calls the global fetch, and has no option for a proxy.
@@ -76,8 +90,7 @@ export async function callSdk<T>(call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {
-    const [reason] = String((error as Error).message ?? error).split("\n");
-    throw new UserError(`The 1Password request failed: ${reason}`);
+    throw new UserError(explainSdkError(String((error as Error).message ?? error)));
   } finally {
     globalThis.fetch = originalFetch;
   }

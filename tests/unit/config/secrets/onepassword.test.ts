@@ -1,3 +1,4 @@
+import fs from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { signIn } from "../../../../lib/config/secrets/onepassword.ts";
 import { startSocksProxy } from "../../../proxies.ts";
@@ -29,8 +30,22 @@ test("the 1Password SDK connects through the proxy", async () => {
   onTestFinished(() => void vi.unstubAllEnvs().unstubAllGlobals());
   const token = `ops_${Buffer.from(JSON.stringify(account)).toString("base64url")}`;
 
-  await expect(signIn({ OP_SERVICE_ACCOUNT_TOKEN: token })).rejects.toThrow("sending request");
+  await expect(signIn({ OP_SERVICE_ACCOUNT_TOKEN: token })).rejects.toThrow(
+    /^1Password cannot be reached.*$/,
+  );
 
   expect(refuse).toHaveBeenCalledWith(account.signInAddress);
   expect(globalThis.fetch).toBe(directFetch);
+});
+
+test("a missing desktop app is one line, without the SDK's stack trace", async () => {
+  const { existsSync } = fs;
+  vi.spyOn(fs, "existsSync").mockImplementation(
+    (path) => !String(path).includes("op_sdk_ipc_client") && existsSync(path),
+  );
+  const printError = vi.spyOn(console, "error");
+  onTestFinished(() => void vi.restoreAllMocks());
+
+  await expect(signIn({ OP_ACCOUNT: "nobody" })).rejects.toThrow(/^.*desktop app was not found.*$/);
+  expect(printError).not.toHaveBeenCalled();
 });
