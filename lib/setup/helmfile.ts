@@ -2,6 +2,7 @@
 import { basename, dirname, join, matchesGlob, resolve } from "node:path";
 import { fieldAt, listAt, mappingAt, stringAt } from "../config/apps/documents.ts";
 import type { Repository } from "../config/apps/flux/repository.ts";
+import { looksRemote } from "../config/apps/run-kustomize.ts";
 import { releaseKeyOf } from "../config/apps/types.ts";
 import { isMapping } from "../util/values.ts";
 import { parseDocuments } from "../util/yaml.ts";
@@ -149,14 +150,24 @@ function classifyValues(
 }
 
 function classifyHooks(folder: string, commands: readonly string[]) {
+  const argumentsOf = (command: string) =>
+    [...command.matchAll(/ (?:--filename|--kustomize|-[fk])[= ](\S+)/g)].map(
+      ([, path = ""]) => path,
+    );
+  const isPath = (argument: string) => argument !== "-" && !looksRemote(argument);
   const isApply = (command: string) => /^kubectl\b.* apply /.test(command);
+  const appliesPaths = (command: string) => isApply(command) && argumentsOf(command).every(isPath);
   const onlyWaits = (command: string) =>
     /kubectl (wait|get) /.test(command) && !/ (apply|create|patch|delete) /.test(command);
   const manifests = commands
     .filter(isApply)
-    .flatMap((command) => [...command.matchAll(/ (?:--filename|--kustomize|-[fk])[= ](\S+)/g)])
-    .map(([, path = ""]) => resolve(folder, path));
-  return { manifests, otherHooks: commands.filter((each) => !isApply(each) && !onlyWaits(each)) };
+    .flatMap(argumentsOf)
+    .filter(isPath)
+    .map((path) => resolve(folder, path));
+  return {
+    manifests,
+    otherHooks: commands.filter((each) => !appliesPaths(each) && !onlyWaits(each)),
+  };
 }
 
 function chartOf(release: unknown, repositories: readonly unknown[]): BootstrapEntry["chart"] {

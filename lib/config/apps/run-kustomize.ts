@@ -35,7 +35,7 @@ export const findKustomization = (folder: string) =>
   kustomizationFiles.map((name) => join(folder, name)).find(exists);
 
 /** Whether a kustomization's entry looks like a URL or a git repository. */
-const looksRemote = (entry: string) => /:\/\/|^[\w-]+@|^github\.com\//.test(entry);
+export const looksRemote = (entry: string) => /:\/\/|^[\w-]+@|^github\.com\//.test(entry);
 
 /**
  * Returns the absolute path of an existing file or folder that a kustomization names.

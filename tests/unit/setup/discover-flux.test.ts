@@ -66,6 +66,16 @@ test("the releases and their order come from a helmfile, and versions stay in Fl
   expect(notes).toEqual([expect.stringContaining("4 of 4")]);
 });
 
+test("a hook that applies a URL is reported with that URL", () => {
+  const [file, url] = [
+    "bootstrap/helmfile.d/01-apps.yaml",
+    "https://crds.example/all.yaml",
+  ] as const;
+  const helmfile = String(repositoryFiles[file]).replace(/--filename=[^"]+/, `--filename=${url}`);
+  const { notes } = propose({ ...repositoryFiles, [file]: helmfile });
+  expect(notes.join()).toContain(`is left out: kubectl apply --filename=${url}`);
+});
+
 test("namespaces, Secrets and objects from helmfile hooks become create-only manifests", () => {
   const { manifests, namespaces, references } = propose(repositoryFiles);
   // Each row has the release that must be installed first, if any, and then the objects.
