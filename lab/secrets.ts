@@ -5,6 +5,7 @@ import { dirname, join, resolve } from "node:path";
 import { stringify } from "yaml";
 import { readApps } from "../lib/config/apps/read.ts";
 import { generateSecrets } from "../lib/config/machines/generate.ts";
+import { patchDirectoriesOf } from "../lib/config/machines/patches.ts";
 import { type Cluster, secretsSourceOf } from "../lib/config/schema.ts";
 import { openSecrets } from "../lib/config/secrets/bundle.ts";
 import {
@@ -97,8 +98,8 @@ function listReferences(request: SecretsRequest): string[] {
 }
 
 function readPatchFiles({ project, cluster }: SecretsRequest): { path: string; text: string }[] {
-  if (!cluster.patches) return [];
-  return globSync(join(cluster.patches, "**/*.{yaml,yml}"), { cwd: project }).map((path) => ({
+  const patterns = patchDirectoriesOf(cluster).map((folder) => join(folder, "**/*.{yaml,yml}"));
+  return globSync(patterns, { cwd: project }).map((path) => ({
     path,
     text: withoutSopsMetadata(readText(project, path)),
   }));

@@ -322,13 +322,18 @@ export const clusterSchema = z.strictObject({
       "Your own conditions on Kubernetes objects. They must be true before phoebe drains a " +
         "node to reboot or remove it. The checks have the same keys as tuppr's health checks.",
     ),
-  patches: path()
+  patches: z
+    .union([path(), z.array(path())], {
+      error: "expected a directory inside the project, or a list of directories",
+    })
     .optional()
     .describe(
       "The directory that holds your machine config patches. A node gets the patches in " +
         "`global/` first, then those in `controller/` or `worker/`, then those in " +
         "`groups/<name>/` for each of its groups, and finally those in `nodes/<hostname>/`. " +
-        "Within a folder, patches apply in alphabetical order. By default, there are no patches.",
+        "Within a folder, patches apply in alphabetical order. You can also list several " +
+        "directories, which are read as if their files were in one. By default, there are no " +
+        "patches.",
     ),
   apps: z
     .union([path(), z.array(path())], {

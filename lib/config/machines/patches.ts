@@ -1,5 +1,5 @@
 /** Reads the user's Talos patches, and derives each node's base patch from the stack file. */
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import {
   defaultForm,
   deletion,
@@ -19,6 +19,7 @@ import { ConfigError, didYouMean, ErrorCollector, type Problem } from "../../uti
 import { UserError } from "../../util/errors.ts";
 import { exists, isFolder, listFolder, readText } from "../../util/reader.ts";
 import { parseDocuments } from "../../util/yaml.ts";
+import { replaceScalars } from "../../util/yaml-scalars.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { withoutSopsMetadata } from "../secrets/references.ts";
 import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
@@ -53,6 +54,28 @@ export const patchFoldersOf = ({
   `nodes/${hostname}`,
 ];
 
+/** Returns the directories of `phoebe:patches`. */
+export const patchDirectoriesOf = ({ patches = [] }: Pick<Cluster, "patches">) => [patches].flat();
+
+/**
+ * Parses one of the user's patch files. It accepts the key `$$patch`, which is how talhelper's users
+ * have to write `$patch`, so that both tools can read the same file.
+ *
+ * @throws {ConfigError} The patch is not valid YAML.
+ */
+export function parsePatchFile(file: string, content: string): ParsedPatch {
+  const patch = parsePatch({ file, text: withoutSopsMetadata(content) });
+  if (!patch.text.includes("$$patch")) return patch;
+  const text = replaceScalars(patch.text, ({ isKey, value }) =>
+    isKey && value === "$$patch" ? "$patch" : undefined,
+  );
+  return parsePatch({ file, text });
+}
+
+/** Whether a patch says anything. talosctl refuses one in which everything is commented out. */
+export const hasContent = ({ documents }: ParsedPatch) =>
+  documents.some((content) => Object.keys(content ?? {}).length > 0);
+
 /**
  * Reads each node's patches, by hostname and in merge order. The first is its base patch.
  *
@@ -63,19 +86,20 @@ export function readPatches(
   cluster: Cluster,
   installerImages: ReadonlyMap<string, string>,
 ): Map<string, Patch[]> {
-  const { patches: folder = "" } = cluster;
+  const directories = patchDirectoriesOf(cluster);
+  const files = directories.flatMap((folder) => listPatchFiles(root, folder, cluster.nodes));
+  const groups = directories.flatMap((folder) => listSubfolders(root, join(folder, "groups")));
+  assertGroupsExist(cluster.nodes, groups);
+
   const errors = new ErrorCollector();
-  const read = (file: string) =>
-    parsePatch({ file, text: withoutSopsMetadata(readText(root, file)) });
-  const parsed = listPatchFiles(root, cluster)
-    .flatMap((file) => errors.collect(() => read(join(folder, file))) ?? [])
-    // talosctl refuses a patch in which everything is commented out.
-    .filter(({ documents }) => documents.some((content) => Object.keys(content ?? {}).length > 0));
+  const parsed = files
+    .flatMap((file) => errors.collect(() => parsePatchFile(file, readText(root, file))) ?? [])
+    .filter(hasContent);
   const byFolder = Map.groupBy(parsed, ({ file }) => dirname(file));
 
   const patches = cluster.nodes.map((node): [string, Patch[]] => {
-    const layered = patchFoldersOf(node).flatMap(
-      (layer) => byFolder.get(join(folder, layer)) ?? [],
+    const layered = patchFoldersOf(node).flatMap((layer) =>
+      directories.flatMap((folder) => byFolder.get(join(folder, layer)) ?? []).sort(byName),
     );
     const image = installerImages.get(node.hostname) ?? "";
     return [
@@ -87,12 +111,11 @@ export function readPatches(
   return new Map(patches);
 }
 
-/** Lists the patches that apply to a declared node, relative to the patches folder. */
-function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): string[] {
-  if (folder === undefined) {
-    assertGroupsExist(nodes, []);
-    return [];
-  }
+const byName = (a: Patch, b: Patch) =>
+  Number(basename(a.file) > basename(b.file)) - Number(basename(a.file) < basename(b.file));
+
+/** Lists the patches in a directory that apply to a declared node, relative to the project. */
+function listPatchFiles(root: string, folder: string, nodes: readonly Node[]): string[] {
   if (!exists(join(root, folder))) {
     throw new ConfigError("configuration", [
       { path: "patches", value: folder, detail: "there is no such folder" },
@@ -101,7 +124,6 @@ function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): stri
   const files = listTree(root, folder)
     .filter((file) => /\.(ya?ml|json)$/.test(file))
     .sort();
-  assertGroupsExist(nodes, listSubfolders(root, join(folder, "groups")));
   const layers = [...new Set([...nodes.flatMap(patchFoldersOf), "worker"])];
 
   const problems = files.flatMap((file): Problem[] => {
@@ -113,7 +135,7 @@ function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): stri
     return [{ path, detail: `no node takes patches from this folder${hint}` }];
   });
   if (problems.length > 0) throw new ConfigError("patches", problems);
-  return files.filter((file) => layers.includes(dirname(file)));
+  return files.filter((file) => layers.includes(dirname(file))).map((file) => join(folder, file));
 }
 
 /** Refuses a group without a folder, because a misspelled name would silently remove patches. */
@@ -134,7 +156,7 @@ const listSubfolders = (root: string, folder: string) =>
   exists(join(root, folder)) ? listFolder(root, folder).map(({ name }) => name) : [];
 
 /** Lists everything below a folder, by relative path. */
-function listTree(root: string, folder: string, depth = 1): string[] {
+export function listTree(root: string, folder: string, depth = 1): string[] {
   return listFolder(root, folder).flatMap((entry) => {
     const path = join(folder, entry.name);
     // A layer may be a link to another. Deeper links are not followed, so a cycle of links ends.
@@ -161,8 +183,10 @@ export function parsePatch({ file, text }: Patch): ParsedPatch {
 }
 
 /** Warns of patches that are not read: templates, and those of undeclared nodes and groups. */
-export function patchWarnings(root: string, { patches, nodes }: Cluster): Problem[] {
-  if (patches === undefined) return [];
+export const patchWarnings = (root: string, cluster: Cluster): Problem[] =>
+  patchDirectoriesOf(cluster).flatMap((folder) => findUnread(root, folder, cluster.nodes));
+
+function findUnread(root: string, patches: string, nodes: readonly Node[]): Problem[] {
   const findUnused = (folder: string, declared: readonly string[], problem: string) =>
     listSubfolders(root, join(patches, folder))
       .filter((name) => !declared.includes(name))
