@@ -130,12 +130,13 @@ function defineImport(program: PhoebeCommand): void {
     .option("--only", "import only the listed addresses, without looking for other nodes")
     .option(
       "--encrypted <file>",
-      "an additional SOPS file whose values must stay out of git. The SOPS files of talhelper " +
+      "an additional SOPS file whose values must stay secret. The SOPS files of talhelper " +
         "and TOPF are found automatically",
     )
     .option(
       "--no-encrypted",
-      "do not read any SOPS file. Values from those files may then be written in plain text",
+      "do not look for values in SOPS files or in ignored files. Those values may then be " +
+        "written in plain text",
     )
     .example("phoebe import 192.168.1.11")
     .example("phoebe import clusterconfig/ --stack home")

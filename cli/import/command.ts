@@ -1,37 +1,46 @@
 /** `phoebe import`: writes a stack for a running cluster, without changing its nodes. */
 
 import { existsSync, readdirSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { httpFetch } from "../../lib/clients/net/http.ts";
 import { Repository } from "../../lib/config/apps/flux/repository.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
 import type { Node } from "../../lib/config/schema.ts";
-import { patchSecretsFile, privateValuesOf } from "../../lib/config/secrets/bundle.ts";
+import {
+  encryptedPatchSecretsFile,
+  patchSecretsFile,
+  privateValuesOf,
+} from "../../lib/config/secrets/bundle.ts";
 import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
 import { pathOf } from "../../lib/machine-config/lookup.ts";
 import { importApps } from "../../lib/setup/import/apps.ts";
-import { findEncryptedSecrets } from "../../lib/setup/import/encrypted-secrets.ts";
-import { decryptValues, findEncryptedFiles } from "../../lib/setup/import/encrypted-values.ts";
 import { groupsIn } from "../../lib/setup/import/groups.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import {
   countLostComments,
   findOldFiles,
+  findOwnPatches,
+  isAmong,
   listReusableFiles,
   withCopiedFiles,
 } from "../../lib/setup/import/old-files.ts";
+import { encryptPatchSecrets } from "../../lib/setup/import/patch-secrets.ts";
+import { readPrivateFiles } from "../../lib/setup/import/private-values.ts";
 import {
   clusterNameOf,
   type FoundConfig,
   type ImportSource,
   readConfigs,
 } from "../../lib/setup/import/read.ts";
-import { type ImportedStack, importStack } from "../../lib/setup/import/stack.ts";
+import { findSecretsFile } from "../../lib/setup/import/secrets-file.ts";
+import { importStack } from "../../lib/setup/import/stack.ts";
+import { readTalconfig } from "../../lib/setup/import/talconfig.ts";
 import { inspectTarget } from "../../lib/setup/import/target.ts";
 import { writeStack } from "../../lib/setup/import/write.ts";
 import { findTupprFiles, proposeHealthChecks } from "../../lib/setup/tuppr.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { explainFailure, readArgument, writeAtomically } from "../../lib/util/files.ts";
+import { listFiles } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { redact } from "../../lib/util/redact.ts";
 import { dnsLabel } from "../../lib/util/strings.ts";
@@ -55,7 +64,7 @@ interface Options {
   imageFactory?: string;
   /** The folder that Flux syncs for this cluster. */
   fluxPath?: string;
-  /** A further SOPS file whose values stay out of git. False reads no SOPS file at all. */
+  /** A further SOPS file whose values stay secret. False looks for such values in no file. */
   encrypted?: string | false;
 }
 
@@ -79,10 +88,11 @@ export async function importCluster(sources: string[], options: Options): Promis
   const isNew = target === "new";
   const previous = isNew ? {} : readStackFile(projectRoot, `Pulumi.${name}.yaml`);
   const repository = new Repository(projectRoot);
-  const oldFiles = findOldFiles(projectRoot, clusterNameOf(source), pathsThatStacksName());
+  const used = pathsOfOtherStacks(name);
+  const oldFiles = findOldFiles(projectRoot, clusterNameOf(source), used);
   const repositoryFiles = listReusableFiles(repository, name, oldFiles);
-  const encryptedFiles = [options.encrypted || [], findEncryptedFiles(repository, oldFiles)].flat();
-  const secrets = options.encrypted === false ? [] : await decryptValues(encryptedFiles);
+  const privateFiles = await findPrivateFiles(name, repositoryFiles, oldFiles, options);
+  const secrets = privateFiles.flatMap(({ values }) => values);
   const imported = await importStack(name, source, {
     addresses: options.address,
     installDisks: options.installDisk,
@@ -91,27 +101,57 @@ export async function importCluster(sources: string[], options: Options): Promis
     imageFactoryUrl: options.imageFactory,
     groups: groupsIn((previous.nodes ?? []) as Node[]),
     secrets,
+    plaintexts: new Map(privateFiles.flatMap(({ plaintexts }) => plaintexts)),
     repositoryFiles,
+    oldFiles,
+    ownPatches: findOwnPatches(projectRoot, oldFiles),
+    talconfig: readTalconfig(oldFiles, repositoryFiles),
     download,
   });
   const added = isNew
-    ? await proposeAdditions(name, source, findings, secrets, options.fluxPath)
+    ? await proposeAdditions(
+        repository,
+        name,
+        source,
+        { ...findings, secrets, used },
+        options.fluxPath,
+      )
     : { settings: {}, files: [], notes: [], rebuildNotes: [] };
-  const stack = { ...imported.stack, ...added.settings };
-  const files = new Map([...imported.files, ...added.files]);
-  writeStack(projectRoot, name, { ...imported, stack, files }, target);
+  const stack: Record<string, unknown> = { ...imported.stack, ...added.settings };
+  const secretsSource = previous.secrets ?? stack.secrets;
+  const stored = await encryptPatchSecrets(
+    projectRoot,
+    name,
+    imported.values,
+    privateFiles,
+    secretsSource,
+  );
+  const files = new Map([...imported.files, ...added.files, ...stored.files]);
+  writeStack(projectRoot, name, { ...imported, stack, files, values: stored.ignored }, target);
 
   const verified = await verifyStack(name, imported, target);
   // Only the cluster knows whether tuppr runs. If it was not asked, the repository is the evidence.
   const tuppr = areFiles || options.only ? findTupprFiles(projectRoot, name) : [];
-  const unread = withCopiedFiles(oldFiles, imported.reusedFiles);
+  const unread = withCopiedFiles(oldFiles, imported.reusedFiles).filter(
+    (path) => !isAmong(pathsIn(stack), path),
+  );
   const ending = {
-    notes: [...findings.notes, ...tuppr, ...added.notes],
+    notes: [
+      ...findings.notes,
+      ...tuppr,
+      ...added.notes,
+      ...stored.notes,
+      ...findIgnored(name, files),
+    ],
     rebuild: verified.rebuild.verdict,
     rebuildFile: isNew ? writeRebuildFile(name, verified, added.rebuildNotes) : undefined,
     oldFiles: unread,
     lostComments: countLostComments(unread, repositoryFiles, files.values()),
-    keyFiles: isNew ? listKeyFiles(name, imported, "secrets" in added.settings, secrets) : [],
+    keyFiles: listKeyFiles(
+      name,
+      isNew && secretsSource === imported.stack.secrets,
+      stored.ignored.size > 0,
+    ),
   };
   console.log(formatReport(name, imported, ending));
   console.log(`\n${formatNextSteps(createStack(projectRoot, name))}`);
@@ -119,12 +159,25 @@ export async function importCluster(sources: string[], options: Options): Promis
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }
 
-/** Returns what only a new stack gets, and the user maintains: apps, health checks, SOPS. */
+/** Reads the files with private values, including the SOPS file of an earlier import. */
+async function findPrivateFiles(
+  name: string,
+  files: ReadonlyMap<string, string>,
+  oldFiles: readonly string[],
+  { encrypted }: Options,
+) {
+  if (encrypted === false) return [];
+  const earlier = join(projectRoot, "stacks", name, encryptedPatchSecretsFile);
+  const further = [encrypted ? resolve(encrypted) : [], existsSync(earlier) ? earlier : []];
+  return readPrivateFiles(projectRoot, files, oldFiles, further.flat());
+}
+
+/** Returns what only a new stack gets, and the user maintains: apps, health checks, secrets. */
 async function proposeAdditions(
+  repository: Repository,
   name: string,
   source: ImportSource,
-  findings: Findings,
-  secrets: readonly string[],
+  { secrets, used, ...findings }: Findings & Record<"secrets" | "used", readonly string[]>,
   fluxPath: string | undefined,
 ) {
   const apps = importApps(projectRoot, name, {
@@ -134,14 +187,14 @@ async function proposeAdditions(
     secrets: [...secrets, ...privateValuesOf(source.bundle)],
   });
   const { healthChecks, notes } = await proposeHealthChecks(projectRoot, name);
-  const encrypted = await findEncryptedSecrets(projectRoot, source.bundle);
+  const existing = await findSecretsFile(repository, name, source, used);
   return {
     settings: {
       ...(healthChecks.length > 0 && { healthChecks }),
-      ...(encrypted.file && { secrets: encrypted.file }),
+      ...(existing.file && { secrets: existing.file }),
     },
     files: apps.files,
-    notes: [...encrypted.notes, ...notes, ...apps.notes],
+    notes: [...existing.notes, ...notes, ...apps.notes],
     rebuildNotes: [...apps.rebuildNotes, ...findManualSteps(projectRoot, findings.runsArgoCd)],
   };
 }
@@ -162,32 +215,37 @@ function writeRebuildFile(
   return file;
 }
 
-/**
- * Lists the new files that hold secrets which are nowhere else in the repository.
- *
- * @param encrypted - The values that the repository's SOPS files hold.
- */
-function listKeyFiles(
-  name: string,
-  { stack, values }: ImportedStack,
-  isBundleInGit: boolean,
-  encrypted: readonly string[],
-) {
-  const isInGit = (value: string) => encrypted.some((secret) => value.includes(secret));
-  return [
-    ...(isBundleInGit ? [] : [String(stack.secrets)]),
-    ...([...values.values()].every(isInGit) ? [] : [`stacks/${name}/${patchSecretsFile}`]),
-  ];
+/** Lists the files that the import has written secrets to in plain text. */
+const listKeyFiles = (name: string, hasBundle: boolean, hasValues: boolean) => [
+  ...(hasBundle ? [`stacks/${name}/talsecret.yaml`] : []),
+  ...(hasValues ? [`stacks/${name}/${patchSecretsFile}`] : []),
+];
+
+/** Finds the files that belong in git, but match one of the user's patterns, such as `*secret*`. */
+function findIgnored(name: string, files: ReadonlyMap<string, string>): Note[] {
+  const paths = [...files.keys()].map((file) => `stacks/${name}/${file}`);
+  const detail = "is needed in every clone, but git ignores it. Add it with git add --force";
+  return listFiles(
+    projectRoot,
+    "--others",
+    "--ignored",
+    "--exclude-standard",
+    "--",
+    `Pulumi.${name}.yaml`,
+    ...paths,
+  ).map((path) => ({ path, detail }));
 }
 
-/** Lists the patches and schematics of all stacks in the project. */
-function pathsThatStacksName(): string[] {
-  return [...stackFiles(projectRoot).values()].flatMap((file) => {
-    const { patches, schematic, nodes } = readStackFile(projectRoot, file);
-    const ofNodes = Array.isArray(nodes) ? nodes.map((node) => node?.schematic) : [];
-    return [patches, schematic, ...ofNodes].filter((path) => typeof path === "string");
-  });
+/** Lists the patches, schematics and secrets file in a stack's settings. */
+function pathsIn({ patches, schematic, secrets, nodes }: Record<string, unknown>): string[] {
+  const ofNodes = Array.isArray(nodes) ? nodes.map((node) => node?.schematic) : [];
+  return [patches, schematic, secrets, ofNodes].flat().filter((path) => typeof path === "string");
 }
+
+const pathsOfOtherStacks = (name: string) =>
+  [...stackFiles(projectRoot)]
+    .filter(([other]) => other !== name)
+    .flatMap(([, file]) => pathsIn(readStackFile(projectRoot, file)));
 
 const fileImportNote = {
   path: "assumed",

@@ -1,6 +1,5 @@
 /** The output of `phoebe import`. */
 
-import { patchSecretsFile } from "../../lib/config/secrets/bundle.ts";
 import type { Rebuild } from "../../lib/releases/rebuild/check.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
 import type { ImportedStack } from "../../lib/setup/import/stack.ts";
@@ -24,18 +23,16 @@ export interface Ending {
 
 /** Formats what was written and how it compares with the cluster, and then what to do now. */
 export function formatReport(name: string, imported: ImportedStack, ending: Ending): string {
-  const { stack, values: patchSecrets, differences, followUps, reusedFiles } = imported;
+  const { stack, differences, followUps, reusedFiles } = imported;
   const { oldFiles, lostComments, keyFiles } = ending;
   const folder = `stacks/${name}`;
+  const patchFolders = [stack.patches].flat().map((path) => `${path}/`);
   const notes = [...followUps, ...ending.notes];
   const details = [
     ...(reusedFiles.length > 0
       ? [`copied ${pluralize(reusedFiles.length, "file")} from your repository, with the comments`]
       : []),
     ...notes.filter(({ isInformation }) => isInformation).map(formatNote),
-    ...[...patchSecrets.keys()].map(
-      (reference) => `${reference}: a secret, kept out of git in ${folder}/${patchSecretsFile}`,
-    ),
     ...[...differences].map(([hostname, paths]) => `${hostname}: differs in ${paths.join(", ")}`),
   ];
   const steps = notes.filter(({ isInformation }) => !isInformation);
@@ -54,7 +51,7 @@ export function formatReport(name: string, imported: ImportedStack, ending: Endi
     ...(worthKeeping.length > 0
       ? [`Worth keeping for comments that were not copied: ${worthKeeping.join(", ")}`]
       : []),
-    `From now on, edit Pulumi.${name}.yaml and ${folder}/patches/.`,
+    `From now on, edit Pulumi.${name}.yaml${patchFolders.length > 1 ? "," : " and"} ${patchFolders.join(" and ")}.`,
   ];
   return [
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,
@@ -99,11 +96,17 @@ export function formatRebuildFile(name: string, notes: readonly Note[]): string 
   ].join("\n");
 }
 
-/** Returns the check's findings. Unchecked charts usually have one cause, and become one note. */
+/**
+ * Returns the check's findings. What could not be checked becomes one note without the causes,
+ * which are usually about this computer's network, and do not belong in git.
+ */
 export function notesOfRebuild({ findings }: Rebuild): Note[] {
   const unchecked = findings.filter(({ severity }) => severity === "unchecked");
   const notes: Note[] = findings.filter((finding) => !unchecked.includes(finding));
-  if (!unchecked[0]) return notes;
-  const detail = `could not be checked, so this list may be incomplete.\n${formatNote(unchecked[0])}`;
-  return [...notes, { path: pluralize(unchecked.length, "chart"), detail }];
+  if (unchecked.length === 0) return notes;
+  const detail = [
+    "this list may be incomplete. The command above tries these again:",
+    ...unchecked.map(({ path }) => `- ${path}`),
+  ].join("\n");
+  return [...notes, { path: "Not checked", detail }];
 }

@@ -13,8 +13,10 @@ import { shortName } from "./machines/patch-checks.ts";
 import type { Cluster } from "./schema.ts";
 import { fileField, locationOf } from "./secrets/references.ts";
 
-/** The main files of talhelper and TOPF. */
-export const mainFiles = ["talconfig.yaml", "talconfig.yml", "topf.yaml", "topf.yml"];
+/** The main files of talhelper and TOPF, and the templates from which some users generate them. */
+export const mainFiles = ["talconfig.yaml", "talconfig.yml", "topf.yaml", "topf.yml"].flatMap(
+  (name) => ["", ".j2", ".tpl", ".tmpl", ".optpl"].map((suffix) => name + suffix),
+);
 
 /** Returns a top-level value without parsing the text, which may be a template or encrypted. */
 export const findTopLevelValue = (text: string, key: string) =>
@@ -33,7 +35,8 @@ function readKey(root: string, path: string, key: string): string | undefined {
 /**
  * Returns the absolute paths of a cluster's `talconfig.yaml` or `topf.yaml`: those that name the
  * cluster. If a file's name for its cluster is a variable or encrypted, the file counts if it is in
- * the project's folder, or is the only one in the repository.
+ * the project's folder, or is the only one in the repository. Templates count only if no other file
+ * does.
  */
 export function findMainFiles(root: string, clusterName: string): string[] {
   const gitRoot = findGitRoot(root);
@@ -41,11 +44,13 @@ export function findMainFiles(root: string, clusterName: string): string[] {
   const patterns = mainFiles.map((name) => `:(glob)**/${name}`);
   const all = listFiles(gitRoot, "--cached", "--others", "--exclude-standard", "--", ...patterns);
   const found = [...new Set([...here, ...all.map((path) => join(gitRoot, path))])];
-  return found.filter((path) => {
+  const isOfCluster = (path: string, _: number, alike: readonly string[]) => {
     const name = readKey(root, path, "clusterName") ?? "";
-    if (!/^[\w.-]+$/.test(name)) return here.includes(path) || found.length === 1;
+    if (!/^[\w.-]+$/.test(name)) return here.includes(path) || alike.length === 1;
     return name === clusterName || toClusterName(name) === clusterName;
-  });
+  };
+  const plain = found.filter((path) => /\.ya?ml$/.test(path)).filter(isOfCluster);
+  return plain.length > 0 ? plain : found.filter(isOfCluster);
 }
 
 /** Returns a cluster's name as a stack file allows it, such as `home` for `Home.lan`. */

@@ -189,7 +189,11 @@ export async function openSecrets(
   const references = [...referencesIn(file, text), ...extraReferences];
   const values = secretValuesFile
     ? readValuesFile(root, secretValuesFile, references)
-    : await resolveReferences(root, references, readImportedValues(root, source, extraReferences));
+    : await resolveReferences(
+        root,
+        references,
+        await readImportedValues(root, source, extraReferences),
+      );
   registerSecrets(extraReferences.flatMap(({ reference }) => values.get(reference) ?? []));
   return { bundle: parseBundle(file, text, values), values };
 }
@@ -216,8 +220,17 @@ function parseBundle(file: string, text: string, values: SecretsByReference): Bu
   return bundle;
 }
 
-/** The file in which `phoebe import` stores the secrets that it extracts from patches. */
+/** The SOPS file in which `phoebe import` stores the secrets that it extracts from patches. */
+export const encryptedPatchSecretsFile = "patch-secrets.sops.yaml";
+
+/** The ignored file for those secrets of patches that an import has no keys to encrypt for. */
 export const patchSecretsFile = "patch-secrets.json";
+
+/** Lists the folders of the stacks whose import may have written these references. */
+function importFoldersOf(references: readonly string[]): string[] {
+  const names = references.flatMap((each) => /^op:\/\/([\w-]+)\/patches\//.exec(each)?.[1] ?? []);
+  return [...new Set(names)].map((name) => `stacks/${name}`);
+}
 
 /** Looks for `patchSecretsFile` next to the secrets file, then next to the patches directory. */
 function findImportedValues(
@@ -226,21 +239,63 @@ function findImportedValues(
   references: readonly Reference[],
 ): string[] {
   const patchParents = references.flatMap(({ file }) => /^(.+)\/patches\//.exec(file)?.[1] ?? []);
-  const folders = new Set([typeof source === "string" ? dirname(source) : ".", ...patchParents]);
+  const folders = new Set([
+    typeof source === "string" ? dirname(source) : ".",
+    ...patchParents,
+    ...importFoldersOf(references.map(({ reference }) => reference)),
+  ]);
   return [...folders]
     .map((folder) => join(folder, patchSecretsFile))
     .filter((file) => existsSync(resolve(root, file)));
 }
 
-function readImportedValues(
+async function readImportedValues(
   root: string,
   source: SecretsSource,
   references: readonly Reference[],
-): SecretsByReference {
-  const [file] = findImportedValues(root, source, references);
-  if (!file) return new Map();
-  assertKeptOutOfGit(root, file);
-  return parseValuesFile(resolve(root, file));
+): Promise<SecretsByReference> {
+  const [plain] = findImportedValues(root, source, references);
+  if (plain) assertKeptOutOfGit(root, plain);
+  const values = plain ? [...parseValuesFile(resolve(root, plain))] : [];
+  for (const folder of importFoldersOf(references.map(({ reference }) => reference))) {
+    const file = join(folder, encryptedPatchSecretsFile);
+    if (existsSync(resolve(root, file))) values.push(...(await decryptValuesFile(root, file)));
+  }
+  return new Map(values);
+}
+
+/**
+ * Reads a SOPS file of values by reference.
+ *
+ * @throws {UserError} If it cannot be decrypted.
+ */
+export const decryptValuesFile = async (root: string, file: string) =>
+  parseValuesFile(file, await runSops(root, file));
+
+/** Asks 1Password. If that fails for an import's references, the error lists their file first. */
+async function askOnePassword(root: string, references: string[]): Promise<ReferenceResults> {
+  const { readReferences } = await import("./onepassword.ts");
+  const adviceFor = (failed: readonly string[]) =>
+    importFoldersOf(failed)
+      .filter((folder) => existsSync(resolve(root, folder)))
+      .map((folder) => join(folder, patchSecretsFile))
+      .map(
+        (file) =>
+          `${file} ${existsSync(resolve(root, file)) ? "lacks a value" : "is missing"}. It holds ` +
+          "your patches' secrets, and git ignores it. Copy it from your backup, or from the " +
+          "computer that ran the import.\nIf you have moved those secrets to 1Password: ",
+      )
+      .join("");
+  const results = await readReferences(references).catch((error) => {
+    if (!(error instanceof UserError)) throw error;
+    throw new UserError(adviceFor(references) + error.message);
+  });
+  return new Map(
+    [...results].map(([reference, result]) => [
+      reference,
+      "value" in result ? result : { problem: adviceFor([reference]) + result.problem },
+    ]),
+  );
 }
 
 /**
@@ -262,8 +317,11 @@ export function checkValuesFiles(
 }
 
 /** Reads a JSON file of secrets with the YAML parser, because JSON.parse quotes input in errors. */
-function parseValuesFile(path: string): SecretsByReference {
-  const content = parseYaml(path, readExternalFile(path).toString(), { secret: true });
+function parseValuesFile(
+  path: string,
+  text = readExternalFile(path).toString(),
+): SecretsByReference {
+  const content = parseYaml(path, text, { secret: true });
   // The error names no key, because the path may be a link to any file.
   const values = z.record(z.string(), z.string());
   const schema = z.custom<Record<string, string>>((input) => values.safeParse(input).success, {
@@ -312,9 +370,7 @@ async function resolveReferences(
     (reference) => !isEncrypted(reference),
   );
   const results: ReferenceResults =
-    requests.length > 0
-      ? await (await import("./onepassword.ts")).readReferences(requests)
-      : new Map();
+    requests.length > 0 ? await askOnePassword(root, requests) : new Map();
 
   const problems: Problem[] = [];
   for (const { reference, where } of pending) {
@@ -326,15 +382,18 @@ async function resolveReferences(
   return values;
 }
 
+/** Returns the decrypted text of a SOPS file. */
+function runSops(root: string, file: string): Promise<string> {
+  return runProgram("sops", argv`--decrypt ${resolve(root, file)}`).catch(({ message }: Error) => {
+    const [, reason = message] = /: FAILED *- \|(.*) Recovery failed/.exec(message) ?? [];
+    throw new UserError(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`);
+  });
+}
+
 /** Runs SOPS on a file, and returns each encrypted value with its plaintext. */
 async function decryptFile(root: string, file: string): Promise<[string, string][]> {
   const path = resolve(root, file);
-  const decrypted = await runProgram("sops", argv`--decrypt ${path}`).catch(
-    ({ message }: Error) => {
-      const [, reason = message] = /: FAILED *- \|(.*) Recovery failed/.exec(message) ?? [];
-      throw new UserError(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`);
-    },
-  );
+  const decrypted = await runSops(root, file);
   return pairValues(
     parseDocuments(file, withoutSopsMetadata(readExternalFile(path).toString()), { secret: true }),
     parseDocuments(file, decrypted, { secret: true }),
@@ -342,10 +401,10 @@ async function decryptFile(root: string, file: string): Promise<[string, string]
 }
 
 /** Pairs each encrypted value in a tree with the value at the same path in its decrypted copy. */
-function pairValues(encrypted: unknown, decrypted: unknown): [string, string][] {
+export function pairValues(encrypted: unknown, decrypted: unknown): [string, string][] {
   if (isEncrypted(encrypted)) return [[encrypted, String(decrypted)]];
   if (typeof encrypted !== "object" || encrypted === null) return [];
   return Object.entries(encrypted).flatMap(([key, child]) =>
-    pairValues(child, (decrypted as Record<string, unknown>)[key]),
+    pairValues(child, (decrypted as Record<string, unknown> | undefined)?.[key]),
   );
 }

@@ -10,6 +10,7 @@ import type { Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { nameOfCopy } from "./old-patches.ts";
 import type { SourceNode } from "./read.ts";
+import type { Talconfig } from "./talconfig.ts";
 
 /** Returns the installer image that a config names, or an empty string. */
 export const installerIn = (documents: Documents) =>
@@ -83,8 +84,8 @@ export interface Schematics {
   readonly paths: ReadonlyMap<string, string>;
   readonly files: ReadonlyMap<string, string>;
   readonly missing: readonly Problem[];
-  /** The repository's files that were copied, by their path from the project. */
-  readonly reusedFiles: readonly string[];
+  /** For each of the `files` that the repository already has, its path from the project. */
+  readonly sources: ReadonlyMap<string, string>;
 }
 
 /**
@@ -94,7 +95,11 @@ export interface Schematics {
 export async function findSchematics(
   nodes: readonly SourceNode[],
   factory: string,
-  options: { download: Download; repositoryFiles?: ReadonlyMap<string, string> },
+  options: {
+    download: Download;
+    repositoryFiles?: ReadonlyMap<string, string>;
+    talconfig?: Talconfig;
+  },
 ): Promise<Schematics> {
   const groups = [...Map.groupBy(nodes, (node) => talosImageOf(node).schematicId)];
   const weightOf = (members: readonly SourceNode[]) =>
@@ -105,18 +110,19 @@ export async function findSchematics(
   );
   const [paths, files] = [new Map<string, string>(), new Map<string, string>()];
   const missing: Problem[] = [];
-  const reusedFiles: string[] = [];
+  const sources = new Map<string, string>();
+  const inline = options.talconfig?.schematics ?? [];
 
   for (const [index, [id, members]] of groups.entries()) {
     const [source, ownText] = ownFiles.find(([, text]) => hasId(text, id)) ?? [];
     const usualPath = index === 0 ? "schematic.yaml" : `schematics/${members[0]?.hostname}.yaml`;
     const path = withNameOf(source, usualPath, [...paths.values()]);
     for (const { hostname } of members) paths.set(hostname, path);
-    if (source) reusedFiles.push(source);
+    if (source) sources.set(path, source);
 
     const url = `${factory}/schematics/${id}`;
     const reported = members.map(({ schematic }) => schematic?.text);
-    const known = [ownText, "customization: {}\n", ...reported];
+    const known = [ownText, "customization: {}\n", ...reported, ...inline];
     const text = known.find((each) => hasId(each, id)) ?? (await options.download(url));
     if (text && hasId(text, id)) files.set(path, text);
     else
@@ -125,7 +131,7 @@ export async function findSchematics(
         detail: `is missing, and the stack is invalid without it. Copy your schematic there, or save ${url}`,
       });
   }
-  return { main: [...paths.values()][0] as string, paths, files, missing, reusedFiles };
+  return { main: [...paths.values()][0] as string, paths, files, missing, sources };
 }
 
 /** Gives a path the name of the file that it is copied from, unless that name is taken. */

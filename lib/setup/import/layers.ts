@@ -23,6 +23,7 @@ import { type Groups, groupsOf, nameGroups, type SharedValue } from "./groups.ts
 import {
   commonStart,
   commonValue,
+  hasHostname,
   isForControlPlane,
   isHardware,
   isNodeIdentity,
@@ -34,6 +35,12 @@ export interface ComparedNode extends Pick<Node, "hostname" | "role" | "groups">
   readonly base: Documents;
   /** The form in which the node has a setting. */
   readonly formOf: (name: TwoFormSetting) => Form;
+}
+
+/** What one of the owner's patches sets, and the folder for whose nodes it was written. */
+export interface Scope {
+  readonly folder: string;
+  readonly byId: Documents;
 }
 
 /** The patch documents of one folder. */
@@ -87,6 +94,7 @@ function toKeyPath(path: Path): KeyPath {
 export class PatchSolver {
   #nodes: readonly ComparedNode[];
   readonly #futureWorker: Documents | undefined;
+  readonly #scopes: readonly { folder: string; leaves: Leaves }[];
   /** Default documents that are deleted and written again, to change their position. */
   readonly #reordered: readonly string[];
   /** Paths whose whole value is written at once, instead of key by key. */
@@ -101,7 +109,11 @@ export class PatchSolver {
   readonly #edits = new Map<string, Map<Path, Edit>>();
 
   /** @param futureWorker - A worker's base config, if the cluster has no worker. */
-  constructor(nodes: readonly ComparedNode[], futureWorker: Documents | undefined) {
+  constructor(
+    nodes: readonly ComparedNode[],
+    futureWorker: Documents | undefined,
+    scopes: readonly Scope[],
+  ) {
     this.#reordered = [...new Set(nodes.flatMap(reorderedDefaults))];
     this.#nodes = nodes.map((node) => ({
       ...node,
@@ -111,6 +123,7 @@ export class PatchSolver {
     // Never split a non-default document between layers: a part of it may be invalid by itself.
     for (const id of nodes.flatMap(({ wanted }) => [...wanted.keys()]))
       if (!this.#nodes.some(({ base }) => base.has(id))) this.#atomic.add(id);
+    this.#scopes = scopes.map(({ folder, byId }) => ({ folder, leaves: this.#leavesOf(byId) }));
   }
 
   /** Adds a layer for each set of nodes whose own layers would otherwise repeat a value. */
@@ -303,10 +316,11 @@ export class PatchSolver {
   ): boolean {
     if (folder.startsWith("nodes/")) return true;
     if (this.#unshared.has(sectionOf(path))) return false;
-    // What a single worker reports about itself must not configure the workers that follow it.
-    if (folder === "worker" && members.length === 1) return false;
-    const keys = toKeyPath(path);
-    if (isNodeIdentity(keys, value) || (members.length === 1 && isHardware(keys, value)))
+    if (isNodeIdentity(toKeyPath(path), value)) return false;
+    if (
+      !this.#isDeclaredFor(folder, path, value) &&
+      !this.#seemsShared(folder, members, path, value)
+    )
       return false;
     // A shared patch gives every member the same form of a setting, so they must all use the same
     // form already.
@@ -315,11 +329,40 @@ export class PatchSolver {
       .every((setting) => new Set(members.map(({ formOf }) => formOf(setting))).size === 1);
   }
 
+  /** Whether one of the owner's patches sets exactly this value for a folder's nodes. */
+  #isDeclaredFor(folder: string, path: Path, value: unknown): boolean {
+    return this.#scopes.some(
+      (scope) =>
+        scope.folder === folder && scope.leaves.has(path) && equal(scope.leaves.get(path), value),
+    );
+  }
+
+  /** Estimates whether a value that all members have is also meant for a folder's future nodes. */
+  #seemsShared(folder: string, members: readonly ComparedNode[], path: Path, value: unknown) {
+    const declared = this.#scopes
+      .filter(({ leaves }) => leaves.has(path))
+      .map((scope) => scope.folder);
+    const isDeclaredNarrower = members.every((member) => {
+      const folders = patchFoldersOf(member);
+      return folders.findIndex((each) => declared.includes(each)) > folders.indexOf(folder);
+    });
+    // A new node is in no group, so a group widens no scope.
+    if (isDeclaredNarrower && !folder.startsWith("groups/")) return false;
+
+    const [only, ...others] = members;
+    if (!only || others.length > 0) return true;
+    // What a single worker reports about itself must not configure the workers that follow it.
+    if (folder === "worker") return false;
+    if (declared.includes(`nodes/${only.hostname}`)) return false;
+    return !isHardware(toKeyPath(path), value) && !hasHostname(value, only.hostname);
+  }
+
   /** Whether a global edit is also right for a worker that is added later. */
   #suitsFutureWorker(path: Path, { before, value }: Edit): boolean {
     if (!this.#futureWorker) return true;
     const hasSameDefault = equal(this.#leavesOf(this.#futureWorker).get(path), before[0]);
-    return hasSameDefault && !isForControlPlane(toKeyPath(path), value);
+    const isForAll = hasSameDefault || this.#isDeclaredFor("global", path, value);
+    return isForAll && !isForControlPlane(toKeyPath(path), value);
   }
 
   #toDocuments(folder: string, edits: ReadonlyMap<Path, Edit>) {

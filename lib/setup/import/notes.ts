@@ -113,8 +113,8 @@ export function plaintextNotes(
     return {
       path: isStackFile || lines.length === 0 ? path : `${path}:${lines.join(",")}`,
       detail:
-        "has a value in plain text that you keep encrypted elsewhere. Review the file before " +
-        `you commit it. ${remedy}`,
+        "has a value in plain text that you keep encrypted or out of git. Review the file " +
+        `before you commit it. ${remedy}`,
     };
   });
 }

@@ -1,16 +1,19 @@
 /** Finds the files from which another tool has generated an imported cluster's machine configs. */
-import { existsSync, globSync } from "node:fs";
+import { existsSync, globSync, lstatSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
+import { listTree } from "../../config/machines/patches.ts";
 import {
   findMainFiles,
   findTopLevelValue,
   mainFiles as mainFileNames,
 } from "../../config/previous-tools.ts";
-import { isInside } from "../../util/git.ts";
-import { readOptionalText } from "../../util/reader.ts";
+import { attempt, UserError } from "../../util/errors.ts";
+import { isIgnored, isInside } from "../../util/git.ts";
+import { readOptionalText, resolveInRepository } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
 import { isGeneratedComment } from "./patch-files.ts";
+import { withoutExpressions } from "./talconfig.ts";
 
 /** What those tools, and most scripts around talosctl, keep beside the main file. */
 const companions = ["patches", "talenv{,.sops}.{yaml,yml}", "schematic*.{yaml,yml}*"];
@@ -41,7 +44,7 @@ export function findOldFiles(root: string, clusterName: string, used: readonly s
  */
 function patchesNamedBy(path: string): string[] {
   const folder = dirname(path);
-  const text = readOptionalText(folder, basename(path)) ?? "";
+  const text = withoutExpressions(readOptionalText(folder, basename(path)) ?? "");
   const patchesDir = findTopLevelValue(text, "patchesDir") ?? ".";
   const names = basename(path).startsWith("topf")
     ? topfFolders.map((name) => join(patchesDir, name))
@@ -53,21 +56,26 @@ function patchesNamedBy(path: string): string[] {
  * Returns the YAML files that an import may copy into the stack `name`, by their path from the
  * project. First come the stack's own files that the user has commented, and then the old files.
  * Files outside the project are only searched if there are no old files, and those of another
- * cluster's `talconfig.yaml` or `topf.yaml` never.
+ * cluster's `talconfig.yaml` or `topf.yaml` never. A link to an ignored file is left out.
  */
 export function listReusableFiles(
   { projectRoot: root, texts }: Repository,
   name: string,
   oldFiles: readonly string[],
 ): Map<string, string> {
-  const files = [...texts].map(([path, text]) => [relative(root, path), text] as const);
+  const linksToIgnored = (path: string) =>
+    lstatSync(path).isSymbolicLink() && isIgnored(root, resolveInRepository(root, path));
+  const files = [...texts]
+    .filter(([path]) => !linksToIgnored(path))
+    .map(([path, text]) => [relative(root, path), text] as const);
   const own = files.filter(
     ([path, text]) =>
       path.startsWith(`stacks/${name}/`) && !commentsIn(text).every(isGeneratedComment),
   );
   const ofOtherClusters = files
     .filter(([path]) => mainFileNames.includes(basename(path)) && !oldFiles.includes(path))
-    .map(([path]) => dirname(path));
+    .map(([path]) => dirname(path))
+    .filter((folder) => !mainFileNames.some((main) => oldFiles.includes(join(folder, main))));
   const old = files.filter(([path]) => isAmong(oldFiles, path));
   const others = files
     .filter(([path]) => oldFiles.length === 0 || isInside(".", path))
@@ -75,8 +83,28 @@ export function listReusableFiles(
   return new Map([...own, ...old, ...others]);
 }
 
-const isAmong = (paths: readonly string[], path: string) =>
+/** Whether a path is one of these, or below one. */
+export const isAmong = (paths: readonly string[], path: string) =>
   paths.some((other) => isInside(other, path));
+
+/** A directory of patches that the repository already has. Paths are relative to the project. */
+export interface OwnPatches {
+  readonly directory: string;
+  /** All that phoebe would read or warn of, including what git ignores. */
+  readonly files: readonly string[];
+}
+
+/** Finds the old directory that has folders of phoebe's layout. A stack's is inside the project. */
+export function findOwnPatches(root: string, oldFiles: readonly string[]): OwnPatches | undefined {
+  for (const path of oldFiles.filter((each) => each.endsWith("/") && isInside(".", each))) {
+    const tree = attempt(() => listTree(root, path));
+    const names =
+      tree instanceof UserError ? [] : tree.filter((name) => /\.(ya?ml|json)\b/.test(name));
+    if (names.some((name) => /^(global|controller|worker|nodes|groups)\//.test(name)))
+      return { directory: path.slice(0, -1), files: names.map((name) => join(path, name)) };
+  }
+  return undefined;
+}
 
 /** Adds the originals of the copied files to the old files. */
 export const withCopiedFiles = (oldFiles: readonly string[], copied: readonly string[]) => [

@@ -3,22 +3,31 @@
  * stack keeps their names and comments. The comparison here is only an estimate, because Talos
  * re-encodes values. Rendering the configs decides whether a file stays.
  */
-import { basename } from "node:path";
+import { basename, dirname, relative } from "node:path";
 import { type Document, isMap, parseAllDocuments, visit } from "yaml";
 import { shortName } from "../../config/machines/patch-checks.ts";
-import { type ParsedPatch, parsePatch, patchFoldersOf } from "../../config/machines/patches.ts";
+import {
+  hasContent,
+  type ParsedPatch,
+  parsePatch,
+  parsePatchFile,
+  patchFoldersOf,
+} from "../../config/machines/patches.ts";
 import { holdsClusterSecrets } from "../../config/secrets/detection.ts";
+import { referencesInPatch } from "../../config/secrets/references.ts";
 import { mergeDocuments, valueInDocument } from "../../machine-config/forms.ts";
 import { imageSettings } from "../../machine-config/kubernetes-images.ts";
 import { pathOf, pathsOf } from "../../machine-config/lookup.ts";
 import { documentId } from "../../machine-config/parse.ts";
 import type { Documents } from "../../machine-config/read.ts";
 import { parseDuration } from "../../util/duration.ts";
-import { UserError } from "../../util/errors.ts";
+import { attempt, UserError } from "../../util/errors.ts";
 import { isMapping, valueAt } from "../../util/values.ts";
+import { replaceScalars } from "../../util/yaml-scalars.ts";
 import { type Groups, nameGroups } from "./groups.ts";
-import type { ComparedNode, PatchSolver } from "./layers.ts";
+import type { ComparedNode, PatchSolver, Scope } from "./layers.ts";
 import { entrySettings } from "./sharing.ts";
+import { type ScopedPatch, withoutExpressions } from "./talconfig.ts";
 
 /** A file of the repository, as a patch of the new stack. `file` is relative to `patches/`. */
 export interface ReusedPatch extends ParsedPatch {
@@ -31,8 +40,8 @@ export interface ReusedPatch extends ParsedPatch {
 
 /** A patch file whose folder in the stack has not been chosen yet. */
 interface Candidate extends Omit<ReusedPatch, "hostnames"> {
-  /** The folder that the file's path or content suggests, such as `controller`. */
-  readonly intendedFolder?: string;
+  /** The folders for which the owner wrote the patch, such as `controller`. Empty if unknown. */
+  readonly intended: readonly string[];
 }
 
 const patchStart = new RegExp(
@@ -46,33 +55,139 @@ export const resemblesPatch = (text: string) => patchStart.test(text) && !holdsC
 /** Returns a file's name in the stack. A template without any expression is an ordinary file. */
 export const nameOfCopy = (path: string) => basename(path).replace(/(?<=\.ya?ml)\.\w+$/, "");
 
+/** Patches, and the groups whose folders they are in. */
+export interface Choice {
+  readonly patches: readonly ReusedPatch[];
+  readonly groups: Groups;
+}
+
+/** Adds the patches whose path says whom they are for to those that a `talconfig.yaml` lists. */
+export function withScopesOfPaths(
+  listed: readonly ScopedPatch[],
+  files: ReadonlyMap<string, string>,
+  hostnames: readonly string[],
+): ScopedPatch[] {
+  const others = [...files]
+    .filter(([path, text]) => resemblesPatch(text) && !listed.some(({ source }) => source === path))
+    .flatMap(([source, text]) => {
+      const folder = guessFolder(source, hostnames);
+      return folder ? { folder, source, text } : [];
+    });
+  return [...listed, ...others];
+}
+
+/** Returns what patches set, even if they have variables or encrypted values. */
+export const scopesOf = (patches: readonly ScopedPatch[]): Scope[] =>
+  patches.flatMap(({ folder, text }) =>
+    // What looks like an expression may also be a part of a value.
+    [...new Set([text, withoutExpressions(text)])].flatMap((each) => {
+      const patch = attempt(() => parsePatchFile("a patch", each));
+      return patch instanceof UserError ? [] : { folder, byId: documentsOf(patch) };
+    }),
+  );
+
+const documentsOf = ({ documents }: ParsedPatch): Documents =>
+  new Map(mergeDocuments(documents.filter(isMapping)).map((each) => [documentId(each), each]));
+
+const foldersOf = (path: string, scoped: readonly ScopedPatch[]) =>
+  scoped.filter(({ source }) => source === path).map(({ folder }) => folder);
+
+/**
+ * Reads a directory's patches as the stack would read them where they are.
+ *
+ * @param files - Each file's text by its path from the project. Undefined if git does not have it.
+ * @param referenceOf - Returns the reference that stands for a secret in the imported configs.
+ * @returns The patches, or else the first file that cannot be used as it is.
+ */
+export function readInPlace(
+  directory: string,
+  files: ReadonlyMap<string, string | undefined>,
+  nodes: readonly ComparedNode[],
+  scoped: readonly ScopedPatch[],
+  referenceOf: (value: string) => string | undefined,
+): Choice | { obstacle: string } {
+  const read: Candidate[] = [];
+  for (const [source, text] of files) {
+    const file = relative(directory, source);
+    const isInScope =
+      file.startsWith("groups/") ||
+      foldersOf(source, scoped).every((each) => each === dirname(file));
+    const patch =
+      isInScope && text !== undefined && attempt(() => readUnchanged(file, text, referenceOf));
+    if (!patch || patch instanceof UserError) return { obstacle: source };
+    if (hasContent(patch)) read.push({ ...patch, source, byId: documentsOf(patch), intended: [] });
+  }
+
+  const groups = new Map<string, readonly string[]>();
+  const byFolder = Map.groupBy(read, ({ file }) => dirname(file));
+  const patches = [...byFolder].flatMap(([folder, siblings]) => {
+    const isGroup = folder.startsWith("groups/");
+    const isMember = (node: ComparedNode) =>
+      isGroup
+        ? siblings.every((each) => findMembers(each, [node]).length > 0)
+        : patchFoldersOf(node).includes(folder);
+    const hostnames = nodes.filter(isMember).map(({ hostname }) => hostname);
+    if (isGroup) groups.set(basename(folder), hostnames);
+    return siblings.map((each) => ({ ...each, hostnames }));
+  });
+  return { patches, groups };
+}
+
+/**
+ * Returns undefined if a file is outside the layout, or would override the stack file.
+ *
+ * @throws {UserError} If a stack could not read the file.
+ */
+function readUnchanged(
+  file: string,
+  content: string,
+  referenceOf: (value: string) => string | undefined,
+): ParsedPatch | undefined {
+  if (!/^(global|controller|worker|(nodes|groups)\/[a-z0-9-]+)\/[^/]+\.ya?ml$/.test(file))
+    return undefined;
+  const { text, documents } = parsePatchFile(file, content);
+  referencesInPatch(file, text);
+  const harmless = file.startsWith("nodes/") ? ["hostname", "automaticHostname"] : [];
+  const paths = [...stackSettings, ...Object.values(imageSettings)]
+    .filter((name) => !harmless.includes(name))
+    .flatMap((name) => pathsOf(name));
+  if (documents.some((each) => paths.some((path) => valueInDocument(each, path)))) return undefined;
+  const comparable = replaceScalars(text, ({ isKey, untrimmedValue }) =>
+    isKey ? undefined : referenceOf(untrimmedValue),
+  );
+  return parsePatch({ file, text: comparable });
+}
+
 /**
  * Chooses the files to reuse, and a folder for each.
  *
  * @param files - The repository's YAML files by path. Of two that say the same, the first is taken.
  * @param solver - Decides which values may be shared with nodes that are added later.
- * @param existing - The groups of an earlier import, whose names are kept.
- * @returns The patches, and the groups whose folders they are in.
+ * @param known.existing - The groups of an earlier import, whose names are kept.
+ * @param known.inPlace - The patches that are already chosen.
  */
 export function choosePatches(
   files: ReadonlyMap<string, string>,
   nodes: readonly ComparedNode[],
   solver: PatchSolver,
-  existing: Groups,
-): { patches: ReusedPatch[]; groups: Groups } {
+  known: { existing: Groups; scoped: readonly ScopedPatch[]; inPlace: Choice },
+): Choice {
+  const { existing, scoped, inPlace } = known;
   const all = nodes.map(({ hostname }) => hostname);
-  const candidates = [...files].flatMap(([path, text]) => readCandidate(path, text, all) ?? []);
+  const candidates = [...files].flatMap(
+    ([path, text]) => readCandidate(path, text, all, foldersOf(path, scoped)) ?? [],
+  );
   // A patch that another one contains is then found to be redundant.
   candidates.sort((a, b) => breadthOf(b) - breadthOf(a));
 
-  const patches: ReusedPatch[] = [];
-  const groups = new Map<string, readonly string[]>();
+  const patches = [...inPlace.patches];
+  const groups = new Map(inPlace.groups);
   for (const candidate of candidates) {
     const members = findMembers(candidate, nodes);
     const hostnames = members.map(({ hostname }) => hostname);
     if (hostnames.every((hostname) => isRedundant(candidate, hostname, patches))) continue;
 
-    let folders = foldersWith(members, nodes, candidate.intendedFolder);
+    let folders = foldersWith(members, nodes, candidate.intended);
     if (folders.length === 0) {
       const topic = /[a-z][a-z0-9]*/.exec(candidate.file.toLowerCase())?.[0] ?? "patches";
       const named = nameGroups([{ hostnames, topic }], all, new Map([...existing, ...groups]));
@@ -87,14 +202,15 @@ export function choosePatches(
   return { patches, groups };
 }
 
-const breadthOf = ({ intendedFolder }: Candidate) =>
-  intendedFolder === "global" ? 2 : Number(intendedFolder !== undefined);
+const breadthOf = ({ intended }: Candidate) =>
+  intended.includes("global") ? 2 : Number(intended.length > 0);
 
 /** Returns undefined unless the file is a patch that could belong to this cluster. */
 function readCandidate(
   source: string,
   original: string,
   hostnames: readonly string[],
+  intended: readonly string[],
 ): Candidate | undefined {
   if (!resemblesPatch(original)) return undefined;
   const file = nameOfCopy(source);
@@ -119,8 +235,8 @@ function readCandidate(
     return {
       ...patch,
       source,
-      byId: new Map(mergeDocuments(contents).map((content) => [documentId(content), content])),
-      intendedFolder: hostname ? `nodes/${hostname}` : guessFolder(source, hostnames),
+      byId: documentsOf(patch),
+      intended: hostname ? [`nodes/${hostname}`] : intended,
     };
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
@@ -198,15 +314,16 @@ function deleteWithEmptyParents(document: Document, keys: readonly string[]): vo
 }
 
 /** Returns the nodes whose configs have all that a patch says, among those that it is meant for. */
-function findMembers({ byId, intendedFolder }: Candidate, nodes: readonly ComparedNode[]) {
-  const intended = nodes.filter((node) =>
-    patchFoldersOf(node).includes(intendedFolder ?? "global"),
-  );
-  const members = intended.filter(({ wanted, base }) =>
-    [...byId].every(([id, content]) => isContained(content, wanted.get(id), base.get(id))),
-  );
+function findMembers({ byId, intended }: Candidate, nodes: readonly ComparedNode[]) {
+  const isIntended = (node: ComparedNode) =>
+    intended.length === 0 || patchFoldersOf(node).some((folder) => intended.includes(folder));
+  const members = nodes
+    .filter(isIntended)
+    .filter(({ wanted, base }) =>
+      [...byId].every(([id, content]) => isContained(content, wanted.get(id), base.get(id))),
+    );
   // If a node overrides a global patch, a group of all the others would leave new nodes out.
-  return intendedFolder === "global" && members.length < nodes.length ? [] : members;
+  return intended.includes("global") && members.length < nodes.length ? [] : members;
 }
 
 const isRedundant = ({ byId }: Candidate, hostname: string, chosen: readonly ReusedPatch[]) =>
@@ -240,14 +357,16 @@ function isContained(part: unknown, wanted: unknown, base: unknown): boolean {
 
 const isDeletion = (value: unknown) => valueAt(value, "$patch") === "delete";
 
-/** Lists the folders that apply to exactly these nodes, from the intended or the widest one on. */
+/** Lists the folders that apply to exactly these nodes, and are intended if any folder is. */
 function foldersWith(
   members: readonly ComparedNode[],
   nodes: readonly ComparedNode[],
-  intended: string | undefined,
+  intended: readonly string[],
 ): string[] {
   const hasExactly = (folder: string) =>
     nodes.every((node) => patchFoldersOf(node).includes(folder) === members.includes(node));
   const folders = patchFoldersOf(members[0] as ComparedNode);
-  return folders.slice(folders.indexOf(intended ?? "global")).filter(hasExactly);
+  return folders
+    .filter((each) => intended.length === 0 || intended.includes(each))
+    .filter(hasExactly);
 }

@@ -32,6 +32,10 @@ const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
 const takesAnyText =
   /SANs\.\d+$|\.(env|variables|extraArgs|node(Labels|Annotations)|annotations|labels)\./;
 
+/** Whether a text has one of the secrets. A short one, such as admin, must be the whole text. */
+export const containsAny = (text: string, secrets: readonly string[]) =>
+  secrets.some((secret) => text === secret || (secret.length > 5 && text.includes(secret)));
+
 /**
  * Replaces secrets with 1Password-style `op://` references. Equal values get the same reference, so
  * that nodes can still share a patch.
@@ -95,14 +99,12 @@ export class SecretExtractor {
   }
 
   #hasKnownSecret(text: string): boolean {
-    // A short word, such as the user name admin, is a part of many other values.
-    return this.#known.some(
-      (secret) => text === secret || (secret.length > 5 && text.includes(secret)),
-    );
+    return containsAny(text, this.#known);
   }
 
   /** Replaces only a manifest's secret values. Undefined if the rest would still hold a secret. */
   #splitManifest(text: string, path: string): string | undefined {
+    if (this.#known.includes(text)) return undefined;
     const copyable = copyableValuesOf(findSecretSpans(text, () => false) ?? []);
     const hasSecret = (part: string) =>
       this.#hasKnownSecret(part) || copyable.some((value) => part.includes(value));

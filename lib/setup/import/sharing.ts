@@ -1,6 +1,7 @@
 /** Decides which values may go in a shared patch folder, which also applies to future nodes. */
 import { isDeepStrictEqual } from "node:util";
 import { factAbout, isWithin, type KeyPath, overlaps } from "../../machine-config/lookup.ts";
+import { stringsIn } from "../../util/values.ts";
 
 /** What a node's entry in the stack file sets. */
 export const entrySettings = [
@@ -21,6 +22,10 @@ export const isNodeIdentity = (path: KeyPath, value: unknown) =>
 /** Whether a value is probably specific to one machine, such as a disk or a MAC address. */
 export const isHardware = (path: KeyPath, value: unknown) =>
   factAbout(path, "hardware") || /\b(mac\(|link\.)/.test(JSON.stringify(value ?? ""));
+
+/** Whether a value has a node's name, as in `c1`, `c1.example.org` or `TS_HOSTNAME=c1`. */
+export const hasHostname = (value: unknown, hostname: string) =>
+  stringsIn(value).some((text) => new RegExp(String.raw`(^|=)${hostname}($|[.\s])`).test(text));
 
 /** Whether a value suits only control plane nodes. Used if there is no worker to compare with. */
 export const isForControlPlane = (path: KeyPath, value: unknown) =>

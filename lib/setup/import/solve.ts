@@ -22,14 +22,24 @@ import { documentId, rawDocumentsIn } from "../../machine-config/parse.ts";
 import { type Documents, readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
+import { docLink } from "../../util/paths.ts";
 import { type Groups, groupsOf } from "./groups.ts";
 import { talosImageOf } from "./images.ts";
 import { type ComparedNode, PatchSolver, toDottedPath } from "./layers.ts";
 import { patchesFor, suitNewNodes } from "./new-nodes.ts";
-import { choosePatches, type ReusedPatch } from "./old-patches.ts";
+import type { OwnPatches } from "./old-files.ts";
+import {
+  type Choice,
+  choosePatches,
+  type ReusedPatch,
+  readInPlace,
+  scopesOf,
+  withScopesOfPaths,
+} from "./old-patches.ts";
 import { patchFiles } from "./patch-files.ts";
 import type { ImportSource, SourceNode } from "./read.ts";
 import type { SecretExtractor } from "./secrets.ts";
+import type { ScopedPatch } from "./talconfig.ts";
 
 /** What the patches are computed from. The nodes of `cluster` and `source` are in the same order. */
 export interface PatchInputs {
@@ -42,6 +52,12 @@ export interface PatchInputs {
   readonly groups: Groups;
   /** The repository's YAML files, by their path from the project. */
   readonly repositoryFiles: ReadonlyMap<string, string>;
+  /** The patches that a `talconfig.yaml` lists. */
+  readonly listed?: readonly ScopedPatch[];
+  /** The directory to use where it is, if possible. */
+  readonly ownPatches?: OwnPatches;
+  /** The values in SOPS patches, by their encrypted form. */
+  readonly plaintexts?: ReadonlyMap<string, string>;
 }
 
 /** The patches of an imported stack. */
@@ -52,7 +68,9 @@ export interface Solution {
   readonly groups: Groups;
   /** The dotted paths in which rendered configs differ from the imported ones, by hostname. */
   readonly differences: ReadonlyMap<string, readonly string[]>;
-  /** Why Talos would refuse a node that is added later. */
+  /** The directory whose patches need no copy. */
+  readonly inPlace?: string;
+  /** Why Talos would refuse a node that is added later, or why patches had to be copied. */
   readonly problems: readonly Problem[];
 }
 
@@ -64,7 +82,7 @@ const maxRounds = 12;
 
 /** @throws {UserError} If the configs cannot be expressed as patches. */
 export async function findPatches(inputs: PatchInputs): Promise<Solution> {
-  const { cluster, source, repositoryFiles } = inputs;
+  const { cluster, source, repositoryFiles, ownPatches } = inputs;
   const nodes = await compareNodes(inputs);
   const futureWorker = nodes.some(({ role }) => role === "worker")
     ? undefined
@@ -74,34 +92,90 @@ export async function findPatches(inputs: PatchInputs): Promise<Solution> {
         source.primary.forms,
       );
 
-  const files = new Map(repositoryFiles);
+  const hostnames = nodes.map(({ hostname }) => hostname);
+  const scoped = withScopesOfPaths(inputs.listed ?? [], repositoryFiles, hostnames);
+  const scopes = scopesOf(scoped);
+  const solverFor = (compared: readonly ComparedNode[]) =>
+    new PatchSolver(compared, futureWorker, scopes);
+  const search = { ...inputs, nodes, scoped, solverFor };
+  // Only a patch that stays in place can be an obstacle.
+  const solveWithCopies = () =>
+    solveAround(search, { patches: [], groups: new Map() }) as Promise<Solution>;
+  if (!ownPatches) return solveWithCopies();
+
+  const result = await solveInPlace(search, ownPatches);
+  if (!("obstacle" in result)) return result;
+  const solution = await solveWithCopies();
+  const detail =
+    `was copied, so edit the copies from now on. As it is, ${result.obstacle} does not fit the ` +
+    `stack: see ${docLink("guides/import-a-cluster.md#your-patches-and-their-comments")}`;
+  return {
+    ...solution,
+    problems: [...solution.problems, { path: `${ownPatches.directory}/`, detail }],
+  };
+}
+
+/** What all attempts have in common. */
+interface Search extends PatchInputs {
+  readonly nodes: readonly ComparedNode[];
+  readonly scoped: readonly ScopedPatch[];
+  readonly solverFor: (nodes: readonly ComparedNode[]) => PatchSolver;
+}
+
+/** A solution, or else the path of what keeps the owner's patches from staying where they are. */
+type Attempt = Solution | { obstacle: string };
+
+async function solveInPlace(search: Search, { directory, files }: OwnPatches): Promise<Attempt> {
+  const references = new Map([...search.extractor.values].map(([name, value]) => [value, name]));
+  const referenceOf = (value: string) => references.get(search.plaintexts?.get(value) ?? value);
+  const texts = new Map(files.map((path) => [path, search.repositoryFiles.get(path)]));
+  const inPlace = readInPlace(directory, texts, search.nodes, search.scoped, referenceOf);
+  if ("obstacle" in inPlace) return inPlace;
+
+  const repositoryFiles = new Map([...search.repositoryFiles].filter(([path]) => !texts.has(path)));
+  const result = await solveAround({ ...search, repositoryFiles }, inPlace);
+  if ("obstacle" in result) return result;
+  return result.differences.size > 0
+    ? { obstacle: `${directory}/` }
+    : { ...result, inPlace: directory };
+}
+
+/** Adds copied and generated patches to those that stay in place. */
+async function solveAround(search: Search, inPlace: Choice): Promise<Attempt> {
+  const { nodes, scoped, groups: existing } = search;
+  const files = new Map(search.repositoryFiles);
   // This ends, because each further round has fewer files to choose from.
   for (;;) {
-    const chosen = choosePatches(files, nodes, new PatchSolver(nodes, futureWorker), inputs.groups);
-    const attempt = await solveWith(inputs, chosen, nodes, futureWorker).catch((error) => {
+    const chosen = choosePatches(files, nodes, search.solverFor(nodes), {
+      existing,
+      scoped,
+      inPlace,
+    });
+    const attempt = await solveWith(search, chosen, inPlace).catch((error) => {
       if (!(error instanceof UserError) || chosen.patches.length === 0) throw error;
       const named = chosen.patches.filter(({ file }) => error.message.includes(`${file}:`));
       return { unsuitable: named.length > 0 ? named : chosen.patches };
     });
     if (!("unsuitable" in attempt)) return attempt;
-    for (const patch of attempt.unsuitable) files.delete(patch.source);
+    const sources = attempt.unsuitable.map(({ source }) => source);
+    if (!sources.some((source) => files.has(source))) return { obstacle: sources.join(" or ") };
+    for (const source of sources) files.delete(source);
   }
 }
 
 /** Returns a solution that has these reused patches, or else the patches that are in its way. */
 async function solveWith(
-  inputs: PatchInputs,
-  { patches: reused, groups: ofReused }: ReturnType<typeof choosePatches>,
-  nodes: readonly ComparedNode[],
-  futureWorker: Documents | undefined,
+  inputs: Search,
+  { patches: reused, groups: ofReused }: Choice,
+  inPlace: Choice,
 ): Promise<Solution | { unsuitable: readonly ReusedPatch[] }> {
   const patched: ComparedNode[] = [];
   for (const [index, node] of withGroups(inputs.cluster, ofReused).nodes.entries()) {
     const { forms } = inputs.source.nodes[index] as SourceNode;
     const base = await renderBase(inputs, node, forms, patchesFor(node, reused));
-    patched.push({ ...(nodes[index] as ComparedNode), base });
+    patched.push({ ...(inputs.nodes[index] as ComparedNode), base });
   }
-  const solver = new PatchSolver(patched, futureWorker);
+  const solver = inputs.solverFor(patched);
   const groups = new Map([
     ...ofReused,
     ...solver.findGroups(new Map([...inputs.groups, ...ofReused])),
@@ -111,12 +185,19 @@ async function solveWith(
     ...reused,
     ...patchFiles(solver.layers(), cluster, reused).map(parsePatch),
   ];
+  const isUnsuitable = (patch: ReusedPatch) => {
+    const undone = patch.hostnames.filter((hostname) => solver.contradicts([hostname], patch.byId));
+    // A patch can stay in place even if some of its nodes override it.
+    return (
+      undone.length > 0 &&
+      (!inPlace.patches.includes(patch) || undone.length === patch.hostnames.length)
+    );
+  };
 
   // This ends, because each further round has one section fewer to share.
   for (;;) {
     // Of two files that set the same value, only the less preferred one may be at fault.
-    const findUnsuitable = () =>
-      reused.findLast(({ hostnames, byId }) => solver.contradicts(hostnames, byId));
+    const findUnsuitable = () => reused.findLast(isUnsuitable);
     const differences = findUnsuitable()
       ? undefined
       : await solve({ ...inputs, cluster }, solver, currentPatches);

@@ -17,13 +17,15 @@ import { valueAt } from "../../util/values.ts";
 import { findIncompatibility, sortVersions } from "../../util/versions.ts";
 import { type Schematics, talosImageOf } from "./images.ts";
 import { clusterNameOf, type ImportSource, type SourceNode } from "./read.ts";
+import type { Talconfig } from "./talconfig.ts";
 
-/** Command-line options that supply what the machine configs leave open. */
+/** What the machine configs leave open, from the command line and from `talconfig.yaml`. */
 export interface SettingOptions {
   /** By hostname. */
   readonly addresses?: ReadonlyMap<string, string>;
   /** By hostname. */
   readonly installDisks?: ReadonlyMap<string, string>;
+  readonly talconfig?: Talconfig;
   readonly talosVersion?: string;
   readonly kubernetesVersion?: string;
 }
@@ -176,9 +178,9 @@ function talosVersionOf(
   );
 }
 
-function addressOf(node: SourceNode, { addresses }: SettingOptions): string {
+function addressOf(node: SourceNode, { addresses, talconfig }: SettingOptions): string {
   const { hostname, source, text } = node;
-  const known = addresses?.get(hostname) ?? node.address;
+  const known = addresses?.get(hostname) ?? node.address ?? talconfig?.addresses.get(hostname);
   if (known) return normalizeAddress(known);
   if (node.isNamedAfterFile) {
     throw new UserError(

@@ -5,12 +5,14 @@
  * Cluster-wide settings come from one control plane node, the `primary`.
  */
 
+import { relative } from "node:path";
 import { parseCluster } from "../../config/cluster.ts";
 import { installerImage } from "../../config/machines/schematic.ts";
 import { type Cluster, type Node, officialFactory } from "../../config/schema.ts";
 import { type Bundle, privateValuesOf } from "../../config/secrets/bundle.ts";
 import { secretsByPlaceholder } from "../../config/secrets/placeholders.ts";
 import { UserError } from "../../util/errors.ts";
+import { isInside } from "../../util/git.ts";
 import { stringsIn } from "../../util/values.ts";
 import { findContract } from "./contract.ts";
 import { type Groups, groupsOf } from "./groups.ts";
@@ -18,7 +20,7 @@ import { type Download, findImageFactory, findSchematics, talosImageOf } from ".
 import { type Note, nodeNotes, plaintextNotes } from "./notes.ts";
 import type { ImportSource, SourceNode } from "./read.ts";
 import { SecretExtractor } from "./secrets.ts";
-import { findPatches } from "./solve.ts";
+import { findPatches, type PatchInputs } from "./solve.ts";
 import { type SettingOptions, stackValuesOf } from "./stack-values.ts";
 import { assertNodesValid } from "./validate.ts";
 
@@ -28,10 +30,10 @@ export interface ImportedStack {
   readonly stack: Record<string, unknown>;
   /** The text of each file, by its path in the stack's folder. */
   readonly files: ReadonlyMap<string, string>;
-  /** The repository's files that became patches or schematics, by their path from the project. */
+  /** The repository's files that were copied into the stack, by their path from the project. */
   readonly reusedFiles: readonly string[];
   readonly bundle: Bundle;
-  /** The secrets in patches, by reference. */
+  /** The secrets that patches refer to, by reference. */
   readonly values: ReadonlyMap<string, string>;
   /** The dotted paths in which rendered configs differ from the imported ones, by hostname. */
   readonly differences: ReadonlyMap<string, readonly string[]>;
@@ -42,13 +44,17 @@ export interface ImportedStack {
 }
 
 /** The user's options, and the function that downloads schematics. */
-export interface ImportOptions extends SettingOptions {
+export interface ImportOptions
+  extends SettingOptions,
+    Pick<PatchInputs, "ownPatches" | "plaintexts"> {
   readonly imageFactoryUrl?: string;
   /** Values that are secret wherever they appear. */
   readonly secrets?: readonly string[];
   readonly download: Download;
   /** The groups of an earlier import, whose names are kept. */
   readonly groups?: Groups;
+  /** The previous tool's files. A schematic among them is used where it is. */
+  readonly oldFiles?: readonly string[];
   /** The YAML files that may be reused, by their path from the project, the preferred first. */
   readonly repositoryFiles?: ReadonlyMap<string, string>;
 }
@@ -73,18 +79,21 @@ export async function importStack(
   const secrets = [...(options.secrets ?? []), ...privateValuesOf(bundle)];
   const hidden = secrets.filter((secret) => !inStackFile.has(secret));
   const extractor = new SecretExtractor(name, hidden, secretsByPlaceholder(bundle));
-  const { patches, reused, groups, differences, problems } = await findPatches({
+  const { patches, reused, inPlace, groups, differences, problems } = await findPatches({
     cluster,
     source,
     images,
     extractor,
     groups: options.groups ?? new Map(),
     repositoryFiles: options.repositoryFiles ?? new Map(),
+    listed: options.talconfig?.patches,
+    ownPatches: options.ownPatches,
+    plaintexts: options.plaintexts,
   }).catch((error) => {
     if (!(error instanceof UserError) || !options.secrets?.length) throw error;
     throw new UserError(
-      `${error.message}\nTalos may refuse a reference where a value from a SOPS file was. To write ` +
-        "those values in plain text, add --no-encrypted.",
+      `${error.message}\nTalos may refuse a reference where a value from a SOPS file or an ` +
+        "ignored file was. To write those values in plain text, add --no-encrypted.",
     );
   });
   // Solving can move all of a group's values to its nodes.
@@ -94,26 +103,51 @@ export async function importStack(
 
   const files = new Map(schematics.files);
   for (const { file, text } of patches) files.set(`patches/${file}`, text);
-  const filesToCommit = new Map([[`Pulumi.${name}.yaml`, JSON.stringify(stack)]]);
-  for (const [path, text] of files) filesToCommit.set(`stacks/${name}/${path}`, text);
   const missing = schematics.missing.map((note) => ({
     ...note,
     path: `stacks/${name}/${note.path}`,
   }));
+  const missingSchematics = missing.map(({ path }) => path);
+  await assertNodesValid(name, { stack, files, missingSchematics });
+
+  // So far the stack has a copy of every file, which renders the same configs as the original.
+  const sources = [
+    ...reused.map(({ file, source }) => [`patches/${file}`, source] as const),
+    ...schematics.sources,
+  ];
+  const staysInPlace = ([file, source]: readonly [string, string]) =>
+    file.startsWith("patches/")
+      ? inPlace !== undefined && isInside(inPlace, source)
+      : options.oldFiles?.includes(source) && isInside(".", source) && /\.ya?ml$/.test(source);
+  const originals = new Map(sources.filter(staysInPlace));
+  for (const file of originals.keys()) files.delete(file);
+  const withOriginal = (entry: { schematic?: string }) => {
+    const schematic = originals.get(relative(`stacks/${name}`, entry.schematic ?? "."));
+    return schematic ? { ...entry, schematic } : entry;
+  };
+  const originalTexts = [...originals.values()].map((path) => options.repositoryFiles?.get(path));
+  const referenced = new Set(
+    [...files.values(), ...originalTexts].join("\n").match(/op:\/\/[\w/-]+/g),
+  );
+
+  const filesToCommit = new Map([[`Pulumi.${name}.yaml`, JSON.stringify(stack)]]);
+  for (const [path, text] of files) filesToCommit.set(`stacks/${name}/${path}`, text);
   const followUps = [
     ...missing,
     ...problems,
     ...nodeNotes(cluster, nodes, images),
     ...plaintextNotes(filesToCommit, secrets),
   ];
-  const missingSchematics = missing.map(({ path }) => path);
-  await assertNodesValid(name, { stack, files, missingSchematics });
   return {
-    stack,
+    stack: {
+      ...withOriginal(stack as object),
+      nodes: stack.nodes.map(withOriginal),
+      ...(inPlace && { patches: [inPlace, stack.patches] }),
+    },
     files,
-    reusedFiles: [...reused.map((patch) => patch.source), ...schematics.reusedFiles],
+    reusedFiles: sources.filter((each) => !staysInPlace(each)).map(([, path]) => path),
     bundle,
-    values: extractor.values,
+    values: new Map([...extractor.values].filter(([reference]) => referenced.has(reference))),
     differences,
     missingSchematics,
     followUps,

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parseDocument, stringify } from "yaml";
 import type { Node } from "../../config/schema.ts";
-import { patchSecretsFile } from "../../config/secrets/bundle.ts";
+import { encryptedPatchSecretsFile, patchSecretsFile } from "../../config/secrets/bundle.ts";
 import { assertKeptOutOfGit } from "../../config/secrets/plaintext-files.ts";
 import { isReference } from "../../config/secrets/references.ts";
 import { readStackFile } from "../../config/settings.ts";
@@ -23,7 +23,7 @@ import { identityFile, type Target } from "./target.ts";
 const defaultedKeys = ["talosVersion", "schematic", "platform", "secureBoot", "groups"];
 
 const secretsFile = "talsecret.yaml";
-const regeneratedFolders = ["patches", "schematics"];
+const regenerated = ["patches", "schematics", encryptedPatchSecretsFile];
 
 /**
  * Writes an imported stack. It replaces only files that git can restore.
@@ -43,19 +43,23 @@ export function writeStack(
     ...imported.files,
     [identityFile, `${sha256(imported.bundle.cluster.id)}\n`],
   ]);
+  // git stores no empty folder, so a clone would lack this one.
+  if (![...files.keys()].some((file) => file.startsWith("patches/")))
+    files.set("patches/.gitkeep", "");
   const inFolder = (file: string) => `${folder}/${file}`;
 
   for (const file of [".", ...secrets.keys()]) assertNoCommittedLink(join(root, folder, file));
   assertStaged(root, [stackFile, folder]);
-  assertNoneIgnored(root, [...regeneratedFolders, ...files.keys()].map(inFolder));
+  assertNoneIgnored(root, [...regenerated, ...files.keys()].map(inFolder));
   for (const file of secrets.keys())
     assertKeptOutOfGit(root, inFolder(file), { willBeIgnored: true });
 
   writeProject(root);
   const path = (file: string) => join(root, folder, file);
-  for (const part of regeneratedFolders) rmSync(path(part), { recursive: true, force: true });
+  for (const part of regenerated) rmSync(path(part), { recursive: true, force: true });
   mkdirSync(path("patches"), { recursive: true });
-  addIgnorePatterns(path("."), [`/${secretsFile}`, `/${patchSecretsFile}`, "/*.bak"]);
+  if (secrets.size > 0)
+    addIgnorePatterns(path("."), [`/${secretsFile}`, `/${patchSecretsFile}`, "/*.bak"]);
   for (const file of secrets.keys()) assertKeptOutOfGit(root, inFolder(file));
   for (const [file, text] of secrets) writeSecret(path(file), text);
   for (const [file, text] of files) writeAtomically(path(file), text);

@@ -88,7 +88,7 @@ async function runImport() {
   const configs = await talhelperConfigs("flannel");
   const files = configs.map(({ source, text }) => [`clusterconfig/${source}`, text]);
   const { root, run } = cliProject(
-    { ...Object.fromEntries(files), "talconfig.yaml": "" },
+    { ...Object.fromEntries(files), "talconfig.yaml": "", "talsecret.yaml": undefined },
     { pulumi: "" },
     { PULUMI_CONFIG_PASSPHRASE: "example" },
   );

@@ -39,7 +39,7 @@ test("add-ons that Talos deploys get no release, and what a rebuild needs is one
 
   expect(stack.releases).toMatchObject([{ name: "flux-operator", after: [] }]);
   expect(rebuildFile).toMatch(
-    /cilium: is left out, because Talos deploys.*nothing to sync.*1 chart: could not be checked/s,
+    /cilium: is left out, because Talos deploys.*nothing to sync.*Not checked: [^\n]+\n +- \S+\n$/s,
   );
   expect(stdout.match(/.*rebuild.*/gi)).toEqual([
     expect.stringContaining("stacks/home/REBUILD.md"),

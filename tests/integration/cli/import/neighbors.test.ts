@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
+import { parseSchematic } from "../../../../lib/config/machines/schematic.ts";
 import type { Bundle } from "../../../../lib/config/secrets/bundle.ts";
 import { readStackFile } from "../../../../lib/config/settings.ts";
 import { secretsOf } from "../../../../lib/setup/import/read.ts";
@@ -16,7 +17,12 @@ const bundle = await secretsOf(config.text);
 
 async function importBeside(files: Record<string, string>, tools = {}) {
   const { root, run } = cliProject(
-    { "Pulumi.home.yaml": undefined, "c1.yaml": config.text, ...files },
+    {
+      "Pulumi.home.yaml": undefined,
+      "talsecret.yaml": undefined,
+      "c1.yaml": config.text,
+      ...files,
+    },
     tools,
   );
   const { stdout, stderr } = await run("import", "c1.yaml", "--address", "c1=10.0.0.11");
@@ -65,4 +71,30 @@ test("an import beside talhelper's files says that they are no longer read", asy
   expect(stdout).toMatch(
     /No longer read: talconfig.yaml, patches\/.*\nFrom now on, edit Pulumi.home.yaml and stacks\/home/,
   );
+});
+
+const template = stringify(bundle, (_, value) =>
+  typeof value === "string" ? `op://attic/talos/${count++}` : value,
+);
+
+test("a 1Password template is used, and the import says how to check it", async () => {
+  const { stdout, ...result } = await importBeside({
+    "talconfig.yaml.j2": "clusterName: home",
+    "talsecret.yaml.optpl": template,
+    "staging/talsecret.yaml.optpl": template,
+  });
+  expect(result).toEqual({ secrets: "talsecret.yaml.optpl", hasPlaintext: false });
+  expect(stdout).toContain("pulumi preview --stack home");
+});
+
+test("an import from files takes the address and the schematic from talconfig.yaml", async () => {
+  const schematic = "{ customization: { extraKernelArgs: [quiet] } }";
+  const image = `factory.talos.dev/metal-installer/${parseSchematic("", schematic).id}:v1.14.1`;
+  const { root, run } = cliProject({
+    "Pulumi.home.yaml": undefined,
+    "c1.yaml": config.text.replace(installer(), image),
+    "talconfig.yaml": `nodes: [{ hostname: c1, ipAddress: 192.0.2.7, schematic: ${schematic} }]`,
+  });
+  expect(await run("import", "c1.yaml")).toMatchObject({ exitCode: 0 });
+  expect(readStackFile(root, "Pulumi.home.yaml").nodes).toMatchObject([{ address: "192.0.2.7" }]);
 });

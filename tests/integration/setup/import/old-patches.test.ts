@@ -5,9 +5,16 @@ import { describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import { Repository } from "../../../../lib/config/apps/flux/repository.ts";
 import { parseSchematic } from "../../../../lib/config/machines/schematic.ts";
-import { listReusableFiles } from "../../../../lib/setup/import/old-files.ts";
-import { git } from "../../../project.ts";
-import { doc, expectFaithfulImport, importFixture, installer, nodeConfig } from "./helpers.ts";
+import { findOwnPatches, listReusableFiles } from "../../../../lib/setup/import/old-files.ts";
+import { git, project } from "../../../project.ts";
+import {
+  doc,
+  expectFaithfulImport,
+  importFixture,
+  installer,
+  nodeConfig,
+  readImported,
+} from "./helpers.ts";
 
 const install = { machine: { install: { image: installer() } } };
 const documentsOf = (patch: string | object) =>
@@ -91,7 +98,7 @@ describe("a patch of the repository", () => {
       { "all/vip.yaml": vip },
       "v1.14",
     );
-    expect(pathsWith("Layer2VIPConfig")).toEqual(["patches/controller/vip.yaml"]);
+    expect(pathsWith("Layer2VIPConfig")).toEqual(["patches/controller/network.yaml"]);
   });
 
   test("is left out if its items would end up in another order", async () => {
@@ -131,6 +138,77 @@ describe("a patch of the repository", () => {
       ["patches/global/machine.yaml"],
       ["patches/global/machine_imported.yaml"],
     ]);
+  });
+});
+
+describe("a patch keeps its scope", () => {
+  const kubelet = "machine: { nodeLabels: { site: shed }, kubelet: { clusterDNS: [10.96.0.53] } }";
+
+  test("if it is global and has a label, on a cluster of one node", async () => {
+    const { pathsWith } = await importWith({ c1: [kubelet] }, { "all/dns.yaml": kubelet });
+    expect(pathsWith("clusterDNS")).toEqual(["patches/global/dns.yaml"]);
+  });
+
+  test("if it is for the workers, and there is only one", async () => {
+    const { pathsWith } = await importWith({ c1: [], w1: [kubelet] }, { "worker/a.yaml": kubelet });
+    expect(pathsWith("clusterDNS")).toEqual(["patches/worker/a.yaml"]);
+  });
+
+  test("if it is for one node and cannot be copied, or has that node's name", async () => {
+    const { pathsWith } = await importWith(
+      { c1: [swappiness, sans("c1.example")] },
+      { "c1/swap.yaml.j2": "machine:\n  sysctls:\n    vm.swappiness: {{ amount }}" },
+    );
+    for (const text of ["swappiness", "c1.example"])
+      expect(pathsWith(text)).toEqual([expect.stringContaining("nodes/c1/")]);
+  });
+});
+
+describe("a directory in phoebe's layout", () => {
+  const time = "machine: { time: { servers: [time.example] } }";
+
+  async function importBeside(files: Record<string, string>) {
+    const root = project(files);
+    const patches = [time, swappiness].flatMap(documentsOf);
+    const config = await nodeConfig("c1", "v1.13", install, ...patches);
+    const text = config.text.replace(/^( +)admissionControl:.*\n(\1 .*\n)+/m, "");
+    const oldFiles = ["patches/", "schematic.yaml"];
+    const repositoryFiles = listReusableFiles(new Repository(root), "home", oldFiles);
+    const ownPatches = findOwnPatches(root, oldFiles);
+    return importFixture(
+      { configs: [{ ...config, text }], repositoryFiles, oldFiles, ownPatches },
+      root,
+    );
+  }
+
+  test("is used where it is, so that a later edit has an effect", async () => {
+    const { root, stack, files, differences } = await importBeside({
+      "patches/controller/api.yaml":
+        "cluster: { apiServer: { admissionControl: { $$patch: delete } } }",
+      "patches/groups/slow/swap.yaml": swappiness,
+      "patches/worker/later.yaml": sans("worker.example"),
+    });
+    expect(differences.size).toBe(0);
+    expect(stack).toMatchObject({
+      patches: ["patches", "stacks/home/patches"],
+      schematic: "schematic.yaml",
+    });
+    expect([...files.values()].join()).not.toMatch(/swappiness|time\.example|admissionControl/);
+
+    appendFileSync(join(root, "patches/groups/slow/swap.yaml"), "    vm.edited: 1\n");
+    const config = (await readImported(root)).configs.get("c1");
+    expect(config).toContain("vm.edited");
+    expect(config).not.toContain("admissionControl");
+  });
+
+  test.each([
+    ["is not on the nodes", sans("unused.example")],
+    ["would override the stack file", JSON.stringify(install)],
+  ])("is copied if a patch %s, and the import says which", async (_, text) => {
+    const { stack, files, notes } = await importBeside({ "patches/global/odd.yaml": text });
+    expect(stack.patches).toBe("stacks/home/patches");
+    expect(files.has("patches/global/time.yaml")).toBe(true);
+    expect(notes.join()).toContain("As it is, patches/global/odd.yaml does not fit");
   });
 });
 

@@ -83,3 +83,10 @@ test("a reference can be a part only of a patch's file or manifest", () => {
   expect(() => referencesInPatch("a.yaml", `hostname: ${part}`)).toThrow("entire value");
   expect(() => referencesIn("a.yaml", `content: ${part}`)).toThrow("entire value");
 });
+
+test("a manifest that was encrypted as a whole becomes one reference", () => {
+  const contents = "kind: Secret\nmetadata:\n  name: unlisted\nstringData:\n  token: planted\n";
+  const extractor = new SecretExtractor("home", [contents], new Map());
+  extractor.extract(new Map([["", { cluster: { inlineManifests: [{ contents }] } }]]), new Map());
+  expect([...extractor.values.values()]).toEqual([contents]);
+});

@@ -1,0 +1,125 @@
+/** Reads the values that a repository encrypts or ignores, so that an import does not reveal them. */
+import { existsSync, globSync } from "node:fs";
+import { basename, relative, resolve } from "node:path";
+import { argv } from "../../clients/arguments.ts";
+import { runProgram } from "../../clients/process.ts";
+import { mainFiles } from "../../config/previous-tools.ts";
+import { pairValues } from "../../config/secrets/bundle.ts";
+import { holdsClusterSecrets, isSopsEncrypted } from "../../config/secrets/detection.ts";
+import { withoutSopsMetadata } from "../../config/secrets/references.ts";
+import { attempt, UserError } from "../../util/errors.ts";
+import { readExternalFile } from "../../util/reader.ts";
+import { parseDocuments } from "../../util/yaml.ts";
+import { isAmong } from "./old-files.ts";
+import { resemblesPatch } from "./old-patches.ts";
+import { withoutExpressions } from "./talconfig.ts";
+
+/** A file whose values cannot be read in git. */
+export interface PrivateFile {
+  readonly type: "encrypted" | "ignored";
+  /** The absolute path. */
+  readonly path: string;
+  readonly values: readonly string[];
+  /** The values of a SOPS file, by their encrypted form. */
+  readonly plaintexts: readonly [string, string][];
+}
+
+/** Whether a SOPS file may be a patch. Unlike a Kubernetes object, a patch has no metadata. */
+const mayBePatch = (text: string) =>
+  resemblesPatch(text) || (/^apiVersion: ENC\[/m.test(text) && !/^metadata:/m.test(text));
+
+/**
+ * Reads the SOPS files among the files in which the import looks for patches, and those old files
+ * that git does not have. The cluster's own secrets are left out, because the import recognizes
+ * those anyway.
+ *
+ * @param files - The result of `listReusableFiles`.
+ * @param further - The absolute paths of further SOPS files.
+ * @throws {UserError} Lists the files that cannot be read.
+ */
+export async function readPrivateFiles(
+  root: string,
+  files: ReadonlyMap<string, string>,
+  oldFiles: readonly string[],
+  further: readonly string[],
+): Promise<PrivateFile[]> {
+  const isOld = (path: string) => isAmong(oldFiles, path);
+  const encrypted = [...files]
+    .filter(([, text]) => isSopsEncrypted(text) && !holdsClusterSecrets(text))
+    .filter(([path, text]) => isOld(path) || mayBePatch(text))
+    .map(([path]) => resolve(root, path));
+  const patterns = oldFiles.map((path) => path.replace(/\/$/, "/{*,*/*,*/*/*}"));
+  const ignored = globSync(patterns, { cwd: root })
+    .filter((path) => /\.ya?ml$/.test(path) && !files.has(path))
+    .filter((path) => !mainFiles.includes(basename(path)))
+    .map((path) => resolve(root, path))
+    .filter((path) => existsSync(path));
+  // An ignored file may be generated from a template, whose own values are no secret.
+  const readIgnored = (path: string) => {
+    const templates = [...files].filter(([other]) => resolve(root, other).startsWith(`${path}.`));
+    return readPrivateFile(
+      "ignored",
+      path,
+      templates.map(([, text]) => withoutExpressions(text)),
+    );
+  };
+
+  const read: PrivateFile[] = [];
+  const failures: string[] = [];
+  for (const path of new Set([...encrypted, ...ignored, ...further])) {
+    try {
+      read.push(
+        await (ignored.includes(path) ? readIgnored(path) : readPrivateFile("encrypted", path)),
+      );
+    } catch (error) {
+      if (!(error instanceof UserError)) throw error;
+      failures.push(`  ${relative(".", path)}: ${error.message.split(/(?<=\.) /)[0]}`);
+    }
+  }
+  if (failures.length === 0) return read;
+  throw new UserError(
+    [
+      "Nothing was written. The machine configs may contain values that you keep encrypted or out",
+      "of git, and phoebe has to read those values to hide them too. It cannot read:",
+      ...failures,
+      "Make sure that sops --decrypt works for each SOPS file, and import again. To import without",
+      "these files, add --no-encrypted, and read the patches before you commit them.",
+    ].join("\n"),
+  );
+}
+
+/** @param templates - Texts whose values are readable in git. */
+async function readPrivateFile(
+  type: PrivateFile["type"],
+  path: string,
+  templates: readonly string[] = [],
+): Promise<PrivateFile> {
+  const stored = readExternalFile(path).toString();
+  // A whole machine config is the old tool's output, and does not show which values are private.
+  if (type === "ignored" && /^version: v1alpha1/m.test(stored) && /^ +ca:/m.test(stored))
+    return { type, path, values: [], plaintexts: [] };
+
+  const usesSops = type === "encrypted" || isSopsEncrypted(stored);
+  const text = usesSops ? await runProgram("sops", argv`--decrypt ${path}`) : stored;
+  // SOPS can leave a part of a file unencrypted.
+  const inGit = type === "encrypted" ? [stored] : templates;
+  const readable = new Set(inGit.flatMap((each) => [attempt(() => valuesIn(path, each))].flat()));
+  const values = valuesIn(path, text).filter((value) => value && !readable.has(value));
+  const parse = (yaml: string) => parseDocuments(path, withoutSopsMetadata(yaml), { secret: true });
+  const plaintexts = resemblesPatch(stored) ? pairValues(parse(stored), parse(text)) : [];
+  return { type, path, values, plaintexts };
+}
+
+/** The keys of a patch that only say what it is about. By default, SOPS encrypts those too. */
+const structuralKeys = ["apiVersion", "kind", "op", "type", "provider", "interface", "link"];
+
+function valuesIn(file: string, text: string): string[] {
+  if (file.endsWith(".env")) return text.split("\n").map((line) => line.replace(/^[^=]*=?/, ""));
+  const leavesOf = (value: unknown): string[] => {
+    if (typeof value === "string" || typeof value === "number") return [String(value)];
+    return Object.entries(value ?? {}).flatMap(([key, child]) =>
+      structuralKeys.includes(key) ? [] : leavesOf(child),
+    );
+  };
+  return parseDocuments(file, text, { secret: true }).flatMap(({ content }) => leavesOf(content));
+}

@@ -1,0 +1,76 @@
+/** Reads the plain values of a `talconfig.yaml`. It evaluates no variable and no template. */
+import { isIP } from "node:net";
+import { basename, dirname, join } from "node:path";
+import { stringify } from "yaml";
+import { listAt } from "../../config/apps/documents.ts";
+import { shortName } from "../../config/machines/patch-checks.ts";
+import { attempt, UserError } from "../../util/errors.ts";
+import { isMapping, valueAt } from "../../util/values.ts";
+import { parseYaml } from "../../util/yaml.ts";
+
+/** A patch with the folder, such as `controller`, for whose nodes its owner has declared it. */
+export interface ScopedPatch {
+  readonly folder: string;
+  /** The path from the project. An inline patch has none. */
+  readonly source?: string;
+  readonly text: string;
+}
+
+/** What machine configs do not say. */
+export interface Talconfig {
+  /** By hostname. */
+  readonly addresses: ReadonlyMap<string, string>;
+  readonly schematics: readonly string[];
+  readonly patches: readonly ScopedPatch[];
+}
+
+/**
+ * Makes most templates valid YAML, by replacing each expression with `$_`. An expression at the
+ * start of a patch's path is assumed to be the template's own folder.
+ */
+export const withoutExpressions = (text: string) =>
+  text
+    .replace(/^ *(\{%.*%\}|\{#.*#\}|\{\{.*\}\}) *$/gm, "")
+    .replace(/\{\{.*?\}\}|\$\{\w[^}\n]*\}/g, () => "$_")
+    .replaceAll("@$_/", "@./");
+
+/**
+ * Reads the `talconfig.yaml` among the old files. One that is not valid YAML says nothing.
+ *
+ * @param files - The texts of the repository's files, by their path from the project.
+ */
+export function readTalconfig(
+  oldFiles: readonly string[],
+  files: ReadonlyMap<string, string>,
+): Talconfig {
+  const path = oldFiles.find((each) => basename(each).startsWith("talconfig.")) ?? "";
+  const parsed = attempt(() => parseYaml(path, withoutExpressions(files.get(path) ?? "")));
+  const content = parsed instanceof UserError ? {} : parsed;
+  const nodes = listAt(content, "nodes");
+  const hostnameOf = (node: unknown) => shortName(String(valueAt(node, "hostname")));
+  const sections = [
+    { folder: "global", section: content },
+    { folder: "controller", section: valueAt(content, "controlPlane") },
+    { folder: "worker", section: valueAt(content, "worker") },
+    ...nodes.map((section) => ({ folder: `nodes/${hostnameOf(section)}`, section })),
+  ];
+  const readPatch = (entry: string) => {
+    if (!entry.startsWith("@")) return { text: entry };
+    const source = join(dirname(path), entry.slice(1));
+    return { source, text: files.get(source) ?? "" };
+  };
+  return {
+    addresses: new Map(
+      nodes
+        .map((node) => [hostnameOf(node), String(valueAt(node, "ipAddress"))] as const)
+        .filter(([, address]) => isIP(address)),
+    ),
+    schematics: sections
+      .map(({ section }) => valueAt(section, "schematic"))
+      .filter(isMapping)
+      .map((schematic) => stringify(schematic)),
+    patches: sections.flatMap(({ folder, section }) =>
+      listAt(section, "patches").map((entry) => ({ folder, ...readPatch(String(entry)) })),
+    ),
+  };
+}

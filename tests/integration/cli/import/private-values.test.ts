@@ -1,0 +1,158 @@
+/** What was not readable in git is not readable after an import, and a clone still works. */
+import { existsSync, readFileSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { writeScript } from "../../../../lab/shell.ts";
+import { secretsOf } from "../../../../lib/setup/import/read.ts";
+import { git } from "../../../project.ts";
+import { encrypt, type Key, newKey, sopsName, sopsWith } from "../../../sops.ts";
+import { cliProject } from "../../../unit/cli/phoebe.ts";
+import { doc, installer, nodeConfig } from "../../setup/import/helpers.ts";
+
+const vpn = doc("ExtensionServiceConfig", {
+  name: "vpn",
+  environment: ["PEER=vpn.hidden.example"],
+});
+const config = await nodeConfig(
+  "c1",
+  "v1.13",
+  {
+    machine: {
+      install: { image: installer() },
+      certSANs: ["k8s.hidden.example", "203.0.113.77", "public.example"],
+      nodeLabels: { account: "123456789012" },
+    },
+  },
+  doc("HostnameConfig", { hostname: "c1.lan.example" }),
+  doc("RegistryAuthConfig", { name: "hub.hidden.example", username: "hidden-user", password: "x" }),
+  vpn,
+);
+const bundle = await secretsOf(config.text);
+// By default, SOPS also encrypts the kind of a patch.
+const variables = {
+  DOMAIN: "hidden.example",
+  IP: "203.0.113.77",
+  USER: "hidden-user",
+  ACCOUNT: 123456789012,
+  kind: "RegistryAuthConfig",
+};
+const anyVariable = /hidden|203\.0\.113|123456789012/;
+const [owner, colleague, robot] = [newKey(), newKey(), newKey()];
+
+/** Creates a repository with these files, in which only the owner's key is at hand. */
+function repositoryWith(files: Record<string, string>) {
+  const { root, run, runIn } = cliProject(
+    {
+      "Pulumi.home.yaml": undefined,
+      "talsecret.yaml": undefined,
+      "patches/global/time.yaml": undefined,
+      "c1.yaml": config.text,
+      ".gitignore": "c1.yaml\ntalenv.yaml\nprivate*\n",
+      ...files,
+    },
+    { sops: sopsWith(owner) },
+  );
+  git(root, "init", "--quiet");
+  return {
+    root,
+    async runImport(...options: string[]) {
+      const result = await run("import", "c1.yaml", "--address", "c1=192.0.2.11", ...options);
+      git(root, "add", "--all");
+      const committed = git(root, "diff", "--cached", "--", "stacks", "Pulumi.home.yaml");
+      git(root, "commit", "--allow-empty", "--message", "Import");
+      return { ...result, committed, isWritten: existsSync(join(root, "stacks")) };
+    },
+    validateClone(key: Key) {
+      const clone = join(root, `private-${key.recipient}`);
+      git(root, "clone", ".", clone);
+      writeScript(join(root, "bin/sops"), [sopsWith(key)]);
+      return runIn(clone, "validate", "--secrets");
+    },
+  };
+}
+
+describe(`with ${sopsName}`, () => {
+  const talsecret = () => ({ "talsecret.sops.yaml": encrypt(bundle, [owner, colleague, robot]) });
+
+  test("the values of talenv.sops.yaml stay in git, encrypted for the same keys", async () => {
+    const { runImport, validateClone } = repositoryWith({
+      ...talsecret(),
+      "talenv.sops.yaml": encrypt(variables, [owner, colleague]),
+      ".sops.yaml": `creation_rules: [{ age: ${robot.recipient}, encrypted_regex: ^data$ }]`,
+    });
+    const { stdout, stderr, committed } = await runImport();
+    expect(stdout, stderr).toContain("0 differences");
+    expect(stdout).not.toContain("Back up");
+    expect(committed).not.toMatch(anyVariable);
+    expect(await runImport()).toMatchObject({ exitCode: 0, committed: "" });
+    expect((await validateClone(colleague)).stdout).toContain("readable and complete");
+    expect((await validateClone(robot)).stdout).toContain("stacks/home/patch-secrets.sops.yaml: ");
+  });
+
+  test("only the encrypted values of topf.yaml are hidden", async () => {
+    const topf = encrypt({ data: variables, other: "public.example" }, [owner], "^data$");
+    const { committed } = await repositoryWith({ "topf.yaml": topf }).runImport();
+    expect(committed).toContain("public.example");
+    expect(committed).not.toMatch(anyVariable);
+  });
+
+  test("an encrypted patch that no file refers to stays secret", async () => {
+    const files = { "talconfig.yaml.j2": "", "extra/vpn.yaml": encrypt(vpn, [owner]) };
+    const { committed } = await repositoryWith(files).runImport();
+    expect(committed).toContain("ExtensionServiceConfig");
+    expect(committed).not.toContain("vpn.hidden");
+  });
+
+  test("a SOPS patch in phoebe's layout is used where it is", async () => {
+    const { runImport, validateClone } = repositoryWith({
+      ...talsecret(),
+      "patches/global/vpn.yaml": encrypt(vpn, [owner], "^environment$"),
+    });
+    const { stdout, committed } = await runImport();
+    expect(stdout).not.toContain("No longer read");
+    expect(committed).not.toContain("ExtensionServiceConfig");
+    expect((await validateClone(owner)).stdout).toContain("readable and complete");
+  });
+
+  test("the values of an ignored file stay out of git, and a clone is told what it lacks", async () => {
+    const { root, runImport, validateClone } = repositoryWith({
+      ...talsecret(),
+      "talenv.yaml": JSON.stringify(variables),
+    });
+    const { stdout, committed } = await runImport();
+    const file = "stacks/home/patch-secrets.json";
+    expect(committed).not.toMatch(anyVariable);
+    expect(readFileSync(join(root, file), "utf8")).toContain("hidden-user");
+    expect(stdout).toContain(`Back up ${file}`);
+    expect((await validateClone(owner)).stdout).toContain(`${file} is missing`);
+  });
+
+  test("the import lists a value that it cannot hide, and a file that git would miss", async () => {
+    const { stdout } = await repositoryWith({
+      ".gitignore": "c1.yaml\n*-secrets.*\n",
+      "talenv.sops.yaml": encrypt({ ...variables, LAN: "lan.example" }, [owner]),
+    }).runImport();
+    expect(stdout).toMatch(/nodes\/c1\/\w+.yaml:\d+: has a value in plain text/);
+    expect(stdout).toContain("patch-secrets.sops.yaml: is needed in every clone");
+  });
+
+  test("a file that cannot be decrypted stops the import, unless the user goes without", async () => {
+    const { runImport } = repositoryWith({ "talenv.sops.yaml": encrypt(variables, [robot]) });
+    const refused = await runImport();
+    expect(refused).toMatchObject({ exitCode: 1, isWritten: false });
+    expect(refused.stderr).toMatch(/talenv.sops.yaml: Failed to get.*--no-encrypted/s);
+    expect(await runImport("--no-encrypted")).toMatchObject({ exitCode: 0, isWritten: true });
+  });
+});
+
+test("an ignored patch stays out of git, even behind a link", async () => {
+  const { root, runImport } = repositoryWith({
+    "private/site.yaml":
+      "# A private remark.\nmachine: { nodeLabels: { account: '123456789012' } }",
+    "patches/global/private.yaml": JSON.stringify(vpn),
+  });
+  symlinkSync("../../private/site.yaml", join(root, "patches/global/site.yaml"));
+  const { stdout, stderr, committed } = await runImport();
+  expect(stdout, stderr).toContain("patches/: was copied");
+  expect(committed).not.toMatch(/remark|123456789012|vpn\.hidden/);
+});
