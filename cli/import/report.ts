@@ -26,7 +26,7 @@ export function formatReport(name: string, imported: ImportedStack, ending: Endi
   const { stack, differences, followUps, reusedFiles } = imported;
   const { oldFiles, lostComments, keyFiles } = ending;
   const folder = `stacks/${name}`;
-  const patchFolders = [stack.patches].flat().map((path) => `${path}/`);
+  const toEdit = [`Pulumi.${name}.yaml`, ...[stack.patches].flat().map((path) => `${path}/`)];
   const notes = [...followUps, ...ending.notes];
   const details = [
     ...(reusedFiles.length > 0
@@ -51,7 +51,7 @@ export function formatReport(name: string, imported: ImportedStack, ending: Endi
     ...(worthKeeping.length > 0
       ? [`Worth keeping for comments that were not copied: ${worthKeeping.join(", ")}`]
       : []),
-    `From now on, edit Pulumi.${name}.yaml${patchFolders.length > 1 ? "," : " and"} ${patchFolders.join(" and ")}.`,
+    `From now on, edit ${toEdit.slice(0, -1).join(", ")} and ${toEdit.at(-1)}.`,
   ];
   return [
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,

@@ -58,8 +58,8 @@ export const patchFoldersOf = ({
 export const patchDirectoriesOf = ({ patches = [] }: Pick<Cluster, "patches">) => [patches].flat();
 
 /**
- * Parses one of the user's patch files. It accepts the key `$$patch`, which is how talhelper's users
- * have to write `$patch`, so that both tools can read the same file.
+ * Parses one of the user's patch files. It accepts the key `$$patch`, which is how talhelper's
+ * users have to write `$patch`, so that both tools can read the same file.
  *
  * @throws {ConfigError} The patch is not valid YAML.
  */

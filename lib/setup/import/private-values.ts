@@ -1,4 +1,4 @@
-/** Reads the values that a repository encrypts or ignores, so that an import does not reveal them. */
+/** Reads the values that a repository encrypts or ignores, so that an import can hide them. */
 import { existsSync, globSync } from "node:fs";
 import { basename, relative, resolve } from "node:path";
 import { argv } from "../../clients/arguments.ts";

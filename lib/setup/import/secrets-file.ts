@@ -12,7 +12,7 @@ import { clusterNameOf, type ImportSource } from "./read.ts";
 
 /**
  * Returns the file that holds exactly the cluster's secrets, relative to the project. If there is
- * none, the notes say why each secrets file is not used. A template that cannot be resolved is still
+ * none, the notes say why each secrets file is not used. A template that cannot be resolved is
  * used if it is the only one beside the cluster's other files, since wrong secrets change no node.
  *
  * @param used - The paths that the project's other stacks specify.
@@ -58,7 +58,8 @@ export async function findSecretsFile(
   if (file && others.length === 0) {
     const detail =
       "is used for the cluster's secrets, but 1Password could not be read. Set OP_ACCOUNT or " +
-      `OP_SERVICE_ACCOUNT_TOKEN, and check the secrets against the nodes:\npulumi preview --stack ${name}`;
+      "OP_SERVICE_ACCOUNT_TOKEN, and check the secrets against the nodes:\n" +
+      `pulumi preview --stack ${name}`;
     return { file, notes: [{ path: file, detail }] };
   }
   return { notes: [...notes, ...unread.map(explainUnread)] };

@@ -114,7 +114,7 @@ describe(`with ${sopsName}`, () => {
     expect((await validateClone(owner)).stdout).toContain("readable and complete");
   });
 
-  test("the values of an ignored file stay out of git, and a clone is told what it lacks", async () => {
+  test("ignored values stay out of git, and a clone is told what it lacks", async () => {
     const { root, runImport, validateClone } = repositoryWith({
       ...talsecret(),
       "talenv.yaml": JSON.stringify(variables),
@@ -136,7 +136,7 @@ describe(`with ${sopsName}`, () => {
     expect(stdout).toContain("patch-secrets.sops.yaml: is needed in every clone");
   });
 
-  test("a file that cannot be decrypted stops the import, unless the user goes without", async () => {
+  test("a file that cannot be decrypted stops the import, without --no-encrypted", async () => {
     const { runImport } = repositoryWith({ "talenv.sops.yaml": encrypt(variables, [robot]) });
     const refused = await runImport();
     expect(refused).toMatchObject({ exitCode: 1, isWritten: false });
