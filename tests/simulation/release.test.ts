@@ -138,6 +138,19 @@ test("a release has to pass the probes that worked before the nodes of the same 
   await expectStop(sim, "halted", "cannot resolve names");
 });
 
+test("a node's edit can be reverted if only a release of the same run has revealed its harm", async () => {
+  const { sim, probePods, servers, dns } = await clusterWithReleases();
+  const original = sim.machine("w1").active?.text;
+  probePods.hasDns = () => servers.version === 1 || sim.machine("w1").active?.text === original;
+  sim.stack.patch("kubelet");
+  dns.edit = () => servers.version++;
+  const { summary } = await expectStop(sim, "halted", "cannot resolve names");
+  sim.stack.revert("kubelet");
+  dns.edit = () => servers.version++;
+  await expectSuccess(sim);
+  expect(summary).toContain("Changed so far");
+});
+
 test("a run that is killed after Helm leaves the verification to the next run", async () => {
   const { sim, probePods, dns } = await clusterWithReleases();
   dns.edit = () => Object.assign(probePods, { hasDns: () => false });
