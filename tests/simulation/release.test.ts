@@ -242,3 +242,31 @@ test("a replica that has lost its room fails the run", async () => {
   dns.edit = () => Object.assign(servers, { version: 2, working: 1 });
   await expectStop(sim, "release-not-ready", "0 nodes are available");
 });
+
+test("a node that goes down during an update is reported, and can be paused", async () => {
+  const { sim, agents, cilium } = await clusterWithReleases({ workers: 2 });
+  cilium.edit = () => {
+    agents.version++;
+    sim.inject("kubeletDown", "w1");
+  };
+  const { remedies } = await expectStop(sim, "release-not-ready", "w1 has stopped reporting");
+  expect(remedies).toContainEqual({ action: "pause", hostnames: ["w1"] });
+  sim.stack.node("w1").paused = true;
+  await expectSuccess(sim);
+});
+
+test("the edit is not blamed for a workload that was already failing", async () => {
+  const { sim, workloads, agents, cilium } = await clusterWithReleases();
+  workloads.add("Deployment", "ui", { release: "cilium", failsOn: () => true });
+  cilium.edit = () => agents.version++;
+  const { summary } = await expectStop(sim, "release-not-ready", "apps/ui");
+  expect(summary).toContain("1. Repair these workloads. They were failing before");
+});
+
+test("a release that is removed while it is unverified causes a warning", async () => {
+  const { sim, servers, cilium, dns } = await clusterWithReleases();
+  dns.edit = () => Object.assign(servers, { version: 2, badVersion: 2 });
+  await expectStop(sim, "release-not-ready", "CrashLoopBackOff");
+  sim.stack.releases = [cilium];
+  expect((await expectSuccess(sim)).summary).toContain("apps/dns: its pods were not verified");
+});

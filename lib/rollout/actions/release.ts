@@ -15,12 +15,18 @@ import type { Pod } from "../../clients/kubernetes/types.ts";
 import { compareWithProbes, finishRollout } from "../gates/baseline.ts";
 import { removePod } from "../gates/drain.ts";
 import { allowFaults, withoutAllowed } from "../health/faults.ts";
-import { judgeWorkload, type ReleaseWorkload } from "../health/release.ts";
+import {
+  hadFailed,
+  judgeWorkload,
+  type ReleaseWorkload,
+  type WorkloadProgress,
+} from "../health/release.ts";
 import { emptyBaseline, hasChangedRelease } from "../model/baseline.ts";
 import { conditionId, messagesOf, retryUnlessMet, unmet } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import type { NodeRef, ReleaseSpec } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
+import { hostnameOfNode } from "../model/node-names.ts";
 import { isPodReady, startingSince } from "../model/pods.ts";
 import { trendTracker } from "../model/stall.ts";
 import { orUnknown, retryIfAny, sleep, waitFor } from "../model/wait.ts";
@@ -32,7 +38,7 @@ import { listReleaseWorkloads } from "../observe/release.ts";
 import { probeNewNodes } from "../probes/cluster.ts";
 import { undoReleaseEdit } from "../stop/catalog.ts";
 import { StopError } from "../stop/error.ts";
-import { edit } from "../stop/remedy.ts";
+import { edit, repair } from "../stop/remedy.ts";
 
 /** How long a workload may go without progress by default. This is Helm's default timeout. */
 const defaultTimeoutSeconds = 300;
@@ -96,6 +102,8 @@ export async function finishRun(
     const warnings = await awaitWorkloads(context, release, peers, () => true);
     for (const text of warnings) warn(context, { text });
   }
+  for (const about of changed.filter((name) => !releases.some((each) => each.name === name)))
+    warn(context, { about, text: "its pods were not verified, because it is no longer declared" });
   const lacksBaseline = ({ hostname }: NodeRef) =>
     newNodes.includes(hostname) || (changed.length > 0 && !probes[hostname]);
   await probeNewNodes(context, peers.filter(lacksBaseline), peers);
@@ -121,7 +129,7 @@ async function awaitWorkloads(
     release.timeoutSeconds ?? (isNewCluster ? cluster.nodeTimeoutSeconds : defaultTimeoutSeconds);
   const trendsOf = trendTracker();
   const evictIfStuck = stuckPodEvictor(context);
-  let pending: ReleaseWorkload[] = [];
+  let pending: (ReleaseWorkload & WorkloadProgress)[] = [];
 
   const explain = async () => {
     const refs = pending.map(({ kind, object }) => ({ kind, ...object }));
@@ -149,13 +157,25 @@ async function awaitWorkloads(
     if ([...trendsOf(awaited, now).values()].includes("stalled")) {
       const isStarting = (pod: Pod) => isPodReady(pod) || startingSince(pod, now) !== undefined;
       const mayBeSlow = pending.every(({ pods }) => pods.length > 0 && pods.every(isStarting));
+      const silent = await findSilentNodes(
+        context,
+        peers,
+        pending.flatMap(({ awaitedOn = [] }) => awaitedOn),
+      );
+      const wasFailing = pending.every((each) => hadFailed(each, baseline));
       throw new StopError({
         code: "release-not-ready",
         about: release.name,
-        facts: [...(await explain()), ...messagesOf(faults)],
+        facts: [
+          ...silent.map((hostname) => `the kubelet of ${hostname} has stopped reporting`),
+          ...(await explain()),
+          ...messagesOf(faults),
+        ],
         remedies: [
           ...(mayBeSlow ? [{ action: "wait", limit: "timeout in its release.yaml" } as const] : []),
+          ...(wasFailing ? [repairOldFailure] : []),
           isNewCluster ? correctNewRelease : undoReleaseEdit(release.name),
+          ...(silent.length > 0 ? [{ action: "pause", hostnames: silent } as const] : []),
           ...allowFaults(faults, context.overrides.allow),
         ],
       });
@@ -172,6 +192,25 @@ async function awaitWorkloads(
     explain,
   });
 }
+
+/** Selects those of these hostnames whose kubelet does not report, and so replaces no pod. */
+async function findSilentNodes(
+  context: Context,
+  peers: readonly NodeRef[],
+  hostnames: readonly string[],
+) {
+  const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  return kubeNodes
+    .filter(({ status }) =>
+      status.conditions?.some((each) => each.type === "Ready" && each.status === "Unknown"),
+    )
+    .map(({ metadata }) => hostnameOfNode(peers, metadata.name))
+    .filter((hostname) => hostnames.includes(hostname));
+}
+
+const repairOldFailure = repair(
+  "Repair these workloads. They were failing before the change, so undoing it is not enough.",
+);
 
 const correctNewRelease = edit(
   "Correct the release's values or the machine config, and run pulumi up.",

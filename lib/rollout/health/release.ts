@@ -41,6 +41,8 @@ export interface WorkloadProgress {
    * node that is down towards `maxUnavailable`, and then replaces no working pod.
    */
   readonly stuckAt?: Pod;
+  /** The hostnames of the nodes with a pod that has to work, and does not. */
+  readonly awaitedOn?: readonly string[];
 }
 
 /** What a workload is judged against. */
@@ -68,11 +70,15 @@ export function judgeWorkload(workload: ReleaseWorkload, scope: Scope): Workload
     return { condition: awaiting(Math.max(1, desired), "has not been seen by its controller yet") };
 
   const isWorking = (pod: Pod) => works(pod, scope.now);
-  const { done, toReplace, excused, withoutRoom } = sortPods(workload, scope);
+  const { awaited, done, toReplace, excused, withoutRoom } = sortPods(workload, scope);
+  const awaitedOn = awaited
+    .filter((pod) => !isWorking(pod))
+    .flatMap((pod) => nodeNameIn(pod) ?? [])
+    .map((nodeName) => hostnameOfNode(scope.peers, nodeName));
   const lacking = desired - done.length - excused.length - withoutRoom.length;
   const count = Math.max(lacking, toReplace.length);
   const updated = pods.filter((pod) => isWorking(pod) && !outdated.includes(pod)).length;
-  if (updated >= desired) return { condition: awaiting(count, "still has old pods") };
+  if (updated >= desired) return { condition: awaiting(count, "still has old pods"), awaitedOn };
 
   const progress = `has ${updated} of ${desired} pods up to date and Ready`;
   const areOthersWorking = toReplace.every(isWorking) && lacking === toReplace.length;
@@ -81,7 +87,14 @@ export function judgeWorkload(workload: ReleaseWorkload, scope: Scope): Workload
     condition: awaiting(count, progress),
     warning: `${kind} ${name} ${progress}${explainRest(object, withoutRoom, count)}`,
     stuckAt: isStuck ? toReplace[0] : undefined,
+    awaitedOn,
   };
+}
+
+/** Whether a workload had failed before the rollout, and had no working pod. */
+export function hadFailed({ kind, object }: ReleaseWorkload, { workloads }: Baseline): boolean {
+  const before = workloads[workloadIdOf({ kind, name: nameOf(object) })];
+  return before?.working.length === 0 && before.lacking.some(({ state }) => state === "failed");
 }
 
 const nameOf = ({ metadata }: Controller) => `${metadata.namespace}/${metadata.name}`;
@@ -109,6 +122,7 @@ function sortPods({ kind, object, pods, outdated }: ReleaseWorkload, scope: Scop
   const workedBefore = before?.working.filter((node) => nodes.includes(node)).length ?? 0;
   const hasEnough = kind !== "DaemonSet" && done.length >= Math.max(1, workedBefore);
   return {
+    awaited,
     done,
     toReplace,
     excused,
