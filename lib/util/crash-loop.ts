@@ -27,6 +27,10 @@ export const hasRecovered = ({ lastRunSeconds, upSeconds }: Crashes) =>
 /** Whether a program has had three runs in a row, and has not recovered. */
 export const crashesRepeatedly = (crashes: Crashes) => crashes.runs >= 3 && !hasRecovered(crashes);
 
+/** Whether a program has crashed within a minute of its start, and has not recovered. */
+export const mayBeCrashLoop = (crashes: Crashes) =>
+  crashes.lastRunSeconds < 60 && !hasRecovered(crashes);
+
 /** Whether a program crashes repeatedly, and its last run was shorter than a minute. */
 export const isCrashLoop = (crashes: Crashes) =>
-  crashesRepeatedly(crashes) && crashes.lastRunSeconds < 60;
+  crashesRepeatedly(crashes) && mayBeCrashLoop(crashes);

@@ -270,3 +270,27 @@ test("a release that is removed while it is unverified causes a warning", async 
   sim.stack.releases = [cilium];
   expect((await expectSuccess(sim)).summary).toContain("apps/dns: its pods were not verified");
 });
+
+describe("pods that are Ready again after a crash", () => {
+  test("fail the run if they crash again", async () => {
+    const { sim, servers, dns } = await clusterWithReleases();
+    const crashes = { on: () => true, afterSeconds: 20 };
+    dns.edit = () => Object.assign(servers, { version: 2, crashes });
+    await expectStop(sim, "release-not-ready", "apps/servers");
+  });
+
+  test("are not taken for slow pods", async () => {
+    const { sim, servers, dns } = await clusterWithReleases();
+    dns.edit = () => Object.assign(servers, { version: 2, working: "crash-looping" });
+    await recordUp(sim);
+    const { summary } = await expectStop(sim, "release-not-ready", "apps/servers");
+    expect(summary).toContain("1. Undo or correct");
+  });
+
+  test("pass once they have outlived that crash", async () => {
+    const { sim, servers, dns } = await clusterWithReleases();
+    const crashes = { on: () => true, afterSeconds: 20, times: 1 };
+    dns.edit = () => Object.assign(servers, { version: 2, crashes });
+    expect((await expectSuccess(sim)).seconds).toBeLessThan(120);
+  });
+});

@@ -27,7 +27,7 @@ import { allowedIn, type Context } from "../model/context.ts";
 import type { NodeRef, ReleaseSpec } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
-import { isPodReady, startingSince } from "../model/pods.ts";
+import { isPodReady, mayBeCrashLooping, startingSince } from "../model/pods.ts";
 import { trendTracker } from "../model/stall.ts";
 import { orUnknown, retryIfAny, sleep, waitFor } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
@@ -155,7 +155,8 @@ async function awaitWorkloads(
       remaining: fault.count,
     }));
     if ([...trendsOf(awaited, now).values()].includes("stalled")) {
-      const isStarting = (pod: Pod) => isPodReady(pod) || startingSince(pod, now) !== undefined;
+      const isStarting = (pod: Pod) =>
+        (isPodReady(pod) && !mayBeCrashLooping(pod, now)) || startingSince(pod, now) !== undefined;
       const mayBeSlow = pending.every(({ pods }) => pods.length > 0 && pods.every(isStarting));
       const silent = await findSilentNodes(
         context,

@@ -17,7 +17,7 @@ import type { Baseline } from "../model/baseline.ts";
 import { type Condition, condition, isEssential } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
-import { isCrashLooping, isPodReady } from "../model/pods.ts";
+import { isPodReady, mayBeCrashLooping } from "../model/pods.ts";
 import { workloadIdOf } from "./regressions.ts";
 import { type Controller, daemonCountOf, isTerminating, nodeNameIn } from "./workloads.ts";
 
@@ -100,7 +100,7 @@ export function hadFailed({ kind, object }: ReleaseWorkload, { workloads }: Base
 const nameOf = ({ metadata }: Controller) => `${metadata.namespace}/${metadata.name}`;
 
 const works = (pod: Pod, now: number) =>
-  isPodReady(pod) && !isTerminating(pod) && !isCrashLooping(pod, now);
+  isPodReady(pod) && !isTerminating(pod) && !mayBeCrashLooping(pod, now);
 
 /** Finds the pods that are rolled out, those that have to be replaced, and those not waited for. */
 function sortPods({ kind, object, pods, outdated }: ReleaseWorkload, scope: Scope) {

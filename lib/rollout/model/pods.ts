@@ -7,6 +7,7 @@ import {
   crashMemorySeconds,
   hasRecovered,
   isCrashLoop,
+  mayBeCrashLoop,
 } from "../../util/crash-loop.ts";
 
 /** Whether a pod's `Ready` condition is true. */
@@ -108,6 +109,10 @@ export const hasOutlivedCrashes = (pod: Pod, now: number, bootedAt?: number) =>
 
 /** Whether a pod is in a crash loop, even if it is Ready, as a running pod without probes is. */
 export const isCrashLooping = (pod: Pod, now: number) => crashesIn(pod, now).some(isCrashLoop);
+
+/** Like `isCrashLooping`, but one crash is enough, until the container has run clearly longer. */
+export const mayBeCrashLooping = (pod: Pod, now: number) =>
+  crashesIn(pod, now).some(mayBeCrashLoop);
 
 /** Like `isCrashLooping`, but a container may run up to ten minutes between crashes (OOM kills). */
 export const keepsCrashing = (pod: Pod, now: number, bootedAt?: number) =>
