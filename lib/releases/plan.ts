@@ -34,7 +34,7 @@ import { isCrd } from "./objects.ts";
 import type { ObservedApps } from "./observe.ts";
 import { parseRendered } from "./rendered.ts";
 import { decodeRevision, isDeployed, listRevisions } from "./revisions.ts";
-import { changedValues, isSameVersion, valuesForHelm } from "./values.ts";
+import { changedValues, isSameVersion } from "./values.ts";
 
 /** What decides whether a problem of the dry run refuses a change. */
 export interface PlanOptions {
@@ -211,10 +211,9 @@ async function planRelease(
  */
 async function render(
   { api, helm }: AppsContext,
-  declared: Release,
+  release: Release,
   { mayReadCluster }: PlanOptions,
 ) {
-  const release = { ...declared, values: valuesForHelm(declared.values) };
   const exact = mayReadCluster ? await attempt(helm.dryRun(release)) : undefined;
   if (typeof exact === "string") return { objects: templatesIn(exact) };
   const offline = await attempt(helm.renderChart({ ...release, ...(await readCapabilities(api)) }));

@@ -3,7 +3,6 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
-import { isMapping } from "../util/values.ts";
 import type { RevisionContent } from "./revisions.ts";
 
 /** A port is the largest number that values commonly hold. A larger one may be a password. */
@@ -25,25 +24,15 @@ export function findUndeclaredSecrets(running: unknown, declared: unknown, path 
 }
 
 /**
- * Returns the values that Pulumi's Kubernetes provider passes to Helm, which lack nulls and empty
- * lists. See `excludeNulls` in the provider's helm_release.go.
+ * Lists the declared values that differ from those of a revision. A null and an empty list count,
+ * because they remove a default of the chart. Pulumi's provider passes them on since version 4.30.
  */
-export function valuesForHelm<T>(value: T): T {
-  const isKept = (item: unknown) => item !== null && !isDeepStrictEqual(item, []);
-  if (Array.isArray(value)) return value.map(valuesForHelm).filter(isKept) as T;
-  if (!isMapping(value)) return value;
-  const entries = Object.entries(value).map(([key, item]) => [key, valuesForHelm(item)]);
-  return Object.fromEntries(entries.filter(([, item]) => isKept(item)));
-}
-
-/** Lists the declared values that differ from those of a revision. */
 export function changedValues(running: object = {}, declared: object): Difference[] {
-  const isEmpty = (value: unknown) => isDeepStrictEqual(value ?? {}, {});
+  const isEmpty = (value: unknown = {}) => isDeepStrictEqual(value, {});
   // Helm stores values as JSON.
-  return diffTrees(
-    valuesForHelm(running),
-    valuesForHelm(JSON.parse(JSON.stringify(declared))),
-  ).filter(({ before, after }) => !isEmpty(before) || !isEmpty(after));
+  return diffTrees(running, JSON.parse(JSON.stringify(declared))).filter(
+    ({ before, after }) => !isEmpty(before) || !isEmpty(after),
+  );
 }
 
 /** Whether two versions of a chart are the same. Helm ignores a leading `v` and build metadata. */

@@ -87,9 +87,9 @@ async function planFor(
 }
 const allowing = (...forRun: string[]) => ({ allow: { permanent: [], forRun } });
 
-test("an unchanged release is not rendered, although the provider has dropped its empty values", async () => {
-  const clients = upgrading([], []);
+test("an unchanged release is not rendered", async () => {
   const values = { replicas: 2, limits: { cpu: null }, tolerations: [] };
+  const clients = upgrading([], [], values);
   expect(await planFor(clients, { version: "v2.0.0", values })).toEqual({
     lines: [],
     refusals: "",
@@ -305,3 +305,13 @@ describe("a revision that somebody else has deployed", () => {
     expect((await planAfter({ ...byFlux, config: { mode: "old" } })).lines).toEqual([]);
   });
 });
+
+test.each([[null], [[]]])(
+  "a default that is removed with %j is a change, which Helm renders",
+  async (volumes) => {
+    const clients = upgrading([claim], []);
+    const values = { replicas: 2, volumes };
+    expect((await planFor(clients, { values })).refusals).toContain("photos");
+    expect(clients.helm.dryRun).toHaveBeenCalledWith(expect.objectContaining({ values }));
+  },
+);
