@@ -1,6 +1,16 @@
 /** Parses manifests that other programs wrote: Helm's output, and those in a machine config. */
-import { parse } from "yaml";
+import { parse, type ScalarTag } from "yaml";
 import type { KubernetesObject } from "../config/apps/types.ts";
+import { kubernetesTags } from "../util/yaml-dialect.ts";
+
+/** Rounds a large integer, such as a CRD's `maximum`, which is an error in the user's own files. */
+const withoutErrors = (tag: ScalarTag): ScalarTag => ({
+  ...tag,
+  resolve: (text, _onError, options) => tag.resolve(text, () => {}, options),
+});
+const customTags = kubernetesTags.map((tag) =>
+  typeof tag === "string" ? tag : withoutErrors(tag),
+);
 
 /** An object that `helm template` printed. */
 export interface RenderedObject {
@@ -10,7 +20,8 @@ export interface RenderedObject {
 }
 
 /**
- * Returns the objects of a YAML stream. Like Kubernetes, it accepts duplicate keys.
+ * Returns the objects of a YAML stream. Like Kubernetes, it accepts duplicate keys, and reads
+ * `0644` as octal and `yes` as true.
  *
  * @param containing - Parses only the documents that contain this text.
  * @throws {YAMLError} If a document is not YAML. The message does not quote it.
@@ -18,7 +29,9 @@ export interface RenderedObject {
 export function parseRendered(output: string, containing = ""): RenderedObject[] {
   const options = {
     uniqueKeys: false,
-    merge: true,
+    schema: "failsafe",
+    customTags,
+    resolveKnownTags: false,
     prettyErrors: false,
     logLevel: "error",
   } as const;

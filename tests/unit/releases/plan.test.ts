@@ -315,3 +315,15 @@ test.each([[null], [[]]])(
     expect(clients.helm.dryRun).toHaveBeenCalledWith(expect.objectContaining({ values }));
   },
 );
+
+test("the dry run reads numbers and booleans as Helm does", async () => {
+  const clients = upgrading([deployment({})], []);
+  const spec = "{mode: 0755, hostNetwork: yes, maximum: 9223372036854775807}";
+  clients.helm.dryRun.mockResolvedValue(
+    `{apiVersion: apps/v1, kind: Deployment, metadata: {name: dns}, spec: ${spec}}`,
+  );
+  await planFor(clients);
+  expect(clients.api.request.mock.lastCall?.[1].body).toEqual({
+    spec: { mode: 0o755, hostNetwork: true, maximum: 2 ** 63 },
+  });
+});
