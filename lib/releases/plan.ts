@@ -9,6 +9,7 @@ import pMap from "p-map";
 import { type ChartSettings, chartPath } from "../config/apps/charts.ts";
 import {
   type Apps,
+  identityOf,
   type KubernetesObject,
   type Release,
   releaseKeyOf,
@@ -32,8 +33,15 @@ import { compareObjects, describeObject, findSkippedMinor, type ObjectChange } f
 import { judgeChange, type Verdict } from "./dry-run.ts";
 import { isCrd } from "./objects.ts";
 import type { ObservedApps } from "./observe.ts";
+import { findRollback } from "./releases.ts";
 import { parseRendered } from "./rendered.ts";
-import { decodeRevision, isDeployed, listRevisions } from "./revisions.ts";
+import {
+  decodeRevision,
+  isDeployed,
+  isPending,
+  listRevisions,
+  type Revision,
+} from "./revisions.ts";
 import { changedValues, isSameVersion } from "./values.ts";
 
 /** What decides whether a problem of the dry run refuses a change. */
@@ -146,7 +154,8 @@ async function planRelease(
   options: PlanOptions,
   showsOldValues = false,
 ) {
-  const deployed = (await listRevisions(context.api, release)).find(isDeployed);
+  const revisions = await listRevisions(context.api, release);
+  const deployed = revisions.find(isDeployed);
   const running = deployed && decodeRevision(deployed);
   const versions = versionsOf(release, running?.chart.metadata.version);
   const [{ objects, error }, hasCrdFiles] = await Promise.all([
@@ -154,8 +163,11 @@ async function planRelease(
     context.helm.hasCrdFiles(release.chart),
   ]);
 
-  const before = templatesIn(running?.manifest ?? "");
-  const changes = objects ? compareObjects(before, objects, release.namespace) : [];
+  // After a failed installation, Helm upgrades from the failed revision.
+  const before = objectsOf(deployed ?? revisions.find((each) => !isPending(each)));
+  const changes = objects
+    ? withRollback(release, revisions, compareObjects(before, objects, release.namespace))
+    : [];
   const judge = async (change: ObjectChange) => ({
     ...change,
     verdict: await judgeChange(context.api, change),
@@ -223,6 +235,25 @@ async function render(
 
 const templatesIn = (manifest: string) =>
   parseRendered(manifest).flatMap(({ object, isTemplate }) => (isTemplate ? [object] : []));
+
+const objectsOf = (revision: Revision | undefined) =>
+  templatesIn((revision && decodeRevision(revision).manifest) ?? "");
+
+/** Adds what the rollback of a failed upgrade does first. It may delete what the upgrade creates again. */
+function withRollback(release: Release, revisions: readonly Revision[], changes: ObjectChange[]) {
+  const rollback = findRollback(release, revisions);
+  if (!rollback) return changes;
+  const changed = new Set(changes.map(({ object }) => identityOf(object)));
+  const undone = compareObjects(
+    objectsOf(rollback.from),
+    objectsOf(rollback.to),
+    release.namespace,
+  ).filter(
+    ({ type, object }) =>
+      type === "deletes" || (type !== "creates" && !changed.has(identityOf(object))),
+  );
+  return [...undone, ...changes];
+}
 
 /** Lists the values of the Secrets among these objects, decoded. */
 function secretValuesIn(objects: readonly KubernetesObject[]): string[] {

@@ -78,17 +78,17 @@ type ManagedRelease = Pick<HelmInstall, "namespace" | "name" | "chart" | "values
 };
 
 /**
- * Undoes phoebe's failed upgrade before another one. Helm computes an upgrade from the last deployed
- * revision, so the fields and objects that only the failed one added would stay forever.
+ * Finds phoebe's failed upgrade, if it has to be undone before another one. Helm computes an upgrade
+ * from the last deployed revision, so what only the failed one added would stay forever.
  */
-async function undoFailedUpgrade(
-  { helm }: AppsContext,
+export function findRollback(
   release: ManagedRelease,
   revisions: readonly Revision[],
-): Promise<void> {
+): { from: Revision; to: Revision } | undefined {
   const [newest] = revisions;
   const deployed = revisions.find(isDeployed);
-  if (!deployed || newest?.status !== "failed" || !isPhoebeRevision(newest.metadata)) return;
+  if (!deployed || newest?.status !== "failed" || !isPhoebeRevision(newest.metadata))
+    return undefined;
 
   const { chart, config = {} } = decodeRevision(newest);
   const failedVersion = chart.metadata.version;
@@ -96,7 +96,7 @@ async function undoFailedUpgrade(
   // The newer chart may have migrated data, so only the user can decide to go back.
   const deployedVersion = decodeRevision(deployed).chart.metadata.version;
   const isUnwantedDowngrade = ![failedVersion, release.version].includes(deployedVersion);
-  if (!isRetry && !isUnwantedDowngrade) await helm.rollBack(release, deployed.number);
+  return isRetry || isUnwantedDowngrade ? undefined : { from: newest, to: deployed };
 }
 
 /**
@@ -137,5 +137,6 @@ export async function prepareManagedRelease(
   await waitForApi(context, waitDescription, () => clearPendingRevisions(api, release));
   if (operation === "create") return;
   await upgradeCrds(context, release);
-  await undoFailedUpgrade(context, release, revisions);
+  const rollback = findRollback(release, revisions);
+  if (rollback) await context.helm.rollBack(release, rollback.to.number);
 }

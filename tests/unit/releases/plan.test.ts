@@ -46,6 +46,7 @@ function upgrading(
   before: readonly Manifest[],
   after: readonly Manifest[],
   config: object = { replicas: 2 },
+  history = [revision(1, "deployed", { ...byProvider, config, manifest: yamlOf(before) })],
 ) {
   const answers: Record<string, object> = { "/version": {}, "/apis": { groups: [] } };
   for (const each of before) {
@@ -54,10 +55,7 @@ function upgrading(
     answers[base] = { resources: [resource] };
     answers[`${base}/${resource.name}/${each.metadata.name}`] = each;
   }
-  const clients = fakeClients(
-    [revision(1, "deployed", { ...byProvider, config, manifest: yamlOf(before) })],
-    answers,
-  );
+  const clients = fakeClients(history, answers);
   clients.helm.dryRun.mockResolvedValue(yamlOf(after));
   clients.helm.renderChart.mockResolvedValue(yamlOf(after));
   return clients;
@@ -325,5 +323,30 @@ test("the dry run reads numbers and booleans as Helm does", async () => {
   await planFor(clients);
   expect(clients.api.request.mock.lastCall?.[1].body).toEqual({
     spec: { mode: 0o755, hostNetwork: true, maximum: 2 ** 63 },
+  });
+});
+
+describe("after a failed revision", () => {
+  const [good, bad] = [deployment({ template: { a: 1 } }), deployment({ template: { a: 2 } })];
+  const config = { replicas: 3 };
+  const deployed = revision(1, "deployed", { ...byProvider, config, manifest: yamlOf([good]) });
+  const failed = revision(2, "failed", { ...byProvider, manifest: yamlOf([bad, claim]) });
+
+  test("a claim of a failed installation is protected", async () => {
+    const { refusals } = await planFor(upgrading([bad, claim], [good], {}, [failed]));
+    expect(refusals).toContain("deletes PersistentVolumeClaim photos");
+  });
+
+  test("a claim that the rollback would delete is protected", async () => {
+    const clients = upgrading([bad, claim], [good, claim], {}, [deployed, failed]);
+    expect((await planFor(clients)).refusals).toContain("deletes PersistentVolumeClaim photos");
+  });
+
+  test("a revert shows what the rollback restarts", async () => {
+    const { lines, refusals } = await planFor(upgrading([bad], [good], {}, [deployed, failed]));
+    expect([lines, refusals]).toEqual([
+      ["system/app   applied again: restarts Deployment dns"],
+      "",
+    ]);
   });
 });
