@@ -289,6 +289,10 @@ function judgeHelmError(
 /** The kinds that can be deleted and created again without losing data. */
 const statelessKinds = /^(Deployment|DaemonSet|Job|Service|ConfigMap|\w*RoleBinding|\w+Class)$/;
 
+/** The API versions that no CRD defines. Some other groups in `k8s.io` do come from CRDs. */
+const builtInVersion =
+  /^[^.]*$|^(admissionregistration|apiextensions|apiregistration|networking|node|rbac\.authorization|scheduling|storage)\.k8s\.io\//;
+
 type JudgedChange = ObjectChange & { readonly verdict: Verdict };
 
 function judgeVerdict(
@@ -314,7 +318,7 @@ function judgeVerdict(
   if (verdict.type !== "rejected") return [];
 
   const message = `the API server rejects ${shown}: ${verdict.reason}`;
-  const isCustom = /\..*\//.test(object.apiVersion);
+  const isCustom = !builtInVersion.test(object.apiVersion);
   if (isCustom && !verdict.isImmutable && (changesCrds || options.hasEarlierWork))
     return [warning(`${message}. A CRD in this run may resolve that`)];
   const isReplaceable = verdict.isImmutable && statelessKinds.test(object.kind);

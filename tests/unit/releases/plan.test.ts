@@ -350,3 +350,11 @@ describe("after a failed revision", () => {
     ]);
   });
 });
+
+test("a rejected object of a built-in group is refused although the chart has CRDs", async () => {
+  const policy = (spec: object) => object("networking.k8s.io/v1", "NetworkPolicy", "a", { spec });
+  const clients = upgrading([policy({ port: 1 })], [policy({ port: -1 })]);
+  clients.api.request.mockRejectedValue(httpError(422));
+  clients.helm.hasCrdFiles.mockResolvedValue(true);
+  expect((await planFor(clients)).refusals).toContain("rejects NetworkPolicy a");
+});
