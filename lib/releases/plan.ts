@@ -6,6 +6,7 @@
 
 import { resolve } from "node:path";
 import pMap from "p-map";
+import { YAMLError } from "yaml";
 import { type ChartSettings, chartPath } from "../config/apps/charts.ts";
 import {
   type Apps,
@@ -155,6 +156,30 @@ async function planRelease(
   showsOldValues = false,
 ) {
   const revisions = await listRevisions(context.api, release);
+  try {
+    return await compareAndJudge(context, release, revisions, options, showsOldValues);
+  } catch (error) {
+    // Helm accepts some invalid YAML, such as a quoted text whose second line is not indented.
+    if (!(error instanceof YAMLError)) throw error;
+    const deployed = revisions.find(isDeployed);
+    const versions = versionsOf(
+      release,
+      deployed && decodeRevision(deployed).chart.metadata.version,
+    );
+    const change: ReleaseChange = { ...versions, values: [], effect: "unknown" };
+    const message = `its change cannot be checked, because the chart renders invalid YAML (${error.code})`;
+    const finding = revisions.length > 0 ? rejection(release, options, message) : warning(message);
+    return { change, findings: [aboutNodes([change.name], finding)], mayChangeCrds: true };
+  }
+}
+
+async function compareAndJudge(
+  context: AppsContext,
+  release: Release,
+  revisions: readonly Revision[],
+  options: PlanOptions,
+  showsOldValues: boolean,
+) {
   const deployed = revisions.find(isDeployed);
   const running = deployed && decodeRevision(deployed);
   const versions = versionsOf(release, running?.chart.metadata.version);

@@ -1,6 +1,7 @@
 /** Reads the rows of the Helm releases in `phoebe status`. */
 
 import pMap from "p-map";
+import { YAMLError } from "yaml";
 import type { KubernetesClient } from "../clients/kubernetes/client.ts";
 import { type Release, releaseKeyOf } from "../config/apps/types.ts";
 import { withoutAllowed } from "../rollout/health/faults.ts";
@@ -61,6 +62,8 @@ export async function readReleaseStatus(
   try {
     return api ? { ...row, ...(await readState(api, release, scope)) } : row;
   } catch (error) {
+    if (error instanceof YAMLError)
+      return { ...row, problems: [`its chart has rendered invalid YAML (${error.code})`] };
     if (!(error instanceof UserError)) throw error;
     return { ...row, problems: [error.message] };
   }

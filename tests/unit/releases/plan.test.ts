@@ -358,3 +358,13 @@ test("a rejected object of a built-in group is refused although the chart has CR
   clients.helm.hasCrdFiles.mockResolvedValue(true);
   expect((await planFor(clients)).refusals).toContain("rejects NetworkPolicy a");
 });
+
+test("YAML that only Helm accepts needs the override", async () => {
+  const clients = upgrading([], []);
+  clients.helm.dryRun.mockResolvedValue('data:\n  a: "x\n  y"');
+  const override = "dry-run/system/app";
+  expect((await planFor(clients)).refusals).toContain(override);
+  await expect(
+    assertUpgradePasses(clients, declaredRelease(), [override]),
+  ).resolves.toBeUndefined();
+});

@@ -93,3 +93,8 @@ test("the state is unknown without an answer from the Kubernetes API", async () 
   expect((await statusIn(api)).state).toBe("unknown");
   expect((await statusIn(undefined)).state).toBe("unknown");
 });
+
+test("the state is unknown if only Helm can parse the release's objects", async () => {
+  const api = clusterWith([revision(1, "deployed", { manifest: 'data:\n  a: "x\n  y"' })]);
+  expect((await statusIn(api)).state).toBe("unknown");
+});
