@@ -63,7 +63,7 @@ export async function proposeHealthChecks(
 
   const detail =
     `has ${pluralize(checks.size, "check")} from tuppr's ${[...files].join(", ")}. ` +
-    `Review them: ${docLink("guides/upgrade.md#add-your-own-health-checks")}`;
+    `Review them: ${docLink("guides/health-checks.md")}`;
   if (checks.size > 0) notes.unshift({ path: "phoebe:healthChecks", detail });
   return { healthChecks: [...checks.values()], notes };
 }

@@ -19,7 +19,7 @@ export const runbook = {
   regression: docLink("guides/troubleshoot.md#a-regression-halts-the-rollout"),
   release: docLink("guides/troubleshoot.md#a-release-fails-verification"),
   storage: docLink("guides/troubleshoot.md#storage-is-degraded"),
-  checks: docLink("guides/upgrade.md#add-your-own-health-checks"),
+  checks: docLink("guides/health-checks.md"),
   drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
   pull: docLink("guides/troubleshoot.md#an-image-cannot-be-pulled"),
   installer: docLink("guides/troubleshoot.md#talos-cannot-be-installed"),

@@ -42,7 +42,7 @@ export async function restore(sim: Simulation): Promise<string> {
 
 /** The plan for a reboot while a backup fails the guide's VolSync check. */
 export function healthCheck(sim: Simulation): Promise<string> {
-  const [check] = parse(exampleIn("upgrade", "volsync"))["phoebe:healthChecks"];
+  const [check] = parse(exampleIn("health-checks", "volsync"))["phoebe:healthChecks"];
   const [api, name] = [`/apis/${check.apiVersion}`, "replicationsources"];
   const status = { conditions: [{ type: "Synchronizing", status: "True" }] };
   const answers = {

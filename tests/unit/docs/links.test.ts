@@ -39,11 +39,14 @@ test("the index links to every page", () => {
   expect(globSync("docs/**/*.md").filter((page) => !listed.includes(page))).toEqual([]);
 });
 
-test("the package's pages link to no source file, because the package has none", () => {
-  const outside = globSync("docs/**/*.md")
-    .flatMap(linksOf)
-    .filter((to) => !to.startsWith("docs/"));
-  expect(outside.filter((target) => !/\.md(#|$)/.test(target))).toEqual([]);
+test("the package's pages link only to files that the package has", () => {
+  // npm adds the README and the license to every package.
+  const packaged = [...manifest.files, "README.md", "LICENSE"];
+  const isPackaged = (target: string) =>
+    packaged.some((entry) => `${target.split("#")[0]}/`.startsWith(`${entry}/`));
+  const targets = pages.filter(isPackaged).flatMap(linksOf);
+  expect(targets).toContain("CHANGELOG.md");
+  expect(targets.filter((target) => !isPackaged(target))).toEqual([]);
 });
 
 test("CONTRIBUTING.md links to every page for contributors", () => {

@@ -29,6 +29,8 @@ const pathOf = (folder: string, index: number) =>
 
 const examples = pages.flatMap((page) =>
   codeBlocks
+    // A quoted file is type-checked where it is.
+    .filter(({ isQuote }) => !isQuote)
     .filter(({ language, location }) => language === "ts" && location.startsWith(`${page}:`))
     .map((block, index) => ({ ...block, path: pathOf(page, index) })),
 );
