@@ -8,8 +8,8 @@ export const clusterObjects: Record<string, Record<string, string>> = {
       "phoebe's record of a node. `<UID>` is the UID of the Node object, and Kubernetes deletes " +
       "the record together with that Node",
     "phoebe-baseline":
-      "What was healthy when the current rollout began, and which nodes the rollout has changed. " +
-      "phoebe deletes it when the rollout has finished",
+      "What was healthy when the current rollout began, which probes worked, and which nodes " +
+      "and Helm releases the rollout has changed. phoebe deletes it when the rollout has finished",
     phoebe: "The Lease that keeps two runs from changing nodes at the same time",
   },
   "Values of a node's record": {

@@ -27,7 +27,8 @@ l2announcements:
 # effect.
 rollOutCiliumPods: true
 # Replace one agent at a time, so that an agent that cannot start affects only one node. A node that
-# is down counts towards this limit, so no working agent is replaced until that node is back.
+# is down counts towards this limit. phoebe then replaces the other agents itself if the release is
+# managed, but an update by Flux or Argo CD waits until that node is back.
 updateStrategy:
   rollingUpdate:
     maxUnavailable: 1

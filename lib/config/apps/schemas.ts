@@ -58,8 +58,10 @@ const installKeys = {
     .min(1)
     .optional()
     .describe(
-      "How many seconds an installation or upgrade may take. Defaults to the timeout in the " +
-        "HelmRelease, if there is one, and otherwise to 300",
+      "How many seconds Helm may take. For a managed release or the CNI, also how long a " +
+        "workload may then go without progress. Defaults to the timeout in the HelmRelease, if " +
+        "there is one, and otherwise to 300. In a new cluster, the default for progress is " +
+        "phoebe:nodeTimeout",
     ),
 };
 

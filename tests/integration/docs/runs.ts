@@ -8,6 +8,9 @@ import { askQuestions } from "../../../cli/init/questions.ts";
 import { formatStatus } from "../../../cli/status/format.ts";
 import { findTool } from "../../../lib/clients/tools.ts";
 import { readStatus } from "../../../lib/operations/status.ts";
+import { changedValues } from "../../../lib/releases/values.ts";
+import { formatReleases } from "../../../lib/rollout/format/releases.ts";
+import { showValueChanges } from "../../../lib/rollout/model/show-changes.ts";
 import type { Machine } from "../../../lib/setup/new-stack.ts";
 import { stackFile } from "../../project.ts";
 import { previewText } from "../../simulation/helpers.ts";
@@ -126,6 +129,28 @@ async function rebuildWithoutCni(): Promise<string> {
   return (await run("validate", "--rebuild")).stdout;
 }
 
+async function changedReleases(): Promise<string> {
+  return formatReleases([
+    {
+      name: "kube-system/cilium",
+      from: "1.20.1",
+      to: "1.20.2",
+      values: [],
+      effect: [
+        { type: "restarts", object: "DaemonSet cilium" },
+        { type: "restarts", object: "Deployment cilium-operator" },
+      ],
+    },
+    {
+      name: "kube-system/coredns",
+      from: "1.47.0",
+      to: "1.47.0",
+      values: showValueChanges(changedValues({ replicaCount: 2 }, { replicaCount: 3 }), [], true),
+      effect: [{ type: "changes", object: "Deployment coredns" }],
+    },
+  ]).join("\n");
+}
+
 /** The runs, by the name that follows `quote:` in a page. */
 export const runs: Record<string, () => Promise<string>> = {
   ...projectRuns,
@@ -137,6 +162,7 @@ export const runs: Record<string, () => Promise<string>> = {
   init,
   import: async () => (await importOnce()).stdout,
   "imported files": async () => (await importOnce()).files,
+  "changed releases": changedReleases,
   "invalid patch": validateTypo,
   "rebuild without a CNI": rebuildWithoutCni,
   "new cluster": () => previewText(new Simulation({ ...setup, workers: 0 })),
