@@ -165,6 +165,6 @@ test("manifests and releases are updated, retained and adopted", async () => {
 
   await installBootstrapRelease(lab);
   await changeApps(lab);
-  await adoptApps(lab);
   await verifyReleases(lab);
+  await adoptApps(lab);
 });

@@ -72,6 +72,15 @@ test("what follows a first installation waits until its pods are Ready", async (
   expect(readyAgents).toBe(2);
 });
 
+test("damage that appears shortly after the pods are Ready fails the run", async () => {
+  const { sim, probePods, dns } = await clusterWithReleases();
+  dns.edit = () => {
+    const reloadsAt = sim.cluster.scheduler.now + 20;
+    probePods.hasDns = () => sim.cluster.scheduler.now < reloadsAt;
+  };
+  await expectStop(sim, "halted", "cannot resolve names");
+});
+
 describe("an edit that leaves its pods Ready, and DNS dead,", () => {
   async function afterTypo() {
     const cluster = await clusterWithReleases();

@@ -78,7 +78,8 @@ export async function verifyRelease(
 
 /**
  * Verifies the result of a run, and ends the rollout. Like a node, a changed release has to pass a
- * second time, after `phoebe:minReadySeconds`. The probes run in between.
+ * second time, after `phoebe:minReadySeconds`. The probes wait that long too, because a pod may be
+ * Ready before its new configuration takes effect.
  *
  * @param releases - The declared releases.
  * @param newNodes - The hostnames of the nodes that were just installed.
@@ -94,9 +95,8 @@ export async function finishRun(
   const { releases: changed = [], probes = {} } = baseline ?? {};
   if (hasChangedRelease(baseline)) {
     context.report({ type: "phase", phase: "verifying" });
-    const secondCheckAt = context.clock.now() + context.cluster.minReadySeconds;
+    await sleep(context, context.cluster.minReadySeconds);
     await compareWithProbes(context, peers);
-    await sleep(context, Math.max(0, secondCheckAt - context.clock.now()));
   }
   for (const release of releases.filter(({ name }) => changed.includes(name))) {
     const warnings = await awaitWorkloads(context, release, peers, () => true);

@@ -13,7 +13,8 @@
  * user accepts it. The plan puts reverts first, and undoes the newest change first (plan/node.ts).
  *
  * Some work is not checked by this gate:
- * - a change of a Helm release, which may be the repair (actions/release.ts)
+ * - a change of a Helm release, which may be the repair (actions/release.ts). Unless a release is
+ *   unverified, the nodes come first in a run, so their halt still keeps it from starting
  * - work on a machine that has not joined
  * - settings that only the installer reads
  * - discarding a staged config

@@ -10,7 +10,7 @@ export function planApps(sources: PlanSources): { releases: ReleaseChange[]; fin
   const { apps, releases } = sources;
   const deleted = findDeleted(sources);
   // Pulumi does not notice a deletion until it has refreshed its state.
-  const missing = `missing from the cluster: ${abbreviate(deleted)}. To create what is missing, run pulumi up --refresh`;
+  const missing = `missing from the cluster: ${abbreviate(deleted)}. Only pulumi up --refresh restores what was deleted`;
   return {
     releases: (releases?.changes ?? []).filter(({ name }) => !deleted.includes(`release ${name}`)),
     findings: [
