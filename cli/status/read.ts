@@ -7,8 +7,7 @@ import { verdictOnFlux } from "../../lib/releases/flux/observe.ts";
 import type { Readiness } from "../../lib/releases/flux/readiness.ts";
 import { type ReleaseStatus, readReleaseStatus } from "../../lib/releases/status.ts";
 import { type LeaseHolder, readLeaseHolder } from "../../lib/rollout/gates/lease.ts";
-import type { SnapshotStore } from "../../lib/rollout/model/context.ts";
-import { allowedIn } from "../../lib/rollout/model/context.ts";
+import { allowedIn, type SnapshotStore } from "../../lib/rollout/model/context.ts";
 import { orUnknown } from "../../lib/rollout/model/wait.ts";
 
 /** What the stack file says about a node's part in a rollout. */
@@ -47,6 +46,7 @@ export async function readStackStatus(
   const scope = {
     peers: declared.nodes.filter(({ paused }) => !paused),
     allow: allowedIn(context),
+    unverified: planned.plan.work.unverifiedReleases,
     now: context.clock.now(),
   };
   const releases = await Promise.all(

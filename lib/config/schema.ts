@@ -313,7 +313,7 @@ export const clusterSchema = z.strictObject({
       "After a changed node has become healthy, phoebe waits this many seconds and checks the " +
         "node again. The rollout continues only if the node is still healthy, and has not " +
         "restarted in between. This applies to changes that reboot the node or may restart a " +
-        "service.",
+        "service. phoebe also waits this long after the last changed Helm release.",
     ),
   healthChecks: z
     .array(healthCheckSchema, { error: "expected a list of checks" })

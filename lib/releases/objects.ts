@@ -115,6 +115,8 @@ export async function findCollection(
   api: ApiReader,
   { apiVersion, kind, metadata }: KubernetesObject,
 ) {
+  // A pull request's chart must not be able to choose the path.
+  if (!/^(\w[\w.-]*\/)?\w+$/.test(apiVersion)) return undefined;
   const base = apiVersion.includes("/") ? `/apis/${apiVersion}` : `/api/${apiVersion}`;
   const list = await api.find<ResourceList>(base);
   const resource = list?.resources.find((each) => each.kind === kind && !each.name.includes("/"));

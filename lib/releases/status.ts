@@ -34,15 +34,18 @@ export interface ReleaseStatus extends Pick<Release, "lifecycle"> {
     | "different"
     | "incomplete"
     | "not ready"
+    | "unverified"
     | "unknown";
   readonly problems: readonly string[];
 }
 
-/** What decides whether a workload is ready. */
+/** What decides whether a release is ready. */
 interface Scope {
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
   readonly allow: readonly string[];
+  /** The releases whose last change has not passed verification. */
+  readonly unverified: readonly string[];
   /** Seconds since the Unix epoch. */
   readonly now: number;
 }
@@ -94,6 +97,7 @@ async function readState(
     ["different", differs],
     ["incomplete", lost.length > 0],
     ["not ready", unready.length > 0 || revisions[0] !== deployed],
+    ["unverified", scope.unverified.includes(releaseKeyOf(release))],
   ] as const;
   const [state = "ready"] = states.find(([, applies]) => applies) ?? [];
   return {

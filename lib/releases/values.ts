@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
+import { sortKeys } from "../util/values.ts";
 import type { RevisionContent } from "./revisions.ts";
 
 /** A port is the largest number that values commonly hold. A larger one may be a password. */
@@ -29,8 +30,8 @@ export function findUndeclaredSecrets(running: unknown, declared: unknown, path 
  */
 export function changedValues(running: object = {}, declared: object): Difference[] {
   const isEmpty = (value: unknown = {}) => isDeepStrictEqual(value, {});
-  // Helm stores values as JSON.
-  return diffTrees(running, JSON.parse(JSON.stringify(declared))).filter(
+  // Helm stores values as JSON, without the order of their keys.
+  return diffTrees(sortKeys(running), sortKeys(JSON.parse(JSON.stringify(declared)))).filter(
     ({ before, after }) => !isEmpty(before) || !isEmpty(after),
   );
 }

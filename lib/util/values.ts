@@ -26,3 +26,14 @@ export function deepMerge(base: object, overrides: object): Record<string, unkno
   });
   return { ...base, ...Object.fromEntries(merged) };
 }
+
+/** Sorts the keys of mappings recursively, as Go's encoders do. */
+export function sortKeys(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(sortKeys);
+  if (typeof value !== "object" || value === null) return value;
+  return Object.fromEntries(
+    Object.entries(value)
+      .sort()
+      .map(([key, member]) => [key, sortKeys(member)]),
+  );
+}

@@ -7,7 +7,7 @@ import { ConfigError, didYouMean, ErrorCollector, parseWith } from "../../util/c
 import { writeAtomically } from "../../util/files.ts";
 import { exists, readExternalFile, readOptionalText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
-import { isMapping } from "../../util/values.ts";
+import { isMapping, sortKeys } from "../../util/values.ts";
 import { parseYaml } from "../../util/yaml.ts";
 import { scalarsIn } from "../../util/yaml-scalars.ts";
 import type { Cluster, Node } from "../schema.ts";
@@ -231,17 +231,6 @@ function withoutEmpty(value: object): Record<string, unknown> {
         (typeof kept === "object" && Object.keys(kept).length === 0);
       return isEmpty ? [] : [[key, kept]];
     }),
-  );
-}
-
-/** Sorts the keys of mappings recursively, as Go's YAML encoder does. */
-function sortKeys(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(sortKeys);
-  if (typeof value !== "object" || value === null) return value;
-  return Object.fromEntries(
-    Object.entries(value)
-      .sort()
-      .map(([key, member]) => [key, sortKeys(member)]),
   );
 }
 

@@ -120,6 +120,23 @@ test("an edit of only a ConfigMap says that nothing restarts", async () => {
   ]);
 });
 
+test("the order in which Helm stores keys is no change", async () => {
+  const serverWith = (zone: string) => ({ zone, port: 53, description: "a".repeat(20).split("") });
+  const { description, port, zone } = serverWith("a.example");
+  const clients = upgrading([], [], { servers: [{ description, port, zone }] });
+  const { lines } = await planFor(clients, { values: { servers: [serverWith("b.example")] } });
+  expect(lines.filter((line) => /^ {2}[-+] /.test(line))).toEqual([
+    "  -   zone: a.example",
+    "  +   zone: b.example",
+  ]);
+});
+
+test("a chart cannot make the dry run request another path", async () => {
+  const clients = upgrading([], [object("../api/v1/secrets#", "Widget", "one")]);
+  await planFor(clients);
+  expect(clients.api.find.mock.calls.join()).not.toContain("..");
+});
+
 test("an edit of a bootstrap release only applies to a rebuild", async () => {
   const clients = fakeClients([revision(1, "deployed", byInstallStep)]);
   const { lines } = await planFor(clients, { lifecycle: "bootstrap", version: "2.1.0" });

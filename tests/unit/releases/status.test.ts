@@ -30,6 +30,7 @@ const statusIn = (api: KubernetesClient | undefined, declared: Partial<Release> 
   readReleaseStatus(api, declaredRelease({ version: "2.0.0", ...declared }), {
     peers: [],
     allow: [],
+    unverified: [],
     now: 0,
   });
 const deployed = revision(1, "deployed", byProvider);
