@@ -57,7 +57,7 @@ export async function withProgress<C extends Context, T>(
 }
 
 /** Returns a context that also writes to the journal. */
-export function withJournal<C extends Context>(context: C, journal: Journal): C {
+function withJournal<C extends Context>(context: C, journal: Journal): C {
   const log = (line: string) => {
     journal.log(line);
     context.log(line);

@@ -65,7 +65,7 @@ test("the stack file accepts the examples of exactly these kinds of override", (
   );
   expect(others.map(({ form }) => form.split("/")[0]).join(" ")).toBe(
     "pdb pod deployment statefulset daemonset controller apiservice node quorum downgrade machine " +
-      "rebuild",
+      "rebuild delete dry-run",
   );
 });
 
