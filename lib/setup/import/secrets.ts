@@ -32,9 +32,24 @@ const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
 const takesAnyText =
   /SANs\.\d+$|\.(env|variables|extraArgs|node(Labels|Annotations)|annotations|labels)\./;
 
-/** Whether a text has one of the secrets. A short one, such as admin, must be the whole text. */
-export const containsAny = (text: string, secrets: readonly string[]) =>
-  secrets.some((secret) => text === secret || (secret.length > 5 && text.includes(secret)));
+const withoutLayout = (text: string) => text.trim().replace(/\s+/g, " ");
+
+/** Lists the ways in which a template commonly writes a value. */
+const spellingsOf = (secret: string) => [
+  withoutLayout(secret),
+  Buffer.from(secret).toString("base64"),
+  encodeURIComponent(secret),
+];
+
+/**
+ * Whether a text has one of the secrets, even indented or encoded. A short one, such as admin, must
+ * be the whole text.
+ */
+export function containsAny(text: string, secrets: readonly string[]): boolean {
+  const flattened = withoutLayout(text);
+  const spellings = secrets.filter((secret) => secret.trim().length > 5).flatMap(spellingsOf);
+  return secrets.includes(text) || spellings.some((spelling) => flattened.includes(spelling));
+}
 
 /**
  * Replaces secrets with 1Password-style `op://` references. Equal values get the same reference, so

@@ -1,0 +1,16 @@
+/** The import recognizes a private value in the forms that a template can give it. */
+import { expect, test } from "vitest";
+import { containsAny } from "../../../../lib/setup/import/secrets.ts";
+
+test.each([
+  ["with other indentation", "line one\nline two\n", "text: |\n  line one\n  line two\n"],
+  ["without its final newline", "hidden\n", "hidden"],
+  ["in base64", "hidden", "VALUE=aGlkZGVu"],
+  ["escaped in a URL", "hid/den", "https://example.com/?q=hid%2Fden"],
+])("a private value is found %s", (_, secret, text) => {
+  expect(containsAny(text, [secret])).toBe(true);
+});
+
+test("a short or blank value is not found inside a longer text", () => {
+  expect(containsAny("the administrator", ["admin", " ".repeat(8)])).toBe(false);
+});
