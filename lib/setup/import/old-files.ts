@@ -1,5 +1,5 @@
 /** Finds the files from which another tool has generated an imported cluster's machine configs. */
-import { existsSync, globSync, lstatSync } from "node:fs";
+import { existsSync, globSync, lstatSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
 import { listTree } from "../../config/machines/patches.ts";
@@ -32,10 +32,11 @@ export function findOldFiles(root: string, clusterName: string, used: readonly s
   const beside = [root, ...mainFiles.map(dirname)].flatMap((cwd) =>
     globSync(companions, { cwd }).map((name) => join(cwd, name)),
   );
+  const isDirectory = (path: string) => statSync(path, { throwIfNoEntry: false })?.isDirectory();
   const isUsed = (path: string) => used.some((other) => isInside(path, resolve(root, other)));
   return [...new Set([...mainFiles, ...beside.sort(), ...mainFiles.flatMap(patchesNamedBy)])]
     .filter((path) => !isUsed(path))
-    .map((path) => `${relative(root, path)}${basename(path).includes(".") ? "" : "/"}`);
+    .map((path) => `${relative(root, path)}${isDirectory(path) ? "/" : ""}`);
 }
 
 /**
@@ -48,7 +49,9 @@ function patchesNamedBy(path: string): string[] {
   const patchesDir = findTopLevelValue(text, "patchesDir") ?? ".";
   const names = basename(path).startsWith("topf")
     ? topfFolders.map((name) => join(patchesDir, name))
-    : [...text.matchAll(/["']@(?:\.\/)?(\.\.\/[^"'\s]+|\w[\w.-]*)/g)].map(([, name = ""]) => name);
+    : [...text.matchAll(/["']@(?:\.\/)?(\.\.\/[^"'\s]+|\.?\w[\w.-]*)/g)].map(
+        ([, name = ""]) => name,
+      );
   return names.map((name) => join(folder, name)).filter((patch) => existsSync(patch));
 }
 

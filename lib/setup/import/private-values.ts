@@ -1,5 +1,5 @@
 /** Reads the values that a repository encrypts or ignores, so that an import can hide them. */
-import { existsSync, globSync } from "node:fs";
+import { existsSync, globSync, lstatSync } from "node:fs";
 import { basename, relative, resolve } from "node:path";
 import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
@@ -8,6 +8,7 @@ import { pairValues } from "../../config/secrets/bundle.ts";
 import { holdsClusterSecrets, isSopsEncrypted } from "../../config/secrets/detection.ts";
 import { withoutSopsMetadata } from "../../config/secrets/references.ts";
 import { attempt, UserError } from "../../util/errors.ts";
+import { listFiles } from "../../util/git.ts";
 import { readExternalFile } from "../../util/reader.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 import { isAmong } from "./old-files.ts";
@@ -23,6 +24,9 @@ export interface PrivateFile {
   /** The values of a SOPS file, by their encrypted form. */
   readonly plaintexts: readonly [string, string][];
 }
+
+/** Whether a file in YAML or JSON is encrypted with SOPS. */
+const isSopsFile = (text: string) => isSopsEncrypted(text) || /^\s*\{.*"sops": *\{/s.test(text);
 
 /** Whether a SOPS file may be a patch. Unlike a Kubernetes object, a patch has no metadata. */
 const mayBePatch = (text: string) =>
@@ -44,16 +48,22 @@ export async function readPrivateFiles(
   further: readonly string[],
 ): Promise<PrivateFile[]> {
   const isOld = (path: string) => isAmong(oldFiles, path);
-  const encrypted = [...files]
-    .filter(([, text]) => isSopsEncrypted(text) && !holdsClusterSecrets(text))
-    .filter(([path, text]) => isOld(path) || mayBePatch(text))
-    .map(([path]) => resolve(root, path));
   const patterns = oldFiles.map((path) => path.replace(/\/$/, "/{*,*/*,*/*/*}"));
-  const ignored = globSync(patterns, { cwd: root })
-    .filter((path) => /\.ya?ml$/.test(path) && !files.has(path))
+  const unlisted = globSync(patterns, { cwd: root })
+    .filter((path) => /\.(ya?ml|json)$/.test(path) && !files.has(path))
     .filter((path) => !mainFiles.includes(basename(path)))
     .map((path) => resolve(root, path))
     .filter((path) => existsSync(path));
+  // `files` also lacks what git has as JSON, or in a folder whose name starts with a dot.
+  const tracked = listFiles(root, "--cached", "--", ":/").map((path) => resolve(root, path));
+  const inGit = unlisted.filter((path) => tracked.includes(path) && lstatSync(path).isFile());
+  const ignored = unlisted.filter((path) => !inGit.includes(path));
+  const encrypted = [
+    ...[...files].filter(([path, text]) => isOld(path) || mayBePatch(text)),
+    ...inGit.map((path) => [path, readExternalFile(path).toString()] as const),
+  ]
+    .filter(([, text]) => isSopsFile(text) && !holdsClusterSecrets(text))
+    .map(([path]) => resolve(root, path));
   // An ignored file may be generated from a template, whose own values are no secret.
   const readIgnored = (path: string) => {
     const templates = [...files].filter(([other]) => resolve(root, other).startsWith(`${path}.`));
@@ -99,7 +109,7 @@ async function readPrivateFile(
   if (type === "ignored" && /^version: v1alpha1/m.test(stored) && /^ +ca:/m.test(stored))
     return { type, path, values: [], plaintexts: [] };
 
-  const usesSops = type === "encrypted" || isSopsEncrypted(stored);
+  const usesSops = type === "encrypted" || isSopsFile(stored);
   const text = usesSops ? await runProgram("sops", argv`--decrypt ${path}`) : stored;
   // SOPS can leave a part of a file unencrypted.
   const inGit = type === "encrypted" ? [stored] : templates;

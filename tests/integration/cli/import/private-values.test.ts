@@ -2,6 +2,7 @@
 import { existsSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { parse } from "yaml";
 import { writeScript } from "../../../../lab/shell.ts";
 import { secretsOf } from "../../../../lib/setup/import/read.ts";
 import { git } from "../../../project.ts";
@@ -101,6 +102,20 @@ describe(`with ${sopsName}`, () => {
     const { committed } = await repositoryWith(files).runImport();
     expect(committed).toContain("ExtensionServiceConfig");
     expect(committed).not.toContain("vpn.hidden");
+  });
+
+  test.each([".talos/vpn.yaml", "extra/vpn.json"])("the patch %s stays secret", async (path) => {
+    const text = encrypt(vpn, [owner]);
+    const { root, runImport } = repositoryWith({
+      ...talsecret(),
+      "talconfig.yaml": `patches: ["@./${path}"]`,
+      [path]: path.endsWith(".json") ? JSON.stringify(parse(text)) : text,
+    });
+    git(root, "add", "--all");
+    const { stdout, stderr, committed } = await runImport();
+    expect(committed, stderr).toContain("ExtensionServiceConfig");
+    expect(committed).not.toContain("vpn.hidden");
+    expect(stdout).not.toContain("Back up");
   });
 
   test("a SOPS patch in phoebe's layout is used where it is", async () => {
