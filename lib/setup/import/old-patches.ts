@@ -22,7 +22,7 @@ import { documentId } from "../../machine-config/parse.ts";
 import type { Documents } from "../../machine-config/read.ts";
 import { parseDuration } from "../../util/duration.ts";
 import { attempt, UserError } from "../../util/errors.ts";
-import { isMapping, valueAt } from "../../util/values.ts";
+import { isMapping, stringsIn, valueAt } from "../../util/values.ts";
 import { replaceScalars } from "../../util/yaml-scalars.ts";
 import { type Groups, nameGroups } from "./groups.ts";
 import type { ComparedNode, PatchSolver, Scope } from "./layers.ts";
@@ -130,7 +130,12 @@ export function readInPlace(
     if (isGroup) groups.set(basename(folder), hostnames);
     return siblings.map((each) => ({ ...each, hostnames }));
   });
-  return { patches, groups };
+  // Rendering cannot reveal a variable in a patch that no node has yet.
+  const template = patches.find(
+    ({ hostnames, documents }) =>
+      hostnames.length === 0 && stringsIn(documents).some((value) => /\$\{\w/.test(value)),
+  );
+  return template ? { obstacle: template.source } : { patches, groups };
 }
 
 /**

@@ -181,6 +181,13 @@ describe("a directory in phoebe's layout", () => {
     );
   }
 
+  test("is copied if a patch for future nodes has a variable", async () => {
+    const { stack } = await importBeside({
+      "patches/worker/later.yaml": `machine: { certSANs: ["worker.\${DOMAIN}"] }`,
+    });
+    expect(stack.patches).toBe("stacks/home/patches");
+  });
+
   test("is used where it is, so that a later edit has an effect", async () => {
     const { root, stack, files, differences } = await importBeside({
       "patches/controller/api.yaml":
