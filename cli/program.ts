@@ -135,8 +135,8 @@ function defineImport(program: PhoebeCommand): void {
     )
     .option(
       "--no-encrypted",
-      "do not look for values in SOPS files or in ignored files. Those values may then be " +
-        "written in plain text",
+      "do not look for values in SOPS files, ignored files or 1Password. Those values may then " +
+        "be written in plain text",
     )
     .example("phoebe import 192.168.1.11")
     .example("phoebe import clusterconfig/ --stack home")

@@ -1,4 +1,4 @@
-/** Reads the values that a repository encrypts or ignores, so that an import can hide them. */
+/** Reads the values that a repository keeps private, so that an import can hide them. */
 import { existsSync, globSync, lstatSync } from "node:fs";
 import { basename, relative, resolve } from "node:path";
 import { argv } from "../../clients/arguments.ts";
@@ -6,6 +6,7 @@ import { runProgram } from "../../clients/process.ts";
 import { mainFiles } from "../../config/previous-tools.ts";
 import { pairValues } from "../../config/secrets/bundle.ts";
 import { holdsClusterSecrets, isSopsEncrypted } from "../../config/secrets/detection.ts";
+import { readReferences } from "../../config/secrets/onepassword.ts";
 import { withoutSopsMetadata } from "../../config/secrets/references.ts";
 import { attempt, UserError } from "../../util/errors.ts";
 import { listFiles } from "../../util/git.ts";
@@ -17,11 +18,11 @@ import { withoutExpressions } from "./talconfig.ts";
 
 /** A file whose values cannot be read in git. */
 export interface PrivateFile {
-  readonly type: "encrypted" | "ignored";
+  readonly type: "encrypted" | "ignored" | "template";
   /** The absolute path. */
   readonly path: string;
   readonly values: readonly string[];
-  /** The values of a SOPS file, by their encrypted form. */
+  /** The values by their encrypted form, or by their 1Password reference. */
   readonly plaintexts: readonly [string, string][];
 }
 
@@ -33,9 +34,9 @@ const mayBePatch = (text: string) =>
   resemblesPatch(text) || (/^apiVersion: ENC\[/m.test(text) && !/^metadata:/m.test(text));
 
 /**
- * Reads the SOPS files among the files in which the import looks for patches, and those old files
- * that git does not have. The cluster's own secrets are left out, because the import recognizes
- * those anyway.
+ * Reads the SOPS files among the files in which the import looks for patches, those old files
+ * that git does not have, and what the old files take from 1Password. The cluster's own secrets are
+ * left out, because the import recognizes those anyway.
  *
  * @param files - The result of `listReusableFiles`.
  * @param further - The absolute paths of further SOPS files.
@@ -73,14 +74,23 @@ export async function readPrivateFiles(
       templates.map(([, text]) => withoutExpressions(text)),
     );
   };
+  // A template whose output is at hand needs no login.
+  const withReferences = [...files]
+    .filter(([path]) => isOld(path) || isOld(outputOf(path)) || /(^|\/)talenv\./.test(path))
+    .filter(([, text]) => referencesInTemplate(text).length > 0 && !holdsClusterSecrets(text))
+    .map(([path]) => resolve(root, path))
+    .filter((path) => !ignored.includes(outputOf(path)));
+  const readers = new Map<string, (path: string) => Promise<PrivateFile>>([
+    ...withReferences.map((path) => [path, readTemplate] as const),
+    ...[...encrypted, ...further].map((path) => [path, readEncrypted] as const),
+    ...ignored.map((path) => [path, readIgnored] as const),
+  ]);
 
   const read: PrivateFile[] = [];
   const failures: string[] = [];
-  for (const path of new Set([...encrypted, ...ignored, ...further])) {
+  for (const [path, reader] of readers) {
     try {
-      read.push(
-        await (ignored.includes(path) ? readIgnored(path) : readPrivateFile("encrypted", path)),
-      );
+      read.push(await reader(path));
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
       failures.push(`  ${relative(".", path)}: ${error.message.split(/(?<=\.) /)[0]}`);
@@ -92,11 +102,31 @@ export async function readPrivateFiles(
       "Nothing was written. The machine configs may contain values that you keep encrypted or out",
       "of git, and phoebe has to read those values to hide them too. It cannot read:",
       ...failures,
-      "Make sure that sops --decrypt works for each SOPS file, and import again. To import without",
-      "these files, add --no-encrypted, and read the patches before you commit them.",
+      "Make sure that sops --decrypt, or your 1Password login, works, and import again. To import",
+      "without these files, add --no-encrypted, and read the patches before you commit them.",
     ].join("\n"),
   );
 }
+
+/** Returns the file that a template generates, such as `a.yaml` for `a.yaml.optpl`. */
+const outputOf = (path: string) => path.replace(/(?<=\.ya?ml)\.\w+$/, "");
+
+/** Lists the references that `op inject` replaces, outside comments. The text need not be YAML. */
+function referencesInTemplate(text: string): string[] {
+  const pattern = /(?<=["']|\{\{ *)op:\/\/[^"'{}\n]*[^"'{}\s]|op:\/\/[\w./?=-]+/g;
+  return [...new Set(text.replace(/(^|\s)#.*/g, "").match(pattern))];
+}
+
+async function readTemplate(path: string): Promise<PrivateFile> {
+  const results = await readReferences(referencesInTemplate(readExternalFile(path).toString()));
+  const plaintexts = [...results].map(([reference, result]): [string, string] => {
+    if ("problem" in result) throw new UserError(`${reference}: ${result.problem}`);
+    return [reference, result.value];
+  });
+  return { type: "template", path, values: plaintexts.map(([, value]) => value), plaintexts };
+}
+
+const readEncrypted = (path: string) => readPrivateFile("encrypted", path);
 
 /** @param templates - Texts whose values are readable in git. */
 async function readPrivateFile(

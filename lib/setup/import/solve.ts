@@ -56,7 +56,7 @@ export interface PatchInputs {
   readonly listed?: readonly ScopedPatch[];
   /** The directory to use where it is, if possible. */
   readonly ownPatches?: OwnPatches;
-  /** The values in SOPS patches, by their encrypted form. */
+  /** The user's secret values, by their encrypted form or their 1Password reference. */
   readonly plaintexts?: ReadonlyMap<string, string>;
 }
 

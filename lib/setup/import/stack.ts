@@ -11,6 +11,7 @@ import { installerImage } from "../../config/machines/schematic.ts";
 import { type Cluster, type Node, officialFactory } from "../../config/schema.ts";
 import { type Bundle, privateValuesOf } from "../../config/secrets/bundle.ts";
 import { secretsByPlaceholder } from "../../config/secrets/placeholders.ts";
+import { isEncrypted } from "../../config/secrets/references.ts";
 import { UserError } from "../../util/errors.ts";
 import { isInside } from "../../util/git.ts";
 import { stringsIn } from "../../util/values.ts";
@@ -79,6 +80,9 @@ export async function importStack(
   const secrets = [...(options.secrets ?? []), ...privateValuesOf(bundle)];
   const hidden = secrets.filter((secret) => !inStackFile.has(secret));
   const extractor = new SecretExtractor(name, hidden, secretsByPlaceholder(bundle));
+  // A value from 1Password keeps its reference, and so needs no copy.
+  const in1Password = new Map([...(options.plaintexts ?? [])].filter(([key]) => !isEncrypted(key)));
+  for (const [reference, value] of in1Password) extractor.values.set(reference, value);
   const { patches, reused, inPlace, groups, differences, problems } = await findPatches({
     cluster,
     source,
@@ -147,7 +151,11 @@ export async function importStack(
     files,
     reusedFiles: sources.filter((each) => !staysInPlace(each)).map(([, path]) => path),
     bundle,
-    values: new Map([...extractor.values].filter(([reference]) => referenced.has(reference))),
+    values: new Map(
+      [...extractor.values].filter(
+        ([reference]) => referenced.has(reference) && !in1Password.has(reference),
+      ),
+    ),
     differences,
     missingSchematics,
     followUps,

@@ -41,7 +41,7 @@ const anyVariable = /hidden|203\.0\.113|123456789012/;
 const [owner, colleague, robot] = [newKey(), newKey(), newKey()];
 
 /** Creates a repository with these files, in which only the owner's key is at hand. */
-function repositoryWith(files: Record<string, string>) {
+function repositoryWith(files: Record<string, string>, env: Record<string, string> = {}) {
   const { root, run, runIn } = cliProject(
     {
       "Pulumi.home.yaml": undefined,
@@ -52,10 +52,12 @@ function repositoryWith(files: Record<string, string>) {
       ...files,
     },
     { sops: sopsWith(owner) },
+    env,
   );
   git(root, "init", "--quiet");
   return {
     root,
+    run,
     async runImport(...options: string[]) {
       const result = await run("import", "c1.yaml", "--address", "c1=192.0.2.11", ...options);
       git(root, "add", "--all");
@@ -170,4 +172,39 @@ test("an ignored patch stays out of git, even behind a link", async () => {
   const { stdout, stderr, committed } = await runImport();
   expect(stdout, stderr).toContain("patches/: was copied");
   expect(committed).not.toMatch(/remark|123456789012|vpn\.hidden/);
+});
+
+describe("a template's values from 1Password", () => {
+  const moduleOf = (code: string) => `data:text/javascript,${encodeURIComponent(code)}`;
+  const individualResponses = {
+    "op://Home Lab/talos/user": { content: { secret: "hidden-user" } },
+    "op://lab/talos/domain": { content: { secret: "hidden.example" } },
+  };
+  const sdk = moduleOf(`export default { createClient: async () => ({
+    secrets: { resolveAll: async () => (${JSON.stringify({ individualResponses })}) } }) }`);
+  const replaceSdk = moduleOf(`import { registerHooks } from "node:module";
+    registerHooks({ resolve: (name, _, next) => next(name === "@1password/sdk" ? "${sdk}" : name) })`);
+  const login = { OP_SERVICE_ACCOUNT_TOKEN: "ops_test", NODE_OPTIONS: `--import=${replaceSdk}` };
+  const template =
+    "USER: {{ op://Home Lab/talos/user }}\nDOMAIN: op://lab/talos/domain # op://a/b/c";
+
+  test.each(["talenv.yaml.optpl", "talconfig.yaml.optpl", "patches/global/a.yaml.tpl"])(
+    "stay out of git, and keep the references of %s",
+    async (path) => {
+      const { runImport, run } = repositoryWith({ [path]: template }, login);
+      const { stdout, stderr, committed } = await runImport();
+      expect(stdout, stderr).toContain("0 differences");
+      expect(committed).toContain("username: op://Home Lab/talos/user");
+      expect(committed).not.toContain("hidden");
+      expect((await run("validate", "--secrets")).stdout).toContain("readable and complete");
+    },
+  );
+
+  test("stop an import that has no login", async () => {
+    const { stderr, isWritten } = await repositoryWith({
+      "talenv.yaml.optpl": template,
+    }).runImport();
+    expect(stderr).toContain("talenv.yaml.optpl: 1Password needs a login");
+    expect(isWritten).toBe(false);
+  });
 });
