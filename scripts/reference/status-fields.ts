@@ -9,6 +9,11 @@ export const statusFields = [
     "Each node's versions, health and `problems`, and whether the node is `paused` or a " +
       "`canary`. A canary is a node whose `talosVersion` differs from the cluster's.",
   ],
+  [
+    "`releases`",
+    "Each Helm release's `version`, `lifecycle`, `problems` and `state`, which is `ready`, " +
+      "`missing`, `failed`, `different`, `incomplete`, `not ready`, `unverified` or `unknown`.",
+  ],
   ["`problems`", "The problems that affect the whole cluster."],
   [
     "`flux`",
