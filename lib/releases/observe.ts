@@ -150,7 +150,7 @@ export function prerequisitesOf({ manifests }: DeclaredApps) {
 }
 
 /**
- * Names the objects that Pulumi keeps up to date, and that do not exist. They are new, or somebody
+ * Names the objects that Pulumi keeps up to date, and that do not exist. They are new, or someone
  * has deleted them. An object that cannot be read is left out.
  */
 export async function findAbsentObjects(api: ApiReader, stack: DeclaredApps): Promise<string[]> {

@@ -23,7 +23,7 @@ export function planApps(sources: PlanSources): { releases: ReleaseChange[]; fin
 }
 
 /**
- * Selects the absent apps that somebody may have deleted. Only a preview can tell them from new apps,
+ * Selects the absent apps that someone may have deleted. Only a preview can tell them from new apps,
  * by Pulumi's state. An update leaves that to its preview, if it has had one.
  */
 function findDeleted({ absentApps = [], record, confirmed }: PlanSources): readonly string[] {

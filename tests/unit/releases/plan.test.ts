@@ -292,7 +292,7 @@ describe("a deletion", () => {
   });
 });
 
-describe("a revision that somebody else has deployed", () => {
+describe("a revision that someone else has deployed", () => {
   function planAfter(options: Parameters<typeof revision>[2]) {
     const own = ["old", "new"].map((mode, index) =>
       revision(index + 1, "superseded", { ...byProvider, config: { mode } }),

@@ -131,7 +131,7 @@ describe(`with ${sopsName}`, () => {
     expect((await validateClone(owner)).stdout).toContain("readable and complete");
   });
 
-  test("ignored values stay out of git, and a clone is told what it lacks", async () => {
+  test("ignored values stay out of git, and a clone reports the missing file", async () => {
     const { root, runImport, validateClone } = repositoryWith({
       ...talsecret(),
       "talenv.yaml": JSON.stringify(variables),
