@@ -11,7 +11,7 @@ const root = new URL("../../..", import.meta.url);
 /** Starts the script that `npm run demo` starts, without the installation of packages. */
 function startDemo() {
   const { scripts } = JSON.parse(readFileSync(new URL("package.json", root), "utf8"));
-  const script = scripts.demo.replace("node lab/run.mjs ", "");
+  const script = scripts.demo.replace("node scripts/run.mjs ", "");
   return execa("node", [script], { cwd: root, env: { VITEST: "" } });
 }
 

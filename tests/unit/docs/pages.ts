@@ -7,7 +7,8 @@ export const pages = globSync(["*.md", "lab/*.md", "{docs,contributing}/**/*.md"
 /** The paths of the code that users run, without tests and maintainers' scripts. */
 export const sourceFiles = globSync([
   "{cli,components,lib}/**/*.{ts,mjs}",
-  "lab/**/*.{ts,mjs,go}",
+  "lab/**/*.{ts,go}",
+  "scripts/run.mjs",
 ]).filter((file) => !/_test\.go$|node_modules/.test(file));
 
 /** Reads a text file. */

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Usage: node lab/run.mjs <script> [arguments...]
+// Usage: node scripts/run.mjs <script> [arguments...]
 //
 // Runs one of this repository's scripts in a fresh clone. It installs the npm packages, which on
 // Linux include a supported Node.js. This file is plain JavaScript, so Node.js 20 can start it.
