@@ -1,4 +1,7 @@
-/** Lists the images that each node needs for a run, which the `preflight` step pulls. */
+/**
+ * Lists the images that each node needs for a run. The `preflight` step pulls them in advance, so
+ * that a missing image does not stop the rollout halfway.
+ */
 
 import type { Image } from "../../clients/talos/api.ts";
 import { deploysKubeProxy } from "../../machine-config/addons.ts";
@@ -22,58 +25,103 @@ import type { PlannedNode } from "./node.ts";
  * Lists the images that each configured node does not run yet. The images for a repair are left
  * out, because repairs come before the `preflight` step.
  *
- * @param planned - The nodes that are not paused.
+ * @param nodes - The nodes that are not paused.
  * @param members - The running control plane nodes.
  */
 export function planPulls(
-  planned: readonly PlannedNode[],
+  nodes: readonly PlannedNode[],
   observed: Observed,
   members: readonly RunningNode[],
   upgrade: PlannedKubernetesUpgrade | undefined,
 ): NodePulls[] {
-  const proxyConfig = members.find(({ observedNode }) =>
-    deploysKubeProxy(documentsIn(observedNode.active)),
-  )?.observedNode.active;
-  const proxy = upgrade && proxyConfig && retag(imageIn(proxyConfig, "kube-proxy"), upgrade.to);
+  const configWithKubeProxy = members
+    .map(({ observedNode }) => observedNode.active)
+    .find((config) => deploysKubeProxy(documentsIn(config)));
+  const target = upgrade && {
+    version: upgrade.to,
+    currentKubeProxyImage: configWithKubeProxy && imageIn(configWithKubeProxy, "kube-proxy"),
+  };
 
-  return planned.flatMap(({ node, tasks }) => {
-    const machine = observed.nodes.get(node.hostname);
+  return nodes.flatMap((plannedNode) => {
+    const { hostname, address } = plannedNode.node;
+    const machine = observed.nodes.get(hostname);
     if (machine?.state !== "configured" || machine.details?.installation) return [];
-    const repaired =
-      tasks.findLast(({ action }) => action.phase === "repair")?.config ?? machine.active;
-    const final = tasks.at(-1)?.config ?? repaired;
-    const isUpgraded = tasks.some(
-      ({ action }) => action.type === "upgrade" && action.phase !== "repair",
-    );
-    // `talosctl upgrade-k8s` keeps the running repositories, even if the config changes them later.
-    const components = upgrade && isControlPlane(node) ? staticPodComponents : [];
-    const running = imagesIn(node, repaired).map(({ reference }) => reference);
-
-    const beforeConfig = [
-      ...inNamespace("system", [isUpgraded && node.installerImage]),
-      ...inNamespace("cri", [
-        ...components.map((name) => upgrade && retag(imageIn(repaired, name), upgrade.to)),
-        proxy,
-      ]),
-    ];
-    const withConfig = imagesIn(node, final).filter(
-      ({ reference }) => !beforeConfig.some((image) => image.reference === reference),
-    );
-    const mayEnablePulls = changesPullSettings(repaired, final);
-    const planned = (image: Image, ifEnabled: PlannedPull["onFailure"]): PlannedPull => {
-      if (!isFailureConclusive(machine, final, image)) return { ...image, onFailure: "warn" };
-      return { ...image, onFailure: mayEnablePulls ? ifEnabled : "stop" };
-    };
-    const images = [
-      ...beforeConfig.map((image) => planned(image, "config-first")),
-      ...withConfig.map((image) => planned(image, "warn")),
-    ].filter(({ reference }) => !running.includes(reference));
-    return images.length > 0 ? [{ hostname: node.hostname, address: node.address, images }] : [];
+    const images = planNodePulls(plannedNode, machine, target);
+    return images.length > 0 ? [{ hostname, address, images }] : [];
   });
 }
 
+/** What determines the images of a Kubernetes upgrade, besides a node's own config. */
+interface KubernetesTarget {
+  readonly version: string;
+  /** Undefined if Talos does not deploy kube-proxy. */
+  readonly currentKubeProxyImage: string | undefined;
+}
+
+/** Lists one node's new images, each with what the run does if the node cannot pull the image. */
+function planNodePulls(
+  { node, tasks }: PlannedNode,
+  machine: ConfiguredNode,
+  target: KubernetesTarget | undefined,
+): PlannedPull[] {
+  const preflightConfig =
+    tasks.findLast(({ action }) => action.phase === "repair")?.config ?? machine.active;
+  const finalConfig = tasks.at(-1)?.config ?? preflightConfig;
+  const upgradesTalos = tasks.some(
+    ({ action }) => action.type === "upgrade" && action.phase !== "repair",
+  );
+
+  const runningImages = imagesIn(node, preflightConfig);
+  const upgradeImages = [
+    ...(upgradesTalos ? inNamespace("system", [node.installerImage]) : []),
+    ...(target ? kubernetesUpgradeImages(node, preflightConfig, target) : []),
+  ];
+  const configImages = imagesIn(node, finalConfig).filter(
+    (image) => !isAmong(upgradeImages, image),
+  );
+
+  const configMayFixPulls = changesPullSettings(preflightConfig, finalConfig);
+  const onFailureOf = (image: Image): PlannedPull["onFailure"] => {
+    if (!isFailureConclusive(machine, finalConfig, image)) return "warn";
+    if (!configMayFixPulls) return "stop";
+    // The final config may add a registry mirror, for example. That comes in time for the config's
+    // own images, but too late for an upgrade, so the user has to apply the config first.
+    return isAmong(upgradeImages, image) ? "config-first" : "warn";
+  };
+  return [...upgradeImages, ...configImages]
+    .filter((image) => !isAmong(runningImages, image))
+    .map((image) => ({ ...image, onFailure: onFailureOf(image) }));
+}
+
+/**
+ * Lists the images of the pods that `talosctl upgrade-k8s` replaces on a node. That command keeps
+ * the running repositories, even if a later config changes them.
+ */
+function kubernetesUpgradeImages(
+  node: NodeSpec,
+  config: string,
+  target: KubernetesTarget,
+): Image[] {
+  const components = isControlPlane(node) ? staticPodComponents : [];
+  const current = [
+    ...components.map((name) => imageIn(config, name)),
+    target.currentKubeProxyImage,
+  ];
+  return inNamespace(
+    "cri",
+    current.map((image) => retag(image, target.version)),
+  );
+}
+
+const isAmong = (images: readonly Image[], { reference }: Image) =>
+  images.some((image) => image.reference === reference);
+
 const retag = (image: string | undefined, tag: string) => image && `${repositoryOf(image)}:${tag}`;
 
+/**
+ * Places image references in a containerd namespace: `system` for Talos's own services, or `cri`
+ * for pods. References that are not set are left out.
+ */
 const inNamespace = (namespace: Image["namespace"], references: readonly unknown[]): Image[] =>
   references.flatMap((reference) =>
     typeof reference === "string" && reference !== "" ? [{ reference, namespace }] : [],
@@ -93,6 +141,7 @@ function imagesIn(node: NodeSpec, config: string): Image[] {
   ];
 }
 
+/** The settings, besides those of the network, that can decide whether a pull works. */
 const pullSettings = [
   "registries",
   "imageCache",
@@ -111,10 +160,10 @@ const changesPullSettings = (before: string, after: string) =>
   );
 
 /** Whether a pull that fails now would also fail later, as long as the node's config stays. */
-function isFailureConclusive(machine: ConfiguredNode, final: string, image: Image): boolean {
+function isFailureConclusive(machine: ConfiguredNode, finalConfig: string, image: Image): boolean {
   // This run may be what gives the node a working container runtime.
   if (!mayHaveJoined(machine) || isObservedBroken(machine)) return false;
   // The kubelet pulls a pod's image with credentials that Talos's own pull does not have.
-  const hasProviders = readSetting(documentsIn(final), "credentialProviders") !== undefined;
+  const hasProviders = readSetting(documentsIn(finalConfig), "credentialProviders") !== undefined;
   return !hasProviders || image.namespace !== "cri";
 }

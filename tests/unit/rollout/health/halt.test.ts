@@ -1,3 +1,7 @@
+/**
+ * A rollout halts at a regression: a fault that is new or worse since the rollout began. During a
+ * halt, a change has to wait, unless it repairs its own node or reverts what the rollout has done.
+ */
 import { describe, expect, test } from "vitest";
 import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
@@ -8,7 +12,7 @@ import {
 import type { ClusterHealth } from "../../../../lib/rollout/health/regressions.ts";
 import { type Baseline, isReverted } from "../../../../lib/rollout/model/baseline.ts";
 import type { Condition } from "../../../../lib/rollout/model/conditions.ts";
-import { faultsWith, healthOf, type Input, nodeFault, outcomesOf } from "./conditions.ts";
+import { faultsWith, healthOf, nodeFault } from "./conditions.ts";
 
 /** A baseline that knows no node, fault or workload. */
 const emptyBaseline: Baseline = {
@@ -24,18 +28,31 @@ const emptyBaseline: Baseline = {
 const failingService = (hostname: string, service: string) =>
   nodeFault(hostname, "ServiceRunning", service);
 
-/** Judges a change, by default of c1's config, while these faults are the regressions. */
-function judge(
-  faults: Condition[],
-  change: Partial<RolloutChange> = {},
+/** The fault that has halted the rollout. It is not on c1, the node that the tests change. */
+const regression = failingService("w1", "ext-ups");
+
+interface Situation {
+  readonly regressions?: Condition[];
+  readonly change?: Partial<RolloutChange>;
+  readonly baseline?: Baseline;
+  readonly health?: Partial<ClusterHealth>;
+}
+
+/**
+ * Judges a change during a halt. By default, the run "this-run" changes a value in c1's config from
+ * "new" to "old". That is a revert only if the baseline has the opposite change.
+ */
+function judge({
+  regressions = [regression],
+  change,
   baseline = emptyBaseline,
-  cluster: Partial<ClusterHealth> = {},
-) {
-  const health = healthOf({ joined: ["c1", "c2", "w1"], faults, ...cluster });
-  return judgeChange(baseline, health, faults, {
+  health,
+}: Situation) {
+  const cluster = healthOf({ joined: ["c1", "c2", "w1"], faults: regressions, ...health });
+  return judgeChange(baseline, cluster, regressions, {
     kind: "config",
     hostnames: ["c1"],
-    batch: { id: "", runId: "run" },
+    batch: { id: "", runId: "this-run" },
     disrupts: true,
     replaced: ["new"],
     set: ["old"],
@@ -43,105 +60,127 @@ function judge(
   });
 }
 
-function outcomeOf(decision: ReturnType<typeof judge>) {
-  if (decision.type === "repair") return `repairs ${decision.of}`;
-  return decision.regressions.length > 0 ? "waits" : "passes";
-}
+const waitsFor = (regressions: Condition[]) => ({ type: "wait", regressions });
+const waits = waitsFor([regression]);
+const passes = waitsFor([]);
+const repairs = (of: "broken" | "unverified") => ({ type: "repair", of });
 
-const [waits, passes, repairs] = ["waits", "passes", "repairs broken"];
-const regression = failingService("w1", "ext-ups");
+describe("a change of c1 during a halt", () => {
+  describe.each([
+    ["c1's kubelet", failingService("c1", "kubelet")],
+    ["c1's Node", nodeFault("c1", "NodeReady")],
+  ])("with a condition of %s", (_, condition) => {
+    test("is a repair if the condition is False", () => {
+      expect(judge({ regressions: [regression, condition] })).toEqual(repairs("broken"));
+    });
 
-describe("during a halt, a change of c1 beside a condition that is True, False, Unknown or absent", () => {
-  const onlyIfFalse = [waits, repairs, waits, waits];
-  const never = [waits, waits, waits, waits];
+    test.each(["True", "Unknown", "absent"] as const)("waits if the condition is %s", (status) => {
+      const regressions = [regression, ...faultsWith(condition, status)];
+      expect(judge({ regressions })).toEqual(waitsFor(regressions));
+    });
+  });
 
-  test.each([
-    ["its kubelet", failingService("c1", "kubelet"), onlyIfFalse],
-    ["its Node", nodeFault("c1", "NodeReady"), onlyIfFalse],
-    [
-      "its API server, which only this computer may be unable to reach",
-      nodeFault("c1", "ApiServerReady", "kube-apiserver"),
-      never,
-    ],
-    ["its extension", failingService("c1", "ext-ups"), never],
-    ["another node's kubelet", failingService("c2", "kubelet"), never],
-  ])("%s", (_, condition, expected) => {
-    const decide = (input: Input) => judge([regression, ...faultsWith(condition, input)]);
-    expect(outcomesOf(decide).map(outcomeOf)).toEqual(expected);
+  describe.each([
+    // It may be only this computer that cannot reach the API server.
+    ["c1's API server", nodeFault("c1", "ApiServerReady", "kube-apiserver")],
+    ["c1's extension", failingService("c1", "ext-ups")],
+    ["another node's kubelet", failingService("c2", "kubelet")],
+  ])("with a condition of %s", (_, condition) => {
+    test.each(["True", "False", "Unknown", "absent"] as const)(
+      "waits if the condition is %s",
+      (status) => {
+        const regressions = [regression, ...faultsWith(condition, status)];
+        expect(judge({ regressions })).toEqual(waitsFor(regressions));
+      },
+    );
+  });
+
+  describe.each<[string, Partial<ClusterHealth>, object]>([
+    ["c1 is unverified", { unverified: ["c1"] }, repairs("unverified")],
+    ["c1 is broken", { faults: [failingService("c1", "kubelet")] }, repairs("broken")],
+    ["c1 has lost its Node", { joined: ["c2", "w1"] }, repairs("broken")],
+    ["c2 is unverified", { unverified: ["c2"] }, waits],
+    ["c2 has lost its Node", { joined: ["c1", "w1"] }, waits],
+  ])("while %s", (_, health, expected) => {
+    test.each(["config", "upgrade", "reboot"] as const)(
+      "is a repair only if the problem is c1's own: %s",
+      (kind) => {
+        expect(judge({ change: { kind }, health })).toEqual(expected);
+      },
+    );
+
+    test("waits if the change is a Kubernetes upgrade", () => {
+      expect(judge({ change: { kind: "kubernetes" }, health })).toEqual(waits);
+    });
   });
 });
 
-test.each<[string, Partial<ClusterHealth>, string]>([
-  ["is unverified", { unverified: ["c1"] }, "repairs unverified"],
-  ["is broken", { faults: [failingService("c1", "kubelet")] }, repairs],
-  ["has lost its Node", { joined: ["c2", "w1"] }, repairs],
-  ["has an unverified peer", { unverified: ["c2"] }, waits],
-  ["has a peer that has lost its Node", { joined: ["c1", "w1"] }, waits],
-])("during a halt, a node that %s never gets a Kubernetes upgrade", (_, cluster, ofOthers) => {
-  const outcomes = (["kubernetes", "config", "upgrade", "reboot"] as const).map((kind) =>
-    outcomeOf(judge([regression], { kind }, emptyBaseline, cluster)),
-  );
-  expect(outcomes).toEqual([waits, ofOthers, ofOthers, ofOthers]);
-});
-
-describe("going back", () => {
-  const faults = [regression];
-  const [held, passed] = [faults, []].map((regressions) => ({ type: "wait", regressions }));
+describe("a revert during a halt", () => {
+  /**
+   * Returns the baseline of a rollout that has changed a value from "old" to "new" on these nodes.
+   * The regression appeared between the starts of "earlier-run" and "this-run".
+   */
   const afterChangeOf = (kind: "config" | "kubernetes", ...hostnames: string[]): Baseline => ({
     ...emptyBaseline,
-    changes: hostnames.map((hostname) => ({
-      hostname,
-      kind,
-      replaced: ["old"],
-      set: ["new"],
-    })),
+    changes: hostnames.map((hostname) => ({ hostname, kind, replaced: ["old"], set: ["new"] })),
     atRunStart: [
-      { runId: "early", regressions: {} },
-      { runId: "run", regressions: severitiesOf(faults) },
+      { runId: "earlier-run", regressions: {} },
+      { runId: "this-run", regressions: severitiesOf([regression]) },
     ],
   });
 
   test.each([
-    ["True", [passes, waits, waits, passes]],
-    ["False", [passes, passes, passes, passes]],
-    ["Unknown", [passes, waits, passes, passes]],
-  ] as const)(
-    "beside a condition that was %s when the run began, and is True, False, Unknown or absent",
-    (atStart, expected) => {
-      const regressions = severitiesOf(faultsWith(regression, atStart));
-      const atRunStart = [{ runId: "run", regressions }];
-      const baseline = { ...afterChangeOf("config", "c1"), atRunStart };
-      const decide = (input: Input) => judge(faultsWith(regression, input), {}, baseline);
-      expect(outcomesOf(decide).map(outcomeOf)).toEqual(expected);
-    },
-  );
+    ["passes", "True", "True"],
+    ["waits", "True", "False"],
+    ["waits", "True", "Unknown"],
+    ["passes", "True", "absent"],
+    ["passes", "False", "True"],
+    ["passes", "False", "False"],
+    ["passes", "False", "Unknown"],
+    ["passes", "False", "absent"],
+    ["passes", "Unknown", "True"],
+    ["waits", "Unknown", "False"],
+    ["passes", "Unknown", "Unknown"],
+    ["passes", "Unknown", "absent"],
+  ] as const)("%s if a condition was %s when the run began, and is %s now", (outcome, was, is) => {
+    const start = { runId: "this-run", regressions: severitiesOf(faultsWith(regression, was)) };
+    const baseline = { ...afterChangeOf("config", "c1"), atRunStart: [start] };
+    const regressions = faultsWith(regression, is);
+    const expected = outcome === "waits" ? waitsFor(regressions) : passes;
+    expect(judge({ regressions, baseline })).toEqual(expected);
+  });
 
-  test("tolerates nothing if the start of its run is not recorded", () => {
+  test("waits if the start of its run is not recorded", () => {
     const baseline = { ...afterChangeOf("config", "c1"), atRunStart: undefined };
-    expect(judge(faults, {}, baseline)).toEqual(held);
+    expect(judge({ baseline })).toEqual(waits);
   });
 
   test("needs to restore only one of the values that were replaced", () => {
     const changes = [{ hostname: "c1", kind: "config", replaced: ["a", "old"], set: [] } as const];
     const baseline = { ...afterChangeOf("config"), changes };
-    expect(judge(faults, { set: ["b", "old"] }, baseline)).toEqual(passed);
+    expect(judge({ change: { set: ["b", "old"] }, baseline })).toEqual(passes);
   });
 
-  test("is tolerated by the start of its own run, not by that of another", () => {
+  test("tolerates only the regressions from the start of its own run", () => {
     const baseline = afterChangeOf("config", "c1");
-    expect(judge(faults, {}, baseline)).toEqual(passed);
-    expect(judge(faults, { batch: { id: "", runId: "early" } }, baseline)).toEqual(held);
+    const inRun = (runId: string) => ({ batch: { id: "", runId } });
+    expect(judge({ change: inRun("this-run"), baseline })).toEqual(passes);
+    expect(judge({ change: inRun("earlier-run"), baseline })).toEqual(waits);
   });
 
-  test("needs a value that was replaced on the same node", () => {
-    expect(judge(faults, {}, afterChangeOf("config", "c2"))).toEqual(held);
-    expect(judge(faults, { set: ["third"] }, afterChangeOf("config", "c1"))).toEqual(held);
+  test("waits if its value was replaced only on another node", () => {
+    expect(judge({ baseline: afterChangeOf("config", "c2") })).toEqual(waits);
   });
 
-  test("to a Kubernetes version needs every node to go back", () => {
+  test("waits if it sets a value that the rollout has not replaced", () => {
+    const baseline = afterChangeOf("config", "c1");
+    expect(judge({ change: { set: ["third"] }, baseline })).toEqual(waits);
+  });
+
+  test("of the Kubernetes version has to be a revert on every node", () => {
     const change = { kind: "kubernetes", hostnames: ["c1", "c2"] } as const;
-    expect(judge(faults, change, afterChangeOf("kubernetes", "c1"))).toEqual(held);
-    expect(judge(faults, change, afterChangeOf("kubernetes", "c1", "c2"))).toEqual(passed);
+    expect(judge({ change, baseline: afterChangeOf("kubernetes", "c1") })).toEqual(waits);
+    expect(judge({ change, baseline: afterChangeOf("kubernetes", "c1", "c2") })).toEqual(passes);
   });
 });
 
@@ -154,18 +193,21 @@ test("a rollout is reverted only once every node has gone back", () => {
   expect(isReverted({ ...emptyBaseline, changes })).toBe(true);
 });
 
+// A revert is recognized by digests of the values that each edit has replaced and set. The machine
+// token is the key of those digests.
+
 const configOf = (token: string, rest: string) => `machine: { token: ${token}, ${rest} }`;
-const [one, two] = ["env: { A: one }", "env: { A: two }"];
+const [oldEnv, newEnv] = ["env: { A: one }", "env: { A: two }"];
 
 test.each([
-  ["a value", configOf("t", one), configOf("t", two), configOf("t", one)],
+  ["a value", configOf("t", oldEnv), configOf("t", newEnv), configOf("t", oldEnv)],
   [
     "a new setting",
     configOf("t", "type: worker"),
-    configOf("t", one),
+    configOf("t", oldEnv),
     configOf("t", "type: worker"),
   ],
-  ["a rotated token", configOf("t", one), configOf("u", one), configOf("t", one)],
+  ["a rotated token", configOf("t", oldEnv), configOf("u", oldEnv), configOf("t", oldEnv)],
   [
     "a list whose keys are in another order",
     configOf("t", "files: [{ path: a, op: b }]"),
@@ -179,19 +221,19 @@ test.each([
 });
 
 test("a revert is recognized after another setting has changed", () => {
-  const { replaced } = replacedValuesOf(configOf("t", one), configOf("t", two));
+  const { replaced } = replacedValuesOf(configOf("t", oldEnv), configOf("t", newEnv));
   const later = (env: string) => configOf("t", `type: worker, ${env}`);
-  expect(replacedValuesOf(later(two), later(one)).set).toEqual(replaced);
+  expect(replacedValuesOf(later(newEnv), later(oldEnv)).set).toEqual(replaced);
 });
 
 test("a third value is not what the edit replaced", () => {
-  const { replaced } = replacedValuesOf(configOf("t", one), configOf("t", two));
-  const { set } = replacedValuesOf(configOf("t", two), configOf("t", "env: { A: three }"));
+  const { replaced } = replacedValuesOf(configOf("t", oldEnv), configOf("t", newEnv));
+  const { set } = replacedValuesOf(configOf("t", newEnv), configOf("t", "env: { A: three }"));
   expect(set).not.toEqual(replaced);
 });
 
 test("a replaced value cannot be guessed without the cluster's token", () => {
   const replacedWith = (token: string) =>
-    replacedValuesOf(configOf(token, one), configOf(token, two)).replaced;
+    replacedValuesOf(configOf(token, oldEnv), configOf(token, newEnv)).replaced;
   expect(replacedWith("t")).not.toEqual(replacedWith("u"));
 });
