@@ -43,10 +43,17 @@ export async function moveVirtualIpOff(
     return shared.filter((ip) => addresses.map(addressOfCidr).includes(ip));
   };
 
-  let isAttempted = false;
+  const logFailure = ({ message }: Error) =>
+    context.log(`the virtual IP was not moved off ${node.hostname}: ${message}`);
+
+  const held = await attempt(listHeld());
+  if (held instanceof RetryableError) {
+    logFailure(held);
+    return false;
+  }
+  if (held.length === 0) return false;
+
   const move = async () => {
-    if ((await listHeld()).length === 0) return;
-    isAttempted = true;
     await Promise.all(others.map(({ address }) => readyApiServer(context, address)));
     context.log(`restarting the kubelet of ${node.hostname}, to move the virtual IP off that node`);
     await context.talos.restartKubelet(node.address);
@@ -55,8 +62,8 @@ export async function moveVirtualIpOff(
       throw new RetryableError("Talos has not handed it over");
   };
   const error = await attempt(move());
-  if (error) context.log(`the virtual IP was not moved off ${node.hostname}: ${error.message}`);
-  return isAttempted;
+  if (error) logFailure(error);
+  return true;
 }
 
 /** Moves the virtual IP off any member whose API server cannot start. */
