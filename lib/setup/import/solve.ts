@@ -172,8 +172,11 @@ async function solveWith(
   const patched: ComparedNode[] = [];
   for (const [index, node] of withGroups(inputs.cluster, ofReused).nodes.entries()) {
     const { forms } = inputs.source.nodes[index] as SourceNode;
-    const base = await renderBase(inputs, node, forms, patchesFor(node, reused));
-    patched.push({ ...(inputs.nodes[index] as ComparedNode), base });
+    const compared = inputs.nodes[index] as ComparedNode;
+    const patches = patchesFor(node, reused);
+    const base =
+      patches.length > 0 ? await renderBase(inputs, node, forms, patches) : compared.base;
+    patched.push({ ...compared, base });
   }
   const solver = inputs.solverFor(patched);
   const groups = new Map([
