@@ -1,6 +1,7 @@
 /** Warns of edits that would work with talhelper or TOPF, and that have no effect in a stack. */
 import { globSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
+import { anywhere } from "../machine-config/settings.ts";
 import type { Problem } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
 import { UnreadableError } from "../util/files.ts";
@@ -87,7 +88,7 @@ export function variableWarnings(file: string, text: string): Problem[] {
   if (!variable.test(text)) return [];
   return scalarsIn(text).flatMap((scalar) => {
     const [found] = variable.exec(scalar.value) ?? [];
-    if (!found || fileField.test(scalar.path) || /(^|\.)(pods?|udev|rules)\b/.test(scalar.path))
+    if (!found || fileField.test(scalar.path) || anywhere.hasOwnVariables.test(scalar.path))
       return [];
     const detail =
       `phoebe substitutes no variables, so the node gets the text ${found}. Write the value ` +

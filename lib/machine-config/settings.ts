@@ -53,4 +53,12 @@ export const anywhere = {
   secret: /\.(clientIdentity|ca|\w+CA|serviceAccount)\.key$/,
   /** A mapping whose keys the user chooses, and which a node publishes. It matches a single key. */
   publishedMapping: /^(node)?(labels|annotations|taints|sysctls|sysfs|params)$/i,
+  /**
+   * Where an address can be a secret reference. Elsewhere Talos and phoebe parse the address, and
+   * do so before any reference is resolved.
+   */
+  takesAnyText:
+    /SANs\.\d+$|\.(env|variables|extraArgs|node(Labels|Annotations)|annotations|labels)\./,
+  /** Pods and udev rules, whose text may have variables that another program substitutes. */
+  hasOwnVariables: /(^|\.)(pods?|udev|rules)\b/,
 };

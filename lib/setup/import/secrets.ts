@@ -25,13 +25,6 @@ const secretPaths = [
 
 const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
 
-/**
- * The places where an address can be a reference. Elsewhere Talos and phoebe parse it, and do so
- * before any reference is resolved.
- */
-const takesAnyText =
-  /SANs\.\d+$|\.(env|variables|extraArgs|node(Labels|Annotations)|annotations|labels)\./;
-
 const withoutLayout = (text: string) => text.trim().replace(/\s+/g, " ");
 
 /** Lists the ways in which a template commonly writes a value. */
@@ -109,7 +102,8 @@ export class SecretExtractor {
     if (factAbout(keys, "secret") || matchesAny(secretPaths, path)) return true;
     // phoebe has to read a node's hostname and disk without any secrets.
     if (isNodeIdentity(keys, value)) return false;
-    if (portOrAddress.test(value)) return takesAnyText.test(path) && this.#hasKnownSecret(value);
+    if (portOrAddress.test(value))
+      return anywhere.takesAnyText.test(path) && this.#hasKnownSecret(value);
     return seemsToContainSecret(value) || this.#hasKnownSecret(value);
   }
 

@@ -92,8 +92,6 @@ describe("Talos paths outside the table", () => {
       "lib/setup/import/write.ts": ["cluster"],
       // Kubernetes's default DNS domain.
       "lib/rollout/probes/probe-network.ts": ["cluster.local"],
-      // The names that Talos gives to free text in any document, which are not single settings.
-      "lib/setup/import/secrets.ts": [expect.stringContaining("extraArgs")],
       // They are looked for in talosctl's error, to add advice.
       "lib/config/machines/generate.ts": ["extraKernelArgs", "extraMounts"],
       // The example patches that `phoebe init` writes for the user to edit.
