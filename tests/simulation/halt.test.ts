@@ -1,6 +1,7 @@
 /** What may change while there is a regression: a repair, or a change that goes back. */
 import { describe, expect, test } from "vitest";
 import { haltError } from "../../lib/rollout/gates/halt-error.ts";
+import type { Regression } from "../../lib/rollout/health/regressions.ts";
 import { condition, nodeSubject } from "../../lib/rollout/model/conditions.ts";
 import { answerOf } from "./decisions.ts";
 import {
@@ -248,4 +249,26 @@ test("a node that got a second edit during a halt can go back to the first", asy
   expectFailed(await sim.up(), ["halted"]);
   sim.stack.revert("breakPodsAtBoot");
   await converge(sim);
+});
+
+test.each<[string, boolean, Partial<Regression>]>([
+  ["a crashing pod", false, { hostnames: ["w1"] }],
+  ["an unscheduled pod", true, { hasUnscheduledPod: true }],
+  ["a crashing and an unscheduled pod", false, { hostnames: ["w1"], hasUnscheduledPod: true }],
+])("a halt at a starting pod and %s advises waiting: %s", async (_, advisesWaiting, other) => {
+  const sim = await smallCluster();
+  const unavailable = (part: string, details: Partial<Regression>): Regression => ({
+    ...condition({ kind: "workload", name: "Deployment", part }, "ReplicasAvailable", {
+      reason: "Unavailable",
+      message: `${part} is unavailable`,
+    }),
+    firstAdvice: "go back",
+    ...details,
+  });
+  const { stop } = await answerOf(sim, (context) => {
+    const starting = unavailable("apps/slow", { startingSince: context.clock.now() });
+    const regressions = [starting, unavailable("apps/other", other)];
+    return haltError(context, sim.stack.declare().nodes, regressions, []);
+  });
+  expect(stop.remedies?.some(({ action }) => action === "wait")).toBe(advisesWaiting);
 });

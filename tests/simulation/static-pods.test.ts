@@ -1,7 +1,7 @@
 /** A control plane node that works, but whose config would give it no pods after a boot. */
 
 import { describe, expect, test } from "vitest";
-import { converge, disruptionsOf, previewText } from "./helpers.ts";
+import { converge, disruptionsOf, previewText, rewriteTalos } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
 import { actionsOf, oneRunNamesOf } from "./stops.ts";
 
@@ -65,4 +65,12 @@ test("a node that has already lost its pods may reboot", async () => {
   sim.powerCycle("c1");
   sim.wait(600);
   expect(disruptionsOf(await sim.reboot("c1"))).toContain("reboot c1");
+});
+
+test("a node whose API server's state is unknown does not reboot", async () => {
+  const sim = await clusterWithTypo("talosctl", 3);
+  rewriteTalos("apiServerState", () => "unknown" as const);
+  const run = await sim.reboot("c1");
+  expect(disruptionsOf(run)).toEqual([]);
+  expect(run.stops.map(({ code }) => code)).toEqual(["pods-not-rendered"]);
 });

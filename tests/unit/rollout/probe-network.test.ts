@@ -1,7 +1,13 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import type { KubernetesClient } from "../../../lib/clients/kubernetes/client.ts";
 import type { ContainerStatus } from "../../../lib/clients/kubernetes/types.ts";
 import type { Fault } from "../../../lib/rollout/model/conditions.ts";
-import { judgeConnectError, judgeLookup } from "../../../lib/rollout/probes/probe-network.ts";
+import type { Context } from "../../../lib/rollout/model/context.ts";
+import {
+  judgeConnectError,
+  judgeLookup,
+  resolveInTestPod,
+} from "../../../lib/rollout/probes/probe-network.ts";
 import { ApiError, ClientError } from "../../../lib/util/errors.ts";
 
 const statusOf = (fault: Fault | string | undefined) =>
@@ -38,4 +44,19 @@ test.each<[ContainerStatus["state"], boolean, string | undefined]>([
 
 test("a lookup has passed if its pod has succeeded", () => {
   expect(judgeLookup({ phase: "Succeeded" }, [], false)).toBe("passed");
+});
+
+test.each([
+  ["cluster.local", "cluster: {}"],
+  ["home.internal", "cluster: { network: { dnsDomain: home.internal } }"],
+])("a lookup uses the cluster's DNS domain %s", async (domain, config) => {
+  // The first request creates a Job, whose template is the test pod.
+  const request = vi.fn().mockRejectedValue(new ApiError(403, "forbidden"));
+  const api = { request } as unknown as KubernetesClient;
+  const lookup = resolveInTestPod({} as Context, api, { nodeName: "w1", config }, 30);
+  await expect(lookup).rejects.toThrow("forbidden");
+  const job = request.mock.lastCall?.[1].body;
+  expect(job.spec.template.spec.containers[0].command).toContain(
+    `kubernetes.default.svc.${domain}`,
+  );
 });

@@ -1,6 +1,7 @@
 import fs from "node:fs";
+import sdk, { type Client } from "@1password/sdk";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { signIn } from "../../../../lib/config/secrets/onepassword.ts";
+import { readReferences, signIn } from "../../../../lib/config/secrets/onepassword.ts";
 import { startSocksProxy } from "../../../proxies.ts";
 
 /** The content of a well-formed service account token that belongs to no account. */
@@ -48,4 +49,22 @@ test("a missing desktop app is one line, without the SDK's stack trace", async (
 
   await expect(signIn({ OP_ACCOUNT: "nobody" })).rejects.toThrow(/^.*desktop app was not found.*$/);
   expect(printError).not.toHaveBeenCalled();
+});
+
+test.each([
+  ["a field with a value", { content: { secret: "hunter2" } }, { value: "hunter2" }],
+  ["an empty field", { content: { secret: "" } }, { problem: "its value is empty in 1Password" }],
+  [
+    "a missing field",
+    { error: { type: "fieldNotFound" } },
+    { problem: "there is no such field in the item" },
+  ],
+])("a reference resolves only to a value that is not empty: %s", async (_, response, expected) => {
+  const reference = "op://vault/item/password";
+  const resolveAll = async () => ({ individualResponses: { [reference]: response } });
+  vi.spyOn(sdk, "createClient").mockResolvedValue({ secrets: { resolveAll } } as unknown as Client);
+  vi.stubEnv("OP_ACCOUNT", "nobody");
+  onTestFinished(() => void vi.restoreAllMocks().unstubAllEnvs());
+
+  expect((await readReferences([reference])).get(reference)).toEqual(expected);
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { trendTracker } from "../../../../lib/rollout/model/stall.ts";
+import { hasProgressed, trendTracker } from "../../../../lib/rollout/model/stall.ts";
 
 /** The trend after readings that are 100 seconds apart, each with a count and the remaining work. */
 function trendAfter(readings: readonly (readonly [number, number])[]) {
@@ -21,4 +21,13 @@ test.each([
   ["a count that flaps", "stalled", [[5, 90], [4, 90], [5, 90]]],
 ] as const)("%s is %s", (_, trend, readings) => {
   expect(trendAfter(readings)).toBe(trend);
+});
+
+// Deleting 10 objects that each lack one of two copies lowers `remaining` by 10, and `total` by 20.
+test.each([
+  ["deletions alone are not progress", { remaining: 90, total: 980 }, false],
+  ["one recovered copy beside deletions is progress", { remaining: 89, total: 980 }, true],
+  ["new data is not progress", { remaining: 100, total: 1020 }, false],
+])("%s", (_, later, expected) => {
+  expect(hasProgressed({ remaining: 100, total: 1000 }, later)).toBe(expected);
 });

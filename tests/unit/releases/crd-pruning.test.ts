@@ -1,0 +1,38 @@
+import { describe, expect, test } from "vitest";
+import type { ApiReader } from "../../../lib/releases/api.ts";
+import { type Crd, findPrunedFields } from "../../../lib/releases/crd-pruning.ts";
+
+describe("a field that a CRD's new version lacks", () => {
+  const v1 = { name: "v1", schema: { openAPIV3Schema: { properties: { size: {}, color: {} } } } };
+  const v2 = { name: "v2", schema: { openAPIV3Schema: { properties: { size: {} } } } };
+  const crdOf = (versions: (typeof v2)[], storedAs: string, strategy = "None"): Crd => ({
+    apiVersion: "apiextensions.k8s.io/v1",
+    kind: "CustomResourceDefinition",
+    metadata: { name: "widgets.example.org" },
+    spec: {
+      group: "example.org",
+      names: { plural: "widgets" },
+      conversion: { strategy },
+      versions: versions.map((each) => ({
+        ...each,
+        served: true,
+        storage: each.name === storedAs,
+      })),
+    },
+  });
+  const items = [{ metadata: { name: "a" }, size: 1, color: "red" }];
+  const api = { get: async () => ({ items }) } as unknown as ApiReader;
+  const prunedBy = (next: Crd) => findPrunedFields(api, crdOf([v1], "v1"), next);
+
+  test("is reported if that version becomes the storage version", async () => {
+    expect(await prunedBy(crdOf([v1, v2], "v2"))).toEqual(["widgets.example.org: .color (a)"]);
+  });
+
+  test("is not reported if the storage version stays", async () => {
+    expect(await prunedBy(crdOf([v1, v2], "v1"))).toEqual([]);
+  });
+
+  test("is not reported if a webhook converts the objects", async () => {
+    expect(await prunedBy(crdOf([v1, v2], "v2", "Webhook"))).toEqual([]);
+  });
+});
