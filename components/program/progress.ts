@@ -11,7 +11,12 @@ import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { Wait } from "../../lib/rollout/model/events.ts";
 import { formatEnding, formatJobEnding } from "../../lib/rollout/progress/ending.ts";
-import { formatActivity, formatCount, formatOutcome } from "../../lib/rollout/progress/format.ts";
+import {
+  formatActivity,
+  formatCount,
+  formatNodeStatus,
+  formatOutcome,
+} from "../../lib/rollout/progress/format.ts";
 import {
   createJournal,
   openSharedJournal,
@@ -24,7 +29,6 @@ import {
   type Activity,
   hasWork,
   initialProgress,
-  type Progress,
   partsOf,
   type RunProgress,
 } from "../../lib/rollout/progress/state.ts";
@@ -102,12 +106,14 @@ export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     shown.set(row, text);
   };
   const statusOf = (activity: Activity) => formatActivity(activity, systemClock.now());
-  const showNode = (row: pulumi.Resource | undefined, progress: Progress) => {
-    const { activity, outcome } = progress;
+  const showNode = (run: RunProgress, progress: RunProgress["nodes"][number]) => {
+    const { hostname, outcome } = progress;
+    const row = nodeRows.get(hostname);
+    const status = formatNodeStatus(run, progress, systemClock.now());
     // A control plane node is pending between its steps.
     const idle = outcome === "pending" ? outcome : formatOutcome(progress);
     // A message makes a hidden row visible, so nodes appear when their work starts.
-    if (row && (activity || shown.has(row))) show(row, activity ? statusOf(activity) : idle);
+    if (row && (status || shown.has(row))) show(row, status ?? idle);
   };
 
   // A terminal shows only one line for each row. So the notice of a long wait takes the stack's row
@@ -138,8 +144,7 @@ export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     if (!hasWork(run)) return;
     const { activity } = run.cluster;
     if (!notice) show(rows.cluster, activity ? statusOf(activity) : formatCount(run));
-    for (const each of [...run.nodes, ...(run.releases ?? [])])
-      showNode(nodeRows.get(each.hostname), each);
+    for (const each of [...run.nodes, ...(run.releases ?? [])]) showNode(run, each);
   };
 }
 

@@ -6,7 +6,7 @@ import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
 import { subjectOf } from "../../lib/rollout/model/step.ts";
 import { formatEnding } from "../../lib/rollout/progress/ending.ts";
-import { formatActivity } from "../../lib/rollout/progress/format.ts";
+import { formatNodeStatus } from "../../lib/rollout/progress/format.ts";
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
 import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";
 import { applyEdit, stepsWithReleases } from "./model/releases.ts";
@@ -20,7 +20,7 @@ export async function recordUp(sim: Simulation, allow: readonly string[] = []) {
   const planLines: string[] = [];
   /** The progress at the start and after each event, with its virtual time. */
   const history: (RunProgress & { readonly at: number })[] = [];
-  /** Each status that a waiting node has shown. */
+  /** Each status that a waiting or awaited node has shown. */
   const waits = new Set<string>();
   const latest = () => history.at(-1) as RunProgress;
 
@@ -36,8 +36,10 @@ export async function recordUp(sim: Simulation, allow: readonly string[] = []) {
         context.report(event);
         const at = context.clock.now();
         history.push({ ...applyEvent(latest(), { ...event, at }), at });
-        for (const { hostname, activity } of latest().nodes)
-          if (activity?.waitingFor) waits.add(`${hostname}  ${formatActivity(activity, at)}`);
+        for (const node of latest().nodes) {
+          const status = formatNodeStatus(latest(), node, at);
+          if (status !== node.activity?.phase) waits.add(`${node.hostname}  ${status}`);
+        }
       };
       const { releases } = sim.stack;
       for (const { input, approval } of stepsWithReleases(planned, releases, id)) {

@@ -31,6 +31,8 @@ export interface Wait {
   readonly topic?: string;
   /** When the run gives up unless something changes, in seconds since the Unix epoch. */
   readonly endsAt?: number;
+  /** The awaited workloads, as `<namespace>/<name>`, with the nodes on which they are not ready. */
+  readonly workloads?: readonly { readonly name: string; readonly hostnames: readonly string[] }[];
   /** Once the wait is long: two logged lines, which a display keeps in view until the wait ends. */
   readonly notice?: { readonly cause: string; readonly advice: string };
 }

@@ -19,6 +19,8 @@ export interface WaitOptions {
   readonly maxPauseSeconds?: number;
   /** For a check with its own time limit: when it gives up, in seconds since the Unix epoch. */
   readonly endsAt?: () => number;
+  /** Returns the workloads that the last check has found not ready, for the display. */
+  readonly workloads?: () => Wait["workloads"];
   /** The error's code (stop/catalog.ts). The default is `no-answer`. */
   readonly code?: StopCode;
   /** The nodes that the error names. The default is those of the last unmet conditions. */
@@ -82,9 +84,10 @@ export async function waitFor<T>(
     const reason = truncate(cause, 400);
     const endsAt = endOfWait(options, start + timeoutSeconds);
     const notice = noticeFor(reason, () => timeoutError(stop, result, options).stop);
+    const workloads = options.workloads?.();
     context.report({
       type: "waiting",
-      wait: { condition: what, reason, topic: kindOf({ code }).topic, endsAt, notice },
+      wait: { condition: what, reason, topic: kindOf({ code }).topic, endsAt, workloads, notice },
     });
     // Long waits log less often.
     if (

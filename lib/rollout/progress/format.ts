@@ -6,6 +6,7 @@ import {
   type Activity,
   countNodes,
   type Progress,
+  partsOf,
   type RunProgress,
   secondsSpent,
   stateOf,
@@ -50,7 +51,7 @@ const labelByWaitTopic: Readonly<Record<string, string>> = {
   drain: "pods",
   unreachable: "node",
   unhealthy: "health",
-  regression: "recovery",
+  regression: "cluster",
   checks: "checks",
   preflight: "cluster",
   pull: "images",
@@ -72,6 +73,26 @@ export function formatActivity({ phase, waitingFor }: Activity, now: number): st
   // Whole minutes, because without a terminal Pulumi prints a line for each new status.
   const minutes = Math.max(1, Math.ceil((endsAt - now) / 60));
   return `${what} ≤${minutes < 100 ? `${minutes}m` : `${Math.ceil(minutes / 60)}h`}`;
+}
+
+/**
+ * Formats the status of a node's row: the workloads that the run awaits on the node, or else the
+ * node's activity. Undefined if there is neither. The step that waits is usually the next node's.
+ */
+export function formatNodeStatus(
+  run: RunProgress,
+  { hostname, activity }: RunProgress["nodes"][number],
+  now: number,
+): string | undefined {
+  // A node's own work, such as a reboot, says more than another step's wait for the node's pods.
+  const activities = activity ? [activity] : partsOf(run).map((part) => part.activity);
+  const names = activities
+    .flatMap((each) => each?.waitingFor?.workloads ?? [])
+    .filter(({ hostnames }) => hostnames.includes(hostname))
+    // The row has no room for a namespace.
+    .map(({ name }) => name.split("/").at(-1));
+  if (names.length > 0) return `${[...new Set(names)].join(", ")} not ready`;
+  return activity && formatActivity(activity, now);
 }
 
 const changeNames = {

@@ -53,7 +53,9 @@ test("a terminal of 100 × 30 shows the progress, and ends with the same text in
   };
   await play(frames, write, async (pause) => (milliseconds += pause));
 
-  expect([...shown]).toEqual(expect.arrayContaining(["c1 draining", "c2 awaits recovery ≤2m"]));
+  expect([...shown]).toEqual(
+    expect.arrayContaining(["c1 draining", "c1 gpu-driver not ready", "c2 awaits cluster ≤2m"]),
+  );
   expect(screen.join("\n")).toBe(transcriptOf(frames));
   expect(milliseconds).toBeGreaterThan(40_000);
   expect(milliseconds).toBeLessThan(80_000);

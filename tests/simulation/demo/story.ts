@@ -3,6 +3,7 @@ import {
   alignColumns,
   formatActivity,
   formatCount,
+  formatNodeStatus,
   formatOutcome,
 } from "../../../lib/rollout/progress/format.ts";
 import type { Progress, RunProgress } from "../../../lib/rollout/progress/state.ts";
@@ -95,18 +96,9 @@ function progressFrames(history: Recording["history"]): Frame[] {
 /** Formats the statuses that `pulumi up` shows in the rows of Pulumi's display. */
 function formatProgress(run: RunProgress, now: number): string[] {
   const { cluster, nodes } = run;
-  const rowOf = (name: string, { activity }: Progress, idle: string) => [
-    name,
-    activity ? formatActivity(activity, now) : idle,
-  ];
+  const idle = (node: Progress) => (node.outcome === "pending" ? "pending" : formatOutcome(node));
   return alignColumns([
-    rowOf("cluster", cluster, formatCount(run)),
-    ...nodes.map((node) =>
-      rowOf(
-        `  ${node.hostname}`,
-        node,
-        node.outcome === "pending" ? "pending" : formatOutcome(node),
-      ),
-    ),
+    ["cluster", cluster.activity ? formatActivity(cluster.activity, now) : formatCount(run)],
+    ...nodes.map((node) => [`  ${node.hostname}`, formatNodeStatus(run, node, now) ?? idle(node)]),
   ]);
 }

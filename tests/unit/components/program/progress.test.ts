@@ -88,3 +88,30 @@ describe.each([
     expect(screenAt(Infinity).join()).not.toMatch(/shutdown|Power-cycle/);
   });
 });
+
+test("an awaited workload is on the row of the node where it fails, until the wait ends", () => {
+  const rows = new Map<unknown, string>();
+  vi.mocked(showStatus).mockImplementation((text, row) => void rows.set(row, text));
+  const nodes = ["c1", "w1"].map(
+    (hostname) => ({ hostname }) as pulumi.Resource & { hostname: string },
+  );
+  const display = createDisplay({ cluster: {} as pulumi.Resource, nodes });
+  const run: RunProgress = {
+    id: "1",
+    command: "pulumi up",
+    operator: "ada",
+    startedAt: 0,
+    nodes: [
+      { hostname: "c1", ...initialProgress("done") },
+      { hostname: "w1", ...initialProgress("pending"), activity: { phase: "checking", since: 0 } },
+    ],
+    cluster: initialProgress("pending"),
+  };
+  const workloads = [{ name: "default/driver", hostnames: ["c1"] }];
+  const wait = { condition: "", reason: "", topic: "regression", workloads };
+
+  display(applyEvent(run, { type: "waiting", hostname: "w1", wait, at: 0 }));
+  expect(nodes.map((row) => rows.get(row))).toEqual(["driver not ready", "awaits cluster"]);
+  display(run);
+  expect(nodes.map((row) => rows.get(row))).toEqual(["done", "checking"]);
+});
