@@ -2,18 +2,27 @@
 import { writeFileSync, writeSync } from "node:fs";
 import { inspect } from "node:util";
 import * as pulumi from "@pulumi/pulumi";
+import { isPulumiInTerminal } from "../../lib/clients/pulumi-process.ts";
+import { wrapMessage } from "../../lib/rollout/progress/wrap.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { filterText } from "../../lib/util/redact.ts";
 
 /** The warnings that the user has seen, in this evaluation or in the preview before it. */
 export const warned = new Set<string>();
 
+/**
+ * Wraps a message for a terminal. Piped output keeps whole lines, so that it can be searched. Filter
+ * the text first, because a wrapped secret would not be recognized.
+ */
+const wrapInTerminal: typeof wrapMessage = (label, text) =>
+  isPulumiInTerminal() ? wrapMessage(label, text) : text;
+
 /** Adds a message to the diagnostics that Pulumi prints at the end. A warning is added once. */
 export function log(severity: "info" | "warn", text: string): void {
   const shown = filterText(text);
   if (severity === "warn" && warned.has(shown)) return;
   if (severity === "warn") warned.add(shown);
-  void pulumi.log[severity](shown);
+  void pulumi.log[severity](severity === "warn" ? wrapInTerminal("warning: ", shown) : shown);
 }
 
 /** Shows a message in a resource's row, or else the stack's. Pulumi does not repeat it later. */
@@ -58,8 +67,9 @@ export function saveEnding(text: string): void {
  * its stack trace.
  */
 export function throwForPulumi(error: unknown): never {
-  const text = filterText(error instanceof UserError ? error.message : inspect(error));
-  saveEnding(text);
+  const filtered = filterText(error instanceof UserError ? error.message : inspect(error));
+  saveEnding(filtered);
+  const text = error instanceof UserError ? wrapInTerminal("error: ", filtered) : filtered;
   // Inside an `apply`, Pulumi prints the stack even of a RunError.
   const shown = Object.assign(new pulumi.RunError(text), { stack: text });
   // For each input that awaits the error, Pulumi would prepend "error serializing property".

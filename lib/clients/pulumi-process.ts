@@ -1,7 +1,7 @@
 /** Finds the `pulumi` process that runs this program. Pulumi does not pass its ID. */
 
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readFileSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
 
 /** A running process. */
@@ -27,6 +27,24 @@ export function findPulumiProcess(): ProcessInfo | undefined {
   let ancestor = describeProcess(process.ppid);
   while (ancestor && !cliName.test(ancestor.name)) ancestor = describeProcess(ancestor.parent);
   return ancestor;
+}
+
+/**
+ * Whether Pulumi's CLI prints to a terminal. False if that is unknown. The program's own output is
+ * always a pipe.
+ */
+export function isPulumiInTerminal(): boolean {
+  const pid = findPulumiProcess()?.pid;
+  if (!pid) return false;
+  try {
+    const output =
+      process.platform === "linux"
+        ? readlinkSync(`/proc/${pid}/fd/1`)
+        : execFileSync("lsof", ["-a", `-p${pid}`, "-d1", "-Fn"], { stdio: "pipe", timeout: 2000 });
+    return /\/dev\/(pts|tty)/.test(String(output));
+  } catch {
+    return false;
+  }
 }
 
 /** Returns undefined if no process has this ID. */

@@ -11,6 +11,7 @@ import { adviseForJob } from "../stop/override-remedies.ts";
 import { describeCordoned, headlineOf, type StopFormat } from "../stop/stop-text.ts";
 import { cordonedIn, formatFailure, formatTable, formatWarnings } from "./format.ts";
 import { type Progress, partsOf, type RunProgress, stateOf } from "./state.ts";
+import { maxColumns, wrap } from "./wrap.ts";
 
 /** The summary has to fit a terminal of 24 lines, and the log's path follows it. */
 const maxLines = 23;
@@ -24,9 +25,6 @@ const generousLimits: readonly FactLimits[] = [
 const tightestLimits: FactLimits = { maxFacts: 1, maxFactLength: 180 };
 
 type FactLimits = Pick<StopFormat, "maxFacts" | "maxFactLength">;
-
-/** Pulumi indents the block by four columns. */
-const maxColumns = 96;
 
 /** Formats the closing summary of a `pulumi up` that has finished, failed or been interrupted. */
 export function formatEnding(run: RunProgress, now: number): string[] {
@@ -56,7 +54,9 @@ export function formatJobEnding(run: RunProgress, now: number): string[] {
 
 const formatBlock = (run: RunProgress, now: number, limits: FactLimits) => [
   ...formatTable(run, now),
-  ...[...formatWarnings(run), ...formatBlocked(run), ...formatFailures(run, limits)].flatMap(wrap),
+  ...[...formatWarnings(run), ...formatBlocked(run), ...formatFailures(run, limits)].flatMap(
+    (line) => wrap(line),
+  ),
 ];
 
 /** Whether the lines fit the terminal, counting the extra rows of lines that the terminal wraps. */
@@ -126,16 +126,3 @@ function mentionOthers(shown: Failure, others: readonly Failure[]): string[] {
 
 const mention = (failure: Failure) =>
   `Also: ${typeof failure === "string" ? failure.split("\n")[0] : `${headlineOf(failure)}.`}`;
-
-/** Breaks a line between words. A command stays on one line, so that it can be copied. */
-function wrap(line: string): string[] {
-  const unbreakable = line.replace(
-    /(PHOEBE_ALLOW=\S+ )?pulumi up|phoebe:allow: \[.*?\]/g,
-    ({ length }) => "_".repeat(length),
-  );
-  const end = unbreakable.lastIndexOf(" ", maxColumns);
-  const indent = /^\d\. |^ {3}/.test(line) ? "   " : "  ";
-  const isToCopy = line.startsWith("     ");
-  if (line.length <= maxColumns || end <= indent.length || isToCopy) return [line];
-  return [line.slice(0, end), ...wrap(`${indent}${line.slice(end + 1)}`)];
-}

@@ -6,6 +6,7 @@ import { execa } from "execa";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { log, saveEnding, showStatus, throwForPulumi } from "../../../../components/program/log.ts";
 import { reportPlan } from "../../../../components/program/report.ts";
+import { isPulumiInTerminal } from "../../../../lib/clients/pulumi-process.ts";
 import { refusal } from "../../../../lib/rollout/model/finding.ts";
 import { allowForRun } from "../../../../lib/rollout/stop/override-remedies.ts";
 import { UserError } from "../../../../lib/util/errors.ts";
@@ -13,6 +14,8 @@ import { packageScript } from "../../../../lib/util/paths.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
 import { project } from "../../../project.ts";
 import { planWith } from "../../rollout/plan/plans.ts";
+
+vi.mock("../../../../lib/clients/pulumi-process.ts");
 
 test("a refusal keeps its text when it fails a resource's input", async () => {
   const kubeconfig = Promise.reject(new UserError("Refused.")).catch(throwForPulumi);
@@ -73,4 +76,34 @@ test("the summary has no secrets", async () => {
     ${load("components/program/log.ts")}.printNow("key: correct-horse-battery");`;
   const { stdout } = await execa(process.execPath, ["--input-type=module", "-e", script]);
   expect(stdout).toBe("key: (redacted)");
+});
+
+const words = (count: number) => Array(count).fill("word").join(" ");
+
+test("a warning in a terminal is wrapped between words, with room for Pulumi's label", () => {
+  vi.mocked(isPulumiInTerminal).mockReturnValueOnce(true);
+  const print = vi.spyOn(console, "warn").mockReturnValue();
+  onTestFinished(() => print.mockRestore());
+  log("warn", words(19));
+  expect(print.mock.calls.join()).toContain(`${words(17)}\n  ${words(2)}`);
+});
+
+test.each(["PHOEBE_ALLOW=a/b pulumi up", "phoebe remove-node w1 --lost"])(
+  "an error in a terminal is wrapped before the command %s",
+  (command) => {
+    vi.mocked(isPulumiInTerminal).mockReturnValueOnce(true);
+    const error = new UserError(`${words(13)} run ${command}.`);
+    expect(() => throwForPulumi(error)).toThrow(`run\n  ${command}.`);
+  },
+);
+
+test("a secret at the end of a wrapped line is redacted", () => {
+  vi.mocked(isPulumiInTerminal).mockReturnValueOnce(true);
+  registerSecrets(["staple horse battery"]);
+  const error = new UserError(`${words(16)} staple horse battery`);
+  expect(() => throwForPulumi(error)).toThrow("(redacted)");
+});
+
+test("an error in piped output is not wrapped", () => {
+  expect(() => throwForPulumi(new UserError(words(40)))).toThrow(words(40));
 });
