@@ -25,13 +25,18 @@ export function formatStatus(status: StackStatus, stackOption?: string): string[
     ...releases.flatMap((each) => each.problems.map((problem) => `${each.name}: ${problem}`)),
     ...problems,
     ...status.flux.map(formatReadiness),
-    ...(plan.prevented.refusals.length > 0
-      ? plan.prevented.refusals.map((refusal) => `Refused: ${formatFinding(refusal)}`)
-      : formatPlan(plan)),
+    ...formatPending(plan),
     snapshot
       ? `Last etcd snapshot: ${formatAge(snapshot.ageSeconds)} (${snapshot.path})`
       : `There is no etcd snapshot. To take one: ${backup}`,
   ];
+}
+
+function formatPending(plan: StackStatus["plan"]): string[] {
+  if (!plan) return ["The plan is not shown, because it depends on data that phoebe cannot read."];
+  const { refusals } = plan.prevented;
+  if (refusals.length === 0) return formatPlan(plan);
+  return refusals.map((refusal) => `Refused: ${formatFinding(refusal)}`);
 }
 
 function formatLease({ holder, isOverdue }: LeaseHolder): string {

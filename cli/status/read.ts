@@ -20,7 +20,9 @@ interface RolloutSettings {
 }
 
 /** The output of `phoebe status --json`. It holds no secrets. */
-export interface StackStatus extends ClusterStatus {
+export interface StackStatus extends Omit<ClusterStatus, "plan"> {
+  /** Undefined if phoebe cannot read its own data in the cluster, on which the plan depends. */
+  readonly plan: ClusterStatus["plan"] | undefined;
   readonly clusterName: string;
   readonly nodes: readonly (NodeStatus & RolloutSettings)[];
   readonly releases: readonly ReleaseStatus[];
@@ -36,7 +38,13 @@ export async function readStackStatus(
   stack: OpenedStack,
   signal?: AbortSignal,
 ): Promise<StackStatus> {
-  const context = connectToObserve(stack, { signal });
+  const unreadable = new Set<string>();
+  const onUnreadable = ({ message }: Error) => unreadable.add(message);
+  const clients = connectToObserve(stack, { signal });
+  const context = {
+    ...clients,
+    kubernetes: (address: string) => Object.assign(clients.kubernetes(address), { onUnreadable }),
+  };
   const planned = await planStack(context, stack, "status");
   const { declared, observed } = planned;
   const api = observed.api.state === "ready" ? context.kubernetes(observed.api.address) : undefined;
@@ -62,6 +70,8 @@ export async function readStackStatus(
     clusterName: stack.clusterName,
     ...status,
     verdict,
+    ...(unreadable.size > 0 && { verdict: "unknown", plan: undefined }),
+    problems: [...status.problems, ...unreadable],
     nodes: declared.nodes.map((node, index) => ({
       ...(status.nodes[index] as NodeStatus),
       declaredTalosVersion: node.talosVersion,

@@ -43,6 +43,6 @@ export const fromState = <T>(format: StoredFormat<T>, stored: unknown): T =>
     name: "A step's data in Pulumi's state",
     ifDamaged:
       "Import an earlier copy of the state with pulumi stack import --file <copy>.\n" +
-      "Without a copy, start with an empty state, which adopts the running cluster:\n" +
-      `  ${docLink("guides/troubleshoot.md#the-state-or-its-passphrase-is-lost")}`,
+      "Without a copy, remove the stack and create it again, which adopts the running cluster:\n" +
+      `  ${docLink("guides/troubleshoot.md#the-state-is-damaged")}`,
   });

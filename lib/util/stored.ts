@@ -4,7 +4,7 @@
  */
 
 import type { z } from "zod";
-import { UserError } from "./errors.ts";
+import { attempt, UserError } from "./errors.ts";
 import { oneLine } from "./lines.ts";
 import { docLink } from "./paths.ts";
 
@@ -66,6 +66,18 @@ export function fromStored<T>(format: StoredFormat<T>, stored: unknown, place: S
   if (result.success) return result.data;
   const field = oneLine(result.error.issues[0]?.path.join(".") ?? "");
   throw damaged(`${field || "its content"} is missing or invalid`);
+}
+
+/** Like `fromStored`. With `onUnreadable`, reports an error there instead, and returns undefined. */
+export function fromStoredOrReport<T>(
+  { onUnreadable }: { readonly onUnreadable?: (error: Error) => void },
+  ...args: Parameters<typeof fromStored<T>>
+): T | undefined {
+  const result = attempt(() => fromStored(...args));
+  if (!(result instanceof UserError)) return result;
+  if (!onUnreadable) throw result;
+  onUnreadable(result);
+  return undefined;
 }
 
 /** Parses JSON. Returns undefined for invalid JSON, whose error would quote the text. */

@@ -22,7 +22,8 @@ export const statusFields = [
   ],
   [
     "`plan`",
-    "What `pulumi up` would do. `plan.work` lists the work that would run, and " +
+    "What `pulumi up` would do. Absent if phoebe cannot read its own data in the cluster. " +
+      "`plan.work` lists the work that would run, and " +
       "`plan.prevented` lists what prevents that work. `plan.shown` has the rest of what the " +
       "plan shows. For example, `plan.shown.paused` lists the changes that each paused node is " +
       "missing.",

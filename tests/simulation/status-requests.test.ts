@@ -1,5 +1,6 @@
 /** What `phoebe status` asks the Kubernetes API. With `--watch`, it repeats that during upgrades. */
 import { expect, test, vi } from "vitest";
+import { formatStatus } from "../../cli/status/format.ts";
 import { readStackStatus } from "../../cli/status/read.ts";
 import type { OpenedStack } from "../../lib/config/load.ts";
 import { connectToObserve } from "../../lib/operations/plan-stack.ts";
@@ -38,5 +39,34 @@ test("a status reads only what it shows", async () => {
     // These two requests check that the API server accepts the tokens of service accounts.
     "POST /api/v1/namespaces/kube-system/serviceaccounts/default/token",
     "POST /apis/authentication.k8s.io/v1/tokenreviews",
+  ]);
+});
+
+test("a status shows the nodes and each damaged record, but no plan", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  const stack = { nodes: [], releases: [], manifests: [] } as unknown as OpenedStack;
+  sim.stack.talosVersion = "v1.14.2";
+  sim.after("upgrade w1", () => sim.kill());
+  await sim.up();
+  sim.wait(120);
+  sim.cluster.records.set(sim.nodeObject("w1").metadata.uid, {});
+  sim.cluster.baseline.data["baseline.json"] = "{";
+  Object.assign(sim.cluster.lease?.object.spec, { holderIdentity: "somebody" });
+
+  let screen = "";
+  const { error } = await sim.command(async (context) => {
+    vi.mocked(declare).mockReturnValue(sim.stack.declare());
+    vi.mocked(connectToObserve).mockReturnValue(context as RealContext);
+    const status = await readStackStatus(stack);
+    expect(status).toMatchObject({ verdict: "unknown", plan: undefined });
+    screen = formatStatus(status).join("\n");
+  });
+
+  expect(error).toBeFalsy();
+  expect(screen).toMatch(/c1 +v1.14.2 .*healthy.*Ready/);
+  expect(screen.match(/(?<=kube-system delete ).*/g)?.sort()).toEqual([
+    "configmap phoebe-baseline",
+    "configmap phoebe-node-w1-1",
+    "lease phoebe",
   ]);
 });

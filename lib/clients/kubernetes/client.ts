@@ -48,6 +48,11 @@ export interface KubernetesClient {
    * @throws {ClientError} Of the kind `rejected` if pods remain. It names them, and says why.
    */
   drain(nodeName: string, timeoutSeconds: number): Promise<void>;
+  /**
+   * If set, phoebe's own data that is damaged or too new is reported here and left out, instead of
+   * failing the read. Never set it for a command that changes the cluster.
+   */
+  readonly onUnreadable?: (error: Error) => void;
 }
 
 /** Applies a JSON merge patch to a Node. */

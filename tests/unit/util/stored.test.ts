@@ -1,6 +1,7 @@
 /** Holds the stored formats to their frozen fixtures, and tests how unreadable data is reported. */
 import { globSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
+import { fromState } from "../../../lib/steps/stored.ts";
 import { fromStored, type StoredFormat, toStored } from "../../../lib/util/stored.ts";
 import { type FormatName, formats, listFields, readFixture } from "../../formats/formats.ts";
 
@@ -80,4 +81,13 @@ test("a step gets the default of each setting that an older version did not stor
 
 test("a value that could not be read back is not written", () => {
   expect(() => toStored(formats.result, { generation: Number.NaN })).toThrow();
+});
+
+test("the advice for a damaged state removes the stack before it creates the stack again", () => {
+  expect(() => fromState(formats.result, "{")).toThrow("troubleshoot.md#the-state-is-damaged");
+  const guide = readFileSync(
+    new URL("../../../docs/guides/troubleshoot.md", import.meta.url),
+    "utf8",
+  );
+  expect(guide).toMatch(/## The state is damaged[^#]*\npulumi stack rm .*\npulumi stack init /);
 });
