@@ -1,9 +1,11 @@
 /** Derives the lab's copy of a stack file, with loopback addresses and the lab's own secrets. */
+
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { join, relative } from "node:path";
 import { parse, stringify } from "yaml";
+import { overrideFor } from "../lib/config/checks.ts";
 import { parseCluster } from "../lib/config/cluster.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { type Settings, toPulumiConfig } from "../lib/config/settings.ts";
@@ -72,11 +74,7 @@ export function deriveStack(folder: string, lab: Lab, original: Settings): Deriv
   const hasModel = (address: string) =>
     lab.machines.some((machine) => machine.address === toLoopback(address) && machine.hardware);
   const invented = declared.nodes.filter(({ address }) => !hasModel(address));
-  const misfits = invented.flatMap(({ hostname }) => [
-    `machine/${hostname}`,
-    `node/${hostname}/virtual-ip`,
-    `node/${hostname}/address`,
-  ]);
+  const misfits = invented.flatMap(({ hostname }) => hardwareOverridesOf(hostname));
   settings.allow = [...new Set([...declared.allow, ...misfits])];
 
   return {
@@ -152,4 +150,22 @@ function chooseEndpoint({ endpoint, nodes }: Cluster, previous: unknown): string
     .map(({ address }) => `https://${toLoopback(address)}:6443`);
   // Reordering the nodes must not change the endpoint of a running cluster.
   return candidates.find((candidate) => candidate === previous) ?? candidates[0];
+}
+
+/** The overrides for the checks that compare a config with a machine's links, addresses and disks. */
+function hardwareOverridesOf(hostname: string): string[] {
+  const ofNode = [
+    "install-link",
+    "virtual-ip-link",
+    "ephemeral-disk",
+    "volume-room",
+    "disk-size",
+  ] as const;
+  return [
+    ...ofNode.map((check) => overrideFor(check, hostname)),
+    ...["kubelet", "etcd"].flatMap((service) => [
+      overrideFor("install-subnets", `${hostname}/${service}`),
+      overrideFor("unmatched-subnets", `${hostname}/${service}`),
+    ]),
+  ];
 }

@@ -75,7 +75,7 @@ async function readRevision(project: string, options: RevisionOptions): Promise<
   );
   set.set("nodes", JSON.stringify(nodes));
   // The copy stands for a running cluster, which has a CNI even if its stack installs none.
-  set.set("allow", JSON.stringify([...cluster.allow, "rebuild/cni"]));
+  set.set("allow", JSON.stringify([...cluster.allow, "check/rebuild-cni"]));
 
   const mirror = options.set?.get("chartMirror") ?? declared.settings.chartMirror;
   return { project, stack, set, standIns, declared, cluster, mirror };

@@ -172,7 +172,7 @@ async function readReferencedFiles(
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
     errors.collect(() => checkCreatedFiles(configs, patches));
     errors.collect(() => checkInstallExtensions(cluster, configs, patches));
-    if (apps) errors.collect(() => checkTalosApps(cluster.nodes, configs, patches, apps.releases));
+    if (apps) errors.collect(() => checkTalosApps(cluster, configs, patches, apps.releases));
   }
   const layoutWarnings = (configs && errors.collect(() => checkLayouts(cluster, configs))) ?? [];
   if (apps) errors.collect(() => checkRemovedApis(cluster.kubernetesVersion, apps.locations));

@@ -11,6 +11,7 @@ import { didYouMean } from "../util/config-error.ts";
 import { UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
 import { versionPattern } from "../util/versions.ts";
+import { type Check, type CheckName, checks } from "./checks.ts";
 
 /** The gates that a `skip/` override can leave out. Nothing skips the `data` gate. */
 export const skippableGates = [
@@ -54,8 +55,21 @@ const workload = (kind: string, example: string): OverrideKind => ({
   mayBePermanent: true,
 });
 
+const permanentChecks = [...checks].flatMap(([name, { override }]) =>
+  override?.scope === "permanent" ? name : [],
+);
+
 /** Every kind of name. */
 export const overrideKinds: readonly OverrideKind[] = [
+  {
+    form: "check/<name>/<subject>",
+    example: "check/firewall/w1/50000",
+    pattern: matching(`${word}(/${word})*`),
+    allows:
+      "Accepts one problem for which a [named check](refusals.md) has refused or blocked a " +
+      "change. The problem is still shown, as a warning",
+    mayBePermanent: new RegExp(`^check/(${permanentChecks.join("|")})(/|$)`),
+  },
   {
     form: "pdb/<namespace>/<name>",
     example: "pdb/home/plex",
@@ -128,17 +142,6 @@ export const overrideKinds: readonly OverrideKind[] = [
     mayBePermanent: true,
   },
   {
-    form: "drift/<node>",
-    example: "drift/w2",
-    pattern: matching(word),
-    allows:
-      "Lets phoebe replace this node's Talos image, if someone installed the image by hand or " +
-      "you built it yourself. The override also lets phoebe remove an encrypted volume from the " +
-      "node's config, although that config may have the only copy of the volume's passphrase. " +
-      "**Save the passphrase first, or you lose the volume's data**",
-    mayBePermanent: false,
-  },
-  {
     form: "rotate/<key>",
     example: "rotate/trustdinfo.token",
     pattern: matching(word),
@@ -148,46 +151,6 @@ export const overrideKinds: readonly OverrideKind[] = [
       "that secret in your secrets file. `<key>` is the secret's path in the file. " +
       "See [Rotate credentials](../guides/rotate-credentials.md)",
     mayBePermanent: false,
-  },
-  {
-    form: "machine/<node>",
-    example: "machine/w2",
-    pattern: matching(word),
-    allows:
-      "Lets phoebe install a new machine that seems to be missing a network link, an address or " +
-      "the disk space that its config needs. If something really is missing, you will have to " +
-      "reset the machine",
-    ends: "When the node has been installed",
-    mayBePermanent: true,
-  },
-  {
-    form: "rebuild/<namespace>/<release>",
-    example: "rebuild/kube-system/cilium",
-    pattern: matching(`(cni|${word}/${word})`),
-    allows:
-      "Makes the [rebuild check](../guides/add-an-app.md#check-that-a-cluster-can-be-rebuilt) " +
-      "report a warning instead of an error for this Helm release. If something other than " +
-      "phoebe installs your CNI, use `rebuild/cni`",
-    mayBePermanent: true,
-  },
-  {
-    form: "delete/<kind>/<namespace>/<name>",
-    example: "delete/persistentvolumeclaim/media/library",
-    pattern: matching(`${word}(/${word}){1,2}`),
-    choices: ["customresourcedefinition", "persistentvolumeclaim", "namespace"],
-    allows:
-      "Lets a Helm upgrade delete this object. A CRD and a Namespace have no `<namespace>`. " +
-      "**The data or the objects in it are deleted too**",
-    mayBePermanent: true,
-  },
-  {
-    form: "dry-run/<namespace>/<release>",
-    example: "dry-run/kube-system/coredns",
-    pattern: matching(`${word}/${word}`),
-    allows:
-      "Lets phoebe change this Helm release although its dry run has failed. If the dry run was " +
-      "right, Helm stops halfway. If the chart could not be rendered, deletions are not checked",
-    mayBePermanent: true,
   },
   {
     form: "skip/<check>/<node>@<state>",
@@ -219,6 +182,74 @@ export function mayBePermanent(name: string): boolean {
   return typeof rule === "boolean" ? rule : rule.test(split(name)[0]);
 }
 
+/** Returns the row of the check that a `check/` override names. */
+export function checkOfOverride(name: string): Check | undefined {
+  const [prefix, check = ""] = name.split("/");
+  return prefix === "check" ? checks.get(check) : undefined;
+}
+
+/**
+ * Returns the declared node that an override has to refer to, if any. That leaves out `skip/`, which
+ * may be for `phoebe remove-node`, whose node is undeclared.
+ */
+export function nodeOfOverride(name: string): string | undefined {
+  const [prefix, second, third] = name.split("/");
+  if (prefix === "node") return second;
+  return checkOfOverride(name)?.override?.subject.startsWith("<node>") ? third : undefined;
+}
+
+/** Returns the form of a check's override, such as `check/firewall/<node>/<port>`. */
+export const overrideFormOf = (check: string) =>
+  ["check", check, checks.get(check)?.override?.subject].filter(Boolean).join("/");
+
+/** Says what is wrong with what follows `check/`. */
+function findCheckProblem(name: string, check: string): string | undefined {
+  const page = `. See ${docLink("reference/refusals.md")}`;
+  if (!checks.has(check))
+    return `is not for a known check${didYouMean(check, [...checks.keys()], page)}`;
+  if (!checks.get(check)?.override) return `is for a check that cannot be overridden${page}`;
+  const form = overrideFormOf(check);
+  const pattern = form.replace("<object>", `${word}(/${word}){1,2}`).replace(/<.*?>/g, word);
+  return matching(pattern).test(name) ? undefined : `should be ${form}`;
+}
+
+/** The overrides from before version 0.2, and the checks that each stood for. */
+const formerOverrides: readonly (readonly [RegExp, ...CheckName[]])[] = [
+  [/^drift\/(.+)/, "image-drift", "custom-image", "lost-passphrase"],
+  [
+    /^machine\/(.+)/,
+    "install-link",
+    "install-subnets",
+    "address-overlap",
+    "ephemeral-disk",
+    "volume-room",
+    "disk-size",
+    "old-iso",
+    "install-secure-boot",
+  ],
+  [/^node\/([^/]+)\/virtual-ip$/, "virtual-ip-link"],
+  [/^node\/([^/]+)\/address$/, "unmatched-subnets", "address-overlap"],
+  [/^delete\/(.+)/, "deleted-data"],
+  [/^dry-run\/(.+)/, "helm-dry-run", "unrendered-chart"],
+  [/^rebuild\/(cni)$/, "rebuild-cni"],
+  [/^rebuild\/(.+)/, "rebuild-chart", "rebuild-kinds", "rebuild-capabilities"],
+];
+
+/** Says what has replaced an override from before version 0.2. Undefined for any other text. */
+function describeReplacement(name: string): string | undefined {
+  const [pattern, ...replacements] = formerOverrides.find(([each]) => each.test(name)) ?? [];
+  const subject = pattern?.exec(name)?.[1];
+  if (!subject) return undefined;
+  const forms = replacements.map((check) =>
+    overrideFormOf(check).replace(/<node>|<object>|<namespace>\/<release>/, () => subject),
+  );
+  if (forms.length === 1) return `was renamed in phoebe 0.2. Use ${forms[0]}`;
+  return (
+    `was split in phoebe 0.2, into ${forms.join(", ")}. Remove it. If you still need one of those, ` +
+    "phoebe will print it"
+  );
+}
+
 /** What kubectl calls some kinds. By its spelling alone, `pdb` would be taken for `pod`. */
 const kubectlNames: Readonly<Record<string, string>> = {
   poddisruptionbudget: "pdb",
@@ -230,14 +261,17 @@ const kubectlNames: Readonly<Record<string, string>> = {
 /** Says what is wrong with an override. Undefined if it is valid. */
 export function findOverrideProblem(name: string, where: "stack file" | "run"): string | undefined {
   const [prefix = "", ...rest] = name.split("/");
+  const [first = ""] = rest;
+  const problem = prefix === "check" ? findCheckProblem(name, first) : describeReplacement(name);
+  if (problem) return problem;
   const kind = kindOf(name);
   if (!kind) {
+    if (checks.has(prefix)) return `is not a known override; did you mean check/${name}?`;
     const all = overrideKinds.map(({ form }) => [prefixOf(form), ...rest].join("/"));
     const spelledOut = [kubectlNames[prefix] ?? prefix, ...rest].join("/");
     return `is not a known override${didYouMean(spelledOut, all, `. See ${allowReference}`)}`;
   }
   const { choices, form, example } = kind;
-  const [first = ""] = rest;
   if (choices && !choices.includes(first)) {
     const hint = didYouMean(first, choices, `. The choices are ${choices.join(", ")}`);
     return `does not accept "${first}"${hint}`;
@@ -266,6 +300,10 @@ export function readAllowVariable(env: NodeJS.ProcessEnv): string[] {
   if (problems.length > 0) throw new UserError(problems.join("\n"));
   return names;
 }
+
+/** Whether the stack file or `PHOEBE_ALLOW` has an override, for a check that runs before a plan. */
+export const hasOverride = (stack: { readonly allow: readonly string[] }, name: string) =>
+  [...stack.allow, ...readAllowVariable(process.env)].includes(name);
 
 /** Splits an override into what it is about, and its limit. The default limit is 1. */
 function split(name: string): [problem: string, limit: number] {

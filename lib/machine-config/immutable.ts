@@ -100,24 +100,32 @@ interface ComparisonOptions {
   readonly allow?: readonly string[];
 }
 
+/** A change that would break the cluster, and the check that refuses it (config/checks.ts). */
+interface ImmutableChange {
+  readonly check: "immutable-setting" | "changed-secret" | "encryption-key" | "token-issuer";
+  readonly message: string;
+}
+
 /** Returns one refusal for each immutable setting in which two machine configs differ. */
 export function findImmutableChanges(
   active: string,
   declared: string,
   { fileWith, allow = [] }: ComparisonOptions = {},
-): string[] {
+): ImmutableChange[] {
   const [before, after] = [documentsIn(active), documentsIn(declared)];
   const changed = immutableSettings
     .filter(({ rotatable }) => !rotatable || !allow.includes(`rotate/${rotatable}`))
     .filter((setting) => differsIn(setting, before, after));
-  const refusals = changed.map(({ name, isKeyMaterial }) => {
+  const refusals = changed.map(({ name, isKeyMaterial, rotatable }): ImmutableChange => {
+    const check = rotatable ? "changed-secret" : "immutable-setting";
     const reason = reasons[name];
-    if (isKeyMaterial) return reason;
+    if (isKeyMaterial) return { check, message: reason };
 
     const [from, to] = [readSetting(before, name), readSetting(after, name)];
     const file = fileWith?.(formatValue([to].flat()[0]));
     const source = file ? ` in ${file}` : "";
-    return `${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}. ${keepAdvice}`;
+    const message = `${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}. ${keepAdvice}`;
+    return { check, message };
   });
   const keyRefusals = checkEncryptionKeys(before, after, allow.includes(`rotate/${aescbcKey}`));
   return [...refusals, ...keyRefusals, ...checkIssuer(before, after)];
@@ -172,15 +180,15 @@ function checkEncryptionKeys(
   before: Documents,
   after: Documents,
   mayDropAescbc: boolean,
-): string[] {
+): ImmutableChange[] {
   const missing = findMissingKeys(before, after);
   const primary = missing.find(({ isPrimary }) => isPrimary);
-  if (primary) return [describeLostKey(primary, after)];
+  if (primary) return [{ check: "encryption-key", message: describeLostKey(primary, after) }];
   if (mayDropAescbc || !missing.some(({ key }) => key.provider === "aescbc")) return [];
-  return [
+  const message =
     "older Secrets may be encrypted with an AES-CBC key that is no longer declared. " +
-      rotationHint(aescbcKey),
-  ];
+    rotationHint(aescbcKey);
+  return [{ check: "changed-secret", message }];
 }
 
 function describeLostKey({ resource, key }: MissingKey, after: Documents): string {
@@ -205,7 +213,7 @@ function describeLostKey({ resource, key }: MissingKey, after: Documents): strin
  * Refuses a config that no longer accepts the current issuer of service account tokens. The issuer
  * defaults to the cluster's endpoint, so changing the endpoint also changes the issuer.
  */
-function checkIssuer(before: Documents, after: Documents): string[] {
+function checkIssuer(before: Documents, after: Documents): ImmutableChange[] {
   if (readSetting(after, "role") === "worker") return [];
   const [issuer] = issuersIn(before);
   const accepted = issuersIn(after);
@@ -216,10 +224,10 @@ function checkIssuer(before: Documents, after: Documents): string[] {
       `accepted: {issuers: ["${issuer}"], audiences: ["${issuer}"]}}`
     : "cluster: {apiServer: {extraArgs: " +
       `{service-account-issuer: "${issuer}", api-audiences: "${issuer}"}}}`;
-  return [
+  const message =
     `the tokens of all pods were issued by ${issuer}, and would be rejected. ` +
-      `Add this patch for the control plane: ${patch}`,
-  ];
+    `Add this patch for the control plane: ${patch}`;
+  return [{ check: "token-issuer", message }];
 }
 
 /** Returns the issuer of new tokens, followed by the other accepted issuers. */

@@ -25,3 +25,7 @@ export const customInstallerAdvice =
   "phoebe upgrades only to images from Image Factory, and replaces a custom image only if you " +
   "set an override. Add the custom image's contents to the schematic, then remove the image " +
   "from the patch";
+
+/** Whether an installer image from Image Factory is for this platform, such as `nocloud`. */
+export const isForPlatform = (image: string, platform: string) =>
+  image.includes(`/${platform}-installer`);

@@ -127,7 +127,8 @@ async function planChangedReleases(
   // While Flux has never synced, the run corrects such a release, and a warning says so.
   const releases = stack.releases.filter((each) => !flux?.outdated.includes(releaseKeyOf(each)));
   return planReleases(connectApps(kubeconfig, { signal }), { ...stack, releases }, apps, {
-    allow: { permanent: stack.allow, forRun: allowedForRun },
+    allow: [...stack.allow, ...allowedForRun],
+    allowedForRun,
     hasEarlierWork:
       upgradesKubernetes || [...absentObjects, ...(apps.missingObjects ?? [])].length > 0,
     mayReadCluster: mode === "up" || !areFilesUntrusted(),

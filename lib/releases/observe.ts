@@ -1,4 +1,5 @@
 /** Reads the state of the declared Helm releases and manifests. */
+
 import { isDeepStrictEqual } from "node:util";
 import {
   type Apps,
@@ -7,6 +8,7 @@ import {
   type Release,
   releaseKeyOf,
 } from "../config/apps/types.ts";
+import type { Finding } from "../rollout/model/finding.ts";
 import { orUnknown } from "../rollout/model/wait.ts";
 import { RetryableError, UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
@@ -28,6 +30,7 @@ import {
   findUndeclaredSecrets,
   isAsDeclared,
   podNetworkChanges,
+  refuseBreakingChanges,
 } from "./values.ts";
 
 /** The observed state of one declared release. It holds no Helm values. */
@@ -68,7 +71,7 @@ export interface ObservedApps {
   readonly missingObjects?: readonly string[];
   readonly warnings: readonly string[];
   /** Changes that would break the cluster. The caller must stop before it changes anything. */
-  readonly refusals: readonly string[];
+  readonly refusals: readonly Finding[];
 }
 
 type DeclaredApps = Pick<Apps, "releases" | "manifests">;
@@ -77,7 +80,7 @@ interface Observation {
   readonly key: string;
   readonly observed?: ObservedRelease;
   readonly warnings: readonly string[];
-  readonly refusals: readonly string[];
+  readonly refusals: readonly Finding[];
 }
 
 /**
@@ -99,15 +102,16 @@ export async function observeApps(
     observeObjects(api, prerequisitesOf(stack).createOnly),
     ...stack.releases.map((each) => observe(each).catch((error) => unknownRelease(each, error))),
   ]);
-  const collect = (field: "warnings" | "refusals") =>
-    observations.flatMap((each) => each[field].map((message) => `${each.key}: ${message}`));
+  const ofReleases = observations.flatMap((each) =>
+    each.warnings.map((message) => `${each.key}: ${message}`),
+  );
   return {
     releases: new Map(
       observations.flatMap(({ key, observed }) => (observed ? [[key, observed]] : [])),
     ),
     missingObjects,
-    warnings: [...warnings, ...collect("warnings")],
-    refusals: collect("refusals"),
+    warnings: [...warnings, ...ofReleases],
+    refusals: observations.flatMap(({ refusals }) => refusals),
   };
 }
 
@@ -251,7 +255,7 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
     ...changes.filter(({ breaking }) => !breaking).map(describeChange),
   );
 
-  const refusals = changes.filter(({ breaking }) => breaking).map(describeChange);
+  const refusals = refuseBreakingChanges(key, changes);
   const importable = secrets.length === 0 ? { name, version } : undefined;
   const replaces = isReplaced ? newest.number : state.replaces;
   return {

@@ -15,13 +15,22 @@ import {
   type Release,
   releaseKeyOf,
 } from "../config/apps/types.ts";
+import { overrideFor } from "../config/checks.ts";
 import { readAllowVariable } from "../config/overrides.ts";
 import { formatFinding } from "../rollout/format/plan.ts";
-import { aboutNodes, type Finding, prevents, refusal, warning } from "../rollout/model/finding.ts";
+import {
+  type Allowed,
+  aboutNodes,
+  applyOverrides,
+  type FailedCheck,
+  type Finding,
+  prevents,
+  refusal,
+  warning,
+} from "../rollout/model/finding.ts";
 import type { ReleaseChange } from "../rollout/model/plan.ts";
 import { showValueChanges } from "../rollout/model/show-changes.ts";
 import { attempt } from "../rollout/model/wait.ts";
-import { allowForRun } from "../rollout/stop/override-remedies.ts";
 import { edit } from "../rollout/stop/remedy.ts";
 import { RetryableError, UserError } from "../util/errors.ts";
 import { projectRoot } from "../util/paths.ts";
@@ -46,9 +55,7 @@ import {
 import { changedValues, isSameVersion } from "./values.ts";
 
 /** What decides whether a problem of the dry run refuses a change. */
-export interface PlanOptions {
-  /** The overrides in the stack file, and those in `PHOEBE_ALLOW`. */
-  readonly allow: Readonly<Record<"permanent" | "forRun", readonly string[]>>;
+export interface PlanOptions extends Allowed {
   /**
    * Whether the run first adds something that a chart may need: a CRD, another object, or a version
    * of Kubernetes. An error that this may resolve is no refusal. The check is repeated later.
@@ -128,13 +135,15 @@ export async function assertUpgradePasses(
   release: Release,
   permanent: readonly string[],
 ) {
-  const allow = { permanent, forRun: readAllowVariable(process.env) };
-  const options = { allow, hasEarlierWork: false, mayReadCluster: true };
+  const allowedForRun = readAllowVariable(process.env);
+  const allow = [...permanent, ...allowedForRun];
+  const options = { allow, allowedForRun, hasEarlierWork: false, mayReadCluster: true };
   const { change, findings } = await waitForApi(context, "a dry run", () =>
     planRelease(context, release, options),
   );
   // Without the objects, nothing shows that the upgrade deletes no data.
-  const isUnchecked = change.effect === "unknown" && !isAllowed(options, `dry-run/${change.name}`);
+  const isUnchecked =
+    change.effect === "unknown" && !allow.includes(overrideFor("unrendered-chart", change.name));
   const refusals = isUnchecked ? findings : findings.filter(prevents);
   if (refusals.length > 0) throw new UserError(refusals.map(formatFinding).join("\n"));
 }
@@ -144,9 +153,6 @@ const versionsOf = (release: Release, running: string | undefined) => ({
   from: running && isSameVersion(running, release.version) ? release.version : running,
   to: release.version,
 });
-
-const isAllowed = ({ allow }: PlanOptions, name: string) =>
-  [...allow.permanent, ...allow.forRun].includes(name);
 
 /** @throws {RetryableError} If the release's history cannot be read. */
 async function planRelease(
@@ -168,8 +174,10 @@ async function planRelease(
     );
     const change: ReleaseChange = { ...versions, values: [], effect: "unknown" };
     const message = `its change cannot be checked, because the chart renders invalid YAML (${error.code})`;
-    const finding = revisions.length > 0 ? rejection(release, options, message) : warning(message);
-    return { change, findings: [aboutNodes([change.name], finding)], mayChangeCrds: true };
+    const finding =
+      revisions.length > 0 ? rejection("unrendered-chart", release, message) : warning(message);
+    const findings = applyOverrides([aboutNodes([change.name], finding)], options, change.name);
+    return { change, findings, mayChangeCrds: true };
   }
 }
 
@@ -205,9 +213,10 @@ async function compareAndJudge(
   const skipped =
     running &&
     findSkippedMinor(running.chart.metadata.name, running.chart.metadata.version, release.version);
+  const check = objects ? "helm-dry-run" : "unrendered-chart";
   const findings = [
     ...(skipped ? [warning(skipped)] : []),
-    ...(error ? [judgeHelmError(release, error, options, changesCrds)] : []),
+    ...(error ? [judgeHelmError(check, release, error, options, changesCrds)] : []),
     ...judged.flatMap((each) => judgeVerdict(release, each, options, changesCrds)),
     ...describeUnjudged(release, judged),
   ];
@@ -231,7 +240,7 @@ async function compareAndJudge(
     );
   return {
     change,
-    findings: findings.map((each) =>
+    findings: applyOverrides(findings, options, change.name).map((each) =>
       aboutNodes([change.name], { ...each, message: withoutSecrets(each.message) }),
     ),
     // An operator may register CRDs when it starts, as Cilium's does.
@@ -296,6 +305,7 @@ const missingKindError = /no matches for kind|resource mapping not found/;
 const certainError = /values don't meet the specifications|invalid ownership metadata|parse error/;
 
 function judgeHelmError(
+  check: FailedCheck,
   release: Release,
   { message }: Error,
   options: PlanOptions,
@@ -308,7 +318,7 @@ function judgeHelmError(
   const reason = truncate(message.replace(/^UPGRADE FAILED: /, "").replace(/\.$/, ""), 600);
   if (passingError.test(message) || (mayResolve && !certainError.test(message)))
     return warning(`Helm cannot try its change yet: ${reason}`);
-  return rejection(release, options, `Helm rejects it: ${reason}`);
+  return rejection(check, release, `Helm rejects it: ${reason}`);
 }
 
 /** The kinds that can be deleted and created again without losing data. */
@@ -329,16 +339,13 @@ function judgeVerdict(
   const shown = describeObject(object, release.namespace);
   const { namespace, name } = object.metadata;
   const forKubectl = `${namespace ? `-n ${namespace} ` : ""}${object.kind.toLowerCase()} ${name}`;
+  const subject = [object.kind.toLowerCase(), namespace, name].filter(Boolean).join("/");
   if (verdict.type === "loses data") {
-    const override = ["delete", object.kind.toLowerCase(), namespace, name]
-      .filter(Boolean)
-      .join("/");
     const message = `the upgrade deletes ${shown}, and ${verdict.what}`;
-    if (isAllowed(options, override)) return [warning(message)];
     const keep = edit(
       `Undo the edit, or make Helm keep the object (kubectl annotate ${forKubectl} helm.sh/resource-policy=keep).`,
     );
-    return [refusal(message, keep, ...allowForRun([override], options.allow.forRun))];
+    return [refusal({ check: "deleted-data", subject }, message, keep)];
   }
   if (verdict.type !== "rejected") return [];
 
@@ -348,19 +355,19 @@ function judgeVerdict(
     return [warning(`${message}. A CRD in this run may resolve that`)];
   const isReplaceable = verdict.isImmutable && statelessKinds.test(object.kind);
   const replace = ` If the change is intended, first delete the object, which interrupts what it does (kubectl delete ${forKubectl}).`;
-  return [rejection(release, options, message, isReplaceable ? replace : "")];
+  return [
+    rejection(
+      { check: "rejected-object", subject },
+      release,
+      message,
+      isReplaceable ? replace : "",
+    ),
+  ];
 }
 
-/** Refuses a change that the dry run has rejected, unless the user has overridden the dry run. */
-function rejection(release: Release, options: PlanOptions, message: string, advice = ""): Finding {
-  const override = `dry-run/${releaseKeyOf(release)}`;
-  if (isAllowed(options, override)) return warning(message);
-  return refusal(
-    message,
-    edit(`Undo or correct the edit in ${release.folder}.${advice}`),
-    ...allowForRun([override], options.allow.forRun),
-  );
-}
+/** Refuses a change that the dry run has rejected. */
+const rejection = (check: FailedCheck, { folder }: Release, message: string, advice = "") =>
+  refusal(check, message, edit(`Undo or correct the edit in ${folder}.${advice}`));
 
 /** Warns of the objects that the API server could not judge, once for each reason. */
 function describeUnjudged({ namespace }: Release, judged: readonly JudgedChange[]): Finding[] {

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { HelmInstall } from "../clients/helm/install.ts";
 import { ProgramError } from "../clients/process.ts";
+import { formatFinding } from "../rollout/format/plan.ts";
 import { explainRelease } from "../rollout/observe/pod-errors.ts";
 import { UserError } from "../util/errors.ts";
 import { type AppsApi, type AppsContext, type BootstrapRelease, waitForApi } from "./api.ts";
@@ -18,7 +19,7 @@ import {
   type ReleaseRef,
   type Revision,
 } from "./revisions.ts";
-import { describeChange, podNetworkChanges } from "./values.ts";
+import { podNetworkChanges, refuseBreakingChanges } from "./values.ts";
 
 /** What `waitForApi` reports that it is waiting for. */
 const waitDescription = "Helm's release history";
@@ -106,9 +107,8 @@ export function findRollback(
 function assertPodNetworkKept(release: ManagedRelease, revisions: readonly Revision[]): void {
   const deployed = revisions.find(isDeployed);
   const changes = deployed ? podNetworkChanges(decodeRevision(deployed), release.values) : [];
-  const refusals = changes.filter(({ breaking }) => breaking).map(describeChange);
-  if (refusals.length > 0)
-    throw new UserError(`${release.namespace}/${release.name}: ${refusals.join("\n")}`);
+  const refusals = refuseBreakingChanges(`${release.namespace}/${release.name}`, changes);
+  if (refusals.length > 0) throw new UserError(refusals.map(formatFinding).join("\n"));
 }
 
 /**

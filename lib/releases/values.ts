@@ -1,6 +1,7 @@
 /** Compares a release's declared values with those that it runs with. */
 
 import { isDeepStrictEqual } from "node:util";
+import { aboutNodes, refusal } from "../rollout/model/finding.ts";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
 import { sortKeys } from "../util/values.ts";
@@ -90,6 +91,12 @@ export function podNetworkChanges(
   });
   return [...compare("ipam.mode", true), ...families];
 }
+
+/** Refuses the changes that would break the pod network of the release `<namespace>/<name>`. */
+export const refuseBreakingChanges = (release: string, changes: readonly PodNetworkChange[]) =>
+  changes
+    .filter(({ breaking }) => breaking)
+    .map((change) => aboutNodes([release], refusal("cilium-ipam", describeChange(change))));
 
 /** Says what changes, and what to do about it. */
 export function describeChange({ path, running, declared, breaking }: PodNetworkChange): string {

@@ -32,7 +32,7 @@ PHOEBE_ALLOW=deployment/media/plex=1 pulumi up
 To use several overrides, separate them with commas:
 
 \`\`\`sh
-PHOEBE_ALLOW=drift/w2,deployment/media/plex=1 pulumi up
+PHOEBE_ALLOW=check/image-drift/w2,deployment/media/plex=1 pulumi up
 \`\`\`
 
 ## Make an override permanent

@@ -7,7 +7,7 @@ export const variables: Record<string, Record<string, string>> = {
   Rollouts: {
     PHOEBE_ALLOW:
       "The [overrides](overrides.md) for this run, separated by commas. For example, " +
-      "`drift/w2,pdb/home/plex`",
+      "`check/image-drift/w2,pdb/home/plex`",
     PHOEBE_PLAN:
       "A file with a saved plan. `pulumi up` stops if it would do more than the plan shows, or " +
       "if your files have changed since the plan was saved",

@@ -58,7 +58,7 @@ test("unsafe edits are refused, and the endpoint and the CAs can be changed", as
       };
       for (const [file, text] of Object.entries(patches)) lab.write(file, text);
       // The plan refuses a virtual IP on a missing link, unless the user knows better.
-      const output = await lab.expectUpFails(10, { PHOEBE_ALLOW: "node/edit-c1/virtual-ip" });
+      const output = await lab.expectUpFails(10, { PHOEBE_ALLOW: "check/virtual-ip-link/edit-c1" });
       const failure = oneLine(output);
       expect(failure).toMatch(
         /was rolled back.*cannot start a new pod: .*OCI runtime create failed/,

@@ -96,7 +96,7 @@ async function declareStack(project: Project, lab: Lab): Promise<void> {
   writeFileSync(join(project.root, "index.ts"), 'throw new Error("a real machine");\n');
 
   rmSync(join(project.root, "stacks/home/apps"), { recursive: true });
-  project.edit(stackFile, "config:\n", "config:\n  phoebe:allow: [rebuild/cni]\n");
+  project.edit(stackFile, "config:\n", "config:\n  phoebe:allow: [check/rebuild-cni]\n");
   const { url: repository } = await serveChart("hello", ["1.0.0", "1.1.0"]);
   project.write(releaseFile, {
     chart: "hello",

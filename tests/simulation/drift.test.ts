@@ -140,8 +140,8 @@ describe("drift", () => {
     await converge(sim);
     sim.upgradeByHand(name, "v1.14.1");
     sim.wait(120);
-    expectStopped(await sim.up(), ["blocked", { override: `drift/${name}` }]);
-    await converge(sim, { allow: [`drift/${name}`] });
+    expectStopped(await sim.up(), ["blocked", { override: `check/image-drift/${name}` }]);
+    await converge(sim, { allow: [`check/image-drift/${name}`] });
   });
 
   test("a manual Talos rollback during a halted upgrade needs consent to undo", async () => {
@@ -151,7 +151,7 @@ describe("drift", () => {
     await sim.up();
     sim.upgradeByHand("c1", "v1.14.1");
     sim.wait(120);
-    expect(await previewText(sim)).toContain("PHOEBE_ALLOW=drift/c1");
+    expect(await previewText(sim)).toContain("PHOEBE_ALLOW=check/image-drift/c1");
   });
 
   test("a failed schematic change is reverted without consent", async () => {
@@ -192,7 +192,7 @@ describe("drift", () => {
     machine.installed = { ...machine.image, schematicId: otherSchematic };
     sim.powerCycle("c1");
     sim.wait(120);
-    expectStopped(await sim.up(), ["blocked", { override: "drift/c1" }]);
+    expectStopped(await sim.up(), ["blocked", { override: "check/image-drift/c1" }]);
   });
 
   test("a manual change can be declared instead, and then removed as an edit", async () => {
@@ -246,14 +246,14 @@ test.each([
   expect(await previewText(sim)).toContain("it runs a custom Talos image");
   await sim.up();
   expect(machine.image).toEqual(before);
-  await converge(sim, { allow: ["drift/w1"] });
+  await converge(sim, { allow: ["check/image-drift/w1"] });
 });
 
 test("consent to overwrite drift does not downgrade a node", async () => {
   const sim = await smallCluster();
   sim.upgradeByHand("w1", "v1.14.2");
   sim.wait(120);
-  const { prevented, work } = await sim.preview({ allow: ["drift/w1"] });
+  const { prevented, work } = await sim.preview({ allow: ["check/image-drift/w1"] });
   expect(prevented.blocked).toMatchObject([
     { remedies: [{ action: "set-version" }, { names: ["downgrade/v1.14.2"] }] },
   ]);

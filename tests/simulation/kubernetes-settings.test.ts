@@ -101,7 +101,7 @@ test("a blocked node that would keep the gate stops the run before the upgrade",
   sim.upgradeByHand("c2", "v1.14.0");
   sim.wait(120);
   expect((await sim.up()).changes).toEqual([]);
-  await converge(sim, { allow: ["drift/c2"] });
+  await converge(sim, { allow: ["check/image-drift/c2"] });
 });
 
 test("a patch upgrade applies the whole edit afterwards", async () => {

@@ -51,10 +51,10 @@ test.each<[string, Patch, RegExp, RegExp | undefined]>([
 ])("%s is refused, and fails if it is allowed", async (_, patch, refusal, failure) => {
   const sim = newCluster(patch);
   const run = await sim.up();
-  expectRefused(run, refusal, "machine/c1");
+  expectRefused(run, refusal, "check/install-link/c1");
   expect(sim.machine("c1").installed).toBeUndefined();
 
-  sim.stack.allow = ["machine/c1"];
+  sim.stack.allow = ["check/install-link/c1"];
   expect(await findingsOf(sim)).toMatch(new RegExp(`^warned.*${refusal.source}`));
   if (failure) expect((await sim.up()).error).toMatch(failure);
 });
@@ -224,9 +224,13 @@ describe("addresses", () => {
     test("a typo in validSubnets is refused, because it only shows at the next boot", async () => {
       const sim = await smallCluster();
       sim.stack.patch(other, "w1");
-      expectRefused(await sim.up(), "validSubnets matches none", "node/w1/address");
+      expectRefused(
+        await sim.up(),
+        "validSubnets matches none",
+        "check/unmatched-subnets/w1/kubelet",
+      );
 
-      await converge(sim, { allow: ["node/w1/address"] });
+      await converge(sim, { allow: ["check/unmatched-subnets/w1/kubelet"] });
       sim.stack.patch("needsReboot", "w1");
       expectFailed(await sim.up(), ["rollback-failed", "no suitable node IP found"]);
       sim.stack.revert(other, "w1");
@@ -375,13 +379,17 @@ describe("a running node's virtual IP", () => {
   test("is not moved to a link that the machines lack, unless that is allowed", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("virtualIpOnMissingLink");
-    expectRefused(await sim.up(), /enp3s0.*eth0/, "node/c1/virtual-ip");
-    sim.stack.allow = ["node/c1/virtual-ip", "node/c2/virtual-ip", "node/c3/virtual-ip"];
+    expectRefused(await sim.up(), /enp3s0.*eth0/, "check/virtual-ip-link/c1");
+    sim.stack.allow = [
+      "check/virtual-ip-link/c1",
+      "check/virtual-ip-link/c2",
+      "check/virtual-ip-link/c3",
+    ];
     expect(await findingsOf(sim)).toMatch(/^warned c1, c2, c3: .*link enp3s0/);
   });
 
   test("is not moved because of a name that is left from the installation", async () => {
-    const sim = await smallCluster({ stack: { allow: ["machine/c1"] } });
+    const sim = await smallCluster({ stack: { allow: ["check/install-link/c1"] } });
     sim.stack.patch("virtualIpOnMissingLink", "c1");
     expectStopped(await sim.up(), /link enp3s0/);
   });

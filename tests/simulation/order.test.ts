@@ -20,7 +20,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     sim.stack.revert("crashEtcd", "c3");
     sim.drift("c2", "crashEtcd", "reboot");
     sim.wait(60);
-    const run = await converge(sim, { allow: ["drift/c2"] });
+    const run = await converge(sim, { allow: ["check/image-drift/c2"] });
     expect(disruptionsOf(run).filter((call) => call.startsWith("reboot"))).toEqual([
       "reboot c3",
       "reboot c2",

@@ -528,7 +528,7 @@ test("a plan lists what a node loses with its schematic, or says that this is un
 
   const machine = sim.machine("w1");
   machine.image = { ...machine.image, schematicId: "unheard" };
-  expect(formatPlan(await sim.preview({ allow: ["drift/w1"] })).join("\n")).toMatch(
+  expect(formatPlan(await sim.preview({ allow: ["check/image-drift/w1"] })).join("\n")).toMatch(
     /w1 +new schematic: reboots\n {2}changes unknown/,
   );
 });

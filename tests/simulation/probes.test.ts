@@ -33,7 +33,7 @@ test.each([
   const before = sim.cluster.machines.map(({ active }) => active);
   const movesIp = patch === "virtualIpOnMissingLink";
   sim.stack.patch(patch, ...(movesIp ? ["c1"] : []));
-  const run = await sim.up({ allow: movesIp ? ["node/c1/virtual-ip"] : [] });
+  const run = await sim.up({ allow: movesIp ? ["check/virtual-ip-link/c1"] : [] });
   expectFailed(run, ["rolled-back", { nodes: ["c1"] }]);
   expectFailed(run, ["rolled-back", cause]);
   expect(sim.cluster.machines.map(({ active }) => active)).toEqual(before);
@@ -45,7 +45,11 @@ test.each([
 test("the last control plane node that can hold the virtual IP keeps it", async () => {
   const sim = await Simulation.running();
   sim.stack.patch("virtualIpOnMissingLink", "c1", "c2", "c3");
-  sim.stack.allow = ["node/c1/virtual-ip", "node/c2/virtual-ip", "node/c3/virtual-ip"];
+  sim.stack.allow = [
+    "check/virtual-ip-link/c1",
+    "check/virtual-ip-link/c2",
+    "check/virtual-ip-link/c3",
+  ];
   expectFailed(await sim.up(), ["rolled-back", { nodes: ["c3"], fact: "endpoint" }]);
 });
 
@@ -215,7 +219,7 @@ describe("a new node", () => {
   test("fails if its virtual IP does not come up", async () => {
     const sim = newCluster();
     sim.stack.patch("virtualIpOnMissingLink", "c1");
-    const run = await sim.up({ allow: ["machine/c1"] });
+    const run = await sim.up({ allow: ["check/install-link/c1"] });
     expectFailed(run, [
       "verification-failed",
       { nodes: ["c1"], fact: /endpoint .* does not answer .*virtual IP/ },

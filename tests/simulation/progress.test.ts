@@ -328,7 +328,7 @@ test.each([
   sim.stack.patch("needsReboot", "w1");
   const { summary } = await recordUp(sim);
   expect(summary.match(/drift\/w2|the other nodes/g)).toEqual(
-    isBroken ? ["drift/w2", "the other nodes"] : ["drift/w2"],
+    isBroken ? ["check/image-drift/w2", "the other nodes"] : ["check/image-drift/w2"],
   );
 });
 

@@ -96,8 +96,8 @@ describe("a volume that was encrypted by hand", () => {
     const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
     sim.drift("w1", volume(passphrase));
     sim.wait(120);
-    expectRefused(await sim.up(), "would lose every key", "drift/w1");
-    await converge(sim, { allow: ["drift/w1"] });
+    expectRefused(await sim.up(), "would lose every key", "check/lost-passphrase/w1/u-data");
+    await converge(sim, { allow: ["check/lost-passphrase/w1/u-data"] });
   });
 
   test("gets a warning if only its recovery key goes", async () => {

@@ -63,7 +63,7 @@ test("a manual rollback is noticed after restoring a pre-upgrade snapshot", asyn
 
   sim.upgradeByHand("w1", "v1.14.1");
   sim.wait(120);
-  expectStopped(await sim.up(), ["blocked", { override: "drift/w1" }]);
+  expectStopped(await sim.up(), ["blocked", { override: "check/image-drift/w1" }]);
 });
 
 test("a restore leaves a manual config change to the next run", async () => {

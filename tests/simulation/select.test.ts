@@ -191,7 +191,7 @@ describe("when no API server answers", () => {
     sim.wait(60);
     const allow = skipsWithoutApi("c1", "c2", "c3");
     expect((await sim.up({ allow })).outcome).toBe("failed");
-    await converge(sim, { allow: [...allow, "drift/c3"] });
+    await converge(sim, { allow: [...allow, "check/image-drift/c3"] });
   });
 
   test("a change that was killed during an outage is still checked", async () => {

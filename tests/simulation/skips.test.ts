@@ -21,7 +21,9 @@ describe("a skip", () => {
     sim.wait(120);
     sim.stack.talosVersion = "v1.14.2";
     const allow = skipsWithoutApi("c1", "c2");
-    const run = await converge(sim, { allow: [...allow, "drift/c1", "drift/c2"] });
+    const run = await converge(sim, {
+      allow: [...allow, "check/image-drift/c1", "check/image-drift/c2"],
+    });
     expect(disruptionsOf(run)).toEqual([
       "reboot c1",
       "reboot c2",

@@ -1,28 +1,34 @@
 /** Checks that no release repeats an add-on that Talos deploys itself. */
+
 import { deploysCni, deploysCoreDns, deploysKubeProxy } from "../../machine-config/addons.ts";
 import { pathsOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import type { SettingName } from "../../machine-config/settings.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
 import type { Release } from "../apps/types.ts";
-import type { Node } from "../schema.ts";
+import { overrideFor, withCheckName } from "../checks.ts";
+import { hasOverride } from "../overrides.ts";
+import type { Cluster } from "../schema.ts";
 import type { Patch } from "./patches.ts";
 
 const addOns = [
   {
     name: "a CNI",
+    subject: "cni",
     isDeployed: deploysCni,
     setting: "cni",
     isReplacedBy: ({ cni }: Release) => cni,
   },
   {
     name: "kube-proxy",
+    subject: "kube-proxy",
     isDeployed: deploysKubeProxy,
     setting: "proxy",
     isReplacedBy: ({ values }: Release) => String(values.kubeProxyReplacement) === "true",
   },
   {
     name: "CoreDNS",
+    subject: "coredns",
     isDeployed: deploysCoreDns,
     setting: "coreDns",
     isReplacedBy: ({ chart }: Release) => chart === "coredns",
@@ -35,7 +41,7 @@ const addOns = [
  * @throws {ConfigError} Names the patch that enables each.
  */
 export function checkTalosApps(
-  nodes: readonly Node[],
+  { nodes, allow }: Pick<Cluster, "nodes" | "allow">,
   configs: ReadonlyMap<string, string>,
   patches: ReadonlyMap<string, readonly Patch[]>,
   releases: readonly Release[],
@@ -44,15 +50,21 @@ export function checkTalosApps(
   const problems = new Map<string, Problem>();
   for (const { hostname } of nodes.filter(({ role }) => role === "controlplane")) {
     const documents = documentsIn(configs.get(hostname) ?? "");
-    for (const { name, isDeployed, setting, isReplacedBy } of addOns) {
+    for (const { name, subject, isDeployed, setting, isReplacedBy } of addOns) {
       const release = installed.find(isReplacedBy);
-      if (!release || !isDeployed(documents)) continue;
+      const override = overrideFor("duplicate-add-on", subject);
+      if (!release || !isDeployed(documents) || hasOverride({ allow }, override)) continue;
       const path = findEnablingPatch(patches.get(hostname) ?? [], setting);
-      const detail = `Talos deploys ${name}, which ${release.folder} replaces. Remove one of them`;
+      const detail =
+        `Talos deploys ${name}, which ${release.folder} replaces. Remove one of them. If you need ` +
+        `both, add ${override} to phoebe:allow`;
       problems.set(path + name, { path, detail });
     }
   }
-  if (problems.size > 0) throw new ConfigError("patches and apps", [...problems.values()]);
+  if (problems.size > 0)
+    throw new ConfigError(withCheckName("duplicate-add-on", "patches and apps"), [
+      ...problems.values(),
+    ]);
 }
 
 function findEnablingPatch(patches: readonly Patch[], name: SettingName): string {

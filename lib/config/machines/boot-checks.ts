@@ -1,4 +1,5 @@
 /** Finds configs that Talos accepts, but that cannot boot or that contradict the stack's files. */
+
 import { dirname } from "node:path/posix";
 import { isDeepStrictEqual } from "node:util";
 import { diskSelectorIn } from "../../machine-config/install-disk.ts";
@@ -8,6 +9,7 @@ import { documentsIn } from "../../machine-config/parse.ts";
 import { readAll, readSetting } from "../../machine-config/read.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
 import { valueAt } from "../../util/values.ts";
+import { withCheckName } from "../checks.ts";
 import type { Cluster, Node } from "../schema.ts";
 import { diskExpression, type Patch } from "./patches.ts";
 import type { DeclaredSchematic } from "./schematic.ts";
@@ -43,7 +45,8 @@ export function checkCreatedFiles(
       problems.set(`${path} ${target}`, { path: path ?? hostname, detail });
     }
   }
-  if (problems.size > 0) throw new ConfigError("patches", [...problems.values()]);
+  if (problems.size > 0)
+    throw new ConfigError(withCheckName("created-file", "patches"), [...problems.values()]);
 }
 
 /**
@@ -70,7 +73,8 @@ export function checkInstallExtensions(
       problems.set(`${path} ${schematic}`, { path: path ?? hostname, detail });
     }
   }
-  if (problems.size > 0) throw new ConfigError("patches", [...problems.values()]);
+  if (problems.size > 0)
+    throw new ConfigError(withCheckName("ignored-extensions", "patches"), [...problems.values()]);
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Finds configs with which no machine can work. The plan also compares them with the machines. */
+
 import { describeOverlap, findClusterSubnet } from "../../machine-config/cluster-subnets.ts";
 import { staticAddressesIn } from "../../machine-config/network.ts";
 import {
@@ -8,6 +9,8 @@ import {
   volumeLayoutIn,
 } from "../../machine-config/volume-layout.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
+import { overrideFor, withCheckName } from "../checks.ts";
+import { hasOverride } from "../overrides.ts";
 import type { Cluster } from "../schema.ts";
 
 /**
@@ -26,8 +29,8 @@ export function checkLayouts(
     const config = configs.get(path) ?? "";
     const subnet = findClusterSubnet(config, address);
     const hasOther = staticAddressesIn(config).some((other) => !findClusterSubnet(config, other));
-    const name = `node/${path}/address`;
-    if (subnet && !hasOther && !allow.includes(name)) {
+    const name = overrideFor("address-overlap", path);
+    if (subnet && !hasOther && !hasOverride({ allow }, name)) {
       const detail =
         `${describeOverlap(address, subnet)}. If it has a second address, add ${name} ` +
         "to phoebe:allow";
@@ -40,6 +43,6 @@ export function checkLayouts(
       needsSystemDisk(ephemeral) && fillsDisk(ephemeral) ? others.filter(needsSystemDisk) : [];
     warnings.push(...homeless.map((volume) => ({ path, detail: describeNoRoom(volume) })));
   }
-  if (errors.length > 0) throw new ConfigError("nodes", errors);
+  if (errors.length > 0) throw new ConfigError(withCheckName("address-overlap", "nodes"), errors);
   return warnings;
 }

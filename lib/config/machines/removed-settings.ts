@@ -9,6 +9,7 @@ import { valueAtPath } from "../../machine-config/read.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
 import { minorOf } from "../../util/versions.ts";
 import type { KubernetesObject } from "../apps/types.ts";
+import { withCheckName } from "../checks.ts";
 import type { Patch } from "./patches.ts";
 import table from "./removed.json" with { type: "json" };
 
@@ -89,7 +90,9 @@ export function checkRemovedSettings(
     }
   }
   if (problems.size > 0)
-    throw new ConfigError(`Kubernetes ${kubernetesVersion}`, [...problems.values()]);
+    throw new ConfigError(withCheckName("removed-setting", `Kubernetes ${kubernetesVersion}`), [
+      ...problems.values(),
+    ]);
 }
 
 /** Returns the file of the last patch that sets a key outside a comment. */
@@ -137,7 +140,11 @@ export function checkRemovedApis(
     const detail = successor ? `use ${successor}` : "it has no replacement, so remove the object";
     return [{ path, detail: `Kubernetes ${minor} removed ${kind} of ${apiVersion}: ${detail}` }];
   });
-  if (problems.length > 0) throw new ConfigError(`Kubernetes ${kubernetesVersion}`, problems);
+  if (problems.length > 0)
+    throw new ConfigError(
+      withCheckName("removed-api", `Kubernetes ${kubernetesVersion}`),
+      problems,
+    );
 }
 
 /** Warns if a Kubernetes version is too new for these checks. */

@@ -7,8 +7,9 @@ import pMap from "p-map";
 import { findTool, notInstalled } from "../../clients/tools.ts";
 import { fetchChart, resolveChart, WrongChartError } from "../../config/apps/charts.ts";
 import { type Release, releaseKeyOf } from "../../config/apps/types.ts";
+import { overrideFor, withCheckName } from "../../config/checks.ts";
 import type { Stack } from "../../config/load.ts";
-import { permanentOverrideAdvice, readAllowVariable } from "../../config/overrides.ts";
+import { hasOverride, permanentOverrideAdvice } from "../../config/overrides.ts";
 import { installsCni } from "../../machine-config/addons.ts";
 import { isKnownKind } from "../../machine-config/lookup.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
@@ -74,7 +75,7 @@ export async function checkRebuildOffline(
   stack: Stack,
 ): Promise<{ note?: string; warnings: string[] }> {
   if (managesOnlyNodes(stack)) return { note: describeNodesOnly(stack), warnings: [] };
-  if (allows(stack, "cni")) return { warnings: [] };
+  if (hasOverride(stack, overrideFor("rebuild-cni"))) return { warnings: [] };
   const findings = checkCni(controlPlaneConfig(stack), await renderSources(stack, new Map()));
   return { warnings: findings.map(({ path, detail }) => `${path}: ${detail}`) };
 }
@@ -110,6 +111,7 @@ function checkReleases({ incompleteReleases }: Stack, sources: readonly Source[]
   const incomplete = incompleteReleases.map(
     (release): Finding => ({
       severity: "error",
+      check: "rebuild-chart",
       subject: releaseKeyOf(release),
       ...release.problem,
     }),
@@ -118,7 +120,14 @@ function checkReleases({ incompleteReleases }: Stack, sources: readonly Source[]
     if (source.type !== "release" || source.state === "known") return [];
     const problem = { path: source.name, detail: source.reason };
     return source.state === "broken"
-      ? [{ severity: "error", subject: releaseKeyOf(source.release), ...problem }]
+      ? [
+          {
+            severity: "error",
+            check: "rebuild-chart",
+            subject: releaseKeyOf(source.release),
+            ...problem,
+          },
+        ]
       : [{ severity: "unchecked", ...problem }];
   });
   return [...incomplete, ...unrendered];
@@ -132,12 +141,13 @@ function checkDocumentKinds(config: Documents): Finding[] {
     .map((path) => ({ severity: "unchecked", path, detail }));
 }
 
-const allows = ({ allow }: Stack, subject: string) =>
-  [...allow, ...readAllowVariable(process.env)].includes(`rebuild/${subject}`);
-
 function downgradeIfAllowed(stack: Stack, finding: Finding): Finding {
-  if (finding.severity !== "error" || !allows(stack, finding.subject)) return finding;
-  return warning(finding.path, `(overridden by rebuild/${finding.subject}) ${finding.detail}`);
+  if (finding.severity !== "error") return finding;
+  const { check, subject, path, detail } = finding;
+  const override = overrideFor(check, subject);
+  return hasOverride(stack, override)
+    ? warning(path, `(overridden by ${override}) ${detail}`)
+    : finding;
 }
 
 function conclude(all: readonly Finding[]): Rebuild {
@@ -165,12 +175,13 @@ const formatVerdict = ({ verdict, summary }: Rebuild) =>
  */
 export function formatRebuild(rebuild: Rebuild, shownAs?: "warning"): string {
   const { findings } = rebuild;
-  const lines = findings.map(
-    ({ severity, path, detail }) =>
-      `${severity === shownAs ? "" : `${labels[severity]}: `}${path}: ${detail}`,
-  );
+  const lines = findings.map((each) => {
+    const label = each.severity === shownAs ? "" : `${labels[each.severity]}: `;
+    const text = `${each.path}: ${each.detail}`;
+    return label + (each.severity === "error" ? withCheckName(each.check, text) : text);
+  });
   const names = findings.flatMap((each) =>
-    each.severity === "error" ? `rebuild/${each.subject}` : [],
+    each.severity === "error" ? overrideFor(each.check, each.subject) : [],
   );
   if (names.length > 0)
     lines.push(...permanentOverrideAdvice("If an error is a false alarm", names).split("\n"));

@@ -31,7 +31,7 @@ export function checkCni(config: Documents, sources: readonly Source[]): Finding
   const certain = candidates.filter(({ isCertain }) => isCertain);
   if (certain.length > 1) {
     const detail = `${certain.map(nameOf).join(" and ")} each install a CNI. Remove all but one`;
-    return [{ severity: "error", subject: "cni", path, detail }];
+    return [{ severity: "error", check: "rebuild-cni", path, detail }];
   }
 
   const [cni] = [...certain, ...candidates];
@@ -105,6 +105,6 @@ function describeAbsence(sources: readonly Source[]): Finding {
     (source) => source.type === "release" && source.release.lifecycle !== "crds",
   );
   return runsPods || hasRelease
-    ? { severity: "error", subject: "cni", path, detail }
+    ? { severity: "error", check: "rebuild-cni", path, detail }
     : warning(path, detail);
 }

@@ -1,14 +1,15 @@
+import type { CheckName } from "../../config/checks.ts";
 import type { Problem } from "../../util/config-error.ts";
 import type { Source } from "./sources.ts";
 
 /**
  * One result of the rebuild check. Only what is certain is an error, because operators also create
- * things at run time. The override `rebuild/<subject>` allows an error. A note is a task
+ * things at run time. `check/<check>/<subject>` overrides an error. A note is a task
  * that a healthy stack may have ahead of it.
  */
 export type Finding = Pick<Problem, "path" | "detail"> &
   (
-    | { readonly severity: "error"; readonly subject: string }
+    | { readonly severity: "error"; readonly check: CheckName; readonly subject?: string }
     | { readonly severity: "warning" | "unchecked" | "note" }
   );
 

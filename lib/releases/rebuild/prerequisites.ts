@@ -37,7 +37,15 @@ export function checkKinds(stack: Stack, sources: readonly Source[]): Finding[] 
       const path = locate(stack, source, object);
       // Helm resolves the kinds of all objects but hooks before it creates any.
       return source.type === "release" && precedesOperators(source) && !objects.every(hookOf)
-        ? [{ severity: "error", subject: releaseKeyOf(source.release), path, detail }]
+        ? [
+            {
+              severity: "error",
+              check: "rebuild-kinds",
+              subject: releaseKeyOf(source.release),
+              path,
+              detail,
+            },
+          ]
         : [warning(path, detail)];
     });
   });
@@ -126,7 +134,15 @@ export function checkCapabilities(stack: Stack, sources: readonly Source[]): Fin
         `${object.kind} ${object.metadata.name} asks for the capability ${capability}, so Talos ` +
         "does not start its pods. Remove it from securityContext";
       return source.type === "release" && source.release.cni
-        ? [{ severity: "error", subject: releaseKeyOf(source.release), path, detail }]
+        ? [
+            {
+              severity: "error",
+              check: "rebuild-capabilities",
+              subject: releaseKeyOf(source.release),
+              path,
+              detail,
+            },
+          ]
         : [warning(path, detail)];
     }),
   );

@@ -2,7 +2,7 @@
 
 import { imageSettings } from "../../machine-config/kubernetes-images.ts";
 import { pathsOf } from "../../machine-config/lookup.ts";
-import type { Finding } from "../model/finding.ts";
+import { type Finding, labeled } from "../model/finding.ts";
 import {
   type Action,
   type Plan,
@@ -123,18 +123,21 @@ export function formatRefusals(refusals: readonly Finding[]): string {
   ].join("\n");
 }
 
-/** Formats a finding as a sentence, prefixed with its hostnames. */
+/** Formats a finding as a sentence, prefixed with its check and its hostnames. */
 export function formatFinding(finding: Finding): string {
-  const { hostnames, remedies } = finding;
+  const { hostnames, message, remedies } = finding;
   const subject = hostnames.length > 0 ? `${hostnames.join(", ")}: ` : "";
-  const text = describeFinding(finding);
+  const text = describeFinding({ ...finding, message: `${subject}${message}` });
   // A text may end with a question, with a patch to copy, or with a command.
-  return `${subject}${text}${remedies.length > 0 || /[.?}]$/.test(text) ? "" : "."}`;
+  return `${text}${remedies.length > 0 || /[.?}]$/.test(text) ? "" : "."}`;
 }
 
 /** Describes a finding and its remedies, without its hostnames. */
-export const describeFinding = ({ message, remedies }: Finding) =>
-  remedies.length > 0 ? `${message}. ${describeRemediesInline(remedies)}` : message;
+export function describeFinding(finding: Finding): string {
+  const { message, remedies } = finding;
+  const advice = remedies.length > 0 ? `. ${describeRemediesInline(remedies)}` : "";
+  return labeled(finding, `${message}${advice}`);
+}
 
 function formatPlannedWork(plan: Plan): string[] {
   const { actions, kubernetesUpgrade } = plan.work;

@@ -1,4 +1,5 @@
 import type { ReadContext } from "../model/context.ts";
+import { labeled } from "../model/finding.ts";
 import { type FoundMachine, type PinnedNode, readPinnedHardware } from "../observe/pin.ts";
 import { StopError } from "../stop/error.ts";
 import { checkPin } from "../validation/pin.ts";
@@ -16,6 +17,6 @@ export async function assertPinnedMachine(
   machine: FoundMachine,
 ): Promise<void> {
   const hardware = await readPinnedHardware(context, node, machine);
-  const facts = checkPin(node, { ...machine, hardware }).map(({ message }) => message);
+  const facts = checkPin(node, { ...machine, hardware }).map((each) => labeled(each, each.message));
   if (facts.length > 0) throw new StopError({ code: "wrong-machine", nodes: [node], facts });
 }

@@ -1,7 +1,7 @@
 /** Adds to the plan what was found about the Helm releases and Kubernetes objects. */
 
 import { abbreviate } from "../../util/strings.ts";
-import { type Finding, refusal, warning } from "../model/finding.ts";
+import { type Finding, warning } from "../model/finding.ts";
 import type { ReleaseChange } from "../model/plan.ts";
 import type { PlanSources } from "./sources.ts";
 
@@ -14,7 +14,7 @@ export function planApps(sources: PlanSources): { releases: ReleaseChange[]; fin
   return {
     releases: (releases?.changes ?? []).filter(({ name }) => !deleted.includes(`release ${name}`)),
     findings: [
-      ...(apps?.refusals ?? []).map((message) => refusal(message)),
+      ...(apps?.refusals ?? []),
       ...(apps?.warnings ?? []).map((message) => warning(message)),
       ...(releases?.findings ?? []),
       ...(deleted.length > 0 ? [warning(missing)] : []),

@@ -17,6 +17,7 @@ import {
   type Plan,
   type Work,
 } from "../model/plan.ts";
+import { command } from "../stop/remedy.ts";
 
 /** The most disruptive work that a preview has shown. This is plain data without secrets. */
 export interface Limits {
@@ -61,7 +62,10 @@ export function findExcess(
     .map((action) =>
       aboutNodes(
         [action.hostname],
-        refusal(`it needs more than the preview showed (${describeAction(action)})`),
+        refusal(
+          "exceeds-preview",
+          `it needs more than the preview showed (${describeAction(action)})`,
+        ),
       ),
     );
 
@@ -69,9 +73,10 @@ export function findExcess(
   const needed = rank(kubernetesScopeOf(work));
   if (work.kubernetesUpgrade && confirmed.some(({ kubernetes }) => needed > rank(kubernetes))) {
     const upgrade = describeKubernetesUpgrade(work.kubernetesUpgrade);
-    excess.push(refusal(`The preview did not show this upgrade (${upgrade})`));
+    excess.push(refusal("exceeds-preview", `The preview did not show this upgrade (${upgrade})`));
   }
-  return excess.length > 0 ? [...excess, refusal(previewAgain)] : [];
+  const last = excess.pop();
+  return last ? [...excess, { ...last, remedies: [command(`${previewAgain}.`)] }] : [];
 }
 
 /** What to do when an update does not keep to its preview. */

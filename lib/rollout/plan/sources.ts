@@ -28,7 +28,7 @@ export interface PlanSources {
   /** The YAML of the schematics that nodes run and the stack does not declare, by ID. */
   readonly runningSchematics?: ReadonlyMap<string, string>;
   /** What was found about the Helm releases. */
-  readonly apps?: Readonly<Record<"refusals" | "warnings", readonly string[]>>;
+  readonly apps?: { readonly refusals: readonly Finding[]; readonly warnings: readonly string[] };
   /** The releases that differ from their files, and the results of their dry runs. */
   readonly releases?: {
     readonly changes: readonly ReleaseChange[];

@@ -1,6 +1,6 @@
 /** Puts a remedy into words. */
 
-import { allowSetting, mayBePermanent } from "../../config/overrides.ts";
+import { allowSetting, checkOfOverride, mayBePermanent } from "../../config/overrides.ts";
 import { storageSystems } from "../../storage/systems.ts";
 import type { OverrideRemedy, Remedy, RemovalReason, Revert } from "./remedy.ts";
 
@@ -188,16 +188,13 @@ const risks: readonly (readonly [RegExp, string])[] = [
   [/^skip\/checks\//, "interrupts whatever your health checks protect"],
   [/^skip\/peers\//, "takes a second node down"],
   [/^(pdb|pod)\//, "deletes those pods"],
-  [/^delete\//, "deletes that data"],
-  [/^dry-run\//, "can leave the release half changed"],
   [/^quorum\//, "takes the Kubernetes API down at each reboot"],
   [/^downgrade\//, "downgrades the nodes"],
-  [/^drift\//, "overwrites what was changed by hand"],
-  [/^machine\//, "can leave a machine that has to be reset"],
-  [/^node\/[^/]+\/virtual-ip$/, "can take the cluster's endpoint down"],
   [/^node\/[^/]+\/disk\//, "can make every other node lose that disk too"],
 ];
 
 /** Says what allowing a name risks, as a predicate such as "can lose data". */
 export const riskOf = (name: string) =>
-  risks.find(([pattern]) => pattern.test(name))?.[1] ?? "can spread the problem to the other nodes";
+  checkOfOverride(name)?.override?.risk ??
+  risks.find(([pattern]) => pattern.test(name))?.[1] ??
+  "can spread the problem to the other nodes";

@@ -11,7 +11,7 @@ import {
   staticCidrsIn,
 } from "../../machine-config/network.ts";
 import { endpointIn } from "../../machine-config/parse.ts";
-import { subnetContains } from "../../util/address.ts";
+import { hostOf, subnetContains } from "../../util/address.ts";
 import { docLink } from "../../util/paths.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
@@ -28,8 +28,9 @@ const staticGuide = docLink("guides/networking.md#use-static-addresses");
  * Refuses to change a running node's address, and explains how to do that manually. Try mode,
  * rollback and the safety checks assume that a node keeps one address.
  */
-export const refuseMove = (from: string, to: string) =>
+export const refuseMove = (check: "node-move" | "lost-address", from: string, to: string) =>
   refusal(
+    check,
     `pulumi up does not move a running node from ${from} to ${to}`,
     command(
       `One node at a time: replace the address with talosctl -e ${from} -n ${from} edit ` +
@@ -41,6 +42,7 @@ export const refuseMove = (from: string, to: string) =>
 /** Refuses a node if machines in maintenance mode answer at both of its addresses. */
 export const refuseAmbiguity = ({ address, maintenanceAddress }: NodeRef) =>
   refusal(
+    "two-machines",
     `a machine is in maintenance mode at both ${address} and ${maintenanceAddress}`,
     edit(
       "To install the first, remove maintenanceAddress. To install the second, choose a free address.",
@@ -72,7 +74,9 @@ export function checkFirstAddress(
 
   if (current !== address) {
     const fix = edit(`Add one, or set address: ${current}. See ${staticGuide}.`);
-    return [refusal(`it is at ${current}, and no patch assigns it ${address}`, fix)];
+    return [
+      refusal("install-address", `it is at ${current}, and no patch assigns it ${address}`, fix),
+    ];
   }
   // Only a warning, because the declared address may be translated by NAT.
   return [
@@ -95,7 +99,7 @@ export function findMoveRefusals({ machineConfig, address }: NodeSpec, active: s
     .find((cidr) => before.includes(address) || subnetContains(cidr, address));
   // A DHCP reservation may still provide the address. If not, try mode reverts the change.
   if (!replacement || enablesDhcp(machineConfig)) return [];
-  return [refuseMove(address, addressOfCidr(replacement))];
+  return [refuseMove("lost-address", address, addressOfCidr(replacement))];
 }
 
 /** Checks that a config which turns off Talos's default DHCP gives the node an address instead. */
@@ -113,7 +117,7 @@ export function checkAddressSource({ node, active, config }: ConfigEdit): Findin
     const message = "its link documents turn off DHCP on all links, and none gives it an address";
     // IPv6 addresses also come from router advertisements.
     const hasOtherSource = node.hasImageNetwork || isIP(address) === 6;
-    return [refusalIf(!hasOtherSource, message, fix)];
+    return [refusalIf("no-address", !hasOtherSource, message, fix)];
   }
   // For a first config, `checkFirstAddress` reports this case instead.
   if (active && becomes((text) => endsDefaultDhcp(text) && !enablesDhcp(text)))
@@ -133,9 +137,11 @@ export function findUnreachableEndpoint(
   { details }: ConfiguredNode,
 ): Finding[] {
   if (details?.newEndpointAnswers !== false) return [];
+  const endpoint = endpointIn(machineConfig) ?? "";
   return [
     refusal(
-      `the new endpoint ${endpointIn(machineConfig)} is unreachable`,
+      { check: "new-endpoint", subject: hostOf(endpoint) },
+      `the new endpoint ${endpoint} is unreachable`,
       edit(
         "First provide that address by a virtual IP, a Service or a load balancer and run pulumi " +
           "up; then move the endpoint.",

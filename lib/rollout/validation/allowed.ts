@@ -4,6 +4,7 @@
  * drain of w1 while w1 needs a repair.
  */
 
+import { nodeOfOverride } from "../../config/overrides.ts";
 import { didYouMean } from "../../util/config-error.ts";
 import type { Declared, NodeRef } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
@@ -37,13 +38,12 @@ export const kubernetesSkipScopeOf = ({ hostname }: NodeRef, activeConfig: strin
 export function findUnknownNodes(allow: readonly string[], { nodes }: Declared): Finding[] {
   const hostnames = nodes.map(({ hostname }) => hostname);
   return allow.flatMap((name) => {
-    const [kind = "", hostname = ""] = name.split("/");
-    // `skip/` entries are not checked: they may be for `phoebe remove-node`, whose node is
-    // undeclared.
-    if (!["drift", "machine", "node"].includes(kind) || hostnames.includes(hostname)) return [];
+    const hostname = nodeOfOverride(name);
+    if (!hostname || hostnames.includes(hostname)) return [];
     const suggestion = didYouMean(hostname, hostnames, "");
     const remedies = suggestion ? [] : [edit("Remove it.")];
     return refusal(
+      "override-node",
       `the override ${name} refers to a node that is not in the stack file${suggestion}`,
       ...remedies,
     );

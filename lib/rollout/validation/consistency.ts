@@ -24,6 +24,7 @@ export function findControlPlanePins({ nodes, kubernetesVersion }: Declared): Fi
     .filter((version) => version !== kubernetesVersion)
     .map((version) =>
       refusal(
+        "pinned-version",
         `a patch pins a control plane image to ${version}, but kubernetesVersion is ${kubernetesVersion}`,
         edit("Set both to the same version."),
       ),
@@ -50,6 +51,7 @@ export function findKubeletPin(
   if (isAllowed) return [];
   return [
     refusal(
+      "pinned-version",
       `a patch pins the kubelet to ${pinned}, but kubernetesVersion is ${kubernetesVersion}`,
       useVersionTag,
     ),
@@ -62,7 +64,9 @@ export function findUnversionedImages({ machineConfig }: NodeSpec, active: strin
     const image = imageIn(machineConfig, component);
     if (!image || image === imageIn(active, component) || versionIn(machineConfig, component))
       return [];
-    return [refusal(`the new image of ${component} has no version`, useVersionTag)];
+    return [
+      refusal("unversioned-image", `the new image of ${component} has no version`, useVersionTag),
+    ];
   });
 }
 
@@ -91,6 +95,7 @@ export function findJoinRefusals(
   const comparisons = (members.length > 0 ? members : controlPlane.slice(0, 1)).map((other) =>
     findClusterMismatches(configOf(other), node.machineConfig).map((path) =>
       refusal(
+        "control-plane-mismatch",
         `its ${path} differs from that of ${other.hostname}, and must be the same on all ` +
           "control plane nodes",
         edit(`Declare the value that ${other.hostname} has for all of them.`),

@@ -70,13 +70,19 @@ export function findNewerVersions(
         minorOf(running) > Math.max(minorOf(outdatedKubernetes), minorOf(declared));
       if (isAhead && node.role === "worker") {
         const message = `${fact}, and also newer than the control plane, which has to be upgraded first`;
-        return blocker(message, { action: "pause", hostnames: [node.hostname] });
+        return blocker("newer-version", message, { action: "pause", hostnames: [node.hostname] });
       }
       const key = product === "Talos" ? "talosVersion" : "kubernetesVersion";
       const keep: Remedy = { action: "set-version", key, version: running };
       if (isPatchDowngrade(running, declared))
-        return blocker(fact, keep, ...allowDowngrade([...own, ...revertible], allowedForRun));
+        return blocker(
+          "newer-version",
+          fact,
+          keep,
+          ...allowDowngrade([...own, ...revertible], allowedForRun),
+        );
       return blocker(
+        "newer-version",
         `${fact}. phoebe does not go back a minor version: see ${runbook.goBack}`,
         keep,
       );

@@ -43,7 +43,13 @@ export function checkEncryption({ node, active, isMember, peers }: ConfigEdit): 
     ...unreadable(config, declared).map((key) => describe(key, hostname, "this node")),
   ]);
   if (conflict)
-    return [refusal(conflict, edit(`All control plane nodes need the same keys. See ${guide}.`))];
+    return [
+      refusal(
+        "encryption-mismatch",
+        conflict,
+        edit(`All control plane nodes need the same keys. See ${guide}.`),
+      ),
+    ];
 
   const usedTooEarly = others.flatMap((peer) =>
     peer.isMember && peer.active ? unreadable(declared, peer.active) : [],

@@ -10,8 +10,8 @@
 import { isIPv6 } from "node:net";
 import { accessTo, type Port } from "../../machine-config/firewall.ts";
 import { staticAddressesIn, usesKubeSpan } from "../../machine-config/network.ts";
-import { isControlPlane } from "../model/declared.ts";
-import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
+import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import { type FailedCheck, type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import { edit } from "../stop/remedy.ts";
 import type { ConfigEdit, NodeConfigs } from "./config-edit.ts";
 
@@ -104,9 +104,21 @@ export function checkFirewall(own: ConfigEdit): Finding[] {
   };
   return [
     ...checkOwnAccess(own),
-    ...blocked.map((found) => refusalIf(found.isFatal, describe(found), addRule)),
+    ...blocked.map((found) =>
+      refusalIf(
+        closedPort(found.target, found.need.ports),
+        found.isFatal,
+        describe(found),
+        addRule,
+      ),
+    ),
   ];
 }
+
+const closedPort = ({ hostname }: NodeRef, ports: readonly Port[]): FailedCheck => ({
+  check: "firewall",
+  subject: `${hostname}/${ports[0]?.number}`,
+});
 
 const addRule = edit("Allow that traffic in a NetworkRuleConfig.");
 
@@ -123,7 +135,11 @@ function checkOwnAccess({ node, active, config }: ConfigEdit): Finding[] {
   const refusals = (isControlPlane(node) ? [talosApi, kubernetesApi] : [talosApi])
     .filter((port) => isClosed(config, port) && !isClosed(active, port))
     .map((port) =>
-      refusal(`its firewall closes ${formatPorts([port])}, at which phoebe connects`, addRule),
+      refusal(
+        closedPort(node, [port]),
+        `its firewall closes ${formatPorts([port])}, at which phoebe connects`,
+        addRule,
+      ),
     );
 
   // Warn only for a first config. Try mode reverts any later config that locks phoebe out.
@@ -176,7 +192,9 @@ function findBlocked(
       never: false,
     }[need.vital ?? "never"];
     const blocksAll = sources.length > 1 && sources.length === needy.length;
-    return [{ need, sources, isClosed, blocksAll, isFatal: isClosed && isVital }];
+    return [
+      { target: target.node, need, sources, isClosed, blocksAll, isFatal: isClosed && isVital },
+    ];
   });
 }
 

@@ -22,6 +22,7 @@ const checkSecrets = edit(
 
 /** The plan's refusal for a machine whose certificate is from another CA. */
 export const otherClusterRefusal = refusal(
+  "other-cluster",
   otherClusterFact,
   checkSecrets,
   command("To reuse another cluster's machine, reset it there."),
@@ -45,6 +46,7 @@ export const otherNodeFact = (address: string, hostname: string) =>
  */
 export const refuseWrongMachine = (address: string, hostname: string) =>
   refusal(
+    "hostname",
     `${otherNodeFact(address, hostname)}, and a node keeps its name`,
     edit("Correct the hostname or the address."),
     command(`Or wipe it first: phoebe remove-node ${hostname} --reset.`),
@@ -55,7 +57,7 @@ export function findRoleChange(node: NodeSpec, { active }: ConfiguredNode): Find
   const role = roleIn(active);
   return role === node.role
     ? []
-    : [refusal(`it runs with the role ${role}, and ${roleChangeRefusal}`)];
+    : [refusal("role", `it runs with the role ${role}, and ${roleChangeRefusal}`)];
 }
 
 /**
@@ -66,6 +68,7 @@ export function findNodeRename(node: NodeRef, { active }: ConfiguredNode): Findi
   if (running === nodeNameOf(node)) return [];
   return [
     refusal(
+      "node-name",
       `its Node is named ${running}, but the declared config would rename it to ` +
         `${nodeNameOf(node)}`,
       edit("Keep the kubelet's current hostname-override, or remove the node and add it again."),
@@ -88,6 +91,7 @@ export function findUnmatchedNode(
     .filter((other) => internalAddressesOf(other).includes(node.address))
     .map(({ metadata: { name } }) =>
       refusal(
+        "undeclared-node",
         `it has no Node named ${nodeNameOf(node)}, and the undeclared Node ${name} reports its address`,
         edit("If that Node is this machine, correct the node's hostname or address."),
         command(`If that Node is left over, run phoebe remove-node ${name} --lost.`),
@@ -113,7 +117,16 @@ export function findUnapprovedReinstall(
     { action: "reinstall", address, generation: installedGeneration + 1 },
   ];
   if (installedGeneration === 0 || address === node.address)
-    return [blocker("it was installed before, and is now in maintenance mode", ...remedies)];
+    return [
+      blocker("reinstall", "it was installed before, and is now in maintenance mode", ...remedies),
+    ];
   const doubt = warnOfStaleDhcpLease(node);
-  return [blocker(`it was installed before, but ${doubt.message}`, ...doubt.remedies, ...remedies)];
+  return [
+    blocker(
+      "reinstall",
+      `it was installed before, but ${doubt.message}`,
+      ...doubt.remedies,
+      ...remedies,
+    ),
+  ];
 }

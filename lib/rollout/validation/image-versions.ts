@@ -39,7 +39,7 @@ export function checkImageVersions(
 }
 
 function checkComponent(
-  { config, active, isMember, peers }: ConfigEdit,
+  { node, config, active, isMember, peers }: ConfigEdit,
   component: Component,
   version: string,
   upgradesKubernetes: boolean,
@@ -50,7 +50,7 @@ function checkComponent(
   if (!image || (image === running && !upgradesKubernetes)) return [];
 
   // Ask only the control plane what a digest stands for. A worker is believed about itself only.
-  const trusted = peers.filter(({ node }) => isControlPlane(node));
+  const trusted = peers.filter((peer) => isControlPlane(peer.node));
   const known = [running, ...trusted.map((peer) => peer.active && imageIn(peer.active, component))];
   const actual = known
     .filter((other) => digest && digestOf(other) === digest)
@@ -62,7 +62,13 @@ function checkComponent(
     const message =
       `the image of ${component} is tagged ${tag}, but keeps the digest of ${actual}, which ` +
       "would run instead";
-    return [refusal(message, edit("Update the digest, or remove it."))];
+    return [
+      refusal(
+        { check: "stale-digest", subject: `${node.hostname}/${component}` },
+        message,
+        edit("Update the digest, or remove it."),
+      ),
+    ];
   }
 
   if (tag === version) {
@@ -74,7 +80,13 @@ function checkComponent(
   const pinned = `a patch pins ${component} to ${tag ?? "an image without a version"}`;
   const isStaticPod = staticPodComponents.some((name) => name === component);
   return isStaticPod && !tag && image === running
-    ? [refusal(`${pinned}, which would undo its upgrade to ${version}`, useVersionTag)]
+    ? [
+        refusal(
+          "pinned-version",
+          `${pinned}, which would undo its upgrade to ${version}`,
+          useVersionTag,
+        ),
+      ]
     : [warning(`${pinned}, while kubernetesVersion is ${version}`, useVersionTag)];
 }
 
@@ -88,6 +100,12 @@ function checkInstaller({ node, config, active }: ConfigEdit): Finding[] {
   const tag = versionOfImage(image);
   const fix = edit("Remove the installer image from the patch.");
   return tag && tag !== node.talosVersion
-    ? [refusal(`a patch installs Talos ${tag}, but talosVersion is ${node.talosVersion}`, fix)]
+    ? [
+        refusal(
+          "install-version",
+          `a patch installs Talos ${tag}, but talosVersion is ${node.talosVersion}`,
+          fix,
+        ),
+      ]
     : [warning(`a patch installs ${image}, which may not be the declared Talos`, fix)];
 }

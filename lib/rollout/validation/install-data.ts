@@ -28,6 +28,7 @@ export function checkErasedData(
     return [warning(`the installation erases ${list(losses)}`)];
   return [
     blocker(
+      "disk-data",
       `its install disk has data: ${list(unnamed)}`,
       edit(`Check installDisk, because disks can change their names: see ${runbook.replace}.`),
       { action: "erase-data", names: losses.map(({ name }) => name), in: "entry" },

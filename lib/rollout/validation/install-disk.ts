@@ -34,17 +34,26 @@ export function checkInstallDisk(
   const [first, ...others] = selected;
   if (!first) {
     const message = `its config selects no disk (installDisk is ${installDisk}). It has ${list(all)}`;
-    return [refusalIf(!mayAddDisks(node), message)];
+    return [refusalIf("install-disk", !mayAddDisks(node), message)];
   }
 
   if (declared && !declared.includes(first)) {
     const message = `a patch overrides installDisk (${installDisk}), and would erase ${first}`;
     return [
-      refusal(message, edit("Remove the disk from the patch, or set both to the same disk.")),
+      refusal(
+        "install-disk",
+        message,
+        edit("Remove the disk from the patch, or set both to the same disk."),
+      ),
     ];
   }
   if (!all.filter(isWritable).some(({ dev_path }) => dev_path === first))
-    return [refusal(`installDisk selects ${first}, which is read-only. It has ${list(all)}`)];
+    return [
+      refusal(
+        "install-disk",
+        `installDisk selects ${first}, which is read-only. It has ${list(all)}`,
+      ),
+    ];
   if (disks.volumes.some((each) => (each.parent ?? each.device) === first && isBootImage(each)))
     return [refuseBootMedium(address, first, all)];
   if (others.length === 0) return [];
@@ -55,6 +64,7 @@ function refuseBootMedium(address: string, disk: string, all: readonly Disk[]): 
   const others = list(all.filter(({ dev_path }) => dev_path !== disk));
   const wipe = wipeCommand(address, disk.slice("/dev/".length));
   return refusal(
+    "boot-medium",
     `installDisk selects ${disk}, which holds an ISO image, so the machine has probably booted ` +
       `from it. Besides that disk, it has ${others}`,
     edit("Set installDisk to another disk."),
@@ -74,6 +84,7 @@ function checkExisting(
   const wipe = wipeCommand(address, talosOn.slice("/dev/".length));
   return [
     refusal(
+      "existing-talos",
       `${fact}, although installDisk is ${installDisk}`,
       edit(`To keep that installation, set installDisk: ${talosOn}.`),
       command(

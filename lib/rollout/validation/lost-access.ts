@@ -2,6 +2,7 @@
 
 import { type Declared, isControlPlane } from "../model/declared.ts";
 import { aboutNodes, type Finding, prevents, refusal, warning } from "../model/finding.ts";
+import type { Observed } from "../observe/observe.ts";
 import type { RunningNode } from "../observe/running.ts";
 import { edit } from "../stop/remedy.ts";
 import { checkKubePrism, checkVirtualIps, endpointHostIn, removedVirtualIps } from "./removals.ts";
@@ -30,19 +31,25 @@ export function checkRemovedVirtualIps(
     const hostnames = [hostname];
     return aboutNodes(
       hostnames,
-      paused ? warning(message, keep) : refusal(message, keep, { action: "pause", hostnames }),
+      paused
+        ? warning(message, keep)
+        : refusal({ check: "virtual-ip-removal", subject: address }, message, keep, {
+            action: "pause",
+            hostnames,
+          }),
     );
   });
   return [...findings, ...ofWorkers];
 }
 
 /** Reports the KubePrism ports that unpaused nodes would close. */
-export function checkClosedPorts({ localApiClients }: Declared, running: readonly RunningNode[]) {
-  const edits = running
-    .filter(({ node }) => !node.paused)
-    .map(({ node, observedNode }) => ({
-      active: observedNode.active,
-      declared: node.machineConfig,
-    }));
+export function checkClosedPorts({ nodes, localApiClients }: Declared, observed: Observed) {
+  const edits = nodes
+    .filter(({ paused }) => !paused)
+    .flatMap(({ hostname, machineConfig: declared }) => {
+      const machine = observed.nodes.get(hostname);
+      if (machine?.state === "configured") return { active: machine.active, declared };
+      return machine?.state === "maintenance" ? { declared } : [];
+    });
   return checkKubePrism(edits, localApiClients);
 }

@@ -7,6 +7,7 @@
 import { imageTraitsOf } from "../../machine-config/image-traits.ts";
 import { unknownKindsIn } from "../../machine-config/impact.ts";
 import { bytesOf } from "../../machine-config/install-disk.ts";
+import { isForPlatform } from "../../machine-config/installer.ts";
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { isKnownKind, overlaps, settingsWith } from "../../machine-config/lookup.ts";
 import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
@@ -23,11 +24,10 @@ import { volumeKeysIn } from "../../machine-config/volumes.ts";
 import { valueAt } from "../../util/values.ts";
 import { findIncompatibility, minorOf } from "../../util/versions.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
-import { type Finding, prevents, refusal, refusalIf, warning } from "../model/finding.ts";
+import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { InstallDisks } from "../observe/install-disk.ts";
 import { type ObservedFacts, systemDiskOf } from "../observe/machine-facts.ts";
 import type { ConfiguredNode, ObservedNode } from "../observe/observe.ts";
-import { allowForRun } from "../stop/override-remedies.ts";
 import { edit, repair } from "../stop/remedy.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { mayAddDisks } from "./install-disk.ts";
@@ -42,7 +42,7 @@ const gibibyte = 2 ** 30;
 export function checkMachineFit(
   node: NodeSpec,
   machine: Extract<ObservedNode, { state: "maintenance" | "configured" }>,
-  inputs: Pick<PlanInputs, "allow" | "allowedForRun" | "isoUrls">,
+  inputs: Pick<PlanInputs, "isoUrls">,
 ): Finding[] {
   const isBlank = machine.state === "maintenance";
   const network = isBlank ? machine.facts : machine.details?.network;
@@ -50,16 +50,10 @@ export function checkMachineFit(
   const isUncertain = isBlank
     ? machine.facts && mayGainLinks(node, machine.facts)
     : mayEditAddLinks(node, machine);
-  const soften = (findings: Finding[]) => (isUncertain ? asWarnings(findings) : findings);
-  // A name for a blank machine may stay in the stack file, and must not allow a later edit.
-  const nameFor = (part: string) =>
-    isBlank ? `machine/${node.hostname}` : `node/${node.hostname}/${part}`;
+  const ofNetwork = [...checkLinks(node, network), ...checkAddresses(node, network)];
   return [
-    ...unlessAllowed(nameFor("virtual-ip"), soften(checkLinks(node, network)), inputs),
-    ...unlessAllowed(nameFor("address"), soften(checkAddresses(node, network)), inputs),
-    ...(isBlank
-      ? unlessAllowed(`machine/${node.hostname}`, checkInstallation(node, machine, inputs), inputs)
-      : []),
+    ...(isUncertain ? asWarnings(ofNetwork) : ofNetwork),
+    ...(isBlank ? checkInstallation(node, machine, inputs) : []),
   ];
 }
 
@@ -74,25 +68,10 @@ function checkInstallation(
     ...(disks ? checkVolumes(node, facts, disks) : []),
     // actions/install.ts deals with an older Talos on the disk.
     ...(disks?.talosOn ? [] : checkBootedVersion(node, facts, isoUrls?.[node.hostname])),
+    ...checkPlatform(node, facts),
     ...checkBoot(node, facts, disks),
     ...checkMemory(node, facts),
   ];
-}
-
-/**
- * Turns the refusals into warnings if the user allows `name`. Otherwise adds to each refusal how to
- * allow it.
- */
-function unlessAllowed(
-  name: string,
-  findings: readonly Finding[],
-  { allow, allowedForRun }: Pick<PlanInputs, "allow" | "allowedForRun">,
-): Finding[] {
-  if (allow.includes(name)) return asWarnings(findings);
-  const consent = allowForRun([name], allowedForRun);
-  return findings.map((finding) =>
-    prevents(finding) ? { ...finding, remedies: [...finding.remedies, ...consent] } : finding,
-  );
 }
 
 const asWarnings = (findings: readonly Finding[]) =>
@@ -146,6 +125,7 @@ function checkVolumes(node: NodeSpec, facts: ObservedFacts, disks: InstallDisks)
     // A data disk can be added later, but a node does not start without EPHEMERAL.
     .map((volume) =>
       refusalIf(
+        "ephemeral-disk",
         volume === ephemeral && !mayAddDisks(node),
         `the volume ${volume.id} selects none of its disks, so it cannot be created`,
       ),
@@ -157,7 +137,7 @@ function checkVolumes(node: NodeSpec, facts: ObservedFacts, disks: InstallDisks)
   if (neighbors.length > 0 && fillsDisk(ephemeral)) {
     const isCertain = (volume: WantedVolume) => needsSystemDisk(volume) || !mayAddDisks(node);
     const homeless = neighbors.map((volume) =>
-      refusalIf(isCertain(volume), describeNoRoom(volume)),
+      refusalIf("volume-room", isCertain(volume), describeNoRoom(volume)),
     );
     return [...unmatched, ...homeless];
   }
@@ -178,7 +158,7 @@ function checkSize(path: string, size: number, neededBytes: number): Finding[] {
   const has = `${path} has ${format(size)}`;
   if (size < neededBytes) {
     const fix = edit("Use a larger disk, or lower the volumes' sizes.");
-    return [refusal(`${has}, and its volumes need ${format(neededBytes)}`, fix)];
+    return [refusal("disk-size", `${has}, and its volumes need ${format(neededBytes)}`, fix)];
   }
   return size < minDiskBytes ? [warning(`${has}, which is below Talos's minimum`)] : [];
 }
@@ -202,9 +182,30 @@ function checkBootedVersion(node: NodeSpec, facts: ObservedFacts, isoUrl?: strin
     hasNewerDocument || !!(kubernetesVersion && findIncompatibility(booted, kubernetesVersion));
   return [
     refusalIf(
+      "old-iso",
       isCertain,
       `it has booted Talos ${booted}, which ${isCertain ? "rejects" : "may reject"} its config`,
       repair(`Boot it from the ISO of ${node.talosVersion}${isoUrl ? ` (${isoUrl})` : ""}.`),
+    ),
+  ];
+}
+
+/** Checks that the installed image will read its network settings from the same platform. */
+function checkPlatform(node: NodeSpec, { platform }: ObservedFacts): Finding[] {
+  // Talos reports its platform only after the platform's metadata service has answered.
+  if (!platform)
+    return [
+      warning(
+        "it does not report its platform",
+        edit("Check the node's platform in the stack file."),
+      ),
+    ];
+  if (isForPlatform(node.installerImage, platform)) return [];
+  return [
+    refusal(
+      "install-platform",
+      `it has booted on the platform ${platform}, and would get another platform's image`,
+      edit(`Set platform to ${platform} in the node's entry, or boot it from the declared image.`),
     ),
   ];
 }
@@ -215,7 +216,7 @@ function checkBoot(node: NodeSpec, facts: ObservedFacts, disks?: InstallDisks): 
   const findings: Finding[] = [];
   if (facts.secureBoot && !isSigned && !disks?.talosOn) {
     const message = "its firmware enforces SecureBoot, and would not start this image";
-    findings.push(refusal(message, edit("Set secureBoot: true.")));
+    findings.push(refusal("install-secure-boot", message, edit("Set secureBoot: true.")));
   }
 
   const overlay = imageTraitsOf(facts.platform, facts.schematic).find(isOverlay);

@@ -1,8 +1,10 @@
 /**
  * Compares a machine's links and addresses with what its config assumes. The same checks apply to a
  * blank machine and to an edit of a running one, but an edit is only refused for what it breaks.
+ * They have different names, so that an override for an installation does not accept a later edit.
  */
 
+import type { CheckName } from "../../config/checks.ts";
 import {
   clusterSubnetsIn,
   describeOverlap,
@@ -63,7 +65,7 @@ export function checkLinks(
       use.carriers?.every(({ linkState }) => !linkState),
   );
   return [
-    ...reportMissingLinks(incomplete, links, isFatal),
+    ...reportMissingLinks(active ? "virtual-ip-link" : "install-link", incomplete, links, isFatal),
     ...[...new Set(unplugged.map(({ name }) => name))].map((name) =>
       warning(`the link ${name} has no carrier`, repair("Check its cable, or use another link.")),
     ),
@@ -86,12 +88,13 @@ function hasNoLink(uses: readonly LinkUse[], address: string): boolean {
 
 /** Reports each missing link once, as a refusal if any of its uses is fatal. */
 function reportMissingLinks(
+  check: CheckName,
   uses: readonly LinkUse[],
   links: ObservedNetwork["links"],
   isFatal: (use: LinkUse) => boolean,
 ): Finding[] {
   return [...Map.groupBy(uses, (use) => describeMissingLink(use, links))].map(([message, group]) =>
-    refusalIf(group.some(isFatal), message, edit("Correct the patch.")),
+    refusalIf(check, group.some(isFatal), message, edit("Correct the patch.")),
   );
 }
 
@@ -110,7 +113,10 @@ function describeMissingLink({ name, missing }: LinkUse, links: ObservedNetwork[
  * Checks that etcd and the kubelet will find an address to use. A running kubelet keeps its address
  * until the next boot, so neither verification nor a rollback would catch such an edit.
  */
-export function checkAddresses({ address, machineConfig }: NodeSpec, network: ObservedNetwork) {
+export function checkAddresses(
+  { hostname, address, machineConfig }: NodeSpec,
+  network: ObservedNetwork,
+) {
   const { active } = network;
   const present = [address, ...network.addresses.map(addressOfCidr)];
   const removed = active ? staticAddressesIn(active.config) : [];
@@ -121,7 +127,7 @@ export function checkAddresses({ address, machineConfig }: NodeSpec, network: Ob
   const subnet = !active && findClusterSubnet(machineConfig, address);
   if (subnet) {
     const isCertain = usable.length === 0 && !mayGainAddress(machineConfig, network);
-    return [refusalIf(isCertain, describeOverlap(address, subnet))];
+    return [refusalIf("address-overlap", isCertain, describeOverlap(address, subnet))];
   }
   const warnings = (active ? [] : clusterSubnetsIn(machineConfig)).flatMap(({ kind, cidr }) =>
     network.addresses
@@ -132,8 +138,10 @@ export function checkAddresses({ address, machineConfig }: NodeSpec, network: Ob
   const known = active
     ? findUnmatchedFilters(active.config, usableAddresses(active.config, present))
     : [];
+  const check = active ? "unmatched-subnets" : "install-subnets";
   const unmatched = findUnmatchedFilters(machineConfig, usable).map(({ name, path, subnets }) =>
     refusalIf(
+      { check, subject: `${hostname}/${name === "nodeIpSubnets" ? "kubelet" : "etcd"}` },
       !mayGainAddress(machineConfig, network, subnets) &&
         !known.some((old) => old.name === name && `${old.subnets}` === `${subnets}`),
       `${path} matches none of its addresses (${truncate(usable.join(", "), 200)}), so ` +

@@ -25,6 +25,7 @@ export function checkPin(
   });
   return [
     refusal(
+      "pin",
       `the machine at ${address} is not the pinned one: ${differences.join("; ")}`,
       edit(
         "Check the address. If the hardware was replaced, update the node's pin in the stack file.",

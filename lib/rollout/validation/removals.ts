@@ -5,13 +5,12 @@ import { staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts
 import { documentsIn, endpointIn } from "../../machine-config/parse.ts";
 import { readAll, readByDocument, readSetting } from "../../machine-config/read.ts";
 import type { SettingName } from "../../machine-config/settings.ts";
-import { volumeKeysIn } from "../../machine-config/volumes.ts";
+import { volumeIdOf, volumeKeysIn } from "../../machine-config/volumes.ts";
 import { hostOf } from "../../util/address.ts";
 import { docLink } from "../../util/paths.ts";
 import { valueAt } from "../../util/values.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, warning } from "../model/finding.ts";
-import { allowForRun } from "../stop/override-remedies.ts";
 import { edit, repair } from "../stop/remedy.ts";
 import { moveGuide } from "./addresses.ts";
 
@@ -28,6 +27,7 @@ export function findLostVolumeKeys(active: string, declared: string): Finding[] 
     if (!kept || kept.length > 0) return [];
     const guide = docLink("guides/rotate-credentials.md#rotate-a-disk-encryption-key");
     return refusal(
+      "volume-keys",
       `${volume} would lose every key that opens it`,
       edit(`Add the new key in another slot first. See ${guide}.`),
     );
@@ -43,7 +43,6 @@ const isPassphrase = (key: unknown) => valueAt(key, "static") !== undefined;
 export function findLostPassphrases(
   { hostname, address, machineConfig }: NodeSpec,
   active: string,
-  allowedForRun: readonly string[],
 ): Finding[] {
   const declared = documentsIn(machineConfig);
   const declaredKeys = volumeKeysIn(declared);
@@ -52,12 +51,12 @@ export function findLostPassphrases(
     .filter(([, keys]) => keys.length > 0 && keys.every(isPassphrase))
     .map(([volume]) =>
       refusal(
+        { check: "lost-passphrase", subject: `${hostname}/${volumeIdOf(volume)}` },
         `${volume} would lose every key that opens it, because the volume is removed with its passphrase`,
         edit(
           "To keep the volume, declare it. Otherwise make sure that you have the passphrase " +
             `(talosctl -n ${address} get machineconfig -o yaml).`,
         ),
-        ...allowForRun([`drift/${hostname}`], allowedForRun),
       ),
     );
 }
@@ -110,6 +109,7 @@ export function findVolumeFormatChanges(active: string, declared: string): Findi
   const refuse = (subject: string, name: SettingName, unset: string) =>
     changedVolumes(active, declared, name, unset).map(({ id, from, to }) =>
       refusal(
+        "volume-format",
         `the ${subject} of ${id} cannot change from ${from} to ${to}, because ` +
           "Talos could not open the existing volume",
         edit("Declare a new volume, and copy the data."),
@@ -144,14 +144,18 @@ function kubePrismPortIn(config: string): number | undefined {
 /**
  * Reports the KubePrism ports that the edits close: as a refusal if a declared release uses the
  * port, and otherwise as a warning.
+ *
+ * @param edits - `active` is absent for a blank machine, which needs the default port if a release
+ *   uses that port.
  */
 export function checkKubePrism(
-  edits: readonly { active: string; declared: string }[],
+  edits: readonly { active?: string; declared: string }[],
   clients: Declared["localApiClients"],
 ): Finding[] {
+  const usedDefault = clients.find(({ port }) => port === defaultKubePrismPort)?.port;
   const closedPorts = new Set(
     edits.flatMap(({ active, declared }) => {
-      const port = kubePrismPortIn(active);
+      const port = active === undefined ? usedDefault : kubePrismPortIn(active);
       return port === undefined || port === kubePrismPortIn(declared) ? [] : [port];
     }),
   );
@@ -164,6 +168,7 @@ export function checkKubePrism(
       );
     return users.map(({ release }) =>
       refusal(
+        { check: "kubeprism", subject: release },
         `${release} reaches the Kubernetes API through KubePrism at localhost:${port}, which ` +
           "would be closed",
         edit(
@@ -214,6 +219,7 @@ export function checkVirtualIps(active: readonly string[], declared: readonly st
   return removedVirtualIps(active, declared).map((address) =>
     endpoints.includes(address)
       ? refusal(
+          { check: "virtual-ip-removal", subject: address },
           `the virtual IP ${address} is the cluster's endpoint, and no node would hold it any more`,
           edit("Keep its patch until a pulumi up has moved the endpoint to another address."),
         )

@@ -1,6 +1,12 @@
 /** Checks the declared Talos and Kubernetes versions against those that run. */
 
-import { versionIn } from "../../machine-config/kubernetes-versions.ts";
+import {
+  componentsBehind,
+  configBeforeMinorUpgrade,
+  flagsMissingIn,
+} from "../../machine-config/component-settings.ts";
+import { isForPlatform } from "../../machine-config/installer.ts";
+import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { pathOf } from "../../machine-config/lookup.ts";
 import {
   checksTrustdUsage,
@@ -45,9 +51,9 @@ export function findUpgradeRefusals(
   if (!runsOtherImage(node, observedNode) || isBlocked) return [];
   // A machine that has not joined a cluster has no data to migrate, and may skip a version.
   const pathProblem = mayHaveJoined(observedNode) && findVersionPathProblem("Talos", from, to);
-  const refusals = pathProblem ? [refusal(pathProblem)] : [];
+  const refusals = pathProblem ? [refusal("talos-upgrade-path", pathProblem)] : [];
   for (const rejected of findRejectedByUpgrade(observedNode.active, from, to))
-    refusals.push(refusal(rejected));
+    refusals.push(refusal("rejected-config", rejected));
 
   // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
   const kubelet = versionIn(observedNode.active, "kubelet");
@@ -55,15 +61,20 @@ export function findUpgradeRefusals(
     kubelet && minorOf(from) !== minorOf(to) && findIncompatibility(to, kubelet);
   if (incompatibility)
     refusals.push(
-      refusal(`${incompatibility}, and ${kubelet} runs`, edit("Upgrade Kubernetes first.")),
+      refusal(
+        "kubernetes-support",
+        `${incompatibility}, and ${kubelet} runs`,
+        edit("Upgrade Kubernetes first."),
+      ),
     );
 
   // Skip the platform check in an offline preview. Pulumi's state has only the previously declared
   // platform, so comparing with that value would refuse a correction.
   const { secureBoot, platform } = observedNode.details ?? {};
-  if (platform !== undefined && !node.installerImage.includes(`/${platform}-installer`)) {
+  if (platform !== undefined && !isForPlatform(node.installerImage, platform)) {
     refusals.push(
       refusal(
+        "upgrade-platform",
         `it runs on the platform ${platform}, and the upgrade would install another platform's image`,
         edit(`Set platform to ${platform}, or reinstall the machine.`),
       ),
@@ -72,6 +83,7 @@ export function findUpgradeRefusals(
   if (secureBoot !== undefined && secureBoot !== node.installerImage.includes("-secureboot/")) {
     refusals.push(
       refusal(
+        "upgrade-secure-boot",
         `it was installed ${secureBoot ? "with" : "without"} SecureBoot, and an upgrade cannot ` +
           "change that",
         edit(`Set secureBoot to ${secureBoot}, or reinstall the machine.`),
@@ -93,7 +105,7 @@ export function findTalosDowngrade(running: readonly RunningNode[]): Finding[] {
   if (!first || !unpaused.every(isMinorAhead)) return [];
   const { node, observedNode } = first;
   const problem = findVersionPathProblem("Talos", observedNode.talosVersion, node.talosVersion);
-  return problem ? [refusal(problem)] : [];
+  return problem ? [refusal("talos-upgrade-path", problem)] : [];
 }
 
 /** Refuses an unsupported Kubernetes upgrade, and one that leaves a kubelet too far behind. */
@@ -109,11 +121,15 @@ export function findKubernetesRefusals(
     const { hostname } = behind;
     const message = `${hostname} runs Kubernetes ${oldest} beside ${tooNew}, and no upgrade closes that gap`;
     return [
-      refusal(message, { action: "remove-node", because: "beyond-repair", hostnames: [hostname] }),
+      refusal("kubernetes-upgrade-path", message, {
+        action: "remove-node",
+        because: "beyond-repair",
+        hostnames: [hostname],
+      }),
     ];
   }
   const pathProblem = findVersionPathProblem("Kubernetes", oldest, kubernetesVersion);
-  if (pathProblem) return [refusal(pathProblem)];
+  if (pathProblem) return [refusal("kubernetes-upgrade-path", pathProblem)];
 
   // Unreachable nodes count too. A paused node only gets a warning, so that a worker cannot stop
   // the run. A paused control plane node holds the upgrade back anyway.
@@ -126,6 +142,7 @@ export function findKubernetesRefusals(
     if (!kubelet || minorOf(kubernetesVersion) - minorOf(kubelet) <= maxKubeletSkew) return [];
     return [
       refusalIf(
+        "kubelet-skew",
         !node.paused,
         `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor ` +
           `versions behind ${kubernetesVersion}`,
@@ -172,6 +189,7 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
   return [
     ...leftBehind.map(({ hostname, version }) =>
       refusal(
+        "talos-skew",
         `${hostname} is paused at Talos ${version}, and would fall more than one minor version ` +
           "behind the other control plane nodes",
         edit("Upgrade it first."),
@@ -179,6 +197,7 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
     ),
     ...tooOld.map(({ hostname, talosVersion }) =>
       refusal(
+        "talos-skew",
         `${hostname} cannot join etcd with Talos ${talosVersion}, an older minor version than ` +
           "that of all members",
         edit("Raise its talosVersion."),
@@ -207,8 +226,28 @@ export function findTrustdRefusals(nodes: readonly NodeSpec[], observed: Observe
     return [];
   return [
     refusal(
+      "trustd-certificate",
       `${pathOf("checksTrustdUsage", "legacy")} needs Talos 1.15 on every control plane node`,
       edit(`Upgrade ${behind.map(({ hostname }) => hostname).join(", ")} first.`),
+    ),
+  ];
+}
+
+/** Refuses a minor upgrade of Kubernetes that would start with a flag which the edit removes. */
+export function findInseparableRemovals(node: NodeSpec, observedNode: ConfiguredNode): Finding[] {
+  if (!mayHaveJoined(observedNode)) return [];
+  const behind = componentsBehind(observedNode.active, node.machineConfig);
+  const components = staticPodComponents.filter((component) => behind.includes(component));
+  if (components.length === 0) return [];
+  const before = configBeforeMinorUpgrade(observedNode.active, node.machineConfig);
+  const flags = flagsMissingIn(node.machineConfig, before, components);
+  if (flags.length === 0) return [];
+  return [
+    refusal(
+      "outdated-flags",
+      `the edit removes ${flags.join(", ")}, which the new minor version of Kubernetes may ` +
+        "reject, and which is not safe to remove without the rest of the edit",
+      edit("Apply the edit and the new version in separate runs."),
     ),
   ];
 }

@@ -15,7 +15,7 @@ test.each(overrideKinds)("the example of $form is a name", ({ example }) => {
 });
 
 test.each([
-  ["drfit/w2", "did you mean drift/w2?"],
+  ["drfit/w2", "did you mean check/image-drift/w2?"],
   ["deploymnet/media/plex=1", "did you mean deployment/media/plex=1?"],
   ["poddisruptionbudget/home/plex", "did you mean pdb/home/plex?"],
   ["skip/drian/w1", "did you mean drain?"],
@@ -29,12 +29,14 @@ test.each([
   ["longhorn/RebuildsFinished=3", "should be"],
   ["all", "is not a known override"],
 ])("PHOEBE_ALLOW=%s is an error", (name, message) => {
-  expect(() => readAllowVariable({ PHOEBE_ALLOW: `drift/w1,${name}` })).toThrow(message);
+  expect(() => readAllowVariable({ PHOEBE_ALLOW: `check/image-drift/w1,${name}` })).toThrow(
+    message,
+  );
 });
 
 test.each([
   "skip/drain/w1",
-  "drift/w1",
+  "check/image-drift/w1",
   "rotate/trustdinfo.token",
   "ceph/rook-ceph/rook-ceph/PG_AVAILABILITY=1",
   "ceph/rook-ceph/rook-ceph/MON_DOWN",
@@ -86,13 +88,13 @@ test.each([
   ["statefulset/a/vault=1", "statefulset/a/vault=2", false],
   ["statefulset/a/vault", "statefulset/a/vault=2", false],
   ["node/w1/gpu", "node/w1/disk/a", false],
-  ["drift/w1", "drift/w10", false],
+  ["check/image-drift/w1", "check/image-drift/w10", false],
 ])("whether %s allows %s: %s", (allowed, name, expected) => {
   expect(isAllowed([allowed], name)).toBe(expected);
 });
 
 test("advice keeps the names that are set, and replaces a smaller size", () => {
-  expect(allowSetting(["deployment/a/b=2"], ["drift/w1", "deployment/a/b=1"])).toBe(
-    "PHOEBE_ALLOW=drift/w1,deployment/a/b=2",
+  expect(allowSetting(["deployment/a/b=2"], ["check/image-drift/w1", "deployment/a/b=1"])).toBe(
+    "PHOEBE_ALLOW=check/image-drift/w1,deployment/a/b=2",
   );
 });

@@ -48,12 +48,12 @@ describe("the lab's stack file", () => {
     const { cluster } = derive({ allow: ["quorum/two-nodes"] });
     expect(cluster.allow).toEqual([
       "quorum/two-nodes",
-      "machine/c1",
-      "node/c1/virtual-ip",
+      "check/install-link/c1",
+      "check/virtual-ip-link/c1",
       "node/c1/address",
       "machine/w1",
-      "node/w1/virtual-ip",
-      "node/w1/address",
+      "check/virtual-ip-link/w1",
+      "check/unmatched-subnets/w1/kubelet",
     ]);
   });
 

@@ -203,7 +203,8 @@ describe("a new selector", () => {
 
   test("passes with the override", async () => {
     expect(
-      (await planFor(failingWith(immutable), {}, allowing("dry-run/system/app"))).refusals,
+      (await planFor(failingWith(immutable), {}, allowing("check/helm-dry-run/system/app")))
+        .refusals,
     ).toBe("");
   });
 
@@ -251,14 +252,14 @@ test.each([
 
 describe("a deletion", () => {
   test.each([
-    ["delete/customresourcedefinition/widgets.example.com", crd],
-    ["delete/persistentvolumeclaim/system/photos", claim],
-    ["delete/namespace/jobs", object("v1", "Namespace", "jobs")],
+    ["check/deleted-data/customresourcedefinition/widgets.example.com", crd],
+    ["check/deleted-data/persistentvolumeclaim/system/photos", claim],
+    ["check/deleted-data/namespace/jobs", object("v1", "Namespace", "jobs")],
   ])("needs the override %s", async (override, deleted) => {
     const clients = upgrading([deleted], []);
-    expect((await planFor(clients, {}, allowing("dry-run/system/app"))).refusals).toContain(
-      override,
-    );
+    expect(
+      (await planFor(clients, {}, allowing("check/helm-dry-run/system/app"))).refusals,
+    ).toContain(override);
     const { refusals, lines } = await planFor(clients, {}, allowing(override));
     expect([refusals, lines.at(-1)]).toEqual([
       "",
@@ -379,7 +380,7 @@ test("a rejected object of a built-in group is refused although the chart has CR
 test("YAML that only Helm accepts needs the override", async () => {
   const clients = upgrading([], []);
   clients.helm.dryRun.mockResolvedValue('data:\n  a: "x\n  y"');
-  const override = "dry-run/system/app";
+  const override = "check/unrendered-chart/system/app";
   expect((await planFor(clients)).refusals).toContain(override);
   await expect(
     assertUpgradePasses(clients, declaredRelease(), [override]),

@@ -23,9 +23,9 @@ describe("the environment", () => {
   });
 
   test("sets the allowed names", () => {
-    const env = { PHOEBE_ALLOW: "drift/c1, skip/drain/w1@3f2a9c" };
+    const env = { PHOEBE_ALLOW: "check/image-drift/c1, skip/drain/w1@3f2a9c" };
     expect(connect(cluster, { talos: credentials, env })).toMatchObject({
-      overrides: { allow: ["drift/c1", "skip/drain/w1@3f2a9c"] },
+      overrides: { allow: ["check/image-drift/c1", "skip/drain/w1@3f2a9c"] },
     });
   });
 

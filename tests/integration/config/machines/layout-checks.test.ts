@@ -25,7 +25,7 @@ test.each([
     "machine: { network: { interfaces: [{ interface: eth1, addresses: [10.0.1.2/24] }] } }",
     {},
   ],
-  ["its name in phoebe:allow", undefined, { allow: ["node/w1/address"] }],
+  ["its name in phoebe:allow", undefined, { allow: ["check/address-overlap/w1"] }],
 ])("it is accepted with %s", async (_, patch, settings) => {
   await expect(read("10.100.0.11", patch, settings)).resolves.toBeDefined();
 });

@@ -240,7 +240,9 @@ describe("rendering", () => {
 
   test("a rebuild/ name covers only what it names", async () => {
     const root = projectWith({ a: broken, b: broken }, flannel);
-    const { findings } = await check(root, { allow: ["rebuild/cni", "rebuild/kube-system/a"] });
+    const { findings } = await check(root, {
+      allow: ["check/rebuild-cni", "rebuild/kube-system/a"],
+    });
     expect(findings.slice(0, 2)).toEqual(
       containing("error apps/kube-system/b", "warning apps/kube-system/a"),
     );

@@ -112,7 +112,7 @@ describe("the pull request comment", () => {
 
   test("shows why a change is refused", () => {
     const plan = planWith({
-      prevented: { refusals: [aboutNodes(["c1"], refusal("a node keeps its role"))] },
+      prevented: { refusals: [aboutNodes(["c1"], refusal("role", "a node keeps its role"))] },
     });
     expect(commentOn(JSON.stringify(plan))).toMatch(/Refused.*\n- c1: a node keeps its role/);
   });

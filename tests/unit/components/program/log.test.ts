@@ -45,7 +45,9 @@ test("a job gets the program's error once, and then the ending, both without sec
 test("a refusal in a job gives its name as a setting for the stack file", () => {
   startJob();
   const remedies = allowForRun(["downgrade/v1.14.2"], []);
-  const plan = planWith({ prevented: { refusals: [refusal("Newer", ...remedies)] } });
+  const plan = planWith({
+    prevented: { refusals: [refusal("newer-version", "Newer", ...remedies)] },
+  });
   expect(() => reportPlan(plan)).toThrow("phoebe:allow: [downgrade/v1.14.2]");
 });
 

@@ -31,7 +31,7 @@ test.each(["preview", "up --skip-preview"])(
     const mocks = { newResource: vi.fn(), call: vi.fn() };
     await pulumi.runtime.setMocks(mocks, "phoebe", "test", command === "preview");
     const refused = planWith({
-      prevented: { refusals: [aboutNodes(["c1"], refusal("it keeps its role"))] },
+      prevented: { refusals: [aboutNodes(["c1"], refusal("role", "it keeps its role"))] },
     });
     vi.mocked(planStack).mockResolvedValue({ plan: refused } as PlannedStack);
 

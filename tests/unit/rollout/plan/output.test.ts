@@ -135,8 +135,11 @@ describe("a plan", () => {
       nodes: new Map(),
       api: { state: "unknown", reason: "" },
     });
-    const plan = planFrom({ ...sources, apps: { refusals: ["no"], warnings: ["is it right?"] } });
-    expect(plan.prevented.refusals).toEqual([refusal("no")]);
+    const plan = planFrom({
+      ...sources,
+      apps: { refusals: [refusal("cilium-ipam", "no")], warnings: ["is it right?"] },
+    });
+    expect(plan.prevented.refusals).toEqual([refusal("cilium-ipam", "no")]);
     expect(formatPlan(plan)).toEqual(["Warning: is it right?"]);
   });
 });

@@ -102,7 +102,7 @@ describe("the ending of a CI job", () => {
       action: "go-back",
       running: ["v1.14.2"],
       previous: { talosVersion: "v1.14.1" },
-      allow: ["drift/w1", "downgrade/v1.14.2"],
+      allow: ["check/image-drift/w1", "downgrade/v1.14.2"],
       isPartial: false,
     };
     const ending = haltWith({ action: "wait" }, goBack, allow("daemonset/a/b=2", "pod/a/c"));
@@ -121,7 +121,9 @@ describe("the ending of a CI job", () => {
 
   test.each([0, 20, 40, 60])("keeps a blocked node's setting on one line (%i)", (length) => {
     const names = ["downgrade/v1.14.2", "downgrade/v1.37.2"];
-    const blocked = [aboutNodes(["w1"], blocker("x".repeat(length), allow(...names)))];
+    const blocked = [
+      aboutNodes(["w1"], blocker("newer-version", "x".repeat(length), allow(...names))),
+    ];
     const cluster = failedWith({ code: "stale" }, "checking");
     expect(settingsIn(formatJobEnding({ ...run, blocked, cluster }, 1).join("\n"))).toEqual([
       names,

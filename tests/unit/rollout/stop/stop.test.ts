@@ -91,10 +91,14 @@ test.each([
 });
 
 test("the names of several remedies become one command, which keeps what was allowed already", () => {
-  const allow = (name: string): Remedy => ({ ...bypass, names: [name], kept: ["drift/w2"] });
+  const allow = (name: string): Remedy => ({
+    ...bypass,
+    names: [name],
+    kept: ["check/image-drift/w2"],
+  });
   const stop: Stop = { code: "halted", remedies: [allow("pod/a/b"), allow("pod/a/c")] };
-  expect(formatStop(stop, { command: "PHOEBE_ALLOW=drift/w2 pulumi up" })).toContain(
-    "     PHOEBE_ALLOW=drift/w2,pod/a/b,pod/a/c pulumi up",
+  expect(formatStop(stop, { command: "PHOEBE_ALLOW=check/image-drift/w2 pulumi up" })).toContain(
+    "     PHOEBE_ALLOW=check/image-drift/w2,pod/a/b,pod/a/c pulumi up",
   );
 });
 

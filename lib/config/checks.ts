@@ -1,0 +1,381 @@
+/**
+ * The checks that can refuse or block a change before it begins. Each has a name, as the preflight
+ * checks of kubeadm and Cluster API do. `docs/reference/refusals.md` is generated from this table.
+ *
+ * A check can be overridden if it guesses, or if it asks for consent. The checks of a node's
+ * identity, of immutable settings and of erased disks cannot.
+ */
+
+/** One row of the table. */
+export interface Check {
+  /** What the check protects against. */
+  readonly against: string;
+  /** Absent if the check can never be overridden. */
+  readonly override?: {
+    /** `run` is accepted only in `PHOEBE_ALLOW`, and `permanent` also in the stack file. */
+    readonly scope: "run" | "permanent";
+    /** What follows `check/<name>/`, and limits the override to one problem. */
+    readonly subject: string;
+    /** Completes the words "To continue anyway, which". */
+    readonly risk: string;
+  };
+}
+
+const needsReset = "can leave a machine that has to be reset";
+
+const identity = {
+  "other-cluster": { against: "Changing a machine whose certificate is from another cluster's CA" },
+  pin: { against: "Changing a machine whose hardware does not match the node's `pin`" },
+  hostname: { against: "Renaming a node, or changing another node that answers at its address" },
+  "node-name": {
+    against: "Giving a Kubernetes Node another name, which leaves its pods on the old Node",
+  },
+  "undeclared-node": {
+    against: "Rebooting a machine without a drain, because Kubernetes knows it by another name",
+  },
+  role: { against: "Changing the role of a running node" },
+  "two-machines": {
+    against: "Installing the wrong one of two machines, at `address` and `maintenanceAddress`",
+  },
+} satisfies Record<string, Check>;
+
+const installation = {
+  reinstall: {
+    against: "Erasing a node that was installed before. To reinstall it, raise its `generation`",
+  },
+  "install-disk": {
+    against: "Installing on a disk that is missing, is read-only, or is not the `installDisk`",
+  },
+  "boot-medium": { against: "Erasing the disk that holds the ISO image" },
+  "existing-talos": {
+    against: "Keeping a Talos installation that is on another disk than `installDisk`",
+  },
+  "disk-data": {
+    against: "Erasing data in a reinstallation. To erase it, list it in the node's `eraseData`",
+  },
+  "install-platform": {
+    against:
+      "Installing the image for another platform than the machine has booted, such as `metal` " +
+      "on `nocloud`",
+    override: {
+      scope: "permanent",
+      subject: "<node>",
+      risk: "can leave the machine without its network settings",
+    },
+  },
+  "install-secure-boot": {
+    against: "Installing an unsigned image on a machine that enforces SecureBoot",
+    override: {
+      scope: "permanent",
+      subject: "<node>",
+      risk: "can leave a machine that does not boot",
+    },
+  },
+  "install-version": {
+    against:
+      "Installing another version than `talosVersion`, because a patch sets the installer image",
+  },
+  "old-iso": {
+    against: "Sending a config to a booted Talos that is too old to read it",
+    override: { scope: "permanent", subject: "<node>", risk: "can make the installation fail" },
+  },
+  "ephemeral-disk": {
+    against: "Installing a machine on which the volume EPHEMERAL selects no disk",
+    override: { scope: "permanent", subject: "<node>", risk: needsReset },
+  },
+  "volume-room": {
+    against: "Letting EPHEMERAL fill a disk that another volume needs",
+    override: { scope: "permanent", subject: "<node>", risk: needsReset },
+  },
+  "disk-size": {
+    against: "Installing on a disk that is too small for its volumes",
+    override: { scope: "permanent", subject: "<node>", risk: needsReset },
+  },
+  "install-address": {
+    against: "Installing a machine at its `maintenanceAddress` if no patch assigns its `address`",
+    override: { scope: "permanent", subject: "<node>", risk: needsReset },
+  },
+  "install-link": {
+    against:
+      "Putting a new machine's address or a virtual IP on a link that the machine does not have",
+    override: { scope: "permanent", subject: "<node>", risk: needsReset },
+  },
+  "install-subnets": {
+    against: "Giving a new machine's kubelet or etcd subnets that match none of its addresses",
+    override: { scope: "permanent", subject: "<node>/<service>", risk: needsReset },
+  },
+} satisfies Record<string, Check>;
+
+const network = {
+  "address-overlap": {
+    against: "Using a node whose only known address is in the pod or Service subnet",
+    override: { scope: "permanent", subject: "<node>", risk: needsReset },
+  },
+  "node-move": { against: "Changing the `address` of a node that still runs at its old address" },
+  "lost-address": {
+    against: "Replacing the address at which a running node is reached",
+    override: { scope: "run", subject: "<node>", risk: "can make the node unreachable" },
+  },
+  "no-address": {
+    against:
+      "Turning off DHCP with link documents that assign no address. phoebe cannot see settings " +
+      "from the machine's console",
+    override: { scope: "permanent", subject: "<node>", risk: "can make the node unreachable" },
+  },
+  "unmatched-subnets": {
+    against: "Giving a running node's kubelet or etcd subnets that match none of its addresses",
+    override: {
+      scope: "permanent",
+      subject: "<node>/<service>",
+      risk: "can break the node at its next boot",
+    },
+  },
+  "virtual-ip-link": {
+    against: "Moving a virtual IP to a link that a running node does not have",
+    override: {
+      scope: "permanent",
+      subject: "<node>",
+      risk: "can take the cluster's endpoint down",
+    },
+  },
+  "virtual-ip-removal": {
+    against: "Removing a virtual IP that nodes use as the cluster's endpoint",
+    override: { scope: "run", subject: "<address>", risk: "can take the cluster's endpoint down" },
+  },
+  "new-endpoint": {
+    against: "Moving the cluster's endpoint to a host that your computer cannot reach",
+    override: {
+      scope: "permanent",
+      subject: "<host>",
+      risk: "can cut the nodes off from the Kubernetes API",
+    },
+  },
+  kubeprism: {
+    against: "Closing the port of KubePrism while a release reaches the Kubernetes API through it",
+    override: {
+      scope: "permanent",
+      subject: "<namespace>/<release>",
+      risk: "can cut that release off from the Kubernetes API",
+    },
+  },
+  firewall: {
+    against:
+      "Closing a port that etcd, trustd or phoebe needs. Your computer needs port 50000 on " +
+      "every node, and 6443 on the control plane",
+    override: { scope: "permanent", subject: "<node>/<port>", risk: "can cut the node off" },
+  },
+} satisfies Record<string, Check>;
+
+const settings = {
+  "immutable-setting": {
+    against:
+      "Changing a setting that the running cluster depends on, such as a CA or the pod subnets",
+  },
+  "changed-secret": {
+    against: "Replacing a token or a shared secret by mistake. To rotate it, use `rotate/<key>`",
+  },
+  "token-issuer": { against: "Rejecting the service account tokens that running pods have" },
+  "encryption-key": { against: "Removing or renaming the key that encrypts the objects in etcd" },
+  "encryption-mismatch": {
+    against: "Running API servers that cannot decrypt what the others write",
+  },
+  "control-plane-mismatch": {
+    against: "Adding a control plane node whose cluster-wide settings differ from the others'",
+  },
+  "volume-keys": { against: "Replacing all keys of an encrypted volume at once" },
+  "volume-format": { against: "Changing the filesystem or the encryption of an existing volume" },
+  "lost-passphrase": {
+    against:
+      "Removing an encrypted volume from a config that may have the only copy of its passphrase",
+    override: {
+      scope: "run",
+      subject: "<node>/<volume>",
+      risk: "loses the volume's data unless you have its passphrase",
+    },
+  },
+  "created-file": {
+    against: "Creating a file outside `/var`, with which Talos does not finish booting",
+  },
+  "ignored-extensions": {
+    against: "Listing system extensions in a patch, where Talos ignores them",
+  },
+  "duplicate-add-on": {
+    against: "Getting a CNI, kube-proxy or CoreDNS from both Talos and a release",
+    override: { scope: "permanent", subject: "<add-on>", risk: "runs both" },
+  },
+} satisfies Record<string, Check>;
+
+const versions = {
+  "talos-upgrade-path": {
+    against: "Skipping a minor version of Talos, or going back to an earlier one",
+  },
+  "kubernetes-upgrade-path": {
+    against: "Skipping a minor version of Kubernetes, or going back to an earlier one",
+  },
+  "newer-version": {
+    against:
+      "Downgrading a node by mistake. To go back a patch version, use `downgrade/<running " +
+      "version>`",
+  },
+  "kubernetes-support": {
+    against: "Upgrading to a Talos that does not support the running Kubernetes",
+  },
+  "rejected-config": { against: "Upgrading to a Talos that rejects the node's current config" },
+  "talos-skew": {
+    against:
+      "Running versions of etcd that are too far apart, on paused or new control plane nodes",
+  },
+  "kubelet-skew": { against: "Leaving a kubelet more than three minor versions behind" },
+  "trustd-certificate": {
+    against: "Making workers demand a certificate that the control plane's Talos does not issue",
+  },
+  "paused-control-plane": { against: "Upgrading Kubernetes while a control plane node is paused" },
+  "pinned-version": {
+    against: "Running another version than `kubernetesVersion`, because a patch sets an image",
+  },
+  "unversioned-image": {
+    against: "Changing to a Kubernetes image whose tag has no version that could be checked",
+  },
+  "stale-digest": {
+    against: "Changing the tag of a Kubernetes image while its digest keeps the old version",
+    override: { scope: "run", subject: "<node>/<component>", risk: "can run the old version" },
+  },
+  "removed-setting": {
+    against: "Using a flag or feature gate that the declared Kubernetes has removed",
+  },
+  "removed-api": {
+    against:
+      "Using an API in a manifest that the declared Kubernetes has removed. The templates of " +
+      "charts are not inspected",
+  },
+  "outdated-flags": {
+    against: "Starting a new minor version of Kubernetes with flags that the same edit removes",
+    override: {
+      scope: "run",
+      subject: "<node>",
+      risk: "can keep a control plane component from starting",
+    },
+  },
+  "upgrade-platform": { against: "Upgrading a node to the image for another platform" },
+  "upgrade-secure-boot": { against: "Turning SecureBoot on or off in an upgrade" },
+  "custom-image": {
+    against: "Replacing a Talos image that is not from Image Factory",
+    override: { scope: "run", subject: "<node>", risk: "removes what the custom image adds" },
+  },
+  "image-drift": {
+    against: "Replacing a Talos image that someone has installed by hand, or has rolled back to",
+    override: { scope: "run", subject: "<node>", risk: "overwrites what was changed by hand" },
+  },
+} satisfies Record<string, Check>;
+
+const releases = {
+  "helm-dry-run": {
+    against: "Starting an upgrade that Helm's dry run rejects",
+    override: {
+      scope: "permanent",
+      subject: "<namespace>/<release>",
+      risk: "can leave the release half changed",
+    },
+  },
+  "unrendered-chart": {
+    against:
+      "Upgrading a release whose objects cannot be rendered or read, and so cannot be checked",
+    override: {
+      scope: "permanent",
+      subject: "<namespace>/<release>",
+      risk: "can delete data without a warning",
+    },
+  },
+  "rejected-object": {
+    against: "Starting an upgrade with an object that the API server rejects",
+    override: {
+      scope: "permanent",
+      subject: "<object>",
+      risk: "can leave the release half changed",
+    },
+  },
+  "deleted-data": {
+    against:
+      "Deleting a PersistentVolumeClaim, a Namespace, or a CRD that has objects, in an upgrade",
+    override: { scope: "permanent", subject: "<object>", risk: "deletes that data" },
+  },
+  "cilium-ipam": {
+    against:
+      "Changing Cilium's IPAM mode or address pools, from which running pods have their addresses",
+  },
+  "rebuild-cni": {
+    against: "Building a cluster that gets no CNI, or gets more than one",
+    override: {
+      scope: "permanent",
+      subject: "",
+      risk: "can leave a new cluster without a network",
+    },
+  },
+  "rebuild-chart": {
+    against:
+      "Building a cluster with a release whose chart or values cannot be resolved or rendered",
+    override: {
+      scope: "permanent",
+      subject: "<namespace>/<release>",
+      risk: "can stop a new cluster at that release",
+    },
+  },
+  "rebuild-kinds": {
+    against: "Building a cluster in which a release needs a kind that nothing has installed yet",
+    override: {
+      scope: "permanent",
+      subject: "<namespace>/<release>",
+      risk: "can stop a new cluster at that release",
+    },
+  },
+  "rebuild-capabilities": {
+    against: "Building a cluster with pods that ask for a capability that Talos does not grant",
+    override: {
+      scope: "permanent",
+      subject: "<namespace>/<release>",
+      risk: "can stop a new cluster at that release",
+    },
+  },
+} satisfies Record<string, Check>;
+
+const run = {
+  "exceeds-preview": { against: "Doing more than the confirmed preview showed" },
+  "override-node": { against: "Relying on an override for a node that is not in the stack file" },
+} satisfies Record<string, Check>;
+
+/** The checks under the headings of the reference page. */
+export const checksByTopic = {
+  "A node's identity": identity,
+  "New machines": installation,
+  "The network": network,
+  "Settings, keys and volumes": settings,
+  "Versions and images": versions,
+  "Helm releases": releases,
+  "The run": run,
+};
+
+const all = {
+  ...identity,
+  ...installation,
+  ...network,
+  ...settings,
+  ...versions,
+  ...releases,
+  ...run,
+};
+
+/** The name of a check. */
+export type CheckName = keyof typeof all;
+
+/** All checks, by name. */
+export const checks: ReadonlyMap<string, Check> = new Map(Object.entries(all));
+
+/** Puts a check's name before a message. */
+export const withCheckName = (check: CheckName, text: string) => `[${check}] ${text}`;
+
+/**
+ * Returns the override for one problem, such as `check/firewall/w1/50000`. Characters that a shell
+ * or a YAML list would interpret are replaced with hyphens.
+ */
+export const overrideFor = (check: CheckName, subject?: string) =>
+  ["check", check, subject?.replace(/[^\w./-]/g, "-")].filter(Boolean).join("/");
