@@ -14,7 +14,7 @@ export interface Check {
   readonly override?: {
     /** `run` is accepted only in `PHOEBE_ALLOW`, and `permanent` also in the stack file. */
     readonly scope: "run" | "permanent";
-    /** What follows `check/<name>/`, and limits the override to one problem. */
+    /** What follows `check/<name>/`, and limits the override to one problem. Empty for the cluster. */
     readonly subject: string;
     /** Completes the words "To continue anyway, which". */
     readonly risk: string;
@@ -140,13 +140,13 @@ const network = {
   },
   "virtual-ip-removal": {
     against: "Removing a virtual IP that nodes use as the cluster's endpoint",
-    override: { scope: "run", subject: "<address>", risk: "can take the cluster's endpoint down" },
+    override: { scope: "run", subject: "", risk: "can take the cluster's endpoint down" },
   },
   "new-endpoint": {
     against: "Moving the cluster's endpoint to a host that your computer cannot reach",
     override: {
-      scope: "permanent",
-      subject: "<host>",
+      scope: "run",
+      subject: "",
       risk: "can cut the nodes off from the Kubernetes API",
     },
   },

@@ -75,16 +75,7 @@ An override that starts with \`node/\` accepts the failure of one part of a node
 \`node/w1/nvidia.com/gpu\` lets the run continue although w1 no longer has its GPU after a reboot.
 
 You cannot make an override permanent for a disk, or for a part that the node needs in order to work,
-such as the kubelet. Set such an override in \`PHOEBE_ALLOW\`.
-
-Two of these overrides are for network changes that phoebe would otherwise refuse:
-
-- \`node/<node>/virtual-ip\` lets you move the virtual IP to a network link that phoebe cannot find
-  on the node. Use this override only if you know that the link will appear later. **If the link is
-  missing on every control plane node, the cluster's endpoint goes down.**
-- \`node/<node>/address\` lets you set subnets for the kubelet or etcd that match none of the node's
-  current addresses. Use this override if the node will get a matching address later. You also need
-  this override, in \`phoebe:allow\`, if the node's \`address\` is inside the pod or Service subnet.`;
+such as the kubelet. Set such an override in \`PHOEBE_ALLOW\`.`;
 
 function expiryTable(): string {
   const rows = overrideKinds.flatMap(({ form, ends }) =>

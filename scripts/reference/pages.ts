@@ -15,6 +15,7 @@ import { documentExports } from "./exports.ts";
 import { documentKeys, type JsonSchema } from "./keys.ts";
 import { code, sentence, table } from "./markdown.ts";
 import { documentOverrides } from "./overrides.ts";
+import { documentRefusals } from "./refusals.ts";
 import { statusFields } from "./status-fields.ts";
 import { variables } from "./variables.ts";
 
@@ -66,6 +67,7 @@ const pages: Record<string, string[]> = {
       "variables, such as `PULUMI_CONFIG_PASSPHRASE` and `SOPS_AGE_KEY`.",
     ...documentSections(variables),
   ],
+  refusals: documentRefusals(),
   overrides: documentOverrides(),
   "cluster-objects": [
     "# Objects in the cluster",

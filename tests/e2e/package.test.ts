@@ -121,7 +121,7 @@ async function setUp(project: string): Promise<string> {
  */
 const projectManifest = JSON.stringify({
   dependencies: {
-    phoebe: "file:../../phoebe-0.1.0.tgz",
+    phoebe: `file:../../phoebe-${lockFile.version}.tgz`,
     ...Object.fromEntries(
       (["@pulumi/pulumi", "@pulumi/kubernetes", "@pulumi/command"] as const).map((name) => [
         name,

@@ -65,7 +65,7 @@ test("a run that was killed after the first config is resumed at the static addr
 test("an initial config that does not assign the declared address is refused", async () => {
   const sim = await clusterWithNewWorker();
   sim.stack.node("w2").patches = [link("192.0.2.99")];
-  expectStopped(await sim.up(), "it is at 192.0.2.122, and no patch assigns it 192.0.2.22");
+  expectStopped(await sim.up(), { check: "install-address" });
 });
 
 test("an older Talos on the disk is refused, since it would stay at the DHCP address", async () => {
@@ -98,7 +98,7 @@ test("a machine that inherits an unreachable node's DHCP lease is not erased", a
   sim.losePulumiState();
   expectStopped(await sim.up(), [
     "blocked",
-    /it was installed before.*192.0.2.122 may be a different machine/,
+    { check: "reinstall", fact: /it was installed before.*192.0.2.122 may be a different machine/ },
   ]);
 });
 
@@ -118,7 +118,7 @@ test("another machine that waits at a new node's static address is not erased", 
   const sim = await clusterWithNewWorker();
   sim.addNode("w3").dhcpAddress = "192.0.2.22";
   sim.stack.remove("w3");
-  expectStopped(await sim.up(), "at both 192.0.2.22 and 192.0.2.122");
+  expectStopped(await sim.up(), { check: "two-machines" });
 });
 
 test.each(["w2", "c4"])("a new %s at its DHCP address does not halt an upgrade", async (name) => {
@@ -130,13 +130,18 @@ test.each(["w2", "c4"])("a new %s at its DHCP address does not halt an upgrade",
 });
 
 test.each([
-  ["its patch", "192.0.2.21"],
-  ["its patch and its entry", "192.0.2.50"],
-])("changing a running node's address in %s is refused with instructions", async (_, address) => {
-  const sim = await smallCluster();
-  Object.assign(sim.stack.node("w1"), { address, patches: [link("192.0.2.50")] });
-  expectStopped(await sim.up(), /from 192.0.2.21 to 192.0.2.50.*edit machineconfig/s);
-});
+  ["its patch", "192.0.2.21", "[lost-address]"],
+  ["its patch and its entry", "192.0.2.50", "[node-move]"],
+])(
+  "changing a running node's address in %s is refused with instructions",
+  async (_, address, check) => {
+    const sim = await smallCluster();
+    Object.assign(sim.stack.node("w1"), { address, patches: [link("192.0.2.50")] });
+    const run = await sim.up();
+    expect(run.error).toContain(check);
+    expectStopped(run, /from 192.0.2.21 to 192.0.2.50.*edit machineconfig/s);
+  },
+);
 
 test("the preview explains how to change the address of the only node", async () => {
   const sim = await smallCluster({ workers: 0 });
@@ -186,7 +191,7 @@ test("restore does not erase another machine that waits at a node's static addre
   sim.wait(120);
   sim.addNode("w1").dhcpAddress = sim.stack.node("c1").address;
   sim.stack.remove("w1");
-  expectStopped(await sim.restore(), ["refused", "in maintenance mode at both"]);
+  expectStopped(await sim.restore(), ["refused", { check: "two-machines" }]);
 });
 
 test("a node that goes silent without accepting the reset is not removed", async () => {

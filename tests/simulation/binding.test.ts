@@ -97,7 +97,7 @@ describe("a node that the preview cannot read", () => {
     const sim = await smallCluster();
     sim.drift("w1", "label");
     expect(await previewWithout(sim, "w1")).toContain("w1   not read; its declaration is");
-    expectStopped(await sim.confirm(), "w1: it needs more than the preview showed (config");
+    expectStopped(await sim.confirm(), { check: "exceeds-preview" });
   });
 
   test("brings in the Kubernetes upgrade if it is the only control plane node", async () => {
@@ -129,7 +129,7 @@ test("a node that the preview showed as blocked does not stop the other changes"
   sim.drift("c1", "crashApiServer");
   sim.wipe("w1");
   sim.wait(120);
-  expect(await previewText(sim)).toContain("Blocked: w1");
+  expect(await previewText(sim)).toContain("Blocked: [reinstall] w1");
   const { error, changes } = await sim.confirm();
   expect(error).not.toMatch(excess);
   expect(changes).toEqual(["applyConfig c1 no-reboot"]);
@@ -160,7 +160,10 @@ describe("an outdated kube-proxy", () => {
     const sim = await smallCluster();
     await sim.preview();
     sim.cluster.kubeProxyVersion = "v1.35.0";
-    expectStopped(await sim.confirm(), "did not show this upgrade (kube-proxy 1.35.0 → 1.35.1");
+    expectStopped(await sim.confirm(), {
+      check: "exceeds-preview",
+      message: "did not show this upgrade (kube-proxy 1.35.0 → 1.35.1",
+    });
   });
 
   test("is not upgraded by a step that runs only because a setting changed", async () => {

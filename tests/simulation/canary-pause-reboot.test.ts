@@ -50,7 +50,7 @@ describe("a canary", () => {
     await converge(sim);
     sim.stack.node("w1").talosVersion = undefined;
     sim.injectFor(60, "unreachable", "w1");
-    expectStopped(await sim.up(), ["blocked", "newer than the declared"]);
+    expectStopped(await sim.up(), ["blocked", { check: "newer-version" }]);
   });
 
   test("that does not come back halts the rest", async () => {
@@ -67,7 +67,7 @@ test("a control plane node cannot join with an older minor version of Talos", as
   const sim = await smallCluster();
   sim.addNode("c2");
   sim.stack.node("c2").talosVersion = "v1.13.3";
-  expectStopped(await sim.up(), "c2 cannot join etcd");
+  expectStopped(await sim.up(), { check: "talos-skew" });
 });
 
 describe("pausing a node", () => {
@@ -113,7 +113,7 @@ describe("pausing a node", () => {
     sim.stack.talosVersion = "v1.15.0";
     await converge(sim);
     sim.stack.talosVersion = "v1.16.0";
-    expectStopped(await sim.up(), "c3 is paused at Talos v1.14.1");
+    expectStopped(await sim.up(), { check: "talos-skew" });
   });
 });
 
@@ -140,7 +140,7 @@ describe("phoebe reboot", () => {
   test("refuses a control plane node that is declared as a worker", async () => {
     const sim = await Simulation.running();
     sim.stack.node("c3").role = "worker";
-    expectStopped(await sim.reboot("c3"), ["refused", "its role is not the declared one"]);
+    expectStopped(await sim.reboot("c3"), ["refused", { check: "role" }]);
   });
 
   test("stops at a node that fails verification, and stays halted", async () => {

@@ -100,10 +100,9 @@ test.each([{ talosVersion: "v1.15.0" }, { kubernetesVersion: "v1.36.0" }])(
   "PHOEBE_ALLOW does not take %j back a minor version",
   async (versions) => {
     const sim = await reverted(versions);
-    expectStopped(
-      await sim.up({ allow: downgradesFrom(Object.values(versions)) }),
-      "a minor version",
-    );
+    expectStopped(await sim.up({ allow: downgradesFrom(Object.values(versions)) }), {
+      check: versions.talosVersion ? "talos-upgrade-path" : "kubernetes-upgrade-path",
+    });
   },
 );
 

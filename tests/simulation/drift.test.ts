@@ -2,8 +2,10 @@
  * Tests how previews and updates handle manual changes (drift). Clusters start at Talos v1.14.1 and
  * Kubernetes v1.35.1. `smallCluster` has the control plane node c1 and the worker w1.
  */
+
 import { describe, expect, test } from "vitest";
 import { plainSchematic } from "../../lib/clients/talos/api.ts";
+import type { CheckName } from "../../lib/config/checks.ts";
 import {
   converge,
   disruptionsOf,
@@ -49,7 +51,10 @@ describe("drift", () => {
     expect(await previewText(sim)).toMatch(advice);
     expectStopped(await sim.up(), [
       "blocked",
-      { fact: /^c1: /, advice: { action: "set-version", key: "talosVersion", version: "v1.14.2" } },
+      {
+        fact: "[newer-version] c1: ",
+        advice: { action: "set-version", key: "talosVersion", version: "v1.14.2" },
+      },
     ]);
     // The node's steps only log the advice. The cluster's final readiness check fails the run.
     const targeted = await targetedUp(sim, "c1");
@@ -108,22 +113,22 @@ describe("drift", () => {
     ...patches.volume,
     encryption: { provider: "luks2", keys: [{ slot: 0, static: { passphrase } }] },
   });
-  test.each<[string, Patch, Patch, string]>([
-    ["the Talos CA", {}, { machine: { ca: { crt: "new" } } }, "the Talos API CA differs"],
-    ["the Kubernetes CA", kubernetesCa("old"), kubernetesCa("new"), "the Kubernetes CA differs"],
-    ["a volume's only key", lockedWith("old"), lockedWith("new"), "would lose every key"],
-  ])("no node changes if %s was replaced by hand", async (_, declared, manual, refusal) => {
+  test.each<[string, Patch, Patch, CheckName]>([
+    ["the Talos CA", {}, { machine: { ca: { crt: "new" } } }, "immutable-setting"],
+    ["the Kubernetes CA", kubernetesCa("old"), kubernetesCa("new"), "immutable-setting"],
+    ["a volume's only key", lockedWith("old"), lockedWith("new"), "volume-keys"],
+  ])("no node changes if %s was replaced by hand", async (_, declared, manual, check) => {
     const sim = await smallCluster({ workers: 2, patches: [declared] });
     sim.drift("w2", manual);
     sim.stack.patch("label");
-    expectStopped(await sim.up(), refusal);
+    expectStopped(await sim.up(), { check });
   });
 
   test("no node changes if a node no longer trusts the stack's Talos CA", async () => {
     const sim = await smallCluster({ workers: 2 });
     sim.machine("w2").isInOtherCluster = true;
     sim.stack.patch("label");
-    expectStopped(await sim.up(), "or the CA was rotated");
+    expectStopped(await sim.up(), { check: "other-cluster" });
   });
 
   test("no node changes if the API servers no longer trust the stack's Kubernetes CA", async () => {
@@ -131,7 +136,7 @@ describe("drift", () => {
     for (const hostname of ["c1", "w1"]) sim.drift(hostname, kubernetesCa("new"));
     sim.inject("apiUnauthorized");
     sim.stack.patch("label");
-    expectStopped(await sim.up(), "the Kubernetes CA differs");
+    expectStopped(await sim.up(), { check: "immutable-setting" });
   });
 
   test.each(["c1", "w1"])("a manual Talos rollback of %s needs consent to undo", async (name) => {
@@ -243,10 +248,10 @@ test.each([
   sim.drift("w1", patch);
   sim.stack.talosVersion = "v1.14.2";
   const before = machine.image;
-  expect(await previewText(sim)).toContain("it runs a custom Talos image");
+  expect(await previewText(sim)).toContain("[custom-image] w1");
   await sim.up();
   expect(machine.image).toEqual(before);
-  await converge(sim, { allow: ["check/image-drift/w1"] });
+  await converge(sim, { allow: ["check/custom-image/w1"] });
 });
 
 test("consent to overwrite drift does not downgrade a node", async () => {

@@ -1,10 +1,12 @@
 /** The plan refuses a config that is certain to fail, and warns about one that may. */
+
 import { describe, expect, test } from "vitest";
 import { formatFinding } from "../../lib/rollout/format/plan.ts";
 import { expectStopped, previewText, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
 import type { Patch } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
+import { oneRunNamesOf } from "./stops.ts";
 
 /** The plan's refusals and warnings, one per line. */
 async function findingsOf(sim: Simulation): Promise<string> {
@@ -32,7 +34,10 @@ describe("the install disk", () => {
     const sim = new Simulation({ controlPlane: 1 });
     sim.preinstallTalos("c1", "v1.14.1");
     sim.machine("c1").systemDisk = "mmcblk0";
-    expectStopped(await sim.up(), /already on \/dev\/mmcblk0.*set installDisk: \/dev\/mmcblk0/);
+    expectStopped(await sim.up(), {
+      check: "existing-talos",
+      message: /already on \/dev\/mmcblk0.*set installDisk: \/dev\/mmcblk0/,
+    });
   });
 
   test("the step checks that again", async () => {
@@ -41,19 +46,19 @@ describe("the install disk", () => {
       sim.preinstallTalos("c1", "v1.14.1");
       sim.machine("c1").systemDisk = "mmcblk0";
     });
-    expectStopped(await sim.up(), ["refused", "Talos is already on"]);
+    expectStopped(await sim.up(), ["refused", { check: "existing-talos" }]);
   });
 
   test.each<[string, Patch[], RegExp]>([
     [
       "a patch that names another",
       [install({ disk: "/dev/sdb" })],
-      /^refused.*would erase \/dev\/sdb/,
+      /^refused \[install-disk].*would erase \/dev\/sdb/,
     ],
     [
       "a missing disk",
       [install({ disk: "/dev/sdz" })],
-      /^refused.*no disk.*\/dev\/sda, \/dev\/sdb/,
+      /^refused \[install-disk].*no disk.*\/dev\/sda, \/dev\/sdb/,
     ],
     [
       "a missing disk that the config may create",
@@ -68,7 +73,9 @@ describe("the install disk", () => {
 
   test("a read-only disk is refused", async () => {
     rewriteTalos("blockDevices", (disks) => disks.map((disk) => ({ ...disk, cdrom: true })));
-    expect(await findingsOf(new Simulation({ controlPlane: 1 }))).toMatch(/^refused.*read-only/);
+    expect(await findingsOf(new Simulation({ controlPlane: 1 }))).toMatch(
+      /^refused \[install-disk].*read-only/,
+    );
   });
 
   test("a machine whose disks cannot be read gets no work", async () => {
@@ -104,21 +111,46 @@ describe("the encryption of Secrets", () => {
       "a renamed key",
       keys(old),
       keys(key("key1", a)),
-      /^refused.*key2.* as the secretbox key key1/,
+      /^refused \[encryption-key].*key2.* as the secretbox key key1/,
     ],
-    ["a renamed legacy key", legacy, keys(key("key1", a)), /^refused.*key2.*Keep the key's name/],
-    ["another provider", keys(old), keys(key("key2", a, "aesgcm")), /^refused.*aesgcm key key2/],
-    ["another secret", keys(old), keys(key("key2", b)), /^refused.*no longer declared/],
-    ["no encryption", keys(old), keys(identity), /^refused.*no longer declared/],
-    ["no document", keys(old), undefined, /^refused.*no longer declared/],
-    ["a key for other resources", keys(old), entries(["pods", old, identity]), /^refused.*Secrets/],
+    [
+      "a renamed legacy key",
+      legacy,
+      keys(key("key1", a)),
+      /^refused \[encryption-key].*key2.*Keep the key's name/,
+    ],
+    [
+      "another provider",
+      keys(old),
+      keys(key("key2", a, "aesgcm")),
+      /^refused \[encryption-key].*aesgcm key key2/,
+    ],
+    [
+      "another secret",
+      keys(old),
+      keys(key("key2", b)),
+      /^refused \[encryption-key].*no longer declared/,
+    ],
+    ["no encryption", keys(old), keys(identity), /^refused \[encryption-key].*no longer declared/],
+    ["no document", keys(old), undefined, /^refused \[encryption-key].*no longer declared/],
+    [
+      "a key for other resources",
+      keys(old),
+      entries(["pods", old, identity]),
+      /^refused \[encryption-key].*Secrets/,
+    ],
     [
       "a renamed KMS",
       keys({ kms: { name: "a" } }),
       keys({ kms: { name: "b" } }),
-      /^refused.*kms key a/,
+      /^refused \[encryption-key].*kms key a/,
     ],
-    ["more resources", keys(old), entries(["*.*", old]), /^refused.*stored unencrypted/],
+    [
+      "more resources",
+      keys(old),
+      entries(["*.*", old]),
+      /^refused \[encryption-key].*stored unencrypted/,
+    ],
     ["a new key that writes at once", keys(old), keys(next, old), /^warned.*before all API/],
     ["the removal of an old key", keys(next, old), keys(next), /^warned.*key2 is removed/],
     ["the same key in a document", legacy, keys(old), nothing],
@@ -132,13 +164,15 @@ describe("the encryption of Secrets", () => {
   test("a key that only one node writes with is refused", async () => {
     const sim = rotated(keys(old), keys(old));
     sim.stack.patch(keys(next, old), "c2");
-    expect(await findingsOf(sim)).toMatch(/^refused c2: c1 cannot read the Secrets/);
+    expect(await findingsOf(sim)).toMatch(
+      /^refused \[encryption-mismatch] c2: c1 cannot read the Secrets/,
+    );
   });
 
   test("a new node with another name for the key is refused", async () => {
     const sim = rotated(keys(old), keys(old));
     sim.stack.patch(keys(key("key1", a)), sim.addNode("c4").hostname);
-    expect(await findingsOf(sim)).toMatch(/^refused c4: .*same keys/);
+    expect(await findingsOf(sim)).toMatch(/^refused \[encryption-mismatch] c4: .*same keys/);
   });
 
   test("the diff shows the names of keys, but not their secrets", async () => {
@@ -174,12 +208,28 @@ describe("the firewall", () => {
   test.each<[string, Patch[], RegExp]>([
     ["the recommended rules", rules(), nothing],
     ["one rule, and accept by default", [recommended.kubelet], nothing],
-    ["no rule for etcd", rules({ etcd: null }), /^refused c1, c2, c3: .*closes TCP port 2380/],
-    ["etcd over UDP", rules({ etcd: rule("e", "2379-2380", [cluster], "udp") }), /^refused.*2380/],
+    [
+      "no rule for etcd",
+      rules({ etcd: null }),
+      /^refused \[firewall] c1, c2, c3: .*closes TCP port 2380/,
+    ],
+    [
+      "etcd over UDP",
+      rules({ etcd: rule("e", "2379-2380", [cluster], "udp") }),
+      /^refused \[firewall].*2380/,
+    ],
     ["no rule for etcd's clients", rules({ etcd: rule("e", 2380, [cluster]) }), /^warned.*2379/],
-    ["no rule for trustd", rules({ trustd: null }), /^refused.*50001/],
-    ["no rule for the Talos API", rules({ apid: null }), /^refused.*50000, at which phoebe/],
-    ["no rule for the Kubernetes API", rules({ api: null }), /^refused.*6443, at which phoebe/],
+    ["no rule for trustd", rules({ trustd: null }), /^refused \[firewall].*50001/],
+    [
+      "no rule for the Talos API",
+      rules({ apid: null }),
+      /^refused \[firewall].*50000, at which phoebe/,
+    ],
+    [
+      "no rule for the Kubernetes API",
+      rules({ api: null }),
+      /^refused \[firewall].*6443, at which phoebe/,
+    ],
     ["no rule for the kubelet", rules({ kubelet: null }), /^warned.*10250/],
     ["no rule for the CNI", rules({ cni: null }), /^warned.*UDP port 8472/],
     ["a rule for another subnet", [rule("e", 2380, [office])], /^warned c1, c2, c3: .*2380/],
@@ -203,6 +253,19 @@ describe("the firewall", () => {
     expect(await findingsOf(edited([], patches))).toMatch(expected);
   });
 
+  test("the printed overrides accept one port on all nodes, and no other port", async () => {
+    const sim = edited([], rules({ etcd: null }));
+    sim.stack.allow = oneRunNamesOf(await sim.up());
+    expect(sim.stack.allow).toEqual(
+      ["c1", "c2", "c3"].map((name) => `check/firewall/${name}/2380`),
+    );
+    expect(await findingsOf(sim)).not.toContain("refused");
+
+    const other = edited([], rules({ etcd: null, trustd: null }));
+    other.stack.allow = sim.stack.allow;
+    expectStopped(await other.up(), { check: "firewall", message: "50001" });
+  });
+
   test("a single node needs no rules for other nodes", async () => {
     const { block, apid, api } = recommended;
     const sim = new Simulation({ controlPlane: 1, patches: [block, apid, api] });
@@ -222,7 +285,7 @@ describe("the firewall", () => {
 
   test("a first config that closes the Talos API is never sent", async () => {
     const sim = new Simulation({ controlPlane: 1, patches: [recommended.block] });
-    expectStopped(await sim.up(), "closes TCP port 50000");
+    expectStopped(await sim.up(), { check: "firewall", message: "closes TCP port 50000" });
   });
 
   test("a first config that restricts the Talos API gets a warning", async () => {
@@ -239,10 +302,18 @@ describe("a node's address", () => {
   const legacy = (entry: object) => ({ machine: { network: { interfaces: [entry] } } });
 
   const cases: [string, Patch[], RegExp][] = [
-    ["an address on the loopback", [link("LinkConfig", "lo", "169.254.1.1/32")], /^refused.*DHCP/],
-    ["a dummy link", [link("DummyLinkConfig", "d0", "203.0.113.1/32")], /^refused.*DHCP/],
-    ["a link without an address", [link("LinkConfig", "eth0")], /^refused.*DHCP/],
-    ["a bond without an address", [link("BondConfig", "bond0")], /^refused.*DHCP/],
+    [
+      "an address on the loopback",
+      [link("LinkConfig", "lo", "169.254.1.1/32")],
+      /^refused \[no-address].*DHCP/,
+    ],
+    [
+      "a dummy link",
+      [link("DummyLinkConfig", "d0", "203.0.113.1/32")],
+      /^refused \[no-address].*DHCP/,
+    ],
+    ["a link without an address", [link("LinkConfig", "eth0")], /^refused \[no-address].*DHCP/],
+    ["a bond without an address", [link("BondConfig", "bond0")], /^refused \[no-address].*DHCP/],
     ["an address on another link", [vlan], /^warned.*192\.0\.2\.21/],
     ["a legacy link without DHCP", [legacy({ interface: "eth0", mtu: 9000 })], /^warned.*DHCP/],
     ["a link with DHCP", [link("LinkConfig", "eth0"), dhcp], nothing],
@@ -280,19 +351,19 @@ describe("the version that runs", () => {
       "a kept digest",
       kubelet("k:v1.35.1@sha256:a"),
       kubelet("k:v1.35.2@sha256:a"),
-      /^refused.*digest of v1.35.1/,
+      /^refused \[stale-digest].*digest of v1.35.1/,
     ],
     [
       "a kept digest of a static pod",
       apiServer("a:v1.35.1@sha256:a"),
       apiServer("a:v1.35.2@sha256:a"),
-      /^refused.*digest/,
+      /^refused \[stale-digest].*digest/,
     ],
     [
       "a static pod without a tag",
       apiServer("a@sha256:a"),
       apiServer("a@sha256:a"),
-      /^refused.*undo its upgrade/,
+      /^refused \[pinned-version].*undo its upgrade/,
     ],
     [
       "a new digest",
@@ -320,7 +391,7 @@ describe("the version that runs", () => {
   });
 
   test.each([
-    ["installer:v1.14.0", /^refused.*installs Talos v1.14.0/],
+    ["installer:v1.14.0", /^refused \[install-version].*installs Talos v1.14.0/],
     ["installer:v1.14.1", /^warned.*installs installer:v1.14.1/],
   ])("a patch that installs %s", async (image, expected) => {
     const sim = new Simulation({ controlPlane: 1, patches: [{ machine: { install: { image } } }] });

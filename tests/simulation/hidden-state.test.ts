@@ -113,7 +113,7 @@ test("a manual rollback is not undone if the API was unreachable during planning
   sim.upgradeByHand("w1", "v1.14.0");
   sim.wait(120);
   sim.injectFor(60, "apiUnreachable");
-  expectStopped(await sim.up(), ["blocked", "changed outside phoebe"]);
+  expectStopped(await sim.up(), ["blocked", { check: "image-drift" }]);
 });
 
 describe("an older Talos on the disk has to be wiped", () => {

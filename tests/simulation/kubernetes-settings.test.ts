@@ -118,7 +118,10 @@ test("a removed flag that cannot go first is refused, and works in a run of its 
   sim.stack.revert(oidc);
   sim.stack.patch(flags({ "authentication-config": "/etc/authentication.yaml" }));
   sim.stack.kubernetesVersion = "v1.36.0";
-  expectStopped(await sim.up(), /removes oidc-issuer-url.*in separate runs/);
+  expectStopped(await sim.up(), {
+    check: "outdated-flags",
+    message: /removes oidc-issuer-url.*in separate runs/,
+  });
 
   sim.stack.kubernetesVersion = "v1.35.1";
   await converge(sim);

@@ -1,6 +1,8 @@
 /** What a machine reports is compared with its config, before it is erased or edited. */
+
 import { describe, expect, test } from "vitest";
 import type { MachineFacts } from "../../lib/clients/talos/api.ts";
+import type { CheckName } from "../../lib/config/checks.ts";
 import { formatFinding } from "../../lib/rollout/format/plan.ts";
 import { ClientError } from "../../lib/util/errors.ts";
 import {
@@ -44,18 +46,18 @@ const volume = (match: string, minSize = "20GiB") =>
   document("UserVolumeConfig", "data", { provisioning: { diskSelector: { match }, minSize } });
 const ephemeral = (provisioning: object) => document("VolumeConfig", "EPHEMERAL", { provisioning });
 
-test.each<[string, Patch, RegExp, RegExp | undefined]>([
-  ["an address in the Service subnet", subnets, /inside the Service subnet/, /address-overlap/],
-  ["a volume on the full system disk", volume("system_disk"), /EPHEMERAL fills/, /enough space/],
-  ["a virtual IP on a missing link", vip("enp3s0"), /link enp3s0.*It has eth0/, undefined],
-])("%s is refused, and fails if it is allowed", async (_, patch, refusal, failure) => {
+test.each<[string, Patch, CheckName, RegExp | undefined]>([
+  ["an address in the Service subnet", subnets, "address-overlap", /address-overlap/],
+  ["a volume on the full system disk", volume("system_disk"), "volume-room", /enough space/],
+  ["a virtual IP on a missing link", vip("enp3s0"), "install-link", undefined],
+])("%s is refused, and fails if it is allowed", async (_, patch, check, failure) => {
   const sim = newCluster(patch);
   const run = await sim.up();
-  expectRefused(run, refusal, "check/install-link/c1");
+  expectRefused(run, check, `check/${check}/c1`);
   expect(sim.machine("c1").installed).toBeUndefined();
 
-  sim.stack.allow = ["check/install-link/c1"];
-  expect(await findingsOf(sim)).toMatch(new RegExp(`^warned.*${refusal.source}`));
+  sim.stack.allow = [`check/${check}/c1`];
+  expect(await findingsOf(sim)).toContain(`warned [${check}] (overridden) c1: `);
   if (failure) expect((await sim.up()).error).toMatch(failure);
 });
 
@@ -63,6 +65,18 @@ test("a machine whose hardware cannot be read gets no work", async () => {
   const sim = new Simulation({ controlPlane: 1, workers: 1 });
   sim.before("machineFacts", throwing(noAnswer));
   expect(await findingsOf(sim)).toContain("its hardware cannot be read");
+});
+
+describe("a blank machine's platform", () => {
+  test("has to be that of its image", async () => {
+    reports({ platform: "nocloud" });
+    expectRefused(await newCluster().up(), "install-platform", "check/install-platform/c1");
+  });
+
+  test("gets a warning if it is unknown", async () => {
+    reports({ platform: "" });
+    expect(await findingsOf(newCluster())).toMatch(/^warned c1: it does not report its platform/);
+  });
 });
 
 describe("links", () => {
@@ -75,16 +89,20 @@ describe("links", () => {
   const addresses = ["192.0.2.11/24"];
 
   test.each<[string, Patch[], RegExp]>([
-    ["an address on a missing one", [document("LinkConfig", "eth7", own)], /^refused.*eth7/],
-    ["the only DHCP on a missing one", [legacy(), dhcp("eth7")], /^refused.*eth7/],
+    [
+      "an address on a missing one",
+      [document("LinkConfig", "eth7", own)],
+      /^refused \[install-link].*eth7/,
+    ],
+    ["the only DHCP on a missing one", [legacy(), dhcp("eth7")], /^refused \[install-link].*eth7/],
     ["a spare one that is missing", [dhcp("eth0"), dhcp("eth7")], /^warned.*eth7/],
     ["another name of the link", [vip("enx020000000001")], nothing],
     ["a link without a carrier", [document("LinkConfig", "eth1", own)], /^warned.*no carrier/],
     ["a bond", [bond("eth0", "eth1"), vip("bond0")], nothing],
     ["a bond that lacks a member", [bond("eth0", "eth7")], /^warned.*eth7, for bond0/],
-    ["a bond that lacks all", [bond("eth6", "eth7")], /^refused.*eth6 and eth7/],
+    ["a bond that lacks all", [bond("eth6", "eth7")], /^refused \[install-link].*eth6 and eth7/],
     ["a VLAN on a bond", [bond("eth0"), vlan("bond0"), vip("v7")], nothing],
-    ["a VLAN on a missing one", [vlan("eth7")], /^refused.*eth7, for v7/],
+    ["a VLAN on a missing one", [vlan("eth7")], /^refused \[install-link].*eth7, for v7/],
     [
       "a link that the config creates",
       [dhcp("eth0"), document("WireguardConfig", "wg0"), vip("wg0")],
@@ -101,11 +119,19 @@ describe("links", () => {
       [alias('glob("*:01", mac(link.hardware_addr))'), vip("lan")],
       nothing,
     ],
-    ["an alias of no link", [alias('link.driver == "e1000e"'), vip("lan")], /^refused.*lan/],
-    ["an alias of two", [alias('link.driver == "igc"'), vip("lan")], /^refused.*lan/],
+    [
+      "an alias of no link",
+      [alias('link.driver == "e1000e"'), vip("lan")],
+      /^refused \[install-link].*lan/,
+    ],
+    [
+      "an alias of two",
+      [alias('link.driver == "igc"'), vip("lan")],
+      /^refused \[install-link].*lan/,
+    ],
     ["numbered aliases", [alias('link.driver == "igc"', "net%d"), bond("net0", "net1")], nothing],
     ["an alias that only Talos can evaluate", [alias("link.mtu == 1500u"), vip("lan")], nothing],
-    ["a legacy name", [legacy({ interface: "eth7", addresses })], /^refused.*eth7/],
+    ["a legacy name", [legacy({ interface: "eth7", addresses })], /^refused \[install-link].*eth7/],
     [
       "a legacy selector",
       [legacy({ deviceSelector: { busPath: "0000:01:*", physical: true }, addresses })],
@@ -114,7 +140,7 @@ describe("links", () => {
     [
       "a legacy selector of none",
       [legacy({ deviceSelector: { driver: "tg3" }, addresses })],
-      /^refused.*tg3/,
+      /^refused \[install-link].*tg3/,
     ],
     [
       "a legacy bond",
@@ -142,7 +168,10 @@ describe("links", () => {
   });
 
   test.each([
-    ["systemExtensions: { officialExtensions: [siderolabs/intel-ucode] }", /^refused/],
+    [
+      "systemExtensions: { officialExtensions: [siderolabs/intel-ucode] }",
+      /^refused \[install-link]/,
+    ],
     ["systemExtensions: { officialExtensions: [siderolabs/thunderbolt] }", /^warned/],
     ["extraKernelArgs: [net.ifnames=0]", /^warned/],
   ])("a missing one, if only the booted image has %s", async (customization, expected) => {
@@ -175,11 +204,15 @@ describe("addresses", () => {
 
   test.each<[string, Patch[], RegExp]>([
     ["the kubelet's subnet", [validSubnets("192.0.2.0/24")], nothing],
-    ["another subnet for the kubelet", [other], /^refused.*validSubnets matches none/],
+    [
+      "another subnet for the kubelet",
+      [other],
+      /^refused \[install-subnets].*validSubnets matches none/,
+    ],
     [
       "another subnet for etcd",
       [{ cluster: { etcd: { advertisedSubnets: ["198.51.100.0/24"] } } }],
-      /^refused.*advertisedSubnets matches none/,
+      /^refused \[install-subnets].*advertisedSubnets matches none/,
     ],
     [
       "one that a VLAN's DHCP may provide",
@@ -224,11 +257,7 @@ describe("addresses", () => {
     test("a typo in validSubnets is refused, because it only shows at the next boot", async () => {
       const sim = await smallCluster();
       sim.stack.patch(other, "w1");
-      expectRefused(
-        await sim.up(),
-        "validSubnets matches none",
-        "check/unmatched-subnets/w1/kubelet",
-      );
+      expectRefused(await sim.up(), "unmatched-subnets", "check/unmatched-subnets/w1/kubelet");
 
       await converge(sim, { allow: ["check/unmatched-subnets/w1/kubelet"] });
       sim.stack.patch("needsReboot", "w1");
@@ -240,18 +269,30 @@ describe("addresses", () => {
     test("a typo in etcd's subnets is refused", async () => {
       const sim = await smallCluster();
       sim.stack.patch({ cluster: { etcd: { listenSubnets: ["198.51.100.0/24"] } } });
-      expect(await findingsOf(sim)).toMatch(/^refused c1.*listenSubnets matches none.*etcd/);
+      expect(await findingsOf(sim)).toMatch(
+        /^refused \[unmatched-subnets] c1.*listenSubnets matches none.*etcd/,
+      );
     });
 
     test.each<[string, Patch[], Patch[], RegExp]>([
       ["its own subnet", [], [validSubnets("192.0.2.0/24")], nothing],
       ["a subnet together with an address in it", [dhcp("eth0")], [second, other], nothing],
       ["a subnet together with DHCP", [dhcp("eth0")], [dhcp("eth1"), other], /^warned.*matches/],
-      ["a typo together with a static address", [first], [second, typo], /^refused/],
+      [
+        "a typo together with a static address",
+        [first],
+        [second, typo],
+        /^refused \[unmatched-subnets]/,
+      ],
       ["an IPv6 subnet together with a link", [first], [second, ipv6], /^warned.*matches none/],
       ["a subnet together with KubeSpan", [], [kubeSpan, other], /^warned.*matches none/],
-      ["a typo, where DHCP has run", [dhcp("eth0"), dhcp("eth1")], [other], /^refused/],
-      ["a typo, where KubeSpan runs", [kubeSpan], [other], /^refused/],
+      [
+        "a typo, where DHCP has run",
+        [dhcp("eth0"), dhcp("eth1")],
+        [other],
+        /^refused \[unmatched-subnets]/,
+      ],
+      ["a typo, where KubeSpan runs", [kubeSpan], [other], /^refused \[unmatched-subnets]/],
       ["a link, beside an earlier typo", [other], [dhcp("eth0")], /^warned.*matches none/],
       ["a label, beside an earlier typo", [other], ["label"], nothing],
     ])("an edit adds %s", async (_, patches, edit, expected) => {
@@ -270,7 +311,9 @@ describe("addresses", () => {
     test("the only address in the kubelet's subnet is not removed", async () => {
       const sim = await cluster(first, second, other);
       sim.stack.revert(second, "w1");
-      expect(await findingsOf(sim)).toMatch(/^refused.*validSubnets matches none/);
+      expect(await findingsOf(sim)).toMatch(
+        /^refused \[unmatched-subnets].*validSubnets matches none/,
+      );
       sim.stack.patch(dhcp("eth1"), "w1");
       expect(await findingsOf(sim)).toMatch(/^warned.*validSubnets matches none/);
     });
@@ -280,7 +323,11 @@ describe("addresses", () => {
 describe("volumes", () => {
   const second = { diskSelector: { match: "!system_disk" } };
   test.each<[string, Patch[], RegExp]>([
-    ["on the system disk by its path", [volume('disk.dev_path == "/dev/sda"')], /^refused.*fills/],
+    [
+      "on the system disk by its path",
+      [volume('disk.dev_path == "/dev/sda"')],
+      /^refused \[volume-room].*fills/,
+    ],
     ["on either disk", [volume('disk.transport == "sata"')], nothing],
     ["on the second disk", [volume("!system_disk")], nothing],
     ["on no disk", [volume('disk.transport == "nvme"')], /^warned.*u-data selects none/],
@@ -288,19 +335,23 @@ describe("volumes", () => {
     [
       "beside too high a limit",
       [volume("system_disk"), ephemeral({ maxSize: "50GiB" })],
-      /^refused.*64.0 GiB.*72.0 GiB/,
+      /^refused \[disk-size].*64.0 GiB.*72.0 GiB/,
     ],
     [
       "on the system disk, with EPHEMERAL elsewhere",
       [volume("system_disk"), ephemeral(second)],
       nothing,
     ],
-    ["on EPHEMERAL's own disk", [volume("!system_disk"), ephemeral(second)], /^refused.*fills/],
+    [
+      "on EPHEMERAL's own disk",
+      [volume("!system_disk"), ephemeral(second)],
+      /^refused \[volume-room].*fills/,
+    ],
     ["a directory", [document("UserVolumeConfig", "data", { volumeType: "directory" })], nothing],
     [
       "EPHEMERAL on no disk",
       [ephemeral({ diskSelector: { match: "disk.rotational" } })],
-      /^refused.*EPHEMERAL selects none/,
+      /^refused \[ephemeral-disk].*EPHEMERAL selects none/,
     ],
   ])("%s", async (_, patches, expected) => {
     expect(await findingsOf(newCluster(...patches))).toMatch(expected);
@@ -311,7 +362,7 @@ describe("volumes", () => {
   });
 
   test.each([
-    [3e9, /^refused.*need 4.0 GiB/],
+    [3e9, /^refused \[disk-size].*need 4.0 GiB/],
     [8e9, /^warned.*below Talos's minimum/],
   ])("a system disk of %d bytes", async (size, expected) => {
     rewriteTalos("blockDevices", (disks) => disks.map((disk) => ({ ...disk, size })));
@@ -320,7 +371,12 @@ describe("volumes", () => {
 });
 
 test.each<[string, Partial<MachineFacts>, Patch[], RegExp]>([
-  ["SecureBoot without its image", { secureBoot: true }, [], /^refused.*secureBoot: true/],
+  [
+    "SecureBoot without its image",
+    { secureBoot: true },
+    [],
+    /^refused \[install-secure-boot].*secureBoot: true/,
+  ],
   [
     "a board's overlay",
     { schematic: "overlay: { name: rpi_generic }" },
@@ -345,8 +401,8 @@ describe("a machine that has booted an older ISO", () => {
   const discovery = document("DiscoveryServiceConfig", "default");
 
   test.each<[string, string, Patch[], string, string]>([
-    ["a document that it lacks", "v1.13.3", [discovery], "v1.35.1", "refused"],
-    ["a Kubernetes that it does not support", "v1.13.3", [], "v1.37.0", "refused"],
+    ["a document that it lacks", "v1.13.3", [discovery], "v1.35.1", "refused \\[old-iso]"],
+    ["a Kubernetes that it does not support", "v1.13.3", [], "v1.37.0", "refused \\[old-iso]"],
     ["a config that it may accept", "v1.13.3", [], "v1.35.1", "warned"],
   ])(
     "gets a message that names the ISO to boot, for %s",
@@ -379,25 +435,35 @@ describe("a running node's virtual IP", () => {
   test("is not moved to a link that the machines lack, unless that is allowed", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("virtualIpOnMissingLink");
-    expectRefused(await sim.up(), /enp3s0.*eth0/, "check/virtual-ip-link/c1");
+    expectRefused(await sim.up(), "virtual-ip-link", "check/virtual-ip-link/c1");
     sim.stack.allow = [
       "check/virtual-ip-link/c1",
       "check/virtual-ip-link/c2",
       "check/virtual-ip-link/c3",
     ];
-    expect(await findingsOf(sim)).toMatch(/^warned c1, c2, c3: .*link enp3s0/);
+    expect(await findingsOf(sim)).toMatch(/^warned .* c1, c2, c3: .*link enp3s0.*It has eth0/);
   });
 
   test("is not moved because of a name that is left from the installation", async () => {
     const sim = await smallCluster({ stack: { allow: ["check/install-link/c1"] } });
     sim.stack.patch("virtualIpOnMissingLink", "c1");
-    expectStopped(await sim.up(), /link enp3s0/);
+    expectStopped(await sim.up(), { check: "virtual-ip-link" });
   });
 
   test.each<[string, Patch[], Patch[], RegExp]>([
-    ["a missing link that is already named", [spare], [vip("enp3s0")], /^refused.*enp3s0/],
+    [
+      "a missing link that is already named",
+      [spare],
+      [vip("enp3s0")],
+      /^refused \[virtual-ip-link].*enp3s0/,
+    ],
     ["a link that a new module may add", [], [module, vip("tb0")], /^warned.*tb0/],
-    ["a link that a loaded module has not added", [module], [vip("tb0")], /^refused.*tb0/],
+    [
+      "a link that a loaded module has not added",
+      [module],
+      [vip("tb0")],
+      /^refused \[virtual-ip-link].*tb0/,
+    ],
     ["a new bond", [], [bond, vip("bond0")], nothing],
   ])("moves to %s", async (_, patches, edit, expected) => {
     const sim = await smallCluster({ patches });
@@ -409,7 +475,7 @@ describe("a running node's virtual IP", () => {
     const sim = await smallCluster({ patches: [bond, vip("bond0")] });
     sim.machine("c1").links.push({ id: "bond0", type: "ether", kind: "bond" });
     sim.stack.revert(bond, "c1");
-    expect(await findingsOf(sim)).toMatch(/^refused.*bond0/);
+    expect(await findingsOf(sim)).toMatch(/^refused \[virtual-ip-link].*bond0/);
   });
 
   test("keeps a bond that the kernel arguments or the platform create", async () => {
@@ -436,6 +502,9 @@ test.each([
 ])("the medium that a machine has booted is refused, if the ISO is %s", async (_, volume) => {
   const sim = newCluster();
   rewriteTalos("diskContents", () => [volume]);
-  expectStopped(await sim.up(), /\/dev\/sda, which holds an ISO image.*it has \/dev\/sdb/s);
+  expectStopped(await sim.up(), {
+    check: "boot-medium",
+    message: /\/dev\/sda, which holds an ISO image.*it has \/dev\/sdb/s,
+  });
   expect(sim.machine("c1").installed).toBeUndefined();
 });

@@ -138,7 +138,7 @@ describe("a wiped cluster", () => {
   test("is not mistaken for a new one", async () => {
     const sim = await wipedCluster();
     expect((await sim.preview()).work.actions).toEqual([]);
-    expectStopped(await sim.up(), ["blocked", "it was installed before"]);
+    expectStopped(await sim.up(), ["blocked", { check: "reinstall" }]);
   });
 
   test.each(["Pulumi's state", "a snapshot"])(
@@ -481,7 +481,7 @@ test("no other node is changed until a reinstalled one runs Talos", async () => 
 test("a running node does not get another role", async () => {
   const sim = await Simulation.running();
   sim.stack.node("c3").role = "worker";
-  expectStopped(await sim.up(), "it runs with the role controlplane");
+  expectStopped(await sim.up(), { check: "role" });
 });
 
 describe("a node's initial config", () => {

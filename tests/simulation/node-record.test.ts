@@ -94,7 +94,7 @@ test("a reinstall keeps the record, so the same generation permits no second one
   sim.stack.node("w1").generation = 2;
   await converge(sim);
   loseDiskAndState();
-  expectStopped(await sim.up(), ["blocked", "it was installed before"]);
+  expectStopped(await sim.up(), ["blocked", { check: "reinstall" }]);
 });
 
 // The kubelet is the authority on its Node's status, so phoebe cannot tell this from a real fault.

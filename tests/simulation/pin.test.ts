@@ -54,7 +54,7 @@ describe("a new machine", () => {
   test("that differs from its pin keeps all machines from being installed", async () => {
     const sim = newCluster();
     swapHardware(sim, "w1");
-    expectStopped(await sim.up(), mismatch("w1"));
+    expectStopped(await sim.up(), { check: "pin", message: mismatch("w1") });
   });
 
   test("is compared at its maintenanceAddress", async () => {
@@ -62,13 +62,16 @@ describe("a new machine", () => {
     sim.machine("c1").dhcpAddress = "192.0.2.111";
     sim.stack.node("c1").maintenanceAddress = "192.0.2.111";
     swapHardware(sim, "c1");
-    expectStopped(await sim.up(), "the machine at 192.0.2.111 is not the pinned one");
+    expectStopped(await sim.up(), {
+      check: "pin",
+      message: "the machine at 192.0.2.111 is not the pinned one",
+    });
   });
 
   test("that reports no such identifier is refused", async () => {
     const sim = newCluster();
     sim.machine("c1").serial = undefined;
-    expectStopped(await sim.up(), "it reports no serial number");
+    expectStopped(await sim.up(), { check: "pin", message: "it reports no serial number" });
   });
 
   test("whose identifiers cannot be read is not planned to be installed", async () => {
@@ -101,7 +104,7 @@ test("a reinstall on other hardware needs a new pin as well as a higher generati
   sim.wait(120);
   swapHardware(sim, "w1");
   sim.stack.node("w1").generation = 2;
-  expectStopped(await sim.up(), mismatch("w1"));
+  expectStopped(await sim.up(), { check: "pin" });
 
   sim.stack.node("w1").pin = { serial: "S-other" };
   await converge(sim);

@@ -4,6 +4,7 @@
  */
 
 import { describe, expect, test } from "vitest";
+import type { CheckName } from "../../lib/config/checks.ts";
 import { formatPlan, formatRefusals } from "../../lib/rollout/format/plan.ts";
 import {
   converge,
@@ -33,8 +34,8 @@ test("a new endpoint outside PHOEBE_PROBE_SUBNET is not checked", async () => {
   const refusalsWith = async (probeSubnet: string) =>
     JSON.stringify((await sim.preview({ probeSubnet })).prevented.refusals);
 
-  expect(await refusalsWith("192.0.2.0/24")).toContain("is unreachable");
-  expect(await refusalsWith("127.0.0.0/8")).not.toContain("is unreachable");
+  expect(await refusalsWith("192.0.2.0/24")).toContain("new-endpoint");
+  expect(await refusalsWith("127.0.0.0/8")).not.toContain("new-endpoint");
 });
 
 test("a join token is rotated if PHOEBE_ALLOW names it", async () => {
@@ -50,64 +51,64 @@ describe("preview and up refuse alike, before any upgrade", () => {
     (sim: Simulation) =>
       sim.stack.patch(patch, hostname);
 
-  test.each<[string, (sim: Simulation) => unknown, string]>([
-    ["an older minor Talos", set({ talosVersion: "v1.13.9" }), "older than v1.14.1"],
-    ["a skipped Talos version", set({ talosVersion: "v1.16.0" }), "first v1.15.x"],
-    ["an older minor Kubernetes", set({ kubernetesVersion: "v1.32.0" }), "does not go back"],
-    ["a pinned API server image", edit(controlPlaneImages("v1.32.0")), "a patch pins"],
-    ["a kubelet ahead of the API", edit(kubeletImage("v1.38.0"), "w1"), "pins the kubelet"],
-    ["a kubelet downgrade", edit(kubeletImage("v1.35.0"), "w1"), "pins the kubelet"],
+  test.each<[string, (sim: Simulation) => unknown, CheckName]>([
+    ["an older minor Talos", set({ talosVersion: "v1.13.9" }), "talos-upgrade-path"],
+    ["a skipped Talos version", set({ talosVersion: "v1.16.0" }), "talos-upgrade-path"],
+    ["an older minor Kubernetes", set({ kubernetesVersion: "v1.32.0" }), "kubernetes-upgrade-path"],
+    ["a pinned API server image", edit(controlPlaneImages("v1.32.0")), "pinned-version"],
+    ["a kubelet ahead of the API", edit(kubeletImage("v1.38.0"), "w1"), "pinned-version"],
+    ["a kubelet downgrade", edit(kubeletImage("v1.35.0"), "w1"), "pinned-version"],
     [
       "a new node's kubelet ahead of the API",
       (sim) => edit(kubeletImage("v1.36.0"), sim.addNode("w2").hostname)(sim),
-      "pins the kubelet",
+      "pinned-version",
     ],
     [
       "an image without a version",
       edit({ cluster: { apiServer: { image: "registry.k8s.io/kube-apiserver@sha256:ab" } } }),
-      "kube-apiserver has no version",
+      "unversioned-image",
     ],
     [
       "a new node with another service account key",
       (sim) => edit("serviceAccountKey", sim.addNode("c2").hostname)(sim),
-      "cluster.serviceAccount.key differs from that of c1",
+      "control-plane-mismatch",
     ],
-    ["another join token", edit({ machine: { token: "other" } }, "w1"), "trustdinfo.token differs"],
-    ["a new service account key", edit("serviceAccountKey"), "service account key"],
-    ["a new pod subnet on the last node", edit("podSubnet", "w1"), "the pod subnets cannot change"],
-    ["removing the endpoint's virtual IP", edit("removeVirtualIp"), "is the cluster's endpoint"],
+    ["another join token", edit({ machine: { token: "other" } }, "w1"), "changed-secret"],
+    ["a new service account key", edit("serviceAccountKey"), "immutable-setting"],
+    ["a new pod subnet on the last node", edit("podSubnet", "w1"), "immutable-setting"],
+    ["removing the endpoint's virtual IP", edit("removeVirtualIp"), "virtual-ip-removal"],
     [
       "an unreachable endpoint",
       edit({ cluster: { controlPlane: { endpoint: "https://192.0.2.9:6443" } } }),
-      "new endpoint",
+      "new-endpoint",
     ],
-    [
-      "a new role",
-      (sim) => Object.assign(sim.stack.node("w1"), { role: "controlplane" }),
-      "role cannot change",
-    ],
+    ["a new role", (sim) => Object.assign(sim.stack.node("w1"), { role: "controlplane" }), "role"],
     [
       "a new hostname",
       (sim) => Object.assign(sim.stack.node("w1"), { hostname: "w9" }),
-      "keeps its name",
+      "hostname",
     ],
     [
       "another cluster's machine",
       (sim) => Object.assign(sim.machine("w1"), { isInOtherCluster: true }),
-      "another cluster",
+      "other-cluster",
     ],
-    ["dropping SecureBoot", () => rewriteTalos("usesSecureBoot", () => true), "with SecureBoot"],
+    [
+      "dropping SecureBoot",
+      () => rewriteTalos("usesSecureBoot", () => true),
+      "upgrade-secure-boot",
+    ],
     [
       "the metal image for a cloud machine",
       () => rewriteTalos("platform", () => "nocloud"),
-      "Set platform to nocloud",
+      "upgrade-platform",
     ],
-  ])("%s", async (_, change, reason) => {
+  ])("%s", async (_, change, check) => {
     const sim = await smallCluster();
     sim.stack.talosVersion = "v1.14.2";
     change(sim);
     const run = await sim.up();
-    expectStopped(run, reason);
+    expectStopped(run, { check });
     expect(run.steps).toEqual([]);
     expect(formatRefusals((await sim.preview()).prevented.refusals)).toBe(run.error);
   });
@@ -116,7 +117,10 @@ describe("preview and up refuse alike, before any upgrade", () => {
 test("a new cluster's control plane nodes must agree on the pod subnets", async () => {
   const sim = new Simulation();
   sim.stack.patch("podSubnet", "c2");
-  expectStopped(await sim.up(), "c2: its cluster.network.podSubnets differs from that of c1");
+  expectStopped(await sim.up(), {
+    check: "control-plane-mismatch",
+    message: "c2: its cluster.network.podSubnets differs from that of c1",
+  });
 });
 
 test("a new member must agree with what a paused one runs", async () => {
@@ -125,7 +129,7 @@ test("a new member must agree with what a paused one runs", async () => {
   sim.addNode("c2");
   sim.stack.patch("serviceAccountKey");
   const run = await sim.up();
-  expectStopped(run, "cluster.serviceAccount.key differs from that of c1");
+  expectStopped(run, { check: "control-plane-mismatch" });
   expect(run.error).toContain("Declare the value that c1 has");
   sim.stack.revert("serviceAccountKey");
   expect((await sim.up()).error).toBe("");
@@ -166,7 +170,7 @@ test("a worker that still uses a removed virtual IP is refused, or warned of if 
   const uses = "w1: its endpoint is the virtual IP 192.0.2.100";
   expect(await previewText(sim)).toContain(`Warning: ${uses}`);
   sim.stack.node("w1").paused = false;
-  expectStopped(await sim.up(), uses);
+  expectStopped(await sim.up(), { check: "virtual-ip-removal", message: uses });
 });
 
 test("a config change does not depend on the platform", async () => {
@@ -209,7 +213,7 @@ describe("an existing user volume", () => {
     ["no encryption", { encryption }, {}, "encryption"],
   ])("cannot get %s", async (_, before, after, setting) => {
     expect(formatRefusals((await previewEdit(before, after)).prevented.refusals)).toContain(
-      `the ${setting} of UserVolumeConfig data cannot change`,
+      `[volume-format] c1, w1: the ${setting} of UserVolumeConfig data`,
     );
   });
 
@@ -240,7 +244,19 @@ describe.each([
   test("is refused if a release uses it", async () => {
     const sim = await withEdit();
     sim.stack.localApiClients = [{ release: "kube-system/cilium", port: 7445 }];
-    expectStopped(await sim.up(), /kube-system\/cilium .* KubePrism/);
+    expectStopped(await sim.up(), { check: "kubeprism" });
+  });
+
+  test.each([
+    [7445, ["kubeprism"]],
+    [6443, []],
+  ])("of a blank machine with a release on port %i has the refusals %j", async (port, checks) => {
+    const sim = new Simulation({
+      controlPlane: 1,
+      patches: [{ machine: { features: { kubePrism } } }],
+    });
+    sim.stack.localApiClients = [{ release: "kube-system/cilium", port }];
+    expect((await sim.preview()).prevented.refusals.map(({ check }) => check)).toEqual(checks);
   });
 
   test("has a warning otherwise", async () => {
@@ -392,7 +408,7 @@ describe("a paused node", () => {
     expectStopped(await sim.up(), [
       "blocked",
       {
-        fact: /c3: Kubernetes cannot be upgraded/,
+        fact: "[paused-control-plane] c3",
         advice: { action: "remove-node", because: "beyond-repair", hostnames: ["c3"] },
       },
     ]);
@@ -425,7 +441,7 @@ describe("a paused node", () => {
       const skew = "the kubelet of w1 runs v1.32.0";
       expect(await previewText(sim)).toContain(`Warning: ${skew}`);
       sim.stack.node("w1").paused = false;
-      expectStopped(await sim.up(), skew);
+      expectStopped(await sim.up(), { check: "kubelet-skew" });
     },
   );
 });
@@ -500,7 +516,7 @@ test("an edit that replaces every key of an encrypted volume is refused", async 
   const sim = await smallCluster({ patches: [before] });
   sim.stack.revert(before);
   sim.stack.patch(withKey({ slot: 0, tpm: {} }));
-  expectStopped(await sim.up(), "STATE would lose every key");
+  expectStopped(await sim.up(), { check: "volume-keys" });
 });
 
 describe("the steps that run", () => {

@@ -327,7 +327,7 @@ test.each([
   sim.wait(120);
   sim.stack.patch("needsReboot", "w1");
   const { summary } = await recordUp(sim);
-  expect(summary.match(/drift\/w2|the other nodes/g)).toEqual(
+  expect(summary.match(/check\/image-drift\/w2|the other nodes/g)).toEqual(
     isBroken ? ["check/image-drift/w2", "the other nodes"] : ["check/image-drift/w2"],
   );
 });

@@ -118,7 +118,7 @@ describe("a Talos upgrade", () => {
       stack: { talosVersion: "v1.13.3", kubernetesVersion: "v1.31.1" },
     });
     Object.assign(sim.stack, { talosVersion: "v1.14.1", kubernetesVersion: "v1.32.1" });
-    expectStopped(await sim.up(), "Upgrade Kubernetes first");
+    expectStopped(await sim.up(), { check: "kubernetes-support" });
   });
 
   test("evicts no pod if the image cannot be pulled", async () => {
@@ -151,7 +151,7 @@ test("a step fails if its change has become unsafe since the plan", async () => 
   sim.stack.patch("sysctl");
   sim.after("applyConfig c1", () => sim.drift("w1", "podSubnet"));
   const run = await sim.up();
-  expectFailed(run, ["refused", { nodes: ["w1"], fact: /^the pod subnets/ }]);
+  expectFailed(run, ["refused", { nodes: ["w1"], check: "immutable-setting" }]);
   expect(run.changes).toEqual(["applyConfig c1 no-reboot"]);
 });
 

@@ -96,7 +96,7 @@ describe("a volume that was encrypted by hand", () => {
     const { sim } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
     sim.drift("w1", volume(passphrase));
     sim.wait(120);
-    expectRefused(await sim.up(), "would lose every key", "check/lost-passphrase/w1/u-data");
+    expectRefused(await sim.up(), "lost-passphrase", "check/lost-passphrase/w1/u-data");
     await converge(sim, { allow: ["check/lost-passphrase/w1/u-data"] });
   });
 

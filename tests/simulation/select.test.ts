@@ -124,7 +124,10 @@ describe("without the Kubernetes API", () => {
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.37.0";
     sim.inject("apiUnreachable");
-    expectStopped(await sim.up(), "one minor version at a time. From v1.35.1");
+    expectStopped(await sim.up(), {
+      check: "kubernetes-upgrade-path",
+      message: "one minor version at a time. From v1.35.1",
+    });
   });
 
   test.each([1, 3])(

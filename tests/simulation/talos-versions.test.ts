@@ -110,7 +110,7 @@ describe("an upgrade to Talos 1.15", () => {
 
     sim.stack.patch(authorizer("InClusterConfig"), "c1");
     sim.stack.talosVersion = "v1.15.0";
-    expectStopped(await sim.up(), "rejects a KubeAuthorizerConfig with KubeConfigFile");
+    expectStopped(await sim.up(), { check: "rejected-config" });
 
     sim.stack.talosVersion = "v1.14.1";
     await converge(sim);
@@ -128,7 +128,10 @@ describe("an upgrade to Talos 1.15", () => {
     sim.stack.talosVersion = "v1.15.0";
     Object.assign(sim.stack.node("c2"), entry);
     sim.stack.patch(checkTrustd, "w1");
-    expectStopped(await sim.up(), /needs Talos 1.15 on every control plane node. Upgrade c2 first/);
+    expectStopped(await sim.up(), {
+      check: "trustd-certificate",
+      message: /needs Talos 1.15 on every control plane node. Upgrade c2 first/,
+    });
   });
 
   test("can make a worker check trustd in the run that upgrades the control plane", async () => {

@@ -11,7 +11,7 @@ import {
   staticCidrsIn,
 } from "../../machine-config/network.ts";
 import { endpointIn } from "../../machine-config/parse.ts";
-import { hostOf, subnetContains } from "../../util/address.ts";
+import { subnetContains } from "../../util/address.ts";
 import { docLink } from "../../util/paths.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
@@ -137,11 +137,11 @@ export function findUnreachableEndpoint(
   { details }: ConfiguredNode,
 ): Finding[] {
   if (details?.newEndpointAnswers !== false) return [];
-  const endpoint = endpointIn(machineConfig) ?? "";
   return [
     refusal(
-      { check: "new-endpoint", subject: hostOf(endpoint) },
-      `the new endpoint ${endpoint} is unreachable`,
+      // The override does not name the endpoint, which may come from a secret.
+      { check: "new-endpoint", subject: "" },
+      `the new endpoint ${endpointIn(machineConfig)} is unreachable`,
       edit(
         "First provide that address by a virtual IP, a Service or a load balancer and run pulumi " +
           "up; then move the endpoint.",

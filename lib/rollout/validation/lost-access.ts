@@ -33,7 +33,7 @@ export function checkRemovedVirtualIps(
       hostnames,
       paused
         ? warning(message, keep)
-        : refusal({ check: "virtual-ip-removal", subject: address }, message, keep, {
+        : refusal("virtual-ip-removal", message, keep, {
             action: "pause",
             hostnames,
           }),

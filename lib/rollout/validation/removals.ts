@@ -219,7 +219,7 @@ export function checkVirtualIps(active: readonly string[], declared: readonly st
   return removedVirtualIps(active, declared).map((address) =>
     endpoints.includes(address)
       ? refusal(
-          { check: "virtual-ip-removal", subject: address },
+          "virtual-ip-removal",
           `the virtual IP ${address} is the cluster's endpoint, and no node would hold it any more`,
           edit("Keep its patch until a pulumi up has moved the endpoint to another address."),
         )

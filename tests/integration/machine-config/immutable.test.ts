@@ -27,7 +27,7 @@ describe.each(["v1.13", "v1.14"])("with the contract %s", async (talosContract) 
     const refusals = findImmutableChanges(active, declared);
     expect(refusals).toHaveLength(1);
     for (const [name, value] of [ours, foreign].flatMap(bundleValues))
-      if (name !== "cluster.id") expect(refusals[0]).not.toContain(value);
+      if (name !== "cluster.id") expect(refusals[0]?.message).not.toContain(value);
 
     // Consent covers only the secret that it names, and only one that can be rotated.
     const withConsent = (keys: string[]) =>

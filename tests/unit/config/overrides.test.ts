@@ -15,7 +15,12 @@ test.each(overrideKinds)("the example of $form is a name", ({ example }) => {
 });
 
 test.each([
-  ["drfit/w2", "did you mean check/image-drift/w2?"],
+  ["chekc/image-drift/w2", "did you mean check/image-drift/w2?"],
+  ["image-drift/w2", "did you mean check/image-drift/w2?"],
+  ["check/image-drfit/w2", "did you mean image-drift?"],
+  ["check/constructor/w2", "is not for a known check"],
+  ["check/role/w2", "cannot be overridden"],
+  ["check/firewall/w2", "should be check/firewall/<node>/<port>"],
   ["deploymnet/media/plex=1", "did you mean deployment/media/plex=1?"],
   ["poddisruptionbudget/home/plex", "did you mean pdb/home/plex?"],
   ["skip/drian/w1", "did you mean drain?"],
@@ -66,8 +71,7 @@ test("the stack file accepts the examples of exactly these kinds of override", (
     (kind) => !storageSystems.some(({ override }) => override === kind),
   );
   expect(others.map(({ form }) => form.split("/")[0]).join(" ")).toBe(
-    "pdb pod deployment statefulset daemonset controller apiservice node quorum downgrade machine " +
-      "rebuild delete dry-run",
+    "check pdb pod deployment statefulset daemonset controller apiservice node quorum downgrade",
   );
 });
 
@@ -97,4 +101,18 @@ test("advice keeps the names that are set, and replaces a smaller size", () => {
   expect(allowSetting(["deployment/a/b=2"], ["check/image-drift/w1", "deployment/a/b=1"])).toBe(
     "PHOEBE_ALLOW=check/image-drift/w1,deployment/a/b=2",
   );
+});
+
+test.each([
+  ["drift/w1", "check/image-drift/w1, check/custom-image/w1, check/lost-passphrase/w1/<volume>"],
+  ["machine/w1", "check/install-link/w1"],
+  ["node/c1/virtual-ip", "Use check/virtual-ip-link/c1"],
+  ["node/w1/address", "check/address-overlap/w1"],
+  ["rebuild/cni", "Use check/rebuild-cni"],
+  ["rebuild/kube-system/a", "check/rebuild-kinds/kube-system/a"],
+  ["delete/namespace/jobs", "Use check/deleted-data/namespace/jobs"],
+  ["dry-run/kube-system/a", "check/helm-dry-run/kube-system/a"],
+])("the former override %s gets an error with its new form", (name, replacement) => {
+  expect(() => readAllowVariable({ PHOEBE_ALLOW: name })).toThrow(replacement);
+  expect(() => parseCluster({ ...defaultSettings, allow: [name] })).toThrow(replacement);
 });

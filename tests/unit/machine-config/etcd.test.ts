@@ -83,9 +83,7 @@ describe.each(bothForms.flatMap((from) => bothForms.map((to) => [from, to] as co
 
     test("another CA is refused, and is not imported with this cluster", () => {
       const other = config(to, { ca: "theirs" });
-      expect(findImmutableChanges(active, other)).toEqual([
-        expect.stringContaining("the etcd CA differs"),
-      ]);
+      expect(findImmutableChanges(active, other)).toMatchObject([{ check: "immutable-setting" }]);
       expect(findClusterMismatches(active, other)).toEqual([
         to === "legacy" ? "cluster.etcd.ca.crt" : "EtcdCAConfig.issuingCA.cert",
       ]);

@@ -70,8 +70,8 @@ test("the message names both values and the patch file", () => {
       fileWith: (value) => `the file with ${value}`,
     },
   );
-  expect(problem).toMatch(/^the pod subnets cannot change/);
-  expect(problem).toContain(
+  expect(problem?.message).toMatch(/^the pod subnets cannot change/);
+  expect(problem?.message).toContain(
     "It is 10.244.0.0/16, and 10.42.0.0/16 is declared in the file with 10.42.0.0/16",
   );
   expect(others).toEqual([]);
@@ -81,8 +81,8 @@ describe("changing the endpoint", () => {
   const url = "https://10.0.0.9:6443";
 
   test("is refused until a patch accepts the old token issuer", () => {
-    const [problem = ""] = findImmutableChanges(documentConfig(), documentConfig({ url }));
-    expect(problem).toContain(`accepted: {issuers: ["${endpoint}"]`);
+    const [problem] = findImmutableChanges(documentConfig(), documentConfig({ url }));
+    expect(problem?.message).toContain(`accepted: {issuers: ["${endpoint}"]`);
     expect(
       findImmutableChanges(
         documentConfig(),
@@ -93,7 +93,10 @@ describe("changing the endpoint", () => {
 
   test("in a v1alpha1 config requires keeping the old token issuer", () => {
     expect(findImmutableChanges(legacyConfig(), legacyConfig({ url }))).toEqual([
-      expect.stringContaining(`service-account-issuer: "${endpoint}"`),
+      {
+        check: "token-issuer",
+        message: expect.stringContaining(`service-account-issuer: "${endpoint}"`),
+      },
     ]);
     expect(
       findImmutableChanges(
@@ -105,8 +108,8 @@ describe("changing the endpoint", () => {
 });
 
 test("the encryption key of Secrets can be rotated, but not replaced in one step", () => {
-  expect(findImmutableChanges(legacyConfig(), legacyConfig({ key: "b" }))).toEqual([
-    expect.stringContaining("that key is no longer declared"),
+  expect(findImmutableChanges(legacyConfig(), legacyConfig({ key: "b" }))).toMatchObject([
+    { check: "encryption-key" },
   ]);
   expect(findImmutableChanges(documentConfig(), documentConfig({ keys: ["b", "a"] }))).toEqual([]);
   expect(
@@ -148,7 +151,7 @@ test.each([
 ])("%s is immutable", (template, before, after, reason) => {
   expect(
     findImmutableChanges(template.replace("%s", before), template.replace("%s", after)),
-  ).toEqual([expect.stringMatching(reason)]);
+  ).toEqual([{ check: "immutable-setting", message: expect.stringMatching(reason) }]);
 });
 
 test("another spelling of an IPv6 subnet is not a change", () => {
@@ -183,7 +186,7 @@ test.each([
   const allow = ["rotate/secrets.aescbcencryptionsecret"];
   const active = config(`${"b".repeat(43)}=`);
   for (const declared of [config(`${"c".repeat(43)}=`), config()]) {
-    expect(findImmutableChanges(active, declared)).toEqual([expect.stringContaining("AES-CBC")]);
+    expect(findImmutableChanges(active, declared)).toMatchObject([{ check: "changed-secret" }]);
     expect(findImmutableChanges(active, declared, { allow })).toEqual([]);
   }
 });

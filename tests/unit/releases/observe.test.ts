@@ -145,7 +145,8 @@ describe("Cilium's pod network", () => {
   ])("%s", async (_, config, values, refusals, warnings) => {
     const observed = await observe([revision(1, "deployed", { config })], { values });
     const aboutNetwork = observed.warnings.filter((each) => each.includes("Running pods"));
-    expect([observed.refusals.length, aboutNetwork.length]).toEqual([refusals, warnings]);
+    expect(observed.refusals).toMatchObject(Array(refusals).fill({ check: "cilium-ipam" }));
+    expect(aboutNetwork).toHaveLength(warnings);
   });
 
   test("is checked again before an update", async () => {

@@ -83,7 +83,7 @@ async function planFor(
     ),
   };
 }
-const allowing = (...forRun: string[]) => ({ allow: { permanent: [], forRun } });
+const allowing = (...forRun: string[]) => ({ allow: forRun, allowedForRun: forRun });
 
 test("an unchanged release is not rendered", async () => {
   const values = { replicas: 2, limits: { cpu: null }, tolerations: [] };
@@ -197,14 +197,19 @@ describe("a new selector", () => {
   test("is refused with a way forward, whatever else the run does", async () => {
     const { refusals } = await planFor(failingWith(immutable), {}, { hasEarlierWork: true });
     expect(refusals).toMatch(
-      /spec.selector.*kubectl delete -n system deployment dns.*dry-run\/system\/app/,
+      /\[rejected-object].*spec.selector.*kubectl delete -n system deployment dns.*check\/rejected-object\/deployment\/system\/dns/,
     );
   });
 
   test("passes with the override", async () => {
     expect(
-      (await planFor(failingWith(immutable), {}, allowing("check/helm-dry-run/system/app")))
-        .refusals,
+      (
+        await planFor(
+          failingWith(immutable),
+          {},
+          allowing("check/rejected-object/deployment/system/dns"),
+        )
+      ).refusals,
     ).toBe("");
   });
 
@@ -246,9 +251,20 @@ test.each([
     const clients = upgrading([], [widget({})]);
     clients.helm.dryRun.mockRejectedValue(new ProgramError(message));
     const { refusals, warnings } = await planFor(clients, {}, { hasEarlierWork });
-    expect([refusals.includes(message), warnings.includes(message)]).toEqual([refuses, !refuses]);
+    expect([
+      refusals.includes(`[helm-dry-run] system/app: Helm rejects it: ${message}`),
+      warnings.includes(message),
+    ]).toEqual([refuses, !refuses]);
   },
 );
+
+test("overriding Helm's dry run does not accept a chart whose deletions are unknown", async () => {
+  const clients = upgrading([claim], []);
+  clients.helm.dryRun.mockRejectedValue(new ProgramError("parse error"));
+  clients.helm.renderChart.mockRejectedValue(new ProgramError("parse error"));
+  const { refusals } = await planFor(clients, {}, allowing("check/helm-dry-run/system/app"));
+  expect(refusals).toContain("[unrendered-chart]");
+});
 
 describe("a deletion", () => {
   test.each([
@@ -259,7 +275,7 @@ describe("a deletion", () => {
     const clients = upgrading([deleted], []);
     expect(
       (await planFor(clients, {}, allowing("check/helm-dry-run/system/app"))).refusals,
-    ).toContain(override);
+    ).toMatch(new RegExp(`^\\[deleted-data].*${override}`));
     const { refusals, lines } = await planFor(clients, {}, allowing(override));
     expect([refusals, lines.at(-1)]).toEqual([
       "",

@@ -35,3 +35,17 @@ test.each([
     readStack(root, "Pulumi.home.yaml", { ...cluster, apps: [] }),
   ).resolves.toMatchObject({ releases: [] });
 });
+
+test("the override accepts a second CoreDNS, and no other add-on", async () => {
+  const stack = { ...v1alpha1Stack, allow: ["check/duplicate-add-on/coredns"] };
+  const readWith = (addOn: string) => {
+    const patch = `cluster: { ${addOn}: { disabled: false } }`;
+    return readStack(
+      project({ ...files, "patches/controller/a.yaml": patch }),
+      "Pulumi.home.yaml",
+      stack,
+    );
+  };
+  await readWith("coreDNS");
+  await expect(readWith("proxy")).rejects.toThrow("[duplicate-add-on]");
+});

@@ -16,7 +16,9 @@ const file = (op: string, path: string) =>
 test.each(["/etc/motd", "/variable/a", "/etc/cri/conf.d/30-other.part"])(
   "creating %s is refused, because the node would not boot",
   async (path) => {
-    await expect(read(file("create", path))).rejects.toThrow(/controller\/a.yaml.*outside \/var/s);
+    await expect(read(file("create", path))).rejects.toThrow(
+      /\[created-file].*controller\/a.yaml/s,
+    );
   },
 );
 
@@ -88,7 +90,7 @@ test.each([true, false])(
 
 test("an extension under machine.install is refused, and the schematic is named", async () => {
   const patch = "machine: { install: { extensions: [{ image: example.org/nut:v1 }] } }";
-  const refusal = /controller\/a.yaml: Talos ignores machine.install.extensions.* in own.yaml/s;
+  const refusal = /\[ignored-extensions].*controller\/a.yaml:.* in own.yaml/s;
   const files = { "own.yaml": "customization: {}" };
   await expect(read(patch, { schematic: "own.yaml" }, files)).rejects.toThrow(refusal);
   await expect(read(patch, { schematic: undefined })).rejects.toThrow("phoebe:schematic");

@@ -21,13 +21,13 @@ test("removed settings and APIs are reported together, each with its file", asyn
   const problems = await readStack(root, "Pulumi.home.yaml", defaultSettings).catch(
     (error: Error) => error.message,
   );
-  expect(problems).toBe(`Kubernetes v1.37.3: 2 problems
+  expect(problems).toBe(`[removed-setting] Kubernetes v1.37.3: 2 problems
   patches/controller/gates.yaml: cluster.apiServer.extraArgs.feature-gates: \
 Kubernetes 1.37 no longer accepts SidecarContainers=true: \
 remove it, or kube-apiserver does not start
   patches/nodes/c1/kubelet.yaml: machine.kubelet.extraArgs.containerd: \
 Kubernetes 1.37 no longer accepts kubelet --containerd: remove it, or kubelet does not start
-Kubernetes v1.37.3: one problem
+[removed-api] Kubernetes v1.37.3: one problem
   apps/web/manifests/range.yaml:1: \
 Kubernetes 1.37 removed ServiceCIDR of networking.k8s.io/v1beta1: use networking.k8s.io/v1`);
 });

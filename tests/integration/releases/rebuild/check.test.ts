@@ -91,19 +91,19 @@ describe("the CNI", () => {
   const doubt = "warning CNI: none is declared";
 
   test.each<[string, Record<string, App>, Record<string, string>, string[]]>([
-    ["none is an error", { flux }, {}, ["error CNI: nothing installs one"]],
+    ["none is an error", { flux }, {}, ["[rebuild-cni] CNI: nothing installs one"]],
     [
       "an agent on the host's network is none",
       { a: { templates: hostPod("DaemonSet") } },
       {},
-      ["error CNI"],
+      ["[rebuild-cni] CNI"],
     ],
-    ["a plugin that needs another is none", { a: plugin("multus") }, {}, ["error CNI"]],
+    ["a plugin that needs another is none", { a: plugin("multus") }, {}, ["[rebuild-cni] CNI"]],
     [
       "only its CRDs are none",
       { flux, a: { ...plugin("cilium"), release: { lifecycle: "crds" } } },
       {},
-      ["error CNI"],
+      ["[rebuild-cni] CNI"],
     ],
     ["Talos's Flannel is one", { flux }, flannel, []],
     [
@@ -141,13 +141,13 @@ describe("the CNI", () => {
       "two releases are an error",
       { network, a: plugin("calico") },
       {},
-      ["error CNI: apps/kube-system/network and apps/kube-system/a each"],
+      ["[rebuild-cni] CNI: apps/kube-system/network and apps/kube-system/a each"],
     ],
     [
       "Flannel and an undeclared release are an error",
       { a: plugin("cilium") },
       flannel,
-      ["error CNI: the machine config's CNI and"],
+      ["[rebuild-cni] CNI: the machine config's CNI and"],
     ],
     [
       "a second, unknown plugin is a warning",
@@ -178,7 +178,9 @@ describe("rendering", () => {
     expect(await check(projectWith({ network, flux, a: broken, b: broken }))).toMatchObject({
       verdict: "fails",
       findings: ["a", "b"].map((name) =>
-        expect.stringMatching(`^error apps/kube-system/${name}: does not render.*set a domain$`),
+        expect.stringMatching(
+          `^\\[rebuild-chart] apps/kube-system/${name}: does not render.*set a domain$`,
+        ),
       ),
     });
   });
@@ -234,17 +236,19 @@ describe("rendering", () => {
       flux: { ...flux, release: { after: ["kube-system/a"] } },
     });
     expect((await check(root)).findings).toEqual([
-      expect.stringMatching(/^error apps\/kube-system\/a\/release.yaml: .*: set its version$/),
+      expect.stringMatching(
+        /^\[rebuild-chart] apps\/kube-system\/a\/release.yaml: .*: set its version$/,
+      ),
     ]);
   });
 
-  test("a rebuild/ name covers only what it names", async () => {
+  test("an override covers only what it names", async () => {
     const root = projectWith({ a: broken, b: broken }, flannel);
     const { findings } = await check(root, {
-      allow: ["check/rebuild-cni", "rebuild/kube-system/a"],
+      allow: ["check/rebuild-cni", "check/rebuild-chart/kube-system/a"],
     });
     expect(findings.slice(0, 2)).toEqual(
-      containing("error apps/kube-system/b", "warning apps/kube-system/a"),
+      containing("[rebuild-chart] apps/kube-system/b", "warning apps/kube-system/a"),
     );
   });
 });
@@ -322,12 +326,12 @@ describe("kinds", () => {
   const operator = (hostNetwork: boolean) =>
     inline(manifest(workload("Deployment", "operator", { hostNetwork })));
   test.each([
-    ["error", "nothing precedes it", alarm, {}],
-    ["error", "an earlier operator needs the CNI", alarm, operator(false)],
+    ["[rebuild-kinds]", "nothing precedes it", alarm, {}],
+    ["[rebuild-kinds]", "an earlier operator needs the CNI", alarm, operator(false)],
     ["warning", "an earlier operator runs without it", alarm, operator(true)],
     ["warning", "a URL may have the CRD", alarm, patch({ extraManifests: ["https://a.example"] })],
     ["warning", "only a hook needs it", hook, {}],
-  ])("that the CNI lacks are an %s if %s", async (severity, _, templates, files) => {
+  ])("that the CNI lacks get a %s if %s", async (severity, _, templates, files) => {
     const apps = { network: { ...network, templates }, alarms: alarms() };
     expect(await findingsAbout(/CRD/, apps, files)).toEqual(
       containing(`${severity} apps/kube-system/network: nothing installs the CRD of Alarm`),
@@ -336,7 +340,7 @@ describe("kinds", () => {
 });
 
 test.each([
-  ["an error in the CNI", { cni: true }, false, ["error"]],
+  ["an error in the CNI", { cni: true }, false, ["[rebuild-capabilities]"]],
   ["a warning in another release", {}, false, ["warning"]],
   ["ignored in a privileged container", { cni: true }, true, []],
 ])("SYS_MODULE is %s", async (_, release, privileged, expected) => {

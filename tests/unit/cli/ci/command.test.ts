@@ -114,7 +114,9 @@ describe("the pull request comment", () => {
     const plan = planWith({
       prevented: { refusals: [aboutNodes(["c1"], refusal("role", "a node keeps its role"))] },
     });
-    expect(commentOn(JSON.stringify(plan))).toMatch(/Refused.*\n- c1: a node keeps its role/);
+    expect(commentOn(JSON.stringify(plan))).toMatch(
+      /Refused.*\n- \[role] c1: a node keeps its role/,
+    );
   });
 
   test("says that no node changes only if it can read the plan", () => {

@@ -88,10 +88,13 @@ export function projectWith(apps: Record<string, App>, files: Record<string, str
   return root;
 }
 
-/** Checks a project. Each finding is `<severity> <path>: <detail>`. */
+/** Checks a project. Each finding is `<severity> <path>: <detail>`, with `[<check>]` for an error. */
 export async function check(root: string, settings: object = {}) {
   const stack = await readStack(root, "Pulumi.home.yaml", { ...mirrored, ...settings });
   const { verdict, summary, findings } = await checkRebuild(root, stack);
-  const lines = findings.map(({ severity, path, detail }) => `${severity} ${path}: ${detail}`);
+  const lines = findings.map((each) => {
+    const label = each.severity === "error" ? `[${each.check}]` : each.severity;
+    return `${label} ${each.path}: ${each.detail}`;
+  });
   return { verdict, summary, findings: lines };
 }
