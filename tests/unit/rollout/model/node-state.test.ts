@@ -1,7 +1,9 @@
 /** Reads a node's state from its Node and its record, and applies each transition to a fake API. */
+
 import { describe, expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
+import { recordFormat } from "../../../../lib/rollout/model/node-record.ts";
 import {
   applyTransition,
   beginChange,
@@ -32,7 +34,7 @@ function nodeWith({ cordoned, ...values }: Values): KubernetesNode {
     typeof value === "string" ? value : JSON.stringify(value),
   ]);
   return {
-    record: Object.fromEntries(entries),
+    record: recordFormat.schema.parse(Object.fromEntries(entries)),
     metadata: { name: "w1", uid: "1", labels: cordoned ? { [cordonLabel]: "true" } : {} },
     spec: { unschedulable: cordoned },
     status: { nodeInfo: { bootID: "this-boot", kubeletVersion: "v1.36.0" } },
