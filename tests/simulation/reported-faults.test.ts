@@ -97,7 +97,9 @@ describe("a volume that was encrypted by hand", () => {
     sim.drift("w1", volume(passphrase));
     sim.wait(120);
     expectRefused(await sim.up(), "lost-passphrase", "check/lost-passphrase/w1/u-data");
-    await converge(sim, { allow: ["check/lost-passphrase/w1/u-data"] });
+    const { plan } = await converge(sim, { allow: ["check/lost-passphrase/w1/u-data"] });
+    const warnings = plan?.shown.warnings.filter(({ message }) => message.includes(" passphrase"));
+    expect(warnings).toMatchObject([{ check: "lost-passphrase" }]);
   });
 
   test("gets a warning if only its recovery key goes", async () => {

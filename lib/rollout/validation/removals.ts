@@ -36,6 +36,16 @@ export function findLostVolumeKeys(active: string, declared: string): Finding[] 
 
 const isPassphrase = (key: unknown) => valueAt(key, "static") !== undefined;
 
+/** Lists the removed volumes that only a passphrase opens. */
+function removedPassphraseVolumes(active: string, machineConfig: string): string[] {
+  const declared = documentsIn(machineConfig);
+  const declaredKeys = volumeKeysIn(declared);
+  return [...volumeKeysIn(documentsIn(active))]
+    .filter(([volume]) => !declared.has(volume) && !declaredKeys.has(volume))
+    .filter(([, keys]) => keys.length > 0 && keys.every(isPassphrase))
+    .map(([volume]) => volume);
+}
+
 /**
  * Returns a refusal for each removed volume that only a passphrase opens. If someone has added the
  * volume by hand, the node's config may have the only copy of that passphrase.
@@ -44,30 +54,28 @@ export function findLostPassphrases(
   { hostname, address, machineConfig }: NodeSpec,
   active: string,
 ): Finding[] {
-  const declared = documentsIn(machineConfig);
-  const declaredKeys = volumeKeysIn(declared);
-  return [...volumeKeysIn(documentsIn(active))]
-    .filter(([volume]) => !declared.has(volume) && !declaredKeys.has(volume))
-    .filter(([, keys]) => keys.length > 0 && keys.every(isPassphrase))
-    .map(([volume]) =>
-      refusal(
-        { check: "lost-passphrase", subject: `${hostname}/${volumeIdOf(volume)}` },
-        `${volume} would lose every key that opens it, because the volume is removed with its passphrase`,
-        edit(
-          "To keep the volume, declare it. Otherwise make sure that you have the passphrase " +
-            `(talosctl -n ${address} get machineconfig -o yaml).`,
-        ),
+  return removedPassphraseVolumes(active, machineConfig).map((volume) =>
+    refusal(
+      { check: "lost-passphrase", subject: `${hostname}/${volumeIdOf(volume)}` },
+      `${volume} would lose every key that opens it, because the volume is removed with its passphrase`,
+      edit(
+        "To keep the volume, declare it. Otherwise make sure that you have the passphrase " +
+          `(talosctl -n ${address} get machineconfig -o yaml).`,
       ),
-    );
+    ),
+  );
 }
 
-/** Warns of each volume that loses a passphrase, which may be its recovery key. */
+/** Warns of each other volume that loses a passphrase, which may be its recovery key. */
 function findRecoveryKeyWarnings(active: string, declared: string): Finding[] {
   const declaredKeys = volumeKeysIn(documentsIn(declared));
+  const refused = removedPassphraseVolumes(active, declared);
   const isLost = (volume: string, key: unknown) =>
     isPassphrase(key) && !declaredKeys.get(volume)?.some((kept) => isSameKey(key, kept));
   return [...volumeKeysIn(documentsIn(active))]
-    .filter(([volume, keys]) => keys.some((key) => isLost(volume, key)))
+    .filter(
+      ([volume, keys]) => !refused.includes(volume) && keys.some((key) => isLost(volume, key)),
+    )
     .map(([volume]) =>
       warning(
         `a passphrase of ${volume} is removed from the node's config`,
