@@ -1,6 +1,7 @@
 import { styleText } from "node:util";
 import { checkTools } from "../lib/config/check-tools.ts";
 import type { Stack } from "../lib/config/load.ts";
+import { previousToolWarnings } from "../lib/config/previous-tools.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
 import {
   checkRebuild,
@@ -82,7 +83,11 @@ async function validateStack(ref: StackRef, options: ValidateOptions): Promise<V
       valid: true,
       nodes: stack.nodes.length,
       releases: stack.releases.length,
-      warnings: [warning ?? [], stack.warnings].flat(),
+      warnings: [
+        warning ?? [],
+        stack.warnings,
+        previousToolWarnings(projectRoot, ref.file, stack),
+      ].flat(),
       secrets: options.secrets ? "readable" : undefined,
     };
     if (options.rebuild) {

@@ -6,6 +6,7 @@ import { prefetchCharts } from "../../lib/config/apps/charts.ts";
 import { checkTools, toolsToLoadStack } from "../../lib/config/check-tools.ts";
 import { type OpenedStack, openStack, readStack } from "../../lib/config/load.ts";
 import { declaredTalosVersions } from "../../lib/config/node-versions.ts";
+import { previousToolWarnings } from "../../lib/config/previous-tools.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
 import type { Settings } from "../../lib/config/settings.ts";
 import { connectToObserve, type PlannedStack, planStack } from "../../lib/operations/plan-stack.ts";
@@ -38,14 +39,16 @@ export async function createPlanner(
   previews: readonly ConfirmedPreview[],
 ) {
   await checkProgramTools(cluster);
-  const declared = await readStack(projectRoot, `Pulumi.${pulumi.getStack()}.yaml`, settings);
+  const stackFile = `Pulumi.${pulumi.getStack()}.yaml`;
+  const declared = await readStack(projectRoot, stackFile, settings);
   const logAndRethrow = (error: unknown): never => {
     logRefusedRun(declared, safeMessageOf(error));
     throw error;
   };
 
   const opened = await openStack(projectRoot, declared).catch(logAndRethrow);
-  for (const warning of opened.warnings) log("warn", warning);
+  const warnings = [...opened.warnings, ...previousToolWarnings(projectRoot, stackFile, cluster)];
+  for (const warning of warnings) log("warn", warning);
   const stack = { ...opened, secretValues: [...opened.secretValues, ...secureValues] };
   const limits = await (async () => limitsFrom(previews, stack))().catch(logAndRethrow);
   return () => planAndReport(stack, limits).catch(logAndRethrow);

@@ -40,7 +40,7 @@ import {
   readSchematics,
 } from "./machines/schematic.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
-import { previousToolWarnings, variableWarnings } from "./previous-tools.ts";
+import { variableWarnings } from "./previous-tools.ts";
 import type { Cluster, Node } from "./schema.ts";
 import {
   assertSecretsUnshared,
@@ -124,7 +124,6 @@ export async function readStack(
     ...searchPatches(patches, plainSecretsIn),
     ...searchPatches(patches, installerWarnings),
     ...searchPatches(patches, variableWarnings),
-    ...previousToolWarnings(root, stackFile, cluster),
     ...schematicSecretWarnings(schematics.values()),
     ...contradictionWarnings(cluster, configs, schematics),
     ...kernelArgumentWarnings(configs),

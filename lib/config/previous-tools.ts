@@ -57,8 +57,15 @@ export function findMainFiles(root: string, clusterName: string): string[] {
 /** Returns a cluster's name as a stack file allows it, such as `home` for `Home.lan`. */
 export const toClusterName = (name: string) => shortName(name).replace(/[^a-z0-9]+/g, "-");
 
-/** Warns of a version that was raised in the previous tool's files, as Renovate keeps doing. */
-export function previousToolWarnings(root: string, stackFile: string, cluster: Cluster): Problem[] {
+/**
+ * Warns of a version that was raised in the previous tool's files, as Renovate keeps doing. This
+ * searches the whole repository, so it is not part of loading a stack.
+ */
+export function previousToolWarnings(
+  root: string,
+  stackFile: string,
+  cluster: Pick<Cluster, "clusterName" | "talosVersion" | "kubernetesVersion">,
+): string[] {
   let found: string[];
   try {
     found = findMainFiles(root, cluster.clusterName);
@@ -75,7 +82,7 @@ export function previousToolWarnings(root: string, stackFile: string, cluster: C
       const detail =
         `has ${key} ${version}, but phoebe does not read this file, and the stack has ` +
         `${cluster[key]}. To upgrade, set phoebe:${key} in ${basename(stackFile)}`;
-      return { path: relative(root, path), detail };
+      return `${relative(root, path)}: ${detail}`;
     }),
   );
 }

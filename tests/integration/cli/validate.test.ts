@@ -93,3 +93,9 @@ test("validate says in one line that a stack manages only the nodes", async () =
     "  This stack manages only the nodes. After a rebuild, install the CNI and your apps yourself.",
   ]);
 });
+
+test("a newer version in a leftover talconfig.yaml gets a warning", async () => {
+  const files = { "Pulumi.home.yaml": stackFile(), "talconfig.yaml": "talosVersion: v1.99.0\n" };
+  const { stdout } = await cliProject(files).run("validate");
+  expect(stdout).toContain("talconfig.yaml: has talosVersion v1.99.0");
+});

@@ -23,7 +23,7 @@ describe("a version in the previous tool's files", () => {
     const repository = project({ "p/package.json": "{}", ...files });
     git(repository, "init", "--quiet");
     const warnings = previousToolWarnings(join(repository, "p"), "Pulumi.home.yaml", cluster);
-    expect(warnings.map(({ path }) => path)).toEqual(expected);
+    expect(warnings.map((text) => text.split(":")[0])).toEqual(expected);
   });
 });
 
