@@ -12,7 +12,6 @@ import { removeWorktree } from "../lib/util/git.ts";
 import { packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
 import { filterText } from "../lib/util/redact.ts";
 import { findEdits, type NodeDiff } from "./config-edits.ts";
-import { exitCodes } from "./exit-codes.ts";
 
 /**
  * Returns the differences as a unified diff, and as data. Both are empty if nothing differs.
@@ -31,7 +30,11 @@ export async function diffAgainst(
     if (hasStack(project, stack)) {
       const args = ["render", "--out", before, ...(stack ? ["--stack", stack] : [])];
       const script = prepareCliScript(project);
-      await execa(process.execPath, [script, ...args], { cwd: project, cancelSignal });
+      const options = { cwd: project, cancelSignal, reject: false };
+      const { failed, stderr } = await execa(process.execPath, [script, ...args], options);
+      // This is no error of the working tree, which may correct the other commit's mistake, revert
+      // its newer Talos, or adapt its files to a new version of phoebe.
+      if (failed) throw new UncheckedError(`Cannot compare with ${commit}: ${stderr}`);
     }
     writeCurrent(join(folder, "after"));
     return { patch: await formatPatch(folder), nodes: await compareNodes(folder) };
@@ -59,10 +62,7 @@ export async function withCheckout<T>(
   } catch (error) {
     cancelSignal.throwIfAborted();
     if (!(error instanceof ExecaError)) throw error;
-    const message = `Cannot compare with ${commit}: ${error.stderr || error.shortMessage}`;
-    // The other commit may declare a newer Talos, if this one reverts an upgrade.
-    if (error.exitCode === exitCodes.unknown) throw new UncheckedError(message);
-    throw new UserError(message);
+    throw new UserError(`Cannot compare with ${commit}: ${error.stderr || error.shortMessage}`);
   } finally {
     removeWorktree(projectRoot, checkout);
     rmSync(folder, { recursive: true, force: true });
