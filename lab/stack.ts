@@ -156,6 +156,7 @@ function chooseEndpoint({ endpoint, nodes }: Cluster, previous: unknown): string
 function hardwareOverridesOf(hostname: string): string[] {
   const ofNode = [
     "install-link",
+    "install-virtual-ip",
     "virtual-ip-link",
     "ephemeral-disk",
     "volume-room",

@@ -2,8 +2,8 @@
  * The checks that can refuse or block a change before it begins. Each has a name, as the preflight
  * checks of kubeadm and Cluster API do. `docs/reference/refusals.md` is generated from this table.
  *
- * A check can be overridden if it guesses, or if it asks for consent. The checks of a node's
- * identity, of immutable settings and of erased disks cannot.
+ * The checks of a node's identity, of immutable settings and of erased disks can never be
+ * overridden. Any other check can be if it guesses, or if it asks for consent.
  */
 
 /** One row of the table. */
@@ -96,9 +96,20 @@ const installation = {
     override: { scope: "permanent", subject: "<node>", risk: needsReset },
   },
   "install-link": {
-    against:
-      "Putting a new machine's address or a virtual IP on a link that the machine does not have",
+    against: "Putting a new machine's address on a link that the machine does not have",
     override: { scope: "permanent", subject: "<node>", risk: needsReset },
+  },
+  "install-virtual-ip": {
+    against: "Putting a virtual IP on a link that a new machine does not have",
+    override: {
+      scope: "permanent",
+      subject: "<node>",
+      risk: "can leave the cluster without its endpoint",
+    },
+  },
+  "install-kubeprism": {
+    against: "Installing a machine without KubePrism on the local port that a release uses",
+    override: { scope: "permanent", subject: "<node>", risk: "can leave the node without its CNI" },
   },
   "install-subnets": {
     against: "Giving a new machine's kubelet or etcd subnets that match none of its addresses",
@@ -140,7 +151,6 @@ const network = {
   },
   "virtual-ip-removal": {
     against: "Removing a virtual IP that nodes use as the cluster's endpoint",
-    override: { scope: "run", subject: "", risk: "can take the cluster's endpoint down" },
   },
   "new-endpoint": {
     against: "Moving the cluster's endpoint to a host that your computer cannot reach",
@@ -162,7 +172,11 @@ const network = {
     against:
       "Closing a port that etcd, trustd or phoebe needs. Your computer needs port 50000 on " +
       "every node, and 6443 on the control plane",
-    override: { scope: "permanent", subject: "<node>/<port>", risk: "can cut the node off" },
+    override: {
+      scope: "permanent",
+      subject: "<node>/<port>",
+      risk: "can lock you out of the node, or break etcd's quorum",
+    },
   },
 } satisfies Record<string, Check>;
 
@@ -298,6 +312,13 @@ const releases = {
     against:
       "Deleting a PersistentVolumeClaim, a Namespace, or a CRD that has objects, in an upgrade",
     override: { scope: "permanent", subject: "<object>", risk: "deletes that data" },
+  },
+  "pruned-fields": { against: "Upgrading a CRD to a schema that drops fields of existing objects" },
+  "helm-storage": {
+    against: "Installing a release again that Helm may have recorded in another namespace",
+  },
+  "secret-in-apps": {
+    against: "Putting one of the cluster's secrets into values or objects that previews show",
   },
   "cilium-ipam": {
     against:

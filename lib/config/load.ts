@@ -16,6 +16,7 @@ import { fillManifests } from "./apps/manifests.ts";
 import { readApps } from "./apps/read.ts";
 import type { Apps } from "./apps/types.ts";
 import { identityOf } from "./apps/types.ts";
+import { withCheckName } from "./checks.ts";
 import { clusterWarnings, parseCluster } from "./cluster.ts";
 import { assertChecksCompile } from "./health-checks.ts";
 import { checkTalosApps } from "./machines/addon-checks.ts";
@@ -284,7 +285,7 @@ function assertBundleNotInApps({ releases, manifests, namespaces }: Apps, bundle
   const problems = inputs
     .filter(([, content]) => quotesAny(JSON.stringify(content), secrets))
     .map(([path]) => ({ path, detail }));
-  throw new ConfigError("apps", problems);
+  throw new ConfigError(withCheckName("secret-in-apps", "apps"), problems);
 }
 
 /** Returns the machine configs with their secrets, by hostname. */

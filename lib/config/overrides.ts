@@ -66,8 +66,7 @@ export const overrideKinds: readonly OverrideKind[] = [
     example: "check/firewall/w1/50000",
     pattern: matching(`${word}(/${word})*`),
     allows:
-      "Accepts one problem for which a [named check](refusals.md) has refused or blocked a " +
-      "change. The problem is still shown, as a warning",
+      "Accepts one problem for which a [named check](refusals.md) has refused or blocked a change",
     mayBePermanent: new RegExp(`^check/(${permanentChecks.join("|")})(/|$)`),
   },
   {
@@ -219,6 +218,7 @@ const formerOverrides: readonly (readonly [RegExp, ...CheckName[]])[] = [
   [
     /^machine\/(.+)/,
     "install-link",
+    "install-virtual-ip",
     "install-subnets",
     "address-overlap",
     "ephemeral-disk",

@@ -21,7 +21,7 @@ import { findMachine } from "../rollout/observe/observe.ts";
 import type { PinnedNode } from "../rollout/observe/pin.ts";
 import { StopError } from "../rollout/stop/error.ts";
 import { refuseAmbiguity } from "../rollout/validation/addresses.ts";
-import { otherClusterStop, otherNodeFact } from "../rollout/validation/identity.ts";
+import { otherClusterStop, otherNodeStop } from "../rollout/validation/identity.ts";
 import { RetryableError } from "../util/errors.ts";
 
 /** What the user is asked to agree to. */
@@ -107,11 +107,7 @@ export async function readIdentifiedMachine(
   ]);
   if (!isUp(status?.stage)) throw new RetryableError(`it is ${status?.stage}`);
   if (hostname === node.hostname) return { bootId, config: observedNode.active, partitions };
-  throw new StopError({
-    code: "wrong-machine",
-    nodes: [node],
-    facts: [otherNodeFact(node.address, hostname)],
-  });
+  throw new StopError(otherNodeStop(node, hostname));
 }
 
 /**

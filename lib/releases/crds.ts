@@ -5,6 +5,7 @@
 
 import type { HelmTemplate } from "../clients/helm/charts.ts";
 import type { KubernetesObject } from "../config/apps/types.ts";
+import { withCheckName } from "../config/checks.ts";
 import { warn } from "../rollout/model/events.ts";
 import { orUnknown, retryIfAny } from "../rollout/model/wait.ts";
 import { UserError } from "../util/errors.ts";
@@ -89,7 +90,8 @@ export async function upgradeCrds(context: AppsContext, release: Renderable): Pr
       crds.push(crd);
     });
   }
-  if (losses.length > 0) throw new UserError(describeLosses(release, losses));
+  if (losses.length > 0)
+    throw new UserError(withCheckName("pruned-fields", describeLosses(release, losses)));
 
   for (const crd of crds) await apply(context, crdPath(crd.metadata.name), crd);
   await waitUntilEstablished(context, crds);

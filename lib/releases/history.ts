@@ -2,7 +2,9 @@
  * Finds the history of a release that Flux takes over. Flux may store it in any namespace, but a
  * Secret in any namespace can also claim to be that history.
  */
+
 import type { Metadata } from "../clients/kubernetes/types.ts";
+import { withCheckName } from "../config/checks.ts";
 import { UserError } from "../util/errors.ts";
 import type { ApiReader, BootstrapRelease } from "./api.ts";
 import {
@@ -63,7 +65,10 @@ export async function readHistory(api: ApiReader, release: StoredRelease): Promi
   const claim = (await listRevisionsAnywhere(api, name))
     .filter(({ metadata }) => ![namespace, ...trusted].includes(metadata.namespace as string))
     .find((revision) => claimsNamespace(revision, namespace));
-  if (claim) throw new UserError(describeClaim(release, claim.metadata, origins.length > 0));
+  if (claim)
+    throw new UserError(
+      withCheckName("helm-storage", describeClaim(release, claim.metadata, origins.length > 0)),
+    );
   return revisions;
 }
 

@@ -15,7 +15,6 @@ import {
   type Release,
   releaseKeyOf,
 } from "../config/apps/types.ts";
-import { overrideFor } from "../config/checks.ts";
 import { readAllowVariable } from "../config/overrides.ts";
 import { formatFinding } from "../rollout/format/plan.ts";
 import {
@@ -141,10 +140,16 @@ export async function assertUpgradePasses(
   const { change, findings } = await waitForApi(context, "a dry run", () =>
     planRelease(context, release, options),
   );
+  const refusals = findings.filter(prevents);
   // Without the objects, nothing shows that the upgrade deletes no data.
-  const isUnchecked =
-    change.effect === "unknown" && !allow.includes(overrideFor("unrendered-chart", change.name));
-  const refusals = isUnchecked ? findings : findings.filter(prevents);
+  if (refusals.length === 0 && change.effect === "unknown") {
+    const reasons = findings.map(({ message }) => message).join(". ");
+    const unchecked = aboutNodes(
+      [change.name],
+      refusal("unrendered-chart", reasons, { action: "run-again" }),
+    );
+    refusals.push(...applyOverrides([unchecked], options, change.name).filter(prevents));
+  }
   if (refusals.length > 0) throw new UserError(refusals.map(formatFinding).join("\n"));
 }
 

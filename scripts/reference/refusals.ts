@@ -15,13 +15,14 @@ export function documentRefusals(): string[] {
 
 const introduction = `# Named checks
 
-When phoebe refuses or blocks a change, the message begins with the name of a check, such as
+When a plan is refused or a node is blocked, the message has the name of a check, such as
 \`[firewall]\`. This page lists those checks. The checks during and after a change are in
 [What phoebe checks](checks.md).
 
 Some checks can be wrong about your cluster, and some only ask for your consent. Their messages end
-with an [override](overrides.md) that you can copy. It accepts that one problem, which then becomes a
-warning. The checks during and after the change still apply.
+with an [override](overrides.md) that you can copy. It applies to that check only, and only to the
+node, port, volume or object in it. The checks during and after the change still apply. Remove an
+override when its problem is gone, because it would also accept a later mistake of the same kind.
 
 An override *for one run* is accepted only in \`PHOEBE_ALLOW\`. The others can also be permanent, in
 \`phoebe:allow\`. An \`<object>\` is \`<kind>/<namespace>/<name>\`, or \`<kind>/<name>\` if it has no

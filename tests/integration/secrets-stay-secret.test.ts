@@ -248,5 +248,5 @@ test.each([
     [file]: toContent(stringify(bundle)),
   });
   const stack = await readStack(root, "Pulumi.home.yaml", defaultSettings);
-  await expect(openStack(root, stack, { charts: false })).rejects.toThrow("Only a Secret can hold");
+  await expect(openStack(root, stack, { charts: false })).rejects.toThrow("[secret-in-apps]");
 });

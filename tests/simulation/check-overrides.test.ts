@@ -51,14 +51,11 @@ test("an override for an undeclared node is refused", async () => {
 });
 
 test("the printed overrides move the endpoint to an address that only the nodes reach", async () => {
-  const sim = await smallCluster();
+  const sim = await smallCluster({ controlPlane: 3 });
   const issuer = { "service-account-issuer": "https://192.0.2.100:6443" };
   sim.stack.patch({ cluster: { apiServer: { extraArgs: issuer } } });
   sim.stack.patch({ cluster: { controlPlane: { endpoint: "https://192.0.2.9:6443" } } });
   const refused = await sim.up();
   expectRefused(refused, "new-endpoint", "check/new-endpoint");
-  // The probe after the change cannot reach the endpoint either.
-  const rolledBack = await sim.up({ allow: oneRunNamesOf(refused) });
-  expect(oneRunNamesOf(rolledBack)).toEqual(["check/new-endpoint", "node/c1/endpoint"]);
-  await converge(sim, { allow: oneRunNamesOf(rolledBack) });
+  await converge(sim, { allow: oneRunNamesOf(refused) });
 });

@@ -49,7 +49,7 @@ const ephemeral = (provisioning: object) => document("VolumeConfig", "EPHEMERAL"
 test.each<[string, Patch, CheckName, RegExp | undefined]>([
   ["an address in the Service subnet", subnets, "address-overlap", /address-overlap/],
   ["a volume on the full system disk", volume("system_disk"), "volume-room", /enough space/],
-  ["a virtual IP on a missing link", vip("enp3s0"), "install-link", undefined],
+  ["a virtual IP on a missing link", vip("enp3s0"), "install-virtual-ip", undefined],
 ])("%s is refused, and fails if it is allowed", async (_, patch, check, failure) => {
   const sim = newCluster(patch);
   const run = await sim.up();
@@ -65,6 +65,18 @@ test("a machine whose hardware cannot be read gets no work", async () => {
   const sim = new Simulation({ controlPlane: 1, workers: 1 });
   sim.before("machineFacts", throwing(noAnswer));
   expect(await findingsOf(sim)).toContain("its hardware cannot be read");
+});
+
+test.each<[CheckName, CheckName, Patch[]]>([
+  ["install-virtual-ip", "install-link", [vip("enp3s0"), document("LinkConfig", "eth9", own)]],
+  [
+    "address-overlap",
+    "install-subnets",
+    [subnets, { machine: { kubelet: { nodeIP: { validSubnets: ["203.0.113.0/24"] } } } }],
+  ],
+])("the override for %s does not hide %s", async (overridden, check, patches) => {
+  const run = await newCluster(...patches).up({ allow: [`check/${overridden}/c1`] });
+  expectStopped(run, { check });
 });
 
 describe("a blank machine's platform", () => {
@@ -122,12 +134,12 @@ describe("links", () => {
     [
       "an alias of no link",
       [alias('link.driver == "e1000e"'), vip("lan")],
-      /^refused \[install-link].*lan/,
+      /^refused \[install-virtual-ip].*lan/,
     ],
     [
       "an alias of two",
       [alias('link.driver == "igc"'), vip("lan")],
-      /^refused \[install-link].*lan/,
+      /^refused \[install-virtual-ip].*lan/,
     ],
     ["numbered aliases", [alias('link.driver == "igc"', "net%d"), bond("net0", "net1")], nothing],
     ["an alias that only Talos can evaluate", [alias("link.mtu == 1500u"), vip("lan")], nothing],
@@ -170,7 +182,7 @@ describe("links", () => {
   test.each([
     [
       "systemExtensions: { officialExtensions: [siderolabs/intel-ucode] }",
-      /^refused \[install-link]/,
+      /^refused \[install-virtual-ip]/,
     ],
     ["systemExtensions: { officialExtensions: [siderolabs/thunderbolt] }", /^warned/],
     ["extraKernelArgs: [net.ifnames=0]", /^warned/],
@@ -445,7 +457,7 @@ describe("a running node's virtual IP", () => {
   });
 
   test("is not moved because of a name that is left from the installation", async () => {
-    const sim = await smallCluster({ stack: { allow: ["check/install-link/c1"] } });
+    const sim = await smallCluster({ stack: { allow: ["check/install-virtual-ip/c1"] } });
     sim.stack.patch("virtualIpOnMissingLink", "c1");
     expectStopped(await sim.up(), { check: "virtual-ip-link" });
   });

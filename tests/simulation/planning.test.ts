@@ -248,7 +248,8 @@ describe.each([
   });
 
   test.each([
-    [7445, ["kubeprism"]],
+    [7445, ["install-kubeprism"]],
+    [7447, ["install-kubeprism"]],
     [6443, []],
   ])("of a blank machine with a release on port %i has the refusals %j", async (port, checks) => {
     const sim = new Simulation({

@@ -219,7 +219,7 @@ describe("a new node", () => {
   test("fails if its virtual IP does not come up", async () => {
     const sim = newCluster();
     sim.stack.patch("virtualIpOnMissingLink", "c1");
-    const run = await sim.up({ allow: ["check/install-link/c1"] });
+    const run = await sim.up({ allow: ["check/install-virtual-ip/c1"] });
     expectFailed(run, [
       "verification-failed",
       { nodes: ["c1"], fact: /endpoint .* does not answer .*virtual IP/ },

@@ -55,6 +55,14 @@ test.each([
   },
 );
 
+test("a replacement machine that does not fit its image is refused before any wipe", async () => {
+  const sim = await clusterWithoutQuorum();
+  rewriteTalos("machineFacts", (facts) => ({ ...facts, platform: "nocloud" }));
+  expectStopped(await sim.restore(), ["refused", { check: "install-platform" }]);
+  sim.stack.allow = ["check/install-platform/c1", "check/install-platform/c2"];
+  await expectSuccess(sim, sim.restore());
+});
+
 test("a manual rollback is noticed after restoring a pre-upgrade snapshot", async () => {
   const sim = await Simulation.running({ workers: 1 });
   sim.stack.talosVersion = "v1.14.2";

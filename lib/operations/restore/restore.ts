@@ -15,17 +15,21 @@ import {
   installNode,
 } from "../../rollout/actions/install.ts";
 import { persistActiveConfig } from "../../rollout/actions/send-config.ts";
-import type { Context } from "../../rollout/model/context.ts";
+import { allowedIn, type Context } from "../../rollout/model/context.ts";
 import {
   isControlPlane,
   type NodeSpec,
   nameOf,
   sortByHostname,
 } from "../../rollout/model/declared.ts";
+import { applyOverrides, prevents, refusedStopOf } from "../../rollout/model/finding.ts";
+import { waitFor } from "../../rollout/model/wait.ts";
 import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
+import { observe } from "../../rollout/observe/observe.ts";
 import { combineStops, StalePlanError, StopError } from "../../rollout/stop/error.ts";
 import type { Remedy } from "../../rollout/stop/remedy.ts";
-import { UserError } from "../../util/errors.ts";
+import { checkBlankMachine } from "../../rollout/validation/refusals.ts";
+import { RetryableError, UserError } from "../../util/errors.ts";
 import { minorOf } from "../../util/versions.ts";
 import {
   type AskConsent,
@@ -202,12 +206,27 @@ async function planMembers(context: Context, restore: Restore): Promise<PlannedM
     const address = machine ? node.address : await maintenanceAddressOf(context, node);
     members.push({ ...member, address, partitions: partitionsToWipe(restore, member) });
     if (machine) assertKeysMatch(restore, node, machine.config, "running");
-    else await assertEmptyAndInstallable(context, { ...node, address });
+    else {
+      await assertEmptyAndInstallable(context, { ...node, address });
+      await assertMachineFits(context, node);
+    }
   }
   await assertAllDeclared(context, restore, members);
   assertVersionsFit(members);
   assertSettingsFit(members);
   return members;
+}
+
+/** Checks a blank machine as the plan of `pulumi up` does, before any other member is wiped. */
+async function assertMachineFits(context: Context, node: NodeSpec): Promise<void> {
+  const machine = await waitFor(context, `the hardware of ${nameOf(node)}`, async () => {
+    const found = (await observe(context, [node])).nodes.get(node.hostname);
+    if (found?.state === "maintenance") return found;
+    throw new RetryableError(found?.state === "unreachable" ? found.reason : "it has a config");
+  });
+  const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
+  const findings = applyOverrides(checkBlankMachine(node, machine), allowed, node.hostname);
+  if (findings.some(prevents)) throw new StopError(refusedStopOf(node, findings.filter(prevents)));
 }
 
 /**

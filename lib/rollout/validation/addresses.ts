@@ -16,6 +16,7 @@ import { docLink } from "../../util/paths.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
 import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { ConfiguredNode } from "../observe/observe.ts";
+import { allowForRun } from "../stop/override-remedies.ts";
 import { command, edit, repair } from "../stop/remedy.ts";
 import type { ConfigEdit } from "./config-edit.ts";
 
@@ -31,7 +32,7 @@ const staticGuide = docLink("guides/networking.md#use-static-addresses");
 export const refuseMove = (check: "node-move" | "lost-address", from: string, to: string) =>
   refusal(
     check,
-    `pulumi up does not move a running node from ${from} to ${to}`,
+    `the edit moves a running node from ${from} to ${to}, which pulumi up cannot follow`,
     command(
       `One node at a time: replace the address with talosctl -e ${from} -n ${from} edit ` +
         "machineconfig, declare the new one in the stack file and in the patch, and run pulumi " +
@@ -133,7 +134,7 @@ export function checkAddressSource({ node, active, config }: ConfigEdit): Findin
 
 /** Refuses a new endpoint of the Kubernetes API that does not accept connections yet. */
 export function findUnreachableEndpoint(
-  { machineConfig }: NodeSpec,
+  { hostname, role, machineConfig }: NodeSpec,
   { details }: ConfiguredNode,
 ): Finding[] {
   if (details?.newEndpointAnswers !== false) return [];
@@ -146,6 +147,8 @@ export function findUnreachableEndpoint(
         "First provide that address by a virtual IP, a Service or a load balancer and run pulumi " +
           "up; then move the endpoint.",
       ),
+      // After the change, the probe of the endpoint would fail for the same reason.
+      ...allowForRun(role === "controlplane" ? [`node/${hostname}/endpoint`] : [], []),
     ),
   ];
 }

@@ -1,5 +1,6 @@
 /** Checks that the machine at a node's address is that node, and may be installed. */
 
+import { withCheckName } from "../../config/checks.ts";
 import { currentSecretsAdvice, roleChangeRefusal } from "../../machine-config/immutable.ts";
 import { nodeNameIn } from "../../machine-config/node-name.ts";
 import { roleIn } from "../../machine-config/parse.ts";
@@ -32,13 +33,20 @@ export const otherClusterRefusal = refusal(
 export const otherClusterStop = (node: NodeRef): Stop => ({
   code: "wrong-machine",
   nodes: [node],
-  facts: [otherClusterFact],
+  facts: [withCheckName("other-cluster", otherClusterFact)],
   remedies: [checkSecrets],
 });
 
 /** Says that another node of this cluster was found at an address. */
 export const otherNodeFact = (address: string, hostname: string) =>
   `the machine at ${address} is the node ${hostname}`;
+
+/** The error of a command that finds another node of this cluster at a node's address. */
+export const otherNodeStop = (node: NodeRef, hostname: string): Stop => ({
+  code: "wrong-machine",
+  nodes: [node],
+  facts: [withCheckName("hostname", otherNodeFact(node.address, hostname))],
+});
 
 /**
  * The plan's refusal for an address at which another node was found. The user may have renamed the

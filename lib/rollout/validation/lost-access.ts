@@ -2,7 +2,6 @@
 
 import { type Declared, isControlPlane } from "../model/declared.ts";
 import { aboutNodes, type Finding, prevents, refusal, warning } from "../model/finding.ts";
-import type { Observed } from "../observe/observe.ts";
 import type { RunningNode } from "../observe/running.ts";
 import { edit } from "../stop/remedy.ts";
 import { checkKubePrism, checkVirtualIps, endpointHostIn, removedVirtualIps } from "./removals.ts";
@@ -33,23 +32,19 @@ export function checkRemovedVirtualIps(
       hostnames,
       paused
         ? warning(message, keep)
-        : refusal("virtual-ip-removal", message, keep, {
-            action: "pause",
-            hostnames,
-          }),
+        : refusal("virtual-ip-removal", message, keep, { action: "pause", hostnames }),
     );
   });
   return [...findings, ...ofWorkers];
 }
 
 /** Reports the KubePrism ports that unpaused nodes would close. */
-export function checkClosedPorts({ nodes, localApiClients }: Declared, observed: Observed) {
-  const edits = nodes
-    .filter(({ paused }) => !paused)
-    .flatMap(({ hostname, machineConfig: declared }) => {
-      const machine = observed.nodes.get(hostname);
-      if (machine?.state === "configured") return { active: machine.active, declared };
-      return machine?.state === "maintenance" ? { declared } : [];
-    });
+export function checkClosedPorts({ localApiClients }: Declared, running: readonly RunningNode[]) {
+  const edits = running
+    .filter(({ node }) => !node.paused)
+    .map(({ node, observedNode }) => ({
+      active: observedNode.active,
+      declared: node.machineConfig,
+    }));
   return checkKubePrism(edits, localApiClients);
 }

@@ -25,7 +25,7 @@ import { findUnmatchedFilters } from "../../machine-config/subnet-filters.ts";
 import { subnetsOverlap } from "../../util/address.ts";
 import { truncate } from "../../util/redact.ts";
 import type { NodeSpec } from "../model/declared.ts";
-import { type Finding, refusalIf, warning } from "../model/finding.ts";
+import { type Finding, refusal, refusalIf, warning } from "../model/finding.ts";
 import type { ObservedNetwork } from "../observe/machine-facts.ts";
 import { edit, repair } from "../stop/remedy.ts";
 
@@ -52,6 +52,15 @@ export function checkLinks(
     endsDefaultDhcp(machineConfig) &&
     !linkUses.some((use) => !isDead(use) && (use.usesDhcp || use.addresses.includes(address)));
   const isFatal = (use: LinkUse) => isDead(use) && (hasNeeded(use) || (use.usesDhcp && needsDhcp));
+  const checkOf = (uses: readonly LinkUse[]): CheckName | undefined => {
+    const fatal = uses.filter(isFatal);
+    if (fatal.length === 0) return undefined;
+    if (active) return "virtual-ip-link";
+    const losesAddress = fatal.some(
+      (use) => use.addresses.includes(address) || (use.usesDhcp && needsDhcp),
+    );
+    return losesAddress ? "install-link" : "install-virtual-ip";
+  };
 
   const known = before.flatMap(({ missing }) => missing);
   const incomplete = linkUses.filter(
@@ -65,7 +74,7 @@ export function checkLinks(
       use.carriers?.every(({ linkState }) => !linkState),
   );
   return [
-    ...reportMissingLinks(active ? "virtual-ip-link" : "install-link", incomplete, links, isFatal),
+    ...reportMissingLinks(incomplete, links, checkOf),
     ...[...new Set(unplugged.map(({ name }) => name))].map((name) =>
       warning(`the link ${name} has no carrier`, repair("Check its cable, or use another link.")),
     ),
@@ -86,15 +95,18 @@ function hasNoLink(uses: readonly LinkUse[], address: string): boolean {
   return holders.length > 0 && holders.every(isDead);
 }
 
-/** Reports each missing link once, as a refusal if any of its uses is fatal. */
+/** Reports each missing link once, as a refusal if its uses fail a check. */
 function reportMissingLinks(
-  check: CheckName,
   uses: readonly LinkUse[],
   links: ObservedNetwork["links"],
-  isFatal: (use: LinkUse) => boolean,
+  checkOf: (uses: readonly LinkUse[]) => CheckName | undefined,
 ): Finding[] {
-  return [...Map.groupBy(uses, (use) => describeMissingLink(use, links))].map(([message, group]) =>
-    refusalIf(check, group.some(isFatal), message, edit("Correct the patch.")),
+  const fix = edit("Correct the patch.");
+  return [...Map.groupBy(uses, (use) => describeMissingLink(use, links))].map(
+    ([message, group]) => {
+      const check = checkOf(group);
+      return check ? refusal(check, message, fix) : warning(message, fix);
+    },
   );
 }
 
@@ -123,18 +135,6 @@ export function checkAddresses(
   const kept = present.filter((each) => each === address || !removed.includes(each));
   const usable = usableAddresses(machineConfig, kept);
 
-  // The pod and Service subnets of a running node cannot change, and its CNI has addresses in them.
-  const subnet = !active && findClusterSubnet(machineConfig, address);
-  if (subnet) {
-    const isCertain = usable.length === 0 && !mayGainAddress(machineConfig, network);
-    return [refusalIf("address-overlap", isCertain, describeOverlap(address, subnet))];
-  }
-  const warnings = (active ? [] : clusterSubnetsIn(machineConfig)).flatMap(({ kind, cidr }) =>
-    network.addresses
-      .filter((own) => subnetsOverlap(own, cidr))
-      .map((own) => warning(`its network ${own} overlaps the ${kind} subnet ${cidr}`)),
-  );
-
   const known = active
     ? findUnmatchedFilters(active.config, usableAddresses(active.config, present))
     : [];
@@ -144,10 +144,26 @@ export function checkAddresses(
       { check, subject: `${hostname}/${name === "nodeIpSubnets" ? "kubelet" : "etcd"}` },
       !mayGainAddress(machineConfig, network, subnets) &&
         !known.some((old) => old.name === name && `${old.subnets}` === `${subnets}`),
-      `${path} matches none of its addresses (${truncate(usable.join(", "), 200)}), so ` +
+      `${path} matches none of its addresses (${truncate(usable.join(", ") || "none is usable", 200)}), so ` +
         `${name === "nodeIpSubnets" ? "the kubelet" : "etcd"} does not start at its next boot`,
       edit("Correct the subnets in the patch."),
     ),
+  );
+  // The pod and Service subnets of a running node cannot change, and its CNI has addresses in them.
+  if (active) return unmatched;
+
+  const subnet = findClusterSubnet(machineConfig, address);
+  if (subnet) {
+    const isCertain = usable.length === 0 && !mayGainAddress(machineConfig, network);
+    return [
+      refusalIf("address-overlap", isCertain, describeOverlap(address, subnet)),
+      ...unmatched,
+    ];
+  }
+  const warnings = clusterSubnetsIn(machineConfig).flatMap(({ kind, cidr }) =>
+    network.addresses
+      .filter((own) => subnetsOverlap(own, cidr))
+      .map((own) => warning(`its network ${own} overlaps the ${kind} subnet ${cidr}`)),
   );
   return [...unmatched, ...warnings];
 }

@@ -1,6 +1,7 @@
 /** Finds edits that remove an address, a port or a volume that the cluster relies on. */
 
 import { isDeepStrictEqual } from "node:util";
+import { apiServerPort } from "../../clients/credentials.ts";
 import { staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts";
 import { documentsIn, endpointIn } from "../../machine-config/parse.ts";
 import { readAll, readByDocument, readSetting } from "../../machine-config/read.ts";
@@ -152,18 +153,14 @@ function kubePrismPortIn(config: string): number | undefined {
 /**
  * Reports the KubePrism ports that the edits close: as a refusal if a declared release uses the
  * port, and otherwise as a warning.
- *
- * @param edits - `active` is absent for a blank machine, which needs the default port if a release
- *   uses that port.
  */
 export function checkKubePrism(
-  edits: readonly { active?: string; declared: string }[],
+  edits: readonly { active: string; declared: string }[],
   clients: Declared["localApiClients"],
 ): Finding[] {
-  const usedDefault = clients.find(({ port }) => port === defaultKubePrismPort)?.port;
   const closedPorts = new Set(
     edits.flatMap(({ active, declared }) => {
-      const port = active === undefined ? usedDefault : kubePrismPortIn(active);
+      const port = kubePrismPortIn(active);
       return port === undefined || port === kubePrismPortIn(declared) ? [] : [port];
     }),
   );
@@ -185,6 +182,22 @@ export function checkKubePrism(
       ),
     );
   });
+}
+
+/** Refuses a joining node on which a release would not find KubePrism. */
+export function findMissingKubePrism(
+  { machineConfig }: NodeSpec,
+  clients: Declared["localApiClients"],
+): Finding[] {
+  return clients
+    .filter(({ port }) => port && port !== apiServerPort && port !== kubePrismPortIn(machineConfig))
+    .map(({ release, port }) =>
+      refusal(
+        "install-kubeprism",
+        `${release} reaches the Kubernetes API at localhost:${port}, where KubePrism would not listen`,
+        edit("Enable KubePrism on that port, or correct the release's k8sServicePort."),
+      ),
+    );
 }
 
 const addressesIn = (config: string) => [...virtualIpsIn(config), ...staticAddressesIn(config)];

@@ -99,7 +99,9 @@ function setUpFieldRemoval(disk: object, metadata: object = {}) {
 
 test("an upgrade that would prune a field in use is refused", async () => {
   const context = setUpFieldRemoval({ size: 1, zone: "east" });
-  await expect(upgradeCrds(context, declaredRelease())).rejects.toThrow("a: .disks[].zone (fast)");
+  await expect(upgradeCrds(context, declaredRelease())).rejects.toThrow(
+    /^\[pruned-fields].*a: .disks\[].zone \(fast\)/s,
+  );
   expect(context.api.request).not.toHaveBeenCalled();
 });
 

@@ -81,7 +81,9 @@ test("another release's workloads do not vouch for a namespace", async () => {
 test("a release is not installed again while Flux still uses its former storageNamespace", async () => {
   const stored = revision(2, "deployed", { ...byFlux, storedIn: "former" });
   const clients = fakeClients([stored], appliedByFlux("infra"));
-  await expect(install(clients, "new")).rejects.toThrow(/former\/app.v2.*remove the label/);
+  await expect(install(clients, "new")).rejects.toThrow(
+    /\[helm-storage].*former\/app.v2.*remove the label/,
+  );
 });
 
 test("a tenant's Secret does not keep a chart's CRDs from being created", async () => {

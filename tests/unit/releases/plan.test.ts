@@ -305,7 +305,9 @@ describe("a deletion", () => {
     await expect(assertUpgradePasses(clients, declaredRelease(), [])).rejects.toThrow("its data");
     for (const render of [clients.helm.dryRun, clients.helm.renderChart])
       render.mockRejectedValue(new ProgramError("helm timed out after 120 s"));
-    await expect(assertUpgradePasses(clients, declaredRelease(), [])).rejects.toThrow("timed out");
+    await expect(assertUpgradePasses(clients, declaredRelease(), [])).rejects.toThrow(
+      /^\[unrendered-chart].*timed out.*check\/unrendered-chart\/system\/app/,
+    );
   });
 });
 
