@@ -28,6 +28,22 @@ describe("a field that a CRD's new version lacks", () => {
     expect(await prunedBy(crdOf([v1, v2], "v2"))).toEqual(["widgets.example.org: .color (a)"]);
   });
 
+  test("is reported despite a webhook if the version keeps its name", async () => {
+    expect(await prunedBy(crdOf([{ ...v2, name: "v1" }], "v1", "Webhook"))).toHaveLength(1);
+  });
+
+  test("is reported although a version that is not stored already lacks it", async () => {
+    expect(await findPrunedFields(api, crdOf([v2, v1], "v1"), crdOf([v2], "v2"))).toHaveLength(1);
+  });
+
+  test("is not reported if the new version preserves unknown fields", async () => {
+    const openAPIV3Schema = {
+      ...v2.schema.openAPIV3Schema,
+      "x-kubernetes-preserve-unknown-fields": true,
+    };
+    expect(await prunedBy(crdOf([{ ...v2, schema: { openAPIV3Schema } }], "v2"))).toEqual([]);
+  });
+
   test("is not reported if the storage version stays", async () => {
     expect(await prunedBy(crdOf([v1, v2], "v1"))).toEqual([]);
   });

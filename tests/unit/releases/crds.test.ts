@@ -26,8 +26,10 @@ ${crd("c")}
 const release = { ...declaredRelease(), chart: declaredRelease(), timeoutSeconds: 9 };
 
 /** A cluster in which only the CRD "a" exists at first. */
-function setUp() {
-  const established = { status: { conditions: [{ type: "Established", status: "True" }] } };
+function setUp(establishedStatus = "True") {
+  const established = {
+    status: { conditions: [{ type: "Established", status: establishedStatus }] },
+  };
   const context = fakeClients([], {
     "/apis": { groups: [] },
     ...Object.fromEntries(["a", "b", "c"].map((name) => [pathOf(name), established])),
@@ -59,6 +61,25 @@ test("an upgrade applies crds/, and leaves templates to Helm", async () => {
   const { context, requestBodies } = setUp();
   await upgradeCrds(context, declaredRelease());
   expect(requestBodies().map(({ metadata }) => metadata.name)).toEqual(["a", "b"]);
+});
+
+test("the chart is rendered with the cluster's version and APIs", async () => {
+  const context = fakeClients([], {
+    "/version": { gitVersion: "v1.37.3" },
+    "/apis": { groups: [{ versions: [{ groupVersion: "example.com/v1" }] }] },
+    "/apis/example.com/v1": { resources: [{ kind: "Pool" }] },
+  });
+  context.helm.renderChart.mockResolvedValue("");
+  await createCrds(context, release);
+  expect(context.helm.renderChart.mock.lastCall?.[0]).toMatchObject({
+    kubernetesVersion: "v1.37.3",
+    apiVersions: ["example.com/v1", "example.com/v1/Pool"],
+  });
+});
+
+test("an upgrade fails if a CRD is never established", async () => {
+  const { context } = setUp("False");
+  await expect(upgradeCrds(context, declaredRelease())).rejects.toThrow("not established");
 });
 
 test("once Flux runs the release, its chart is not downloaded", async () => {

@@ -20,7 +20,7 @@ export const declaredRelease = (overrides: Partial<Release> = {}): Release => ({
   ...overrides,
 });
 
-/** The chart in every Helm revision, with Cilium's default values. */
+/** The chart of a Helm revision, with Cilium's default values. */
 export const chart = {
   metadata: { name: "cilium", version: "2.0.0" },
   values: {
@@ -43,9 +43,11 @@ export function revision(
     storedIn = "system",
     namespace = "system",
     manifest = "",
+    version = chart.metadata.version,
   } = {},
 ) {
-  const content = gzipSync(JSON.stringify({ namespace, config, chart, manifest }));
+  const stored = { ...chart, metadata: { ...chart.metadata, version } };
+  const content = gzipSync(JSON.stringify({ namespace, config, chart: stored, manifest }));
   return {
     metadata: {
       name: `app.v${number}`,

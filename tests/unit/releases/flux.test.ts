@@ -72,7 +72,7 @@ const baseOf = ({ apiVersion }: KubernetesObject) =>
 const pathOf = (object: KubernetesObject) =>
   `${baseOf(object)}/namespaces/system/${plurals[object.kind]}/${object.metadata.name}`;
 
-/** Clients for a cluster with these objects, and a Kustomization elsewhere that has this status. */
+/** Clients for a cluster with these objects, and two Kustomizations, of which one has this status. */
 function cluster(
   objects: KubernetesObject[],
   status: object = {},
@@ -85,7 +85,7 @@ function cluster(
   return fakeClients(revisions, {
     ...Object.fromEntries([...discovery, ...objects.map((each) => [pathOf(each), each])]),
     "/apis/kustomize.toolkit.fluxcd.io": { preferredVersion: { groupVersion: root.apiVersion } },
-    [`${baseOf(root)}/kustomizations`]: { items: [{ status }] },
+    [`${baseOf(root)}/kustomizations`]: { items: [{ status: {} }, { status }] },
   });
 }
 type Cluster = ReturnType<typeof cluster>;
@@ -125,6 +125,16 @@ describe("the Ready condition", () => {
       live(source, { ...waiting, lastTransitionTime: recently }),
     ],
     ["has waited for long", "different", live(source, waiting)],
+    [
+      "has waited for an hour",
+      "different",
+      live(source, { ...waiting, lastTransitionTime: new Date(1000).toISOString() }),
+    ],
+    [
+      "has waited for long, while Flux updates the status",
+      "different",
+      live(source, waiting, { managedFields: [{ subresource: "status", time: recently }] }),
+    ],
     ["is not set yet", "as declared", live(source, undefined, { creationTimestamp: recently })],
     ["was never set", "different", live(source)],
     ["is True for an earlier spec", "different", live(source, ready, { generation: 2 })],
@@ -145,6 +155,21 @@ describe("the Ready condition", () => {
     const observed = await observe(cluster([live(suspended, condition)]), suspended);
     expect(observed.readiness?.map(formatReadiness).join()).toMatch(/ is suspended\.$/);
     expect(verdictOnFlux(observed)).toBe("as declared");
+  });
+
+  test("that is False for only one object gives the verdict different", async () => {
+    const clients = cluster([live(source, ready), live(root, failed)]);
+    expect(verdictOnFlux(await observe(clients, source, root))).toBe("different");
+  });
+
+  test("is not confused with another condition that is True", async () => {
+    const object = live(source, failed);
+    object.status.conditions.unshift({
+      type: "ArtifactInStorage",
+      observedGeneration: 1,
+      ...ready,
+    });
+    expect(verdictOnFlux(await observe(cluster([object]), source))).toBe("different");
   });
 
   test("that cannot be read gives the verdict unknown", async () => {
@@ -251,6 +276,7 @@ describe("an object that differs from its file", () => {
     ["a Kustomization has only a revision", { lastAppliedRevision: "a" }, {}],
     ["an apply that failed halfway has labelled it", {}, { labels }],
     ["it was edited by hand", {}, { managedFields }],
+    ["it was applied by hand", {}, { managedFields: [{ ...byHand, operation: "Apply" }] }],
     ["it has no field managers", {}, { managedFields: [] }],
   ])("is left alone with a warning if %s", async (_, status, more) => {
     const clients = cluster([live(typo, failed, more)], status);
@@ -350,6 +376,12 @@ describe("a FluxInstance from a chart", () => {
     });
     await correct(clients);
     expect(clients.helm.upgrade).not.toHaveBeenCalled();
+  });
+
+  test("is not outdated if Flux has applied it", async () => {
+    const labels = { "helm.toolkit.fluxcd.io/name": "app" };
+    const clients = cluster([live(instance, ready, { labels })], {}, [first]);
+    expect((await observeRelease(clients)).outdated).toEqual([]);
   });
 
   test.each([

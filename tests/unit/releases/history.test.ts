@@ -73,6 +73,11 @@ test.each([
   expect(await install(clients, storageNamespace)).toContain("Already installed");
 });
 
+test("Flux's record of a release with the same name in another namespace is ignored", async () => {
+  const other = revision(1, "deployed", { ...byFlux, storedIn: "flux-system", namespace: "other" });
+  expect(await install(fakeClients([other]))).toBe("Installed.");
+});
+
 test("another release's workloads do not vouch for a namespace", async () => {
   const clients = fakeClients([forged], appliedByFlux("tenant", "other"));
   await expect(install(clients)).rejects.toThrow(named);

@@ -59,6 +59,12 @@ test.each(["managed", "bootstrap"] as const)(
   },
 );
 
+test("an error that may quote a release's values is not shown", async () => {
+  const { api } = fakeClients();
+  api.get.mockRejectedValue(httpError(500, "hunter2"));
+  expect((await observeApps(api, stackWith())).warnings.join()).not.toContain("hunter2");
+});
+
 test("an empty cluster needs a bootstrap release and its objects", async () => {
   expect((await observe([], bootstrap)).releases.get("system/app")).toEqual({
     ...bootstrap,
@@ -135,6 +141,7 @@ describe("Cilium's pod network", () => {
   // Columns: title, deployed values, declared values, number of refusals, number of warnings.
   test.each([
     ["refuses another pod CIDR", pool([a]), pool([b]), 1, 0],
+    ["refuses removing one of two CIDRs", pool([a, b]), pool([a]), 1, 0],
     ["refuses falling back to the default CIDR", pool([a]), {}, 1, 0],
     ["refuses another mask size", {}, operator({ clusterPoolIPv4MaskSize: 25 }), 1, 0],
     ["refuses another IPAM mode", {}, { ipam: { mode: "kubernetes" } }, 1, 0],

@@ -131,11 +131,14 @@ test("the order in which Helm stores keys is no change", async () => {
   ]);
 });
 
-test("a chart cannot make the dry run request another path", async () => {
-  const clients = upgrading([], [object("../api/v1/secrets#", "Widget", "one")]);
-  await planFor(clients);
-  expect(clients.api.find.mock.calls.join()).not.toContain("..");
-});
+test.each(["../api/v1/secrets#", "../api/v1", "apps/v1/.."])(
+  "a chart cannot make the dry run request the path %s",
+  async (apiVersion) => {
+    const clients = upgrading([], [object(apiVersion, "Widget", "one")]);
+    await planFor(clients);
+    expect(clients.api.find.mock.calls.join()).not.toContain("..");
+  },
+);
 
 test("an edit of a bootstrap release only applies to a rebuild", async () => {
   const clients = fakeClients([revision(1, "deployed", byInstallStep)]);
@@ -158,6 +161,57 @@ test("no value of a Secret is shown, wherever it appears", async () => {
   const plan = await planFor(clients, { values: { login: "new-canary" } });
   expect(plan.lines).toContain("  login: (redacted) → (redacted)");
   expect(JSON.stringify(plan)).not.toContain("canary");
+});
+
+test.each([
+  ["data", secretWith("canary")],
+  ["stringData", object("v1", "Secret", "tls", { stringData: { a: "canary" } })],
+])("Helm's error is shown without the values in a Secret's %s", async (_, secret) => {
+  const clients = upgrading([], [secret]);
+  clients.helm.dryRun.mockRejectedValue(new ProgramError("cannot use canary"));
+  expect((await planFor(clients)).refusals).toContain("cannot use (redacted)");
+});
+
+test("a new object is tried in a dry run", async () => {
+  const clients = upgrading([], [secretWith("a")]);
+  await planFor(clients);
+  expect(clients.api.request.mock.calls).toMatchObject([
+    ["/api/v1/namespaces/system/secrets?dryRun=All", { method: "POST" }],
+  ]);
+});
+
+test("a release that is not installed is in the plan", async () => {
+  expect((await planFor(upgrading([], [], {}, []))).lines.join()).toContain("system/app");
+});
+
+test("a change that cannot be checked stays in the plan, with a warning", async () => {
+  const clients = upgrading([], []);
+  clients.helm.hasCrdFiles.mockRejectedValue(new ProgramError("helm timed out after 120 s"));
+  const { lines, warnings } = await planFor(clients);
+  expect(lines.join()).toContain("system/app");
+  expect(warnings).toContain("could not be checked");
+});
+
+test("a claim with an immutable field is refused without the advice to delete it", async () => {
+  const claimOf = (storageClassName: string) => ({ ...claim, spec: { storageClassName } });
+  const clients = upgrading([claimOf("slow")], [claimOf("fast")]);
+  clients.api.request.mockRejectedValue(new ApiError(422, "invalid", ["spec: is immutable"]));
+  const { refusals } = await planFor(clients);
+  expect(refusals).toContain("immutable");
+  expect(refusals).not.toContain("kubectl delete");
+});
+
+describe("the check right before an upgrade", () => {
+  test("refuses an error that the plan has left to earlier work", async () => {
+    const clients = upgrading([], []);
+    clients.helm.dryRun.mockRejectedValue(new ProgramError('no matches for kind "Widget"'));
+    await expect(assertUpgradePasses(clients, declaredRelease(), [])).rejects.toThrow("Widget");
+  });
+
+  test("passes despite a warning", async () => {
+    const skipsMinor = declaredRelease({ version: "2.3.0" });
+    await expect(assertUpgradePasses(upgrading([], []), skipsMinor, [])).resolves.toBeUndefined();
+  });
 });
 
 test("the chart of a pull request cannot read the cluster", async () => {

@@ -39,6 +39,16 @@ describe("a bootstrap release", () => {
     ]);
   });
 
+  test("keeps its Helm Secret if the copy in Flux's storageNamespace is refused", async () => {
+    const revisions: ReturnType<typeof revision>[] = [];
+    const clients = fakeClients(revisions);
+    clients.helm.install.mockImplementation(() => revisions.push(revision(1, "deployed")));
+    clients.api.request.mockRejectedValueOnce(httpError(422));
+    const stored = { ...task.release, storageNamespace: "flux" };
+    await expect(runAppTask(clients, { ...task, release: stored })).rejects.toThrow("refused");
+    expect(clients.api.request.mock.calls).not.toContainEqual(deletionOf(1));
+  });
+
   test("is installed if it is absent, even if another namespace has the same name", async () => {
     const clients = fakeClients([revision(1, "deployed", { storedIn: "b", namespace: "b" })]);
     await runAppTask(clients, task);
@@ -63,6 +73,7 @@ describe("a bootstrap release", () => {
       "Flux's upgrade failed",
       [revision(1, "failed", byInstallStep), revision(2, "failed", byFlux)],
     ],
+    ["Pulumi's upgrade failed", [revision(2, "failed", byProvider)]],
     ["Flux is upgrading it", [revision(8, "pending-upgrade", byFlux)]],
     ["someone else's install failed", [revision(1, "failed")]],
     ["someone else is installing it", [revision(1, "pending-install")]],
@@ -107,6 +118,17 @@ describe("an object of a bootstrap release", () => {
       "/apis/crds/v1/crds/git",
       "/api/v1/namespaces/system/secrets/git",
     ]);
+  });
+
+  test("is sent to the collection of its own kind", async () => {
+    const resources = [
+      { name: "disks", kind: "Disk" },
+      { name: "pools/status", kind: "Pool" },
+      { name: "pools", kind: "Pool" },
+    ];
+    const clients = fakeClients([], { "/apis/example.org/v1": { resources } });
+    await create(clients, pool);
+    expect(clients.api.request.mock.lastCall?.[0]).toContain("/v1/pools/git?");
   });
 
   test("cannot add a query to the request with its name", async () => {
@@ -203,6 +225,29 @@ describe("a managed release", () => {
     expect(clients.helm.rollBack.mock.calls).toEqual(calls);
   });
 
+  test("is not rolled back after an upgrade that has succeeded", async () => {
+    const clients = fakeClients([revision(2, "deployed", { ...byProvider, config: { a: 1 } })]);
+    await prepareManagedRelease(clients, managed, "update");
+    expect(clients.helm.rollBack).not.toHaveBeenCalled();
+  });
+
+  // The newer chart may have migrated data, so only a revert goes back to the older chart.
+  test.each([
+    ["v2.0.0", true],
+    ["v2.1.0", false],
+    ["v2.1.1", false],
+  ])(
+    "that failed to go from v2.0.0 to v2.1.0, and declares %s, is rolled back: %s",
+    async (version, expected) => {
+      const clients = fakeClients([
+        revision(1, "deployed", { ...byProvider, version: "v2.0.0" }),
+        revision(2, "failed", { ...byProvider, version: "v2.1.0" }),
+      ]);
+      await prepareManagedRelease(clients, { ...managed, version }, "update");
+      expect(clients.helm.rollBack.mock.calls.length > 0).toBe(expected);
+    },
+  );
+
   test("has only Pulumi's own pending revisions deleted before an update", async () => {
     const clients = fakeClients([
       revision(1, "deployed", byProvider),
@@ -220,7 +265,7 @@ describe("a managed release", () => {
   });
 
   test("is not created over a deployed release", async () => {
-    const clients = fakeClients([revision(1, "deployed")]);
+    const clients = fakeClients([revision(1, "superseded"), revision(2, "deployed")]);
     await expect(prepareManagedRelease(clients, managed, "create")).rejects.toThrow(
       "already installed",
     );
