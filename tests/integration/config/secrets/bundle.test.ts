@@ -163,6 +163,14 @@ test("validating a secrets file gives its plaintext to the filter, but not its r
   expect(redact(`${plainBundle.certs.os.key} ${reference}`)).toBe(`(redacted) ${reference}`);
 });
 
+test("a command's secrets are given to the filter, including the secret half of a token", async () => {
+  const root = project({ "s.yaml": stringify(plainBundle) });
+  const [, half] = plainBundle.secrets.bootstraptoken.split(".");
+  resetFilter();
+  await openSecrets(root, { command: ["cat", "s.yaml"] }, []);
+  expect(redact(`${plainBundle.certs.os.key} ${half}`)).toBe("(redacted) (redacted)");
+});
+
 test("a key that does not belong to its certificate is refused", async () => {
   const mixed = {
     ...plainBundle,

@@ -10,7 +10,7 @@ export function encrypted(path: string, content: object, secrets = /./): Record<
     isKey || !secrets.test(key)
       ? undefined
       : `ENC[AES256_GCM,data:${Buffer.from(value).toString("base64")},iv:eA==,tag:eA==,type:str]`,
-  );
+  ).replace(/"(ENC\[.*\])"/g, "$1");
   const metadata =
     "sops:\n    age:\n        - recipient: age1abcdefgh\n          enc: |\n            x\n" +
     "    mac: ENC[AES256_GCM,data:eA==,type:str]\n";

@@ -5,7 +5,11 @@
 
 import { describe, expect, test } from "vitest";
 import type { SecretsSource } from "../../../../lib/config/schema.ts";
-import { assertSecretsUnshared, openSecrets } from "../../../../lib/config/secrets/bundle.ts";
+import {
+  assertSecretsUnshared,
+  openSecrets,
+  readSecretsFile,
+} from "../../../../lib/config/secrets/bundle.ts";
 import { referencesIn } from "../../../../lib/config/secrets/references.ts";
 import { git, project, secretsFile } from "../../../project.ts";
 import { encrypted } from "./bundle.fixtures.ts";
@@ -17,6 +21,14 @@ describe("reading secrets", () => {
     await expect(open()).rejects.toThrow("is not in values.json");
     git(root, "init", "--quiet");
     await expect(open()).rejects.toThrow("git does not ignore it");
+  });
+
+  test("one secret in plain text among references has to be git-ignored", () => {
+    const root = project({
+      "s.yaml": secretsFile.replace("op://vault/item/token", "a".repeat(16)),
+    });
+    git(root, "init", "--quiet");
+    expect(() => readSecretsFile(root, "s.yaml")).toThrow("git does not ignore it");
   });
 
   test("a patch whose kind field is encrypted is refused", () => {
@@ -71,8 +83,23 @@ test("embedded and incomplete references are refused", () => {
 });
 
 test("a syntax error in patch-secrets.json does not reveal its content", async () => {
-  const root = project({ "patch-secrets.json": "[hunter2" });
+  const root = project({ "patch-secrets.json": "|hunter2" });
   const error = await openSecrets(root, "talsecret.yaml", []).catch(String);
   expect(error).toContain("patch-secrets.json");
   expect(error).not.toContain("hunter2");
+});
+
+describe.each([
+  ["invalid YAML", "a: |hunter2"],
+  ["the wrong structure", "hunter2"],
+])("an error does not quote %s", (_, text) => {
+  test.each<[string, SecretsSource, string | undefined]>([
+    ["a secrets file", "s.yaml", undefined],
+    ["a command's output", { command: ["cat", "s.yaml"] }, undefined],
+    ["a file of secret values", "talsecret.yaml", "s.yaml"],
+  ])("in %s", async (_, source, valuesFile) => {
+    const opened = openSecrets(project({ "s.yaml": text }), source, [], valuesFile);
+    await expect(opened).rejects.toThrow("problem");
+    await expect(opened).rejects.not.toThrow("hunter2");
+  });
 });

@@ -1,7 +1,9 @@
 import fs from "node:fs";
 import sdk, { type Client } from "@1password/sdk";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { openSecrets } from "../../../../lib/config/secrets/bundle.ts";
 import { readReferences, signIn } from "../../../../lib/config/secrets/onepassword.ts";
+import { project } from "../../../project.ts";
 import { startSocksProxy } from "../../../proxies.ts";
 
 /** The content of a well-formed service account token that belongs to no account. */
@@ -67,4 +69,16 @@ test.each([
   onTestFinished(() => void vi.restoreAllMocks().unstubAllEnvs());
 
   expect((await readReferences([reference])).get(reference)).toEqual(expected);
+});
+
+test("a patch's reference that 1Password lacks is an error", async () => {
+  const resolveAll = async () => ({ individualResponses: {} });
+  vi.spyOn(sdk, "createClient").mockResolvedValue({ secrets: { resolveAll } } as unknown as Client);
+  vi.stubEnv("OP_ACCOUNT", "nobody");
+  onTestFinished(() => void vi.restoreAllMocks().unstubAllEnvs());
+
+  const references = [{ reference: "op://a/b/c", file: "patch.yaml", where: "patch.yaml:1: a" }];
+  await expect(openSecrets(project(), "talsecret.yaml", references)).rejects.toThrow(
+    /patch.yaml:1: .*1Password cannot read it/,
+  );
 });

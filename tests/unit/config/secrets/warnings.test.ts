@@ -34,6 +34,12 @@ test.each<[string, string, string | undefined]>([
     `kind: RegistryTLSConfig\nclientIdentity: { key: ${btoa("-----BEGIN EC PRIVATE KEY-----")} }`,
     "clientIdentity.key",
   ],
+  ["a registry's encoded login", "kind: RegistryAuthConfig\nauth: YTpodW50ZXIy", "auth"],
+  [
+    "a password in a variable's URL",
+    "environment: ['PROXY=http://a:hunter2@proxy']",
+    "environment[0]",
+  ],
   ["a passphrase with spaces", "static: { passphrase: hunter2 and more }", "static.passphrase"],
   ["a WireGuard file", 'files: [{ content: "[Interface]\\nPrivateKey = hunter2" }]', "content"],
   ["a variable that names a file", "environment: [CREDENTIALS=/var/a.json]", undefined],
