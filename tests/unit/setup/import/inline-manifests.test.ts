@@ -27,6 +27,10 @@ test.each([
     "a copy of a Secret's value",
     `kind: Secret\ndata: { a: ${btoa("planted-in-both")} }\n---\nkind: Job\nrun: -pplanted-in-both`,
   ],
+  [
+    "a copy of a value that was encoded with its newline",
+    `kind: Secret\ndata: { a: ${btoa("planted-in-both\n")} }\n---\nkind: Job\nrun: -pplanted-in-both`,
+  ],
   ["a Secret's commented-out entry", "kind: Secret\nstringData:\n  # old: planted\n  a: b"],
   ["a known value", `${secret}---\nkind: ConfigMap\ndata: { known-planted: a }`],
 ])("a secret in %s does not reach git", (_, contents) => {

@@ -1,6 +1,7 @@
 /** The import recognizes a private value in the forms that a template can give it. */
 import { expect, test } from "vitest";
-import { containsAny } from "../../../../lib/setup/import/secrets.ts";
+import { containsAny, SecretExtractor } from "../../../../lib/setup/import/secrets.ts";
+import { redact, resetFilter } from "../../../../lib/util/redact.ts";
 
 test.each([
   ["with other indentation", "line one\nline two\n", "text: |\n  line one\n  line two\n"],
@@ -13,4 +14,11 @@ test.each([
 
 test("a short or blank value is not found inside a longer text", () => {
   expect(containsAny("the administrator", ["admin", " ".repeat(8)])).toBe(false);
+});
+
+test("a private value that the import has found is given to the filter", () => {
+  resetFilter();
+  const documents = new Map([["", { machine: { certSANs: ["hidden.example"] } }]]);
+  new SecretExtractor("home", ["hidden.example"], new Map()).extract(documents, new Map());
+  expect(redact("hidden.example")).toBe("(redacted)");
 });
