@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 import { aboutNodes, refusal } from "../rollout/model/finding.ts";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
-import { sortKeys } from "../util/values.ts";
+import { sortKeys, valueAt } from "../util/values.ts";
 import type { RevisionContent } from "./revisions.ts";
 
 /** A port is the largest number that values commonly hold. A larger one may be a password. */
@@ -70,7 +70,7 @@ export function podNetworkChanges(
   if (chart.metadata.name !== "cilium") return [];
 
   const read = (source: unknown, path: string) =>
-    [valueAt(source, path) ?? valueAt(chart.values, path) ?? []]
+    [valueAt(source, ...path.split(".")) ?? valueAt(chart.values, ...path.split(".")) ?? []]
       .flat()
       .flatMap((value) => String(value).match(/\S+/g) ?? []);
   const compare = (path: string, allocatesAddresses: boolean): PodNetworkChange[] => {
@@ -108,10 +108,4 @@ export function describeChange({ path, running, declared, breaking }: PodNetwork
     `${path} changes from ${from} to ${to}. ${advice} ` +
     `See ${docLink("guides/add-an-app.md#change-the-pod-network")}`
   );
-}
-
-function valueAt(values: unknown, path: string): unknown {
-  return path
-    .split(".")
-    .reduce((value, key) => (value as Record<string, unknown> | undefined)?.[key], values);
 }
