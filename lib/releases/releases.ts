@@ -19,7 +19,7 @@ import {
   type ReleaseRef,
   type Revision,
 } from "./revisions.ts";
-import { podNetworkChanges, refuseBreakingChanges } from "./values.ts";
+import { isSameVersion, podNetworkChanges, refuseBreakingChanges } from "./values.ts";
 
 /** What `waitForApi` reports that it is waiting for. */
 const waitDescription = "Helm's release history";
@@ -93,10 +93,12 @@ export function findRollback(
 
   const { chart, config = {} } = decodeRevision(newest);
   const failedVersion = chart.metadata.version;
-  const isRetry = failedVersion === release.version && isDeepStrictEqual(config, release.values);
+  const isRetry =
+    isSameVersion(failedVersion, release.version) && isDeepStrictEqual(config, release.values);
   // The newer chart may have migrated data, so only the user can decide to go back.
   const deployedVersion = decodeRevision(deployed).chart.metadata.version;
-  const isUnwantedDowngrade = ![failedVersion, release.version].includes(deployedVersion);
+  const isUnwantedDowngrade =
+    failedVersion !== deployedVersion && !isSameVersion(release.version, deployedVersion);
   return isRetry || isUnwantedDowngrade ? undefined : { from: newest, to: deployed };
 }
 

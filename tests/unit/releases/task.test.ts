@@ -231,9 +231,19 @@ describe("a managed release", () => {
     expect(clients.helm.rollBack).not.toHaveBeenCalled();
   });
 
+  test("is not rolled back for a retry whose version has a leading v", async () => {
+    const clients = fakeClients([
+      revision(1, "deployed", byProvider),
+      revision(2, "failed", byProvider),
+    ]);
+    await prepareManagedRelease(clients, { ...managed, version: "v2.0.0" }, "update");
+    expect(clients.helm.rollBack).not.toHaveBeenCalled();
+  });
+
   // The newer chart may have migrated data, so only a revert goes back to the older chart.
   test.each([
     ["v2.0.0", true],
+    ["2.0.0", true],
     ["v2.1.0", false],
     ["v2.1.1", false],
   ])(
