@@ -1,6 +1,7 @@
 /** Reads the values that a repository keeps private, so that an import can hide them. */
 import { existsSync, globSync, lstatSync } from "node:fs";
 import { basename, relative, resolve } from "node:path";
+import { parseEnv } from "node:util";
 import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
 import { mainFiles } from "../../config/previous-tools.ts";
@@ -11,6 +12,7 @@ import { withoutSopsMetadata } from "../../config/secrets/references.ts";
 import { attempt, UserError } from "../../util/errors.ts";
 import { listFiles } from "../../util/git.ts";
 import { readExternalFile } from "../../util/reader.ts";
+import { stringsIn } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 import { isAmong } from "./old-files.ts";
 import { resemblesPatch } from "./old-patches.ts";
@@ -154,11 +156,15 @@ async function readPrivateFile(
 const structuralKeys = ["apiVersion", "kind", "op", "type", "provider", "interface", "link"];
 
 function valuesIn(file: string, text: string): string[] {
-  if (file.endsWith(".env")) return text.split("\n").map((line) => line.replace(/^[^=]*=?/, ""));
+  if (file.endsWith(".env")) {
+    // For SOPS, a value is the rest of its line. A shell removes quotes and comments.
+    const verbatim = text.split("\n").map((line) => line.replace(/^[^=]*=?/, ""));
+    return [...new Set([...verbatim, ...stringsIn(parseEnv(text))])];
+  }
   const leavesOf = (value: unknown): string[] => {
     if (typeof value === "string" || typeof value === "number") return [String(value)];
     return Object.entries(value ?? {}).flatMap(([key, child]) =>
-      structuralKeys.includes(key) ? [] : leavesOf(child),
+      structuralKeys.includes(key) && typeof child === "string" ? [] : leavesOf(child),
     );
   };
   return parseDocuments(file, text, { secret: true }).flatMap(({ content }) => leavesOf(content));

@@ -47,6 +47,11 @@ test("an ignored file's value is public only if the file's own template has it",
   expect(await privateValues(inGit, { "old/a.yaml": "a: public\nb: hidden" })).toEqual(["hidden"]);
 });
 
+test("the values in a mapping are private, whatever its key is", async () => {
+  const files = { "old/a.yaml": "data: { provider: { account: hidden } }" };
+  expect(await privateValues({}, files)).toEqual(["hidden"]);
+});
+
 test("the values of a whole machine config are not private", async () => {
   const config = "version: v1alpha1\nmachine:\n  ca: { crt: a }";
   expect(await privateValues({}, { "old/c1.yaml": config })).toEqual([]);
@@ -58,10 +63,11 @@ test("an invalid file stops the import, and is not quoted", async () => {
   expect(error).not.toContain("hidden");
 });
 
-test.each([["A=hid#den=", "hid#den="]])(
-  "the line %s of an encrypted .env file makes %s private",
-  async (line, value) => {
-    const files = { "a.env": "A=ENC[]\n", "a.env.decrypted": `${line}\n` };
-    expect(await privateValues(files, {}, ["a.env"])).toContain(value);
-  },
-);
+test.each([
+  ["A=hid#den=", "hid#den="],
+  ['A="hidden"', "hidden"],
+  ["export A='hidden' # A remark.", "hidden"],
+])("the line %s of an encrypted .env file makes %s private", async (line, value) => {
+  const files = { "a.env": "A=ENC[]\n", "a.env.decrypted": `${line}\n` };
+  expect(await privateValues(files, {}, ["a.env"])).toContain(value);
+});
