@@ -1,7 +1,10 @@
 /** After a change, a node's pods still have to reach other nodes, and to resolve names. */
 
 import { describe, expect, test } from "vitest";
+import { runProbes } from "../../lib/rollout/probes/probes.ts";
+import { answerOf, declaredNode } from "./decisions.ts";
 import { converge, expectFailed, recordCalls, smallCluster } from "./helpers.ts";
+import { noAnswer } from "./model/process.ts";
 import { recordUp } from "./record-up.ts";
 import { Simulation } from "./simulation.ts";
 import { defaultTimeouts } from "./stack.ts";
@@ -99,6 +102,26 @@ test("DNS pods that are down for ten seconds before a change do not exempt it ei
   sim.stack.patch("wrongClusterDns", "w1");
   expectFailed(await sim.up(), ["rolled-back", "cannot resolve names"]);
 });
+
+test.each([
+  [5, "False"],
+  [0, "Unknown"],
+])(
+  "a connection to a pod that ends without an answer after %i s is %s",
+  async (seconds, status) => {
+    const sim = await smallCluster();
+    sim.before(
+      (call) => call.includes("/proxy/"),
+      () => {
+        sim.wait(seconds);
+        throw noAnswer;
+      },
+    );
+    const probed = { node: declaredNode(sim, "w1"), config: "", peers: [] };
+    const results = await answerOf(sim, (context) => runProbes(context, probed, ["PodReachable"]));
+    expect(results).toMatchObject([{ status }]);
+  },
+);
 
 test("a pod outside PHOEBE_PROBE_SUBNET is not contacted", async () => {
   const sim = await smallCluster();

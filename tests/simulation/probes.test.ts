@@ -130,6 +130,22 @@ describe("before a change", () => {
     expect(await passingProbes(sim)).not.toContain(probe);
   });
 
+  test("a probe whose pods are always too slow stays required", async () => {
+    const sim = await smallCluster();
+    sim.cluster.probePods.slowUntil = Infinity;
+    expect(await passingProbes(sim)).toContain("PodStarts");
+  });
+
+  test("a probe passes although its requests get no answer for ten seconds", async () => {
+    const sim = await smallCluster();
+    const { scheduler } = sim.cluster;
+    const recoversAt = scheduler.now + 10;
+    rewriteTalos("timeServerError", (answer) =>
+      scheduler.now < recoversAt ? throwing(noAnswer)() : answer,
+    );
+    expect(await passingProbes(sim)).toContain("TimeServerAnswers");
+  });
+
   test("a probe's error is logged without the secrets that it quotes", async () => {
     const sim = await smallCluster();
     const config = "machine: { registries: { config: { a: { auth: { password: tr0ub4dor } } } } }";
@@ -317,6 +333,12 @@ describe("the API server has to reach the kubelet", () => {
 
     expectFailed(run, ["rolled-back", { override: "node/w1/kubelet-api" }]);
     await converge(sim, { allow: ["node/w1/kubelet-api", "node/w2/kubelet-api"] });
+  });
+
+  test("of a control plane node too", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("servingCertificates", "c1");
+    expectFailed(await sim.up(), ["rolled-back", { nodes: ["c1"], fact: "logs and exec fail" }]);
   });
 
   test("an approver may take a minute", async () => {

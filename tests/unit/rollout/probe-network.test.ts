@@ -60,3 +60,24 @@ test.each([
     `kubernetes.default.svc.${domain}`,
   );
 });
+
+test("a test pod tolerates every taint, and has neither a token nor privileges", async () => {
+  const request = vi.fn().mockRejectedValue(new ApiError(403, "forbidden"));
+  const api = { request } as unknown as KubernetesClient;
+  const lookup = resolveInTestPod(
+    {} as Context,
+    api,
+    { nodeName: "w1", config: "cluster: {}" },
+    30,
+  );
+  await expect(lookup).rejects.toThrow("forbidden");
+  // If Pod Security refused the pod, the probes would be skipped.
+  expect(request.mock.lastCall?.[1].body.spec.template.spec).toMatchObject({
+    tolerations: [{ operator: "Exists" }],
+    automountServiceAccountToken: false,
+    securityContext: { runAsNonRoot: true, seccompProfile: { type: "RuntimeDefault" } },
+    containers: [
+      { securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ["ALL"] } } },
+    ],
+  });
+});

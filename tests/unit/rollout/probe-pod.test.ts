@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import type { ContainerStatus, Pod } from "../../../lib/clients/kubernetes/types.ts";
 import {
+  askAnyServer,
   faultOfError,
   judgeLogError,
   judgeProbePod,
@@ -65,4 +66,17 @@ test("a kubelet's long answer is shortened, and stays out of the message", () =>
   const fault = judgeLogError(new ApiError(500, "run this ".repeat(999)));
   expect(fault?.error?.length).toBeLessThan(310);
   expect(fault?.message).not.toContain("run this");
+});
+
+test.each([
+  [["False", "True"], "True"],
+  [["Unknown", "False", "Unknown"], "False"],
+  [["Unknown", "Unknown"], "Unknown"],
+])("the results %j of several API servers count as %s", async (results, expected) => {
+  const fault = await askAnyServer(results, async (result) =>
+    result === "True"
+      ? undefined
+      : { reason: result, message: "", status: result === "Unknown" ? result : undefined },
+  );
+  expect(fault?.reason ?? "True").toBe(expected);
 });
