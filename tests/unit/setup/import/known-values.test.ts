@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { containsAny, SecretExtractor } from "../../../../lib/setup/import/secrets.ts";
 import { redact, resetFilter } from "../../../../lib/util/redact.ts";
+import { stringsIn } from "../../../../lib/util/values.ts";
 
 test.each([
   ["with other indentation", "line one\nline two\n", "text: |\n  line one\n  line two\n"],
@@ -21,4 +22,13 @@ test("a private value that the import has found is given to the filter", () => {
   const documents = new Map([["", { machine: { certSANs: ["hidden.example"] } }]]);
   new SecretExtractor("home", ["hidden.example"], new Map()).extract(documents, new Map());
   expect(redact("hidden.example")).toBe("(redacted)");
+});
+
+test.each([
+  ["an address in a certificate", "203.0.113.77", { certSANs: ["203.0.113.77"] }],
+  ["the name of a reference", "hidden", { env: { hidden_TOKEN: "a" } }],
+])("a private value does not remain as %s", (_, value, machine) => {
+  const extractor = new SecretExtractor("home", [value], new Map());
+  const patches = extractor.extract(new Map([["", { machine }]]), new Map());
+  expect(stringsIn(patches.get("")).join()).not.toContain(value);
 });

@@ -1,6 +1,7 @@
 /** Which values of a repository an import has to hide. */
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import sdk, { type Client } from "@1password/sdk";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { readPrivateFiles } from "../../../../lib/setup/import/private-values.ts";
 import { project } from "../../../project.ts";
 import { encrypted } from "../../config/secrets/bundle.fixtures.ts";
@@ -70,4 +71,34 @@ test.each([
 ])("the line %s of an encrypted .env file makes %s private", async (line, value) => {
   const files = { "a.env": "A=ENC[]\n", "a.env.decrypted": `${line}\n` };
   expect(await privateValues(files, {}, ["a.env"])).toContain(value);
+});
+
+test("a number is private too", async () => {
+  expect(await privateValues({}, { "old/a.yaml": "account: 123456" })).toEqual(["123456"]);
+});
+
+describe("a template's reference to 1Password", () => {
+  function valuesOfTemplate(text: string) {
+    const found = { content: { secret: "hidden" } };
+    const individualResponses = { "op://lab/talos/user": found, "op://My Lab/talos/user": found };
+    const client = { secrets: { resolveAll: async () => ({ individualResponses }) } };
+    vi.spyOn(sdk, "createClient").mockResolvedValue(client as unknown as Client);
+    vi.stubEnv("OP_ACCOUNT", "nobody");
+    onTestFinished(() => void vi.restoreAllMocks().unstubAllEnvs());
+    return privateValues({ "talenv.yaml.tpl": text });
+  }
+
+  test.each([
+    "a: op://lab/talos/user # op://lab/talos/missing",
+    'a: "op://My Lab/talos/user"',
+    "a: {{op://My Lab/talos/user}}",
+  ])("in %s has a private value", async (text) => {
+    expect(await valuesOfTemplate(text)).toEqual(["hidden"]);
+  });
+
+  test("stops the import if it cannot be resolved", async () => {
+    await expect(valuesOfTemplate("a: op://lab/talos/missing")).rejects.toThrow(
+      "Nothing was written",
+    );
+  });
 });

@@ -56,6 +56,13 @@ test.each([
   expect([...extractor.values.values()]).toEqual(isSecret ? [value] : []);
 });
 
+test("an extension's file is a secret, whatever it looks like", () => {
+  const extractor = new SecretExtractor("home", [], new Map());
+  const document = { configFiles: [{ content: "MONITOR ups 1 me hunter2" }] };
+  extractor.extract(new Map([["ExtensionServiceConfig nut", document]]), new Map());
+  expect([...extractor.values.values()]).toEqual(["MONITOR ups 1 me hunter2"]);
+});
+
 test("a secret of the cluster becomes a reference where its placeholder would be refused", () => {
   const extractor = new SecretExtractor("home", [], new Map([["<trustdinfo.token>", "abc.def"]]));
   const machine = { token: "<trustdinfo.token>", nodeAnnotations: { join: "<trustdinfo.token>" } };
