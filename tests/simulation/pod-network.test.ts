@@ -123,6 +123,14 @@ test.each([
   },
 );
 
+test("a pod that gets no address says nothing about the network", async () => {
+  const sim = await smallCluster();
+  sim.cluster.probePods.overduePods = 1;
+  const probed = { node: declaredNode(sim, "w1"), config: "", peers: [] };
+  const results = await answerOf(sim, (context) => runProbes(context, probed, ["PodReachable"]));
+  expect(results).toMatchObject([{ status: "Unknown" }]);
+});
+
 test("a pod outside PHOEBE_PROBE_SUBNET is not contacted", async () => {
   const sim = await smallCluster();
   sim.stack.patch("kubelet");

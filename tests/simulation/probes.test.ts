@@ -171,6 +171,12 @@ describe("the test pod", () => {
     return conditions.map(({ status }) => status);
   }
 
+  test("may take ten seconds to start", async () => {
+    const sim = await smallCluster();
+    sim.cluster.probePods.slowUntil = sim.cluster.scheduler.now + 10;
+    expect(await statusesOf(sim, "w1")).toEqual(["True"]);
+  });
+
   test.each(rowsOf("True", "Unknown", "Unknown", "Unknown"))(
     "on a Node with Ready %s is %s",
     async (input, expected) => {
