@@ -72,7 +72,7 @@ const baseOf = ({ apiVersion }: KubernetesObject) =>
 const pathOf = (object: KubernetesObject) =>
   `${baseOf(object)}/namespaces/system/${plurals[object.kind]}/${object.metadata.name}`;
 
-/** Clients for a cluster with these objects, and two Kustomizations, of which one has this status. */
+/** Clients for a cluster with these objects, and two Kustomizations. One has this status. */
 function cluster(
   objects: KubernetesObject[],
   status: object = {},

@@ -163,7 +163,7 @@ test("validating a secrets file gives its plaintext to the filter, but not its r
   expect(redact(`${plainBundle.certs.os.key} ${reference}`)).toBe(`(redacted) ${reference}`);
 });
 
-test("a command's secrets are given to the filter, including the secret half of a token", async () => {
+test("the filter gets a command's secrets, and the secret half of a token", async () => {
   const root = project({ "s.yaml": stringify(plainBundle) });
   const [, half] = plainBundle.secrets.bootstraptoken.split(".");
   resetFilter();

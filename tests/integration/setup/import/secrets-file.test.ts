@@ -16,7 +16,7 @@ const source = { bundle, primary: { documents: new Map() } } as unknown as Impor
 const sopsFile = encrypted("a.yaml", bundle);
 const talconfig = { "talconfig.yaml": "" };
 
-/** Returns the file that an import chooses. Another stack uses `used.yaml`, and 1Password has no login. */
+/** Returns the chosen file. Another stack uses `used.yaml`, and 1Password has no login. */
 async function chooseFrom(files: Record<string, string>) {
   const projectRoot = project(files);
   useFakeSops(projectRoot);

@@ -4,7 +4,7 @@ import { onTestFinished, vi } from "vitest";
 import { writeScript } from "../../../../lab/shell.ts";
 
 /**
- * Installs a stand-in for SOPS until the test ends. To decrypt a file, it prints `<file>.decrypted`.
+ * Installs a fake SOPS until the test ends. To decrypt a file, it prints `<file>.decrypted`.
  * To encrypt, it prints its configuration and the values, as a list in JSON.
  */
 export function useFakeSops(root: string): void {
