@@ -47,6 +47,15 @@ test.each([
   expect(log.join("\n")).toContain("lookup (redacted) failed");
 });
 
+test("a failing probe that is not required causes a warning", async () => {
+  const sim = await smallCluster();
+  sim.cluster.probePods.hasDns = () => false;
+  const { log } = await sim.command(async (context) => {
+    expect(await clusterProber(context, peersOf(sim))({ w1: ["PodStarts"] })).toEqual([]);
+  });
+  expect(log.join("\n")).toMatch(/w1: skipped .*cluster-dns/);
+});
+
 test("a new node that cannot be probed causes a warning", async () => {
   const sim = await smallCluster();
   setNodeReady("w1", "False");

@@ -130,6 +130,12 @@ describe("before a change", () => {
     expect(await passingProbes(sim)).not.toContain(probe);
   });
 
+  test("one failed pull of the lookup's image does not turn off the probe of DNS", async () => {
+    const sim = await smallCluster();
+    sim.cluster.probePods.failedLookupPulls = 1;
+    expect(await passingProbes(sim)).toContain("NamesResolve");
+  });
+
   test("a probe whose pods are always too slow stays required", async () => {
     const sim = await smallCluster();
     sim.cluster.probePods.slowUntil = Infinity;

@@ -18,6 +18,8 @@ export class ProbePods {
   areIsolated = false;
   /** How many of the next pods that look up a name get no answer. */
   lostLookups = 0;
+  /** How many of the next pods that look up a name cannot pull their image. */
+  failedLookupPulls = 0;
   /** Whether the cluster's DNS answers. */
   hasDns = () => true;
   /** Until this time, no pod gets a status from its kubelet. */
@@ -45,9 +47,16 @@ export class ProbePods {
     const object = { ...body, metadata: { ...body.metadata, name, uid: name } };
     const isOverdue = path.endsWith("/pods") && this.overduePods > 0;
     if (isOverdue) this.overduePods--;
-    const isLost = this.lostLookups > 0 && body.spec.containers?.[0].command !== undefined;
+    const isLookup = body.spec.containers?.[0].command !== undefined;
+    const failsToPull = isLookup && this.failedLookupPulls > 0;
+    if (failsToPull) this.failedLookupPulls--;
+    const isLost = isLookup && this.lostLookups > 0;
     if (isLost) this.lostLookups--;
-    this.#objects.set(name, { ...object, spec: { ...object.spec, isLost }, isOverdue });
+    this.#objects.set(name, {
+      ...object,
+      spec: { ...object.spec, isLost, failsToPull },
+      isOverdue,
+    });
     const { completions, ttlSecondsAfterFinished } = body.spec;
     if (completions === 0 && ttlSecondsAfterFinished !== undefined)
       this.#cluster.scheduler.after(ttlSecondsAfterFinished, () => this.#delete(name));
@@ -96,7 +105,12 @@ export class ProbePods {
   }
 
   /** As on Talos 1.14, a sandbox's failure shows only in an event. */
-  #start({ nodeName, isLost, containers: [{ image, imagePullPolicy, args, command }] }: Json) {
+  #start({
+    nodeName,
+    isLost,
+    failsToPull,
+    containers: [{ image, imagePullPolicy, args, command }],
+  }: Json) {
     const machine = this.#cluster.machines.find(({ hostname }) => hostname === nodeName);
     if (!machine?.kubelet.value) return {};
     if (machine.active?.text.includes("/usr/bin/crun")) {
@@ -105,7 +119,8 @@ export class ProbePods {
       return { state: { waiting: { reason: "ContainerCreating" } }, events };
     }
     const hasImage = image.includes("/pause:") || this.#pulled.has(`${nodeName} ${image}`);
-    const message = (imagePullPolicy === "Always" || !hasImage) && machine.registryError;
+    const pullError = failsToPull ? "connection reset by peer" : machine.registryError;
+    const message = (imagePullPolicy === "Always" || !hasImage) && pullError;
     if (message) return { state: { waiting: { reason: "ErrImagePull", message } } };
     this.#pulled.add(`${nodeName} ${image}`);
 
