@@ -1,4 +1,5 @@
 /** Answers questions about the table in `settings.ts`. */
+import { memoize } from "../util/memoize.ts";
 import type { Facts, Form, Setting } from "./settings/row.ts";
 import { type SettingName, type SettingWith, settings } from "./settings.ts";
 
@@ -10,10 +11,17 @@ export const bothForms = ["legacy", "document"] as const;
 
 /** Returns a setting's dotted paths in one form, or in both. */
 export function pathsOf(name: SettingName, form?: Form): readonly string[] {
-  if (!form) return [...pathsOf(name, "legacy"), ...pathsOf(name, "document")];
+  if (!form) return pathsInBothForms(name);
   const paths = settings[name][form] ?? [];
   return typeof paths === "string" ? [paths] : paths;
 }
+
+const pathsInBothForms = memoize((name: SettingName) =>
+  bothForms.flatMap((form) => pathsOf(name, form)),
+);
+
+/** Splits a dotted path from the table into its keys. */
+export const splitPath = memoize((path: string): KeyPath => path.split("."));
 
 /** Returns the path at which a setting is written in a form. */
 export function pathOf(name: SettingName, form: Form): string {
@@ -40,8 +48,12 @@ export const isKnownKind = (kind: string) => knownKinds.has(kind);
 /** Whether a key matches one key of a path in the table, in which `*` matches any text. */
 export function matchesKey(pattern: string, key: string): boolean {
   if (!pattern.includes("*")) return pattern === key;
-  return new RegExp(`^${pattern.replaceAll("*", ".*")}$`, "s").test(key);
+  return wildcardOf(pattern).test(key);
 }
+
+const wildcardOf = memoize(
+  (pattern: string) => new RegExp(`^${pattern.replaceAll("*", ".*")}$`, "s"),
+);
 
 /** Whether two paths agree for as long as both go on, so that one contains the other. */
 const agree = (pattern: KeyPath, path: KeyPath) =>
@@ -52,11 +64,11 @@ const covers = (pattern: KeyPath, path: KeyPath) =>
 
 /** Whether a path is a setting, or a part of it. */
 export const isWithin = (path: KeyPath, name: SettingName) =>
-  pathsOf(name).some((pattern) => covers(pattern.split("."), path));
+  pathsOf(name).some((pattern) => covers(splitPath(pattern), path));
 
 /** Whether a path is a setting, a part of it, or a section that contains it. */
 export const overlaps = (path: KeyPath, name: SettingName) =>
-  pathsOf(name).some((pattern) => agree(pattern.split("."), path));
+  pathsOf(name).some((pattern) => agree(splitPath(pattern), path));
 
 type Value<Fact extends keyof Facts> = Exclude<Facts[Fact], Form | undefined>;
 

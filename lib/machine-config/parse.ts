@@ -2,6 +2,7 @@
 import { type Document, parseAllDocuments, visit } from "yaml";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { oneLine } from "../util/lines.ts";
+import { memoize } from "../util/memoize.ts";
 import { isMapping } from "../util/values.ts";
 import { withoutUnsetFields } from "./empty-values.ts";
 import { type Documents, readSetting } from "./read.ts";
@@ -32,24 +33,13 @@ export function changesBetween(before: string, after: string): SettingChange[] {
   });
 }
 
-/** Bounds the memory of a process that keeps reading configs, such as `phoebe status --watch`. */
-const maxCacheEntries = 4096;
-
 /**
- * Remembers what a text parses to, for the life of the process. Configs are passed around as text,
- * and each check reads them again. Checking one edit on 50 nodes takes 3.2 s of CPU without this,
- * 0.6 s if whole configs are remembered, and 0.3 s if their documents are too.
+ * Parses and normalizes a machine config. The result is cached, so callers must not modify it.
+ *
+ * Configs are passed around as text, and each check reads them again. Checking one edit on 50 nodes
+ * takes 3.2 s of CPU without a cache, 0.6 s if whole configs are cached, and 0.3 s if their
+ * documents are too.
  */
-function memoize<Value>(parse: (text: string) => Value): (text: string) => Value {
-  const cache = new Map<string, Value>();
-  return (text) => {
-    if (cache.size >= maxCacheEntries) cache.clear();
-    if (!cache.has(text)) cache.set(text, parse(text));
-    return cache.get(text) as Value;
-  };
-}
-
-/** Parses and normalizes a machine config. The result is cached, so callers must not modify it. */
 export const documentsIn = memoize((config: string) => normalizeDocuments(rawDocumentsIn(config)));
 
 /** Whether `documentsIn` can read a config. Talos accepts some YAML that this parser rejects. */

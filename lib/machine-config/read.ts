@@ -1,6 +1,6 @@
 /** Reads settings from a parsed machine config, by their names in `settings.ts`. */
 import { valueAt } from "../util/values.ts";
-import { matchesKey, pathsOf } from "./lookup.ts";
+import { matchesKey, pathsOf, splitPath } from "./lookup.ts";
 import type { Form } from "./settings/row.ts";
 import type { SettingName } from "./settings.ts";
 
@@ -12,10 +12,11 @@ export const kindInKey = (id: string) => id.replace(/ .*/s, "");
 
 /** Returns the value at a dotted path from the table, which has no `*` and crosses no list. */
 export function valueAtPath(documents: Documents, path: string): unknown {
-  const [first = "", ...rest] = path.split(".");
+  const keys = splitPath(path);
+  const first = keys[0] ?? "";
   return /^[A-Z]/.test(first)
-    ? valueAt(documents.get(first), ...rest)
-    : valueAt(documents.get(""), first, ...rest);
+    ? valueAt(documents.get(first), ...keys.slice(1))
+    : valueAt(documents.get(""), ...keys);
 }
 
 /**
@@ -31,7 +32,7 @@ export function readSetting(documents: Documents, name: SettingName, form?: Form
 
 /** Returns all values of a setting that can be in several list items or documents, legacy first. */
 export function readAll(documents: Documents, name: SettingName): unknown[] {
-  const legacy = pathsOf(name, "legacy").map((path) => follow(documents.get(""), path.split(".")));
+  const legacy = pathsOf(name, "legacy").map((path) => follow(documents.get(""), splitPath(path)));
   return [...legacy, ...readByDocument(documents, name).values()]
     .flat()
     .filter((value) => value !== undefined && value !== null);
@@ -42,7 +43,7 @@ export function readAll(documents: Documents, name: SettingName): unknown[] {
  * undefined where it is unset. If the row has several paths in one document, it is a list of them.
  */
 export function readByDocument(documents: Documents, name: SettingName): Map<string, unknown> {
-  const paths = pathsOf(name, "document").map((path) => path.split("."));
+  const paths = pathsOf(name, "document").map(splitPath);
   return new Map(
     [...documents].flatMap(([id, content]) => {
       const values = paths

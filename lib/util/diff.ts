@@ -18,6 +18,7 @@ export function diffTrees(
   after: unknown,
   path: readonly string[] = [],
 ): Difference[] {
+  if (Object.is(before, after)) return [];
   if (isBranch(before) && isBranch(after)) {
     const keys = Object.keys({ ...before, ...after });
     if (keys.length > 0)

@@ -1,5 +1,5 @@
 /** String helpers that have no dependencies. */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 
 /** Matches a DNS label as defined in RFC 1123, such as a hostname or the name of a namespace. */
 export const dnsLabel = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
@@ -10,7 +10,7 @@ export const pluralize = (count: number, noun: string) =>
 
 /** Returns the SHA-256 digest of a string or a file's content. */
 export const sha256 = (content: string | Buffer, encoding: "hex" | "base64" = "hex") =>
-  createHash("sha256").update(content).digest(encoding);
+  hash("sha256", content, encoding);
 
 /** Whether at least one pattern matches a string. */
 export const matchesAny = (patterns: readonly RegExp[], text: string) =>

@@ -1,6 +1,6 @@
 /** Computes how many replicas each workload lacks. An APIService counts as a single replica. */
 
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import type { ContainerExit, Pod } from "../../clients/kubernetes/types.ts";
 import { storageSystems } from "../../storage/systems.ts";
 import { truncate } from "../../util/redact.ts";
@@ -275,7 +275,7 @@ function asWorkload({ metadata, spec, status }: ApiService): Workload {
 
 /** A digest of 12 characters, which is short enough to store one for every workload. */
 export const digestOf = (value: unknown) =>
-  createHash("sha256").update(JSON.stringify(value)).digest("base64url").slice(0, 12);
+  hash("sha256", JSON.stringify(value), "base64url").slice(0, 12);
 
 /** `<kind>/<namespace>/<name>` of a pod's controller. A ReplicaSet stands for its Deployment. */
 export function ownerOf(pod: Pod): string {

@@ -2,6 +2,7 @@
  * Simulated Longhorn or Ceph storage: one volume with a replica on every node's second disk, and
  * the volumes that a test adds.
  */
+import { memoize } from "../../../lib/util/memoize.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
@@ -11,7 +12,7 @@ import type { App } from "./pod.ts";
 export type StorageKind = "none" | "longhorn" | "ceph";
 
 /** Formats seconds since the Unix epoch as RFC 3339. */
-export const timestamp = (seconds: number) => new Date(seconds * 1000).toISOString();
+export const timestamp = memoize((seconds: number) => new Date(seconds * 1000).toISOString());
 
 /** How many placement groups are both degraded and undersized while one OSD is down. */
 export const pgsPerOsd = 33;
