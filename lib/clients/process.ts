@@ -31,7 +31,7 @@ export class ProgramError extends RetryableError {}
  * Environment variables that make Go programs collect garbage less often. By default, talosctl
  * spends a quarter of a short call on garbage collection.
  */
-const goRuntimeSettings = { GOGC: "800", GOMEMLIMIT: "512MiB" };
+export const goRuntimeSettings = { GOGC: "800", GOMEMLIMIT: "512MiB" };
 
 /**
  * Runs a program and returns its standard output.

@@ -16,6 +16,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { devNull, tmpdir } from "node:os";
 import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
 import { argv } from "../../clients/arguments.ts";
+import { goRuntimeSettings } from "../../clients/process.ts";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { UnreadableError } from "../../util/files.ts";
@@ -104,7 +105,7 @@ export function runKustomize(
 function runKubectl(file: string, copy: Copy, target: string): string {
   const { status, stdout, stderr, error } = spawnSync("kubectl", argv`kustomize ${target}`, {
     encoding: "utf8",
-    env: kubectlEnvironment(),
+    env: { ...goRuntimeSettings, ...kubectlEnvironment() },
     maxBuffer: 2 ** 28,
     timeout: 120_000,
   });
