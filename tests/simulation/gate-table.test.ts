@@ -1,6 +1,6 @@
 /**
  * These tests disable one cell of the gate table at a time, and expect the simulation to report a
- * safety violation.
+ * safety violation. Without `CI=true`, each gate is disabled only in the first row that has it.
  */
 import { expect, onTestFinished, test } from "vitest";
 import {
@@ -10,6 +10,7 @@ import {
   gateTable,
 } from "../../lib/rollout/model/gate-table.ts";
 import { backupCheck } from "./model/addons.ts";
+import { isFullRun } from "./sample.ts";
 import { Simulation } from "./simulation.ts";
 
 /** Unsafe situations that a gate must block. The lease, drain and snapshot gates need none. */
@@ -111,21 +112,26 @@ const cells = Object.entries(triggers).flatMap(([row, trigger]) => {
   return gates.filter((gate) => rules[gate] !== "-").map((gate) => ({ row, gate, rules, trigger }));
 });
 
-test.each(cells)("$row needs the $gate gate", async ({ gate, rules, trigger }) => {
-  const run = async () => {
-    const sim = await Simulation.running({ controlPlane: 5, workers: 2, storage: "longhorn" });
-    sim.user.looksForStops = false;
-    if (gate === "checks") sim.stack.healthChecks = [backupCheck];
-    // This hazard takes a run of its own, so it cannot be injected in the middle of another.
-    if (gate === "baseline") await hazards.baseline?.(sim);
-    await trigger(sim, () => gate !== "baseline" && hazards[gate]?.(sim));
-  };
-  await run();
+const firstCells = gates.flatMap((gate) => cells.find((cell) => cell.gate === gate) ?? []);
 
-  const rule = rules[gate];
-  onTestFinished(() => {
-    rules[gate] = rule;
-  });
-  rules[gate] = "-";
-  await expect(run()).rejects.toThrow(new RegExp(`^${gate}:`));
-});
+test.each(isFullRun ? cells : firstCells)(
+  "$row needs the $gate gate",
+  async ({ gate, rules, trigger }) => {
+    const run = async () => {
+      const sim = await Simulation.running({ controlPlane: 5, workers: 2, storage: "longhorn" });
+      sim.user.looksForStops = false;
+      if (gate === "checks") sim.stack.healthChecks = [backupCheck];
+      // This hazard takes a run of its own, so it cannot be injected in the middle of another.
+      if (gate === "baseline") await hazards.baseline?.(sim);
+      await trigger(sim, () => gate !== "baseline" && hazards[gate]?.(sim));
+    };
+    await run();
+
+    const rule = rules[gate];
+    onTestFinished(() => {
+      rules[gate] = rule;
+    });
+    rules[gate] = "-";
+    await expect(run()).rejects.toThrow(new RegExp(`^${gate}:`));
+  },
+);

@@ -1,13 +1,14 @@
 /**
  * Runs 1000 random sequences of edits, faults and commands on simulated clusters. Each must keep
  * the safety guarantees in docs/guarantees.md. Everyday work must complete, and anything else may
- * only stop with a step that works. Without `CI=true`, only the first 100 run.
+ * only stop with a step that works. Without `CI=true`, only the first 100 run, and a tenth of the
+ * rare ones.
  */
 
 import { expect, test } from "vitest";
 import { playNumber } from "./generated/property.ts";
 import { surveyInThreads } from "./generated/threads.ts";
-import { isFullRun, sampled } from "./sample.ts";
+import { isFullRun, sampled, sampleOf } from "./sample.ts";
 
 // This test needs no timeout, because the simulation detects an endless run in virtual time.
 test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
@@ -48,7 +49,7 @@ test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
 });
 
 // These are rare. A change of the generator gives these numbers other scenarios.
-test.each([
+const rareScenarios: [number, string][] = [
   [404000650, "API servers two minor versions apart"],
   [415000754, "a broken control plane node during a restore"],
   [416000473, "a control plane node that its first config cuts off"],
@@ -68,4 +69,8 @@ test.each([
   [3804000045, "a worker loses its disk while the rollout is idle"],
   [3908000614, "a downgrade past broken kubelets during a restore"],
   [8501001938, "a first config that cuts every control plane node off"],
-])("the printed steps work in scenario %i: %s", (number) => playNumber(number));
+];
+
+test.each(sampleOf(rareScenarios))("the printed steps work in scenario %i: %s", (number) =>
+  playNumber(number),
+);

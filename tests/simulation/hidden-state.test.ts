@@ -1,5 +1,5 @@
 /** Situations in which what a cluster reports at one moment is incomplete or misleading. */
-import { afterEach, describe, expect, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import { ClientError } from "../../lib/util/errors.ts";
 import {
   converge,
@@ -12,11 +12,9 @@ import {
 } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
 import { referencedSecret } from "./model/machine-config.ts";
-import * as status from "./model/talos-status.ts";
+import { failuresOf } from "./model/talos-status.ts";
 import { Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
-
-afterEach(() => vi.restoreAllMocks());
 
 const systemVolume = (name: string, content: object) => ({
   apiVersion: "v1alpha1",
@@ -56,15 +54,16 @@ describe("a new schematic whose extension service waits for its config", () => {
 
   async function withService(name: string) {
     const sim = await Simulation.running({ workers: 1 });
-    const { machineStatusOf, servicesOf } = status;
-    vi.spyOn(status, "machineStatusOf").mockImplementation((machine) => ({
-      ...machineStatusOf(machine),
-      ...(isAwaitingServiceConfig(machine) && { stage: "booting" }),
-    }));
-    vi.spyOn(status, "servicesOf").mockImplementation((machine, hasQuorum) => [
-      ...servicesOf(machine, hasQuorum),
-      ...(isAwaitingServiceConfig(machine) ? [{ name, state: "Waiting", healthy: false }] : []),
-    ]);
+    const isAwaitingAt = (address = "") =>
+      isAwaitingServiceConfig(sim.cluster.machineAt(address) as Machine);
+    rewriteTalos("machineStatuses", (statuses, addresses) =>
+      statuses.map((status, index) =>
+        isAwaitingAt(addresses[index]) ? { ...status, stage: "booting" } : status,
+      ),
+    );
+    rewriteTalos("services", (services, address) =>
+      isAwaitingAt(address) ? [...services, { name, state: "Waiting", healthy: false }] : services,
+    );
     sim.stack.schematicId = otherSchematic;
     return sim;
   }
@@ -158,11 +157,11 @@ test("a corrected config is not rolled back because the old pod is still crashin
   sim.stack.revert("crashApiServer");
 
   // The old pod looks healthy until the fix is sent, and then fails for longer than nodeTimeout.
-  let failures: ReturnType<typeof status.failuresOf> = [];
+  let failures: ReturnType<typeof failuresOf> = [];
   rewriteTalos("componentFailures", () => failures);
   rewriteTalos("staticPods", (pods) => (failures.length > 0 ? [] : pods));
   sim.after("applyConfig c1", () => {
-    failures = status.failuresOf(sim.machine("c1"));
+    failures = failuresOf(sim.machine("c1"));
     sim.later(200, () => failures.pop());
   });
   expect((await converge(sim)).changes).toEqual(["applyConfig c1 no-reboot"]);

@@ -9,3 +9,7 @@ export const sampleInterval = isFullRun ? 1 : 10;
 
 /** Scales a number of scenarios in a full run down to this run. */
 export const sampled = (count: number) => count / sampleInterval;
+
+/** Selects the scenarios of a list that this run plays. */
+export const sampleOf = <T>(scenarios: readonly T[]) =>
+  scenarios.filter((_, index) => index % sampleInterval === 0);

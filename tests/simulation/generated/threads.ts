@@ -2,12 +2,14 @@
 import { once } from "node:events";
 import { availableParallelism } from "node:os";
 import { parentPort, Worker, workerData } from "node:worker_threads";
+import { isFullRun } from "../sample.ts";
 import { type Survey, survey } from "./property.ts";
 
 /** Plays scenarios in several threads, and returns what one thread would have found. */
 export async function surveyInThreads(count: number): Promise<Survey> {
-  // Vitest measures coverage only in its own thread.
-  if (process.env.npm_lifecycle_event === "test:coverage") return survey({ count });
+  // A new thread has to compile the code again, which a sample does not repay. And Vitest measures
+  // coverage only in its own thread.
+  if (!isFullRun || process.env.npm_lifecycle_event === "test:coverage") return survey({ count });
 
   const threads = Math.min(availableParallelism(), 8);
   const surveys = Array.from({ length: threads }, async (_, first): Promise<Survey> => {

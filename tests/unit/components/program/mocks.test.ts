@@ -29,7 +29,7 @@ function runGuideTest(env: Record<string, string> = {}) {
   symlinkSync(join(packageRoot, "node_modules/@pulumi"), join(cwd, "node_modules/@pulumi"));
   return execa(process.execPath, ["--import=./isolate.js", "index.test.ts"], {
     cwd,
-    env: { PATH: join(cwd, "bin"), ...env },
+    env: { PATH: join(cwd, "bin"), NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE, ...env },
     extendEnv: false,
     all: true,
     reject: false,
