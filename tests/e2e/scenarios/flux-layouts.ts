@@ -48,6 +48,13 @@ const secret = (name: string) =>
   object("v1", "Secret", inFluxSystem(name), { stringData: { key: `op://home/${name}/key` } });
 const decryption = { provider: "sops", secretRef: { name: "sops-age" } };
 
+/** No controller reports on the objects, and a run would wait 30 seconds for that. */
+const readyByDefault = {
+  type: "object",
+  "x-kubernetes-preserve-unknown-fields": true,
+  default: { conditions: [{ type: "Ready", status: "True" }] },
+};
+
 const crd = (group: string, kind: string, plural: string) =>
   object(
     "apiextensions.k8s.io/v1",
@@ -64,7 +71,11 @@ const crd = (group: string, kind: string, plural: string) =>
             served: true,
             storage: true,
             schema: {
-              openAPIV3Schema: { type: "object", "x-kubernetes-preserve-unknown-fields": true },
+              openAPIV3Schema: {
+                type: "object",
+                "x-kubernetes-preserve-unknown-fields": true,
+                properties: { status: readyByDefault },
+              },
             },
           },
         ],
@@ -317,7 +328,7 @@ export async function importAndRebuild(layout: Layout): Promise<void> {
 
   await step("the stack brings up an empty machine", async () => {
     const lab = await Lab.start(name, { chartMirror: ".lab/mirror" }, { stack: name, project });
-    await lab.up();
+    expect((await lab.up()).text).toMatch(/Flux's \w+ flux-system\/\S+ is ready/);
     await lab.writeCredentials();
     expect(await lab.nodeStatuses()).toEqual({ [name]: "Ready" });
     await layout.verify(lab);

@@ -3,8 +3,10 @@
  * so the scenario writes the statuses that Flux would.
  */
 import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
 import { execaSync } from "execa";
 import { expect } from "vitest";
+import { retryAnnotation } from "../../../lib/releases/flux/sync-objects.ts";
 import { Lab, nodes, root, step } from "../lab.ts";
 
 const releaseFile = (chart: string, version: string, rest = "") =>
@@ -62,6 +64,21 @@ export async function correctFluxSync(): Promise<void> {
       "--type=merge",
       `-p=${JSON.stringify({ status })}`,
     );
+  /** Reports on each object, as Flux would. Otherwise the run would wait 30 seconds for that. */
+  const answerRetriesDuring = async (run: Promise<unknown>) => {
+    const conditions = [{ type: "Ready", status: "False", reason: "GitOperationFailed" }];
+    const ended = run.then(() => true);
+    while (!(await Promise.race([ended, setTimeout(2000, false)]))) {
+      const { items } = JSON.parse(
+        await kubectl("get", "gitrepositories,kustomizations", "-ojson"),
+      );
+      for (const { kind, metadata, status } of items) {
+        const lastHandledReconcileAt = metadata.annotations?.[retryAnnotation];
+        if (!status?.conditions || status.lastHandledReconcileAt !== lastHandledReconcileAt)
+          await setStatus(`${kind}/${metadata.name}`, { conditions, lastHandledReconcileAt });
+      }
+    }
+  };
   const corrected = { url: "https://git.invalid/home" };
 
   await step("the end of the first run says that Flux has not reported", async () => {
@@ -90,7 +107,7 @@ export async function correctFluxSync(): Promise<void> {
 
   await step("the corrected files are applied, and removed fields go", async () => {
     declare(lab, "home", "", "right: op://a/b/right");
-    await lab.up();
+    await answerRetriesDuring(lab.up());
     expect(await readSpecs()).toEqual([corrected, corrected]);
     const { data } = JSON.parse(await kubectl("get", "secret/git", "-ojson"));
     expect(Object.keys(data)).toEqual(["right"]);

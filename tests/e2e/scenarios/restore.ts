@@ -34,6 +34,8 @@ export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
   });
 
   await step("after two disks are lost, restore refuses to erase a local volume", async () => {
+    // Each restore first watches for a tenth of this time whether quorum returns.
+    await lab.configure({ nodeTimeout: 180 });
     for (const name of ["ryzen", "intel"]) await lab.power(name, "wipe");
     const photo = join(lab.folder, "machines/m1/ephemeral/photos/1.jpg");
     mkdirSync(dirname(photo));
@@ -55,6 +57,7 @@ export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
     killed.kill("SIGKILL");
     expect((await killed).all).toMatch(/m1.*\n +erases \/dev\/\w+ \(EPHEMERAL\)\n/);
 
+    await lab.configure({ nodeTimeout: 600 });
     const { exitCode, all } = await restore();
     expect(exitCode, all).toBe(0);
     expect((await lab.machine("worker")).bootID).not.toBe(bootID);
