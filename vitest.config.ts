@@ -22,6 +22,9 @@ const needsIsolation = (file: string) =>
  */
 function projectsWithoutLab(name: string, pattern: string, setupFiles: string[] = []) {
   const isolated = globSync(pattern, { cwd: import.meta.dirname }).filter(needsIsolation);
+  // Vite's loader slows down each use of an import, and so the simulation. A report of coverage
+  // merges several projects, which therefore all keep that loader.
+  const loadsNatively = name === "unit" && !process.argv.includes("--coverage");
   // The timeouts allow for a busy machine.
   const timeouts = { testTimeout: 60_000, hookTimeout: 60_000 };
   return [
@@ -30,6 +33,7 @@ function projectsWithoutLab(name: string, pattern: string, setupFiles: string[] 
       include: [pattern],
       exclude: [...isolated, ...unsupportedTests],
       isolate: false,
+      experimental: { viteModuleRunner: !loadsNatively, nodeLoader: false },
       setupFiles: [...setupFiles, "tests/reset-filter.ts"],
     },
     { name: `${name}-isolated`, include: isolated, exclude: unsupportedTests, setupFiles },
@@ -37,8 +41,9 @@ function projectsWithoutLab(name: string, pattern: string, setupFiles: string[] 
 }
 
 const labTests = {
-  // With two labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
-  env: { GOMAXPROCS: "1" },
+  // With two labs on two cores, more threads and more garbage collection in Pulumi, talosctl and
+  // Helm only cost CPU.
+  env: { GOMAXPROCS: "1", GOGC: "800", GOMEMLIMIT: "512MiB" },
   testTimeout: 2_400_000,
   hookTimeout: 120_000,
 };
@@ -47,22 +52,26 @@ const labTests = {
 const officialPluginTests = "tests/e2e/{acceptance,rehearse}.test.ts";
 
 /** These test the lab itself, or repeat in a lab what the simulation or another lab shows. */
-const extendedTests = "tests/e2e/{install,lab,proxy,rehearsal-charts,storage}.test.ts";
+const extendedTests =
+  "tests/e2e/{encryption-key,install,lab,lost-node,proxy,rehearsal-charts,storage,talos-contract}.test.ts";
 
 /** The end-to-end files that take longest, in descending order. */
 const longestFiles = [
   "homelab",
-  "upgrade",
   "package",
+  "upgrade",
   "apps",
-  "phoebe",
   "rehearse",
   "flux",
-  "storage",
-  "lab",
-  "talos-contract",
   "preview",
+  "phoebe",
+  "storage",
+  "lost-node",
+  "lab",
   "edits",
+  "talos-contract",
+  "init",
+  "machine-resources",
   "proxy",
   "acceptance",
 ];

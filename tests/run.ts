@@ -41,7 +41,8 @@ const go = (...args: string[]) => ["go", "-C", "lab/machines", ...args, "./..."]
 
 const suites: Record<string, Record<string, Stage>> = {
   fast: {
-    types: { command: ["tsc", "-p", "."] },
+    // Each further checker would work out the shared types again.
+    types: { command: ["tsc", "-p", ".", "--checkers", "1"] },
     lint: { command: ["biome", "check"] },
     unused: { command: ["knip"] },
     schema: { command: ["node", "scripts/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
@@ -58,6 +59,7 @@ const suites: Record<string, Record<string, Stage>> = {
     staticcheck: { command: go("tool", "staticcheck"), background: true },
     // The vet that `go test` includes would analyze every dependency a second time.
     go: { command: go("test", "-vet=off"), tools: "lab" },
+    edits: { command: vitest("integration", "config/mutation"), tools: "clients" },
     labs: { command: vitest("extended"), tools: "lab" },
   },
   plugins: { plugins: { command: vitest("plugins"), tools: "lab" } },
@@ -74,7 +76,7 @@ const suites: Record<string, Record<string, Stage>> = {
 };
 
 const notRunByFastSuite = `
-Not run:${isFullRun ? "" : "\n  CI=true npm test           all generated scenarios and kill points, instead of a tenth"}
+Not run:${isFullRun ? "" : "\n  CI=true npm test           all generated scenarios, kill points and gates, instead of a sample"}
   npm run test:integration   tests that run talosctl, Helm or kubectl, or need Linux
   npm run test:e2e           end-to-end tests in labs
   npm run test:extended      further end-to-end tests, and the checks of the lab's Go code

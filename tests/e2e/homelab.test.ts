@@ -12,7 +12,7 @@ import { expectPatches } from "./assertions.ts";
 import { configDocument } from "./fixtures.ts";
 import { Lab, type LabNode, root, step } from "./lab.ts";
 import { listProcesses } from "./processes.ts";
-import { removeWorker, replaceLostNode } from "./scenarios/nodes.ts";
+import { removeWorker } from "./scenarios/nodes.ts";
 import { rebootConcurrently } from "./scenarios/reboot.ts";
 import { restoreAfterQuorumLoss } from "./scenarios/restore.ts";
 
@@ -20,7 +20,7 @@ const stack = readStackFile(root, "Pulumi.homelab.yaml");
 const declared = stack.nodes as LabNode[];
 const patches = String(stack.patches);
 
-test("homelab comes up without a leak, is restored, and gains and loses nodes", async () => {
+test("homelab comes up without a leak, is restored, and gains and loses a node", async () => {
   const lab = await Lab.start("homelab", {}, { stack: "homelab" });
   const commandLines = new Set<string>();
   const sampler = setInterval(() => {
@@ -54,7 +54,8 @@ test("homelab comes up without a leak, is restored, and gains and loses nodes", 
   await rebootConcurrently(lab);
   await restoreAfterQuorumLoss(lab);
   await removeWorker(lab, declared);
-  await replaceLostNode(lab, declared);
+  await lab.expectEmptyPreview();
+  await lab.expectHealthy();
 });
 
 /** Puts Talos on a machine's disk, without a config, and waits until the machine has booted it. */

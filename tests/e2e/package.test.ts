@@ -412,6 +412,8 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
 
   await importAndUpgrade(lab, join(folder, "clone/talos"));
 
+  // Like the other tests of the rehearsal, this step runs only in `npm run test:plugins`.
+  if (process.env.LAB_KUBERNETES_PLUGIN !== "official") return;
   await step(
     "a rehearsal builds HEAD with the HelmRelease's new version, without index.ts",
     async () => {

@@ -1,11 +1,10 @@
 /**
  * A preview's plan matches what then happens to the machines. The cluster, which has the newest
- * config format, then goes through a key rotation and bad edits.
+ * config format, then goes through bad edits.
  */
 import { expect, test } from "vitest";
 import { configDocument } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
-import { rotateEncryptionKey } from "./scenarios/rotation.ts";
 import { makeBadEdits } from "./scenarios/safe-config.ts";
 import { readUnreadableData } from "./scenarios/stored-data.ts";
 
@@ -66,6 +65,5 @@ test("a preview predicts every boot, and a bad edit does no harm", async () => {
 
   await lab.writeCredentials();
   await readUnreadableData(lab, "plan-w1");
-  await rotateEncryptionKey(lab);
   await makeBadEdits(lab);
 });

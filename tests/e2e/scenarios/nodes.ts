@@ -1,10 +1,10 @@
 /** Removing nodes. Only `phoebe remove-node` wipes a node, never a Pulumi deletion. */
-import { mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { exitCodes } from "../../../cli/exit-codes.ts";
 import { cordonLabel } from "../../../lib/rollout/model/node-state.ts";
-import { type Lab, type LabNode, root, step } from "../lab.ts";
+import { type Lab, type LabNode, step } from "../lab.ts";
 
 const ready = (...names: string[]) => Object.fromEntries(names.map((name) => [name, "Ready"]));
 const removeNode = (lab: Lab, ...args: string[]) =>
@@ -63,26 +63,4 @@ export async function removeWorker(lab: Lab, declared: readonly LabNode[]): Prom
       .poll(async () => (await inKubeSystem("get", record)).all, { timeout: 60_000 })
       .toContain("NotFound"),
   );
-}
-
-/** Needs only the `declared` nodes of the stack `homelab`, with its patches in `stack/`. */
-export async function replaceLostNode(lab: Lab, declared: readonly LabNode[]): Promise<void> {
-  await step("after remove-node --lost, a replacement joins etcd", async () => {
-    await lab.power("m1", "off");
-    const patchesOf = (hostname: string) => join(root, lab.path("stack/nodes"), hostname);
-    renameSync(patchesOf("m1"), patchesOf("m2"));
-    const replacement = { hostname: "m2", address: "192.168.1.104" };
-    await lab.configure({
-      nodes: declared.map((node) => (node.hostname === "m1" ? { ...node, ...replacement } : node)),
-    });
-    // Requests fail while the virtual IP moves to another node.
-    await expect
-      .poll(() => lab.nodeStatuses().catch(() => ({})), { timeout: 180_000, interval: 1000 })
-      .toMatchObject({ m1: "NotReady" });
-    const { exitCode, all } = await removeNode(lab, "m1", "--lost");
-    expect(exitCode, all).toBe(0);
-    await lab.up();
-    expect(await lab.nodeStatuses()).toEqual(ready("ryzen", "intel", "m2"));
-    await lab.expectHealthy();
-  });
 }

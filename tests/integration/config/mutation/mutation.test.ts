@@ -1,6 +1,6 @@
 /**
  * Edits a valid repository at random. Reading it must give a result or a UserError, which is
- * printed without a stack trace. To try other edits:
+ * printed without a stack trace. `npm run test:extended` tries more edits. To try others:
  *
  *     MUTATION_SEED=7 MUTATION_COUNT=5000 npx --offline vitest run tests/integration/config/mutation
  */
@@ -18,6 +18,7 @@ import { appFiles, machineFiles } from "./files.ts";
 import { mutate, mutationsOf } from "./mutate.ts";
 
 const { MUTATION_SEED = "1", MUTATION_COUNT } = process.env;
+const share = process.env.npm_lifecycle_event === "test:extended" ? 1 : 0.3;
 const original: Record<string, string> = { ...machineFiles, ...appFiles };
 
 async function load(root: string) {
@@ -84,7 +85,7 @@ test.each([
   });
   await fc.assert(property, {
     seed: Number(MUTATION_SEED),
-    numRuns: Number(MUTATION_COUNT ?? count),
+    numRuns: Number(MUTATION_COUNT ?? Math.round(count * share)),
     plugins: [fc.unbiased()],
   });
 });

@@ -1,0 +1,32 @@
+/** A control plane node is lost for good, and another machine takes its place. */
+import { expect, test } from "vitest";
+import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
+
+test("after remove-node --lost, a replacement joins etcd", async () => {
+  const [c1, c2, c3, c4] = nodes("lost", "10.123.0", { controlPlane: 4 });
+  const settings = { endpoint: "https://10.123.0.8:6443", nodes: [c1, c2, c3] };
+  const lab = await Lab.start("lost-node", settings, { files: virtualIpPatch("10.123.0.8") });
+  await step("brings up the cluster", () => lab.upWithoutCheck());
+  await lab.writeCredentials();
+
+  await step("the lost node is removed", async () => {
+    await lab.power("lost-c2", "off");
+    // The node has to stay silent for a tenth of the timeout.
+    await lab.configure({ nodes: [c1, c3, c4], nodeTimeout: 180 });
+    // Requests fail while the virtual IP moves to another node.
+    await expect
+      .poll(() => lab.nodeStatuses().catch(() => ({})), { timeout: 180_000, interval: 1000 })
+      .toMatchObject({ "lost-c2": "NotReady" });
+    await lab.run("phoebe", "remove-node", "--yes", "lost-c2", "--lost");
+  });
+
+  await step("the replacement joins", async () => {
+    await lab.up();
+    expect(await lab.nodeStatuses()).toEqual({
+      "lost-c1": "Ready",
+      "lost-c3": "Ready",
+      "lost-c4": "Ready",
+    });
+    await lab.expectHealthy();
+  });
+});
