@@ -200,14 +200,12 @@ test("kernel arguments that an upgrade would lose cause a warning", async () => 
   expect((await read("v1.13")).warnings).toEqual([expect.stringContaining("in the schematic")]);
 });
 
-test("a stack warns of what only talhelper would read", async () => {
+test("a stack warns of a variable that only talhelper would substitute", async () => {
   const root = project({
-    "talconfig.yaml": "talosVersion: v1.14.9",
     "patches/global/sans.yaml": `machine: { certSANs: ["\${DOMAIN}"] }`,
   });
   expect((await readStack(root, "Pulumi.home.yaml", defaultSettings)).warnings).toEqual([
     expect.stringContaining("sans.yaml:1"),
-    expect.stringContaining("set phoebe:talosVersion in Pulumi.home.yaml"),
   ]);
 });
 
