@@ -32,7 +32,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 24
   });
   await step("a bring-up ends with a summary", async () => {
     expect((await lab.upWithoutCheck()).text).toMatch(
-      /Summary: 4 of 4 nodes done[\s\S]*data-w3 +done .* installed/,
+      /Summary: 4 of 4 nodes and 1 of 1 release done[\s\S]*data-w3 +done .* installed/,
     );
   });
   await lab.writeCredentials();
