@@ -109,6 +109,12 @@ function runKubectl(file: string, copy: Copy, target: string): string {
     maxBuffer: 2 ** 28,
     timeout: 120_000,
   });
+  if (error && "code" in error && error.code === "ETIMEDOUT") {
+    throw new UserError(
+      `${file}: kubectl kustomize did not finish in two minutes. Check its files for a YAML alias ` +
+        "that refers to itself.",
+    );
+  }
   if (error) throw new UserError(`${file} needs kubectl, which cannot be run: ${error.message}`);
   if (status === 0) return stdout;
   const message = copy.restoreNames(stderr.replace(/^# Warning: .*\n/gm, "").trim());
