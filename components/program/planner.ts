@@ -6,6 +6,7 @@ import { prefetchCharts } from "../../lib/config/apps/charts.ts";
 import { checkTools, toolsToLoadStack } from "../../lib/config/check-tools.ts";
 import { type OpenedStack, openStack, readStack } from "../../lib/config/load.ts";
 import { declaredTalosVersions } from "../../lib/config/node-versions.ts";
+import { readAllowVariable } from "../../lib/config/overrides.ts";
 import { previousToolWarnings } from "../../lib/config/previous-tools.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
 import type { Settings } from "../../lib/config/settings.ts";
@@ -38,6 +39,8 @@ export async function createPlanner(
   secureValues: readonly string[],
   previews: readonly ConfirmedPreview[],
 ) {
+  // Report an invalid override now, before the program creates any resource.
+  readAllowVariable(process.env);
   await checkProgramTools(cluster);
   const stackFile = `Pulumi.${pulumi.getStack()}.yaml`;
   const declared = await readStack(projectRoot, stackFile, settings);

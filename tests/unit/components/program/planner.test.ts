@@ -1,5 +1,5 @@
 import * as pulumi from "@pulumi/pulumi";
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { warned } from "../../../../components/program/log.ts";
 import { createPlanner } from "../../../../components/program/planner.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
@@ -84,4 +84,11 @@ test("a note of the rebuild check is not a warning", async () => {
 test("the plan of a running cluster renders no chart", async () => {
   await planWithVerdict(false, "fails");
   expect(checkRebuild).not.toHaveBeenCalled();
+});
+
+test("an invalid override stops the program while it loads the stack", async () => {
+  vi.stubEnv("PHOEBE_ALLOW", "drift/w1");
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const created = createPlanner(defaultSettings, parseCluster(defaultSettings), [], []);
+  await expect(created).rejects.toThrow("check/image-drift/w1");
 });
