@@ -206,7 +206,8 @@ function findCheckProblem(name: string, check: string): string | undefined {
   const page = `. See ${docLink("reference/refusals.md")}`;
   if (!checks.has(check))
     return `is not for a known check${didYouMean(check, [...checks.keys()], page)}`;
-  if (!checks.get(check)?.override) return `is for a check that cannot be overridden${page}`;
+  if (!checks.get(check)?.override)
+    return `is for a check that cannot be overridden with check/${page}`;
   const form = overrideFormOf(check);
   const pattern = form.replace("<object>", `${word}(/${word}){1,2}`).replace(/<.*?>/g, word);
   return matching(pattern).test(name) ? undefined : `should be ${form}`;

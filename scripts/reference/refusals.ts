@@ -8,7 +8,7 @@ import { code, sentence, table } from "./markdown.ts";
 export function documentRefusals(): string[] {
   const topics = Object.entries<Record<string, Check>>(checksByTopic).flatMap(([topic, checks]) => [
     `## ${topic}`,
-    table(["Check", "Protects against", "Override"], Object.entries(checks).map(rowOf)),
+    table(["Check", "Protects against", "`check/` override"], Object.entries(checks).map(rowOf)),
   ]);
   return [introduction, ...topics];
 }
@@ -30,5 +30,5 @@ namespace.`;
 
 function rowOf([name, { against, override }]: [string, Check]): string[] {
   const scope = override?.scope === "run" ? ", for one run" : "";
-  return [code(name), sentence(against), override ? code(overrideFormOf(name)) + scope : "Never"];
+  return [code(name), sentence(against), override ? code(overrideFormOf(name)) + scope : "None"];
 }
