@@ -65,6 +65,18 @@ test("a new node that cannot be probed causes a warning", async () => {
   expect(log.join("\n")).toContain("w1: skipped the checks of its network");
 });
 
+test("new nodes cause no warning if DNS starts to answer soon", async () => {
+  const sim = await smallCluster();
+  const { scheduler, probePods } = sim.cluster;
+  const answersAt = scheduler.now + 90;
+  probePods.hasDns = () => scheduler.now >= answersAt;
+  const { log } = await sim.command((context) =>
+    probeNewNodes(context, peersOf(sim), peersOf(sim)),
+  );
+  expect(log.join("\n")).not.toContain("does not pass");
+  expect(scheduler.now).toBeGreaterThanOrEqual(answersAt);
+});
+
 describe("a drained node that fails a probe", () => {
   async function mayBeUncordoned({
     probe = "NamesResolve" as ConditionType,

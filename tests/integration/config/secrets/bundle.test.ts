@@ -3,6 +3,7 @@
  * which every value is a 1Password reference, `op://vault/item/<name>`.
  */
 
+import { X509Certificate } from "node:crypto";
 import { chmodSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -102,11 +103,8 @@ describe("reading secrets", () => {
         /TOKEN/,
       ),
       ...encrypted("apps/web/manifests/a.yaml", secret, /^data/),
-      "bin/sops": '#!/bin/sh\n[ "$1" = --decrypt ] && cat "$2.decrypted"\n',
     });
-    chmodSync(join(root, "bin/sops"), 0o755);
-    vi.stubEnv("PATH", `${join(root, "bin")}:${process.env.PATH}`);
-    onTestFinished(() => void vi.unstubAllEnvs());
+    useFakeSops();
     const stack = await readStack(root, "Pulumi.home.yaml", defaultSettings);
     expect(JSON.stringify([...stack.configs, ...stack.manifests])).not.toMatch(
       /hunter2|aHVudGVyMw/,
@@ -116,7 +114,26 @@ describe("reading secrets", () => {
     expect(secretConfigs.get("w1")).toMatch(/TOKEN: "?hunter2"?\n/);
     expect(manifests[0]?.objects[0]?.data).toEqual({ a: "aHVudGVyMw==" });
   });
+
+  test("a syntax error in what SOPS prints does not reveal the text", async () => {
+    const root = project({
+      ...encrypted("s.yaml", plainBundle),
+      "s.yaml.decrypted": "a: |hunter2",
+    });
+    useFakeSops();
+    const error = await openSecrets(root, "s.yaml", []).catch(String);
+    expect(error).toContain("is not valid YAML");
+    expect(error).not.toContain("hunter2");
+  });
 });
+
+/** Puts a `sops` on the PATH that prints `<file>.decrypted`, until the test ends. */
+function useFakeSops(): void {
+  const folder = project({ sops: '#!/bin/sh\n[ "$1" = --decrypt ] && cat "$2.decrypted"\n' });
+  chmodSync(join(folder, "sops"), 0o755);
+  vi.stubEnv("PATH", `${folder}:${process.env.PATH}`);
+  onTestFinished(() => void vi.unstubAllEnvs());
+}
 
 /** Returns the value in `plainBundle` that a reference in `secretsFile` stands for. */
 function storedValue(reference: string): string {
@@ -183,6 +200,17 @@ test("a key that does not belong to its certificate is refused", async () => {
   await expect(openSecrets(root, { command: ["cat", "secrets.json"] }, [])).rejects.toThrow(
     "certs.os: the key does not belong to the certificate",
   );
+});
+
+test("an expired CA is refused", () => {
+  const root = project({ "s.yaml": stringify(plainBundle) });
+  const expiry = new X509Certificate(atob(plainBundle.certs.os.crt)).validToDate;
+  onTestFinished(() => void vi.useRealTimers());
+
+  vi.setSystemTime(expiry.getTime() - 3_600_000);
+  expect(() => readSecretsFile(root, "s.yaml")).not.toThrow();
+  vi.setSystemTime(expiry.getTime() + 1000);
+  expect(() => readSecretsFile(root, "s.yaml")).toThrow("certs.os: expired on");
 });
 
 describe("the form of each value", () => {
