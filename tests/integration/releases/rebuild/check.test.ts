@@ -112,6 +112,12 @@ describe("the CNI", () => {
       patch({ network: { cni: { name: "custom", urls } } }),
       [],
     ],
+    [
+      "a custom CNI without URLs is none",
+      { flux },
+      patch({ network: { cni: { name: "custom" } } }),
+      ["[rebuild-cni] CNI"],
+    ],
     ["an inline manifest can be one", { flux }, inline(inKubeSystem("calico")), []],
     ["a manifest can be one", {}, { "apps/a/manifests/a.yaml": manifest(cniPlugin("antrea")) }, []],
     ["a declared operator is one", { a: { ...network, templates: hostPod("Deployment") } }, {}, []],
@@ -296,6 +302,12 @@ describe("kinds", () => {
       {},
       [missing],
     ],
+    [
+      "may not come from a version that is not served",
+      { user: { ...user(), crds: alarmCrd.replace("served: true", "served: false") } },
+      {},
+      [missing],
+    ],
     ["may come from Talos", { user: user() }, inline(alarmCrd), []],
     [
       "in manifests/ precede every release",
@@ -323,6 +335,34 @@ describe("kinds", () => {
     "name: one",
     "name: one\n  annotations: { helm.sh/hook: post-install }",
   );
+
+  test("are not needed for a chart's tests", async () => {
+    const templates = hook.replace("post-install", "test");
+    expect(await findingsAbout(/CRD/, { a: { templates } })).toEqual([]);
+  });
+
+  test.each([
+    [{ skipCrds: true }, { ...user(), crds: alarmCrd }, [missing]],
+    [{ skipHooks: true }, { templates: hook }, []],
+  ])("follow a HelmRelease's option %j", async (options, a, expected) => {
+    const root = projectWith({ network, flux, a });
+    const stack = await readStack(root, "Pulumi.home.yaml", mirrored);
+    const releases = stack.releases.map((each) =>
+      each.name === "a" ? { ...each, options } : each,
+    );
+    const { findings } = await checkRebuild(root, { ...stack, releases });
+    expect(findings.map(({ detail }) => detail)).toEqual(containing(...expected));
+  });
+
+  test.each([
+    ["v1.36.3", ["does not serve ClusterTrustBundle"]],
+    ["v1.37.3", []],
+  ])("are those of the declared Kubernetes, %s", async (kubernetesVersion, expected) => {
+    const a = { templates: manifest(object("certificates.k8s.io/v1", "ClusterTrustBundle", "a")) };
+    const { findings } = await check(projectWith({ network, flux, a }), { kubernetesVersion });
+    expect(findings).toEqual(containing(...expected));
+  });
+
   const operator = (hostNetwork: boolean) =>
     inline(manifest(workload("Deployment", "operator", { hostNetwork })));
   test.each([
@@ -331,6 +371,7 @@ describe("kinds", () => {
     ["warning", "an earlier operator runs without it", alarm, operator(true)],
     ["warning", "a URL may have the CRD", alarm, patch({ extraManifests: ["https://a.example"] })],
     ["warning", "only a hook needs it", hook, {}],
+    ["[rebuild-kinds]", "not only a hook needs it", `${hook}---\n${alarm}`, {}],
   ])("that the CNI lacks get a %s if %s", async (severity, _, templates, files) => {
     const apps = { network: { ...network, templates }, alarms: alarms() };
     expect(await findingsAbout(/CRD/, apps, files)).toEqual(
@@ -439,7 +480,10 @@ describe("the handover", () => {
     ],
     [
       "needs DNS",
-      { flux },
+      {
+        flux,
+        web: { templates: manifest(object("v1", "Service", "web", { ports: [{ port: 80 }] })) },
+      },
       { "patches/controller/dns.yaml": "" },
       ["warning DNS: nothing installs"],
     ],
