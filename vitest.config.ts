@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { basename } from "node:path";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
+import { goRuntimeSettings } from "./lib/clients/process.ts";
 import { durationReporter, ProgressReporter } from "./tests/reporters.ts";
 
 // On macOS, the temporary folder is behind a symbolic link, and tests compare paths.
@@ -43,7 +44,7 @@ function projectsWithoutLab(name: string, pattern: string, setupFiles: string[] 
 const labTests = {
   // With two labs on two cores, more threads and more garbage collection in Pulumi, talosctl and
   // Helm only cost CPU.
-  env: { GOMAXPROCS: "1", GOGC: "800", GOMEMLIMIT: "512MiB" },
+  env: { GOMAXPROCS: "1", ...goRuntimeSettings },
   testTimeout: 2_400_000,
   hookTimeout: 120_000,
 };

@@ -1,10 +1,11 @@
 /** Compares a release's declared values with those that it runs with. */
 
 import { isDeepStrictEqual } from "node:util";
+import { fieldAt } from "../config/apps/documents.ts";
 import { aboutNodes, refusal } from "../rollout/model/finding.ts";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
-import { sortKeys, valueAt } from "../util/values.ts";
+import { sortKeys } from "../util/values.ts";
 import type { RevisionContent } from "./revisions.ts";
 
 /** A port is the largest number that values commonly hold. A larger one may be a password. */
@@ -70,7 +71,7 @@ export function podNetworkChanges(
   if (chart.metadata.name !== "cilium") return [];
 
   const read = (source: unknown, path: string) =>
-    [valueAt(source, ...path.split(".")) ?? valueAt(chart.values, ...path.split(".")) ?? []]
+    [fieldAt(source, path) ?? fieldAt(chart.values, path) ?? []]
       .flat()
       .flatMap((value) => String(value).match(/\S+/g) ?? []);
   const compare = (path: string, allocatesAddresses: boolean): PodNetworkChange[] => {
