@@ -1,4 +1,4 @@
-/** A control plane node is lost for good, and another machine takes its place. */
+/** Replaces a control plane node that has failed permanently. */
 import { expect, test } from "vitest";
 import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 

@@ -194,7 +194,7 @@ describe("damage that closes a disruption budget", () => {
     expectStopped(await sim.up(), ["preflight", /^c1 became unhealthy.*apps\/api/]);
   });
 
-  test("does not get the budget overruled for good without a warning", async () => {
+  test("does not get the budget overruled permanently without a warning", async () => {
     expectFailed((await stoppedByBudget()).run, [
       "drain-blocked",
       { permanentOverride: "pdb/apps/api" },

@@ -163,7 +163,7 @@ describe("the node with a Longhorn volume's last replica", () => {
     [allowStopped, "unknown", { currentNodeID: "" }],
     [allowStopped, "healthy", { currentNodeID: "w1" }],
     ["always-allow", "healthy", { currentNodeID: "w2" }],
-  ])("is not blocked for good under %s if it is %s with %j", async (policy, health, status) => {
+  ])("is not blocked permanently under %s if it is %s with %j", async (policy, health, status) => {
     expect(await blockers(policy, health, status)).toEqual([]);
   });
 });
