@@ -4,7 +4,7 @@
  */
 
 import { X509Certificate } from "node:crypto";
-import { chmodSync, existsSync, writeFileSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { Document, stringify } from "yaml";
@@ -17,6 +17,7 @@ import {
   readSecretsFile,
 } from "../../../../lib/config/secrets/bundle.ts";
 import { redact, resetFilter } from "../../../../lib/util/redact.ts";
+import { useFakeSops } from "../../../fake-secret-stores.ts";
 import { defaultSettings, git, project, secretsFile } from "../../../project.ts";
 import { encrypted } from "../../../unit/config/secrets/bundle.fixtures.ts";
 
@@ -104,7 +105,7 @@ describe("reading secrets", () => {
       ),
       ...encrypted("apps/web/manifests/a.yaml", secret, /^data/),
     });
-    useFakeSops();
+    useFakeSops(root);
     const stack = await readStack(root, "Pulumi.home.yaml", defaultSettings);
     expect(JSON.stringify([...stack.configs, ...stack.manifests])).not.toMatch(
       /hunter2|aHVudGVyMw/,
@@ -120,20 +121,12 @@ describe("reading secrets", () => {
       ...encrypted("s.yaml", plainBundle),
       "s.yaml.decrypted": "a: |hunter2",
     });
-    useFakeSops();
+    useFakeSops(root);
     const error = await openSecrets(root, "s.yaml", []).catch(String);
     expect(error).toContain("is not valid YAML");
     expect(error).not.toContain("hunter2");
   });
 });
-
-/** Puts a `sops` on the PATH that prints `<file>.decrypted`, until the test ends. */
-function useFakeSops(): void {
-  const folder = project({ sops: '#!/bin/sh\n[ "$1" = --decrypt ] && cat "$2.decrypted"\n' });
-  chmodSync(join(folder, "sops"), 0o755);
-  vi.stubEnv("PATH", `${folder}:${process.env.PATH}`);
-  onTestFinished(() => void vi.unstubAllEnvs());
-}
 
 /** Returns the value in `plainBundle` that a reference in `secretsFile` stands for. */
 function storedValue(reference: string): string {

@@ -1,8 +1,8 @@
 import fs from "node:fs";
-import sdk, { type Client } from "@1password/sdk";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { openSecrets } from "../../../../lib/config/secrets/bundle.ts";
 import { readReferences, signIn } from "../../../../lib/config/secrets/onepassword.ts";
+import { useFakeOnePassword } from "../../../fake-secret-stores.ts";
 import { project } from "../../../project.ts";
 import { startSocksProxy } from "../../../proxies.ts";
 
@@ -63,19 +63,13 @@ test.each([
   ],
 ])("a reference resolves only to a value that is not empty: %s", async (_, response, expected) => {
   const reference = "op://vault/item/password";
-  const resolveAll = async () => ({ individualResponses: { [reference]: response } });
-  vi.spyOn(sdk, "createClient").mockResolvedValue({ secrets: { resolveAll } } as unknown as Client);
-  vi.stubEnv("OP_ACCOUNT", "nobody");
-  onTestFinished(() => void vi.restoreAllMocks().unstubAllEnvs());
+  useFakeOnePassword({ [reference]: response });
 
   expect((await readReferences([reference])).get(reference)).toEqual(expected);
 });
 
 test("a patch's reference that 1Password lacks is an error", async () => {
-  const resolveAll = async () => ({ individualResponses: {} });
-  vi.spyOn(sdk, "createClient").mockResolvedValue({ secrets: { resolveAll } } as unknown as Client);
-  vi.stubEnv("OP_ACCOUNT", "nobody");
-  onTestFinished(() => void vi.restoreAllMocks().unstubAllEnvs());
+  useFakeOnePassword({});
 
   const references = [{ reference: "op://a/b/c", file: "patch.yaml", where: "patch.yaml:1: a" }];
   await expect(openSecrets(project(), "talsecret.yaml", references)).rejects.toThrow(

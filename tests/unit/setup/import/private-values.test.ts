@@ -1,11 +1,10 @@
 /** Which values of a repository an import has to hide. */
 import { join } from "node:path";
-import sdk, { type Client } from "@1password/sdk";
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import { readPrivateFiles } from "../../../../lib/setup/import/private-values.ts";
+import { useFakeOnePassword, useFakeSops } from "../../../fake-secret-stores.ts";
 import { project } from "../../../project.ts";
 import { encrypted } from "../../config/secrets/bundle.fixtures.ts";
-import { useFakeSops } from "./fixtures.ts";
 
 type Files = Record<string, string>;
 
@@ -80,11 +79,7 @@ test("a number is private too", async () => {
 describe("a template's reference to 1Password", () => {
   function valuesOfTemplate(text: string) {
     const found = { content: { secret: "hidden" } };
-    const individualResponses = { "op://lab/talos/user": found, "op://My Lab/talos/user": found };
-    const client = { secrets: { resolveAll: async () => ({ individualResponses }) } };
-    vi.spyOn(sdk, "createClient").mockResolvedValue(client as unknown as Client);
-    vi.stubEnv("OP_ACCOUNT", "nobody");
-    onTestFinished(() => void vi.restoreAllMocks().unstubAllEnvs());
+    useFakeOnePassword({ "op://lab/talos/user": found, "op://My Lab/talos/user": found });
     return privateValues({ "talenv.yaml.tpl": text });
   }
 
