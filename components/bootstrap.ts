@@ -1,12 +1,8 @@
 import * as pulumi from "@pulumi/pulumi";
-import { type NodeSpec, sortByHostname } from "../lib/rollout/model/declared.ts";
-import { entryOf } from "../lib/rollout/plan/steps.ts";
 import { type Rollout, RolloutStep } from "./rollout-step.ts";
 
 /** The arguments of {@link Bootstrap}. */
 export interface BootstrapArgs {
-  /** The nodes that run etcd. */
-  readonly controlPlane: readonly NodeSpec[];
   readonly rollout: Rollout;
 }
 
@@ -20,12 +16,7 @@ export class Bootstrap extends pulumi.ComponentResource {
 
   constructor(name: string, args: BootstrapArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:Bootstrap", name, {}, opts);
-    const controlPlane = sortByHostname(args.controlPlane).map(entryOf);
-    this.step = new RolloutStep(
-      name,
-      { kind: "bootstrap", controlPlane, rollout: args.rollout },
-      { parent: this, protect: true },
-    );
+    this.step = new RolloutStep(name, args, { parent: this, protect: true });
     this.registerOutputs();
   }
 }

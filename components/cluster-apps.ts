@@ -29,10 +29,6 @@ export interface ClusterAppsArgs extends Pick<HelmReleaseArgs, "rollout" | "trac
   readonly flux?: ObservedFlux;
   /** How steps reach the cluster. */
   readonly access: AppAccess;
-  /**
-   * The rollout's steps that the CNI's release (`cni`) and the other releases (`others`) wait for.
-   */
-  readonly waitsFor: Readonly<Record<"cni" | "others", readonly pulumi.Input<pulumi.Resource>[]>>;
 }
 
 /**
@@ -51,7 +47,7 @@ export class ClusterApps extends pulumi.ComponentResource {
   constructor(name: string, args: ClusterAppsArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:ClusterApps", name, {}, opts);
     this.#args = args;
-    const { stack, waitsFor } = args;
+    const { stack, rollout } = args;
     const { missingObjects } = args.observed;
     const { managed, createOnly } = prerequisitesOf(stack);
     const fluxNamespaces = createOnly.filter(({ kind }) => kind === "Namespace");
@@ -67,23 +63,24 @@ export class ClusterApps extends pulumi.ComponentResource {
     const stages: pulumi.Resource[] = [];
     stages.push(...this.#createOnce("flux-namespaces", fluxNamespaces, missingObjects, stages));
     stages.push(...this.#manage(namespaces, stages));
-    stages.push(...crdReleases.map((release) => this.#createRelease(release, stages)));
+    stages.push(...crdReleases.map((release) => this.#createRelease(release, [...stages])));
     stages.push(...this.#manage(managed, stages));
     stages.push(...this.#createOnce("flux-manifests", fluxManifests, missingObjects, stages));
+    rollout.register("manifests", stages);
 
-    // The stack lists releases in dependency order.
-    const { releases } = this;
     for (const release of stack.releases.filter(({ lifecycle }) => lifecycle !== "crds")) {
-      const component = this.#createRelease(release, [
-        ...stages,
-        ...(release.cni ? waitsFor.cni : waitsFor.others),
-        ...(this.cni ? [this.cni] : []),
-        ...release.after.flatMap((other) => releases.get(other) ?? []),
-      ]);
-      releases.set(releaseKeyOf(release), component);
+      const key = releaseKeyOf(release);
+      const component = this.#createRelease(release, rollout.dependenciesOf(key));
+      this.releases.set(key, component);
       if (release.cni) this.cni = component;
     }
     this.registerOutputs(pulumi.runtime.isDryRun() ? {} : this.#reportFluxAtEnd());
+  }
+
+  /** Lists the releases that this run has changed, once Pulumi's engine has dealt with them all. */
+  async listChanged(): Promise<string[]> {
+    const changed = await Promise.all([...this.releases.values()].map((each) => each.hasChanged));
+    return [...this.releases.keys()].filter((_, index) => changed[index]);
   }
 
   /**
@@ -118,7 +115,7 @@ export class ClusterApps extends pulumi.ComponentResource {
    * Creates a release, and the objects in its `after/` folder. The objects are siblings of the
    * release rather than its children, so that dependent releases do not also wait for the objects.
    */
-  #createRelease(release: Release, after: readonly pulumi.Input<pulumi.Resource>[]): HelmRelease {
+  #createRelease(release: Release, dependsOn: pulumi.Input<pulumi.Resource[]>): HelmRelease {
     const { stack, access, rollout, tracker } = this.#args;
     const key = releaseKeyOf(release);
     const observed = this.#args.observed.releases.get(key);
@@ -133,7 +130,7 @@ export class ClusterApps extends pulumi.ComponentResource {
         rollout,
         tracker,
       },
-      { parent: this, dependsOn: [...after] },
+      { parent: this, dependsOn },
     );
     this.#writers.push(component.installer);
 

@@ -7,15 +7,14 @@ import type { ObservedRelease } from "../lib/releases/observe.ts";
 import { assertUpgradePasses } from "../lib/releases/plan.ts";
 import { prepareManagedRelease } from "../lib/releases/releases.ts";
 import type { Corrections } from "../lib/releases/task.ts";
-import { releaseSpecOf } from "../lib/rollout/declare.ts";
 import { failureOf } from "../lib/rollout/model/events.ts";
 import { explainRelease } from "../lib/rollout/observe/pod-errors.ts";
-import { hasOwnStep, releaseStepNameOf } from "../lib/rollout/plan/steps.ts";
+import { releaseStepNameOf } from "../lib/rollout/plan/steps.ts";
 import type { AppRequest } from "../lib/steps/protocol.ts";
 import { awaitOutput } from "./program/await-output.ts";
 import { log, throwForPulumi } from "./program/log.ts";
 import type { ReleaseTracker } from "./program/releases.ts";
-import { createStepAfter, type Rollout } from "./rollout-step.ts";
+import { type Rollout, RolloutStep } from "./rollout-step.ts";
 import { Step, type WithInputs } from "./step.ts";
 
 /** What the step of an app needs besides its task: the cluster, a kubeconfig and the secrets. */
@@ -40,24 +39,39 @@ export interface HelmReleaseArgs {
 /**
  * A Helm release. Its lifecycle decides which resources it has. Deleting the component removes
  * nothing from the cluster. Whatever depends on the component waits until the release is ready.
+ * `lib/rollout/actions/release.ts` describes the sequence of a change.
  */
 export class HelmRelease extends pulumi.ComponentResource {
   /** The resource that installs the release. */
   readonly installer: Release | Step;
+  /**
+   * Whether this run has changed the release, or would change it if it is a preview. Only Pulumi's
+   * engine knows that, because it also depends on a refresh, an import or an earlier failure.
+   */
+  readonly hasChanged: Promise<boolean>;
+  #isChanging = false;
   /** The step that waits for the release's workloads. Undefined if Helm does that. */
   readonly #verifier: Promise<Step> | undefined;
 
   constructor(name: string, args: HelmReleaseArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:HelmRelease", name, {}, opts);
-    const isManaged = args.release.lifecycle === "managed";
+    const { release, rollout } = args;
+    const isManaged = release.lifecycle === "managed";
     this.installer = isManaged ? this.#manage(name, args) : this.#installIfAbsent(name, args);
-    if (hasOwnStep(releaseSpecOf(args.release))) {
-      const dependsOn = [this.installer];
-      this.#verifier = createStepAfter(dependsOn, releaseStepNameOf(name), args.rollout, {
-        parent: this,
-        dependsOn,
-      });
-    }
+    rollout.register(name, [this.installer]);
+    // A resource gets its URN when its operation has finished, also in a preview.
+    this.hasChanged = awaitOutput(this.installer.urn).then(() => this.#isChanging);
+
+    const step = releaseStepNameOf(name);
+    if (!rollout.has(step)) return;
+    this.#verifier = this.hasChanged.then(
+      (hasChanged) =>
+        new RolloutStep(
+          step,
+          { rollout, changedReleases: hasChanged ? [name] : [] },
+          { parent: this },
+        ),
+    );
   }
 
   /** Pulumi awaits this before it lists the children for another resource's `dependsOn`. */
@@ -91,7 +105,9 @@ export class HelmRelease extends pulumi.ComponentResource {
     ];
     const noteChange = new pulumi.ResourceHook(
       `${resourceName}-changes`,
-      () => void args.rollout.changedReleases.add(resourceName),
+      () => {
+        this.#isChanging = true;
+      },
       { onDryRun: true },
     );
     return new Release(
@@ -133,7 +149,7 @@ export class HelmRelease extends pulumi.ComponentResource {
     const isMissing =
       corrections !== undefined ||
       (observed && observed.lifecycle !== "managed" && observed.needsInstall);
-    if (isMissing && args.release.cni) args.rollout.changedReleases.add(resourceName);
+    this.#isChanging = isMissing === true && args.release.cni;
     return new Step(
       resourceName,
       { request: { kind: "app", ...access, task }, trigger: { when: "new-or-missing", isMissing } },
@@ -162,7 +178,7 @@ function preparationHook(
     const chart = chartPath(charts, release);
     const beforeChange = async () => {
       if (operation === "update")
-        await assertUpgradePasses(context, { ...release, chart }, rollout.cluster.allow);
+        await assertUpgradePasses(context, { ...release, chart }, rollout.planned.stack.allow);
       await tracker.begin(release, operation);
     };
     await prepareManagedRelease(context, { ...release, chart }, operation, beforeChange).catch(

@@ -1,5 +1,6 @@
 /**
- * The cluster's dependency graph.
+ * The cluster's dependency graph. This file creates the resources, and each step takes its
+ * dependencies from the plan (`lib/rollout/plan/steps.ts`). They usually form this graph:
  *
  * ```text
  * schematics, secrets
@@ -16,14 +17,8 @@
  * A worker gets its Talos version and its config in one step. In a new cluster, the nodes' steps
  * wait only for the schematics and secrets, except that workers keep to `maxUnavailableWorkers`.
  *
- * No node is Ready without a CNI. So unless the CNI is known to be healthy, `ready` waits for the
- * CNI, and the other releases wait for the CNI and for the nodes' configs. If the CNI of a running
- * cluster is missing or unhealthy, its release may be the repair, and does not even wait for
- * `bootstrap`. In a new cluster, the other releases wait for `ready`, so that their pods do not all
- * go to the first Ready node.
- *
- * If an earlier run has left the change of a release unverified, this run may be its revert, which no
- * halt may block. The apps then wait for no step, and `preflight` waits for the apps instead.
+ * No node is Ready without a CNI, so in a new cluster `ready` waits for the CNI. A release that may
+ * end a halt, or repair the CNI, precedes `repair`. `ReleaseOrder` lists all variants.
  *
  * The user's provider (`cluster.provider`) waits for the same resources as the other releases. If
  * the stack has no CNI, the user's resources may install a CNI, so the provider waits only for what
@@ -43,11 +38,7 @@ import * as pulumi from "@pulumi/pulumi";
 import { kubeconfigFor, talosconfigFor } from "../lib/clients/credentials.ts";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
 import { hasTalosCni } from "../lib/rollout/declare.ts";
-import { hasChangedRelease } from "../lib/rollout/model/baseline.ts";
-import { isControlPlane, sortByHostname } from "../lib/rollout/model/declared.ts";
-import { createsCluster } from "../lib/rollout/model/plan.ts";
-import { baselineIn } from "../lib/rollout/observe/observe.ts";
-import { entryOf, workerBatchesOf } from "../lib/rollout/plan/steps.ts";
+import { isControlPlane, type NodeSpec } from "../lib/rollout/model/declared.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { Bootstrap } from "./bootstrap.ts";
 import { ClusterApps } from "./cluster-apps.ts";
@@ -62,7 +53,7 @@ import { oncePerRun } from "./program/once-per-run.ts";
 import { followRun } from "./program/progress.ts";
 import { trackReleases } from "./program/releases.ts";
 import { reportPreview } from "./program/report.ts";
-import { createStepAfter, type Rollout, RolloutStep, rolloutOf } from "./rollout-step.ts";
+import { Rollout, RolloutStep } from "./rollout-step.ts";
 import { Schematic } from "./schematic.ts";
 import { secretsToHide } from "./step-secrets.ts";
 import { TalosNode } from "./talos-node.ts";
@@ -83,7 +74,7 @@ interface Created {
   readonly kubeconfig: pulumi.Input<string>;
   readonly talosconfig: pulumi.Input<string>;
   readonly providerKubeconfig: pulumi.Input<string>;
-  readonly providerWaitsFor: pulumi.Resource[];
+  readonly providerWaitsFor: Promise<pulumi.Resource[]>;
 }
 
 /**
@@ -176,9 +167,9 @@ export class TalosCluster extends pulumi.ComponentResource {
   }
 
   #createResources(planned: PlannedStack, createsMachines: boolean): Created {
-    const { stack, declared, observed } = planned;
+    const { stack, declared, observed, plan } = planned;
     const { clusterName, endpoint, imageFactoryUrl, bundle } = stack;
-    const { cluster, nodes, expectsCni, apps } = declared;
+    const { cluster, nodes } = declared;
 
     const byId = new Map(stack.nodes.map(({ schematic }) => [schematic.id, schematic]));
     const schematics = [...byId].map(([id, schematic]) => {
@@ -188,25 +179,25 @@ export class TalosCluster extends pulumi.ComponentResource {
 
     const secrets = new ClusterSecrets("secrets", { clusterName, nodes, bundle }, { parent: this });
 
-    const rollout = rolloutOf(planned, secrets.talosCredentials);
-    const order = releaseOrderOf(planned);
-    const areAppsFirst = order === "before nodes";
-    const [allApps, setAllApps] = pulumi.deferredOutput<pulumi.Resource>();
-    const { controlPlane, workers, steps } = this.#createNodes(
-      planned,
-      rollout,
-      schematics,
-      areAppsFirst ? [allApps] : [],
-    );
+    const rollout = new Rollout(planned, secrets.talosCredentials);
+    const images = schematics.map(({ verified }) => verified);
+    const createStep = (name: string) =>
+      new RolloutStep(name, { rollout }, { parent: this, dependsOn: images });
+    const createNode = ({ hostname }: NodeSpec) =>
+      new TalosNode(hostname, { rollout, images }, { parent: this });
 
+    const repair = createStep("repair");
+    const preflight = createStep("preflight");
+    const kubernetes = createStep("kubernetes-upgrade");
+    const controlPlane = nodes.filter(isControlPlane).map(createNode);
+    const workers = nodes.filter((node) => !isControlPlane(node)).map(createNode);
     const bootstrap = new Bootstrap(
       "bootstrap",
-      { controlPlane: nodes.filter(isControlPlane), rollout },
-      { parent: this, dependsOn: configStepsOf(controlPlane) },
+      { rollout },
+      { parent: this, dependsOn: rollout.dependenciesOf("bootstrap") },
     );
 
-    const apiAvailable =
-      areAppsFirst || planned.cniState === "missing-or-unhealthy" ? [] : [bootstrap];
+    const apiAvailable = rollout.dependenciesOf("manifests");
     const isIssuerRunning =
       observed.api.state === "ready" &&
       observed.nodes.get(selectIssuer(nodes).hostname)?.state === "configured";
@@ -235,14 +226,6 @@ export class TalosCluster extends pulumi.ComponentResource {
       { parent: this, dependsOn: apiAvailable },
     );
 
-    const [nodesReady, setNodesReady] = pulumi.deferredOutput<pulumi.Resource>();
-    const configSteps = configStepsOf([...controlPlane, ...workers]);
-    const waitsFor = {
-      "before nodes": { cni: [], others: [] },
-      "after nodes": { cni: [nodesReady], others: [nodesReady] },
-      "new cluster": { cni: [], others: [nodesReady] },
-      "CNI first": { cni: [], others: configSteps },
-    }[order];
     const clusterApps = new ClusterApps(
       "apps",
       {
@@ -250,120 +233,47 @@ export class TalosCluster extends pulumi.ComponentResource {
         observed: planned.apps,
         flux: planned.flux,
         access: { cluster, kubeconfig: kubeconfig.forStack, secrets: secretsToHide(stack) },
-        waitsFor,
         rollout,
         tracker: trackReleases(planned),
       },
       { parent: this, providers: [provider], dependsOn: apiAvailable },
     );
-    setAllApps(pulumi.output(clusterApps));
     const { cni, releases } = clusterApps;
 
-    const awaitedCni = cni && order !== "after nodes" ? [cni] : [];
-    const ready = new RolloutStep(
-      "ready",
-      { kind: "ready", nodes: sortByHostname(nodes).map(entryOf), expectsCni, apps, rollout },
-      { parent: this, dependsOn: [bootstrap, ...configStepsOf(workers), ...awaitedCni] },
-    );
-    setNodesReady(pulumi.output(ready));
-    // Talos's own Flannel has no release to wait for.
-    const network = cni ?? (nodes.some(hasTalosCni) ? ready : undefined);
-    const installers = [...releases.values()].map(({ installer }) => installer);
-    this.#finish = createStepAfter(installers, "finish", rollout, {
-      parent: this,
-      dependsOn: [ready, clusterApps],
-    });
+    const ready = createStep("ready");
+    this.#finish = clusterApps
+      .listChanged()
+      .then(
+        (changedReleases) =>
+          new RolloutStep(
+            "finish",
+            { rollout, changedReleases },
+            { parent: this, dependsOn: clusterApps },
+          ),
+      );
     // This takes only the first etcd snapshot. Upgrades take their own.
-    const backup = new RolloutStep(
-      "backup",
-      { kind: "backup", label: "first", rollout },
-      { parent: this, dependsOn: ready },
-    );
+    const backup = createStep("backup");
     // After `ready`, so that Pulumi keeps showing a change of versions until the nodes are done.
     new Versions("versions", declared, { parent: this, dependsOn: ready });
 
-    const allSteps = [...steps, bootstrap.step, ready, backup];
+    const allNodes = [...controlPlane, ...workers];
+    const nodeSteps = allNodes.flatMap(({ steps }) => steps);
+    const allSteps = [repair, preflight, kubernetes, ...nodeSteps, bootstrap.step, ready, backup];
     if (pulumi.runtime.isDryRun()) reportPreview(planned, allSteps, createsMachines);
-    else followRun(planned, { cluster: this, nodes: [...controlPlane, ...workers], releases });
+    else followRun(planned, { cluster: this, nodes: allNodes, releases });
 
+    // Talos's own Flannel has no release to wait for.
+    const network = cni ?? (nodes.some(hasTalosCni) ? ready : undefined);
     return {
       clusterId: bundle.cluster.id,
       kubeconfig: kubeconfig.forUsers,
       talosconfig: secrets.talosconfig,
       providerKubeconfig: kubeconfig.forStack,
-      providerWaitsFor: [
-        ...apiAvailable,
-        ...(network ? [network, ...configSteps] : []),
-        ...(order === "after nodes" ? [ready] : []),
-      ],
-    };
-  }
-
-  /**
-   * Creates the steps that change nodes. The simulation takes the same order from
-   * `lib/rollout/plan/steps.ts`, and a test checks that the two agree.
-   */
-  #createNodes(
-    { declared, plan }: PlannedStack,
-    rollout: Rollout,
-    schematics: readonly Schematic[],
-    beforePreflight: readonly pulumi.Input<pulumi.Resource>[],
-  ) {
-    const { nodes, kubernetesVersion } = declared;
-    const images = schematics.map(({ verified }) => verified);
-    // A new cluster has no quorum or workloads to protect, so its machines install in parallel.
-    const after = (previous: pulumi.Input<pulumi.Resource>) =>
-      plan.work.isNewCluster ? images : [previous];
-
-    const repair = new RolloutStep(
-      "repair",
-      { kind: "repair", nodes: sortByHostname(nodes), kubernetesVersion, rollout },
-      { parent: this, dependsOn: images },
-    );
-    const preflight = new RolloutStep(
-      "preflight",
-      { kind: "preflight", rollout },
-      { parent: this, dependsOn: [...after(repair), ...beforePreflight] },
-    );
-
-    // Kubernetes is upgraded after the last node's Talos, and before the first node's config.
-    const [lastUpgrade, setLastUpgrade] = pulumi.deferredOutput<pulumi.Resource>();
-    const members = sortByHostname(nodes.filter(isControlPlane));
-    const kubernetes = new RolloutStep(
-      "kubernetes-upgrade",
-      { kind: "kubernetes", kubernetesVersion, controlPlane: members, rollout },
-      { parent: this, dependsOn: after(lastUpgrade) },
-    );
-
-    const controlPlane: TalosNode[] = [];
-    let previous = { upgraded: preflight, configured: kubernetes };
-    for (const node of nodes.filter(isControlPlane)) {
-      const upgradeAfter = after(previous.upgraded);
-      const configureAfter = after(previous.configured);
-      const args = { node, kubernetesVersion, upgradeAfter, configureAfter, rollout };
-      const member = new TalosNode(node.hostname, args, { parent: this });
-      controlPlane.push(member);
-      previous = member;
-    }
-    setLastUpgrade(pulumi.output(previous.upgraded));
-
-    const workers: TalosNode[] = [];
-    let waitsFor: pulumi.Input<pulumi.Resource>[] = after(previous.configured);
-    for (const batch of workerBatchesOf(declared, plan.work)) {
-      const members = batch.map((node) => {
-        const args = { node, kubernetesVersion, configureAfter: waitsFor, rollout };
-        return new TalosNode(node.hostname, args, { parent: this });
-      });
-      workers.push(...members);
-      waitsFor = configStepsOf(members);
-    }
-
-    const nodeSteps = [...controlPlane, ...workers].flatMap((node) => node.steps);
-    return {
-      controlPlane,
-      workers,
-      kubernetes,
-      steps: [repair, preflight, kubernetes, ...nodeSteps],
+      providerWaitsFor: apiAvailable.then((resources) => [
+        ...resources,
+        ...(network ? [network, ...allNodes.map(({ configured }) => configured)] : []),
+        ...(plan.work.releaseOrder === "after nodes" ? [ready] : []),
+      ]),
     };
   }
 
@@ -391,15 +301,6 @@ function assertOnlyCluster(name: string): void {
   throwForPulumi(error);
 }
 
-/** Decides where the releases come in the graph. The top of this file gives the reasons. */
-function releaseOrderOf({ stack, observed, plan, cniState }: PlannedStack) {
-  if (hasChangedRelease(baselineIn(observed))) return "before nodes";
-  if (cniState === "healthy") return "after nodes";
-  return createsCluster(plan.work) && stack.releases.some(({ cni }) => cni)
-    ? "new cluster"
-    : "CNI first";
-}
-
 /** The outputs in a user's unit test. The configs have the real form, but no credentials. */
 function placeholdersFor({ clusterName, endpoint }: LoadedStack): Created {
   const credentials = { ca: "", crt: "", key: "" };
@@ -409,8 +310,6 @@ function placeholdersFor({ clusterName, endpoint }: LoadedStack): Created {
     kubeconfig,
     talosconfig: talosconfigFor(clusterName, [], [], credentials),
     providerKubeconfig: kubeconfig,
-    providerWaitsFor: [],
+    providerWaitsFor: Promise.resolve([]),
   };
 }
-
-const configStepsOf = (nodes: readonly TalosNode[]) => nodes.map(({ configured }) => configured);

@@ -53,6 +53,7 @@ export async function readStackStatus(
 
   const scope = {
     peers: declared.nodes.filter(({ paused }) => !paused),
+    kubeNodes: observed.api.state === "ready" ? observed.api.nodes : [],
     allow: allowedIn(context),
     unverified: planned.plan.work.unverifiedReleases,
     now: context.clock.now(),

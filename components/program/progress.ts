@@ -10,6 +10,7 @@ import { allowSetting, readAllowVariable } from "../../lib/config/overrides.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { Wait } from "../../lib/rollout/model/events.ts";
+import type { WorkSubject } from "../../lib/rollout/model/step.ts";
 import { formatEnding, formatJobEnding } from "../../lib/rollout/progress/ending.ts";
 import {
   formatActivity,
@@ -26,9 +27,9 @@ import {
 import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
 import { endLog } from "../../lib/rollout/progress/run.ts";
 import {
-  type Activity,
   hasWork,
   initialProgress,
+  type Progress,
   partsOf,
   type RunProgress,
 } from "../../lib/rollout/progress/state.ts";
@@ -98,18 +99,18 @@ function describeRun() {
 
 /** Returns a function that brings Pulumi's rows up to date with a run's progress. */
 export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
-  const nodeRows = new Map(rows.releases);
-  for (const row of rows.nodes) nodeRows.set(row.hostname, row);
+  const rowOf = ({ hostname, release }: WorkSubject) =>
+    release ? rows.releases?.get(release) : rows.nodes.find((row) => row.hostname === hostname);
   const shown = new Map<pulumi.Resource | undefined, string>();
   const show = (row: pulumi.Resource | undefined, text: string) => {
     if (shown.get(row) !== text) showStatus(text, row);
     shown.set(row, text);
   };
-  const statusOf = (activity: Activity) => formatActivity(activity, systemClock.now());
-  const showNode = (run: RunProgress, progress: RunProgress["nodes"][number]) => {
-    const { hostname, outcome } = progress;
-    const row = nodeRows.get(hostname);
-    const status = formatNodeStatus(run, progress, systemClock.now());
+  const statusOf = ({ activity }: Progress) =>
+    activity && formatActivity(activity, systemClock.now());
+  const showProgress = (progress: Progress & WorkSubject, status: string | undefined) => {
+    const { outcome } = progress;
+    const row = rowOf(progress);
     // A control plane node is pending between its steps.
     const idle = outcome === "pending" ? outcome : formatOutcome(progress);
     // A message makes a hidden row visible, so nodes appear when their work starts.
@@ -128,9 +129,9 @@ export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     if (next) show(rows.cluster, next.advice);
     notice = next;
   };
-  const showLine = (hostname: string, line: string) => {
+  const showLine = ({ line, ...subject }: WorkSubject & { line: string }) => {
     if (line === notice?.cause || line === notice?.advice) return;
-    show(nodeRows.get(hostname) ?? (notice ? stackRow : rows.cluster), line);
+    show(rowOf(subject) ?? (notice ? stackRow : rows.cluster), line);
   };
 
   let linesShown = 0;
@@ -138,13 +139,13 @@ export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     showNotice(findNotice(run));
     // Without a terminal, Pulumi prints each line of the steps. In a terminal, the short status
     // below replaces the line at once.
-    for (const { hostname = "", line } of run.logged?.slice(linesShown) ?? [])
-      showLine(hostname, line);
+    for (const entry of run.logged?.slice(linesShown) ?? []) showLine(entry);
     linesShown = run.logged?.length ?? 0;
     if (!hasWork(run)) return;
-    const { activity } = run.cluster;
-    if (!notice) show(rows.cluster, activity ? statusOf(activity) : formatCount(run));
-    for (const each of [...run.nodes, ...(run.releases ?? [])]) showNode(run, each);
+    if (!notice) show(rows.cluster, statusOf(run.cluster) ?? formatCount(run));
+    for (const node of run.nodes)
+      showProgress(node, formatNodeStatus(run, node, systemClock.now()));
+    for (const each of run.releases ?? []) showProgress(each, statusOf(each));
   };
 }
 

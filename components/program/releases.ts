@@ -2,10 +2,9 @@
 
 import { type Release, releaseKeyOf } from "../../lib/config/apps/types.ts";
 import { connectToObserve, type PlannedStack } from "../../lib/operations/plan-stack.ts";
-import { recordRelease } from "../../lib/rollout/gates/baseline.ts";
+import { beginRelease } from "../../lib/rollout/actions/release.ts";
 import type { Context } from "../../lib/rollout/model/context.ts";
-import { type Failure, trackNode } from "../../lib/rollout/model/events.ts";
-import { createsCluster } from "../../lib/rollout/model/plan.ts";
+import type { Failure } from "../../lib/rollout/model/events.ts";
 import { openSharedJournal } from "../../lib/rollout/progress/journal.ts";
 import { withoutOutput } from "../../lib/rollout/progress/run.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
@@ -19,12 +18,12 @@ export interface ReleaseTracker {
 }
 
 /** Creates the tracker for one run. It contacts the cluster only if a release changes. */
-export function trackReleases({ stack, declared, plan }: PlannedStack): ReleaseTracker {
-  const peers = createsCluster(plan.work) ? [] : declared.nodes.filter(({ paused }) => !paused);
-  const contextFor = (name: string): Context => {
+export function trackReleases(planned: PlannedStack): ReleaseTracker {
+  const { stack, declared } = planned;
+  const contextFor = (release: string): Context => {
     const context = connectToObserve(stack, { log: showStatus });
     const journal = openSharedJournal(projectRoot, declared.cluster);
-    return journal ? withoutOutput(context, journal, name) : context;
+    return journal ? withoutOutput(context, journal, { release }) : context;
   };
   // Releases take turns, so that no release changes while the baseline is being taken for another.
   let turn = Promise.resolve();
@@ -32,20 +31,13 @@ export function trackReleases({ stack, declared, plan }: PlannedStack): ReleaseT
   return {
     begin(release, operation) {
       const name = releaseKeyOf(release);
-      const record = async (context: Context) => {
-        await recordRelease(context, peers, name);
-        const isInstall = operation === "create";
-        context.report({
-          type: "changed",
-          change: { type: "release", version: release.version, isInstall },
-        });
-      };
-      turn = turn.then(() => trackNode(contextFor(name), name, record));
+      const change = { name, version: release.version, isInstall: operation === "create" };
+      turn = turn.then(() => beginRelease(contextFor(name), planned, change));
       return turn;
     },
     fail(release, failure) {
       const name = releaseKeyOf(release);
-      contextFor(name).report({ type: "failed", hostname: name, failure });
+      contextFor(name).report({ type: "failed", release: name, failure });
     },
   };
 }

@@ -60,3 +60,11 @@ export function keepKubernetesVersions(
     return config.replaceAll(image, image.replace(tagPattern, `:${version}`).replace(/@.*/, ""));
   }, declared);
 }
+
+/** Names the version that a config changes, if any. Such a change needs an etcd snapshot. */
+export function findNewVersion(active: string, config: string): string | undefined {
+  const kubelet = versionIn(config, "kubelet");
+  if (kubelet !== versionIn(active, "kubelet")) return `kubelet-${kubelet}`;
+  const etcdImageIn = (text: string) => readSetting(documentsIn(text), "etcdImage");
+  return etcdImageIn(config) === etcdImageIn(active) ? undefined : "etcd-image";
+}

@@ -11,14 +11,13 @@ import { type ObservedFlux, observeFlux } from "../releases/flux/observe.ts";
 import {
   absentApps,
   findAbsentObjects,
+  listEdited,
   type ObservedApps,
   observeApps,
 } from "../releases/observe.ts";
 import { planReleases } from "../releases/plan.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
-import { orUnknown } from "../rollout/model/wait.ts";
-import { isCniHealthy } from "../rollout/observe/cni.ts";
 import { isNewCluster } from "../rollout/observe/observe.ts";
 import { findOutdatedKubernetes } from "../rollout/observe/running.ts";
 import { observeRun } from "../rollout/observe-run.ts";
@@ -34,11 +33,6 @@ export interface PlannedStack extends PlannedRun {
   readonly apps: ObservedApps;
   /** Undefined if there is no Kubernetes API to ask. */
   readonly flux?: ObservedFlux;
-  /**
-   * Decides whether the releases wait for the nodes. Undefined if no node changes, or if there is
-   * no Kubernetes API to ask, as in a new cluster.
-   */
-  readonly cniState?: "healthy" | "missing-or-unhealthy";
 }
 
 type Options = Pick<Connection, "log" | "signal">;
@@ -99,10 +93,10 @@ export async function planStack(
     runningSchematics,
     apps: { ...apps, warnings },
     releases,
+    editedReleases: listEdited(apps),
     absentApps: [...absentReleases, ...absentObjects],
   };
-  const planned = { ...sources, plan: plan(sources) };
-  return { ...planned, stack, flux, cniState: await readCniState(context, planned) };
+  return { ...sources, plan: plan(sources), stack, flux };
 }
 
 /** Plans the releases that differ from their files. Undefined without a Kubernetes API. */
@@ -133,15 +127,4 @@ async function planChangedReleases(
       upgradesKubernetes || [...absentObjects, ...(apps.missingObjects ?? [])].length > 0,
     mayReadCluster: mode === "up" || !areFilesUntrusted(),
   });
-}
-
-async function readCniState(
-  context: RealContext,
-  { plan: { work }, observed: { api } }: PlannedRun,
-): Promise<PlannedStack["cniState"]> {
-  if (api.state !== "ready" || (work.actions.length === 0 && !work.kubernetesUpgrade))
-    return undefined;
-  // If the CNI cannot be read, assume that it is healthy, so that the releases wait for the nodes.
-  const isHealthy = await orUnknown(isCniHealthy(context.kubernetes(api.address), api.nodes));
-  return isHealthy === false ? "missing-or-unhealthy" : "healthy";
 }

@@ -153,7 +153,7 @@ export function readFromAllNodes<Node extends NodeRef, T>(
   // A node that does not answer may still have the cluster's data.
   return waitFor(context, "all of the nodes to answer", readOnce, {
     code: "etcd-data-unknown",
-    remedies: () => [{ action: "fix-config" }],
+    remedies: () => [{ action: "fix" }],
   });
 }
 

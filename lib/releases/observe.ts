@@ -41,6 +41,8 @@ export type ObservedRelease =
       readonly importable?: { readonly name: string; readonly version: string };
       /** The number of the newest revision, if the run has to replace it: it has failed, or differs. */
       readonly replaces?: number;
+      /** Set if the files differ from the newest revision, whether or not that revision has failed. */
+      readonly isEdited?: true;
       /** Set if Helm has no record of the release. */
       readonly isAbsent?: true;
       /** Set if the running values were once in the user's files, and so may be shown. */
@@ -135,6 +137,16 @@ export function pendingInstalls({ releases }: DeclaredApps, apps: ObservedApps):
     return observed?.lifecycle !== "managed" && observed?.needsInstall;
   });
 }
+
+/** Lists the releases that run pods, and that are new or have an edit which Helm has not tried. */
+export const listEdited = ({ releases }: ObservedApps) =>
+  [...releases]
+    .filter(([, each]) =>
+      each.lifecycle === "managed"
+        ? each.isEdited || each.isAbsent
+        : each.lifecycle === "bootstrap" && each.needsInstall,
+    )
+    .map(([name]) => name);
 
 /** Returns the objects that are applied after the release `<namespace>/<name>`. */
 export function objectsAfterRelease({ manifests }: DeclaredApps, key: string) {
@@ -237,7 +249,12 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
   if (!newest)
     return { key, observed: { lifecycle: "managed", isAbsent: true }, warnings, refusals: [] };
   const hasFailed = newest.status === "failed" && isPhoebeRevision(newest.metadata);
-  const state = { lifecycle: "managed", replaces: hasFailed ? newest.number : undefined } as const;
+  const isEdited = isPending(newest) || !isAsDeclared(decodeRevision(newest), release) || undefined;
+  const state = {
+    lifecycle: "managed",
+    isEdited,
+    replaces: hasFailed ? newest.number : undefined,
+  } as const;
   if (!deployed) return { key, observed: state, warnings, refusals: [] };
 
   const content = decodeRevision(deployed);

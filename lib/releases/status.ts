@@ -3,9 +3,10 @@
 import pMap from "p-map";
 import { YAMLError } from "yaml";
 import type { KubernetesClient } from "../clients/kubernetes/client.ts";
+import type { KubernetesNode } from "../clients/kubernetes/types.ts";
 import { type Release, releaseKeyOf } from "../config/apps/types.ts";
 import { withoutAllowed } from "../rollout/health/faults.ts";
-import { judgeWorkload } from "../rollout/health/release.ts";
+import { describeBeforeChange, judgeWorkload } from "../rollout/health/release.ts";
 import { emptyBaseline } from "../rollout/model/baseline.ts";
 import { messagesOf } from "../rollout/model/conditions.ts";
 import type { NodeRef } from "../rollout/model/declared.ts";
@@ -43,6 +44,7 @@ export interface ReleaseStatus extends Pick<Release, "lifecycle"> {
 interface Scope {
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
+  readonly kubeNodes: readonly KubernetesNode[];
   readonly allow: readonly string[];
   /** The releases whose last change has not passed verification. */
   readonly unverified: readonly string[];
@@ -86,9 +88,10 @@ async function readState(
 
   const content = decodeRevision(deployed);
   const workloads = await listReleaseWorkloads(api, releaseKeyOf(release));
-  const conditions = workloads.map(
-    (each) => judgeWorkload(each, { ...scope, baseline: emptyBaseline(scope.now) }).condition,
-  );
+  // No change is being verified, so the pods that are down on a paused node count as old faults.
+  const releases = [describeBeforeChange(releaseKeyOf(release), workloads, scope)];
+  const baseline = { ...emptyBaseline(scope.now), releases };
+  const conditions = workloads.map((each) => judgeWorkload(each, { ...scope, baseline }).condition);
   const unready = messagesOf(withoutAllowed(conditions, scope.allow));
   const lost = isManaged ? await describeLostObjects(api, release, deployed) : [];
   const differs = isManaged && !isAsDeclared(content, release);

@@ -12,10 +12,10 @@ import { documentsIn } from "../machine-config/parse.ts";
 import {
   type ClusterSettings,
   type Declared,
+  type DeclaredRelease,
   isControlPlane,
   type NodeRef,
   type NodeSpec,
-  type ReleaseSpec,
   refOf,
   sortByHostname,
 } from "./model/declared.ts";
@@ -74,18 +74,23 @@ export function declare(stack: OpenedStack): Declared {
         .filter(({ createOnly }) => !createOnly)
         .flatMap((folder) => folder.objects.map(identityOf)),
     ].sort(),
-    releases: stack.releases.filter(({ lifecycle }) => lifecycle !== "crds").map(releaseSpecOf),
+    releases: declareReleases(stack.releases.filter(({ lifecycle }) => lifecycle !== "crds")),
     localApiClients: stack.releases.flatMap(asLocalApiClient),
   };
 }
 
-/** Extracts what the rollout needs from a release. */
-export const releaseSpecOf = (release: Release): ReleaseSpec => ({
-  name: releaseKeyOf(release),
-  isManaged: release.lifecycle === "managed",
-  isCni: release.cni,
-  timeoutSeconds: release.timeout,
-});
+/** Extracts what the rollout needs from the releases, which are listed in dependency order. */
+const declareReleases = (releases: readonly Release[]): DeclaredRelease[] =>
+  releases.map((release, index) => ({
+    name: releaseKeyOf(release),
+    isManaged: release.lifecycle === "managed",
+    isCni: release.cni,
+    timeoutSeconds: release.timeout,
+    after: releases
+      .slice(0, index)
+      .filter((other) => other.cni || release.after.includes(releaseKeyOf(other)))
+      .map(releaseKeyOf),
+  }));
 
 /** Returns the release if it reaches the Kubernetes API at localhost, going by Cilium's values. */
 function asLocalApiClient(release: Release): Declared["localApiClients"] {

@@ -4,14 +4,22 @@ import { RetryableError } from "../util/errors.ts";
 import { describeFinding } from "./format/plan.ts";
 import { runPreflightChecks } from "./gates/preflight-checks.ts";
 import { hasRecentSnapshot } from "./gates/snapshot.ts";
+import { mayHaveBroken } from "./health/halt.ts";
 import type { ReadContext } from "./model/context.ts";
 import { type Declared, isControlPlane, type NodeRef, nameOf } from "./model/declared.ts";
 import { isUnverified } from "./model/node-state.ts";
 import { attempt, orUnknown, retryIfAny, waitUpTo } from "./model/wait.ts";
 import { readClusterHealth } from "./observe/cluster-health.ts";
+import { isCniHealthy } from "./observe/cni.ts";
 import { readMembership } from "./observe/etcd.ts";
 import { addKubeProxy } from "./observe/kube-proxy.ts";
-import { mayHaveJoined, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
+import {
+  baselineIn,
+  mayHaveJoined,
+  nodeObjectOf,
+  type Observed,
+  observe,
+} from "./observe/observe.ts";
 import { readRemovedApiUses } from "./observe/removed-apis.ts";
 import { findStorageSystems } from "./observe/storage/checks.ts";
 import { listDrivers } from "./observe/storage/drivers.ts";
@@ -54,8 +62,8 @@ function snapshotStateOf(context: ReadContext): PlanSources["snapshot"] {
 }
 
 /**
- * Reads etcd's members, the storage drivers, the clients of removed APIs and, for a preview, the
- * cluster's health and what would stop the run. Skipped if there is no work. If a request fails,
+ * Reads etcd's members, the storage drivers, the CNI, the clients of removed APIs and, for a preview,
+ * the cluster's health and what would stop the run. Skipped if there is no work. If a request fails,
  * the plan makes the more cautious assumption, or omits a warning.
  */
 async function readWorkFacts(
@@ -75,17 +83,20 @@ async function readWorkFacts(
   const scope = looksAhead ? preflightScopeOf(sources, changes, members, "preview") : undefined;
   const needsDrivers = dependsOnDrivers(sources, changes.actions);
   const hasBatches = declared.maxUnavailableWorkers > 1;
-  const [drivers, systems, removedApiUses, health, preflightResult] = await Promise.all([
-    needsDrivers ? attempt(listDrivers(api)) : undefined,
-    needsDrivers && hasBatches ? orUnknown(findStorageSystems(api)) : undefined,
-    readRemovedApiUses(api, apisRemovedBy(changes.kubernetesUpgrade)),
-    looksAhead ? orUnknown(readClusterHealth(context, api, peers)) : undefined,
-    scope && orUnknown(runPreflightChecks(context, api, scope)),
-  ]);
+  const [drivers, systems, removedApiUses, health, preflightResult, hasHealthyCni] =
+    await Promise.all([
+      needsDrivers ? attempt(listDrivers(api)) : undefined,
+      needsDrivers && hasBatches ? orUnknown(findStorageSystems(api)) : undefined,
+      readRemovedApiUses(api, apisRemovedBy(changes.kubernetesUpgrade)),
+      looksAhead ? orUnknown(readClusterHealth(context, api, peers)) : undefined,
+      scope && orUnknown(runPreflightChecks(context, api, scope)),
+      orUnknown(isCniHealthy(api, observed.api.nodes)),
+    ]);
   return {
     etcdMembers,
     drivers: drivers instanceof RetryableError ? { error: drivers.message } : drivers,
     hasReplicatedStorage: systems && systems.length > 0,
+    isCniHealthy: hasHealthyCni,
     removedApiUses,
     health,
     preflightResult,
@@ -158,7 +169,8 @@ function findReasonsToWait(
     // A node that DHCP has moved does not come back by itself.
     if (node.paused || observedNode?.state !== "unreachable" || observedNode.movedTo) return [];
     const kubeNode = nodeObjectOf(observed, node);
-    const hint = kubeNode ? " (switch it on, or set paused: true to continue without it)" : "";
+    const mayPause = kubeNode && !mayHaveBroken(baselineIn(observed), node.hostname);
+    const hint = mayPause ? " (switch it on, or set paused: true to continue without it)" : "";
     const isAwaited = inGracePeriod.nodes || !kubeNode || isUnverified(kubeNode);
     return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
   });

@@ -245,13 +245,14 @@ describe("a halt", () => {
       What you can do, the safest first:
       1. To go back, undo your edit, and run:
            pulumi up
-      2. To continue anyway, which can spread the problem to the other nodes, use this override once, or add it to phoebe:allow:
+      2. To fix it, repair the cause by hand, or edit a release or a patch. Then run pulumi up. The other nodes wait until the fix works on w1.
+      3. To continue anyway, which can spread the problem to the other nodes, use this override once, or add it to phoebe:allow:
            PHOEBE_ALLOW=daemonset/apps/agent=1
       See docs/guides/troubleshoot.md#a-regression-halts-the-rollout."
     `);
     expect(harmedIn(sim)).toEqual(["w1"]);
     expect(await previewText(sim)).toMatch(
-      /halted, because w1 .*\n- DaemonSet apps\/agent.*\nChanged so far: the config on w1.\nUntil this is resolved/,
+      /halted, because w1 .*\n- DaemonSet apps\/agent.*\nChanged so far: the config on w1.\nYou can go back/,
     );
   });
 

@@ -28,7 +28,7 @@ test("a node that does not answer has not passed its probes", async () => {
   const faults = await answerOf(sim, (context) =>
     clusterProber(context, peersOf(sim))({ w1: ["PodStarts"] }),
   );
-  expect(faults).toMatchObject([{ status: "Unknown", firstAdvice: "wait or repair" }]);
+  expect(faults).toMatchObject([{ status: "Unknown", firstAdvice: "find the cause" }]);
 });
 
 test.each([

@@ -231,10 +231,12 @@ describe("a GPU that is advertised again", () => {
     await expectOneRun(await withSlowGpu(240));
   });
 
-  test("after 12 minutes is first given more time", async () => {
+  test("after 12 minutes gets the advice to raise the timeout", async () => {
     const sim = await withSlowGpu(720);
     declareUpgrade(sim);
-    expect((await sim.up()).remedies[0]).toEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
+    expect((await sim.up()).error).toMatch(
+      /nodeTimeout has passed.*\n1\. [^\n]*raise phoebe:nodeTimeout/s,
+    );
     await converge(sim);
   });
 

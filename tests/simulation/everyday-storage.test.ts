@@ -290,7 +290,7 @@ describe.each([
     for (const run of [halt, await sim.up()]) {
       expectFailed(run, ["halted", quote]);
       expectFailed(run, ["halted", { nodes: ["c2"] }]);
-      expect(actionsOf(run)).toEqual(["go-back", "allow"]);
+      expect(actionsOf(run)).toEqual(["go-back", "fix", "allow"]);
     }
   });
 
@@ -310,21 +310,20 @@ describe.each([
     expect(codesOf(run)).toEqual(["storage-degraded"]);
   });
 
-  test("after c3's upgrade, c2 can be reverted first while c3 is paused", async () => {
+  test("after c3's upgrade, c2 is reverted first", async () => {
     const { sim, data } = await withStorage();
     sim.after("upgrade c3", () => Object.assign(data, { failsOn: withUpgrade }));
     expect(codesOf(await sim.up())).toEqual(["halted"]);
     revert(sim);
-    sim.stack.node("c3").paused = true;
-    await converge(sim);
-    sim.stack.node("c3").paused = false;
-    await converge(sim);
+    expect(disruptionsOf(await converge(sim))[0]).toBe("drain c2");
   });
 
-  test("after c3's upgrade, the revert of c3 stops and names the nodes to pause", async () => {
+  test("if the run is killed before its halt, the revert of c3 stops and names the nodes to pause", async () => {
     const { sim, data } = await withStorage();
     sim.after("upgrade c3", () => Object.assign(data, { failsOn: withUpgrade }));
+    sim.after("applyConfig c3", () => sim.kill());
     await sim.up();
+    sim.wait(900);
     revert(sim);
     expectFailed(await sim.up(), [
       "storage-degraded",
@@ -336,13 +335,13 @@ describe.each([
     }
   });
 
-  test("before c2's upgrade, the advice is to wait or repair before reverting", async () => {
+  test("before c2's upgrade, the advice is to find the cause before reverting", async () => {
     const { sim, data } = await withStorage();
     sim.after("upgrade c1", () => {
       data.failsOn = ({ hostname }) => hostname === "c2";
     });
     const run = await sim.up();
-    expect(actionsOf(run).slice(0, 2)).toEqual(["wait", "repair"]);
+    expect(actionsOf(run).slice(0, 2)).toEqual(["fix", "go-back"]);
     expect(disruptionsOf(run)).toEqual(["drain c1", "upgrade c1"]);
   });
 });

@@ -28,7 +28,7 @@ test.each([
   declareUpgrade(sim);
   sim.injectFor(900, "backupRunning");
   const run = await sim.up();
-  expect([actionsOf(run)[0], disruptionsOf(run)]).toEqual(["wait", []]);
+  expect([actionsOf(run)[0], disruptionsOf(run)]).toEqual(["repair", []]);
   sim.wait(900);
   await converge(sim);
 });
@@ -38,9 +38,7 @@ test("after a reboot has lost a data disk, allowing that comes last, with its ri
   for (const { hostname } of sim.stack.nodes) sim.inject("losesDiskOnReboot", hostname);
   declareUpgrade(sim);
   for (const run of [await sim.up(), await sim.up()]) {
-    expect(actionsOf(run)[0]).toBe("repair");
-    expect(actionsOf(run)).toContain("go-back");
-    expect(actionsOf(run).at(-1)).toBe("allow");
+    expect(actionsOf(run)).toEqual(["go-back", "fix", "allow"]);
     expectFailed(run, ["verification-failed", { override: "node/c1/disk/" }]);
     expect(run.error).toContain("can make every other node lose that disk too");
   }
@@ -52,7 +50,7 @@ test("a registry's outage that outlasts the verification of an upgrade only need
   declareUpgrade(sim);
   sim.after("upgrade c1", () => sim.injectFor(900, "pullFails", "c1"));
   const run = await sim.up();
-  expect([codesOf(run), actionsOf(run)[0]]).toEqual([["verification-failed"], "wait"]);
+  expect([codesOf(run), actionsOf(run)[0]]).toEqual([["verification-failed"], "repair"]);
   await converge(sim);
 });
 
@@ -68,7 +66,11 @@ describe("a halt beside a node that was cordoned on purpose", () => {
   }
 
   test("does not advise uncordoning for a pod that crashes", async () => {
-    expect(await adviceFor("DaemonSet", { failsOn: isUpgraded })).toEqual(["go-back", "allow"]);
+    expect(await adviceFor("DaemonSet", { failsOn: isUpgraded })).toEqual([
+      "go-back",
+      "fix",
+      "allow",
+    ]);
   });
 
   test("advises uncordoning for a pod that fits on no other node", async () => {

@@ -24,6 +24,7 @@ test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
   expect(counts["node changes with faults: watched"]).toBeGreaterThan(1000);
   for (const what of [
     "call: bootstrap",
+    "call: helm/cilium",
     "call: reset",
     "call: upgradeKubernetes",
     "call: applyConfig try",
@@ -37,6 +38,7 @@ test("generated scenarios keep the guarantees", { timeout: 0 }, async () => {
     "outcome: everyday, harmless rollout",
     "outcome: everyday, rerun after a kill",
     "outcome: everyday, revert",
+    "outcome: everyday, bad edit, with any remedy",
   ]) {
     expect(counts[what], what).toBeGreaterThan(20);
   }

@@ -117,7 +117,14 @@ describe("a change that does not go back", () => {
 
   test("such as a Talos upgrade does not pass a halt", () => expectHalted("a Talos upgrade"));
 
-  test("such as a new label does not pass a halt", () => expectHalted("a new label"));
+  test("such as a new label reaches only the node that the halt names", async () => {
+    const sim = await haltedAtW1();
+    sim.stack.patch("label");
+    expect(await sim.up()).toMatchObject({
+      stops: [{ code: "halted" }],
+      changes: ["applyConfig w1 no-reboot"],
+    });
+  });
 
   test("such as a Kubernetes upgrade does not pass a halt", () =>
     expectHalted("a Kubernetes upgrade"));
@@ -213,7 +220,7 @@ test("a halt that outlasts the revert does not advise it again", async () => {
   sim.stack.talosVersion = "v1.14.1";
   sim.stack.revert("sysctl");
   const run = await sim.up({ allow: ["downgrade/v1.14.2"] });
-  expectFailed(run, ["halted", { instruction: "has been undone" }]);
+  expectFailed(run, ["halted", { advice: { action: "fix", because: "already undone" } }]);
   expect(run.error).not.toMatch(/To go back|Changed so far/);
 });
 

@@ -67,7 +67,7 @@ test.each([1, 3])(
   "one run repairs a failed upgrade of %i nodes, and breaks no other",
   async (size) => {
     const sim = await upgradingCluster(size);
-    expect(actionsOf(await sim.up())).toContain("fix-config");
+    expect(actionsOf(await sim.up())).toContain("fix");
     sim.stack.patch(replaced);
     const crashed = watchCrashes(sim);
     await converge(sim);

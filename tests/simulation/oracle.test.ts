@@ -41,7 +41,19 @@ test("an unrelated edit of a changed node is a violation", async () => {
   await expect(applyUnchecked(await withRegression(), "w2")).rejects.toThrow(violation);
 });
 
-test("so is a drain", async () => {
+test("a new setting for the damaged node is none", async () => {
+  const sim = await withRegression();
+  sim.stack.patch("sysctl", "w1");
+  expect((await applyUnchecked(sim, "w1")).changes).toHaveLength(1);
+});
+
+test("pausing the damaged node does not excuse a change of another node", async () => {
+  const sim = await withRegression();
+  sim.stack.node("w1").paused = true;
+  await expect(applyUnchecked(sim, "w2")).rejects.toThrow(violation);
+});
+
+test("a drain during a regression is a violation", async () => {
   const sim = await withRegression();
   const { address } = sim.machine("c1");
   const drain = runUnchecked(sim, ({ kubernetes }) => kubernetes(address).drain("w2", 60));

@@ -275,7 +275,7 @@ test.each<[string, (sim: Simulation) => unknown]>([
     const { steps } = await sim.up();
     const inputs = stepsOf(sim.stack.declare(), plan, "run")
       .filter(({ name }) => steps.includes(name))
-      .map(({ input }) => input);
+      .flatMap((step) => ("input" in step ? step.input : []));
     const text = [...formatPlan(plan), ...formatUnchangedNodes(plan, inputs)].join("\n");
     expect(inputs).not.toEqual([]);
     for (const input of inputs) {
@@ -336,7 +336,7 @@ test("a typo that was rolled back is no reason to downgrade Talos", async () => 
   const sim = await beforeUpgrade();
   sim.stack.patch("crashKubelet", "w1");
   const { summary } = await recordUp(sim);
-  expect(summary).toContain("Fix or revert the edit");
+  expect(summary).toContain("correct or undo it");
   expect(summary).not.toContain("downgrade");
 });
 
@@ -344,7 +344,7 @@ test("a connection that is lost during a Kubernetes upgrade first needs another 
   const sim = await smallCluster();
   sim.stack.kubernetesVersion = "v1.35.2";
   sim.before("upgradeProxy", throwing(noAnswer));
-  expect((await recordUp(sim)).summary).toMatch(/^1\. .*run pulumi up again\.$/m);
+  expect((await recordUp(sim)).summary).toMatch(/^1\. Run pulumi up again\.$/m);
   await converge(sim);
 });
 

@@ -4,11 +4,13 @@ import { describe, expect, test } from "vitest";
 import { readStatus } from "../../lib/operations/status.ts";
 import { answerOf } from "./decisions.ts";
 import { recordCalls, smallCluster } from "./helpers.ts";
+import type { Machine } from "./model/machine.ts";
 import type { SimulatedRelease } from "./model/releases.ts";
 import { planRun } from "./plan-run.ts";
 import { recordUp } from "./record-up.ts";
 import type { Setup, Simulation } from "./simulation.ts";
 import { defaultTimeouts } from "./stack.ts";
+import { actionsOf, oneRunNamesOf } from "./stops.ts";
 
 /** A cluster with two releases: `cilium` has the DaemonSet `agents`, and `dns` has `servers`. */
 async function clusterWithReleases(setup?: Setup) {
@@ -23,6 +25,7 @@ async function clusterWithReleases(setup?: Setup) {
   const cilium: SimulatedRelease = { name: "apps/cilium", isManaged: true, isCni: true };
   const dns: SimulatedRelease = { name: "apps/dns", isManaged: true, isCni: false };
   sim.stack.releases = [cilium, dns];
+  await sim.up();
   return { sim, workloads, probePods, agents, servers, cilium, dns };
 }
 
@@ -93,7 +96,7 @@ describe("an edit that leaves its pods Ready, and DNS dead,", () => {
   test("fails within minutes, and advises undoing it", async () => {
     const { run } = await afterTypo();
     expect(run.seconds).toBeLessThan(180);
-    expect(run.summary).toContain("1. Undo or correct your edit of apps/dns");
+    expect(run.summary).toContain("1. To go back, undo your edit of apps/dns");
   });
 
   test("fails the status, and the next run on the next day", async () => {
@@ -163,7 +166,7 @@ test("a node's edit can be reverted if only a release of the same run has reveal
 test("a run that is killed after Helm leaves the verification to the next run", async () => {
   const { sim, probePods, dns } = await clusterWithReleases();
   dns.edit = () => Object.assign(probePods, { hasDns: () => false });
-  sim.before("GET /apis/apps/v1/namespaces/apps/", () => sim.kill());
+  sim.after("helm", () => sim.kill());
   await recordUp(sim);
   await expectStop(sim, "halted", "cannot resolve names");
 });
@@ -252,16 +255,134 @@ test("a replica that has lost its room fails the run", async () => {
   await expectStop(sim, "release-not-ready", "0 nodes are available");
 });
 
-test("a node that goes down during an update is reported, and can be paused", async () => {
-  const { sim, agents, cilium } = await clusterWithReleases({ workers: 2 });
+describe("a new agent that cuts its host off", () => {
+  async function afterUpdate() {
+    const cluster = await clusterWithReleases({ controlPlane: 3, workers: 0 });
+    const { sim, agents, cilium } = cluster;
+    cilium.edit = () => {
+      Object.assign(agents, { version: 2, startSeconds: 30 });
+      sim.later(10, () => sim.inject("powerOff", "c1"));
+    };
+    agents.badVersion = 2;
+    return {
+      ...cluster,
+      run: await expectStop(sim, "release-not-ready", "c1 has stopped reporting"),
+    };
+  }
+
+  test("does not lead to the advice to pause that node", async () => {
+    const { run } = await afterUpdate();
+    expect(actionsOf(run)).toEqual(["repair", "go-back", "fix", "allow"]);
+    expect(run.summary).toContain("1. Bring c1 back online.");
+  });
+
+  test("reaches no other node, even if that node is paused, and can be undone", async () => {
+    const { sim, workloads, agents, cilium } = await afterUpdate();
+    sim.stack.node("c1").paused = true;
+    await expectStop(sim, "release-not-ready", "the pod on c1 has gone down since it began");
+    expect(workloads.podsOf(agents).filter(({ version }) => version === 2)).toHaveLength(1);
+    cilium.edit = () => agents.version--;
+    await expectSuccess(sim);
+  });
+});
+
+test("a node that was down before the update, and is back, does not excuse a bad agent", async () => {
+  const { sim, workloads, agents, cilium } = await clusterWithReleases({ workers: 2 });
+  const switchOn = sim.inject("kubeletDown", "w1");
+  sim.wait(900);
   cilium.edit = () => {
-    agents.version++;
-    sim.inject("kubeletDown", "w1");
+    switchOn();
+    Object.assign(agents, { version: 2, failsOn: ({ hostname }: Machine) => hostname === "w1" });
   };
-  const { remedies } = await expectStop(sim, "release-not-ready", "w1 has stopped reporting");
-  expect(remedies).toContainEqual({ action: "pause", hostnames: ["w1"] });
-  sim.stack.node("w1").paused = true;
-  await expectSuccess(sim);
+  await expectStop(sim, "release-not-ready", "on w1: CrashLoopBackOff");
+  expect(workloads.podsOf(agents).map(({ version }) => version)).toContain(1);
+});
+
+test("a revert gets past a node that has gone down since the update", async () => {
+  const { sim, probePods, agents, cilium } = await clusterWithReleases({ workers: 2 });
+  probePods.isCutOff = () => agents.version === 2;
+  cilium.edit = () => agents.version++;
+  await expectStop(sim, "halted", "cannot be reached");
+  sim.inject("powerOff", "w2");
+  sim.stack.node("w2").paused = true;
+  sim.wait(900);
+  cilium.edit = () => agents.version--;
+  expect((await expectSuccess(sim)).summary).toContain("has 2 of 3 pods up to date");
+});
+
+describe("beside a healthy node that is paused,", () => {
+  async function withPausedNode() {
+    const cluster = await clusterWithReleases({ workers: 2 });
+    cluster.sim.stack.node("c1").paused = true;
+    return cluster;
+  }
+
+  test("a harmless update evicts no pod", async () => {
+    const { sim, agents, cilium } = await withPausedNode();
+    cilium.edit = () => Object.assign(agents, { version: 2, startSeconds: 30 });
+    expect((await expectSuccess(sim)).log.join()).not.toContain("evicting");
+  });
+
+  test("a bad update breaks only one agent", async () => {
+    const { sim, workloads, agents, cilium } = await withPausedNode();
+    cilium.edit = () => Object.assign(agents, { version: 2, badVersion: 2 });
+    await expectStop(sim, "release-not-ready", "CrashLoopBackOff");
+    expect(workloads.readyCountOf(agents)).toBe(2);
+  });
+
+  test("a pod that crashes on that node fails the run", async () => {
+    const { sim, workloads, dns } = await withPausedNode();
+    const cache = workloads.add("Deployment", "cache", {
+      release: "dns",
+      on: ["c1"],
+      pinnedBy: "nodeSelector",
+    });
+    dns.edit = () => Object.assign(cache, { version: 2, badVersion: 2 });
+    await expectStop(sim, "release-not-ready", "apps/cache");
+  });
+
+  test("an agent that has always crashed there fails nothing", async () => {
+    const { sim, agents, cilium } = await withPausedNode();
+    agents.failsOn = ({ hostname }) => hostname === "c1";
+    cilium.edit = () => agents.version++;
+    expect((await expectSuccess(sim)).summary).toContain("already had a problem");
+  });
+});
+
+test("a CNI that carries no traffic is blamed before the next release changes", async () => {
+  const { sim, probePods, agents, servers, cilium, dns } = await clusterWithReleases();
+  probePods.isCutOff = () => agents.version === 2;
+  cilium.edit = () => agents.version++;
+  dns.edit = () => servers.version++;
+  const { stops } = await expectStop(sim, "halted", "cannot be reached");
+  expect([stops[0]?.about, servers.version]).toEqual(["apps/cilium", 1]);
+});
+
+test("the wait ends although two workloads take turns to be unready", async () => {
+  const { sim, workloads, servers, dns } = await clusterWithReleases();
+  const both = [servers, workloads.add("Deployment", "cache", { release: "dns" })];
+  dns.edit = () => {
+    for (const [index, app] of both.entries()) {
+      const isUnreadyOn = () => (sim.cluster.scheduler.now + index * 50) % 100 < 70;
+      Object.assign(app, { version: 2, isUnreadyOn });
+    }
+  };
+  expect((await expectStop(sim, "release-not-ready", "up to date")).seconds).toBeLessThan(600);
+});
+
+test("the override counts the pods that are down, and not those that await their turn", async () => {
+  const { sim, agents, cilium } = await clusterWithReleases({ workers: 2 });
+  cilium.edit = () => Object.assign(agents, { version: 2, badVersion: 2 });
+  const allow = oneRunNamesOf(await expectStop(sim, "release-not-ready", "has 0 of 3 pods"));
+  expect(allow).toEqual(["daemonset/apps/agents=1"]);
+  await expectSuccess(sim, allow);
+});
+
+test("an override for one pod does not end the wait for a rolling update", async () => {
+  const { sim, workloads, agents, cilium } = await clusterWithReleases({ workers: 2 });
+  cilium.edit = () => Object.assign(agents, { version: 2, startSeconds: 100 });
+  await expectSuccess(sim, ["daemonset/apps/agents=1"]);
+  expect(workloads.podsOf(agents).map(({ version }) => version)).toEqual([2, 2, 2]);
 });
 
 test("the edit is not blamed for a workload that was already failing", async () => {
@@ -293,7 +414,7 @@ describe("pods that are Ready again after a crash", () => {
     dns.edit = () => Object.assign(servers, { version: 2, working: "crash-looping" });
     await recordUp(sim);
     const { summary } = await expectStop(sim, "release-not-ready", "apps/servers");
-    expect(summary).toContain("1. Undo or correct");
+    expect(summary).toContain("1. To go back");
   });
 
   test("pass once they have outlived that crash", async () => {

@@ -51,7 +51,6 @@ export class Stack {
   minReadySeconds = 30;
   healthChecks: HealthCheck[] = [];
   nodes: StackNode[] = [];
-  /** Only `recordUp` applies their edits. */
   releases: SimulatedRelease[] = [];
   localApiClients: Declared["localApiClients"] = [];
   /** Former entries, by hostname. */
@@ -98,7 +97,10 @@ export class Stack {
       backupDir: "backups",
       healthChecks: this.healthChecks,
     };
-    const releases = this.releases.map(({ edit: _edit, ...spec }) => spec);
+    const releases = this.releases.map(({ edit: _edit, chart: _chart, ...spec }, index) => ({
+      ...spec,
+      after: this.releases.slice(0, index).map(({ name }) => name),
+    }));
     const apps = {
       expectsCni: true,
       apps: releases.map(({ name }) => `release ${name}`),

@@ -51,7 +51,7 @@ test("the preview warns, and the stop's first step is to fix the config", async 
   expect(await previewText(sim)).toContain("c1: Talos cannot render its control plane pods");
   const run = await sim.up();
   expect(run.stops.map(({ code }) => code)).toEqual(["pods-not-rendered"]);
-  expect(actionsOf(run)).toEqual(["fix-config", "allow"]);
+  expect(actionsOf(run)).toEqual(["fix", "allow"]);
 });
 
 test("the reboot can be allowed, as for a Talos that knows the setting", async () => {

@@ -252,7 +252,7 @@ test("a storage timeout names the cordoned nodes before it offers a name", async
   await sim.up();
   sim.wait(300);
   sim.stack.node("w1").paused = true;
-  expect(actionsOf(await sim.up())).toEqual(["uncordon", "go-back", "allow"]);
+  expect(actionsOf(await sim.up())).toEqual(["uncordon", "go-back", "fix", "allow"]);
 });
 
 test("a revert waits for a rebuild, because it is unknown which nodes that needs", async () => {

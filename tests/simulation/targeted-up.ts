@@ -8,7 +8,9 @@ export function targetedUp(sim: Simulation, hostname: string) {
   return sim.command(async (context) => {
     const declared = sim.stack.declare();
     const { plan } = await planRun(context, declared, "up");
-    for (const { input, approval } of stepsOf(declared, plan, "targeted")) {
+    for (const step of stepsOf(declared, plan, "targeted")) {
+      if ("applies" in step) continue;
+      const { input, approval } = step;
       if ("node" in input && input.node.hostname === hostname)
         await applyStep(context, input, approval, undefined);
     }

@@ -27,11 +27,11 @@ async function expectHalt(sim: Simulation, upgraded: string[], name: string) {
   return run;
 }
 
-/** Whether a stop advises to wait or repair before it advises to go back. */
-function advisesToWait({ remedies }: RunResult): boolean {
+/** Whether a stop advises to look for another cause before it advises to go back. */
+function suspectsOtherCause({ remedies }: RunResult): boolean {
   const actions = [...new Set(remedies.map(({ action }) => action))];
   expect(actions).toContain("go-back");
-  return actions.slice(0, actions.indexOf("go-back")).join() === "wait,repair";
+  return actions.slice(0, actions.indexOf("go-back")).includes("fix");
 }
 
 describe("an upgrade that breaks a driver halts at the first node", () => {
@@ -63,7 +63,7 @@ describe("an upgrade that breaks a driver halts at the first node", () => {
     workloads.add("DaemonSet", "gpu-driver", { hasDevice });
     const plex = workloads.add("Deployment", "plex", { on: ["c1"], hasDevice });
     const run = await expectHalt(sim, ["c1"], "daemonset/apps/gpu-driver=1");
-    expect([advisesToWait(run), workloads.readyCountOf(plex)]).toEqual([false, 1]);
+    expect([suspectsOtherCause(run), workloads.readyCountOf(plex)]).toEqual([false, 1]);
 
     sim.stack.talosVersion = "v1.14.1";
     await converge(sim, { allow: ["downgrade/v1.14.2"] });
@@ -100,7 +100,7 @@ test("a newer tag that does not help lifts no halt", async () => {
   const { sim, workloads } = await ordinaryCluster();
   const options = { on: ["c1"], pinnedBy: "nodeSelector", failsOn: isUpgraded } as const;
   const plex = workloads.add("Deployment", "plex", options);
-  expect(advisesToWait(await expectHalt(sim, ["c1"], "deployment/apps/plex=1"))).toBe(false);
+  expect(suspectsOtherCause(await expectHalt(sim, ["c1"], "deployment/apps/plex=1"))).toBe(false);
   plex.version++;
   sim.wait(300);
   expectStopped(await sim.up(), ["halted", "apps/plex"]);
@@ -126,7 +126,7 @@ test("a pod that was failing on an unchanged node already does not put waiting f
   const { sim, workloads } = await ordinaryCluster();
   const failsOn = (machine: Machine) => machine.hostname === "c3" || isUpgraded(machine);
   workloads.add("DaemonSet", "csi", { failsOn });
-  expect(advisesToWait(await expectHalt(sim, ["c1"], "daemonset/apps/csi=2"))).toBe(false);
+  expect(suspectsOtherCause(await expectHalt(sim, ["c1"], "daemonset/apps/csi=2"))).toBe(false);
 });
 
 describe("a halt first advises to wait or repair", () => {
@@ -137,7 +137,7 @@ describe("a halt first advises to wait or repair", () => {
     sim.after("applyConfig c1", () => sim.inject("powerOff", "w3"));
     const run = await sim.up();
     expectFailed(run, ["halted", { fact: "Ceph", instruction: "Bring w3 back online" }]);
-    expect(advisesToWait(run)).toBe(true);
+    expect(suspectsOtherCause(run)).toBe(true);
   });
 
   test.each(["DaemonSet", "StatefulSet"])(
@@ -153,7 +153,7 @@ describe("a halt first advises to wait or repair", () => {
       });
       sim.after("upgrade c1", () => app.version++);
       const run = await expectHalt(sim, ["c1"], `${kind.toLowerCase()}/apps/loki=1`);
-      expect([advisesToWait(run), workloads.readyCountOf(app)]).toEqual([true, 2]);
+      expect([suspectsOtherCause(run), workloads.readyCountOf(app)]).toEqual([true, 2]);
     },
   );
 
@@ -167,7 +167,9 @@ describe("a halt first advises to wait or repair", () => {
       hasDevice: ({ hostname }) => hostname !== "c3",
       cannotPullOn: ({ hostname }) => hostname !== home,
     });
-    expect(advisesToWait(await expectHalt(sim, upgraded, "deployment/apps/redis=1"))).toBe(true);
+    expect(suspectsOtherCause(await expectHalt(sim, upgraded, "deployment/apps/redis=1"))).toBe(
+      true,
+    );
     redis.cannotPullOn = undefined;
     await converge(sim);
   });
@@ -184,17 +186,16 @@ describe("a halt first advises to wait or repair", () => {
     declareUpgrade(sim);
     const run = await sim.up();
     expect(run.stops[0]?.code).not.toBe("halted");
-    expectFailed(run, [
-      "drain-blocked",
-      { instruction: "another cause", advice: { action: "go-back", isPartial: false } },
-    ]);
+    expectFailed(run, ["drain-blocked", { advice: { action: "fix", because: "other cause" } }]);
   });
 
   test("if the upgrade only breaks clients on unchanged nodes, and going back still works", async () => {
     const { sim, workloads } = await ordinaryCluster();
     const failsOn = () => upgradedIn(sim).length > 0;
     workloads.add("Deployment", "client", { on: ["c3"], pinnedBy: "nodeSelector", failsOn });
-    expect(advisesToWait(await expectHalt(sim, ["c1"], "deployment/apps/client=1"))).toBe(true);
+    expect(suspectsOtherCause(await expectHalt(sim, ["c1"], "deployment/apps/client=1"))).toBe(
+      true,
+    );
     sim.stack.talosVersion = "v1.14.1";
     await converge(sim, { allow: ["downgrade/v1.14.2"] });
   });
@@ -213,7 +214,7 @@ describe("a halt first advises to wait or repair", () => {
     const run = await sim.up();
     const names = oneRunNamesOf(run);
     expect(names).toEqual(["deployment/apps/on-w1=1", "deployment/apps/on-w2=1"]);
-    expect(advisesToWait(run)).toBe(true);
+    expect(suspectsOtherCause(run)).toBe(true);
     await converge(sim, { allow: names });
   });
 });

@@ -7,6 +7,7 @@ import type { NodeRef } from "../model/declared.ts";
 import { nameOf } from "../model/declared.ts";
 import { waitFor } from "../model/wait.ts";
 import { identify } from "../observe/observe.ts";
+import { bootPreviousEntry } from "../stop/catalog.ts";
 import { StopError } from "../stop/error.ts";
 import { edit, type Remedy, repair } from "../stop/remedy.ts";
 import { otherNodeFact } from "../validation/identity.ts";
@@ -20,6 +21,7 @@ export async function waitForReboot(
   context: Context,
   node: NodeRef & { readonly kexec?: boolean },
   previousBootId: string | undefined,
+  into: "same image" | "new image" = "same image",
 ) {
   let isShuttingDown = false;
   const check = async () => {
@@ -48,7 +50,8 @@ export async function waitForReboot(
     nodes: [node],
     // Servers spend minutes in their firmware.
     timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
-    remedies: () => (isShuttingDown ? [endShutdown(node)] : stepsForSilence(node)),
+    remedies: () =>
+      isShuttingDown ? [endShutdown(node)] : stepsForSilence(node, into === "new image"),
   });
   context.report({ type: "changed", change: { type: "reboot" } });
 }
@@ -60,16 +63,20 @@ const endShutdown = ({ hostname }: NodeRef) =>
   );
 
 /** Returns the advice for a node that has shut down, and has not answered since. */
-function stepsForSilence({ hostname, kexec }: NodeRef & { readonly kexec?: boolean }): Remedy[] {
-  const powerCycle = repair(`Check the console of ${hostname}, and power-cycle it if it hangs.`);
+function stepsForSilence(
+  { hostname, kexec }: NodeRef & { readonly kexec?: boolean },
+  isUpgrade: boolean,
+): Remedy[] {
+  const powerCycle = isUpgrade
+    ? bootPreviousEntry(hostname)
+    : repair(`Check the console of ${hostname}, and power-cycle it if it hangs.`);
   if (kexec)
     return [powerCycle, edit("If it only starts through its firmware, remove reboot: kexec.")];
   return [
-    { action: "wait", limit: "phoebe:nodeTimeout" },
     powerCycle,
     edit(
       "If it hangs in its firmware at every reboot, set reboot: kexec for the node in the " +
-        "stack file.",
+        "stack file. If it is only slow, raise phoebe:nodeTimeout.",
     ),
   ];
 }

@@ -90,7 +90,7 @@ function findNodeWithEtcdData(
   return waitFor(context, "every control plane node to answer before the bootstrap", check, {
     code: "etcd-data-unknown",
     explain: () => explainNodes(context, controlPlane),
-    remedies: (unmet) => (unmet.some(mayNeedOtherConfig) ? [{ action: "fix-config" }] : []),
+    remedies: (unmet) => (unmet.some(mayNeedOtherConfig) ? [{ action: "fix" }] : []),
   });
 }
 

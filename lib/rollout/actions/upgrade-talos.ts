@@ -45,7 +45,7 @@ export async function installUpgrade(
   const { node, observedNode } = target;
   const installation = await installAndReboot(context, target, recheckSafety);
   if (installation.outcome === "refused") return { stop: notInstalled(node, installation.cause) };
-  await waitForReboot(context, node, observedNode.details?.bootId);
+  await waitForReboot(context, node, observedNode.details?.bootId, "new image");
   return installation;
 }
 

@@ -64,8 +64,7 @@ export function describeHealth(
     isHalted &&
       [
         ...describeSituation(haltSituationOf(regressions, changed), { maxFacts: 5 }),
-        "Until this is resolved, pulumi up only reverts the rollout, repairs a broken node or " +
-          "changes a release.",
+        "You can go back, edit a release, or try a fix on the nodes that the halt names.",
         `See ${runbook.regression}.`,
       ].join("\n"),
     earlier.length > 0 &&
@@ -75,12 +74,28 @@ export function describeHealth(
   return messages.filter((message) => message !== false);
 }
 
+/**
+ * Says which edits a halt holds back.
+ *
+ * @param laterReleases - The edited releases that follow the nodes.
+ */
+export function describeHeldBack(
+  changes: readonly NodeChanged[],
+  laterReleases: readonly string[] = [],
+): string[] {
+  const releases =
+    laterReleases.length > 0 ? ` The edit of ${laterReleases.join(" and ")} waits too.` : "";
+  return describeChanged(changes, "Held back until the halt has ended").map(
+    (line) => line + releases,
+  );
+}
+
 /** Says what still has to be tested. Only a run may start test pods, so the result is not known. */
 function describeUnverified({ releases, awaitsProbes, regressions }: Baseline): string | false {
   if (releases) {
     return (
-      `The last change of ${releases.join(" and ")} has not passed verification, and pulumi up ` +
-      `checks it again. If that change has broken something, undo your edit first. See ${runbook.release}.`
+      `The last change of ${releases.map(({ name }) => name).join(" and ")} has not passed verification, and pulumi up ` +
+      `checks it again. If that change has broken something, undo or fix it. See ${runbook.release}.`
     );
   }
   return (

@@ -7,6 +7,7 @@ import {
   type Action,
   type Plan,
   type PlannedKubernetesUpgrade,
+  type ReleaseOrder,
   reboots,
   type ShownChange,
 } from "../model/plan.ts";
@@ -52,7 +53,9 @@ export function formatWork(plan: Plan): string[] {
       formatSummary(plan),
       heading,
       ...work,
-      ...(releases.length > 0 ? ["Plan for the releases:", ...releases] : []),
+      ...(releases.length > 0
+        ? [`Plan for the releases${releaseOrderNotes[plan.work.releaseOrder] ?? ""}:`, ...releases]
+        : []),
     ];
   if (releases.length > 0)
     return [
@@ -61,6 +64,11 @@ export function formatWork(plan: Plan): string[] {
     ];
   return plan.shown.comparedWith === "record" ? [heading, "No changes."] : [];
 }
+
+const releaseOrderNotes: Partial<Record<ReleaseOrder, string>> = {
+  "before nodes": ", which change before the nodes",
+  "CNI before nodes": ", of which the CNI changes before the nodes",
+};
 
 /** Says that a preview knows nothing about the machines, and which addresses it has tried. */
 export function formatNoAnswer({ shown }: Plan): string[] {

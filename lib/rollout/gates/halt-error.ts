@@ -1,9 +1,11 @@
 /** Builds errors that say what a rollout has changed, what has broken, and how to undo it. */
 
 import pMap from "p-map";
+import { RetryableError } from "../../util/errors.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { describeFault, maxListed } from "../health/facts.ts";
 import { allowFaults, nameOfFault } from "../health/faults.ts";
+import { mayHaveBroken } from "../health/halt.ts";
 import {
   findChanged,
   goBackRemediesOf,
@@ -17,26 +19,26 @@ import {
   type Regression,
 } from "../health/regressions.ts";
 import { baselineFor } from "../health/take-baseline.ts";
-import { type Baseline, isReverted, releasesIn } from "../model/baseline.ts";
-import { conditionId, hostnamesIn } from "../model/conditions.ts";
+import { type Baseline, hasUpgraded, isReverted, releasesIn } from "../model/baseline.ts";
+import { conditionId, hostnamesIn, isEssential } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { findNode, hostnameOfNode } from "../model/node-names.ts";
 import { isUnverified } from "../model/node-state.ts";
-import { orUnknown } from "../model/wait.ts";
+import { attempt, orUnknown } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
 import { explainNodes } from "../observe/causes.ts";
 import { readClusterHealth } from "../observe/cluster-health.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
 import { readStartFailure } from "../observe/pod-errors.ts";
 import { awaitedIn, findCopies, readStorage } from "../observe/storage/checks.ts";
-import { isFailedProbe } from "../probes/cluster.ts";
-import { undoReleaseEdit } from "../stop/catalog.ts";
+import type { StopCode } from "../stop/catalog.ts";
 import { StopError } from "../stop/error.ts";
-import { edit, type Remedy, repair } from "../stop/remedy.ts";
+import { edit, type Remedy, repair, undoReleases } from "../stop/remedy.ts";
 import { type NodeChanged, type Stop, withRemedies } from "../stop/stop.ts";
 import { withAbsentNodes } from "./absent-nodes.ts";
 import { uncordonRemedies } from "./storage.ts";
+import { updateBaseline } from "./write-baseline.ts";
 
 /** What a rollout has changed, and the advice on how to undo the changes, if they can be undone. */
 interface RolloutSoFar {
@@ -113,7 +115,9 @@ export async function haltError(
   const releases = releasesIn(baseline);
   const stop = {
     ...situation,
-    about: abbreviate(releases),
+    about: abbreviate(
+      baseline?.releases?.flatMap(({ name, followsHalt }) => (followsHalt ? [] : name)) ?? [],
+    ),
     facts,
     changed: hasGoneBack ? [] : changed,
   };
@@ -136,17 +140,17 @@ export async function haltError(
   const needsRoom = stalled.some(
     (each) => each.subject.kind === "storage" || each.hasUnscheduledPod,
   );
+  const absent = hostnamesIn(stalled.filter(isEssential));
   const remedies: (Remedy | false)[] = [
     // An unverified node is cordoned on purpose.
     ...(needsRoom && unverified.length === 0 ? uncordonRemedies(kubeNodes) : []),
-    ...adviseUndoing(stalled, hasGoneBack ? undefined : goBack, releases),
+    ...adviseUndoing(
+      stalled,
+      hasGoneBack ? undefined : goBack,
+      releases.length > 0 ? [undoReleases(releases, context.overrides.allow)] : [],
+    ),
     areStarting && { action: "wait", limit: "phoebe:nodeTimeout" },
-    // A probe may fail on any node, wherever its cause is.
-    affected.length > 0 &&
-      !stalled.some(isFailedProbe) && {
-        action: "pause",
-        hostnames: affected.map(({ hostname }) => hostname),
-      },
+    absent.length > 0 && { action: "pause", hostnames: absent },
     ...allowFaults(stalled, context.overrides.allow),
   ];
   const advised = withRemedies(
@@ -197,7 +201,7 @@ async function withFailedCopies(
       failed.flatMap(({ fault }) => fault ?? []),
       "; ",
     )})`,
-    firstAdvice: isElsewhere ? "wait or repair" : regression.firstAdvice,
+    firstAdvice: isElsewhere ? "find the cause" : regression.firstAdvice,
   };
 }
 
@@ -209,18 +213,11 @@ async function withFailedCopies(
 function adviseUndoing(
   regressions: readonly Regression[],
   goBack: readonly Remedy[] | undefined,
-  releases: readonly string[],
+  ofReleases: readonly Remedy[],
 ): readonly Remedy[] {
-  if (!goBack && releases.length === 0) return [repairAfterRevert];
-  const ofReleases = releases.length > 0 ? [undoReleaseEdit(releases.join(" and "))] : [];
+  if (!goBack && ofReleases.length === 0) return [{ action: "fix", because: "already undone" }];
   return remediesAgainst(regressions, [...ofReleases, ...(goBack ?? [])]);
 }
-
-const repairAfterRevert: Remedy = {
-  action: "repair",
-  instruction:
-    "Every change of this rollout has been undone, so repair the remaining problem by hand.",
-};
 
 interface RolloutScope {
   /** The declared nodes that are not paused. */
@@ -244,35 +241,90 @@ export async function explainingFailure<T>(
   try {
     return await work();
   } catch (error) {
-    if (!(error instanceof StopError) || error.stop.code === "halted" || context.signal.aborted)
-      throw error;
-    const explained = error.stop.waited
-      ? new StopError(await withAbsentNodes(context, scope.peers, error.stop))
-      : error;
-    throw await explainStop(context, scope, explained);
+    if (!(error instanceof StopError) || context.signal.aborted) throw error;
+    const { peers } = scope;
+    const stop = error.stop.waited ? await withAbsentNodes(context, peers, error.stop) : error.stop;
+    const baseline = await attempt(anyApiServer(context).then(readBaseline));
+    const hostnames = peers.map(({ hostname }) => hostname);
+    // Without the baseline, nothing shows that the rollout has left a node alone.
+    if (baseline instanceof RetryableError) throw new StopError({ ...stop, suspects: hostnames });
+    if (!baseline) throw new StopError(stop);
+
+    const { explained, damaged } = await explainStop(context, scope, baseline, stop);
+    const isHalt = damaged.length > 0 || haltCodes.includes(explained.code);
+    const advised = isHalt ? await recordHalt(context, baseline, explained, damaged) : explained;
+    const suspects = hostnames.filter((hostname) => mayHaveBroken(baseline, hostname));
+    throw new StopError({ ...advised, suspects });
   }
 }
 
+/** The stops after which something that the rollout has changed is still broken. */
+const haltCodes: readonly StopCode[] = [
+  "halted",
+  "verification-failed",
+  "not-rolled-back",
+  "rollback-failed",
+  "kubernetes-incomplete",
+  "release-not-ready",
+];
+
+/**
+ * Stores on which nodes a fix may be tried: the damaged nodes, or else those that the stop names, or
+ * else all changed nodes. If that fails, the next run halts again, and stores them.
+ *
+ * @returns The stop, with the advice on what a fix can be.
+ */
+async function recordHalt(
+  context: Context,
+  baseline: Baseline,
+  stop: Stop,
+  damaged: readonly string[],
+): Promise<Stop> {
+  const named = (stop.nodes?.length ? stop.nodes : baseline.changes).map(
+    ({ hostname }) => hostname,
+  );
+  const hostnames = [...new Set(damaged.length > 0 ? damaged : named)];
+  const record = ({ haltedOn = [] }: Baseline) => ({
+    haltedOn: [...new Set([...haltedOn, ...hostnames])],
+  });
+  await orUnknown(anyApiServer(context).then((api) => updateBaseline(api, record)));
+
+  const duringHalt = {
+    hostnames: baseline.releases ? [] : hostnames,
+    includesImage: hostnames.some((hostname) => hasUpgraded(baseline, hostname)),
+  };
+  return withRemedies(stop, [{ action: "fix", duringHalt }]);
+}
+
+/** Adds what the rollout has changed to a stop, and finds the nodes whose workloads have failed. */
 async function explainStop(
   context: Context,
   { peers, isRepair }: RolloutScope,
-  error: StopError,
-): Promise<StopError> {
-  const baseline = await orUnknown(anyApiServer(context).then(readBaseline));
-  if (!baseline?.changes.length) return error;
-  if (error.stop.code === "storage-degraded" && !isRepair) {
-    const halt = await orUnknown(findStorageHalt(context, peers, baseline, error.stop));
-    if (halt) return halt;
+  baseline: Baseline,
+  given: Stop,
+): Promise<{ explained: Stop; damaged: readonly string[] }> {
+  if (given.code === "halted" || baseline.changes.length === 0)
+    return { explained: given, damaged: [] };
+  if (given.code === "storage-degraded" && !isRepair) {
+    const halt = await orUnknown(findStorageHalt(context, peers, baseline, given));
+    if (halt) return { explained: halt.stop, damaged: [] };
   }
   const { changed, goBack } = await readRolloutSoFar(context, peers, baseline);
   const damage = isRepair ? [] : ((await orUnknown(reportDamage(context, peers, baseline))) ?? []);
-  const facts = [...damage.map(describeDamage), ...(error.stop.facts ?? [])];
-  const stop: Stop = { ...error.stop, changed, facts };
+  const facts = [...damage.map(describeDamage), ...(given.facts ?? [])];
+  const stop: Stop = { ...given, changed, facts };
   if (stop.code === "storage-degraded" && isRepair) {
-    return new StopError((await orUnknown(explainCopies(context, peers, baseline, stop))) ?? stop);
+    const withCopies = await orUnknown(explainCopies(context, peers, baseline, stop));
+    return { explained: withCopies ?? stop, damaged: [] };
   }
-  const mayGoBack = damage.length > 0 && !isReverted(baseline);
-  return new StopError(withRemedies(stop, mayGoBack ? remediesAgainst(damage, goBack) : []));
+  // A release that was edited during a halt may only fail because of what has halted the nodes.
+  const followsHalt = baseline.releases?.find(({ name }) => name === stop.about)?.followsHalt;
+  const otherwise = followsHalt ? goBack : [];
+  const remedies = damage.length > 0 ? remediesAgainst(damage, goBack) : otherwise;
+  return {
+    explained: withRemedies(stop, isReverted(baseline) ? [] : remedies),
+    damaged: damage.flatMap(({ hostnames }) => hostnames),
+  };
 }
 
 /** Adds to the stop of a revert at degraded storage what the failed copies mean for it. */

@@ -6,7 +6,7 @@ import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { allowFaults, withoutAllowed } from "../health/faults.ts";
-import { isRevert, type RolloutChange } from "../health/halt.ts";
+import { mayPassHalt, type RolloutChange } from "../health/halt.ts";
 import { condition, conditionId, messagesOf, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
@@ -135,7 +135,7 @@ async function readProblems(
   const report = await readStorage(context, api);
   const problems = withoutAllowed(awaitedIn(report), allowedIn(context));
   const baseline = change && problems.length > 0 && (await readBaseline(api));
-  if (!baseline || !isRevert(baseline, change)) return { report, problems };
+  if (!baseline || !mayPassHalt(baseline, change)) return { report, problems };
 
   const nodeName = (await getNode(api, node))?.metadata.name;
   // A rollout halts one node timeout after its last change at the earliest. A user who reverts

@@ -3,7 +3,7 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { toStored } from "../../util/stored.ts";
 import { type Baseline, baselineFormat } from "../model/baseline.ts";
-import { baselineConfigMap, type StoredBaseline } from "../observe/baseline.ts";
+import { baselineConfigMap, readBaseline, type StoredBaseline } from "../observe/baseline.ts";
 
 const { collection, name, key } = baselineConfigMap;
 const path = `${collection}/${name}`;
@@ -27,6 +27,15 @@ export async function writeBaseline(
     data: { [key]: serialize(next) },
   };
   await api.request(stored ? path : collection, { method: stored ? "PUT" : "POST", body });
+}
+
+/** Changes some fields of the stored baseline, if there is one. It throws like `writeBaseline`. */
+export async function updateBaseline(
+  api: KubernetesClient,
+  fieldsOf: (stored: Baseline) => Partial<Baseline>,
+) {
+  const stored = await readBaseline(api);
+  if (stored) await writeBaseline(api, stored, { ...stored, ...fieldsOf(stored) });
 }
 
 /**

@@ -6,12 +6,10 @@ import type { SystemState } from "../../clients/talos/api.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
 import type { RecordedChange } from "../model/baseline.ts";
-import { hostnameIn } from "../model/conditions.ts";
-import { runbook } from "../stop/catalog.ts";
 import type { Remedy } from "../stop/remedy.ts";
 import type { NodeChanged, Stop } from "../stop/stop.ts";
 import { describeFault } from "./facts.ts";
-import { firstAdviceFor, type Regression } from "./regressions.ts";
+import { firstAdviceFor, placesOf, type Regression } from "./regressions.ts";
 
 /** What each changed node runs now, by hostname. A node that did not answer is missing. */
 export type RunningSystems = ReadonlyMap<string, SystemState>;
@@ -41,7 +39,7 @@ export function haltSituationOf(
   regressions: readonly Regression[],
   changed: readonly NodeChanged[],
 ): Stop {
-  const places = regressions.flatMap(({ subject, hostnames }) => hostnames ?? hostnameIn(subject));
+  const places = regressions.flatMap(placesOf);
   const damaged = new Set(
     changed.map(({ hostname }) => hostname).filter((hostname) => places.includes(hostname)),
   );
@@ -53,18 +51,14 @@ export function haltSituationOf(
   };
 }
 
-/**
- * Returns the advice for these regressions. If the rollout has probably caused them, the advice is
- * only to undo the rollout. Otherwise, waiting and repairing come first.
- */
-export function remediesAgainst(
+/** Returns the advice to go back or to fix these regressions. The fix is first if going back may not help. */
+export const remediesAgainst = (
   regressions: readonly Regression[],
   goBack: readonly Remedy[],
-): readonly Remedy[] {
-  if (firstAdviceFor(regressions) === "go back") return goBack;
-  const instruction = "The rollout may not be the cause. If you find another cause, repair it.";
-  return [{ action: "wait" }, { action: "repair", instruction }, ...goBack];
-}
+): Remedy[] => [
+  ...goBack,
+  { action: "fix", ...(firstAdviceFor(regressions) !== "go back" && { because: "other cause" }) },
+];
 
 /** The key of the stack file that each kind of upgrade follows. */
 const versionKeys = { upgrade: "talosVersion", kubernetes: "kubernetesVersion" } as const;
@@ -109,9 +103,12 @@ export function goBackRemediesOf(
   };
   if (!goBack.isPartial) return [goBack];
 
-  const instruction =
-    `phoebe does not go back a minor version (${runbook.goBack}), so correct the cause, in the ` +
-    "patches or by hand.";
-  const hasOtherEdit = changes.some(({ kind }) => kind === "config" || kind === "upgrade");
-  return [{ action: "repair", instruction }, ...(hasOtherEdit ? [goBack] : [])];
+  const schematicOf = ([id = ""]: readonly string[]) => id.slice(0, id.lastIndexOf(":"));
+  const hasOtherEdit =
+    patches.length > 0 ||
+    changes.some(
+      ({ kind, replaced, set }) =>
+        kind === "config" || (kind === "upgrade" && schematicOf(replaced) !== schematicOf(set)),
+    );
+  return [{ action: "fix", because: "minor version" }, ...(hasOtherEdit ? [goBack] : [])];
 }

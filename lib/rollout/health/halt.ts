@@ -1,20 +1,26 @@
 /**
  * Decides what may change while a rollout is halted by a regression: a fault that is new or worse
- * since the rollout began. Only two kinds of change then pass the baseline gate
- * (gates/baseline.ts). Every other gate still applies to them.
+ * since the rollout began. The user can go back, edit a release, or try a fix on the nodes that the
+ * halt names. The other nodes wait until the fix works.
+ *
+ * So three kinds of change pass the baseline gate (gates/baseline.ts). Every other gate still
+ * applies to them.
  *
  * 1. The repair of a node that is broken, or whose last change has not passed verification. A node
  *    that has lost its Node object is broken. A Kubernetes upgrade never counts as a repair.
  * 2. A revert: a change that restores at least one thing that this rollout replaced on the node, be
  *    it the image, the Kubernetes version or a setting's value. A revert is still stopped by a
  *    regression that is new or worse since the revert's own run began.
+ * 3. A possible fix (`mayBeFix`). On the first node, a fix is stopped like a revert. A setting or an
+ *    image goes on to another node only if nothing is worse than before the first node got it. That
+ *    holds back the change that caused the halt, even with another value or version, and also a fix
+ *    that has done harm. A fix that reboots must also have cured the first node.
  *
- * Any other change, including a fix that is not a revert, waits until the regression clears or the
- * user accepts it. The plan puts reverts first, and undoes the newest change first (plan/node.ts).
+ * Any other change waits until the regression clears or the user accepts it. The plan puts reverts
+ * and fixes first, and undoes the newest change first (plan/node.ts).
  *
  * Some work is not checked by this gate:
- * - a change of a Helm release, which may be the repair (actions/release.ts). Unless a release is
- *   unverified, the nodes come first in a run, so their halt still keeps it from starting
+ * - a change of a Helm release. plan/release-order.ts decides when a release precedes the nodes
  * - work on a machine that has not joined
  * - settings that only the installer reads
  * - discarding a staged config
@@ -30,10 +36,19 @@ import { effectiveChanges, serializeSetting } from "../../machine-config/impact.
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import type { Baseline, RecordedChange } from "../model/baseline.ts";
-import { type Condition, isBroken, type KnownFault, missingNode } from "../model/conditions.ts";
+import { hasChangedRelease, hasUpgraded, isReverted, type Severities } from "../model/baseline.ts";
+import {
+  type Condition,
+  isBroken,
+  isEssential,
+  type KnownFault,
+  missingNode,
+} from "../model/conditions.ts";
 import type { Batch } from "../model/step.ts";
 import { worseThan } from "./faults.ts";
 import type { ClusterHealth } from "./regressions.ts";
+import { placesOf } from "./regressions.ts";
+import { digestOf } from "./workloads.ts";
 
 /** A change that is about to be made. It is compared with the baseline, and then recorded there. */
 export interface RolloutChange extends Omit<RecordedChange, "hostname"> {
@@ -44,7 +59,13 @@ export interface RolloutChange extends Omit<RecordedChange, "hostname"> {
   readonly disrupts: boolean;
   /** Whether the change may affect a service, so that the probes have to run before it. */
   readonly needsProbes?: boolean;
+  readonly reboots?: boolean;
+  /** Whether the change brings a new version of Talos, the kubelet or etcd. */
+  readonly bringsVersion?: boolean;
 }
+
+/** The part of a change that decides whether it passes a halt. A plan knows this part too. */
+export type ProposedChange = Omit<RolloutChange, "batch" | "disrupts">;
 
 /** What the regressions mean for a change. */
 export type HaltDecision<T> =
@@ -72,13 +93,92 @@ export function judgeChange<T extends Condition>(
   }
 
   const start = baseline.atRunStart?.find(({ runId }) => runId === batch.runId);
-  const tolerated = isRevert(baseline, change) ? start?.regressions : undefined;
+  const tolerated = toleratedBy(change, baseline, regressions, start?.regressions);
   return { type: "wait", regressions: worseThan(tolerated ?? {}, regressions) };
 }
 
+/** Returns the regressions that do not stop a change, by rules 2 and 3. Undefined for none. */
+function toleratedBy(
+  change: ProposedChange,
+  baseline: Baseline,
+  regressions: readonly Condition[],
+  atRunStart: Severities | undefined,
+): Severities | undefined {
+  if (isRevert(baseline, change)) return atRunStart;
+  if (!mayBeFix(baseline, change)) return undefined;
+  const first = findRepeatedChange(baseline, change);
+  if (!first) return atRunStart;
+  const isFirstNodeCured = regressions
+    .map(placesOf)
+    .every((places) => places.length > 0 && !places.includes(first.hostname));
+  return !change.reboots || isFirstNodeCured ? first.earlierRegressions : undefined;
+}
+
+/**
+ * Whether a halt lets a node try this kind of change. A node that the halt names may get a config,
+ * and another image if the rollout has changed its image. A release reaches every node, so after a
+ * release's change every node may get a config. A new version of Kubernetes or etcd is never a fix.
+ */
+export function mayBeFix(
+  baseline: Baseline,
+  change: Pick<ProposedChange, "kind" | "hostnames" | "bringsVersion">,
+): boolean {
+  const [hostname = ""] = change.hostnames;
+  if (!baseline.haltedOn) return false;
+  const isNamed = baseline.haltedOn.includes(hostname);
+  if (change.kind === "config")
+    return !change.bringsVersion && (isNamed || hasChangedRelease(baseline));
+  return change.kind === "upgrade" && isNamed && hasUpgraded(baseline, hostname);
+}
+
+/** Whether a change is a revert, or a possible fix that repeats nothing from before the halt. */
+export function mayPassHalt(baseline: Baseline, change: ProposedChange): boolean {
+  if (isRevert(baseline, change)) return true;
+  const first = findRepeatedChange(baseline, change);
+  return mayBeFix(baseline, change) && (!first || first.earlierRegressions !== undefined);
+}
+
+/**
+ * Finds the oldest change of another node that this change would repeat. That change has set the
+ * image, or one of the same settings, and this node has not followed it yet. The values need not be
+ * equal, because an edit may have a different value for each node.
+ */
+function findRepeatedChange({ changes }: Baseline, change: ProposedChange) {
+  const [hostname] = change.hostnames;
+  // An image has no path, and a change in an older format may have touched any path.
+  const touches = ({ paths }: Pick<RecordedChange, "paths">, path: string | undefined) =>
+    path === undefined || paths?.includes(path);
+  const ofKind = changes.filter(({ kind }) => kind === change.kind);
+  return ofKind.find((other, position) => {
+    const ownSince = ofKind.slice(position).filter((each) => each.hostname === hostname);
+    return other.set.some((value, index) => {
+      const path = other.paths?.[index];
+      const hasFollowed =
+        change.replaced.includes(value) || ownSince.some((own) => touches(own, path));
+      return touches(change, path) && !hasFollowed;
+    });
+  });
+}
+
 /** Whether a change restores something that the rollout has replaced, on each of its nodes. */
-export const isRevert = (baseline: Baseline, { hostnames, set }: RolloutChange) =>
+export const isRevert = (baseline: Baseline, { hostnames, set }: ProposedChange) =>
   hostnames.every((hostname) => findUndoneChange(baseline, hostname, set) >= 0);
+
+/**
+ * Whether the rollout may be the reason why a node is broken or absent: it has changed the node, or
+ * has changed a release while the node still worked. Pausing such a node would hide the damage, and
+ * let the change reach the next node.
+ */
+export function mayHaveBroken(baseline: Baseline | undefined, hostname: string): boolean {
+  if (!baseline) return false;
+  // Once every change has been undone, there is nothing left to spread.
+  if (!isReverted(baseline) && baseline.changes.some((change) => change.hostname === hostname))
+    return true;
+  const wasDown = baseline.faults.some(
+    (fault) => fault.subject.name === hostname && isEssential(fault),
+  );
+  return hasChangedRelease(baseline) && baseline.joined.includes(hostname) && !wasDown;
+}
 
 /**
  * Lists the baseline's probes that a node has to pass after its change. A revert or a repair cannot
@@ -122,7 +222,7 @@ export const findUndoneChange = ({ changes }: Baseline, hostname: string, set: r
 export function replacedValuesOf(
   active: string,
   config: string,
-): Pick<RecordedChange, "replaced" | "set"> {
+): Pick<RecordedChange, "replaced" | "set" | "paths"> {
   const changes = effectiveChanges(active, config);
   const digests = (side: "before" | "after", keyConfig: string) => {
     const key = String(readSetting(documentsIn(keyConfig), "machineToken") ?? keyConfig);
@@ -133,5 +233,6 @@ export function replacedValuesOf(
         .slice(0, 12),
     );
   };
-  return { replaced: digests("before", config), set: digests("after", active) };
+  const paths = changes.map(({ path }) => digestOf(path));
+  return { replaced: digests("before", config), set: digests("after", active), paths };
 }

@@ -12,7 +12,8 @@
  *
  * A workload is a regression if it is worse than in the baseline (`isWorse`), and:
  *
- * 1. its revision (its pod template) is unchanged, and it had a working pod, or
+ * 1. it had a working pod, and its revision (its pod template) is unchanged, or belongs to a release
+ *    that the rollout has changed, or
  * 2. it fails on a changed node while it works on an unchanged node, or
  * 3. it was a regression at the last comparison. This keeps an update of the workload that does not
  *    help from ending the halt. Once the rollout has been reverted, this rule applies only while
@@ -29,16 +30,23 @@
  * The first advice is to undo the rollout ("go back") if at least one regression points at it:
  *
  * - A workload has the same revision, newly fails on changed nodes only, and can pull its image.
+ * - A workload belongs to a release that the rollout has changed.
  * - A changed node, or its part of the control plane, has a fault.
  * - Storage or etcd as a whole has a fault, and no unchanged node has broken or stopped answering.
  *   Such a node would explain the fault, as would failed copies that are all on unchanged nodes.
  *
- * Otherwise the first advice is to wait or repair, because undoing the rollout costs reboots and
+ * Otherwise the first advice is to find the cause, because undoing the rollout costs reboots and
  * may not help. In both cases, the error (gates/halt-error.ts) puts two cheaper remedies first where
  * they apply: more time for pods that are still starting, and uncordoning a node to make room.
  */
 
-import { type Baseline, failingIn, isReverted, type KnownWorkload } from "../model/baseline.ts";
+import {
+  type Baseline,
+  failingIn,
+  isReverted,
+  type KnownWorkload,
+  releasesIn,
+} from "../model/baseline.ts";
 import type { Condition } from "../model/conditions.ts";
 import {
   condition,
@@ -69,8 +77,8 @@ export interface ClusterHealth {
   readonly unknownStorage: readonly string[];
 }
 
-/** What the error of a halted rollout advises first: to undo the rollout, or to wait or repair. */
-export type FirstAdvice = "go back" | "wait or repair";
+/** What the error of a halted rollout advises first: to undo the rollout, or to find the cause. */
+export type FirstAdvice = "go back" | "find the cause";
 
 /** A condition that is worse than in the baseline. */
 export interface Regression extends Condition {
@@ -85,9 +93,13 @@ export interface Regression extends Condition {
   readonly hasUnscheduledPod?: boolean;
 }
 
+/** Lists the hostnames of the nodes on which a regression shows. Empty if that is not known. */
+export const placesOf = ({ subject, hostnames }: Pick<Regression, "subject" | "hostnames">) =>
+  hostnames ?? [hostnameIn(subject) ?? []].flat();
+
 /** Selects the first advice. It is "go back" if the rollout has probably caused any regression. */
 export const firstAdviceFor = (regressions: readonly Regression[]): FirstAdvice =>
-  regressions.some(({ firstAdvice }) => firstAdvice === "go back") ? "go back" : "wait or repair";
+  regressions.some(({ firstAdvice }) => firstAdvice === "go back") ? "go back" : "find the cause";
 
 /**
  * Compares the cluster's health with the baseline, and returns the regressions.
@@ -102,7 +114,9 @@ export function findRegressions(
   options: { readonly allow?: readonly string[]; readonly isLast?: boolean } = {},
 ): Regression[] {
   const faults = findNewFaults(baseline, health, options);
-  const workloads = findRegressedWorkloads(baseline, health).map((workload) =>
+  // At the end of a run, actions/release.ts judges the workloads of the changed releases.
+  const releases = options.isLast ? [] : releasesIn(baseline);
+  const workloads = findRegressedWorkloads(baseline, health, releases).map((workload) =>
     asRegression(baseline, workload),
   );
   return withoutAllowed([...faults, ...workloads], options.allow);
@@ -163,12 +177,16 @@ function findNewFaults(
   const isUnchangedDown = faults.some((fault) => isOnUnchanged(fault) && isEssential(fault));
   return faults.map((fault) => {
     const hasOtherCause = hostnameIn(fault.subject) ? isOnUnchanged(fault) : isUnchangedDown;
-    return { ...fault, firstAdvice: hasOtherCause ? "wait or repair" : "go back" };
+    return { ...fault, firstAdvice: hasOtherCause ? "find the cause" : "go back" };
   });
 }
 
 /** Applies the three rules for workloads at the top of this file. */
-function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Workload[] {
+function findRegressedWorkloads(
+  baseline: Baseline,
+  health: ClusterHealth,
+  releases: readonly string[] = [],
+): Workload[] {
   // A Kubernetes upgrade leaves the kubelets alone, so pods that work after it still show that
   // their revision is sound. Without this, a cluster without workers would have no unchanged node.
   const unchanged = comparedNodes(baseline, health).filter((node) =>
@@ -176,8 +194,9 @@ function findRegressedWorkloads(baseline: Baseline, health: ClusterHealth): Work
   );
   return comparedWorkloads(baseline, health).filter((workload) => {
     const before = baseline.workloads[workloadIdOf(workload)];
-    const hadWorked = before?.revision === workload.revision && before.working.length > 0;
-    if (hadWorked && isWorse(before, workload)) return true;
+    const isComparable =
+      before?.revision === workload.revision || releases.includes(workload.release ?? "");
+    if (isComparable && before?.working.length && isWorse(before, workload)) return true;
     if (!isWorse(before, workload, ["recovered"])) return false;
 
     const worksOnUnchanged = workload.pods.some(
@@ -253,6 +272,7 @@ function asRegression(baseline: Baseline, workload: Workload): Regression {
   // Do not blame the rollout for a new revision or for a failed pull. A bad update of the workload
   // may reach a rebooted node first, and a pod that has moved there may hit a registry's rate
   // limit.
+  const isOfChangedRelease = releasesIn(baseline).includes(workload.release ?? "");
   const pointsAtRollout =
     before?.revision === workload.revision &&
     newlyDown.every((pod) => isOn(changed, pod)) &&
@@ -263,7 +283,7 @@ function asRegression(baseline: Baseline, workload: Workload): Regression {
   const areStarting = down.length > 0 && starts.length === down.length;
   return {
     ...workloadCondition(workload),
-    firstAdvice: pointsAtRollout ? "go back" : "wait or repair",
+    firstAdvice: pointsAtRollout || isOfChangedRelease ? "go back" : "find the cause",
     hostnames: down.flatMap(({ hostname }) => hostname ?? []),
     remaining: Math.max(0, workload.unavailable - ready.length),
     startingSince: areStarting ? Math.min(...starts) : undefined,

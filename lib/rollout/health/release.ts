@@ -5,21 +5,29 @@
  *
  * These pods are not waited for, and only cause a warning:
  *
- * - A pod on a node that is paused, or that was broken before the rollout.
+ * - A pod on a node that is paused, or that was broken before the rollout, if the node is down or the
+ *   pod was down before the release's change. Kubernetes updates the other pods there as usual.
  * - A DaemonSet's pod that had failed on its node before the rollout, while it worked elsewhere.
  * - A replica that fits on no node, if no fewer replicas work than before, and at least one does.
  *   For example, Cilium's chart wants two operators on different nodes, even on a single node.
  * - An outdated pod that Kubernetes does not replace by itself, as with the strategy `OnDelete`.
  */
 
-import type { Pod } from "../../clients/kubernetes/types.ts";
-import type { Baseline } from "../model/baseline.ts";
+import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import type { Baseline, ChangedRelease } from "../model/baseline.ts";
 import { type Condition, condition, isEssential } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
-import { isPodReady, mayBeCrashLooping } from "../model/pods.ts";
+import { isPodReady, mayBeCrashLooping, startingSince } from "../model/pods.ts";
 import { workloadIdOf } from "./regressions.ts";
-import { type Controller, daemonCountOf, isTerminating, nodeNameIn } from "./workloads.ts";
+import {
+  type Controller,
+  daemonCountOf,
+  digestOf,
+  isTerminating,
+  nodeNameIn,
+  releaseOf,
+} from "./workloads.ts";
 
 /** A Deployment, StatefulSet or DaemonSet, with the pods that have not ended. */
 export interface ReleaseWorkload {
@@ -32,17 +40,22 @@ export interface ReleaseWorkload {
 
 /** How far a workload's update has come. */
 export interface WorkloadProgress {
-  /** True once the workload is rolled out. Otherwise `count` says how many pods are not. */
+  /** True once the workload is rolled out. Otherwise `count` says how many pods are down. */
   readonly condition: Condition;
+  /** How many pods are not rolled out, including those that work and await their turn. */
+  readonly remaining: number;
+  /** Whether Kubernetes has yet to replace a pod. */
+  readonly isUpdating: boolean;
   /** Says which pods were not waited for, if any. */
   readonly warning?: string;
   /**
    * The next pod to replace, if a DaemonSet's update may be stuck. Kubernetes counts the pod of a
-   * node that is down towards `maxUnavailable`, and then replaces no working pod.
+   * node that is down towards `maxUnavailable`, and then replaces no working pod. That also
+   * contains a bad update, so this is only set if the fault is older than the update, or for a revert.
    */
   readonly stuckAt?: Pod;
   /** The hostnames of the nodes with a pod that has to work, and does not. */
-  readonly awaitedOn?: readonly string[];
+  readonly awaitedOn: readonly string[];
 }
 
 /** What a workload is judged against. */
@@ -50,46 +63,117 @@ interface Scope {
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
   readonly baseline: Baseline;
+  readonly kubeNodes: readonly KubernetesNode[];
   /** Seconds since the Unix epoch. */
   readonly now: number;
 }
+
+/** Describes a release right before its change, for the baseline. */
+export function describeBeforeChange(
+  name: string,
+  workloads: readonly ReleaseWorkload[],
+  { kubeNodes, now }: Pick<Scope, "kubeNodes" | "now">,
+): ChangedRelease {
+  const ofNodes = kubeNodes
+    .filter((node) => readyStatusOf(node) !== "True")
+    .map(({ metadata }) => ({ nodeName: metadata.name }));
+  // A pod that is only starting, as after its node's reboot, has no fault.
+  const ofPods = workloads.flatMap((workload) =>
+    workload.pods
+      .filter((pod) => !works(pod, now) && now - (startingSince(pod, now) ?? 0) > startSeconds)
+      .flatMap((pod) => nodeNameIn(pod) ?? [])
+      .filter((nodeName) => !findSilentNodes(kubeNodes).includes(nodeName))
+      .map((nodeName) => ({ nodeName, workload: kindAndNameOf(workload) })),
+  );
+  return { name, templates: workloads.map(templateOf), faults: [...ofNodes, ...ofPods] };
+}
+
+/** How long a pod may have been starting before that counts as a fault. */
+const startSeconds = 300;
 
 /** Applies the rules at the top of this file. */
 export function judgeWorkload(workload: ReleaseWorkload, scope: Scope): WorkloadProgress {
   const { kind, object, pods, outdated } = workload;
   const desired = kind === "DaemonSet" ? daemonCountOf(object, pods) : (object.spec.replicas ?? 1);
   const name = nameOf(object);
-  const awaiting = (count: number, problem: string) =>
-    condition(
-      { kind: "workload", name: kind, part: name },
-      "ReplicasAvailable",
-      count > 0 && { reason: "NotRolledOut", message: `${kind} ${name} ${problem}`, count },
-    );
-  // Until then, the newest revision is that of the previous template.
-  if ((object.status?.observedGeneration ?? 0) < (object.metadata.generation ?? 0))
-    return { condition: awaiting(Math.max(1, desired), "has not been seen by its controller yet") };
-
   const isWorking = (pod: Pod) => works(pod, scope.now);
   const { awaited, done, toReplace, excused, withoutRoom } = sortPods(workload, scope);
-  const awaitedOn = awaited
-    .filter((pod) => !isWorking(pod))
-    .flatMap((pod) => nodeNameIn(pod) ?? [])
-    .map((nodeName) => hostnameOfNode(scope.peers, nodeName));
-  const lacking = desired - done.length - excused.length - withoutRoom.length;
-  const count = Math.max(lacking, toReplace.length);
+  const required = desired - excused.length - withoutRoom.length;
+  // An update can be stuck although no pod is missing, so an override always counts at least one.
+  const count = Math.max(1, required - awaited.filter(isWorking).length);
+  const progressOf = (remaining: number, problem: string) => ({
+    remaining,
+    isUpdating: toReplace.length > 0,
+    condition: condition(
+      { kind: "workload", name: kind, part: name },
+      "ReplicasAvailable",
+      remaining > 0 && { reason: "NotRolledOut", message: `${kind} ${name} ${problem}`, count },
+    ),
+    awaitedOn: awaited
+      .filter((pod) => !isWorking(pod))
+      .flatMap((pod) => nodeNameIn(pod) ?? [])
+      .map((nodeName) => hostnameOfNode(scope.peers, nodeName)),
+  });
+  // Until then, the newest revision is that of the previous template.
+  if ((object.status?.observedGeneration ?? 0) < (object.metadata.generation ?? 0))
+    return {
+      ...progressOf(Math.max(1, desired), "has not been seen by its controller yet"),
+      isUpdating: true,
+    };
+
+  const lacking = required - done.length;
+  const remaining = Math.max(lacking, toReplace.length);
   const updated = pods.filter((pod) => isWorking(pod) && !outdated.includes(pod)).length;
-  if (updated >= desired) return { condition: awaiting(count, "still has old pods"), awaitedOn };
+  if (updated >= desired) return progressOf(remaining, "still has old pods");
 
   const progress = `has ${updated} of ${desired} pods up to date and Ready`;
   const areOthersWorking = toReplace.every(isWorking) && lacking === toReplace.length;
-  const isStuck = kind === "DaemonSet" && !excused.every(isWorking) && areOthersWorking;
+  const down = excused.filter((pod) => !isWorking(pod));
+  const isStuck = kind === "DaemonSet" && down.length > 0 && areOthersWorking;
+  const isRevert = recordOf(workload, scope)?.templates.includes(templateOf(workload));
+  const mayEvict = isRevert || down.every((pod) => wasDown(pod, workload, scope));
+  const cause =
+    isStuck && !mayEvict
+      ? `. Kubernetes holds the update, because the pod on ${down.map(nodeNameIn).join(", ")} has gone down since it began`
+      : "";
   return {
-    condition: awaiting(count, progress),
-    warning: `${kind} ${name} ${progress}${explainRest(object, withoutRoom, count)}`,
-    stuckAt: isStuck ? toReplace[0] : undefined,
-    awaitedOn,
+    ...progressOf(remaining, progress + cause),
+    warning: `${kind} ${name} ${progress}${explainRest(object, withoutRoom, remaining)}`,
+    stuckAt: isStuck && mayEvict ? toReplace[0] : undefined,
   };
 }
+
+const kindAndNameOf = ({ kind, object }: ReleaseWorkload) => `${kind}/${object.metadata.name}`;
+
+/** Includes the annotations, because new values often change only a checksum there. */
+const templateOf = ({ object }: ReleaseWorkload) =>
+  digestOf([object.metadata.uid, object.spec.template]);
+
+const recordOf = ({ object }: ReleaseWorkload, { baseline }: Scope) =>
+  baseline.releases?.find(({ name }) => name === releaseOf(object));
+
+/** Whether a pod is down because of a fault that is older than the release's change. */
+function wasDown(pod: Pod, workload: ReleaseWorkload, scope: Scope): boolean {
+  const node = scope.kubeNodes.find(({ metadata }) => metadata.name === nodeNameIn(pod));
+  const ready = node && readyStatusOf(node);
+  // A node that has started a new pod went silent afterwards, perhaps because of that pod.
+  if (ready === "Unknown" && !workload.outdated.includes(pod) && pod.status.containerStatuses)
+    return false;
+  return (recordOf(workload, scope)?.faults ?? [])
+    .filter(({ nodeName }) => nodeName === nodeNameIn(pod))
+    .some((fault) =>
+      fault.workload ? fault.workload === kindAndNameOf(workload) : ready !== "True",
+    );
+}
+
+const readyStatusOf = ({ status }: KubernetesNode) =>
+  status.conditions?.find(({ type }) => type === "Ready")?.status;
+
+/** Lists the names of the Nodes whose kubelet does not report, and so replaces no pod. */
+export const findSilentNodes = (kubeNodes: readonly KubernetesNode[]) =>
+  kubeNodes
+    .filter((node) => readyStatusOf(node) === "Unknown")
+    .map(({ metadata }) => metadata.name);
 
 /** Whether a workload had failed before the rollout, and had no working pod. */
 export function hadFailed({ kind, object }: ReleaseWorkload, { workloads }: Baseline): boolean {
@@ -103,14 +187,17 @@ const works = (pod: Pod, now: number) =>
   isPodReady(pod) && !isTerminating(pod) && !mayBeCrashLooping(pod, now);
 
 /** Finds the pods that are rolled out, those that have to be replaced, and those not waited for. */
-function sortPods({ kind, object, pods, outdated }: ReleaseWorkload, scope: Scope) {
+function sortPods(workload: ReleaseWorkload, scope: Scope) {
+  const { kind, object, pods, outdated } = workload;
   const before = scope.baseline.workloads[workloadIdOf({ kind, name: nameOf(object) })];
   const failed = before?.lacking.filter(({ state }) => state === "failed") ?? [];
   // The ID of a DaemonSet's pod is the hostname of its node.
   const nodes = findAwaitedNodes(scope, before?.working.length ? failed.map(({ id }) => id) : []);
+  const silent = findSilentNodes(scope.kubeNodes);
   const awaited = pods.filter((pod) => {
     const nodeName = nodeNameIn(pod);
-    return !nodeName || nodes.includes(hostnameOfNode(scope.peers, nodeName));
+    if (!nodeName || nodes.includes(hostnameOfNode(scope.peers, nodeName))) return true;
+    return !silent.includes(nodeName) && (works(pod, scope.now) || !wasDown(pod, workload, scope));
   });
 
   const toReplace = awaited.filter((pod) => outdated.includes(pod) && replacesPods(object));
@@ -158,5 +245,5 @@ function explainRest(object: Controller, withoutRoom: readonly Pod[], awaited: n
   if (awaited > 0) return ", which an override allows";
   if (withoutRoom.length > 0) return ". The others fit on no node";
   if (!replacesPods(object)) return ". Its update strategy leaves it to you to replace the others";
-  return ". The others are on paused or undeclared nodes, or already had a problem";
+  return ". The others are on nodes that are down, or already had a problem";
 }

@@ -28,6 +28,8 @@ export interface Workload {
   readonly name: string;
   /** A digest of the workload's UID and pod template. Empty for other kinds of controller. */
   readonly revision: string;
+  /** `<namespace>/<release>`, if Helm has created the workload. The namespace is the workload's. */
+  readonly release?: string;
   readonly desired: number;
   /** How many replicas are unavailable. Pods on nodes outside the rollout count as available. */
   readonly unavailable: number;
@@ -146,7 +148,7 @@ export function workloadsIn(
     return name && hostnameOfNode(nodes, name);
   };
   const withPods = (
-    workload: Pick<Workload, "kind" | "name" | "revision" | "desired">,
+    workload: Pick<Workload, "kind" | "name" | "revision" | "release" | "desired">,
     own: readonly Pod[],
   ): Workload => {
     const judged = own.map((object) => {
@@ -179,7 +181,10 @@ export function workloadsIn(
       (pod) => !(kind === "Deployment" && isTerminating(pod) && isOutside(hostnameOf(pod), scope)),
     );
     const desired = kind === "DaemonSet" ? daemonCountOf(object, own) : (object.spec.replicas ?? 0);
-    return withPods({ kind, name, revision: revisionOf(object), desired }, own);
+    return withPods(
+      { kind, name, revision: revisionOf(object), release: releaseOf(object), desired },
+      own,
+    );
   });
   // Other controllers, such as an Argo Rollout's ReplicaSet, are known only through their pods.
   const others = [...Map.groupBy(pods.filter(isOfOtherController), ownerOf)].map(([owner, own]) => {
@@ -189,6 +194,17 @@ export function workloadsIn(
   });
   // An APIService without a Service is a part of the API server itself.
   return [...known, ...others, ...apiServices.filter(({ spec }) => spec.service).map(asWorkload)];
+}
+
+/**
+ * Returns the Helm release of a workload, as `<namespace>/<release>`. Any tenant can set Helm's
+ * annotations, so a workload can only belong to a release of its own namespace.
+ */
+export function releaseOf({
+  metadata: { namespace, annotations },
+}: Controller): string | undefined {
+  const name = annotations?.["meta.helm.sh/release-name"];
+  return name && `${namespace}/${name}`;
 }
 
 /** Whether a pod is unavailable, and is not just starting, terminating or waiting for a node. */

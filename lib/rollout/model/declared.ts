@@ -104,7 +104,7 @@ export interface Declared {
   /** Names of the releases and objects, so that a plan can name those that were removed. */
   readonly apps: readonly string[];
   /** The Helm releases that run pods, in the order of their installation. */
-  readonly releases: readonly ReleaseSpec[];
+  readonly releases: readonly DeclaredRelease[];
   /**
    * The Helm releases that reach the Kubernetes API at a port of localhost, such as KubePrism's.
    */
@@ -128,6 +128,12 @@ export const releaseSpecSchema = z.object({
 });
 /** What a rollout has to know about a Helm release. */
 export type ReleaseSpec = Readonly<z.infer<typeof releaseSpecSchema>>;
+
+/** A release with its dependencies. */
+export interface DeclaredRelease extends ReleaseSpec {
+  /** The names of the releases that have to be ready first, including the CNI's. */
+  readonly after: readonly string[];
+}
 
 /** Whether a node has the control plane role. */
 export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "controlplane";

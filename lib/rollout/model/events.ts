@@ -3,7 +3,7 @@
 import { UserError } from "../../util/errors.ts";
 import { StopError } from "../stop/error.ts";
 import type { Stop } from "../stop/stop.ts";
-import type { StepInput } from "./step.ts";
+import type { StepInput, WorkSubject } from "./step.ts";
 
 /** What is being done. `checking` covers reading the cluster's state and the safety checks. */
 export type ProgressPhase =
@@ -64,33 +64,31 @@ export interface Warning {
   readonly about?: string;
 }
 
-/**
- * An event without a hostname is about the whole cluster. An event about a Helm release has
- * `<namespace>/<release>` in place of the hostname.
- */
-export type ProgressEvent = { readonly hostname?: string } & (
-  | { readonly type: "phase"; readonly phase: ProgressPhase }
-  /** Without `wait`, the current wait has ended. */
-  | { readonly type: "waiting"; readonly wait?: Wait }
-  | { readonly type: "changed"; readonly change: CompletedChange }
-  /**
-   * Reported before a cordon is set and after it is removed, so that the summary lists every
-   * remaining cordon even if the process is killed.
-   */
-  | { readonly type: "cordon"; readonly cordoned: boolean }
-  /** The rollout has stopped, because this node became unhealthy after the rollout changed it. */
-  | { readonly type: "damaged" }
-  /** A line that a step's process has logged, for the Pulumi program to display. */
-  | { readonly type: "logged"; readonly line: string }
-  | ({ readonly type: "warning" } & Warning)
-  | { readonly type: "skipped" }
-  /**
-   * `step` is the kind of step that ended, such as `upgrade` or `apply`. The node may have work left
-   * in a later step.
-   */
-  | { readonly type: "finished"; readonly step?: StepInput["kind"] }
-  | { readonly type: "failed"; readonly failure: Failure; readonly step?: StepInput["kind"] }
-);
+/** Something that has happened to a node, a release or the whole cluster. */
+export type ProgressEvent = WorkSubject &
+  (
+    | { readonly type: "phase"; readonly phase: ProgressPhase }
+    /** Without `wait`, the current wait has ended. */
+    | { readonly type: "waiting"; readonly wait?: Wait }
+    | { readonly type: "changed"; readonly change: CompletedChange }
+    /**
+     * Reported before a cordon is set and after it is removed, so that the summary lists every
+     * remaining cordon even if the process is killed.
+     */
+    | { readonly type: "cordon"; readonly cordoned: boolean }
+    /** The rollout has stopped, because this node became unhealthy after the rollout changed it. */
+    | { readonly type: "damaged" }
+    /** A line that a step's process has logged, for the Pulumi program to display. */
+    | { readonly type: "logged"; readonly line: string }
+    | ({ readonly type: "warning" } & Warning)
+    | { readonly type: "skipped" }
+    /**
+     * `step` is the kind of step that ended, such as `upgrade` or `apply`. The node may have work left
+     * in a later step.
+     */
+    | { readonly type: "finished"; readonly step?: StepInput["kind"] }
+    | { readonly type: "failed"; readonly failure: Failure; readonly step?: StepInput["kind"] }
+  );
 
 interface Reporting {
   report(event: ProgressEvent): void;
@@ -112,18 +110,17 @@ export function warn(
 }
 
 /**
- * Runs `work`, and reports its start and its end. Events that `work` reports get this hostname,
- * unless they have their own.
- *
- * @param hostname - Undefined for work on the whole cluster.
+ * Runs `work`, and reports its start and its end. Events that `work` reports are about this subject,
+ * unless they have their own hostname.
  */
-export async function trackNode<C extends Reporting, T>(
+export async function trackWork<C extends Reporting, T>(
   context: C,
-  hostname: string | undefined,
+  subject: WorkSubject,
   work: (context: C) => Promise<T>,
   step?: StepInput["kind"],
 ): Promise<T> {
-  const report = (event: ProgressEvent) => context.report({ hostname, ...event });
+  const report = (event: ProgressEvent) =>
+    context.report("hostname" in event ? event : { ...subject, ...event });
   report({ type: "phase", phase: "checking" });
   try {
     const result = await work({ ...context, report });
@@ -134,6 +131,14 @@ export async function trackNode<C extends Reporting, T>(
     throw error;
   }
 }
+
+/** Calls `trackWork` for a node. */
+export const trackNode = <C extends Reporting, T>(
+  context: C,
+  hostname: string,
+  work: (context: C) => Promise<T>,
+  step?: StepInput["kind"],
+) => trackWork(context, { hostname }, work, step);
 
 /** Returns what an error says, in a form that is safe to record. */
 export const failureOf = (error: unknown): Failure =>

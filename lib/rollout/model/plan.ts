@@ -25,7 +25,7 @@ export interface ShownChange {
  * The part of a run in which an action happens. Each phase is named after the steps that carry it
  * out. In order:
  *
- * - `repair`: changes to unhealthy nodes, and reverts.
+ * - `repair`: changes to unhealthy nodes, reverts, and what may fix a halt.
  * - `upgrade`: Talos upgrades of the control plane. It also removes the settings that must be gone
  *   before a minor upgrade of Kubernetes.
  * - `apply`: everything else, such as installations, the workers' upgrades and config changes.
@@ -198,11 +198,31 @@ export interface Work {
   readonly newNodes: readonly string[];
   /** The releases that an earlier run has changed, and has not verified. */
   readonly unverifiedReleases: readonly string[];
+  readonly releaseOrder: ReleaseOrder;
 }
 
+/**
+ * Where the releases come among the steps. Except in a new cluster, a release never changes at the
+ * same time as a node.
+ *
+ * - `after nodes`: the releases follow the `ready` step, which compares the changed nodes with the
+ *   baseline.
+ * - `before ready`: the releases follow the nodes' changes, if there are any, but not the `ready`
+ *   step, because the nodes may need a release to become Ready.
+ * - `before nodes`: the releases go first, because one of them may end a halt.
+ * - `CNI before nodes`: the manifests and the CNI's release go first, because they may repair the
+ *   CNI. The other releases follow the nodes' changes.
+ * - `new cluster`: the CNI follows the bootstrap. The other releases wait until all nodes are Ready,
+ *   so that their pods do not all go to the first Ready node.
+ */
+export type ReleaseOrder =
+  "after nodes" | "before ready" | "before nodes" | "CNI before nodes" | "new cluster";
+
 /** Whether a run starts a new cluster, perhaps on machines that an earlier run has installed. */
-export const createsCluster = ({ isNewCluster, bootstrapsOn }: Work) =>
-  isNewCluster || bootstrapsOn !== undefined;
+export const createsCluster = ({
+  isNewCluster,
+  bootstrapsOn,
+}: Pick<Work, "isNewCluster" | "bootstrapsOn">) => isNewCluster || bootstrapsOn !== undefined;
 
 /** What prevents the run, or a part of it. */
 export interface Prevented {
@@ -235,7 +255,7 @@ interface Shown {
   /** Nodes and apps that are no longer declared. They keep running. */
   readonly unmanaged: readonly string[];
   readonly warnings: readonly Finding[];
-  /** What is unhealthy now, and what would stop the run, as text. Only for a preview with work. */
+  /** What is unhealthy now, and what would stop the run, as text. The health is only in a preview. */
   readonly expectedStops: readonly string[];
 }
 

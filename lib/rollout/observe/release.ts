@@ -3,8 +3,9 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
 import type { ReleaseWorkload } from "../health/release.ts";
-import { type Controller, controllerKinds, ownerOf } from "../health/workloads.ts";
-import { listItems } from "./kubernetes.ts";
+import { type Controller, controllerKinds, ownerOf, releaseOf } from "../health/workloads.ts";
+import type { ReadContext } from "../model/context.ts";
+import { listItems, listNodes, withApi } from "./kubernetes.ts";
 
 /** One version of a workload's pod template: a ReplicaSet or a ControllerRevision. */
 interface TemplateRevision {
@@ -34,7 +35,7 @@ export async function listReleaseWorkloads(
   api: KubernetesClient,
   release: string,
 ): Promise<ReleaseWorkload[]> {
-  const [namespace, name] = release.split("/");
+  const [namespace] = release.split("/");
   const list = <T>(kind: string) =>
     listItems<T>(api, `/apis/apps/v1/namespaces/${namespace}/${kind.toLowerCase()}s`);
   const controllers = await Promise.all(
@@ -55,7 +56,7 @@ export async function listReleaseWorkloads(
 
   return controllers
     .flat()
-    .filter(({ object }) => object.metadata.annotations?.["meta.helm.sh/release-name"] === name)
+    .filter(({ object }) => releaseOf(object) === release)
     .map(({ kind, object }) => {
       const pods = active.filter(
         (pod) => ownerOf(pod) === `${kind}/${namespace}/${object.metadata.name}`,
@@ -65,4 +66,15 @@ export async function listReleaseWorkloads(
       );
       return { kind, object, pods, outdated: pods.filter((pod) => !isOfRevision(pod, newest)) };
     });
+}
+
+/** Reads a release's workloads and the Nodes. It waits for the Kubernetes API. */
+export function readRelease(context: ReadContext, release: string) {
+  return withApi(context, async (api) => {
+    const [workloads, kubeNodes] = await Promise.all([
+      listReleaseWorkloads(api, release),
+      listNodes(api),
+    ]);
+    return { workloads, kubeNodes, now: context.clock.now() };
+  });
 }

@@ -56,6 +56,8 @@ const repairOrder = [
   "repair a node that holds up the others",
   // Its fault or its cordon may be what has halted the rollout.
   "repair another unhealthy or cordoned node",
+  // The other nodes wait until a fix works here, and their reverts may wait for its storage.
+  "fix or revert a node that the halt names",
   // What remains are the reverts of healthy nodes, and the verification of a node that is unhealthy
   // and gets no new config. The latest change is undone first, because the gates of the earlier
   // reverts may only pass after that.
@@ -65,13 +67,14 @@ type RepairKind = (typeof repairOrder)[number];
 
 /** Returns what decides a repair's place. `recency` is higher for a more recently changed node. */
 function rankRepair(action: Action, node: NodeRef, inputs: PlanInputs) {
-  const kind = kindOfRepair(action, node, inputs);
+  const rank = repairOrder.indexOf(kindOfRepair(action, node, inputs));
   const changes = baselineIn(inputs.observed)?.changes ?? [];
   const lastChange = changes.findLastIndex(({ hostname }) => hostname === node.hostname);
   return {
-    rank: repairOrder.indexOf(kind),
+    rank,
     isCordoned: hasOurCordon(nodeObjectOf(inputs.observed, node)),
-    recency: kind === "undo the rest of the rollout" ? lastChange : 0,
+    recency:
+      rank >= repairOrder.indexOf("fix or revert a node that the halt names") ? lastChange : 0,
   };
 }
 
@@ -90,7 +93,8 @@ function kindOfRepair({ type }: Action, node: NodeRef, inputs: PlanInputs): Repa
     isFailing(conditions, "ServiceHealthy", "kubelet") || isFailing(conditions, "NodeReady");
   if (isUnhealthy && (isKubeletDown || isUnverified(kubeNode)))
     return "repair a node that holds up the others";
-  return isUnhealthy || hasOurCordon(kubeNode)
-    ? "repair another unhealthy or cordoned node"
+  if (isUnhealthy || hasOurCordon(kubeNode)) return "repair another unhealthy or cordoned node";
+  return baselineIn(inputs.observed)?.haltedOn?.includes(node.hostname)
+    ? "fix or revert a node that the halt names"
     : "undo the rest of the rollout";
 }

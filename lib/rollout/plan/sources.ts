@@ -34,6 +34,8 @@ export interface PlanSources {
     readonly changes: readonly ReleaseChange[];
     readonly findings: readonly Finding[];
   };
+  /** The releases that have an edit which Helm has not tried yet, as `<namespace>/<release>`. */
+  readonly editedReleases?: readonly string[];
   /** Those of `Declared.apps` that Pulumi keeps up to date, and that are not in the cluster. */
   readonly absentApps?: readonly string[];
   /** The steps in Pulumi's state, which only the end of a preview can read. */
@@ -47,6 +49,8 @@ export interface WorkFacts {
   readonly drivers?: readonly DriverUse[] | { readonly error: string };
   /** Whether the cluster has a storage system that the `storage` gate waits for. */
   readonly hasReplicatedStorage?: boolean;
+  /** Whether a CNI is installed, and works on every node that is switched on. */
+  readonly isCniHealthy?: boolean;
   /** Who uses each API that the run's Kubernetes upgrade removes. */
   readonly removedApiUses?: readonly RemovedApiUse[];
   /** Only read for a preview. */

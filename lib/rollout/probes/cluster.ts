@@ -111,7 +111,7 @@ export async function findWorkingProbes(
  *
  * @param peers - The declared nodes that are not paused.
  */
-export function clusterProber(context: Context, peers: readonly NodeRef[]) {
+export function clusterProber(context: Context, peers: readonly NodeRef[], types = allProbes) {
   const lastFaults = new Map<NodeRef, readonly Condition[]>();
 
   const test = async (node: NodeRef, required: readonly ConditionType[] | undefined) => {
@@ -122,7 +122,7 @@ export function clusterProber(context: Context, peers: readonly NodeRef[]) {
       return withoutAllowed([unansweredBy(node, probed.message)], allowedIn(context));
 
     const seconds = last?.some(isOverdue) ? podSeconds.slow : podSeconds.usual;
-    const all = unmet(await runProbes(context, probed, last ? typesOf(last) : allProbes, seconds));
+    const all = unmet(await runProbes(context, probed, last ? typesOf(last) : types, seconds));
     const lost = all.filter(({ type }) => required.includes(type));
     const faults = withoutAllowed(lost, allowedIn(context));
     warnOfSkipped(
@@ -143,7 +143,7 @@ export function clusterProber(context: Context, peers: readonly NodeRef[]) {
     const faults = await pMap(peers, (node) => test(node, required[node.hostname]), inParallel);
     return faults.flat().map((fault) => ({
       ...fault,
-      firstAdvice: isFailedProbe(fault) ? "go back" : "wait or repair",
+      firstAdvice: isFailedProbe(fault) ? "go back" : "find the cause",
     }));
   };
 }

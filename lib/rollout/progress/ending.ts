@@ -10,7 +10,7 @@ import type { Failure } from "../model/events.ts";
 import { adviseForJob } from "../stop/override-remedies.ts";
 import { describeCordoned, headlineOf, type StopFormat } from "../stop/stop-text.ts";
 import { cordonedIn, formatFailure, formatTable, formatWarnings } from "./format.ts";
-import { type Progress, partsOf, type RunProgress, stateOf } from "./state.ts";
+import { nameIn, type Progress, partsOf, type RunProgress, stateOf } from "./state.ts";
 import { maxColumns, wrap } from "./wrap.ts";
 
 /** The summary has to fit a terminal of 24 lines, and the log's path follows it. */
@@ -86,7 +86,13 @@ function formatFailures(run: RunProgress, limits: FactLimits): string[] {
     .flatMap((each) => each.failure ?? [])
     .sort((a, b) => Number(isConsequence(a)) - Number(isConsequence(b)));
   if (failure) {
-    const format = { ...limits, abbreviatesChanged: true, cordoned, command: run.command };
+    const format = {
+      ...limits,
+      abbreviatesChanged: true,
+      cordoned,
+      command: run.command,
+      queued: findQueuedReleases(run),
+    };
     const lines = formatFailure(failure, format);
     const resume =
       typeof failure === "string"
@@ -96,10 +102,10 @@ function formatFailures(run: RunProgress, limits: FactLimits): string[] {
   }
   if (stateOf(run) === "finished") return cordons;
 
-  const active = all.flatMap(({ hostname, activity }) =>
-    activity ? `${activity.phase}${on(hostname)}` : [],
+  const active = all.flatMap((each) =>
+    each.activity ? `${each.activity.phase}${on(nameIn(each))}` : [],
   );
-  const changed = all.flatMap(({ changes, hostname = [] }) => (changes.length > 0 ? hostname : []));
+  const changed = all.flatMap((each) => (each.changes.length > 0 && nameIn(each)) || []);
   return [
     ...(active.length > 0 ? [`Interrupted while ${active.join(", ")}. Nothing was undone.`] : []),
     ...(changed.length > 0 ? [`Changed in this run: ${abbreviate(changed)}.`] : []),
@@ -108,7 +114,15 @@ function formatFailures(run: RunProgress, limits: FactLimits): string[] {
   ];
 }
 
-const on = (hostname: string | undefined) => (hostname ? ` on ${hostname}` : "");
+/** Lists the edited releases that have waited for the nodes. Empty if a release has failed. */
+function findQueuedReleases({ releases = [] }: RunProgress): string[] {
+  if (releases.some(({ outcome }) => outcome === "failed")) return [];
+  return releases
+    .filter(({ isEdited, changes }) => isEdited && changes.length === 0)
+    .map(({ release }) => release);
+}
+
+const on = (name: string | undefined) => (name ? ` on ${name}` : "");
 
 /** Whether a step failed only because another node is down, such as a worker of the same batch. */
 const isConsequence = (failure: Failure) =>

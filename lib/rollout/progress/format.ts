@@ -5,6 +5,7 @@ import { describeCordoned, formatStop, type StopFormat } from "../stop/stop-text
 import {
   type Activity,
   countNodes,
+  nameIn,
   type Progress,
   partsOf,
   type RunProgress,
@@ -119,7 +120,7 @@ function formatChange(change: CompletedChange): string {
  * reports them already logs them.
  */
 export function formatEvent(event: ProgressEvent): string | undefined {
-  const subject = event.hostname ?? "cluster";
+  const subject = nameIn(event) ?? "cluster";
   switch (event.type) {
     case "phase":
       return `${subject}: ${event.phase}`;
@@ -179,8 +180,8 @@ export function formatTable(run: RunProgress, now: number): string[] {
     if (group.length === 1) return rowOf(first.hostname, first);
     return rowOf(`${first.hostname} and ${group.length - 1} more`, first, false);
   });
-  for (const release of releases)
-    if (release.outcome !== "unchanged") rows.push(rowOf(release.hostname, release));
+  for (const each of releases)
+    if (each.outcome !== "unchanged") rows.push(rowOf(each.release, each));
   if (formatDetails(cluster) && !isUntouched(cluster)) rows.push(rowOf("cluster", cluster));
 
   return [

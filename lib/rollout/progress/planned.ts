@@ -14,7 +14,7 @@ import { initialProgress, type Progress, type RunProgress } from "./state.ts";
 /** Marks as pending whatever the plan has work for. */
 export function plannedProgress(
   declared: Declared,
-  { plan, observed }: PlannedRun,
+  { plan, observed, editedReleases = [] }: PlannedRun,
 ): Pick<RunProgress, "blocked" | "nodes" | "releases" | "cluster"> {
   const unverified = plan.work.unverifiedReleases;
   const missesUpgrade = (node: NodeSpec) => {
@@ -34,7 +34,8 @@ export function plannedProgress(
       ...(missesUpgrade(node) ? initialProgress("skipped") : plannedNodeProgress(node, plan)),
     })),
     releases: declared.releases.map(({ name, isManaged }) => ({
-      hostname: name,
+      release: name,
+      isEdited: isManaged && editedReleases.includes(name),
       ...initialProgress(isManaged && unverified.includes(name) ? "pending" : "unchanged"),
       lastStep: isManaged ? "finish" : undefined,
     })),

@@ -2,6 +2,7 @@
 import { projectRoot } from "../../util/paths.ts";
 import type { Context } from "../model/context.ts";
 import { failureOf, type ProgressEvent } from "../model/events.ts";
+import type { WorkSubject } from "../model/step.ts";
 import { formatEvent, formatSummary } from "./format.ts";
 import { createJournal, type Journal } from "./journal.ts";
 import { initialProgress, stateOf } from "./state.ts";
@@ -79,11 +80,11 @@ function withJournal<C extends Context>(context: C, journal: Journal): C {
  * Returns a context that logs to the journal instead of printing. The program displays the lines,
  * because Pulumi would repeat all of a failed step's output in its error, next to the summary.
  *
- * @param hostname - The node or release on whose row the lines appear.
+ * @param subject - The node or release on whose row the lines appear.
  */
-export function withoutOutput(context: Context, journal: Journal, hostname?: string): Context {
+export function withoutOutput(context: Context, journal: Journal, subject?: WorkSubject): Context {
   const log = (line: string) =>
-    journal.record({ type: "logged", hostname, line, at: context.clock.now() });
+    journal.record({ type: "logged", ...subject, line, at: context.clock.now() });
   return withJournal({ ...context, log }, journal);
 }
 

@@ -9,7 +9,7 @@ import type {
   Warning,
 } from "../model/events.ts";
 import type { Finding } from "../model/finding.ts";
-import type { StepInput } from "../model/step.ts";
+import type { StepInput, WorkSubject } from "../model/step.ts";
 
 /** What is happening to a node, or to the whole cluster. */
 export interface Activity {
@@ -47,6 +47,17 @@ interface NodeProgress extends Progress {
   readonly hostname: string;
 }
 
+/** The progress of a Helm release. */
+interface ReleaseProgress extends Progress {
+  /** `<namespace>/<release>`. */
+  readonly release: string;
+  /** Whether the plan has found an edit of the release. */
+  readonly isEdited?: boolean;
+}
+
+/** Returns the name of the node or the release. Undefined for the whole cluster. */
+export const nameIn = ({ hostname, release }: WorkSubject) => hostname ?? release;
+
 /** One `pulumi up`, or one `phoebe` command that changes nodes. */
 export interface RunProgress {
   readonly id: string;
@@ -58,13 +69,12 @@ export interface RunProgress {
   /** True while a command has only made checks, and may still be refused or declined. */
   readonly isTentative?: boolean;
   /** The lines that steps have logged, oldest first. */
-  readonly logged?: readonly { readonly hostname?: string; readonly line: string }[];
+  readonly logged?: readonly (WorkSubject & { readonly line: string })[];
   /** What the plan leaves out until the user has decided. */
   readonly blocked?: readonly Finding[];
   readonly warnings?: readonly Warning[];
   readonly nodes: readonly NodeProgress[];
-  /** The declared Helm releases, each with `<namespace>/<release>` in place of a hostname. */
-  readonly releases?: readonly NodeProgress[];
+  readonly releases?: readonly ReleaseProgress[];
   readonly cluster: Progress;
 }
 
@@ -81,15 +91,16 @@ export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
   if (event.type === "logged") return { ...run, logged: [...(run.logged ?? []), event] };
   if (event.type === "warning") return { ...run, warnings: [...(run.warnings ?? []), event] };
   // The end of a cluster-wide step also completes the new nodes or releases that it has verified.
-  const isAffected = ({ hostname, lastStep }: NodeProgress) =>
-    event.hostname === undefined
+  const isAffected = ({ lastStep, ...subject }: Progress & WorkSubject) =>
+    nameIn(event) === undefined
       ? event.type === "finished" && lastStep !== undefined && event.step === lastStep
-      : event.hostname === hostname;
-  const update = (each: NodeProgress) => (isAffected(each) ? applyToProgress(each, event) : each);
+      : nameIn(event) === nameIn(subject);
+  const update = <T extends Progress>(each: T) =>
+    isAffected(each) ? applyToProgress(each, event) : each;
   return {
     ...run,
     isTentative: run.isTentative && !startsWork(event),
-    cluster: event.hostname === undefined ? applyToProgress(run.cluster, event) : run.cluster,
+    cluster: nameIn(event) === undefined ? applyToProgress(run.cluster, event) : run.cluster,
     nodes: run.nodes.map(update),
     releases: run.releases?.map(update),
   };
@@ -164,7 +175,7 @@ export function countNodes(nodes: readonly Pick<Progress, "outcome" | "isDamaged
 }
 
 /** Lists the progress of each node, each release and the cluster. */
-export const partsOf = (run: RunProgress): readonly (Progress & { hostname?: string })[] => [
+export const partsOf = (run: RunProgress): readonly (Progress & WorkSubject)[] => [
   ...run.nodes,
   ...(run.releases ?? []),
   run.cluster,

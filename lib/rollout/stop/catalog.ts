@@ -53,8 +53,7 @@ const runAgain: Remedy = { action: "run-again" };
 const wait: Remedy = { action: "wait" };
 const waitForNode: Remedy = { action: "wait", limit: "phoebe:nodeTimeout" };
 const waitForStorage: Remedy = { action: "wait", limit: "phoebe:storageTimeout" };
-const fixEdit: Remedy = { action: "fix-edit" };
-const fixConfig: Remedy = { action: "fix-config" };
+const fix: Remedy = { action: "fix" };
 const restore: Remedy = { action: "restore" };
 
 /** Returns `remedies`, or an empty list if the stop names no node. */
@@ -72,9 +71,20 @@ export const correctAddress = (hostname: string, address: string) =>
       "node its declared address again.",
   );
 
-/** The advice for releases whose change has broken something. phoebe never rolls a release back. */
-export const undoReleaseEdit = (releases: string) =>
-  edit(`Undo or correct your edit of ${releases}, and run pulumi up. Nothing was rolled back.`);
+/** The advice for a node that has not answered since its upgrade. Talos keeps the previous system. */
+export const bootPreviousEntry = (hostname: string) =>
+  repair(
+    `Check the console of ${hostname}, and power-cycle it if it hangs. If the new Talos does not start ` +
+      "or has no network, choose the previous entry in the boot menu. Then undo your edit, or the " +
+      "next run upgrades the node again.",
+  );
+
+const checkApi = repair(
+  "Check the control plane nodes, and this computer's connection to their port 6443.",
+);
+const checkEtcd = repair(
+  "Check the control plane nodes, and etcd's log: talosctl -n <ip> logs etcd.",
+);
 
 /** The advice for nodes that do not answer. Without the Talos API, only the console is left. */
 const bringBack = (hostnames: readonly string[]): Remedy[] => [
@@ -101,7 +111,7 @@ type Catalog = Record<string, (subject: StopSubject) => StopKind>;
 /** The stops of waits that have timed out. */
 const waits = {
   "no-answer": ({ hostnames }) => ({
-    remedies: [waitForNode, ...bringBack(hostnames)],
+    remedies: bringBack(hostnames),
     topic: "unreachable",
   }),
   "node-absent": ({ hostnames }) => ({
@@ -129,44 +139,42 @@ const waits = {
         `Repair ${hostnames.join(", ") || "the other nodes"}, or bring any stopped machine ` +
           "back online.",
       ),
-      fixConfig,
     ],
     topic: "peers",
   }),
-  "api-unavailable": () => ({ remedies: [wait, fixConfig], topic: "api" }),
+  "api-unavailable": () => ({ remedies: [checkApi, fix], topic: "api" }),
   // `pulumi up` alone may refuse the repair, because etcd has a member that is not declared.
   "removal-needs-api": ({ hostnames }) => ({
-    remedies: [wait, { action: "redeclare", to: "repair-api", hostnames }],
+    remedies: [checkApi, { action: "redeclare", to: "repair-api", hostnames }],
     topic: "api",
   }),
-  "etcd-unavailable": () => ({ remedies: [wait, fixConfig, restore], topic: "etcd" }),
-  "etcd-not-starting": () => ({ remedies: [wait, fixConfig], topic: "etcd" }),
+  "etcd-unavailable": () => ({ remedies: [checkEtcd, fix, restore], topic: "etcd" }),
+  "etcd-not-starting": () => ({ remedies: [checkEtcd, fix], topic: "etcd" }),
   "etcd-member-unhealthy": ({ hostnames }) => ({
     remedies: repairMember(hostnames),
     topic: "etcd",
   }),
   "snapshot-failed": () => ({
-    remedies: [
-      wait,
-      repair("Check etcd's health, and the space and permissions of phoebe:backupDir."),
-    ],
+    remedies: [repair("Check etcd's health, and the space and permissions of phoebe:backupDir.")],
     topic: "etcd",
   }),
   "lease-held": () => ({ remedies: [wait], topic: "lease" }),
   "health-check-fails": () => ({
     remedies: [
-      { action: "wait", limit: "the check's timeout" },
-      repair("Otherwise, fix the problem that the health check reports, or change the check."),
+      repair("Fix the problem that the health check reports, or change the check or its timeout."),
     ],
     topic: "checks",
   }),
   "nodes-not-ready": () => ({
-    remedies: [waitForNode, repair("Fix the problem shown above."), fixConfig],
+    remedies: [
+      repair("Fix the problem shown above. If the nodes are only slow, raise phoebe:nodeTimeout."),
+      fix,
+    ],
     topic: "unhealthy",
   }),
   "config-ineffective": ({ node }) => ({
     headline: `The config of ${node} has not taken effect`,
-    remedies: [fixEdit],
+    remedies: [fix],
     topic: "unhealthy",
   }),
   "etcd-data-unknown": ({ hostnames }) => ({
@@ -281,7 +289,7 @@ const gates = {
   }),
   "pods-not-rendered": ({ node }) => ({
     headline: `${node} was not rebooted, because it might come back without its control plane pods`,
-    remedies: [fixConfig],
+    remedies: [fix],
     topic: "unhealthy",
   }),
   "drain-blocked": ({ node }) => ({
@@ -328,41 +336,37 @@ const changes = {
   }),
   "config-rejected": ({ node }) => ({
     headline: `Talos on ${node} rejects the config`,
-    remedies: [fixEdit],
+    remedies: [fix],
   }),
   "config-reverted": ({ node }) => ({
     headline: `${node} has reverted to its previous config`,
-    remedies: [edit("Correct the network and firewall settings in the edit, or revert it.")],
+    remedies: [fix],
   }),
   "rolled-back": ({ node, about: paths }) => ({
     headline: `${node} failed verification with its new config (${paths}), and was rolled back`,
-    remedies: [fixEdit],
+    remedies: [fix],
     topic: "unhealthy",
   }),
-  "rollback-failed": ({ node, hostnames, about: paths }) => ({
+  "rollback-failed": ({ node, about: paths }) => ({
     headline:
       `${node} failed verification with its new config (${paths}). The rollback did not ` +
       "complete, so the node stays unverified",
-    remedies: [fixEdit, { action: "pause", hostnames }],
+    remedies: [fix],
     topic: "unhealthy",
   }),
-  "not-rolled-back": ({ node, hostnames, about: reason }) => ({
+  "not-rolled-back": ({ node, about: reason }) => ({
     headline: `${node} failed verification. It was not rolled back, because ${reason}`,
-    remedies: [fixEdit, { action: "pause", hostnames }],
+    remedies: [fix],
     topic: "unhealthy",
   }),
-  "verification-failed": ({ node, hostnames }) => ({
-    headline: `${node} failed verification`,
-    remedies: [
-      repair(`Repair ${hostnames.join(", ")}. If it is only slow, raise phoebe:nodeTimeout.`),
-      fixConfig,
-      { action: "pause", hostnames },
-    ],
+  "verification-failed": ({ node, about: limit }) => ({
+    headline: `${node} failed verification${limit && ` (${limit} has passed)`}`,
+    remedies: [fix],
     topic: "unhealthy",
   }),
   "cannot-start": ({ node }) => ({
     headline: `A component of ${node} cannot start with the declared config`,
-    remedies: [fixEdit],
+    remedies: [fix],
     topic: "unhealthy",
   }),
   "back-in-maintenance": ({ node, hostnames }) => ({
@@ -383,7 +387,7 @@ const changes = {
     headline:
       `${node} came back with its previous system (${image}). Either the new system did not ` +
       "boot, or Talos reverted the installation because the shutdown failed",
-    remedies: [repair("Check the node's console for the cause, such as a busy volume."), fixEdit],
+    remedies: [repair("Check the node's console for the cause, such as a busy volume."), fix],
     topic: "unhealthy",
   }),
   "kubernetes-incomplete": ({ about: version }) => ({
@@ -502,7 +506,7 @@ const operations = {
   }),
   "restore-unfinished": () => ({
     headline: "etcd runs from the snapshot, but the nodes have not all been checked and rebooted",
-    remedies: [fixConfig],
+    remedies: [fix],
   }),
   "snapshot-does-not-fit": ({ about: file }) => ({
     headline: `${file} does not fit this cluster. Nothing was changed`,

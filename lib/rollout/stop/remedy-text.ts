@@ -2,7 +2,8 @@
 
 import { allowSetting, checkOfOverride, mayBePermanent } from "../../config/overrides.ts";
 import { storageSystems } from "../../storage/systems.ts";
-import type { OverrideRemedy, Remedy, RemovalReason, Revert } from "./remedy.ts";
+import { abbreviate } from "../../util/strings.ts";
+import type { FixReason, OverrideRemedy, Remedy, RemovalReason, Revert } from "./remedy.ts";
 
 /** A sentence or two, and then any lines that the user can copy. */
 export type RemedyText = readonly [text: string, ...toCopy: string[]];
@@ -38,10 +39,8 @@ export function describeRemedy(remedy: Remedy, command?: string): RemedyText {
         `If a firewall rule keeps ${nodes} out of etcd, correct the rule both in the patches ` +
           "and with talosctl -n <ip> edit machineconfig.",
       ];
-    case "fix-edit":
-      return ["Fix or revert the edit, and run pulumi up."];
-    case "fix-config":
-      return ["If a machine config is the cause, correct it and run pulumi up."];
+    case "fix":
+      return [describeFix(remedy)];
     case "set-version": {
       const orEntry = remedy.key === "talosVersion" ? ", or talosVersion in a node's entry," : "";
       return [
@@ -125,15 +124,50 @@ function describeRemoval(hostnames: readonly string[], because: RemovalReason): 
   }
 }
 
-function describeGoingBack({ running, previous, allow, isPartial, isCommit }: Revert): RemedyText {
+const fixReasons: Record<FixReason, string> = {
+  "other cause": "The rollout may not be the cause, so look for another one.",
+  "minor version": "phoebe does not go back a minor version.",
+  "already undone": "Every change of this rollout has been undone, and the problem remains.",
+};
+
+function describeFix({ because, duringHalt }: Extract<Remedy, { action: "fix" }>): string {
+  const reason = because ? `${fixReasons[because]} ` : "";
+  if (!duringHalt)
+    return `${reason}If an edit is the cause, correct or undo it, and run pulumi up.`;
+  const { hostnames, includesImage } = duringHalt;
+  const lead = "To fix it, repair the cause by hand, or edit a release";
+  const edits = includesImage ? ", a patch, the schematic or talosVersion" : " or a patch";
+  const order =
+    hostnames.length > 0
+      ? `The other nodes wait until the fix works on ${abbreviate(hostnames)}.`
+      : "A patch goes to one node at a time.";
+  return `${reason}${lead}${edits}. Then run pulumi up. ${order}`;
+}
+
+/** Says what to undo. A release comes first, because undoing its edit reboots no node. */
+function describeUndo({
+  running,
+  previous,
+  isPartial,
+  releases = [],
+  isOnlyReleases,
+}: Revert): string {
   const versions = Object.entries(previous).map(([key, version]) => `${key} was ${version}`);
   const were = versions.length > 0 ? ` (${versions.join(", ")})` : "";
   // Mention the running version. `downgrade/<version>` names the version being left, which would
   // otherwise look like a typo.
   const from = running.length > 0 ? ` from ${running.join(" and ")}` : "";
-  const undo = isPartial
-    ? `The new minor version has to stay${were}. To undo any other edit, revert that edit`
+  const ofReleases = `To go back, undo your edit of ${releases.join(" and ")}`;
+  if (isOnlyReleases) return `${ofReleases},`;
+  if (isPartial) return `To undo any edit but the new minor version${were}, revert that edit`;
+  return releases.length > 0
+    ? `${ofReleases}. If that does not help, also undo your edit of the nodes${were},`
     : `To go back${from}, undo your edit${were},`;
+}
+
+function describeGoingBack(revert: Revert): RemedyText {
+  const { allow, isCommit } = revert;
+  const undo = describeUndo(revert);
   if (!isCommit)
     return [`${undo} and run:`, `${allow.length > 0 ? `${allowSetting(allow)} ` : ""}pulumi up`];
   if (allow.length === 0) return [`${undo} and merge the revert.`];

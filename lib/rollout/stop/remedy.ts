@@ -8,6 +8,10 @@ type VersionKey = "talosVersion" | "kubernetesVersion";
 
 /** What it takes to undo a rollout. */
 export interface Revert {
+  /** The releases whose edit is to be undone. */
+  readonly releases?: readonly string[];
+  /** Set if no edit of the nodes has to be undone. */
+  readonly isOnlyReleases?: boolean;
   /** The patch versions that the rollout has upgraded to. */
   readonly running: readonly string[];
   /** The versions from before those upgrades. */
@@ -19,6 +23,17 @@ export interface Revert {
   /** Whether the revert is a commit that a CI job applies. `allow` then goes into the stack file. */
   readonly isCommit?: boolean;
 }
+
+/** What a halt lets the user change on the nodes (health/halt.ts). Any release may change too. */
+export interface FixScope {
+  /** The nodes that may get a config. Empty for all nodes. */
+  readonly hostnames: readonly string[];
+  /** Whether those nodes may also get another Talos version or schematic. */
+  readonly includesImage: boolean;
+}
+
+/** Why going back may not help, or is not possible. */
+export type FixReason = "other cause" | "minor version" | "already undone";
 
 /** The advice to override a check, by adding names to an allow list (config/overrides.ts). */
 export interface OverrideRemedy {
@@ -44,15 +59,15 @@ interface OfNodes {
 export type Remedy =
   /** The cause has passed. */
   | { readonly action: "run-again" }
-  /** The cause may pass by itself. `limit` names the setting that gives it more time. */
+  /** Something is making progress. `limit` names the setting that gives it more time. */
   | { readonly action: "wait"; readonly limit?: string }
   /** Here and below, `instruction` is a whole sentence. */
   | { readonly action: "repair"; readonly instruction: string }
   | ({ readonly action: "check-boot-order" } & OfNodes)
   | ({ readonly action: "uncordon" } & OfNodes)
   | ({ readonly action: "edit-on-node" } & OfNodes)
-  | { readonly action: "fix-edit" }
-  | { readonly action: "fix-config" }
+  /** Correct the files. With `because`, this comes before going back. */
+  | { readonly action: "fix"; readonly duringHalt?: FixScope; readonly because?: FixReason }
   | { readonly action: "edit"; readonly instruction: string }
   | { readonly action: "set-version"; readonly key: VersionKey; readonly version: string }
   | { readonly action: "earlier-patch"; readonly version: string }
@@ -80,16 +95,28 @@ export const repair = (instruction: string): Remedy => ({ action: "repair", inst
 /** The advice to edit the stack file or a patch. */
 export const edit = (instruction: string): Remedy => ({ action: "edit", instruction });
 
+/**
+ * The advice to undo the edits of these releases. phoebe never rolls a release back by itself.
+ *
+ * @param allow - The current entries of `PHOEBE_ALLOW`, which the suggested command repeats.
+ */
+export const undoReleases = (releases: readonly string[], allow: readonly string[]): Remedy => ({
+  action: "go-back",
+  releases,
+  isOnlyReleases: true,
+  running: [],
+  previous: {},
+  allow,
+  isPartial: false,
+});
+
 /** The advice to run a command that phoebe does not check, or that erases a machine. */
 export const command = (instruction: string): Remedy => ({ action: "command", instruction });
 
 /** Why a node would be removed. `gone` and `waiting-to-join` need `--lost`, the rest `--reset`. */
 export type RemovalReason = "gone" | "waiting-to-join" | "beyond-repair" | "undeclared";
 
-/**
- * The actions, from the least risky to the most, grouped by kind. `pause` is an edit of the stack
- * file, but comes after `go-back`, because pausing a node lets the rollout reach the other nodes.
- */
+/** The actions, from the least risky to the most, grouped by kind. */
 const actionsByRisk = [
   // Run again.
   "run-again",
@@ -98,17 +125,15 @@ const actionsByRisk = [
   "check-boot-order",
   "uncordon",
   "repair",
-  // Edit the stack file.
-  "fix-edit",
+  // Edit the files. Going back leads to a state that is known to work.
+  "go-back",
   "set-version",
   "earlier-patch",
-  "fix-config",
+  "fix",
   "edit",
   "unpause",
   "redeclare",
   "up",
-  // Go back.
-  "go-back",
   "pause",
   // Run a command that phoebe does not check, or that erases a machine.
   "edit-on-node",
@@ -129,21 +154,29 @@ const riskRankOf = ({ action }: Remedy) => actionsByRisk.indexOf(action);
 /** Whether a remedy gets past a check without removing the reason for it. */
 export const isBypass = ({ action }: Remedy) => action === "allow" || action === "erase-data";
 
-/** Sorts remedies from the safest to the riskiest, drops duplicates, and merges the overrides. */
+/** Sorts remedies from the safest to the riskiest, and merges those that say the same. */
 export function orderRemedies(remedies: readonly Remedy[]): Remedy[] {
   const keyOf = (remedy: Remedy) => {
     if (remedy.action === "allow") return `allow in ${remedy.in}`;
-    return remedy.action === "wait" ? "wait" : JSON.stringify(remedy);
+    return ["wait", "fix", "go-back"].includes(remedy.action)
+      ? remedy.action
+      : JSON.stringify(remedy);
   };
-  const join = (group: readonly Remedy[]): Remedy => {
-    const last = group.at(-1) as Remedy;
-    if (last.action === "wait") return group.findLast((remedy) => "limit" in remedy) ?? last;
-    if (last.action !== "allow") return last;
-    const names = group.flatMap((remedy) => (remedy.action === "allow" ? remedy.names : []));
-    return { ...last, names: [...new Set(names)] };
+  const rankOf = (remedy: Remedy) => {
+    if (remedy.action === "fix" && remedy.because) return actionsByRisk.indexOf("go-back") - 0.5;
+    // Rank `PHOEBE_ALLOW` after `phoebe:allow`: its names are those too risky to allow permanently.
+    return riskRankOf(remedy) + (remedy.action === "allow" && remedy.in !== "stack file" ? 0.5 : 0);
   };
-  // Rank `PHOEBE_ALLOW` after `phoebe:allow`: its names are those too risky to allow permanently.
-  const rankOf = (remedy: Remedy) =>
-    riskRankOf(remedy) + (remedy.action === "allow" && remedy.in !== "stack file" ? 0.5 : 0);
-  return [...Map.groupBy(remedies, keyOf).values()].map(join).sort((a, b) => rankOf(a) - rankOf(b));
+  return [...Map.groupBy(remedies, keyOf).values()]
+    .map((alike) => alike.reduce(merge))
+    .sort((a, b) => rankOf(a) - rankOf(b));
+}
+
+/** Merges two remedies with the same action. */
+function merge(a: Remedy, b: Remedy): Remedy {
+  if (a.action === "allow" && b.action === "allow")
+    return { ...b, names: [...new Set([...a.names, ...b.names])] };
+  if (a.action === "go-back" && b.action === "go-back")
+    return { ...(b.isOnlyReleases ? a : b), releases: a.releases ?? b.releases };
+  return Object.assign({}, a, b);
 }

@@ -18,6 +18,8 @@ export interface StopFormat {
   readonly abbreviatesChanged?: boolean;
   /** The nodes that stay cordoned. */
   readonly cordoned?: readonly string[];
+  /** The releases whose edit the run has not reached. */
+  readonly queued?: readonly string[];
 }
 
 /** Says what has happened and on which node, what state the cluster is in, and what to do next. */
@@ -44,6 +46,16 @@ export function describeSituation(stop: Stop, format: StopFormat = {}): string[]
     ...(facts.length > maxFacts ? [`- and ${facts.length - maxFacts} more`] : []),
     ...describeChanged(stop.changed ?? [], lead, format.abbreviatesChanged),
     ...describeCordoned(cordoned),
+    ...describeQueued(stop, format.queued),
+  ];
+}
+
+/** Warns that a halt does not hold back the edits of releases that were waiting for the nodes. */
+function describeQueued({ remedies = [] }: Stop, queued: readonly string[] = []): string[] {
+  const isHalt = remedies.some((remedy) => remedy.action === "fix" && remedy.duringHalt);
+  if (!isHalt || queued.length === 0) return [];
+  return [
+    `The next run applies your edit of ${abbreviate(queued)} despite the halt, unless you undo it.`,
   ];
 }
 

@@ -1,15 +1,17 @@
 /**
  * Why a rollout or an operation has stopped, as plain data. stop-text.ts puts a stop into words.
  *
- * `remediesOf` enforces three rules for the remedies, which are the advice to the user:
+ * `remediesOf` enforces four rules for the remedies, which are the advice to the user:
  *
  * 1. Remedies are ordered by their risk, so a remedy that bypasses a check is last.
  * 2. A bypass is never the only remedy. Its text states its risk.
  * 3. If the cause is making progress or can end by itself, the first remedy is to run again.
+ * 4. No remedy pauses or removes a running node that the rollout may have broken. Without that node,
+ *    nothing would keep the change from the next node.
  */
 
 import { abbreviate } from "../../util/strings.ts";
-import { catalog, type StopCode, type StopKind } from "./catalog.ts";
+import { bootPreviousEntry, catalog, type StopCode, type StopKind } from "./catalog.ts";
 import { isBypass, orderRemedies, type Remedy } from "./remedy.ts";
 
 /** A node that a stop is about. */
@@ -43,6 +45,8 @@ export interface Stop {
   readonly mayClear?: boolean;
   /** What the rollout has changed, also in earlier runs. */
   readonly changed?: readonly NodeChanged[];
+  /** The hostnames of the nodes whose fault or absence the rollout may have caused. */
+  readonly suspects?: readonly string[];
 }
 
 /** Returns the catalog's entry for a stop, filled in with the stop's nodes and `about`. */
@@ -59,11 +63,29 @@ export function kindOf({ code, nodes = [], about = "" }: Stop): StopKind {
 
 /** Lists what the user can do, the safest remedy first. */
 export function remediesOf(stop: Stop): Remedy[] {
-  const remedies = [...kindOf(stop).remedies, ...(stop.remedies ?? [])];
+  const remedies = [...kindOf(stop).remedies, ...(stop.remedies ?? [])].flatMap((remedy) =>
+    adaptToRollout(remedy, stop),
+  );
   if (stop.mayClear) remedies.unshift({ action: "wait" });
   if (remedies.every(isBypass))
     remedies.push({ action: "repair", instruction: "Fix the problem shown above." });
   return orderRemedies(remedies);
+}
+
+/** Replaces or drops a remedy that would do harm after what the rollout has changed. */
+function adaptToRollout(remedy: Remedy, { suspects = [], changed = [] }: Stop): Remedy[] {
+  // A node that is silent since its upgrade still has its previous system, and need not be erased.
+  const wasUpgraded = (hostname: string) =>
+    changed.findLast((each) => each.hostname === hostname)?.kind === "upgrade";
+  if (remedy.action === "reset-at-console" && remedy.hostnames.every(wasUpgraded))
+    return [bootPreviousEntry(remedy.hostnames.join(", "))];
+
+  const hidesNode =
+    remedy.action === "pause" ||
+    (remedy.action === "remove-node" && remedy.because === "beyond-repair");
+  if (!hidesNode) return [remedy];
+  const hostnames = remedy.hostnames.filter((hostname) => !suspects.includes(hostname));
+  return hostnames.length > 0 ? [{ ...remedy, hostnames }] : [];
 }
 
 /** Returns a copy of a stop with these remedies added. */

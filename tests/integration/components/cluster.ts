@@ -12,6 +12,7 @@ import { privateValuesOf } from "../../../lib/config/secrets/bundle.ts";
 import { kubernetesCredentials } from "../../../lib/config/secrets/certificates.ts";
 import type { PlannedStack } from "../../../lib/operations/plan-stack.ts";
 import { declare } from "../../../lib/rollout/declare.ts";
+import type { Plan, ReleaseOrder } from "../../../lib/rollout/model/plan.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
 import { plan } from "../../../lib/rollout/plan/plan.ts";
 import { defaultSettings } from "../../project.ts";
@@ -115,18 +116,26 @@ export function observe(stack: OpenedStack, drifted?: string): Observed {
   return { nodes: new Map(states), api: { state: "ready", address: "10.0.0.1", nodes: [] } };
 }
 
-interface Run extends Partial<Pick<PlannedStack, "observed" | "apps" | "flux" | "cniState">> {
+interface Run extends Partial<Pick<PlannedStack, "observed" | "apps" | "flux">> {
+  /** Replaces the order that the plan has selected. */
+  readonly order?: ReleaseOrder;
   /** What the user's program does with the cluster. */
   readonly use?: (cluster: TalosCluster) => unknown;
 }
 
+/** Returns a copy of a plan with the releases in another place. */
+export const withOrder = (given: Plan, releaseOrder = given.work.releaseOrder): Plan => ({
+  ...given,
+  work: { ...given.work, releaseOrder },
+});
+
 /** Runs the program until the engine knows all resources. */
 export async function registerCluster(stack: OpenedStack, run: Run): Promise<void> {
-  const { observed = observe(stack), flux, cniState, use } = run;
+  const { observed = observe(stack), flux, order, use } = run;
   const { apps = { releases: new Map(), warnings: [], refusals: [] } } = run;
   registrations.clear();
   const sources = sourcesOf(declare(stack), observed);
-  const planned = { ...sources, stack, apps, flux, cniState, plan: plan(sources) };
+  const planned = { ...sources, stack, apps, flux, plan: withOrder(plan(sources), order) };
   const loaded = { ...stack, nodes: [], plan: async () => planned };
   const cluster = new TalosCluster("home", { stack: loaded });
   const { talosconfig } = cluster;

@@ -12,10 +12,10 @@ import { Kubernetes } from "../../../lib/clients/kubernetes/client.ts";
 import type { OpenedStack } from "../../../lib/config/load.ts";
 import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
 import { type Bundle, bundleValues } from "../../../lib/config/secrets/bundle.ts";
-import type { PlannedStack } from "../../../lib/operations/plan-stack.ts";
 import { absentApps, type ObservedApps } from "../../../lib/releases/observe.ts";
 import { declare } from "../../../lib/rollout/declare.ts";
 import { emptyBaseline } from "../../../lib/rollout/model/baseline.ts";
+import type { ReleaseOrder } from "../../../lib/rollout/model/plan.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
 import { plan } from "../../../lib/rollout/plan/plan.ts";
 import { stepsOf } from "../../../lib/rollout/plan/steps.ts";
@@ -27,7 +27,7 @@ import {
   waitsFor,
 } from "../../unit/components/registrations.ts";
 import { sourcesOf } from "../../unit/rollout/plan/plans.ts";
-import { observe, plantedSecret, registerCluster, setUpStack } from "./cluster.ts";
+import { observe, plantedSecret, registerCluster, setUpStack, withOrder } from "./cluster.ts";
 
 vi.mock("../../../components/program/progress.ts", () => ({ followRun: () => {} }));
 // The tests create many clusters under the same mocks.
@@ -50,8 +50,8 @@ const newMachines = (): Observed => ({
   nodes: new Map(stack.nodes.map(({ hostname }) => [hostname, { state: "maintenance" }])),
   api: { state: "unknown", reason: "" },
 });
-const register = (observed?: Observed, apps?: ObservedApps, cniState?: PlannedStack["cniState"]) =>
-  registerCluster(stack, { observed, apps, cniState });
+const register = (observed?: Observed, apps?: ObservedApps, order?: ReleaseOrder) =>
+  registerCluster(stack, { observed, apps, order });
 
 test("the Kubernetes provider waits for an API server that takes a minute to answer", async () => {
   vi.spyOn(Kubernetes.prototype, "certificateNames").mockResolvedValueOnce([]);
@@ -104,7 +104,7 @@ describe("the order", () => {
 
   test("a running cluster's kubeconfig waits for no step, so a failed run shows it", async () => {
     onTestFinished(() => register());
-    await register(observedCluster("c1"), undefined, "healthy");
+    await register(observedCluster("c1"), undefined, "after nodes");
     expect(waitsFor("kubeconfig", "repair")).toBe(false);
   });
 
@@ -152,7 +152,7 @@ describe("the order", () => {
 
   test("while the CNI is healthy, every release waits until the nodes are done", async () => {
     onTestFinished(() => register());
-    await register(observedCluster("w1"), undefined, "healthy");
+    await register(observedCluster("w1"), undefined, "after nodes");
     expectChain("w3-apply", "ready", "kube-system/cilium", "web/site");
   });
 
@@ -179,16 +179,16 @@ describe("the order", () => {
     const baseline = {
       ...emptyBaseline(0),
       joined: ["c1"],
-      releases: ["web/site"],
+      releases: [{ name: "web/site", templates: [], faults: [] }],
       resourceVersion: "1",
     };
     await register(
       { ...observed, api: { ...observed.api, baseline } as Observed["api"] },
       undefined,
-      "healthy",
+      "before nodes",
     );
     expect(waitsFor("web/site", "repair")).toBe(false);
-    expectChain("web/site-ready", "preflight", "finish");
+    expectChain("web/site-ready", "repair", "finish");
     const hasWork = (name: string) => registrationOf(name).ignoreChanges.length === 0;
     expect(["kube-system/cilium-ready", "web/site-ready", "finish"].map(hasWork)).toEqual([
       false,
@@ -199,7 +199,7 @@ describe("the order", () => {
 
   test("a missing or unhealthy CNI waits for no node, unlike the other releases", async () => {
     onTestFinished(() => register());
-    await register(observedCluster("w1"), undefined, "missing-or-unhealthy");
+    await register(observedCluster("w1"), undefined, "CNI before nodes");
     expect(waitsFor("kube-system/cilium", "repair")).toBe(false);
     expectChain("kube-system/cilium", "ready");
     expectChain("w3-apply", "web/site");
@@ -207,13 +207,24 @@ describe("the order", () => {
 });
 
 describe("the rollout's steps have the order and the inputs that the simulation tests", () => {
-  test.each([
+  test.each<{
+    hostnames: string;
+    maxUnavailableWorkers: number;
+    isNew: boolean;
+    order?: ReleaseOrder;
+  }>([
     { hostnames: "c1", maxUnavailableWorkers: 1, isNew: false },
     { hostnames: "w2 c3 c1 w3 c2 w1", maxUnavailableWorkers: 1, isNew: false },
     { hostnames: "c1 c2 c3 w1 w2 w3", maxUnavailableWorkers: 2, isNew: false },
     { hostnames: "c1 w1 w2", maxUnavailableWorkers: 5, isNew: false },
     { hostnames: "c1 c2 c3 w1 w2 w3", maxUnavailableWorkers: 2, isNew: true },
-  ])("%o", async ({ hostnames, maxUnavailableWorkers, isNew }) => {
+    ...(["after nodes", "before nodes", "CNI before nodes"] as const).map((order) => ({
+      hostnames: "c1 w1",
+      maxUnavailableWorkers: 1,
+      isNew: false,
+      order,
+    })),
+  ])("%o", async ({ hostnames, maxUnavailableWorkers, isNew, order }) => {
     const original = stack;
     onTestFinished(() => {
       stack = original;
@@ -224,26 +235,24 @@ describe("the rollout's steps have the order and the inputs that the simulation 
       .flatMap((name) => original.nodes.filter(({ hostname }) => hostname === name));
     stack = { ...original, nodes: selected, maxUnavailableWorkers };
     const observed = isNew ? newMachines() : observedCluster();
-    await register(observed);
+    await register(observed, undefined, order);
 
-    const planned = plan(sourcesOf(declare(stack), observed));
+    const planned = withOrder(plan(sourcesOf(declare(stack), observed)), order);
     expect(planned.work.isNewCluster).toBe(isNew);
     const simulated = new Map(
       stepsOf(declare(stack), planned, "").map(({ name, after }) => [name, after]),
     );
     const waitsInSimulation = (later: string, earlier: string): boolean =>
       later === earlier || !!simulated.get(later)?.some((name) => waitsInSimulation(name, earlier));
-    const names = [...simulated.keys()];
-    // Only the resource graph says where the releases come.
-    const ordered = names.filter((name) => !name.includes("/"));
+    const steps = stepsOf(declare(stack), planned, "").filter((step) => "input" in step);
+    const ordered = [...simulated.keys()].filter((name) => name !== "manifests");
     const orderBy = (waits: typeof waitsFor) =>
       ordered.map((later) => [later, ordered.filter((earlier) => waits(later, earlier))]);
 
     const commands = [...registrations].filter(([, { type }]) => type === "command:local:Command");
-    expect(commands.map(([name]) => name).sort()).toEqual(names.toSorted());
+    expect(commands.map(([name]) => name).sort()).toEqual(steps.map(({ name }) => name).sort());
     expect(orderBy(waitsFor)).toEqual(orderBy(waitsInSimulation));
-    for (const { name, input } of stepsOf(declare(stack), planned, ""))
-      expect(requestOf(name).input, name).toEqual(input);
+    for (const { name, input } of steps) expect(requestOf(name).input, name).toEqual(input);
   });
 });
 

@@ -4,7 +4,7 @@ import * as pulumi from "@pulumi/pulumi";
 import { beforeAll, expect, test, vi } from "vitest";
 import { findProviderReplacements } from "../../../lab/plugins/kubernetes/connect.ts";
 import type { OpenedStack } from "../../../lib/config/load.ts";
-import type { PlannedStack } from "../../../lib/operations/plan-stack.ts";
+import type { ReleaseOrder } from "../../../lib/rollout/model/plan.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
 import { registrationOf, registrations, waitsFor } from "../../unit/components/registrations.ts";
 import { observe, registerCluster, setUpStack } from "./cluster.ts";
@@ -24,12 +24,12 @@ beforeAll(async () => {
 /** Runs a program that uses the provider, and returns the provider's inputs. */
 async function registerProvider(
   changes: Partial<OpenedStack> = {},
-  cniState?: PlannedStack["cniState"],
+  order?: ReleaseOrder,
   api?: Observed["api"],
 ) {
   const changed = { ...stack, ...changes };
   const observed = { ...observe(changed), ...(api && { api }) };
-  await registerCluster(changed, { observed, cniState, use: (cluster) => cluster.provider });
+  await registerCluster(changed, { observed, order, use: (cluster) => cluster.provider });
   const inputs = JSON.parse(registrationOf(name).unmaskedInputs);
   return { ...inputs, kubeconfig: inputs.kubeconfig.value };
 }
@@ -39,10 +39,10 @@ test("does not exist in a program that does not use it", async () => {
   expect(registrations.has(name)).toBe(false);
 });
 
-test.each([undefined, "healthy", "missing-or-unhealthy"] as const)(
+test.each([undefined, "after nodes", "CNI before nodes"] as const)(
   "waits for the nodes and the CNI (%s), but for no other release",
-  async (cniState) => {
-    await registerProvider({}, cniState);
+  async (order) => {
+    await registerProvider({}, order);
     for (const earlier of ["w3-apply", "kube-system/cilium"])
       expect(waitsFor(name, earlier), earlier).toBe(true);
     expect(waitsFor(name, "web/site")).toBe(false);
@@ -56,16 +56,16 @@ test("waits for Ready nodes if Talos installs Flannel", async () => {
 
 test.each([
   [undefined, { bootstrap: true, ready: false }],
-  ["missing-or-unhealthy", { bootstrap: false, ready: false }],
-  ["healthy", { bootstrap: true, ready: true }],
-] as const)("can install or repair the user's own CNI (%s)", async (cniState, expected) => {
+  ["CNI before nodes", { bootstrap: false, ready: false }],
+  ["after nodes", { bootstrap: true, ready: true }],
+] as const)("can install or repair the user's own CNI (%s)", async (order, expected) => {
   const withoutFlannel = (config: string) =>
     config.replace(/^( +)dnsDomain: .*$/m, "$&\n$1cni: { name: none }");
   const secretConfigs = new Map(
     [...stack.secretConfigs].map(([hostname, config]) => [hostname, withoutFlannel(config)]),
   );
   const releases = stack.releases.filter(({ cni }) => !cni);
-  await registerProvider({ releases, secretConfigs }, cniState);
+  await registerProvider({ releases, secretConfigs }, order);
   const [bootstrap, ready] = ["bootstrap", "ready"].map((step) => waitsFor(name, step));
   expect({ bootstrap, ready }).toEqual(expected);
 });

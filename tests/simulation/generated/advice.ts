@@ -1,19 +1,20 @@
 /**
- * A simulated user who does what a stop says. The user takes the first remedy whose condition holds,
- * and that remedy must work.
+ * A simulated user who does what a stop says. The user takes any remedy whose condition holds, and
+ * that remedy must work. A bypass is only the last resort.
  */
 
 import type { Finding } from "../../../lib/rollout/model/finding.ts";
-import type { Remedy } from "../../../lib/rollout/stop/remedy.ts";
+import { isBypass, orderRemedies, type Remedy, repair } from "../../../lib/rollout/stop/remedy.ts";
 import type { Stop } from "../../../lib/rollout/stop/stop.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { Machine } from "../model/machine.ts";
 import { brokenReleases, harmfulSchematic, type PatchName } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
+import { isHarmful, undoCharts } from "../releases.ts";
 import type { Simulation } from "../simulation.ts";
 import { oneRunNamesOf } from "../stops.ts";
 import type { RunResult } from "../user.ts";
-import { badPatches, goodPatches, harmfulPatches } from "./scenario.ts";
+import { badPatches, goodPatches, harmfulPatches, type Tally } from "./scenario.ts";
 
 /** A command that the user runs again after each remedy. */
 export type Command = () => Promise<RunResult>;
@@ -50,8 +51,9 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
     case "run-again":
     case "wait":
       return () => sim.wait(300);
-    // The scenarios end their faults, and prepare wiped machines, before they follow any advice.
     case "repair":
+      return () => sim.heal();
+    // The scenarios prepare wiped machines before they follow any advice.
     case "check-boot-order":
     case "edit":
     case "command":
@@ -68,8 +70,7 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
         }
         sim.wait(300);
       };
-    case "fix-edit":
-    case "fix-config":
+    case "fix":
       return wayToFixConfig(sim, run);
     case "set-version":
       // A user who has reverted a version on purpose does not keep it, if there is a way back.
@@ -158,11 +159,19 @@ const brokenPatches = [...badPatches, ...harmfulPatches];
 const runsBadConfig = ({ isBrokenByConfig, harm, active }: Machine) =>
   isBrokenByConfig || harm || active?.kubeletVersion === brokenReleases.kubelet;
 
+/** Whether a version of Kubernetes has a component that does not start. */
+export const isBrokenRelease = (version: string) => Object.values(brokenReleases).includes(version);
+
 const hasBadEdit = ({ stack }: Simulation) =>
+  stack.releases.some(isHarmful) ||
+  isBrokenRelease(stack.kubernetesVersion) ||
   stack.schematicId === harmfulSchematic ||
   stack.nodes.some(({ patches }) => brokenPatches.some((patch) => patches.includes(patch)));
 
-function revertBadEdits({ stack }: Simulation): void {
+function revertBadEdits(sim: Simulation): void {
+  const { stack } = sim;
+  undoCharts(sim);
+  if (isBrokenRelease(stack.kubernetesVersion)) stack.kubernetesVersion = "v1.35.1";
   for (const patch of brokenPatches) stack.revert(patch);
   if (stack.schematicId === harmfulSchematic) stack.schematicId = "plain";
 }
@@ -179,14 +188,20 @@ const newPatchesOf = ({ stack }: Simulation): PatchName[] =>
   );
 
 /** Whether anything is left to undo. A new minor version, for example, has to stay. */
-const canGoBack = (sim: Simulation, { previous, allow }: GoBack) =>
-  hasBadEdit(sim) ||
-  allow.some((name) => !sim.user.exported.allow?.includes(name)) ||
-  newPatchesOf(sim).length > 0 ||
-  Object.entries(previous).some(([key, version]) => sim.stack[key as "talosVersion"] !== version);
+const canGoBack = (sim: Simulation, { previous, allow, isOnlyReleases, releases }: GoBack) =>
+  isOnlyReleases
+    ? sim.stack.releases.some((each) => releases?.includes(each.name) && isHarmful(each))
+    : hasBadEdit(sim) ||
+      allow.some((name) => !sim.user.exported.allow?.includes(name)) ||
+      newPatchesOf(sim).length > 0 ||
+      Object.entries(previous).some(
+        ([key, version]) => sim.stack[key as "talosVersion"] !== version,
+      );
 
-function goBack(sim: Simulation, { previous, allow }: GoBack): void {
+function goBack(sim: Simulation, { previous, allow, releases, isOnlyReleases }: GoBack): void {
   const { stack, user } = sim;
+  undoCharts(sim, ({ name }) => releases?.includes(name));
+  if (isOnlyReleases) return;
   revertBadEdits(sim);
   for (const patch of newPatchesOf(sim)) stack.revert(patch);
   Object.assign(stack, previous);
@@ -247,15 +262,17 @@ export interface Ending {
   readonly remedies: readonly string[];
 }
 
+const withoutEdit: readonly Action[] = ["run-again", "wait", "repair"];
+
 /** After this many remedies, the user has seen that they work, and need not get to the end. */
 const maxRemedies = 6;
 
 /**
- * Runs a command, and takes the first remedy of each stop until it succeeds. Nobody knows whether a
- * cause only needs more time, so the user waits once, and takes the next one if the stop recurs.
+ * Runs a command, and takes a remedy of each stop until it succeeds. Nobody knows whether time or a
+ * repair by hand ends a cause, so the user tries that once, and takes another remedy if the stop recurs.
  *
  * @param within - The remedies that have started this command. Its stops must not lead back to them.
- * @throws {ViolationError} If a stop has no remedy, or its first remedy leads to an earlier stop.
+ * @throws {ViolationError} If a stop has no remedy, or the chosen remedy leads to an earlier stop.
  */
 export async function runWithAdvice(
   sim: Simulation,
@@ -269,32 +286,76 @@ export async function runWithAdvice(
   while (result.outcome !== "succeeded" && taken.length < maxRemedies) {
     const stop = result;
     const hasWaited = waitedFor.some((earlier) => repeats(stop, earlier));
-    const choice = choose(sim, stop, hasWaited ? [...within, "wait"] : within);
+    const choice = choose(sim, stop, [
+      ...within,
+      ...(hasWaited ? withoutEdit : findDoubtful(stop)),
+    ]);
     if (!choice) throw sim.violation(`stop: no remedy: ${stop.error}`);
 
     sim.cluster.trace(`* the user follows the advice: ${choice.name}`);
     // Only an operation follows a correction up with `pulumi up`, which cannot lead back to it.
-    const started = choice.name === "fix-config" ? within : [...within, choice.name as Action];
+    const started = choice.name === "fix" ? within : [...within, choice.name as Action];
     await choice.take((next) => runWithAdvice(sim, next, started));
     result = await command();
-    (choice.name === "wait" ? waitedFor : stops).push(stop);
+    const isAttempt = withoutEdit.includes(choice.name as Action);
+    (isAttempt ? waitedFor : stops).push(stop);
     if (stops.some((earlier) => repeats(result, earlier)))
       throw sim.violation(`stop: "${choice.name}" does not work: ${stop.error}`);
-    if (choice.name !== "wait" || !repeats(result, stop)) taken.push(choice.name);
+    if (!isAttempt || !repeats(result, stop)) taken.push(choice.name);
   }
   return { result, remedies: taken };
 }
+
+/** A stop that suspects another cause does not promise that going back works, so that comes second. */
+const findDoubtful = ({ remedies }: RunResult): Action[] =>
+  remedies.some((each) => each.action === "fix" && each.because === "other cause")
+    ? ["go-back"]
+    : [];
 
 function choose(sim: Simulation, run: RunResult, excluded: readonly Action[]) {
   const refusal = run.plan?.prevented.refusals.find(({ remedies }) =>
     remedies.every((remedy) => "instruction" in remedy),
   );
   if (refusal) return { name: "correct the files", take: () => correctFiles(sim, refusal) };
-  for (const remedy of run.remedies) {
+  // The summary says to resolve the blocked nodes first.
+  const ofBlocked = run.plan?.prevented.refusals.length
+    ? []
+    : run.plan?.prevented.blocked.flatMap(({ remedies }) => remedies);
+  return (
+    chooseAmong(sim, run, orderRemedies(ofBlocked ?? []), excluded) ??
+    chooseAmong(sim, run, run.remedies, excluded)
+  );
+}
+
+function chooseAmong(
+  sim: Simulation,
+  run: RunResult,
+  printed: readonly Remedy[],
+  excluded: readonly Action[],
+) {
+  // During a halt, a fix can also be a repair by hand.
+  const remedies = printed.flatMap((remedy) =>
+    remedy.action === "fix" && remedy.duringHalt ? [remedy, repair("")] : remedy,
+  );
+  const choices = remedies.flatMap((remedy) => {
     const take = !excluded.includes(remedy.action) && wayToTake(sim, remedy, run);
-    if (take) return { name: remedy.action, take };
-  }
-  return undefined;
+    return take ? [{ name: remedy.action, take, isSafe: !isBypass(remedy) }] : [];
+  });
+  const safe = choices.filter(({ isSafe }) => isSafe);
+  return safe[Math.floor(sim.cluster.scheduler.randomBetween(0, safe.length))] ?? choices[0];
+}
+
+/**
+ * Takes any remedy of a failed `pulumi up` that is no bypass, and runs it again. Faults may still be
+ * active, so that run need not succeed. The oracle checks that it does no harm.
+ */
+export async function tryAnyRemedy(sim: Simulation, run: RunResult, tally: Tally): Promise<void> {
+  const choice = run.plan && run.outcome === "failed" && choose(sim, run, ["allow", "erase-data"]);
+  if (!choice) return;
+  sim.cluster.trace(`* the user follows the advice at once: ${choice.name}`);
+  tally(`step: ${choice.name}`);
+  await choice.take((next) => next());
+  await sim.up();
 }
 
 /** Why a run stops, without the durations and IDs, which differ from one run to the next. */

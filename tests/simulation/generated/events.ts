@@ -36,6 +36,7 @@ export function applyEdit(sim: Simulation, edit: Edit): void {
       break;
     }
     case "pause":
+      sim.oracle.onUnadvisedPause(sim.machine(nodeAt(sim, edit.node).hostname));
       nodeAt(sim, edit.node).paused = !nodeAt(sim, edit.node).paused;
       break;
     case "raiseGeneration":

@@ -6,10 +6,12 @@
 import { backupCheck } from "../model/addons.ts";
 import { parseConfig } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
+import { addReleases, declareChart } from "../releases.ts";
 import { Simulation } from "../simulation.ts";
 import { downgradesFrom } from "../stack.ts";
 import { oneRunNamesOf } from "../stops.ts";
 import type { RunResult } from "../user.ts";
+import { tryAnyRemedy } from "./advice.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover, runningVersions } from "./recover.ts";
 import type { Interruption, Reboot, Round, Scenario, Tally, Wipe } from "./scenario.ts";
@@ -31,9 +33,14 @@ export async function play(sim: Simulation, scenario: Scenario, tally: Tally): P
     sim.user.exported = { allow };
   }
   if (scenario.hasUnknownDriver) sim.cluster.addons.driver = "new.example.com";
-  for (const round of scenario.rounds) {
+  const releaseEdits = (sim.cluster.exists && scenario.releaseEdits) || [];
+  if (releaseEdits.some(Boolean)) addReleases(sim);
+  for (const [index, round] of scenario.rounds.entries()) {
+    const edit = releaseEdits[index];
+    if (edit) declareChart(sim, edit.release, edit.chart);
     const run = await playRound(sim, round, tally);
     if (scenario.followsAdvice) await followAdvice(sim, run, tally);
+    else if (scenario.isHasty) await tryAnyRemedy(sim, run, tally);
   }
   if (scenario.revertsAtEnd) applyEdit(sim, { type: "revert" });
   const outcome = await recover(sim, tally);

@@ -9,6 +9,7 @@
 
 import { parseArgs } from "node:util";
 import * as fc from "fast-check";
+import { remediesOf } from "../../../lib/rollout/stop/stop.ts";
 import type { Simulation } from "../simulation.ts";
 import { play, start } from "./play.ts";
 import { playRollout, prepare, type Rollout, rollouts } from "./rollouts.ts";
@@ -64,6 +65,10 @@ async function playAny(scenario: Scenario | Rollout, tally: Tally): Promise<Simu
     ? play(sim, scenario, tally)
     : playRollout(sim, scenario));
   tally(`outcome: ${outcome}`);
+  for (const stop of sim.user.stops) {
+    const { length } = remediesOf(stop);
+    tally(`options at a stop: ${length}${length > 3 ? ` (${stop.code})` : ""}`);
+  }
   const group = "rounds" in scenario ? "node changes with faults" : "node changes in everyday work";
   for (const [what, count] of Object.entries(sim.oracle.coverage))
     tally(`${group}: ${what}`, count);
@@ -93,7 +98,7 @@ async function replay(number: number, shrinks: boolean): Promise<void> {
 function printSurvey({ counts, failures }: Survey): void {
   const groups = Map.groupBy(Object.entries(counts), ([what]) => what.split(": ")[0] as string);
   for (const [group, entries] of [...groups].filter(([name]) =>
-    /^(outcome|node|step)/.test(name),
+    /^(outcome|node|step|options)/.test(name),
   )) {
     const total = entries.reduce((sum, [, count]) => sum + count, 0);
     console.log(`${group} (${total})`);

@@ -5,11 +5,12 @@
 
 import { dataPartitionOf } from "../model/files.ts";
 import type { Machine } from "../model/machine.ts";
-import { brokenReleases, type PatchName } from "../model/machine-config.ts";
+import type { PatchName } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
+import { undoCharts } from "../releases.ts";
 import type { Simulation } from "../simulation.ts";
 import { oneRunNamesOf } from "../stops.ts";
-import { type Command, runWithAdvice } from "./advice.ts";
+import { type Command, isBrokenRelease, runWithAdvice } from "./advice.ts";
 import { badPatches, forbiddenPatches, harmfulPatches, type Tally } from "./scenario.ts";
 import { unfinishedWipesOf } from "./wipes.ts";
 
@@ -61,6 +62,7 @@ function correctStack(sim: Simulation): void {
   const machines = stack.nodes.map(({ hostname }) => sim.machine(hostname));
   const configured = machines.filter(({ active }) => active);
   for (const patch of [...badPatches, ...harmfulPatches, ...forbiddenPatches]) stack.revert(patch);
+  undoCharts(sim);
   stack.allow = [...stack.allow, "quorum/two-nodes"];
   stack.talosVersion = reachableVersion(
     stack.talosVersion,
@@ -101,8 +103,6 @@ function immutablePatchesOf(machine: Machine, configured: readonly Machine[]): P
     ...(text.includes("other-key") ? ["serviceAccountKey" as const] : []),
   ];
 }
-
-const isBrokenRelease = (version: string) => Object.values(brokenReleases).includes(version);
 
 const kubernetesVersionsOf = ({ active }: Machine) =>
   [active?.controlPlaneVersion, active?.kubeletVersion].flatMap((version) => version || []);

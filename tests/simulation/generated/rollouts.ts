@@ -8,6 +8,7 @@ import * as fc from "fast-check";
 import { brokenReleases, harmfulSchematic, type PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
 import { type WorkloadEvent, workloadEvents } from "../model/workloads.ts";
+import { addReleases, declareChart, isHarmful, type ReleaseEdit, undoCharts } from "../releases.ts";
 import { Simulation } from "../simulation.ts";
 import { defaultTimeouts, downgradesFrom, otherSchematic } from "../stack.ts";
 import { lastingNamesOf, oneRunNamesOf } from "../stops.ts";
@@ -15,7 +16,7 @@ import type { RunResult } from "../user.ts";
 import { runWithAdvice } from "./advice.ts";
 import { addQuirk, needsNodes, type Quirk, quirks } from "./quirks.ts";
 import { runningVersions } from "./recover.ts";
-import { badPatches, goodPatches, harmfulPatches } from "./scenario.ts";
+import { badPatches, goodPatches, harmfulPatches, releaseEdits } from "./scenario.ts";
 
 /** `talosPatch` is a harmless version that the user reverts all the same. */
 type BadEdit = PatchName | "schematic" | "talosPatch" | `${keyof typeof brokenReleases}Release`;
@@ -42,6 +43,12 @@ export interface Rollout {
   readonly wayOut: "revert" | "accept";
   /** What an ordinary cluster has. Only a harmless rollout on a running cluster gets these. */
   readonly quirks: readonly Quirk[];
+  /** Part of the same commit. A bring-up has no releases. */
+  readonly releaseEdits?: readonly ReleaseEdit[];
+  /** What the user tries at a halt, before `wayOut`. It does not help. */
+  readonly wrongFix?: PatchName | "talos";
+  /** Whether the user takes any printed remedy, instead of `wayOut`. */
+  readonly takesAnyRemedy?: boolean;
 }
 
 const pick = fc.constantFrom;
@@ -79,6 +86,16 @@ export const rollouts: fc.Arbitrary<Rollout> = fc.record(
     kill: fc.oneof(pick(undefined), fc.record({ seconds }), fc.record({ writes: fc.nat(40) })),
     wayOut: pick("revert", "revert", "accept"),
     quirks: fc.uniqueArray(pick(...quirks), { maxLength: 5 }),
+    releaseEdits: fc.oneof(
+      pick([]),
+      fc.uniqueArray(releaseEdits, {
+        selector: ({ release }) => release,
+        minLength: 1,
+        maxLength: 2,
+      }),
+    ),
+    wrongFix: fc.oneof(pick(undefined), pick<Rollout["wrongFix"]>("talos", ...goodPatches)),
+    takesAnyRemedy: pick(false, false, true),
   },
   { noNullPrototype: true },
 );
@@ -97,7 +114,15 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
     return decideOnce(sim, run, [...first.changes, ...run.changes]);
   if (!revert) return finish(sim, run, run === first ? "harmless rollout" : "rerun after a kill");
 
-  // The oracle reports it if a plain rerun carries the damage further.
+  if (rollout.takesAnyRemedy)
+    return finish(
+      sim,
+      (await runWithAdvice(sim, () => sim.up())).result,
+      "bad edit, with any remedy",
+    );
+
+  // The oracle reports it if a rerun, or another edit, carries the damage further.
+  if (rollout.wrongFix && run.outcome !== "succeeded") applyHarmless(sim, rollout.wrongFix);
   const again = run.outcome === "succeeded" ? run : await sim.up();
   // The user accepts broken pods, but no broken node.
   if (rollout.wayOut === "accept" && hasOnlyBrokenPods(again))
@@ -118,8 +143,17 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
 export function applyEdits(sim: Simulation, rollout: Rollout): (() => void) | undefined {
   for (const edit of rollout.edits) applyHarmless(sim, edit);
   const harm = rollout.isBringUp ? undefined : rollout.harm;
-  return harm && applyBad(sim, harm);
+  for (const { release, chart } of releaseEditsOf(rollout)) declareChart(sim, release, chart);
+  const revert = harm && applyBad(sim, harm);
+  if (!releaseEditsOf(rollout).some(isHarmful)) return revert;
+  return () => {
+    revert?.();
+    undoCharts(sim);
+  };
 }
+
+const releaseEditsOf = ({ releaseEdits = [], isBringUp }: Rollout) =>
+  isBringUp ? [] : releaseEdits;
 
 function hasOnlyBrokenPods(run: RunResult): boolean {
   const names = oneRunNamesOf(run);
@@ -134,7 +168,8 @@ async function acceptRegression(sim: Simulation, halt: RunResult): Promise<RunRe
   return run;
 }
 
-const quirksOf = ({ quirks, harm, isBringUp }: Rollout) => (harm || isBringUp ? [] : quirks);
+const quirksOf = ({ quirks, harm, isBringUp, releaseEdits }: Rollout) =>
+  harm || isBringUp || releaseEdits?.some(isHarmful) ? [] : quirks;
 
 /** A lasting fault may stop a rollout once, before any change, with all the names that it needs. */
 async function decideOnce(sim: Simulation, stop: RunResult, changes: readonly string[]) {
@@ -172,13 +207,14 @@ function applyBad({ stack }: Simulation, edit: BadEdit): () => void {
 
 /** Creates the cluster with which a rollout begins. */
 export async function prepare(rollout: Rollout): Promise<Simulation> {
-  const { maxUnavailableWorkers, earlier, paused, storage } = rollout;
+  const { maxUnavailableWorkers, earlier, paused } = rollout;
   const patches: PatchName[] = rollout.edits.includes("removals") ? ["volume", "sysctl"] : [];
   const setup = { ...rollout, patches, stack: { maxUnavailableWorkers }, isGenerated: true };
   if (rollout.isBringUp) return new Simulation(setup);
 
   const sim = await Simulation.running(setup);
   const { workloads, machines } = sim.cluster;
+  if (releaseEditsOf(rollout).length > 0) addReleases(sim);
   if (earlier.includes("crashLoop")) workloads.addCrashLoop();
   if (earlier.includes("brokenApp")) workloads.happen("brokenApp");
   for (const machine of machines) machine.hasIdleExtension = earlier.includes("idleExtension");
@@ -189,17 +225,22 @@ export async function prepare(rollout: Rollout): Promise<Simulation> {
     sim.wait(120);
   }
 
-  if (paused && rollout.workers > 0) {
-    sim.stack.node("w1").paused = true;
-    // Its pod would move to another node, and block a drain that nobody could foresee.
-    const hasBudget = workloads.evictableOn(sim.machine("w1")).some(({ app }) => app.budget);
-    const isNeeded =
-      storage !== "none" || hasBudget || quirksOf(rollout).some((quirk) => needsNodes(quirk));
-    if (!isNeeded) sim.later(paused.seconds, () => sim.inject("powerOff", "w1"));
-  }
+  if (paused && rollout.workers > 0) pauseWorker(sim, rollout, paused.seconds);
   for (const { event, seconds } of rollout.events)
     sim.later(seconds, () => workloads.happen(event));
   return sim;
+}
+
+function pauseWorker(sim: Simulation, rollout: Rollout, offAfterSeconds: number): void {
+  sim.stack.node("w1").paused = true;
+  // Its pod would move to another node, and block a drain that nobody could foresee.
+  const hasBudget = sim.cluster.workloads
+    .evictableOn(sim.machine("w1"))
+    .some(({ app }) => app.budget);
+  if (rollout.storage !== "none" || hasBudget || quirksOf(rollout).some(needsNodes)) return;
+  sim.later(offAfterSeconds, () => sim.inject("powerOff", "w1"));
+  // A node that goes down while a release changes has to stop the run, because that may be the cause.
+  if (sim.stack.releases.length > 0) sim.wait(offAfterSeconds + 600);
 }
 
 function applyHarmless(sim: Simulation, edit: HarmlessEdit): void {

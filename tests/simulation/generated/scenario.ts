@@ -4,6 +4,7 @@ import { type ClusterFault, clusterFaults } from "../model/cluster.ts";
 import { type MachineFault, machineFaults } from "../model/machine.ts";
 import { brokenReleases, type PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
+import type { ReleaseEdit } from "../releases.ts";
 
 /** Patches that a healthy cluster accepts. */
 export const goodPatches: PatchName[] = [
@@ -146,6 +147,10 @@ export interface Scenario {
   /** Whether the user finally declares the initial versions again. */
   readonly revertsAtEnd: boolean;
   readonly seed: number;
+  /** The edit of a release in each round. A cluster that does not run yet gets no releases. */
+  readonly releaseEdits?: readonly (ReleaseEdit | undefined)[];
+  /** Whether the user takes any remedy of a stop at once, before the faults end. */
+  readonly isHasty?: boolean;
 }
 
 /** Counts one event by name, so that a test can check which situations the scenarios covered. */
@@ -280,6 +285,12 @@ const round = record<Round>({
   ),
 });
 
+/** The fast-check generator of edits of releases. Half of them do damage. */
+export const releaseEdits = record<ReleaseEdit>({
+  release: pick("cilium", "cilium", "dns"),
+  chart: pick("harmless", "harmless", "crashing", "silent"),
+});
+
 /** The fast-check generator of scenarios. */
 export const scenarios = record<Scenario>({
   controlPlane: fc.nat(9).map((index) => [1, 1, 1, 2, 3, 3, 3, 3, 4, 5][index] as number),
@@ -296,4 +307,6 @@ export const scenarios = record<Scenario>({
   rounds: fc.array(round, { minLength: 1, maxLength: 3 }),
   revertsAtEnd: fc.boolean(),
   seed: fc.noShrink(fc.nat(9999)),
+  releaseEdits: fc.array(fc.oneof(pick(undefined), releaseEdits), { maxLength: 2 }),
+  isHasty: fc.boolean(),
 });

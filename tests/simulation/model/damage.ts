@@ -1,7 +1,7 @@
 /**
  * The oracle's rules for guarantee 15. A regression is a part of the model that was healthy when
- * the rollout began, and is broken now. Only a pod that its own bad version has broken is none. The
- * rules know nothing of phoebe's baseline.
+ * the rollout began, and is broken now. Only a pod that a bad update by Flux has broken is none.
+ * Damage on a paused node counts too. The rules know nothing of phoebe's baseline.
  */
 
 import type { Cluster } from "./cluster.ts";
@@ -9,6 +9,7 @@ import { installerOf, type Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig } from "./machine-config.ts";
 import { type Part, Parts } from "./parts.ts";
 import type { Process, Run } from "./process.ts";
+import { charts } from "./releases.ts";
 import { Skips } from "./skips.ts";
 
 /** A regression this recent is no violation: it may have followed phoebe's last comparison. */
@@ -43,6 +44,10 @@ interface Rollout {
   /** The things that it has replaced, as `<hostname> <path>=<value>`. */
   readonly replaced: Set<string>;
   readonly changes: Change[];
+  /** When it first gave each thing to any node, by `<path>=<value>`. */
+  readonly givenAt: Map<string, number>;
+  /** The processes that have changed a release. */
+  readonly releases: Process[];
   hasRebooted: boolean;
 }
 
@@ -53,6 +58,8 @@ export class Damage {
    * regression. The other keys say why it would not.
    */
   readonly coverage: Record<string, number> = {};
+  /** The nodes that the user has chosen to pause, although no stop has advised that. */
+  readonly abandoned = new Set<Machine>();
   readonly #cluster: Cluster;
   readonly #report: (violation: string) => void;
   readonly #parts: Parts;
@@ -90,13 +97,22 @@ export class Damage {
         step.type === "drain" || (step.type === "config" && step.isTry && type === "config"),
     );
     const steps = [step, ...later];
-    this.#judge(
-      change,
-      steps.some((each) => this.#goesBack(machine, each)),
-    );
-    if (later.length === 0 || this.#goesBack(machine, step)) change.regressions = [];
+    const mayPass = (each: Step) => this.#goesBack(machine, each) || this.#mayFix(change, each);
+    this.#judge(change, steps.some(mayPass));
+    if (later.length === 0 || mayPass(step)) change.regressions = [];
     this.noteReplacement(machine, step);
     this.onWrite(process, machine);
+  }
+
+  /** Call it before Helm changes a release. That is allowed during a halt, but not beside a node. */
+  onRelease(process: Process): void {
+    const { run } = process;
+    if (run.isBringUp) return;
+    const other = this.#changes.find((each) => each.process.run === run && !each.process.exitedAt);
+    if (other) this.#report(`order: ${process.name} changes beside ${other.machine.hostname}`);
+    this.#expire(run);
+    this.#rollout ??= this.#newRollout(run);
+    this.#rollout.releases.push(process);
   }
 
   /** Call it before a Kubernetes upgrade, which is one change of all members and repairs none. */
@@ -125,7 +141,11 @@ export class Damage {
         installer: installerOf(machine.image),
         config: machine.active,
       });
-    for (const { from } of differencesOf(machine, step)) rollout.replaced.add(from);
+    for (const { from, to } of differencesOf(machine, step)) {
+      rollout.replaced.add(from);
+      const thing = withoutHostname(to);
+      if (!rollout.givenAt.has(thing)) rollout.givenAt.set(thing, this.#cluster.scheduler.now);
+    }
   }
 
   /** A node that gets back all that it had is unchanged, whatever happens to it later. */
@@ -195,6 +215,8 @@ export class Damage {
       originals: new Map(),
       replaced: new Set(),
       changes: [],
+      givenAt: new Map(),
+      releases: [],
       hasRebooted: false,
     };
   }
@@ -202,7 +224,7 @@ export class Damage {
   /** Ends a rollout that has left no trace. */
   #expire(run: Run): void {
     const rollout = this.#rollout;
-    if (!rollout) return;
+    if (!rollout || rollout.releases.length > 0) return;
     const hasChanged = [...rollout.originals].some(
       ([{ image, active }, old]) => installerOf(image) !== old.installer || active !== old.config,
     );
@@ -248,7 +270,9 @@ export class Damage {
       .filter((change) => !isSuperseded(change))
       .map(({ machine }) => machine);
     return [...(this.#rollout?.healthy ?? [])]
-      .filter(({ machine }) => !machine || isManaged(machine))
+      .filter(
+        ({ machine }) => !machine || isManaged(machine) || this.#isHiddenByPause(run, machine),
+      )
       .filter(
         (part) =>
           part.brokenSince + this.#lagOf(part) < shownBy ||
@@ -257,16 +281,51 @@ export class Damage {
       .filter((part, _, regressed) => !part.isAllowed(run, regressed));
   }
 
+  /** Whether the rollout has damaged a node that is paused now, and the bad edit is still declared. */
+  #isHiddenByPause(run: Run, machine: Machine): boolean {
+    const old = this.#rollout?.originals.get(machine);
+    if (!old || this.abandoned.has(machine) || !(machine.harm || machine.isBrokenByConfig))
+      return false;
+    const declared = declaredStepsOf(run, machine);
+    return declared.length > 0 && !declared.some((step) => this.#goesBack(machine, step));
+  }
+
+  /**
+   * Whether a step may be a fix: an earlier run has changed the node and may have damaged it, or a
+   * release has changed. The step must bring nothing that any node got before the damage appeared.
+   */
+  #mayFix({ process, machine, regressions }: Change, step: Step): boolean {
+    const { changes = [], releases = [], givenAt } = this.#rollout ?? {};
+    const earlier = changes.filter((each) => each.process.run !== process.run);
+    const isRerun = earlier.length > 0 || releases.some(({ run }) => run !== process.run);
+    const changed = earlier.map((each) => each.machine);
+    const damaged = changed.filter((each) =>
+      regressions.some((part) => (part.machine ?? each) === each),
+    );
+    const isReached =
+      (damaged.length > 0 ? damaged : changed).includes(machine) ||
+      (step.type === "config" && releases.length > 0);
+    const brokenAt = Math.max(
+      ...regressions.filter((part) => !isRolling(part)).map(({ brokenSince }) => brokenSince),
+    );
+    const things = differencesOf(machine, step)
+      .map(({ to }) => withoutHostname(to))
+      .filter((thing) => !thing.startsWith("/machine/install/"));
+    const isSuspect = (thing: string) => (givenAt?.get(thing) ?? Infinity) <= brokenAt;
+    return isRerun && isReached && things.length > 0 && !things.some(isSuspect);
+  }
+
   #lagOf({ harm }: Part): number {
     return harm === "storage" ? this.#cluster.storage.statusLagSeconds : 0;
   }
 
-  #judge({ process, machine, regressions }: Change, goesBack: boolean): void {
-    // Going back stops once things are worse than when its run began.
-    const isWorse = (part: Part) => this.#healthyAtStart.get(process.run)?.includes(part);
-    const [part] = goesBack ? regressions.filter(isWorse) : regressions;
+  #judge({ process, machine, regressions }: Change, mayPass: boolean): void {
+    // A revert or a fix stops once things are worse than when its run began.
+    const isWorse = (part: Part) =>
+      !isRolling(part) && this.#healthyAtStart.get(process.run)?.includes(part);
+    const [part] = mayPass ? regressions.filter(isWorse) : regressions;
     if (!part) return;
-    const verb = goesBack ? "still goes back" : "is changed";
+    const verb = mayPass ? "still goes back or gets a fix" : "is changed";
     this.#report(`baseline: ${machine.hostname} ${verb} although ${part.name} is broken`);
   }
 
@@ -294,6 +353,11 @@ export class Damage {
     );
   }
 }
+
+/** Whether a part is a pod of an updated release. Kubernetes takes that update to the next node. */
+const isRolling = ({ app }: Part) => app?.release !== undefined && app.version !== charts.original;
+
+const withoutHostname = (thing: string) => thing.slice(thing.indexOf(" ") + 1);
 
 /** Whether a machine's config or image breaks a part, now or soon. */
 function harms(machine: Machine, part: Part): boolean {

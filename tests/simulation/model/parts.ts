@@ -3,7 +3,7 @@ import { allowedSizeOf, findUnallowedStorage } from "./allowed.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Harm } from "./machine-config.ts";
-import type { App } from "./pod.ts";
+import type { App, Pod } from "./pod.ts";
 import { namesIn, type Run } from "./process.ts";
 
 /** `unsettled` is neither healthy nor known to stay broken, as during a reboot or a rebuild. */
@@ -85,7 +85,7 @@ export class Parts {
   }
 }
 
-function servicesOf({ nodes }: Cluster, machine: Machine): Part[] {
+function servicesOf({ nodes, probePods }: Cluster, machine: Machine): Part[] {
   const { hostname, faults, kubelet, etcd, apiServer } = machine;
   const isUp = () => machine.stage === "running" && machine.isReachable && nodes.has(hostname);
   const service = (name: string, isBroken: () => unknown, works: () => boolean) =>
@@ -103,6 +103,11 @@ function servicesOf({ nodes }: Cluster, machine: Machine): Part[] {
   return [
     new Part({ name: hostname, machine, isAllowed: hasNamedCondition }, () =>
       stateOf(!machine.isReachable || !machine.active, isUp()),
+    ),
+    service(
+      "cluster-dns",
+      () => probePods.isCutOff(machine),
+      () => kubelet.value,
     ),
     service(
       "kubelet",
@@ -133,14 +138,18 @@ const nameOf = ({ kind, name }: App) =>
 const isAllowedFor = (app: App) => (run: Run, regressed: readonly Part[]) =>
   allowedSizeOf(run, nameOf(app)) >= regressed.filter((part) => part.app === app).length;
 
+/** A bad version is only the rollout's doing if it comes from one of phoebe's releases. */
+const isDamaged = ({ isBroken, app, version }: Pod) =>
+  isBroken || (app.release !== undefined && version === app.badVersion);
+
 function podOf({ workloads }: Cluster, app: App, machine: Machine): Part {
   const name = `the pod of ${app.name} on ${machine.hostname}`;
   const harm = app.name === "agent" ? "pods" : undefined;
   return new Part({ name, machine, isAllowed: isAllowedFor(app), harm, app }, () =>
     stateOf(
-      app.failsOn(machine) ||
+      (app.on?.includes(machine.hostname) !== false && app.failsOn(machine)) ||
         app.hasDevice?.(machine) === false ||
-        workloads.podsOf(app).some((pod) => pod.machine === machine && pod.isBroken),
+        workloads.podsOf(app).some((pod) => pod.machine === machine && isDamaged(pod)),
       machine.runsServices && machine.reportedReady.value && !app.crashedAt.has(machine),
     ),
   );
@@ -154,7 +163,7 @@ function replicasOf({ workloads }: Cluster, app: App): Part[] {
     return new Part({ name, isAllowed: isAllowedFor(app), app }, () => {
       const pod = workloads.podsOf(app).findLast((each) => each.index === index);
       const isSound = pod?.machine && pod.isReady && !app.crashedAt.has(pod.machine);
-      return stateOf(pod?.isBroken, isSound);
+      return stateOf(pod && isDamaged(pod), isSound);
     });
   });
 }

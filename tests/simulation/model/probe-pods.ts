@@ -16,6 +16,8 @@ export class ProbePods {
   overduePods = 0;
   /** Whether a NetworkPolicy drops all traffic from and to the pods. */
   areIsolated = false;
+  /** Whether a machine's CNI agent carries no traffic, although it is Ready. */
+  isCutOff = (_machine: Machine) => false;
   /** How many of the next pods that look up a name get no answer. */
   lostLookups = 0;
   /** How many of the next pods that look up a name cannot pull their image. */
@@ -88,7 +90,8 @@ export class ProbePods {
   #connect({ nodeName }: Json, server: Machine): ApiError {
     const ends = [server, this.#cluster.machines.find(({ hostname }) => hostname === nodeName)];
     const isCut =
-      ends[0] !== ends[1] && ends.some((end) => end?.active?.text.includes("no-tunnel"));
+      ends[0] !== ends[1] &&
+      ends.some((end) => end && (this.isCutOff(end) || end.active?.text.includes("no-tunnel")));
     const cause = isCut || this.areIsolated ? "i/o timeout" : "connect: connection refused";
     return new ApiError(503, `error trying to reach service: dial tcp 172.16.0.9:9: ${cause}`);
   }
@@ -126,6 +129,7 @@ export class ProbePods {
 
     const lacksDns =
       this.areIsolated ||
+      this.isCutOff(machine) ||
       !this.hasDns() ||
       machine.reconciledConfig.value?.machine.kubelet?.clusterDNS;
     if (command?.[0] === "nslookup" && (lacksDns || isLost)) {

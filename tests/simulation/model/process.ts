@@ -3,7 +3,7 @@
  * virtual time.
  */
 
-import type { Overrides } from "../../../lib/rollout/model/context.ts";
+import type { Context, Overrides } from "../../../lib/rollout/model/context.ts";
 import type { Declared } from "../../../lib/rollout/model/declared.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
@@ -40,6 +40,7 @@ export interface Run {
   readonly log: string[];
   /** The requests that changed a machine or evicted pods, such as `reboot c1`. */
   readonly changes: string[];
+  onEvent?: Context["report"];
   onCall(moment: "before" | "after", call: string, mutates: boolean): void;
 }
 

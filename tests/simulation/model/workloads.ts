@@ -144,7 +144,10 @@ export class Workloads {
             annotations: release && { "meta.helm.sh/release-name": release },
           },
           spec: { replicas, template: { spec: { version, volumes, hostNetwork } } },
-          status: { desiredNumberScheduled: pods.length },
+          status: {
+            desiredNumberScheduled: pods.length,
+            numberReady: pods.filter(isHealthy).length,
+          },
         };
       });
   }

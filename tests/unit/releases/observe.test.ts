@@ -96,7 +96,11 @@ test("a release with undeclared secrets is not imported, and they are not shown"
   const { releases, warnings } = await observe([
     revision(1, "deployed", { config: { password: "hunter2" } }),
   ]);
-  expect(releases.get("system/app")).toEqual({ lifecycle: "managed", hasStaleValues: true });
+  expect(releases.get("system/app")).toEqual({
+    lifecycle: "managed",
+    isEdited: true,
+    hasStaleValues: true,
+  });
   expect(warnings.join()).toContain("password");
   expect(warnings.join()).not.toContain("hunter2");
 });
@@ -114,6 +118,7 @@ test("values that Helm may have reused in Pulumi's revision are not imported", a
   expect(releases.get("system/app")).toEqual({
     lifecycle: "managed",
     replaces: 2,
+    isEdited: true,
     hasStaleValues: true,
   });
 });

@@ -29,6 +29,7 @@ function clusterWith(
 const statusIn = (api: KubernetesClient | undefined, declared: Partial<Release> = {}) =>
   readReleaseStatus(api, declaredRelease({ version: "2.0.0", ...declared }), {
     peers: [],
+    kubeNodes: [],
     allow: [],
     unverified: [],
     now: 0,

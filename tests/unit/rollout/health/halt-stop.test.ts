@@ -10,6 +10,7 @@ import {
 import type { Regression } from "../../../../lib/rollout/health/regressions.ts";
 import type { RecordedChange } from "../../../../lib/rollout/model/baseline.ts";
 import type { Remedy } from "../../../../lib/rollout/stop/remedy.ts";
+import { orderRemedies } from "../../../../lib/rollout/stop/remedy.ts";
 import { faultOf, nodeFault } from "./conditions.ts";
 
 const change = (kind: RecordedChange["kind"], from = "", to = "", hostname = "c1") => ({
@@ -43,7 +44,7 @@ const ofNode: Regression = { ...nodeFault("w1", "NodeReady"), firstAdvice: "go b
 const ofWorkload: Regression = {
   ...faultOf({ kind: "workload", name: "Deployment" }, "ReplicasAvailable"),
   hostnames: ["w2", "w4"],
-  firstAdvice: "wait or repair",
+  firstAdvice: "find the cause",
 };
 
 test("a halt names each changed node that has a regression, once", () => {
@@ -57,11 +58,11 @@ test("a halt names each changed node that has a regression, once", () => {
 });
 
 test.each([
-  ["points at the rollout", [ofNode], ["go-back"]],
-  ["may have another cause", [ofWorkload], ["wait", "repair", "go-back"]],
-  ["points at the rollout, beside one that does not", [ofWorkload, ofNode], ["go-back"]],
+  ["points at the rollout", [ofNode], ["go-back", "fix"]],
+  ["may have another cause", [ofWorkload], ["fix", "go-back"]],
+  ["points at the rollout, beside one that does not", [ofWorkload, ofNode], ["go-back", "fix"]],
 ])("the advice for a regression that %s", (_, regressions, expected) => {
-  const remedies = remediesAgainst(regressions, [{ action: "go-back" } as Remedy]);
+  const remedies = orderRemedies(remediesAgainst(regressions, [{ action: "go-back" } as Remedy]));
   expect(remedies.map(({ action }) => action)).toEqual(expected);
 });
 
@@ -77,10 +78,10 @@ describe("the way back", () => {
   test.each([
     ["a reboot", [reboot], []],
     ["a reboot and an edit", [reboot, edit], ["go-back"]],
-    ["a minor version of Kubernetes", [kubernetesMinor], ["repair"]],
-    ["that and a reboot", [kubernetesMinor, reboot], ["repair"]],
-    ["that and an edit", [kubernetesMinor, edit], ["repair", "go-back"]],
-    ["a minor version of Talos, and maybe a schematic", [talosMinor], ["repair", "go-back"]],
+    ["a minor version of Kubernetes", [kubernetesMinor], ["fix"]],
+    ["that and a reboot", [kubernetesMinor, reboot], ["fix"]],
+    ["that and an edit", [kubernetesMinor, edit], ["fix", "go-back"]],
+    ["a minor version of Talos, and a schematic", [talosMinor], ["fix", "go-back"]],
   ])("from %s", (_, changes, expected) => {
     expect(goBackRemediesOf(changes, systems, nothing).map(({ action }) => action)).toEqual(
       expected,

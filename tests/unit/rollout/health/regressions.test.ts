@@ -333,7 +333,7 @@ describe("between an upgrade and its config", () => {
 describe("after the upgrade of w1, but not of w2", () => {
   const regressionsOf = (before: App, after: App) =>
     findRegressions(baselineOf(before), readingOf(after));
-  const [goBack, wait] = ["go back", "wait or repair"];
+  const [goBack, wait] = ["go back", "find the cause"];
 
   test.each<[string, string | undefined, App, App]>([
     ["fails on w1", goBack, daemons(up, onW2), daemons(down, onW2)],

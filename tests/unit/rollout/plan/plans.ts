@@ -23,6 +23,7 @@ export const planWith = (fields: { [Group in keyof Plan]?: Partial<Plan[Group]> 
     labeledLater: [],
     newNodes: [],
     unverifiedReleases: [],
+    releaseOrder: "after nodes",
     ...fields.work,
   },
   prevented: {

@@ -1,4 +1,4 @@
-/** The three rules for the remedies of a stop, for every code, and the wording of a stop. */
+/** The rules for the remedies of a stop, for every code, and the wording of a stop. */
 import { describe, expect, test } from "vitest";
 import { catalog, type StopCode } from "../../../../lib/rollout/stop/catalog.ts";
 import { StopError } from "../../../../lib/rollout/stop/error.ts";
@@ -11,8 +11,8 @@ import { formatStop } from "../../../../lib/rollout/stop/stop-text.ts";
 const kinds: readonly (readonly Remedy["action"][])[] = [
   ["run-again", "wait"],
   ["repair", "check-boot-order", "uncordon"],
-  ["fix-edit", "fix-config", "edit", "set-version", "earlier-patch", "unpause", "redeclare", "up"],
   ["go-back"],
+  ["fix", "edit", "set-version", "earlier-patch", "unpause", "redeclare", "up"],
   ["pause"],
   [
     "edit-on-node",
@@ -46,7 +46,7 @@ describe.each(Object.keys(catalog) as StopCode[])("the stop %s", (code) => {
   };
 
   test("orders its remedies by risk, so that a bypass is last", () => {
-    const remedies = remediesOf({ ...stop, remedies: [bypass, goBack, { action: "fix-edit" }] });
+    const remedies = remediesOf({ ...stop, remedies: [bypass, goBack, { action: "fix" }] });
     const ranks = remedies.map(kindOf);
     expect(ranks).not.toContain(-1);
     expect(ranks).toEqual(ranks.toSorted());
@@ -110,7 +110,7 @@ test("a long fact keeps its subject and the cause at its end", () => {
 });
 
 test("a second remedy to wait keeps the limit of the first", () => {
-  const remedies = remediesOf({ code: "no-answer", remedies: [{ action: "wait" }] });
+  const remedies = remediesOf({ code: "not-reset", remedies: [{ action: "wait" }] });
   expect(remedies[0]).toEqual({ action: "wait", limit: "phoebe:nodeTimeout" });
 });
 
@@ -121,9 +121,12 @@ test("an error keeps only the name and address of a declared node, which has sec
   );
 });
 
-test("a node that has failed verification may only be slow, so the advice names its timeout", () => {
-  const nodes = [{ hostname: "c1", address: "10.0.0.11", role: "controlplane" as const }];
-  expect(remediesOf({ code: "verification-failed", nodes })[0]).toMatchObject({
-    instruction: expect.stringContaining("raise phoebe:nodeTimeout"),
-  });
+test("no remedy pauses or removes a node that the rollout may have broken", () => {
+  const remedies: Remedy[] = [
+    { action: "pause", hostnames: ["c1", "w1"] },
+    { action: "remove-node", because: "beyond-repair", hostnames: ["c1"] },
+  ];
+  expect(remediesOf({ code: "halted", remedies, suspects: ["c1"] })).toEqual([
+    { action: "pause", hostnames: ["w1"] },
+  ]);
 });

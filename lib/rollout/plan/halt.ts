@@ -1,0 +1,88 @@
+/**
+ * Foresees what a halt means for the planned changes. The gates decide for themselves, with the same
+ * rules (health/halt.ts), because the halt may have cleared by then.
+ */
+
+import { findNewVersion } from "../../machine-config/kubernetes-versions.ts";
+import { isRevert, mayPassHalt, type ProposedChange, replacedValuesOf } from "../health/halt.ts";
+import { hasChangedRelease } from "../model/baseline.ts";
+import { aboutNodes, type Finding, warning } from "../model/finding.ts";
+import { imageIdOf, isUnverified } from "../model/node-state.ts";
+import {
+  baselineIn,
+  isObservedBroken,
+  mayHaveJoined,
+  nodeObjectOf,
+  type Observed,
+} from "../observe/observe.ts";
+import type { NodeChanged } from "../stop/stop.ts";
+import type { Changes } from "./changes.ts";
+import type { PlannedNode } from "./node.ts";
+
+/** Whether a run undoes something that the unfinished rollout has done to the nodes. */
+export function goesBack({ unpaused, kubernetesUpgrade }: Changes, observed: Observed): boolean {
+  const baseline = baselineIn(observed);
+  if (!baseline) return false;
+  const changes = unpaused.flatMap((each) => proposedChangesOf(each, observed));
+  return (
+    kubernetesUpgrade?.isDowngrade === true || changes.some((change) => isRevert(baseline, change))
+  );
+}
+
+/** Lists the changes of nodes that have to wait until the halt has ended. Empty without a halt. */
+export function findHeldBack(
+  { unpaused, kubernetesUpgrade }: Changes,
+  observed: Observed,
+): NodeChanged[] {
+  const baseline = baselineIn(observed);
+  if (!baseline?.haltedOn || (baseline.haltedOn.length === 0 && !hasChangedRelease(baseline)))
+    return [];
+  const ofNodes = unpaused
+    .filter((each) => !needsRepair(each, observed))
+    .flatMap((each) =>
+      proposedChangesOf(each, observed)
+        .filter((change) => !mayPassHalt(baseline, change))
+        .map(({ kind }) => ({ hostname: each.node.hostname, kind })),
+    );
+  const upgradesKubernetes = kubernetesUpgrade && !kubernetesUpgrade.isDowngrade;
+  const ofKubernetes = unpaused
+    .filter(({ node }) => upgradesKubernetes && node.role === "controlplane")
+    .map(({ node }) => ({ hostname: node.hostname, kind: "kubernetes" }) as const);
+  return [...ofNodes, ...ofKubernetes];
+}
+
+/** Warns if the user has paused a node that the halt names. */
+export function findHiddenDamage({ paused }: Changes, observed: Observed): Finding[] {
+  const hostnames = paused
+    .map(({ node }) => node.hostname)
+    .filter((hostname) => baselineIn(observed)?.haltedOn?.includes(hostname));
+  const message =
+    "the rollout has halted here, but a paused node is not checked. If your edit has broken it, " +
+    "this run can break the next node too";
+  return hostnames.length > 0 ? [aboutNodes(hostnames, warning(message))] : [];
+}
+
+function needsRepair({ node }: PlannedNode, observed: Observed): boolean {
+  const machine = observed.nodes.get(node.hostname);
+  return (
+    isUnverified(nodeObjectOf(observed, node)) ||
+    (machine?.state === "configured" && isObservedBroken(machine))
+  );
+}
+
+/** Describes those of a node's tasks that have to pass the baseline gate. */
+function proposedChangesOf({ node, tasks }: PlannedNode, observed: Observed): ProposedChange[] {
+  const machine = observed.nodes.get(node.hostname);
+  if (machine?.state !== "configured" || !mayHaveJoined(machine)) return [];
+  const hostnames = [node.hostname];
+  return tasks.flatMap(({ action, config }, index): ProposedChange[] => {
+    if (action.type === "upgrade")
+      return [
+        { kind: "upgrade", hostnames, replaced: [imageIdOf(machine)], set: [imageIdOf(node)] },
+      ];
+    const before = tasks[index - 1]?.config ?? machine.active;
+    const values = replacedValuesOf(before, config);
+    const bringsVersion = findNewVersion(before, config) !== undefined;
+    return values.set.length > 0 ? [{ kind: "config", hostnames, ...values, bringsVersion }] : [];
+  });
+}
