@@ -7,12 +7,14 @@
 import { isDeepStrictEqual } from "node:util";
 import type { KubernetesObject } from "../config/apps/types.ts";
 import { quoteIfUnusual } from "../util/quote.ts";
+import { isMapping } from "../util/values.ts";
 import type { ApiReader } from "./api.ts";
 
 interface Schema {
   readonly properties?: Readonly<Record<string, Schema>>;
   readonly additionalProperties?: Schema | boolean;
   readonly items?: Schema;
+  readonly default?: unknown;
   readonly "x-kubernetes-preserve-unknown-fields"?: boolean;
   readonly "x-kubernetes-embedded-resource"?: boolean;
 }
@@ -32,7 +34,10 @@ export type Crd = KubernetesObject & {
   };
 };
 
-/** Returns `<crd>: <field> (<an object that has it>)` for each field in use. It shows no values. */
+/**
+ * Returns `<crd>: <field> (<an object that has it>)` for each field in use. It shows no values.
+ * A field that has the running CRD's default is not in use.
+ */
 export async function findPrunedFields(api: ApiReader, running: Crd, next: Crd): Promise<string[]> {
   const { group, names, versions } = running.spec;
   const served = versions.filter((each) => each.served);
@@ -53,10 +58,31 @@ export async function findPrunedFields(api: ApiReader, running: Crd, next: Crd):
   // Ignore `status`: if fields are pruned from it, controllers write it again.
   for (const { status: _, ...object } of items) {
     const id = [object.metadata.namespace, object.metadata.name].filter(Boolean).join("/");
-    for (const field of schemas.flatMap((schema) => unknownFields(object, schema, "")))
+    const inUse = withoutDefaults(object, version.schema?.openAPIV3Schema);
+    for (const field of schemas.flatMap((schema) => unknownFields(inUse, schema, "")))
       examples.set(field, id);
   }
   return [...examples].map(([field, id]) => `${running.metadata.name}: ${field} (${id})`);
+}
+
+/**
+ * Removes the fields that the API server would fill in again with the same value. `managedFields`
+ * cannot identify these fields, because whoever creates an object also owns its defaults.
+ */
+function withoutDefaults(value: unknown, schema: Schema = {}): unknown {
+  if (Array.isArray(value)) return value.map((item) => withoutDefaults(item, schema.items));
+  if (!isMapping(value)) return value;
+  const { properties, additionalProperties } = schema;
+  const ofMap = typeof additionalProperties === "object" ? additionalProperties : undefined;
+  return Object.fromEntries(
+    Object.entries(value).flatMap(([key, child]) => {
+      const property = properties?.[key];
+      const rest = withoutDefaults(child, property ?? ofMap);
+      // The API server also fills in the fields inside a default.
+      const isDefault = isDeepStrictEqual(rest, withoutDefaults(property?.default, property));
+      return isDefault ? [] : [[key, rest]];
+    }),
+  );
 }
 
 function unknownFields(value: unknown, schema: Schema, path: string): string[] {

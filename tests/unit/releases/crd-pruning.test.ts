@@ -52,3 +52,68 @@ describe("a field that a CRD's new version lacks", () => {
     expect(await prunedBy(crdOf([v1, v2], "v2", "Webhook"))).toEqual([]);
   });
 });
+
+describe("going back to a CRD without a field that has a default", () => {
+  const crdOf = (spec: object): Crd => ({
+    apiVersion: "apiextensions.k8s.io/v1",
+    kind: "CustomResourceDefinition",
+    metadata: { name: "queues.example.org" },
+    spec: {
+      group: "example.org",
+      names: { plural: "queues" },
+      versions: [
+        {
+          name: "v1",
+          served: true,
+          storage: true,
+          schema: { openAPIV3Schema: { properties: { spec } } },
+        },
+      ],
+    },
+  });
+  function prunedFrom(running: object, next: object, ...specs: object[]) {
+    const items = specs.map((spec, index) => ({ metadata: { name: `q${index}` }, spec }));
+    const api = { get: async () => ({ items }) } as unknown as ApiReader;
+    return findPrunedFields(api, crdOf(running), crdOf(next));
+  }
+  const retries = { properties: { retries: { default: 0 } } };
+
+  describe.each<[string, object, object, (retries: number | null) => object]>([
+    ["an object", retries, {}, (retries) => ({ retries })],
+    ["a list", { items: retries }, { items: {} }, (retries) => [{ retries }]],
+    [
+      "a map",
+      { additionalProperties: retries },
+      { additionalProperties: {} },
+      (retries) => ({ mail: { retries } }),
+    ],
+    [
+      "another default",
+      { properties: { policy: { ...retries, default: {} } } },
+      {},
+      (retries) => ({ policy: { retries } }),
+    ],
+    [
+      "its parent's default",
+      { properties: { retries: {} }, default: { retries: 0 } },
+      {},
+      (retries) => ({ retries }),
+    ],
+  ])("in %s", (_, running, next, specWith) => {
+    test("loses nothing if the field has the default", async () => {
+      expect(await prunedFrom(running, next, specWith(0))).toEqual([]);
+    });
+
+    test.each([5, null])("reports the object in which the field is %s", async (value) => {
+      expect(await prunedFrom(running, next, specWith(value), specWith(0))).toEqual([
+        expect.stringContaining("(q0)"),
+      ]);
+    });
+  });
+
+  test("reports a section that a user has added, although it holds only defaults", async () => {
+    expect(
+      await prunedFrom({ properties: { policy: retries } }, {}, { policy: { retries: 0 } }),
+    ).toEqual(["queues.example.org: .spec.policy (q0)"]);
+  });
+});
