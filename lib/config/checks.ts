@@ -308,6 +308,9 @@ const releases = {
       risk: "can leave the release half changed",
     },
   },
+  "existing-objects": {
+    against: "Installing a chart over objects that are not part of its release, which Helm refuses",
+  },
   "deleted-data": {
     against:
       "Deleting a PersistentVolumeClaim, a Namespace, or a CRD that has objects, in an upgrade",

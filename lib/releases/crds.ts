@@ -78,23 +78,33 @@ export async function createCrds(context: AppsContext, release: BootstrapRelease
  * @see https://helm.sh/docs/chart_best_practices/custom_resource_definitions/
  */
 export async function upgradeCrds(context: AppsContext, release: Renderable): Promise<void> {
-  if (!(await context.helm.hasCrdFiles(release.chart))) return;
-  const rendered = await renderCrds(context, release);
+  const { crds, losses } = await planCrdUpgrade(context, release);
+  if (losses.length > 0)
+    throw new UserError(withCheckName("pruned-fields", describeLosses(release, losses)));
+
+  for (const crd of crds) await apply(context, crdPath(crd.metadata.name), crd);
+  await waitUntilEstablished(context, crds);
+}
+
+/**
+ * Returns the CRDs that {@link upgradeCrds} applies, and the fields that objects would lose.
+ *
+ * @param read - Runs each read of the cluster. By default, a failed read is retried.
+ */
+export async function planCrdUpgrade(context: AppsContext, release: Renderable, read = waitForApi) {
+  if (!(await context.helm.hasCrdFiles(release.chart))) return { crds: [], losses: [] };
+  const rendered = await renderCrds(context, release, read);
   const crds: KubernetesObject[] = [];
   const losses: string[] = [];
   for (const { crd } of rendered.filter(({ isTemplate }) => !isTemplate)) {
-    await waitForApi(context, `the objects of ${crd.metadata.name}`, async () => {
+    await read(context, `the objects of ${crd.metadata.name}`, async () => {
       const running = await context.api.find<Crd>(crdPath(crd.metadata.name));
       if (running && hasOtherOwner(running, release)) return;
       if (running) losses.push(...(await findPrunedFields(context.api, running, crd as Crd)));
       crds.push(crd);
     });
   }
-  if (losses.length > 0)
-    throw new UserError(withCheckName("pruned-fields", describeLosses(release, losses)));
-
-  for (const crd of crds) await apply(context, crdPath(crd.metadata.name), crd);
-  await waitUntilEstablished(context, crds);
+  return { crds, losses };
 }
 
 /**
@@ -116,8 +126,8 @@ const describeLosses = ({ namespace, name }: ReleaseRef, losses: readonly string
     "Remove the fields, or put the version of the CRD that you want in a manifests/ folder.",
   ].join("\n");
 
-async function renderCrds(context: AppsContext, release: Renderable) {
-  const cluster = await waitForApi(context, "API discovery", () => readCapabilities(context.api));
+async function renderCrds(context: AppsContext, release: Renderable, read = waitForApi) {
+  const cluster = await read(context, "API discovery", () => readCapabilities(context.api));
   const output = await context.helm.renderChart({ ...release, ...cluster });
   return parseRendered(output, "CustomResourceDefinition")
     .filter(({ object }) => isCrd(object))

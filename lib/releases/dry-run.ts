@@ -5,16 +5,19 @@ import type { KubernetesObject } from "../config/apps/types.ts";
 import { attempt, orUnknown } from "../rollout/model/wait.ts";
 import { ApiError, RetryableError } from "../util/errors.ts";
 import { isMapping } from "../util/values.ts";
-import type { AppsApi } from "./api.ts";
+import { type AppsApi, statusOf } from "./api.ts";
 import type { Crd } from "./crd-pruning.ts";
 import type { ObjectChange } from "./diff.ts";
 import { findCollection, findObject, isCrd, type LiveManifest, pathIn } from "./objects.ts";
+import type { ReleaseRef } from "./revisions.ts";
 
 /** What would become of one change. A `reason` quotes no value of a Secret. */
 export type Verdict =
   | { readonly type: "passes" }
   /** The object is already gone, or is annotated so that Helm keeps it. */
   | { readonly type: "not deleted" }
+  /** The release would create the object, but it exists and is not part of the release. */
+  | { readonly type: "exists" }
   | { readonly type: "loses data"; readonly what: string }
   | { readonly type: "rejected"; readonly reason: string; readonly isImmutable: boolean }
   | { readonly type: "unknown"; readonly reason: string };
@@ -22,12 +25,68 @@ export type Verdict =
 /** Tries one change in a dry run, or finds out what a deletion would destroy. */
 export async function judgeChange(api: AppsApi, change: ObjectChange): Promise<Verdict> {
   if (change.type === "deletes") return judgeDeletion(api, change.object);
-  const error = await attempt(sendDryRun(api, change));
-  if (!error) return { type: "passes" };
+  return verdictOn(change.object, await attempt(sendDryRun(api, change)));
+}
+
+/**
+ * Like {@link judgeChange}, after Helm has refused to take over an existing object. Helm reports
+ * only the first such object, so this applies Helm's rule to each new object.
+ *
+ * @see `checkOwnership` in https://github.com/helm/helm/blob/main/pkg/action/validate.go
+ */
+export async function judgeWithOwnership(
+  api: AppsApi,
+  change: ObjectChange,
+  release: ReleaseRef,
+): Promise<Verdict> {
+  const found = change.type === "creates" && (await attempt(findObject(api, change.object)));
+  if (!found) return judgeChange(api, change);
+  if (found instanceof RetryableError) return { type: "unknown", reason: found.message };
+  const { labels, annotations } = found.live.metadata;
+  const isOwned =
+    labels?.["app.kubernetes.io/managed-by"] === "Helm" &&
+    annotations?.["meta.helm.sh/release-name"] === release.name &&
+    annotations["meta.helm.sh/release-namespace"] === release.namespace;
+  return isOwned ? judgeChange(api, change) : { type: "exists" };
+}
+
+/**
+ * Finds out whether an object could be created once `live` is deleted. The API server checks for a
+ * duplicate name last, so the answer 409 shows that the object has passed validation and admission.
+ */
+export async function judgeRecreation(
+  api: AppsApi,
+  object: KubernetesObject,
+  live: KubernetesObject,
+): Promise<Verdict> {
+  const create = async () => {
+    const body = object.kind === "Service" ? withoutNodePortsOf(live, object) : object;
+    await api.request(`${await collectionOf(api, object)}?dryRun=All`, { method: "POST", body });
+  };
+  const error = await attempt(create());
+  return statusOf(error) === 409 ? { type: "passes" } : verdictOn(object, error);
+}
+
+/** Removes from a Service the node ports that only the deletion of `live` would free. */
+function withoutNodePortsOf(live: KubernetesObject, service: KubernetesObject): KubernetesObject {
+  type Spec = { ports?: { nodePort?: number }[]; healthCheckNodePort?: number } | undefined;
+  const [old, next] = [live.spec as Spec, service.spec as Spec];
+  if (!Array.isArray(next?.ports)) return service;
+  const held = [old?.healthCheckNodePort, ...(old?.ports ?? []).map(({ nodePort }) => nodePort)];
+  const unlessHeld = (port?: number) => (held.includes(port) ? undefined : port);
+  const ports = next.ports.map((port) => ({ ...port, nodePort: unlessHeld(port?.nodePort) }));
+  return {
+    ...service,
+    spec: { ...next, ports, healthCheckNodePort: unlessHeld(next.healthCheckNodePort) },
+  };
+}
+
+function verdictOn(object: KubernetesObject, error: unknown): Verdict {
+  if (!(error instanceof Error)) return { type: "passes" };
   if (!(error instanceof ApiError)) return { type: "unknown", reason: error.message };
 
   const text =
-    change.object.kind === "Secret"
+    object.kind === "Secret"
       ? `HTTP ${error.status}`
       : error.message.replace(/^\S+ answers \d+: /, "");
   const reason = error.invalidFields.join("; ") || text;
@@ -55,8 +114,7 @@ const isRejection = (error: unknown) =>
  */
 async function sendDryRun(api: AppsApi, change: ObjectChange): Promise<void> {
   const { object } = change;
-  const collection = await findCollection(api, object);
-  if (!collection) throw new RetryableError("the cluster does not have its kind yet");
+  const collection = await collectionOf(api, object);
   const path = pathIn(collection, object);
   const send = async (method: "POST" | "PATCH" | "PUT", to: string, body: unknown) => {
     await api.request(`${to}?dryRun=All`, { method, body });
@@ -70,6 +128,12 @@ async function sendDryRun(api: AppsApi, change: ObjectChange): Promise<void> {
     if (!isRejection(error) || (await attempt(send("PUT", path, { ...object, metadata }))))
       throw error;
   });
+}
+
+async function collectionOf(api: AppsApi, object: KubernetesObject): Promise<string> {
+  const collection = await findCollection(api, object);
+  if (!collection) throw new RetryableError("the cluster does not have its kind yet");
+  return collection;
 }
 
 /** @see https://www.rfc-editor.org/rfc/rfc7386 */

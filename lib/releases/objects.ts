@@ -14,6 +14,12 @@ export interface ResourceList {
 /** Whether an object is a CRD. */
 export const isCrd = ({ kind }: KubernetesObject) => kind === "CustomResourceDefinition";
 
+/** Whether no CRD defines an object's API version. Some other groups in `k8s.io` come from CRDs. */
+export const isBuiltIn = ({ apiVersion }: KubernetesObject) =>
+  /^[^.]*$|^(admissionregistration|apiextensions|apiregistration|networking|node|rbac\.authorization|scheduling|storage)\.k8s\.io\//.test(
+    apiVersion,
+  );
+
 /** Whether an object exists in any API version: an upgrade may have removed the declared one. */
 export const objectExists = async (api: ApiReader, object: KubernetesObject) =>
   (await findObject(api, object)) !== undefined;

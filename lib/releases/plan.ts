@@ -29,7 +29,7 @@ import {
 } from "../rollout/model/finding.ts";
 import type { ReleaseChange } from "../rollout/model/plan.ts";
 import { showValueChanges } from "../rollout/model/show-changes.ts";
-import { attempt } from "../rollout/model/wait.ts";
+import { attempt, orUnknown } from "../rollout/model/wait.ts";
 import { edit } from "../rollout/stop/remedy.ts";
 import { RetryableError, UserError } from "../util/errors.ts";
 import { projectRoot } from "../util/paths.ts";
@@ -37,11 +37,12 @@ import { redactSuspects, truncate } from "../util/redact.ts";
 import { abbreviate } from "../util/strings.ts";
 import { stringsIn } from "../util/values.ts";
 import { type AppsContext, waitForApi } from "./api.ts";
-import { readCapabilities } from "./crds.ts";
+import { planCrdUpgrade, readCapabilities } from "./crds.ts";
 import { compareObjects, describeObject, findSkippedMinor, type ObjectChange } from "./diff.ts";
-import { judgeChange, type Verdict } from "./dry-run.ts";
-import { isCrd } from "./objects.ts";
+import { judgeChange, judgeWithOwnership, type Verdict } from "./dry-run.ts";
+import { isBuiltIn, isCrd } from "./objects.ts";
 import type { ObservedApps } from "./observe.ts";
+import { describeRecreation, findObjections } from "./recreate.ts";
 import { findRollback } from "./releases.ts";
 import { parseRendered } from "./rendered.ts";
 import {
@@ -70,6 +71,16 @@ export interface PlannedReleases {
   readonly findings: readonly Finding[];
 }
 
+/** The objects that Helm cannot change or take over, and so could only create again. */
+interface Recreation {
+  readonly release: Release;
+  readonly objects: readonly KubernetesObject[];
+  /** The findings that deleting the objects would resolve. */
+  readonly findings: readonly Finding[];
+  /** The reasons against deleting the objects. */
+  readonly objections: readonly string[];
+}
+
 /** Plans the releases of a running cluster, in the order of their installation. */
 export async function planReleases(
   context: AppsContext,
@@ -78,6 +89,7 @@ export async function planReleases(
   options: PlanOptions,
 ): Promise<PlannedReleases> {
   const [changes, findings]: [ReleaseChange[], Finding[]] = [[], []];
+  const recreations: Recreation[] = [];
   let { hasEarlierWork } = options;
   for (const release of stack.releases) {
     const name = releaseKeyOf(release);
@@ -116,9 +128,32 @@ export async function planReleases(
     }
     changes.push(planned.change);
     findings.push(...planned.findings);
+    if (planned.recreation) recreations.push(planned.recreation);
     hasEarlierWork ||= planned.mayChangeCrds;
   }
+  findings.push(...adviseOn(recreations, [...apps.refusals, ...findings]));
   return { changes, findings };
+}
+
+/**
+ * Returns the findings of these recreations. The last refusal of each release gets the advice.
+ *
+ * @param others - The findings that no deletion resolves. Any refusal stops the whole run.
+ */
+function adviseOn(recreations: readonly Recreation[], others: readonly Finding[]): Finding[] {
+  const staysRefused =
+    others.some(prevents) ||
+    recreations.some(
+      ({ findings, objections }) => findings.some(prevents) && objections.length > 0,
+    );
+  const ofRun = staysRefused ? ["another refusal would still stop the run"] : [];
+  return recreations.flatMap(({ release, objects, findings, objections }) => {
+    const advice = describeRecreation(release, objects, objections.length > 0 ? objections : ofRun);
+    const last = findings.findLast(prevents);
+    return findings.map((each) =>
+      each === last ? { ...each, remedies: [...each.remedies, edit(advice)] } : each,
+    );
+  });
 }
 
 /**
@@ -137,10 +172,12 @@ export async function assertUpgradePasses(
   const allowedForRun = readAllowVariable(process.env);
   const allow = [...permanent, ...allowedForRun];
   const options = { allow, allowedForRun, hasEarlierWork: false, mayReadCluster: true };
-  const { change, findings } = await waitForApi(context, "a dry run", () =>
+  const { change, findings, recreation } = await waitForApi(context, "a dry run", () =>
     planRelease(context, release, options),
   );
-  const refusals = findings.filter(prevents);
+  const refusals = [...findings, ...adviseOn(recreation ? [recreation] : [], findings)].filter(
+    prevents,
+  );
   // Without the objects, nothing shows that the upgrade deletes no data.
   if (refusals.length === 0 && change.effect === "unknown") {
     const reasons = findings.map(({ message }) => message).join(". ");
@@ -182,7 +219,7 @@ async function planRelease(
     const finding =
       revisions.length > 0 ? rejection("unrendered-chart", release, message) : warning(message);
     const findings = applyOverrides([aboutNodes([change.name], finding)], options, change.name);
-    return { change, findings, mayChangeCrds: true };
+    return { change, findings, recreation: undefined, mayChangeCrds: true };
   }
 }
 
@@ -206,23 +243,28 @@ async function compareAndJudge(
   const changes = objects
     ? withRollback(release, revisions, compareObjects(before, objects, release.namespace))
     : [];
-  const judge = async (change: ObjectChange) => ({
+  const lacksOwnership = error?.message.includes("invalid ownership metadata");
+  const judge = lacksOwnership ? judgeWithOwnership : judgeChange;
+  const withVerdict = async (change: ObjectChange) => ({
     ...change,
-    verdict: await judgeChange(context.api, change),
+    verdict: await judge(context.api, change, release),
   });
-  const judged = (await pMap(changes, judge, { concurrency: 8 })).filter(
+  const judged = (await pMap(changes, withVerdict, { concurrency: 8 })).filter(
     ({ verdict }) => verdict.type !== "not deleted",
   );
+  const ofExisting = refuseExisting(release, judged);
+  const otherError = ofExisting.length > 0 ? undefined : error;
 
   const changesCrds = hasCrdFiles || changes.some(({ object }) => isCrd(object));
   const skipped =
     running &&
     findSkippedMinor(running.chart.metadata.name, running.chart.metadata.version, release.version);
   const check = objects ? "helm-dry-run" : "unrendered-chart";
+  const findingsOf = (each: JudgedChange) => judgeVerdict(release, each, options, changesCrds);
   const findings = [
     ...(skipped ? [warning(skipped)] : []),
-    ...(error ? [judgeHelmError(check, release, error, options, changesCrds)] : []),
-    ...judged.flatMap((each) => judgeVerdict(release, each, options, changesCrds)),
+    ...(otherError ? [judgeHelmError(check, release, otherError, options, changesCrds)] : []),
+    ...judged.filter((each) => !isInTheWay(each)).flatMap(findingsOf),
     ...describeUnjudged(release, judged),
   ];
 
@@ -243,11 +285,26 @@ async function compareAndJudge(
       text,
       secrets.filter(({ length }) => length >= 6),
     );
+  const finish = (some: readonly Finding[]) =>
+    applyOverrides(some, options, change.name).map((each) =>
+      aboutNodes([change.name], { ...each, message: withoutSecrets(each.message) }),
+    );
+  const inTheWay = judged.filter(isInTheWay);
+  const objections = await checkRecreation(context, release, options, {
+    revisions,
+    judged,
+    otherError,
+  });
+  const recreation: Recreation = {
+    release,
+    objects: inTheWay.map(({ object }) => object),
+    findings: finish([...ofExisting, ...inTheWay.flatMap(findingsOf)]),
+    objections: objections.map(withoutSecrets),
+  };
   return {
     change,
-    findings: applyOverrides(findings, options, change.name).map((each) =>
-      aboutNodes([change.name], { ...each, message: withoutSecrets(each.message) }),
-    ),
+    findings: finish(findings),
+    recreation,
     // An operator may register CRDs when it starts, as Cilium's does.
     mayChangeCrds:
       changesCrds ||
@@ -326,14 +383,50 @@ function judgeHelmError(
   return rejection(check, release, `Helm rejects it: ${reason}`);
 }
 
-/** The kinds that can be deleted and created again without losing data. */
-const statelessKinds = /^(Deployment|DaemonSet|Job|Service|ConfigMap|\w*RoleBinding|\w+Class)$/;
-
-/** The API versions that no CRD defines. Some other groups in `k8s.io` do come from CRDs. */
-const builtInVersion =
-  /^[^.]*$|^(admissionregistration|apiextensions|apiregistration|networking|node|rbac\.authorization|scheduling|storage)\.k8s\.io\//;
-
 type JudgedChange = ObjectChange & { readonly verdict: Verdict };
+
+/** Whether Helm can apply an object only after the existing object is deleted. */
+const isInTheWay = ({ verdict }: JudgedChange) =>
+  verdict.type === "exists" || (verdict.type === "rejected" && verdict.isImmutable);
+
+/** Returns one refusal for all objects that Helm would not take over, if there are any. */
+function refuseExisting(release: Release, judged: readonly JudgedChange[]): Finding[] {
+  const names = judged
+    .filter(({ verdict }) => verdict.type === "exists")
+    .map(({ object }) => describeObject(object, release.namespace));
+  const message = `these objects already exist, and are not part of the release: ${names.join(", ")}`;
+  return names.length > 0 ? [rejection("existing-objects", release, message)] : [];
+}
+
+/** Lists the reasons against deleting the objects that are in the way of a release's change. */
+async function checkRecreation(
+  context: AppsContext,
+  release: Release,
+  { mayReadCluster }: PlanOptions,
+  tried: { revisions: readonly Revision[]; judged: readonly JudgedChange[]; otherError?: Error },
+): Promise<string[]> {
+  const { revisions, judged, otherError } = tried;
+  const inTheWay = judged.filter(isInTheWay).map(({ object }) => object);
+  if (inTheWay.length === 0) return [];
+  if (!mayReadCluster)
+    return ["a pull request cannot check the result, so run pulumi preview yourself"];
+
+  const applied = judged.filter(({ type }) => type !== "deletes").map(({ object }) => object);
+  const objections = await findObjections(context.api, release, inTheWay, applied);
+  if (otherError || judged.some((each) => !isInTheWay(each) && "reason" in each.verdict))
+    objections.push("the rest of the change has not passed the dry run");
+
+  // The run first rolls back a failed upgrade, which creates the deleted objects in their old form.
+  const restored = objectsOf(findRollback(release, revisions)?.to);
+  if (compareObjects(restored, inTheWay, release.namespace).some((change) => "before" in change))
+    objections.push("the last upgrade has failed, so first undo its edit and run pulumi up");
+
+  if (revisions.length === 0) return objections;
+  // The run checks the CRDs only right before the upgrade. A plan does not wait for the API.
+  const crds = await orUnknown(planCrdUpgrade(context, release, (_context, _what, read) => read()));
+  if (!crds) return [...objections, "the chart's CRDs could not be checked"];
+  return [...objections, ...crds.losses.map((loss) => `the chart's CRDs would drop ${loss}`)];
+}
 
 function judgeVerdict(
   release: Release,
@@ -355,24 +448,14 @@ function judgeVerdict(
   if (verdict.type !== "rejected") return [];
 
   const message = `the API server rejects ${shown}: ${verdict.reason}`;
-  const isCustom = !builtInVersion.test(object.apiVersion);
-  if (isCustom && !verdict.isImmutable && (changesCrds || options.hasEarlierWork))
+  if (!isBuiltIn(object) && !verdict.isImmutable && (changesCrds || options.hasEarlierWork))
     return [warning(`${message}. A CRD in this run may resolve that`)];
-  const isReplaceable = verdict.isImmutable && statelessKinds.test(object.kind);
-  const replace = ` If the change is intended, first delete the object, which interrupts what it does (kubectl delete ${forKubectl}).`;
-  return [
-    rejection(
-      { check: "rejected-object", subject },
-      release,
-      message,
-      isReplaceable ? replace : "",
-    ),
-  ];
+  return [rejection({ check: "rejected-object", subject }, release, message)];
 }
 
 /** Refuses a change that the dry run has rejected. */
-const rejection = (check: FailedCheck, { folder }: Release, message: string, advice = "") =>
-  refusal(check, message, edit(`Undo or correct the edit in ${folder}.${advice}`));
+const rejection = (check: FailedCheck, { folder }: Release, message: string) =>
+  refusal(check, message, edit(`Undo or correct the edit in ${folder}.`));
 
 /** Warns of the objects that the API server could not judge, once for each reason. */
 function describeUnjudged({ namespace }: Release, judged: readonly JudgedChange[]): Finding[] {

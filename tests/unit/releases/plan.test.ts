@@ -249,9 +249,13 @@ describe("a new selector", () => {
   }
 
   test("is refused with a way forward, whatever else the run does", async () => {
-    const { refusals } = await planFor(failingWith(immutable), {}, { hasEarlierWork: true });
+    const clients = failingWith(immutable);
+    clients.api.request.mockImplementation((_, { method }) =>
+      Promise.reject(method === "POST" ? httpError(409) : immutable),
+    );
+    const { refusals } = await planFor(clients, {}, { hasEarlierWork: true });
     expect(refusals).toMatch(
-      /\[rejected-object].*spec.selector.*kubectl delete -n system deployment dns.*check\/rejected-object\/deployment\/system\/dns/,
+      /\[rejected-object].*spec.selector.*kubectl delete -n system deployment\/dns.*check\/rejected-object\/deployment\/system\/dns/,
     );
   });
 
