@@ -114,7 +114,10 @@ export default defineConfig({
         extends: true,
         test: {
           name: "plugins",
-          include: [officialPluginTests, "tests/e2e/{apps,flux,package,phoebe,homelab}.test.ts"],
+          include: [
+            officialPluginTests,
+            "tests/e2e/{apps,fixes,flux,package,phoebe,homelab}.test.ts",
+          ],
           ...labTests,
           env: { ...labTests.env, LAB_KUBERNETES_PLUGIN: "official" },
         },

@@ -19,7 +19,7 @@ import { readAllowVariable } from "../config/overrides.ts";
 import { formatFinding } from "../rollout/format/plan.ts";
 import {
   type Allowed,
-  aboutNodes,
+  aboutRelease,
   applyOverrides,
   type FailedCheck,
   type Finding,
@@ -122,7 +122,7 @@ export async function planReleases(
         effect: "unknown",
       });
       findings.push(
-        aboutNodes([name], warning(`its change could not be checked: ${planned.message}`)),
+        aboutRelease(name, warning(`its change could not be checked: ${planned.message}`)),
       );
       continue;
     }
@@ -181,8 +181,8 @@ export async function assertUpgradePasses(
   // Without the objects, nothing shows that the upgrade deletes no data.
   if (refusals.length === 0 && change.effect === "unknown") {
     const reasons = findings.map(({ message }) => message).join(". ");
-    const unchecked = aboutNodes(
-      [change.name],
+    const unchecked = aboutRelease(
+      change.name,
       refusal("unrendered-chart", reasons, { action: "run-again" }),
     );
     refusals.push(...applyOverrides([unchecked], options, change.name).filter(prevents));
@@ -218,7 +218,7 @@ async function planRelease(
     const message = `its change cannot be checked, because the chart renders invalid YAML (${error.code})`;
     const finding =
       revisions.length > 0 ? rejection("unrendered-chart", release, message) : warning(message);
-    const findings = applyOverrides([aboutNodes([change.name], finding)], options, change.name);
+    const findings = applyOverrides([aboutRelease(change.name, finding)], options, change.name);
     return { change, findings, recreation: undefined, mayChangeCrds: true };
   }
 }
@@ -287,7 +287,7 @@ async function compareAndJudge(
     );
   const finish = (some: readonly Finding[]) =>
     applyOverrides(some, options, change.name).map((each) =>
-      aboutNodes([change.name], { ...each, message: withoutSecrets(each.message) }),
+      aboutRelease(change.name, { ...each, message: withoutSecrets(each.message) }),
     );
   const inTheWay = judged.filter(isInTheWay);
   const objections = await checkRecreation(context, release, options, {

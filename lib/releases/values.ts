@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { fieldAt } from "../config/apps/documents.ts";
-import { aboutNodes, refusal } from "../rollout/model/finding.ts";
+import { aboutRelease, refusal } from "../rollout/model/finding.ts";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
 import { sortKeys } from "../util/values.ts";
@@ -97,7 +97,7 @@ export function podNetworkChanges(
 export const refuseBreakingChanges = (release: string, changes: readonly PodNetworkChange[]) =>
   changes
     .filter(({ breaking }) => breaking)
-    .map((change) => aboutNodes([release], refusal("cilium-ipam", describeChange(change))));
+    .map((change) => aboutRelease(release, refusal("cilium-ipam", describeChange(change))));
 
 /** Says what changes, and what to do about it. */
 export function describeChange({ path, running, declared, breaking }: PodNetworkChange): string {

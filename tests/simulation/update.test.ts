@@ -6,6 +6,7 @@ import { describe, expect, test } from "vitest";
 import { readFixture } from "../formats/formats.ts";
 import { converge, disruptionsOf, expectStopped, rewriteNode, smallCluster } from "./helpers.ts";
 import type { Json } from "./model/machine-config.ts";
+import type { App } from "./model/pod.ts";
 import type { Simulation } from "./simulation.ts";
 
 const baselines = readFixture("baseline", 1).samples;
@@ -63,6 +64,14 @@ describe("a rollout that version 0.1 has halted", () => {
     const run = await (await haltedRollout()).up();
     expectStopped(run, ["halted"]);
     expect(run.stops[0]?.changed).toEqual([{ hostname: "w1", kind: "config" }]);
+  });
+
+  test("ends with a fix", async () => {
+    const sim = await haltedRollout();
+    const agent = sim.cluster.workloads.daemonSets[1] as App;
+    agent.failsOn = ({ harm, active }) => !!harm && !active?.text.includes("vm.swappiness");
+    sim.stack.patch("sysctl");
+    expect((await converge(sim)).changes[0]).toBe("applyConfig w1 no-reboot");
   });
 
   test("can be reverted", async () => {

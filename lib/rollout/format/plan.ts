@@ -131,10 +131,11 @@ export function formatRefusals(refusals: readonly Finding[]): string {
   ].join("\n");
 }
 
-/** Formats a finding as a sentence, prefixed with its check and its hostnames. */
+/** Formats a finding as a sentence, prefixed with its check and its nodes or release. */
 export function formatFinding(finding: Finding): string {
-  const { hostnames, message, remedies } = finding;
-  const subject = hostnames.length > 0 ? `${hostnames.join(", ")}: ` : "";
+  const { hostnames, release, message, remedies } = finding;
+  const names = release ?? hostnames.join(", ");
+  const subject = names && `${names}: `;
   const text = describeFinding({ ...finding, message: `${subject}${message}` });
   // A text may end with a question, with a patch to copy, or with a command.
   return `${text}${remedies.length > 0 || /[.?}]$/.test(text) ? "" : "."}`;

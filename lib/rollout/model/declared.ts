@@ -123,7 +123,7 @@ export const releaseSpecSchema = z.object({
   isManaged: z.boolean(),
   /** Whether the release provides the pod network. */
   isCni: z.boolean(),
-  /** How long one of its workloads may go without progress, if the user has set that. */
+  /** How long its update may go without progress, if the user has set that. */
   timeoutSeconds: z.number().optional(),
 });
 /** What a rollout has to know about a Helm release. */

@@ -21,11 +21,10 @@ export interface Finding {
   readonly check?: CheckName;
   /** What the check's override names, such as `w1/50000`. By default, the node or the release. */
   readonly subject?: string;
-  /**
-   * Empty for the cluster. A check of one node also leaves it empty, and the plan adds the node. A
-   * finding about a release has `<namespace>/<release>` here.
-   */
+  /** Empty for the cluster. A check of one node also leaves it empty, and the plan adds the node. */
   readonly hostnames: readonly string[];
+  /** `<namespace>/<release>`, for a finding about a Helm release. */
+  readonly release?: string;
   /** What was found, without a full stop. */
   readonly message: string;
   /**
@@ -74,6 +73,12 @@ export const refusalIf = (
 export const aboutNodes = (hostnames: readonly string[], finding: Finding): Finding => ({
   ...finding,
   hostnames,
+});
+
+/** Returns a copy of a finding that concerns this release. */
+export const aboutRelease = (release: string, finding: Finding): Finding => ({
+  ...finding,
+  release,
 });
 
 /** Whether a finding keeps its node from being changed. */

@@ -161,7 +161,9 @@ const waits = {
   "lease-held": () => ({ remedies: [wait], topic: "lease" }),
   "health-check-fails": () => ({
     remedies: [
-      repair("Fix the problem that the health check reports, or change the check or its timeout."),
+      repair(
+        "Try again once the health check passes. If it is too strict, change it or its timeout.",
+      ),
     ],
     topic: "checks",
   }),

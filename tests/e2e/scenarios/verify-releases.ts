@@ -34,7 +34,7 @@ export async function verifyReleases(lab: Lab): Promise<void> {
 
   await step("a typo in the zone fails the run and the status, until it is undone", async () => {
     editValues("cluster.local", "cluster.lcoal");
-    expect(await lab.expectUpFails()).toMatch(/cannot resolve names.*Undo or correct your edit/s);
+    expect(await lab.expectUpFails()).toMatch(/cannot resolve names.*To go back, undo your edit/s);
     await expectStatus(/managed +unverified.*coredns has not passed verification/s);
     editValues();
     expect((await lab.upWithoutCheck()).text).toContain("1 of 1 release done");
