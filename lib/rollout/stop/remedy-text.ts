@@ -140,7 +140,7 @@ function describeFix({ because, duringHalt }: Extract<Remedy, { action: "fix" }>
   const order =
     hostnames.length > 0
       ? `The other nodes wait until the fix works on ${abbreviate(hostnames)}.`
-      : "A patch goes to one node at a time.";
+      : "Any node can get the patch.";
   return `${reason}${lead}${edits}. Then run pulumi up. ${order}`;
 }
 
