@@ -89,7 +89,9 @@ async function readState(
   const content = decodeRevision(deployed);
   const workloads = await listReleaseWorkloads(api, releaseKeyOf(release));
   // No change is being verified, so the pods that are down on a paused node count as old faults.
-  const releases = [describeBeforeChange(releaseKeyOf(release), workloads, scope)];
+  const releases = [
+    { ...describeBeforeChange(releaseKeyOf(release), workloads, scope), templates: [] },
+  ];
   const baseline = { ...emptyBaseline(scope.now), releases };
   const conditions = workloads.map((each) => judgeWorkload(each, { ...scope, baseline }).condition);
   const unready = messagesOf(withoutAllowed(conditions, scope.allow));

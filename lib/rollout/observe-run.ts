@@ -88,7 +88,9 @@ async function readWorkFacts(
       needsDrivers ? attempt(listDrivers(api)) : undefined,
       needsDrivers && hasBatches ? orUnknown(findStorageSystems(api)) : undefined,
       readRemovedApiUses(api, apisRemovedBy(changes.kubernetesUpgrade)),
-      looksAhead ? orUnknown(readClusterHealth(context, api, peers)) : undefined,
+      looksAhead || baselineIn(observed)?.haltedOn
+        ? orUnknown(readClusterHealth(context, api, peers))
+        : undefined,
       scope && orUnknown(runPreflightChecks(context, api, scope)),
       orUnknown(isCniHealthy(api, observed.api.nodes)),
     ]);

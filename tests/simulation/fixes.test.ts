@@ -163,6 +163,7 @@ describe("a release's halt", () => {
     declareChart(sim, "cilium", "harmless");
     declareChart(sim, "dns", "harmless");
     await expectStop(sim, "release-not-ready");
+    expect(await previewOf(sim)).toContain("until the halt has ended: the edit of apps/dns.");
     sim.stack.patch("sysctl");
     await expectStop(sim, "release-not-ready");
     sim.stack.patch("kubelet");
@@ -256,6 +257,35 @@ describe("an edit of a release in the same commit as the nodes' edit", () => {
     expect((await expectSuccess(sim, "downgrade/v1.14.2")).changes.at(-1)).toBe("helm apps/cilium");
   });
 
+  test("stays behind the nodes if the halt is accepted", async () => {
+    const { sim } = await halted();
+    expect((await expectSuccess(sim, "daemonset/apps/driver=2")).changes.at(-1)).toBe(
+      "helm apps/cilium",
+    );
+  });
+
+  test("stays behind the nodes if the halt has cleared", async () => {
+    const { sim } = await halted();
+    for (const app of sim.cluster.workloads.daemonSets) app.failsOn = () => false;
+    sim.cluster.reconcile();
+    sim.wait(600);
+    expect((await expectSuccess(sim)).changes.at(-1)).toBe("helm apps/cilium");
+  });
+
+  test("lets no further node get a bad patch whose path differs by node", async () => {
+    const { sim } = await createCluster();
+    sim.cluster.workloads.add("DaemonSet", "router", { failsOn: has("arp_ignore") });
+    for (const [index, { hostname }] of sim.stack.nodes.entries())
+      sim.stack.patch(
+        { machine: { sysctls: { [`net.ipv4.conf.eth${index}.arp_ignore`]: "8" } } },
+        hostname,
+      );
+    declareChart(sim, "dns", "harmless");
+    await expectStop(sim);
+    await expectStop(sim);
+    expect(nodesWith(sim, has("arp_ignore"))).toEqual(["c1"]);
+  });
+
   test("stays behind the nodes after a mere interruption", async () => {
     const { sim } = await createCluster();
     sim.stack.patch("kubelet");
@@ -316,6 +346,14 @@ describe("the advice", () => {
     }
     sim.stack.node("w1").paused = true;
     expect(await previewOf(sim)).toContain("this run can break the next node too");
+  });
+
+  test("for a node that has not returned from a plain reboot includes a pause", async () => {
+    const { sim } = await createCluster();
+    sim.inject("hangsOnReboot", "w1");
+    await sim.reboot("w1");
+    sim.stack.patch("kubelet");
+    expect(actionsOf(await sim.up())).toContain("pause");
   });
 
   test("for an absent node that the rollout has not changed includes a pause, which works", async () => {

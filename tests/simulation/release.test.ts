@@ -279,7 +279,7 @@ describe("a new agent that cuts its host off", () => {
   test("reaches no other node, even if that node is paused, and can be undone", async () => {
     const { sim, workloads, agents, cilium } = await afterUpdate();
     sim.stack.node("c1").paused = true;
-    await expectStop(sim, "release-not-ready", "the pod on c1 has gone down since it began");
+    await expectStop(sim, "release-not-ready", "the pod on c1 is down");
     expect(workloads.podsOf(agents).filter(({ version }) => version === 2)).toHaveLength(1);
     cilium.edit = () => agents.version--;
     await expectSuccess(sim);
@@ -304,10 +304,38 @@ test("a revert gets past a node that has gone down since the update", async () =
   cilium.edit = () => agents.version++;
   await expectStop(sim, "halted", "cannot be reached");
   sim.inject("powerOff", "w2");
-  sim.stack.node("w2").paused = true;
   sim.wait(900);
   cilium.edit = () => agents.version--;
-  expect((await expectSuccess(sim)).summary).toContain("has 2 of 3 pods up to date");
+  await expectStop(sim, "halted", "w2");
+  expect(sim.cluster.workloads.podsOf(agents).filter(({ version }) => version === 1)).toHaveLength(
+    2,
+  );
+});
+
+test("a revert gets past a paused node, although version 0.2 has stored the baseline", async () => {
+  const { sim, probePods, agents, cilium } = await clusterWithReleases({ workers: 2 });
+  sim.inject("powerOff", "w2");
+  sim.stack.node("w2").paused = true;
+  sim.wait(900);
+  probePods.isCutOff = () => agents.version === 2;
+  cilium.edit = () => agents.version++;
+  await expectStop(sim, "halted", "cannot be reached");
+  const { data } = sim.cluster.baseline;
+  data["baseline.json"] = JSON.stringify({
+    ...JSON.parse(data["baseline.json"]),
+    format: 2,
+    releases: [cilium.name],
+  });
+  cilium.edit = () => agents.version--;
+  await expectSuccess(sim);
+});
+
+test("while a control plane node is down, a worker gets the first new agent", async () => {
+  const { sim, agents, cilium } = await clusterWithReleases({ controlPlane: 3, workers: 1 });
+  sim.inject("powerOff", "c3");
+  sim.wait(900);
+  cilium.edit = () => Object.assign(agents, { version: 2, badVersion: 2 });
+  await expectStop(sim, "release-not-ready", "on w1: CrashLoopBackOff");
 });
 
 describe("beside a healthy node that is paused,", () => {

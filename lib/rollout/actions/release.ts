@@ -60,7 +60,7 @@ export function beginRelease(
  *
  * @param peers - The declared nodes that are not paused.
  * @param repairedNext - The nodes that this run repairs after the release. If a halt has named such
- *   a node, a failure there is left to `finishRun`, so that it cannot block the repair.
+ *   a node, its pods and the pod network are left to `finishRun`, so that they cannot block the repair.
  * @throws {StopError} Quotes the pods that are not Ready, or cannot be reached.
  */
 export async function verifyRelease(
@@ -76,14 +76,10 @@ export async function verifyRelease(
   context.report({ type: "phase", phase: "verifying" });
   await awaitFirstNode(context, peers);
   await awaitWorkloads(context, release, { peers, damaged, onlyHostNetwork: release.isCni });
-  if (release.isCni && baseline && hasChangedRelease(baseline)) {
+  if (release.isCni && baseline && hasChangedRelease(baseline) && damaged.length === 0) {
     // An agent may be Ready before its new configuration takes effect.
     await sleep(context, context.cluster.minReadySeconds);
-    await awaitPodNetwork(
-      context,
-      peers.filter(({ hostname }) => !damaged.includes(hostname)),
-      baseline,
-    );
+    await awaitPodNetwork(context, peers, baseline);
   }
   await withApi(context, (api) =>
     updateBaseline(api, ({ releases }) => ({

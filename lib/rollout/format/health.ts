@@ -74,20 +74,14 @@ export function describeHealth(
   return messages.filter((message) => message !== false);
 }
 
-/**
- * Says which edits a halt holds back.
- *
- * @param laterReleases - The edited releases that follow the nodes.
- */
+/** Says which edits of nodes and of releases a halt holds back. */
 export function describeHeldBack(
   changes: readonly NodeChanged[],
-  laterReleases: readonly string[] = [],
+  releases: readonly string[],
 ): string[] {
-  const releases =
-    laterReleases.length > 0 ? ` The edit of ${laterReleases.join(" and ")} waits too.` : "";
-  return describeChanged(changes, "Held back until the halt has ended").map(
-    (line) => line + releases,
-  );
+  const lead = "Held back until the halt has ended";
+  const ofReleases = releases.length > 0 ? [`${lead}: the edit of ${releases.join(" and ")}.`] : [];
+  return [...describeChanged(changes, lead), ...ofReleases];
 }
 
 /** Says what still has to be tested. Only a run may start test pods, so the result is not known. */

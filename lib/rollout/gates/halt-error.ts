@@ -19,7 +19,13 @@ import {
   type Regression,
 } from "../health/regressions.ts";
 import { baselineFor } from "../health/take-baseline.ts";
-import { type Baseline, hasUpgraded, isReverted, releasesIn } from "../model/baseline.ts";
+import {
+  type Baseline,
+  hasUpgraded,
+  isReverted,
+  releasesIn,
+  suspectReleasesIn,
+} from "../model/baseline.ts";
 import { conditionId, hostnamesIn, isEssential } from "../model/conditions.ts";
 import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
@@ -115,9 +121,7 @@ export async function haltError(
   const releases = releasesIn(baseline);
   const stop = {
     ...situation,
-    about: abbreviate(
-      baseline?.releases?.flatMap(({ name, followsHalt }) => (followsHalt ? [] : name)) ?? [],
-    ),
+    about: abbreviate(suspectReleasesIn(baseline)),
     facts,
     changed: hasGoneBack ? [] : changed,
   };
@@ -290,7 +294,7 @@ async function recordHalt(
   await orUnknown(anyApiServer(context).then((api) => updateBaseline(api, record)));
 
   const duringHalt = {
-    hostnames: baseline.releases ? [] : hostnames,
+    hostnames: suspectReleasesIn(baseline).length > 0 ? [] : hostnames,
     includesImage: hostnames.some((hostname) => hasUpgraded(baseline, hostname)),
   };
   return withRemedies(stop, [{ action: "fix", duringHalt }]);

@@ -36,7 +36,13 @@ import { effectiveChanges, serializeSetting } from "../../machine-config/impact.
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import type { Baseline, RecordedChange } from "../model/baseline.ts";
-import { hasChangedRelease, hasUpgraded, isReverted, type Severities } from "../model/baseline.ts";
+import {
+  hasChangedRelease,
+  hasUpgraded,
+  isReverted,
+  type Severities,
+  suspectReleasesIn,
+} from "../model/baseline.ts";
 import {
   type Condition,
   isBroken,
@@ -47,7 +53,7 @@ import {
 import type { Batch } from "../model/step.ts";
 import { worseThan } from "./faults.ts";
 import type { ClusterHealth } from "./regressions.ts";
-import { placesOf } from "./regressions.ts";
+import { findRegressions, placesOf } from "./regressions.ts";
 import { digestOf } from "./workloads.ts";
 
 /** A change that is about to be made. It is compared with the baseline, and then recorded there. */
@@ -116,8 +122,9 @@ function toleratedBy(
 
 /**
  * Whether a halt lets a node try this kind of change. A node that the halt names may get a config,
- * and another image if the rollout has changed its image. A release reaches every node, so after a
- * release's change every node may get a config. A new version of Kubernetes or etcd is never a fix.
+ * and another image if the rollout has changed its image. A release reaches every node, so if a
+ * release may be the cause, every node may get a config. A new version of Kubernetes or etcd is never
+ * a fix.
  */
 export function mayBeFix(
   baseline: Baseline,
@@ -127,7 +134,7 @@ export function mayBeFix(
   if (!baseline.haltedOn) return false;
   const isNamed = baseline.haltedOn.includes(hostname);
   if (change.kind === "config")
-    return !change.bringsVersion && (isNamed || hasChangedRelease(baseline));
+    return !change.bringsVersion && (isNamed || suspectReleasesIn(baseline).length > 0);
   return change.kind === "upgrade" && isNamed && hasUpgraded(baseline, hostname);
 }
 
@@ -160,6 +167,21 @@ function findRepeatedChange({ changes }: Baseline, change: ProposedChange) {
   });
 }
 
+/**
+ * Whether a recorded halt may still stand, as far as that can be seen without running the probes.
+ *
+ * @param health - Undefined if it could not be read.
+ */
+export function isStillHalted(
+  baseline: Baseline,
+  health: ClusterHealth | undefined,
+  allow: readonly string[],
+): boolean {
+  if (!baseline.haltedOn) return false;
+  if (!health || health.unverified.length > 0 || baseline.awaitsProbes) return true;
+  return findRegressions(baseline, health, { allow, isLast: true }).length > 0;
+}
+
 /** Whether a change restores something that the rollout has replaced, on each of its nodes. */
 export const isRevert = (baseline: Baseline, { hostnames, set }: ProposedChange) =>
   hostnames.every((hostname) => findUndoneChange(baseline, hostname, set) >= 0);
@@ -171,9 +193,11 @@ export const isRevert = (baseline: Baseline, { hostnames, set }: ProposedChange)
  */
 export function mayHaveBroken(baseline: Baseline | undefined, hostname: string): boolean {
   if (!baseline) return false;
-  // Once every change has been undone, there is nothing left to spread.
-  if (!isReverted(baseline) && baseline.changes.some((change) => change.hostname === hostname))
-    return true;
+  // A plain reboot, or an edit that has been undone, leaves nothing that could spread.
+  const edits = isReverted(baseline)
+    ? []
+    : baseline.changes.filter(({ kind }) => kind !== "reboot");
+  if (edits.some((change) => change.hostname === hostname)) return true;
   const wasDown = baseline.faults.some(
     (fault) => fault.subject.name === hostname && isEssential(fault),
   );

@@ -85,7 +85,9 @@ export function describeBeforeChange(
       .filter((nodeName) => !findSilentNodes(kubeNodes).includes(nodeName))
       .map((nodeName) => ({ nodeName, workload: kindAndNameOf(workload) })),
   );
-  return { name, templates: workloads.map(templateOf), faults: [...ofNodes, ...ofPods] };
+  // The template of an unfinished update is not known to work.
+  const settled = workloads.filter(({ outdated }) => !outdated.some((pod) => works(pod, now)));
+  return { name, templates: settled.map(templateOf), faults: [...ofNodes, ...ofPods] };
 }
 
 /** How long a pod may have been starting before that counts as a fault. */
@@ -130,16 +132,18 @@ export function judgeWorkload(workload: ReleaseWorkload, scope: Scope): Workload
   const areOthersWorking = toReplace.every(isWorking) && lacking === toReplace.length;
   const down = excused.filter((pod) => !isWorking(pod));
   const isStuck = kind === "DaemonSet" && down.length > 0 && areOthersWorking;
-  const isRevert = recordOf(workload, scope)?.templates.includes(templateOf(workload));
-  const mayEvict = isRevert || down.every((pod) => wasDown(pod, workload, scope));
+  const mayEvict = isRevert(workload, scope) || down.every((pod) => wasDown(pod, workload, scope));
   const cause =
     isStuck && !mayEvict
-      ? `. Kubernetes holds the update, because the pod on ${down.map(nodeNameIn).join(", ")} has gone down since it began`
+      ? `. Kubernetes holds the update, because the pod on ${down.map(nodeNameIn).join(", ")} is down, and the update may be the cause`
       : "";
   return {
     ...progressOf(remaining, progress + cause),
     warning: `${kind} ${name} ${progress}${explainRest(object, withoutRoom, remaining)}`,
-    stuckAt: isStuck && mayEvict ? toReplace[0] : undefined,
+    stuckAt:
+      isStuck && mayEvict
+        ? (toReplace.find((pod) => isOnWorker(pod, scope)) ?? toReplace[0])
+        : undefined,
   };
 }
 
@@ -152,14 +156,36 @@ const templateOf = ({ object }: ReleaseWorkload) =>
 const recordOf = ({ object }: ReleaseWorkload, { baseline }: Scope) =>
   baseline.releases?.find(({ name }) => name === releaseOf(object));
 
+const isRevert = (workload: ReleaseWorkload, scope: Scope) =>
+  recordOf(workload, scope)?.templates.includes(templateOf(workload));
+
+/** A worker tries a new pod first, because etcd may not be able to spare another member. */
+const isOnWorker = (pod: Pod, { peers }: Scope) =>
+  peers.some(
+    ({ hostname, role }) =>
+      role === "worker" && hostname === hostnameOfNode(peers, nodeNameIn(pod) ?? ""),
+  );
+
 /** Whether a pod is down because of a fault that is older than the release's change. */
 function wasDown(pod: Pod, workload: ReleaseWorkload, scope: Scope): boolean {
   const node = scope.kubeNodes.find(({ metadata }) => metadata.name === nodeNameIn(pod));
   const ready = node && readyStatusOf(node);
   // A node that has started a new pod went silent afterwards, perhaps because of that pod.
-  if (ready === "Unknown" && !workload.outdated.includes(pod) && pod.status.containerStatuses)
-    return false;
-  return (recordOf(workload, scope)?.faults ?? [])
+  const mayBeCutOff =
+    ready === "Unknown" && !workload.outdated.includes(pod) && pod.status.containerStatuses;
+  const record = recordOf(workload, scope);
+  if (record && !record.faults) {
+    // Version 0.2 has not recorded these faults, so go by the nodes on which the workload worked. A
+    // revert makes a pod look new whose deletion its node has never confirmed.
+    const hostname = hostnameOfNode(scope.peers, nodeNameIn(pod) ?? "");
+    const before =
+      scope.baseline.workloads[workloadIdOf({ ...workload, name: nameOf(workload.object) })];
+    if (scope.baseline.joined.includes(hostname))
+      return before?.working.includes(hostname) === false;
+    return ready !== "True" && (!mayBeCutOff || isTerminating(pod));
+  }
+  if (mayBeCutOff) return false;
+  return (record?.faults ?? [])
     .filter(({ nodeName }) => nodeName === nodeNameIn(pod))
     .some((fault) =>
       fault.workload ? fault.workload === kindAndNameOf(workload) : ready !== "True",
@@ -196,7 +222,10 @@ function sortPods(workload: ReleaseWorkload, scope: Scope) {
   const silent = findSilentNodes(scope.kubeNodes);
   const awaited = pods.filter((pod) => {
     const nodeName = nodeNameIn(pod);
-    if (!nodeName || nodes.includes(hostnameOfNode(scope.peers, nodeName))) return true;
+    if (!nodeName) return true;
+    // No node that is down may hold up a revert. The end of the run still reports that node.
+    if (silent.includes(nodeName) && isRevert(workload, scope)) return false;
+    if (nodes.includes(hostnameOfNode(scope.peers, nodeName))) return true;
     return !silent.includes(nodeName) && (works(pod, scope.now) || !wasDown(pod, workload, scope));
   });
 

@@ -255,7 +255,7 @@ interface Shown {
   /** Nodes and apps that are no longer declared. They keep running. */
   readonly unmanaged: readonly string[];
   readonly warnings: readonly Finding[];
-  /** What is unhealthy now, and what would stop the run, as text. The health is only in a preview. */
+  /** What is unhealthy now, and what would stop the run, as text. Only for a preview with work. */
   readonly expectedStops: readonly string[];
 }
 

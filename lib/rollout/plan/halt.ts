@@ -4,8 +4,15 @@
  */
 
 import { findNewVersion } from "../../machine-config/kubernetes-versions.ts";
-import { isRevert, mayPassHalt, type ProposedChange, replacedValuesOf } from "../health/halt.ts";
-import { hasChangedRelease } from "../model/baseline.ts";
+import {
+  isRevert,
+  isStillHalted,
+  mayHaveBroken,
+  mayPassHalt,
+  type ProposedChange,
+  replacedValuesOf,
+} from "../health/halt.ts";
+import type { Baseline } from "../model/baseline.ts";
 import { aboutNodes, type Finding, warning } from "../model/finding.ts";
 import { imageIdOf, isUnverified } from "../model/node-state.ts";
 import {
@@ -18,6 +25,7 @@ import {
 import type { NodeChanged } from "../stop/stop.ts";
 import type { Changes } from "./changes.ts";
 import type { PlannedNode } from "./node.ts";
+import { allowedNamesOf, type PlanSources } from "./sources.ts";
 
 /** Whether a run undoes something that the unfinished rollout has done to the nodes. */
 export function goesBack({ unpaused, kubernetesUpgrade }: Changes, observed: Observed): boolean {
@@ -29,14 +37,20 @@ export function goesBack({ unpaused, kubernetesUpgrade }: Changes, observed: Obs
   );
 }
 
-/** Lists the changes of nodes that have to wait until the halt has ended. Empty without a halt. */
+/** Returns the baseline of a rollout that is halted. Undefined if its halt has cleared or is accepted. */
+export function haltedBaselineOf(sources: PlanSources): Baseline | undefined {
+  const baseline = baselineIn(sources.observed);
+  return baseline && isStillHalted(baseline, sources.workFacts?.health, allowedNamesOf(sources))
+    ? baseline
+    : undefined;
+}
+
+/** Lists the changes of nodes that have to wait until a halt has ended. */
 export function findHeldBack(
+  baseline: Baseline,
   { unpaused, kubernetesUpgrade }: Changes,
   observed: Observed,
 ): NodeChanged[] {
-  const baseline = baselineIn(observed);
-  if (!baseline?.haltedOn || (baseline.haltedOn.length === 0 && !hasChangedRelease(baseline)))
-    return [];
   const ofNodes = unpaused
     .filter((each) => !needsRepair(each, observed))
     .flatMap((each) =>
@@ -51,14 +65,14 @@ export function findHeldBack(
   return [...ofNodes, ...ofKubernetes];
 }
 
-/** Warns if the user has paused a node that the halt names. */
+/** Warns if the user has paused a node that the rollout may have broken. */
 export function findHiddenDamage({ paused }: Changes, observed: Observed): Finding[] {
   const hostnames = paused
     .map(({ node }) => node.hostname)
-    .filter((hostname) => baselineIn(observed)?.haltedOn?.includes(hostname));
+    .filter((hostname) => mayHaveBroken(baselineIn(observed), hostname));
   const message =
-    "the rollout has halted here, but a paused node is not checked. If your edit has broken it, " +
-    "this run can break the next node too";
+    "the rollout has reached this node, but a paused node is not checked. If your edit has " +
+    "broken it, this run can break the next node too";
   return hostnames.length > 0 ? [aboutNodes(hostnames, warning(message))] : [];
 }
 

@@ -9,7 +9,7 @@ import { impactOf, type ReleaseOrder } from "../model/plan.ts";
 import { hasRegistered, isNodeReady } from "../observe/kubernetes.ts";
 import { baselineIn } from "../observe/observe.ts";
 import type { Changes } from "./changes.ts";
-import { goesBack } from "./halt.ts";
+import { goesBack, haltedBaselineOf } from "./halt.ts";
 import type { PlanSources } from "./sources.ts";
 
 /** Selects the order. `ReleaseOrder` describes each result. */
@@ -47,21 +47,32 @@ export function planReleaseOrder(
 /** Whether an unfinished rollout may need its releases before it can go on with the nodes. */
 function mayUnblockRollout(baseline: Baseline, sources: PlanSources, changes: Changes): boolean {
   if (baseline.joined.length === 0) return false;
-  const unfinished = baseline.releases?.filter(({ isRolledOut }) => !isRolledOut) ?? [];
-  // The run was only interrupted. The nodes wait for a release whose pods may still be restarting.
-  if (!baseline.haltedOn) return unfinished.length > 0;
+  // Without a halt, the nodes only wait for a release whose pods may still be restarting.
+  if (!baseline.haltedOn) return listUnfinished(baseline).length > 0;
+  // Once the halt has ended, the usual order applies, because a chart may need the nodes' changes.
+  if (!haltedBaselineOf(sources)) return false;
+  const { editedReleases = [] } = sources;
+  return findStuckEdits(baseline, sources, changes).length < editedReleases.length;
+}
 
-  // An edit does not count if it cannot be applied yet, because the fix may then be a node's patch.
-  // That is an edit behind a failed release, or a chart that may need the new Kubernetes to render.
-  const { declared, editedReleases = [], releases } = sources;
-  const unrendered =
-    releases?.changes.filter(({ effect }) => effect === "unknown" && changes.kubernetesUpgrade) ??
-    [];
-  const stuck = withDependents(
-    [...unfinished, ...unrendered].map(({ name }) => name),
-    declared.releases,
-  );
-  return editedReleases.some((name) => !stuck.includes(name));
+const listUnfinished = ({ releases = [] }: Baseline) =>
+  releases.flatMap(({ name, isRolledOut }) => (isRolledOut ? [] : name));
+
+/**
+ * Lists the edited releases that cannot be applied yet, and so must not delay a node's fix. They wait
+ * for a failed release, or their chart may need the new Kubernetes version to render.
+ */
+export function findStuckEdits(
+  baseline: Baseline,
+  { declared, editedReleases = [], releases }: PlanSources,
+  { kubernetesUpgrade }: Changes,
+): string[] {
+  const failed = listUnfinished(baseline).filter((name) => !editedReleases.includes(name));
+  const unrendered = (releases?.changes ?? [])
+    .filter(({ effect }) => effect === "unknown" && kubernetesUpgrade)
+    .map(({ name }) => name);
+  const stuck = withDependents([...failed, ...unrendered], declared.releases);
+  return editedReleases.filter((name) => stuck.includes(name));
 }
 
 /** Adds the releases that wait for one of these releases, directly or through others. */

@@ -53,7 +53,7 @@ export interface WorkFacts {
   readonly isCniHealthy?: boolean;
   /** Who uses each API that the run's Kubernetes upgrade removes. */
   readonly removedApiUses?: readonly RemovedApiUse[];
-  /** Only read for a preview. */
+  /** Only read for a preview, and after a halt. */
   readonly health?: ClusterHealth;
   /** Only read for a preview. */
   readonly preflightResult?: PreflightResult;
