@@ -39,8 +39,6 @@ export interface OverrideKind {
   readonly ends?: string;
   /** Whether it may be in the stack file. A pattern selects the overrides that may. */
   readonly mayBePermanent: boolean | RegExp;
-  /** The last words that the stack file accepts, to suggest for a misspelled word. */
-  readonly permanentEndings?: readonly string[];
 }
 
 const word = String.raw`[\w.-]+`;
@@ -75,7 +73,7 @@ export const overrideKinds: readonly OverrideKind[] = [
     pattern: matching(`${word}/${word}`),
     allows:
       "Lets a drain delete the pods that this PodDisruptionBudget protects. The app may be down " +
-      "until its pods start again",
+      "until its pods start again. It has no effect on a storage system's budget",
     mayBePermanent: true,
   },
   {
@@ -159,7 +157,9 @@ export const overrideKinds: readonly OverrideKind[] = [
     allows:
       "Skips one [safety check](../guides/troubleshoot.md#skip-a-safety-check) for one node. " +
       "Use this only as a last resort. **Skipping the etcd check can take the cluster down.** " +
-      "Copy the override from the error message. `<state>` is a code that changes whenever the " +
+      "**Skipping a drain that a storage system refuses can lose data**, so no error offers that. " +
+      "To get such an override, preview with `skip/drain/<node>`. " +
+      "Copy any other from the error message. `<state>` is a code that changes whenever the " +
       "node reboots or gets a new config",
     ends:
       "When the node reboots or gets a new config. If the override has no `@<state>`, it " +
@@ -279,9 +279,7 @@ export function findOverrideProblem(name: string, where: "stack file" | "run"): 
   }
   if (!kind.pattern.test(rest.join("/"))) return `should be ${form}, such as ${example}`;
   if (where === "run" || mayBePermanent(name)) return undefined;
-  const [ending] = split(rest.at(-1) ?? "");
-  const remedy = `. Remove it from the stack file, and set PHOEBE_ALLOW=${name} for one run`;
-  return `is accepted only in PHOEBE_ALLOW${didYouMean(ending, kind.permanentEndings ?? [], remedy)}`;
+  return `is accepted only in PHOEBE_ALLOW. Remove it from the stack file, and set PHOEBE_ALLOW=${name} for one run`;
 }
 
 /** Whether a text is a valid override. Some faults have none, like storage that cannot be read. */

@@ -362,7 +362,8 @@ export const clusterSchema = z.strictObject({
     .describe(
       "How many seconds it may take to drain a node. If a PodDisruptionBudget blocks evictions " +
         "for longer, the rollout stops without rebooting the node. phoebe waits longer if a pod " +
-        "that the PodDisruptionBudget covers is still starting.",
+        "that the PodDisruptionBudget covers is still starting, or if the budget belongs to a " +
+        "storage system.",
     ),
   nodeTimeout: count()
     .default(defaultSeconds.nodeTimeout)
@@ -374,7 +375,7 @@ export const clusterSchema = z.strictObject({
     .default(defaultSeconds.storageTimeout)
     .describe(
       "How many seconds phoebe waits for replicated storage " +
-        `(${storageSystems.map(({ name }) => name).join(", ")}) to recover ` +
+        `(${storageSystems.map(({ name }) => name).join(", ")}) to recover, and to allow a drain, ` +
         "before it takes the next node down. If the recovery makes no progress, the rollout " +
         "stops sooner.",
     ),

@@ -26,13 +26,12 @@ const staleAfterSeconds = 300;
  * @see https://docs.ceph.com/en/latest/rados/operations/health-checks/
  */
 const blockingChecks = ["PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN", "error"];
-/** Overrides how a drain waits for particular Ceph health checks. */
-const waits: Readonly<Record<string, Partial<StorageProblem>>> = {
-  // Rook replaces a lost monitor after ten minutes.
-  MON_DOWN: { delaySeconds: 900 },
-  // A crashed module of the manager, such as devicehealth, is an error that affects no data.
-  MGR_MODULE_ERROR: { waitPolicy: "no-wait" },
-};
+/**
+ * The checks that also delay a disruption if their severity is HEALTH_ERR, even when muted, because
+ * they are about data or quorum. Without a manager, Ceph does not know the state of its data. Any
+ * other error, such as an insecure key type or a crashed module, is only reported.
+ */
+const blockingErrors = /^(PG_|OSD_(?!OUT_OF_ORDER)|OBJECT_|POOL_|BLUE|MON_|MDS_|FS_|MGR_DOWN)/;
 
 /** The label `app` of the daemons whose loss a health check reports. */
 const daemonsByCheck: Readonly<Record<string, string>> = {
@@ -46,10 +45,27 @@ export const ceph: StorageSystem = {
   name: "Ceph",
   group: "ceph.rook.io",
   version: "v1",
-  // The daemons, such as `rook-ceph-osd`, and not the CSI driver.
-  pdbSelectorSubstring: "rook-ceph-",
   healthFrom: "cephclusters",
-  pdbNamespacesFrom: "cephclusters",
+  statusLagSeconds: 60,
+  // While an OSD is down, and until all placement groups are clean again, Rook replaces its budget
+  // for all OSDs with a closed budget for each other failure domain, such as a host. See
+  // pkg/operator/ceph/disruption/clusterdisruption/osd.go in Rook.
+  budgets: {
+    matches: ({ spec }) =>
+      /"rook-ceph-(osd|mon)"|"topology-location-/.test(JSON.stringify(spec.selector ?? {})),
+    namespacesFrom: "cephclusters",
+    needsCordon: async () => false,
+    explain: async (_, { metadata: { namespace, name } }, nodeName) => ({
+      fact:
+        `Rook holds ${nodeName} back with the PodDisruptionBudget ${namespace}/${name}, because ` +
+        "a daemon is down or placement groups are not clean",
+      remedy:
+        "Bring Ceph's monitors and OSDs up, and all placement groups to active+clean. To see " +
+        `what is missing, run kubectl rook-ceph -n ${namespace} ceph status.`,
+      // Rook does not publish the progress of a backfill.
+      delaySeconds: Infinity,
+    }),
+  },
   // A Ceph that Rook does not manage has the same drivers, but runs outside a Talos cluster.
   csiDrivers: [/(^|\.)(rbd|cephfs|nfs)\.csi\.ceph\.com$/],
   override: {
@@ -57,12 +73,10 @@ export const ceph: StorageSystem = {
     example: "ceph/rook-ceph/rook-ceph/PG_DEGRADED=32",
     pattern: /^[\w.-]+\/[\w.-]+\/[\w.-]+(=[1-9]\d*)?$/,
     allows:
-      "Lets the run continue while this Ceph health check fails. **This can lose data.** Only an " +
-      "override for `PG_DEGRADED` can be permanent. Its limit is the number of degraded " +
-      "placement groups plus the number of undersized placement groups. With that override, " +
-      "phoebe still waits while Ceph is recovering",
-    mayBePermanent: /\/PG_DEGRADED$/,
-    permanentEndings: ["PG_DEGRADED"],
+      "Lets the run continue while this Ceph health check fails. **This can lose data.** For " +
+      "`PG_DEGRADED`, the limit is the number of degraded placement groups plus the number of " +
+      "undersized placement groups. phoebe still waits for Rook's PodDisruptionBudgets",
+    mayBePermanent: false,
   },
   overrideRisk: "can lose data",
   readData,
@@ -93,15 +107,10 @@ async function listLocalClusters(list: ListResources): Promise<CephCluster[]> {
   return (await list<CephCluster>("cephclusters")).filter(({ spec }) => !spec.external?.enable);
 }
 
-/**
- * Names the parts of a Ceph cluster whose problems this status may hide. If Rook cannot query Ceph,
- * its error replaces all checks. While an OSD is down, `findProblems` reports PG_DEGRADED under the
- * name OSD_DOWN.
- */
+/** Names a Ceph cluster whose status may hide problems. Rook's own error replaces all checks. */
 function findUnknown(cluster: CephCluster): string[] {
   const { lastChecked, details = {} } = cluster.status?.ceph ?? {};
-  if (!lastChecked || details.error) return [qualifiedName(cluster)];
-  return details.OSD_DOWN && details.PG_DEGRADED ? [`${qualifiedName(cluster)}/PG_DEGRADED`] : [];
+  return !lastChecked || details.error ? [qualifiedName(cluster)] : [];
 }
 
 function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
@@ -116,13 +125,16 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
     .map(
       ([check, { message }]): StorageProblem => ({
         ...common,
-        // While an OSD is down, report degraded data under another name, so that it is not mistaken
-        // for a pool that is permanently degraded.
-        part: `${part}/${check === "PG_DEGRADED" && details.OSD_DOWN ? "OSD_DOWN" : check}`,
+        part: `${part}/${check}`,
         reason: check,
         message,
         ...sizeOf(message),
-        ...waits[check],
+        waitPolicy:
+          blockingChecks.includes(check) || blockingErrors.test(check)
+            ? "until-stalled"
+            : "no-wait",
+        // Rook replaces a lost monitor after ten minutes.
+        delaySeconds: check === "MON_DOWN" ? 900 : undefined,
       }),
     );
   if (health === "HEALTH_ERR" && problems.length === 0)

@@ -1,7 +1,7 @@
 import type { Pod } from "../clients/kubernetes/types.ts";
 import type { Claim, DataSource, KnownData } from "./data.ts";
-import { qualifiedName, type StorageObject } from "./objects.ts";
-import type { StorageProblem, StorageSystem } from "./system.ts";
+import { type ListResources, qualifiedName, type StorageObject } from "./objects.ts";
+import type { Refusal, StorageBudget, StorageProblem, StorageSystem } from "./system.ts";
 
 /** The label whose value is the name of a pod's or a claim's PostgreSQL cluster. */
 const clusterLabel = "cnpg.io/cluster";
@@ -12,17 +12,34 @@ interface Cluster extends StorageObject {
     readonly enablePDB?: boolean;
     readonly nodeMaintenanceWindow?: { readonly inProgress?: boolean };
   };
-  readonly status?: { readonly readyInstances?: number };
+  readonly status?: {
+    readonly readyInstances?: number;
+    readonly currentPrimary?: string;
+    readonly targetPrimary?: string;
+  };
 }
+
+/** How long an instance may take to start. It shows no progress while it replays its log. */
+const startSeconds = 900;
 
 /** The checks for PostgreSQL clusters that CloudNativePG manages. */
 export const cloudNativePg: StorageSystem = {
   name: "CloudNativePG",
   group: "postgresql.cnpg.io",
   version: "v1",
-  pdbSelectorSubstring: "cnpg.io/",
   healthFrom: "clusters",
-  pdbNamespacesFrom: "clusters",
+  // The operator watches its pods, whose readiness is probed every ten seconds.
+  statusLagSeconds: 15,
+  budgets: {
+    matches: (budget) => Boolean(selectedBy(budget).name && selectedBy(budget).role),
+    namespacesFrom: "clusters",
+    needsCordon: async (list, budget) => (await readProtected(list, budget)).maySwitch,
+    explain: explainBudget,
+    switchoverOf(budget) {
+      const { namespace, name, role } = selectedBy(budget);
+      return role === "primary" ? `${namespace}/${name}` : undefined;
+    },
+  },
   csiDrivers: [],
   checkedPodLabel: clusterLabel,
   override: {
@@ -31,7 +48,8 @@ export const cloudNativePg: StorageSystem = {
     pattern: /^[\w.-]+\/[\w.-]+(=[1-9]\d*)?$/,
     allows:
       "Lets the run continue while up to `<instances>` instances of this CloudNativePG cluster " +
-      "are not ready. **This can lose data**",
+      "are not ready. **This can lose data.** phoebe still waits for the cluster's " +
+      "PodDisruptionBudgets, which protect the remaining instances",
     mayBePermanent: true,
   },
   overrideRisk: "can lose data",
@@ -48,22 +66,80 @@ export const cloudNativePg: StorageSystem = {
     }));
   },
 
-  async findDrainBlockers(list, _, pods) {
-    return (await list<Cluster>("clusters"))
-      .filter(
-        ({ spec }) =>
-          spec.instances === 1 &&
-          spec.enablePDB !== false &&
-          !spec.nodeMaintenanceWindow?.inProgress,
-      )
-      .filter((cluster) => podsOf(cluster, pods).length > 0)
+  async findDrainBlockers(list, _, { evicted, staying }) {
+    const clusters = (await list<Cluster>("clusters")).filter(
+      ({ spec }) => spec.enablePDB !== false,
+    );
+    const single = clusters
+      .filter(({ spec }) => spec.instances === 1 && !spec.nodeMaintenanceWindow?.inProgress)
+      .filter((cluster) => podsOf(cluster, evicted).length > 0)
       .map((cluster) => ({
         fact: `${qualifiedName(cluster)} has its only instance on this node`,
         remedy:
           "Set instances: 2, or set enablePDB: false to let the database stop during the reboot.",
       }));
+    // A pod stays on a node that the user has cordoned, so no eviction would consult its budget.
+    const notSwitched = clusters
+      .filter((cluster) => cluster.spec.instances > 1 && podsOf(cluster, staying).some(isPrimary))
+      .map(describeNoSwitchover);
+    return [...single, ...notSwitched];
   },
 };
+
+/** Returns `primary` or `replica`. Older versions of the operator use the label `role`. */
+const roleIn = (labels: Record<string, string> = {}) =>
+  labels["cnpg.io/instanceRole"] ?? labels.role;
+
+const isPrimary = ({ metadata }: Pod) => roleIn(metadata.labels) === "primary";
+
+/** Returns the cluster and the role of the instances that a budget selects. */
+function selectedBy({ metadata: { namespace = "" }, spec }: StorageBudget) {
+  const labels = spec.selector?.matchLabels;
+  return { namespace, name: labels?.[clusterLabel] ?? "", role: roleIn(labels) };
+}
+
+const statusCommandOf = ({ metadata }: StorageObject) =>
+  `kubectl cnpg status -n ${metadata.namespace} ${metadata.name}`;
+
+const describeNoSwitchover = (cluster: StorageObject) => ({
+  fact:
+    `${qualifiedName(cluster)} has not switched over to a replica. Stopping its primary could ` +
+    "lose writes that no replica has",
+  remedy:
+    `Run ${statusCommandOf(cluster)}. A switchover needs replicas that are ready and streaming, ` +
+    "on other nodes that are not cordoned. Repair or recreate the replicas, and leave the " +
+    "primary running.",
+});
+
+/**
+ * Reads the cluster that a budget protects. While an instance is down, a cordon does not help the
+ * primary: it either finds no successor, or becomes a replica that the cluster cannot spare. See
+ * `setPrimaryOnSchedulableNode` in the operator's internal/controller.
+ */
+async function readProtected(list: ListResources, budget: StorageBudget) {
+  const { role, ...metadata } = selectedBy(budget);
+  const name = qualifiedName({ metadata });
+  const cluster = (await list<Cluster>("clusters")).find((each) => qualifiedName(each) === name);
+  // `findDrainBlockers` has the advice for a single instance.
+  const [unready] = cluster && cluster.spec.instances > 1 ? findProblems(cluster) : [];
+  const { currentPrimary, targetPrimary } = cluster?.status ?? {};
+  return {
+    metadata,
+    maySwitch: role === "primary" && !unready,
+    delaySeconds: currentPrimary === targetPrimary ? (unready?.delaySeconds ?? 0) : Infinity,
+  };
+}
+
+/** Explains a closed budget. A Cluster's status does not say whether its replicas stream. */
+async function explainBudget(list: ListResources, budget: StorageBudget): Promise<Refusal> {
+  const { maySwitch, delaySeconds, ...cluster } = await readProtected(list, budget);
+  if (maySwitch) return { ...describeNoSwitchover(cluster), delaySeconds };
+  return {
+    fact: `${qualifiedName(cluster)} cannot spare another instance`,
+    remedy: `Run ${statusCommandOf(cluster)}, and repair the instances that are not ready.`,
+    delaySeconds,
+  };
+}
 
 const isHibernated = ({ metadata }: Cluster) =>
   metadata.annotations?.["cnpg.io/hibernation"] === "on";
@@ -91,9 +167,8 @@ function findProblems(object: Cluster): StorageProblem[] {
       message,
       count: object.spec.instances - ready,
       waitPolicy: "until-stalled",
-      // An instance shows no progress while it replays its log. A fenced instance never becomes
-      // ready.
-      delaySeconds: annotations["cnpg.io/fencedInstances"] ? 0 : 900,
+      // A fenced instance never becomes ready.
+      delaySeconds: annotations["cnpg.io/fencedInstances"] ? 0 : startSeconds,
     },
   ];
 }
@@ -118,9 +193,21 @@ async function readData({
     const volume = persistentVolumes.find(({ name }) => name === claim.spec.volumeName);
     // Any user's claim can name any volume, so check that the volume is bound to this claim.
     if (volume?.claim !== `${claim.metadata.namespace}/${claim.metadata.name}`) return [];
-    const copies = readyCopiesOf(instances.filter((pod) => clusterOf(pod) === clusterOf(claim)));
-    const description = `the PostgreSQL cluster ${clusterOf(claim)}`;
-    return [{ ...volume, description, replication: { copies, needed: 1 } }];
+    const pods = instances.filter((pod) => clusterOf(pod) === clusterOf(claim));
+    const { namespace = "", labels } = claim.metadata;
+    const command = statusCommandOf({
+      metadata: { namespace, name: labels?.[clusterLabel] ?? "" },
+    });
+    // Only the primary is known to have every write. A replica can be Ready without streaming.
+    const replication = {
+      copies: readyCopiesOf(pods.filter(isPrimary)),
+      needed: 1,
+      unconfirmed: {
+        copies: readyCopiesOf(pods),
+        note: `phoebe cannot tell whether its replicas are up to date, so check with ${command}`,
+      },
+    };
+    return [{ ...volume, description: `the PostgreSQL cluster ${clusterOf(claim)}`, replication }];
   });
   return { volumes, disposable: [] };
 }

@@ -27,6 +27,8 @@ export interface Volume {
     readonly copies: readonly Copy[];
     /** How many healthy copies must remain. */
     readonly needed: number;
+    /** Copies that do not count because they may be out of date, and a note that says so. */
+    readonly unconfirmed?: { readonly copies: readonly Copy[]; readonly note: string };
   };
 }
 

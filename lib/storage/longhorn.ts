@@ -1,7 +1,7 @@
 import { abbreviate } from "../util/strings.ts";
 import { type Copy, type DataSource, type KnownData, pathOf } from "./data.ts";
 import type { ListResources, StorageObject } from "./objects.ts";
-import type { StorageProblem, StorageSystem } from "./system.ts";
+import type { Refusal, StorageBudget, StorageProblem, StorageSystem } from "./system.ts";
 
 interface Volume extends StorageObject {
   readonly spec?: { readonly numberOfReplicas?: number };
@@ -54,10 +54,16 @@ export const longhorn: StorageSystem = {
   name: "Longhorn",
   group: "longhorn.io",
   version: "v1beta2",
-  // Identifies the PodDisruptionBudgets that Longhorn relaxes once the node is cordoned.
-  pdbSelectorSubstring: "longhorn.io/",
   healthFrom: "volumes",
-  pdbNamespacesFrom: "settings",
+  // A volume reports no health while it is being attached again.
+  statusLagSeconds: 60,
+  budgets: {
+    matches: ({ spec }) =>
+      spec.selector?.matchLabels?.["longhorn.io/component"] === "instance-manager",
+    namespacesFrom: "settings",
+    needsCordon: async () => true,
+    explain: explainBudget,
+  },
   csiDrivers: [/^driver\.longhorn\.io$/],
   override: {
     form: "longhorn/<namespace>/<claim>=<replicas>",
@@ -117,9 +123,7 @@ export const longhorn: StorageSystem = {
   },
 
   async findDrainBlockers(list, nodeName) {
-    const settings = await list<{ value: string }>("settings");
-    const setting = settings.find(({ metadata }) => metadata.name === "node-drain-policy");
-    const policy = setting?.value ?? "block-if-contains-last-replica";
+    const policy = await readDrainPolicy(list);
     // The other policies permit the drain, or move the data first.
     if (!["block-if-contains-last-replica", "allow-if-replica-is-stopped"].includes(policy))
       return [];
@@ -149,6 +153,48 @@ export const longhorn: StorageSystem = {
     ];
   },
 };
+
+async function readDrainPolicy(list: ListResources): Promise<string> {
+  const settings = await list<{ value: string }>("settings");
+  const setting = settings.find(({ metadata }) => metadata.name === "node-drain-policy");
+  return setting?.value ?? "block-if-contains-last-replica";
+}
+
+/**
+ * Explains the budget of a node's instance manager. Longhorn deletes that budget once no volume is
+ * attached to the cordoned node, and the drain policy is met. It logs the exact reason: see
+ * `syncInstanceManagerPDB` in longhorn-manager's controller/instance_manager_controller.go.
+ */
+async function explainBudget(
+  list: ListResources,
+  { metadata: { namespace } }: StorageBudget,
+  nodeName: string,
+): Promise<Refusal> {
+  const [policy, volumes, replicas, last] = await Promise.all([
+    readDrainPolicy(list),
+    list<Volume>("volumes"),
+    list<Replica>("replicas"),
+    findVolumesOnlyOn(list, nodeName),
+  ]);
+  const hasReplica = ({ metadata }: Volume) =>
+    replicas.some(({ spec }) => spec.volumeName === metadata.name && spec.nodeID === nodeName);
+  const attached = volumes.filter(({ status }) => status?.currentNodeID === nodeName);
+  const movesAll = policy === "block-for-eviction";
+  const held = movesAll ? volumes.filter(hasReplica) : last;
+  const namesOf = (some: readonly Volume[]) => abbreviate(some.map(volumeName));
+  const reasons = [
+    held.length > 0 && `holds ${movesAll ? "a" : "the last"} replica of ${namesOf(held)}`,
+    attached.length > 0 && `has ${namesOf(attached)} attached`,
+  ].filter(Boolean);
+  const isMoving = policy.startsWith("block-for-eviction") && held.length > 0;
+  return {
+    fact: `${nodeName} still ${reasons.join(" and ") || "has a protected instance manager"}`,
+    remedy:
+      "Detach the node's volumes, and make room for its replicas on another node. To see what " +
+      `Longhorn waits for, run kubectl -n ${namespace} logs -l app=longhorn-manager --tail=-1 | grep PDB.`,
+    delaySeconds: isMoving ? Infinity : 0,
+  };
+}
 
 /**
  * How many seconds Longhorn waits for a failed replica to return, before it builds a new one.

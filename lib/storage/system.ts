@@ -2,7 +2,7 @@
  * The interface to storage systems that replicate data across nodes. To support another system,
  * implement `StorageSystem` in a file of this folder, and add it to the list in systems.ts.
  */
-import type { Pod } from "../clients/kubernetes/types.ts";
+import type { LabelSelector, Pod } from "../clients/kubernetes/types.ts";
 import type { DataSource, KnownData } from "./data.ts";
 import type { ListResources } from "./objects.ts";
 
@@ -46,6 +46,41 @@ export interface DrainBlocker {
   readonly remedy: string;
 }
 
+/** Why a storage system's disruption budget is closed. The remedy says how to see the details. */
+export interface Refusal extends DrainBlocker {
+  /** As in `StorageProblem`. `Infinity` if the system is at work, but shows no progress. */
+  readonly delaySeconds: number;
+}
+
+/** The fields of a PodDisruptionBudget by which a storage system recognizes it. */
+export interface StorageBudget {
+  readonly metadata: Pick<Pod["metadata"], "name" | "namespace">;
+  readonly spec: { readonly selector?: LabelSelector };
+}
+
+/** The PodDisruptionBudgets with which a storage system protects its data. */
+interface StorageBudgets {
+  /** Whether a budget has the selector of one of them. */
+  matches(budget: StorageBudget): boolean;
+  /** A resource, such as `clusters`, that has an object in each namespace with such a budget. */
+  readonly namespacesFrom: string;
+  /**
+   * Whether a closed budget only waits for its node to be cordoned. phoebe waits for such a budget
+   * during the drain, and for any other budget before the cordon.
+   */
+  needsCordon(list: ListResources, budget: StorageBudget): Promise<boolean>;
+  /** Explains why a budget refuses an eviction from a node. */
+  explain(list: ListResources, budget: StorageBudget, nodeName: string): Promise<Refusal>;
+  /** Returns the database that has to switch to another primary before a budget allows a drain. */
+  switchoverOf?(budget: StorageBudget): string | undefined;
+}
+
+/** What a drain does with a node's pods. Those that stay go down with the node. */
+export interface DrainedPods {
+  readonly evicted: readonly Pod[];
+  readonly staying: readonly Pod[];
+}
+
 /** A replica, a database instance or a Ceph daemon. */
 export type DataCopy =
   { readonly pod: Pod } | { readonly nodeName: string | undefined; readonly works: boolean };
@@ -78,8 +113,6 @@ interface StorageOverride {
   readonly allows: string;
   /** Whether the stack file accepts the override. A pattern selects the overrides that it accepts. */
   readonly mayBePermanent: boolean | RegExp;
-  /** The last words that the stack file accepts, to suggest for a misspelled word. */
-  readonly permanentEndings?: readonly string[];
 }
 
 /** Everything that phoebe knows about one storage system. */
@@ -99,13 +132,9 @@ export interface StorageSystem {
   readonly checkedPodLabel?: string;
   /** The resource whose objects report the health, such as `volumes`. */
   readonly healthFrom: string;
-  /**
-   * A substring of the selectors of this system's own PodDisruptionBudgets. They are not reported
-   * as blocking a drain, because the system relaxes them once the node is cordoned.
-   */
-  readonly pdbSelectorSubstring: string;
-  /** A resource, such as `clusters`, that has an object in each namespace with such a budget. */
-  readonly pdbNamespacesFrom: string;
+  /** For how long after a node's disruption the reported health may not show that disruption. */
+  readonly statusLagSeconds: number;
+  readonly budgets: StorageBudgets;
   /** @param now - Seconds since the Unix epoch. */
   readHealth(list: ListResources, now: number): Promise<StorageHealth>;
   /** Lists the copies of the data that a problem is about. Empty if they are not known. */
@@ -119,6 +148,6 @@ export interface StorageSystem {
   findDrainBlockers?(
     list: ListResources,
     nodeName: string,
-    pods: readonly Pod[],
+    pods: DrainedPods,
   ): Promise<DrainBlocker[]>;
 }

@@ -45,7 +45,7 @@ test("a node is drained if the only other one has a cordon that phoebe will remo
 test("a drain logs the PodDisruptionBudgets that block it, except those of storage", async () => {
   const sim = await smallCluster();
   sim.user.looksForStops = false;
-  const labels = { app: "web", "cnpg.io/cluster": "pg" };
+  const labels = { app: "web", "cnpg.io/cluster": "pg", "cnpg.io/instanceRole": "primary" };
   const budget = (name: string, matchLabels?: object) => ({
     metadata: { name, namespace: "ns" },
     spec: { selector: matchLabels && { matchLabels } },

@@ -21,7 +21,7 @@ import {
 } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
 import type { Simulation } from "./simulation.ts";
-import { actionsOf, codesOf, lastingNamesOf } from "./stops.ts";
+import { actionsOf, codesOf, lastingNamesOf, oneRunNamesOf } from "./stops.ts";
 
 /** Returns a function for the most replicas that were missing or behind at once. */
 const trackDegraded = (sim: Simulation) =>
@@ -44,98 +44,51 @@ describe("Ceph", () => {
     await expectOneRun(sim);
   });
 
-  test("with a pool that is always undersized needs one line, for an upgrade and an edit", async () => {
-    const { sim, storage } = await ordinaryCluster({ workers: 3, storage: "ceph" });
-    storage.undersized = undersized;
-    sim.stack.patch("needsReboot");
-    await expectOneDecision(sim, pool);
-  });
-
-  test("is still awaited while it recovers, although the pool is allowed", async () => {
-    const { sim, storage } = await ordinaryCluster({ storage: "ceph", stack: { allow: [pool] } });
-    Object.assign(storage, { undersized, rebuildSeconds: 1800 });
-    const degraded = trackDegraded(sim);
-    await expectOneRun(sim);
-    expect(degraded()).toBe(1);
-  });
-
-  describe("whose placement groups are all undersized", () => {
-    const allUndersized = { objects: 9000, degradedPgs: 33, pgs: 33 };
-    const name = "ceph/storage/rook-ceph/PG_DEGRADED=66";
-
-    async function withAllUndersized(allow: string[]) {
-      const cluster = await ordinaryCluster({ storage: "ceph", stack: { allow } });
-      cluster.storage.undersized = { ...allUndersized };
+  describe("with a pool that is always undersized, and without Rook's budgets,", () => {
+    async function withUndersizedPool() {
+      const cluster = await ordinaryCluster({ storage: "ceph" });
+      Object.assign(cluster.storage, { undersized: { ...undersized }, managesBudgets: false });
+      declareUpgrade(cluster.sim);
       return cluster;
     }
 
-    test.each([0, 120, 200])("is awaited if its recovery begins after %i s", async (pause) => {
-      const { sim, storage } = await withAllUndersized([name]);
-      storage.rebuildSeconds = 1200;
-      rewriteApi(/cephclusters/, (answer) => {
-        const { details, lastChecked } = answer.items[0].status.ceph;
-        const check = details.PG_DEGRADED;
-        if (check.message.includes("66 pgs undersized")) details.OSD_DOWN = { message: "1 down" };
-        // The same placement groups are affected, so only the number of objects shows a recovery.
-        check.message = check.message.replace(/\d+ pgs/g, "33 pgs");
-        const begunBy = Date.parse(lastChecked) / 1000 - pause;
-        if (storage.degraded.some(({ replicaSynced }) => replicaSynced.followsSince > begunBy))
-          check.message = check.message.replace(/\d+\//, "29000/");
-        return answer;
-      });
+    test("needs an override for each run, and is still awaited while it recovers", async () => {
+      const { sim, storage } = await withUndersizedPool();
+      storage.rebuildSeconds = 1800;
       const degraded = trackDegraded(sim);
-      await expectOneRun(sim);
+      const run = await sim.up();
+      expect([oneRunNamesOf(run), lastingNamesOf(run)]).toEqual([[pool], []]);
+      await converge(sim, { allow: [pool] });
       expect(degraded()).toBe(1);
     });
 
-    /** As while a snapshot is being trimmed. */
-    function shrinkPool(sim: Simulation): void {
-      const { scheduler, storage } = sim.cluster;
-      const shrink = () => {
-        storage.undersized.objects--;
-        scheduler.after(30, shrink);
-      };
-      shrink();
-    }
-
-    test("needs one run while the allowed pool shrinks", async () => {
-      const { sim } = await withAllUndersized([name]);
-      shrinkPool(sim);
-      await expectOneRun(sim);
+    test("stops for a lost OSD, although the pool is allowed", async () => {
+      const { sim } = await withUndersizedPool();
+      sim.inject("replicaFailed", "c3");
+      sim.wait(120);
+      expectStopped(await sim.up({ allow: [pool] }), ["preflight", "65 pgs undersized"]);
     });
 
-    test("is named at once while the pool shrinks", async () => {
-      const { sim } = await withAllUndersized([]);
-      shrinkPool(sim);
-      await expectStopAtOnce(sim, name);
+    test("offers no override with the size that a recovery has added", async () => {
+      const { sim, storage } = await withUndersizedPool();
+      storage.rebuildSeconds = 1200;
+      sim.powerCycle("c3");
+      sim.wait(240);
+      expect(oneRunNamesOf(await sim.up())).toEqual([pool]);
     });
-  });
 
-  test("stops for a lost OSD, although the pool is allowed", async () => {
-    const { sim, storage } = await ordinaryCluster({ storage: "ceph", stack: { allow: [pool] } });
-    storage.undersized = undersized;
-    sim.inject("replicaFailed", "c3");
-    await expectStopAtOnce(sim, "PG_DEGRADED");
-  });
-
-  // With any size in the stack file, a later loss of that size would go unnoticed.
-  test("offers no name with the size that a recovery has added", async () => {
-    const { sim, storage } = await ordinaryCluster({ storage: "ceph" });
-    Object.assign(storage, { undersized, rebuildSeconds: 1200 });
-    declareUpgrade(sim);
-    sim.powerCycle("c3");
-    sim.wait(240);
-    expect(lastingNamesOf(await sim.up())).toEqual([pool]);
-  });
-
-  test("does not take a count that grows with new writes for progress", async () => {
-    const { sim, storage } = await ordinaryCluster({ storage: "ceph" });
-    storage.undersized = { ...undersized };
-    sim.onEveryCall(() => storage.undersized.objects++);
-    declareUpgrade(sim);
-    const run = await sim.up();
-    expectStopped(run, ["preflight", { permanentOverride: pool }]);
-    expect(run.seconds).toBeLessThan(600);
+    test.each([
+      ["grows with new writes", 1],
+      ["shrinks with deletions", -1],
+    ])("does not take a count that %s for progress", async (_, step) => {
+      const { sim, storage } = await withUndersizedPool();
+      storage.undersized.objects = 9000;
+      sim.wait(120);
+      sim.onEveryCall(() => {
+        storage.undersized.objects += step;
+      });
+      expectStopped(await sim.up(), ["preflight", { override: pool }]);
+    });
   });
 });
 
@@ -148,7 +101,9 @@ describe.each(["longhorn", "ceph"] as const)("a rebuild of over an hour, with %s
   }
 
   test("advises another run, and offers no way past it", async () => {
-    expect(actionsOf(await (await withSlowRebuilds()).up())).toEqual(["wait"]);
+    expect(actionsOf(await (await withSlowRebuilds()).up())).toEqual(
+      kind === "ceph" ? ["wait", "repair"] : ["wait"],
+    );
   });
 
   test("ends without two replicas ever missing, for a user who follows the advice", async () => {
@@ -241,17 +196,19 @@ describe("CloudNativePG", () => {
     await converge(sim);
   });
 
-  test("offers a line for an instance that may be starting only on a condition", async () => {
+  test("without budgets offers a line for an instance that may be starting only on a condition", async () => {
     const { sim, storage } = await ordinaryCluster();
     const database = storage.addDatabase("pg", ["c1", "c2", "c3"]);
+    database.budget = undefined;
     database.failsOn = ({ hostname }) => hostname === "c3";
     declareUpgrade(sim);
     expect(await previewText(sim)).toContain("Only if this state is normal");
   });
 
-  test("needs one line for an instance that never starts, and waits for the others", async () => {
+  test("without budgets needs one line for an instance that never starts, and waits for the others", async () => {
     const { sim, storage } = await ordinaryCluster();
     const database = storage.addDatabase("pg", ["c1", "c2", "c3"]);
+    database.budget = undefined;
     database.failsOn = ({ hostname }) => hostname === "c3";
     const outage = trackOutage(sim, database);
     await expectOneDecision(sim, "cloudnativepg/apps/pg=1");
@@ -290,7 +247,8 @@ describe.each([
     for (const run of [halt, await sim.up()]) {
       expectFailed(run, ["halted", quote]);
       expectFailed(run, ["halted", { nodes: ["c2"] }]);
-      expect(actionsOf(run)).toEqual(["go-back", "allow"]);
+      // Only Longhorn's budgets would let the next node go down.
+      expect(actionsOf(run)).toEqual(kind === "longhorn" ? ["go-back", "allow"] : ["go-back"]);
     }
   });
 

@@ -230,10 +230,9 @@ describe("a fault that only a reboot reveals", () => {
 });
 
 test("stops of different kinds are all named at once", async () => {
-  const { sim, workloads, storage } = await ordinaryCluster({ storage: "ceph" });
-  storage.undersized = { objects: 0, degradedPgs: 0, pgs: 1 };
+  const { sim, workloads, storage } = await ordinaryCluster({ storage: "longhorn" });
+  storage.unschedulable.set("library", 1);
   workloads.add("Pod", "debug", { on: ["c2"] });
   workloads.add("Deployment", "plex", { on: ["c3"], budget: single });
-  const pool = "ceph/storage/rook-ceph/PG_DEGRADED=1";
-  await expectOneDecision(sim, pool, "pod/apps/debug", "pdb/apps/plex");
+  await expectOneDecision(sim, "longhorn/apps/library=1", "pod/apps/debug", "pdb/apps/plex");
 });

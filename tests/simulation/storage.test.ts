@@ -5,21 +5,24 @@ import type { RolloutChange } from "../../lib/rollout/health/halt.ts";
 import { imageIdOf } from "../../lib/rollout/model/node-state.ts";
 import { ApiError } from "../../lib/util/errors.ts";
 import { answerOf, declaredNode } from "./decisions.ts";
+import { expectOneRun, ordinaryCluster } from "./everyday.ts";
 import {
   advisedSkips,
   converge,
   disruptionsOf,
   expectFailed,
   expectStopped,
-  expectSuccess,
   previewText,
   rewriteApi,
+  rewriteNode,
   smallCluster,
   throwing,
 } from "./helpers.ts";
 import type { Json } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
+import { timestamp } from "./model/storage.ts";
 import { actionsOf } from "./stops.ts";
+import type { RunResult } from "./user.ts";
 
 describe("storage", () => {
   async function pendingReboot(storage: "ceph" | "longhorn") {
@@ -52,24 +55,16 @@ describe("storage", () => {
     expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
   });
 
-  test.each([1, 2])(
-    "an HTTP 429 on storage check %i is retried within seconds",
-    async (failing) => {
-      const sim = await pendingReboot("longhorn");
-      const times: number[] = [];
-      sim.user.looksForStops = false;
-      rewriteApi(/v1beta2\/volumes/, (answer) => {
-        // The comparisons with the baseline follow the gate's readings.
-        if (sim.cluster.baseline || sim.history().includes("> drain")) return answer;
-        if (times.push(sim.cluster.scheduler.now) === failing) throw new ApiError(429, "slow down");
-        return answer;
-      });
-      await converge(sim);
-      // The last one is that of the first comparison.
-      expect(times).toHaveLength(4);
-      expect(Math.max(...times) - Math.min(...times)).toBeLessThan(70);
-    },
-  );
+  test("an HTTP 429 on the storage check is retried", async () => {
+    const sim = await pendingReboot("longhorn");
+    let failures = 0;
+    rewriteApi(/v1beta2\/volumes/, (answer) => {
+      if (sim.cluster.lease?.holders.length && failures++ === 0)
+        throw new ApiError(429, "slow down");
+      return answer;
+    });
+    expect((await converge(sim)).log.join()).toMatch(/waiting for healthy storage: .*slow down/);
+  });
 
   test("an error never counts as healthy", async () => {
     const sim = await pendingReboot("longhorn");
@@ -163,13 +158,16 @@ describe("the storage gate", () => {
       details: { ...details, [check]: { severity: "HEALTH_ERR", message: check } },
     });
 
-  test("reports a crashed module of Ceph's manager, and goes on", async () => {
-    const { error, log } = await upgradeWithCeph(cephError("MGR_MODULE_ERROR"));
-    expect(error).toBe("");
-    expect(log.join()).toContain("Ceph: MGR_MODULE_ERROR");
-  });
+  test.each(["MGR_MODULE_ERROR", "AUTH_INSECURE_SERVICE_KEY_TYPE", "OSD_OUT_OF_ORDER_FULL"])(
+    "reports Ceph's error %s, and goes on",
+    async (check) => {
+      const { error, log } = await upgradeWithCeph(cephError(check));
+      expect(error).toBe("");
+      expect(log.join()).toContain(`Ceph: ${check}`);
+    },
+  );
 
-  test("stops at any other error, and offers its name only for one run", async () => {
+  test("stops at an error about data, and offers its name only for one run", async () => {
     const run = await upgradeWithCeph(cephError("OSD_FULL"));
     expectStopped(run, ["preflight", { override: "ceph/storage/rook-ceph/OSD_FULL" }]);
     expect(run.error).toContain("can lose data");
@@ -196,30 +194,57 @@ describe("the storage gate", () => {
     await converge(sim);
   });
 
-  test("offers no lasting name for data that is degraded because an OSD is down", async () => {
-    const details = {
-      OSD_DOWN: { message: "1 osds down" },
-      PG_DEGRADED: { message: "9 pgs undersized" },
-    };
+  test("offers no lasting override for degraded data after a dead OSD is marked out", async () => {
+    const details = { PG_DEGRADED: { message: "3 pgs degraded, 8 pgs undersized" } };
     const run = await upgradeWithCeph((status) => ({ ...status, details }));
-    expectStopped(run, ["preflight", { override: "ceph/storage/rook-ceph/OSD_DOWN=9" }]);
-    expect(run.error).toContain("can lose data");
+    expectStopped(run, ["preflight", { override: "ceph/storage/rook-ceph/PG_DEGRADED=11" }]);
+    expect(run.error).not.toContain("phoebe:allow");
   });
 });
 
-test("storage that was degraded between two healthy readings is read once more", async () => {
-  const sim = await smallCluster({ storage: "longhorn" });
-  let readings = 0;
-  rewriteApi(/v1beta2\/volumes/, ({ items }) => {
-    // The comparisons with the baseline follow the gate's readings.
-    if (sim.cluster.baseline || sim.history().includes("> drain")) return { items };
-    return {
-      items: ++readings === 2 ? [{ ...items[0], status: { robustness: "degraded" } }] : items,
-    };
+describe("healthy storage", () => {
+  const waitsIn = ({ log }: RunResult) =>
+    log.filter((line) => /checking once more|waiting for healthy storage/.test(line));
+
+  test.each(["longhorn", "ceph"] as const)(
+    "is not waited for on a quiet cluster: %s",
+    async (storage) => {
+      const { sim } = await ordinaryCluster({ storage });
+      sim.wait(600);
+      sim.stack.patch("needsReboot", "c1");
+      expect(waitsIn(await converge(sim))).toEqual([]);
+    },
+  );
+
+  test("is not read again if a node's verification has outlasted the status's lag", async () => {
+    const { sim, storage } = await ordinaryCluster();
+    storage.addDatabase("pg", ["c1", "c2"]).startSeconds = 1;
+    expect(waitsIn(await expectOneRun(sim))).toEqual([]);
   });
-  await expectSuccess(sim, sim.reboot("w1"));
-  // The last one is that of the first comparison.
-  expect(readings).toBe(5);
+
+  /** Makes c2 report that it has become Ready at this time. */
+  function claimReadyAt(lastTransitionTime: string | undefined) {
+    const conditions = [{ type: "Ready", status: "True", lastTransitionTime }];
+    rewriteNode("c2", (node) => ({ ...node, status: { ...node.status, conditions } }));
+  }
+
+  test("is read again after a node has returned, and a late problem counts", async () => {
+    const { sim } = await ordinaryCluster({ storage: "longhorn" });
+    claimReadyAt(timestamp(sim.cluster.scheduler.now));
+    sim.later(50, () => sim.inject("replicaFailed", "c2"));
+    expectStopped(await sim.reboot("c1"), ["storage-degraded"]);
+  });
+
+  test.each(["2100-01-01T00:00:00Z", undefined])(
+    "is read once more if a node returned at %s",
+    async (time) => {
+      const { sim } = await ordinaryCluster({ storage: "longhorn" });
+      claimReadyAt(time);
+      expect(waitsIn(await sim.reboot("c1"))).toEqual([
+        expect.stringContaining("once more in 60 s"),
+      ]);
+    },
+  );
 });
 
 test("a node is not drained if the last reading of storage gets no answer", async () => {
@@ -271,5 +296,9 @@ test("a revert waits for a rebuild, because it is unknown which nodes that needs
     batch: { id: "revert", runId: "revert" },
     disrupts: true,
   };
-  expect(await answerOf(sim, (context) => isStorageHealthy(context, node, revert))).toBe(false);
+  expect(
+    await answerOf(sim, (context) =>
+      isStorageHealthy(context, { node, change: revert, drains: true }),
+    ),
+  ).toBe(false);
 });

@@ -13,7 +13,7 @@ import { controllerOf, isMirrorPod, isPodReady } from "../model/pods.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { listActivePods, listItems, listPodsOn } from "../observe/kubernetes.ts";
 import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
-import type { Remedy } from "../stop/remedy.ts";
+import { type Remedy, repair } from "../stop/remedy.ts";
 import type { Stop, StopNode } from "../stop/stop.ts";
 import type { PersistentVolume } from "./placement.ts";
 import { canAcceptPods, canRunOn, isSwitchedOff, matchesLabels } from "./placement.ts";
@@ -90,7 +90,7 @@ export interface EvictionObstacle {
 export const obstacleSecondsOf = (cluster: ReadContext["cluster"]) =>
   Math.max(cluster.nodeTimeoutSeconds, cluster.drainTimeoutSeconds);
 
-/** Lists the obstacles to evicting these pods, each once. */
+/** Lists the obstacles to evicting these pods, each once. See also storage-budgets.ts. */
 export function findEvictionObstacles(
   pods: readonly Pod[],
   budgets: readonly Budget[],
@@ -131,13 +131,20 @@ export function obstaclesBlockDrain(
   };
 }
 
-/** Builds the `Stop` for a drain that a storage system would never let finish. */
-export const storageBlocksDrain = (node: StopNode, blockers: readonly DrainBlocker[]): Stop => ({
-  code: "drain-blocked",
-  nodes: [node],
-  facts: blockers.map(({ fact }) => fact),
-  remedies: blockers.map(({ remedy }) => ({ action: "repair", instruction: remedy })),
-});
+/** Adds to a stop why storage holds a node back, if it does. The stop then offers no bypass. */
+export function withRefusals(stop: Stop, refusals: readonly DrainBlocker[]): Stop {
+  if (refusals.length === 0) return stop;
+  return {
+    ...stop,
+    facts: [...(stop.facts ?? []), ...refusals.map(({ fact }) => fact)],
+    remedies: [...(stop.remedies ?? []), ...refusals.map(({ remedy }) => repair(remedy))],
+    isRefusedByStorage: true,
+  };
+}
+
+/** Builds the `Stop` for a drain that a storage system does not allow. */
+export const storageBlocksDrain = (node: StopNode, blockers: readonly DrainBlocker[]) =>
+  withRefusals({ code: "drain-blocked", nodes: [node] }, blockers);
 
 /** Lists all pods, on any node, that share a disruption budget with one of these pods. */
 export async function listBudgetPeers(api: KubernetesClient, pods: readonly Pod[]): Promise<Pod[]> {
@@ -157,9 +164,9 @@ function obstaclesOf(pod: Pod, budgets: readonly Budget[]): EvictionObstacle[] {
     const clears = pod.spec.restartPolicy === "Never" ? "once it has finished" : "never";
     return [{ ...lasting, clears, name: `pod/${idOf(pod)}`, message }];
   }
-  if (pod.status.phase === "Pending" || pod.metadata.deletionTimestamp) return [];
+  if (ignoresBudgets(pod)) return [];
 
-  const covering = budgets.filter((budget) => covers(budget, pod) && !budget.isOfStorage);
+  const covering = budgets.filter((budget) => covers(budget, pod) && !budget.storageSystem);
   // Kubernetes never evicts a pod that several budgets select.
   if (covering.length > 1) {
     const message = `the PodDisruptionBudgets ${covering.map(idOf).join(" and ")} select the same pod`;
@@ -198,6 +205,13 @@ const covers = ({ metadata, spec: { selector } }: Budget, pod: Pod) =>
   selector &&
   metadata.namespace === pod.metadata.namespace &&
   matchesLabels(selector, pod.metadata.labels);
+
+const ignoresBudgets = ({ status, metadata }: Pod) =>
+  status.phase === "Pending" || Boolean(metadata.deletionTimestamp);
+
+/** Whether a budget keeps a drain from evicting a pod now. */
+export const protects = (budget: Budget, pod: Pod) =>
+  covers(budget, pod) && isDrained(pod) && !ignoresBudgets(pod) && refusesEviction(budget, pod);
 
 function refusesEviction({ spec, status }: Budget, pod: Pod): boolean {
   if (status?.disruptionsAllowed !== 0) return false;

@@ -262,7 +262,8 @@ async function explainStop(
   if (!baseline?.changes.length) return error;
   if (error.stop.code === "storage-degraded" && !isRepair) {
     const halt = await orUnknown(findStorageHalt(context, peers, baseline, error.stop));
-    if (halt) return halt;
+    const { isRefusedByStorage } = error.stop;
+    if (halt) return new StopError({ ...halt.stop, isRefusedByStorage });
   }
   const { changed, goBack } = await readRolloutSoFar(context, peers, baseline);
   const damage = isRepair ? [] : ((await orUnknown(reportDamage(context, peers, baseline))) ?? []);

@@ -9,6 +9,7 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { timeoutSecondsOf } from "../../config/health-checks.ts";
 import { isAllowed } from "../../config/overrides.ts";
+import type { Refusal } from "../../storage/system.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { nameOfFault, severitiesOf, worseThan } from "../health/faults.ts";
 import { ownerOf } from "../health/workloads.ts";
@@ -40,7 +41,9 @@ import {
   obstaclesBlockDrain,
   planDrain,
   storageBlocksDrain,
+  withRefusals,
 } from "./evictions.ts";
+import { findClosedBudgets, readRefusalsBeforeCordon } from "./storage-budgets.ts";
 
 /**
  * Reads what would stop the planned changes, except the problems that the user allows.
@@ -66,6 +69,9 @@ export async function runPreflightChecks(
     guardedBy(gate).length > 0 && !skips.some((skip) => skip.gate === gate);
 
   const budgets = guardedBy("drain").length > 0 ? await listBudgets(api) : [];
+  const readRefusals = (node: NodeRef) =>
+    readRefusalsBeforeCordon(api, node, { nodes, budgets }, context.clock.now());
+  const refusals = (await pMap(guardedBy("drain"), readRefusals, { concurrency: 8 })).flat();
   const readDrain = (node: NodeRef) =>
     checkDrain(context, api, { node, nodes, budgets, checksStorage: applies("storage") });
   const [drains, ...others] = await Promise.all([
@@ -75,7 +81,7 @@ export async function runPreflightChecks(
     // Skip storage while phoebe has a node cordoned. That cordon keeps storage degraded, and the
     // run removes the cordon before it checks storage.
     applies("storage") && nodes.length > 1 && !nodes.some(hasOurCordon)
-      ? findStorageStops(context, api)
+      ? findStorageStops(context, api, refusals)
       : [],
     applies("checks") ? findFailingChecks(context, api) : [],
   ]);
@@ -84,7 +90,10 @@ export async function runPreflightChecks(
     stops: [...others.flat(), ...drains.flatMap(({ stops }) => stops)].filter(
       ({ name }) => !name || !isAllowed(allowed, name),
     ),
-    warnings: drains.flatMap(({ warnings }) => warnings),
+    warnings: [
+      ...refusals.map(({ fact }) => `${fact}. The run has to wait for that`),
+      ...drains.flatMap(({ warnings }) => warnings),
+    ],
   };
 }
 
@@ -138,6 +147,7 @@ async function findAbsenceStops(
 async function findStorageStops(
   context: ReadContext,
   api: KubernetesClient,
+  refusals: readonly Refusal[],
 ): Promise<ExpectedStop[]> {
   const problems = awaitedIn(await readStorage(context, api));
   const baseline = problems.length > 0 ? await readBaseline(api) : undefined;
@@ -151,7 +161,10 @@ async function findStorageStops(
       const remedies = allowPermanentlyOrForRun(name, context.overrides.allow);
       return {
         ...asAwaited(problem, context.cluster.storageTimeoutSeconds),
-        stop: { code: "storage-degraded", facts: [problem.message], remedies },
+        stop: withRefusals(
+          { code: "storage-degraded", facts: [problem.message], remedies },
+          refusals,
+        ),
         name,
         mayBeRecovering: problem.mayBeRecovering,
       };
@@ -189,12 +202,15 @@ async function checkDrain(
   const { hasRoom, evicted, staying } = await planDrain(api, kubeNode, nodes, "reboot", now);
   const blockers =
     hasRoom && drain.checksStorage
-      ? await findDrainBlockers(api, kubeNode.metadata.name, evicted)
+      ? await findDrainBlockers(api, kubeNode.metadata.name, { evicted, staying })
       : [];
   const obstacles = findEvictionObstacles(evicted, drain.budgets).filter(
     ({ name }) => !isAllowed(allowedIn(context), name),
   );
 
+  const switchovers = findClosedBudgets(evicted, drain.budgets).flatMap(
+    ({ system, budget }) => system.budgets.switchoverOf?.(budget) ?? [],
+  );
   const uncertain = obstacles.filter(({ clears }) => clears === "during the drain");
   return {
     stops: [
@@ -209,6 +225,12 @@ async function checkDrain(
         })),
     ],
     warnings: [
+      ...(switchovers.length > 0 && blockers.length === 0
+        ? [
+            `${hostname}: these databases will switch over to a replica, which pauses their ` +
+              `writes: ${switchovers.join(", ")}`,
+          ]
+        : []),
       ...uncertain.map(
         ({ name, message }) =>
           `${hostname}: ${message}. Its operator has to move the pod during the drain. If the ` +

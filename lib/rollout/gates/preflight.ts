@@ -83,6 +83,7 @@ async function explainStorage(context: ReadContext, stops: readonly Stop[]): Pro
     code: "storage-degraded",
     facts: atStorage.flatMap(({ facts = [] }) => facts),
     remedies: atStorage.flatMap(({ remedies = [] }) => remedies),
+    isRefusedByStorage: atStorage.some((stop) => stop.isRefusedByStorage),
   };
   return [...others, await withFailedCopies(context, joined)];
 }

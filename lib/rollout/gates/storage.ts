@@ -2,6 +2,7 @@
 
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import type { Refusal } from "../../storage/system.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
@@ -14,22 +15,23 @@ import type { NodeRef } from "../model/declared.ts";
 import { trendTracker } from "../model/stall.ts";
 import { attempt, noticeWriter, orUnknown, pauseAfter, sleep } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
+import { listBudgets } from "../observe/budgets.ts";
 import { anyApiServer, getNode, listNodes } from "../observe/kubernetes.ts";
 import {
   asAwaited,
   awaitedIn,
   findCopies,
-  findRecovering,
   findUnrefreshed,
   type LocatedCopy,
   readStorage,
   type StorageCondition,
   type StorageReport,
-  secondsToRuleOutRecovery,
 } from "../observe/storage/checks.ts";
 import { StopError } from "../stop/error.ts";
 import type { Remedy } from "../stop/remedy.ts";
 import type { Stop } from "../stop/stop.ts";
+import { withRefusals } from "./evictions.ts";
+import { readRefusalsBeforeCordon, refusalSecondsOf, storageRefuses } from "./storage-budgets.ts";
 
 type Problems = readonly StorageCondition[];
 
@@ -40,33 +42,42 @@ const problemSeconds = 10;
 /** How long a periodically updated status may stay the same. Rook refreshes it once a minute. */
 const refreshSeconds = 120;
 
+/** The disruption that waits for storage. */
+export interface StorageRequest {
+  readonly node: NodeRef;
+  /** Undefined for a change outside a rollout. */
+  readonly change: RolloutChange | undefined;
+  /** Whether a drain follows, which the storage systems' disruption budgets have to allow. */
+  readonly drains: boolean;
+}
+
 /**
- * Waits until storage is healthy in two observations, by default a minute apart, and every
- * periodically updated status (such as Ceph's) has been refreshed between them. One observation is
- * not enough, because its status may date from before the previous node went down.
- *
- * A problem that the user allows does not count, unless it has improved between the observations,
- * which shows that a recovery is under way. With degraded objects, the observations are five
- * minutes apart, because a recovery can pause.
+ * Waits until storage is healthy, in a status that is recent enough to show the last disruption of
+ * a node, and until no storage system holds the node back (storage-budgets.ts). A problem that the
+ * user allows does not count.
  *
  * A revert does not wait for data of which its node holds no working copy. The reboot costs that
  * data nothing, and the revert may be what brings the node's copy back. But if none of several
  * copies works, one that has only failed since the halt may have the latest data, and is waited for.
  *
- * @param change - Undefined for a change outside a rollout.
  * @throws {StopError} After the storage timeout, or once a problem has stalled.
  */
 export async function waitForHealthyStorage(
   context: ReadContext,
-  node: NodeRef,
-  change: RolloutChange | undefined,
+  request: StorageRequest,
 ): Promise<void> {
-  const assertProgress = trackProgress(context, node);
-  const start = context.clock.now();
-  let healthyReport: StorageReport | undefined;
+  const { clock, cluster } = context;
+  const assertProgress = trackProgress(context, request.node);
+  const start = clock.now();
+  let freshness: Freshness | undefined;
+  const read = async () => {
+    const reading = await readVerdict(context, request);
+    freshness ??= await readFreshness(context, request, reading.report);
+    return { ...reading, ...freshness };
+  };
 
   for (;;) {
-    const reading = await attempt(readProblems(context, node, change));
+    const reading = await attempt(read());
     if (reading instanceof RetryableError) {
       const subject = { kind: "storage", name: "all" } as const;
       const unknown = condition(subject, "Reachable", requestFailed(reading.message));
@@ -75,54 +86,84 @@ export async function waitForHealthyStorage(
       continue;
     }
 
-    const { report } = reading;
-    const recovering = healthyReport ? findRecovering(healthyReport, report) : [];
-    const problems = [...reading.problems, ...recovering];
-    if (problems.length === 0 && healthyReport) {
-      const stale = findStale(healthyReport, report);
-      // A "waiting" event without `wait` reports that the wait has ended.
-      if (stale.length === 0) return context.report({ type: "waiting" });
-      await assertProgress(stale);
-      await sleep(context, retrySeconds);
+    const { report, problems, refusals, currentAt, outdated } = reading;
+    const awaited = problems.length > 0 ? problems : findStale(outdated, report);
+    await assertProgress(awaited, refusals);
+    if (awaited.length + refusals.length > 0) {
+      const pause = pauseAfter(clock.now() - start, retrySeconds, problemSeconds);
+      await sleep(context, Math.min(pause, cluster.storageTimeoutSeconds / 60));
       continue;
     }
 
-    healthyReport = problems.length === 0 ? report : undefined;
-    await assertProgress(problems);
-    if (healthyReport)
-      context.log(
-        ["storage is healthy; checking once more", ...messagesOf(report.conditions)].join(". "),
-      );
-    await sleep(context, secondsUntilNextCheck(context, healthyReport, start));
+    const seconds = Math.ceil(currentAt - clock.now());
+    const again = seconds > 0 ? `; checking once more in ${seconds} s` : "";
+    context.log([`storage is healthy${again}`, ...messagesOf(report.conditions)].join(". "));
+    // A "waiting" event without `wait` reports that the wait has ended.
+    if (seconds <= 0) return context.report({ type: "waiting" });
+    await sleep(context, seconds);
   }
 }
 
-/**
- * Returns how long to wait before reading storage again.
- *
- * @param healthy - The last report, if it showed no problem that counts.
- * @param start - When the wait began, in seconds since the Unix epoch.
- */
-function secondsUntilNextCheck(
-  { cluster, clock }: ReadContext,
-  healthy: StorageReport | undefined,
-  start: number,
-) {
-  const timeout = cluster.storageTimeoutSeconds;
-  const interval = Math.min(60, timeout / 60);
-  if (!healthy)
-    return Math.min(interval, pauseAfter(clock.now() - start, retrySeconds, problemSeconds));
-  return Math.max(interval, secondsToRuleOutRecovery(healthy, timeout));
+/** What it takes for a reading of storage to show the last disruption. */
+interface Freshness {
+  /** The earliest time of such a reading, in seconds since the Unix epoch. */
+  readonly currentAt: number;
+  /** The periodically updated statuses, such as Ceph's, that have to be refreshed first. */
+  readonly outdated: StorageReport["refreshedAt"];
 }
 
-/** Reads storage once, and returns whether it is healthy. False if a request fails. */
+/**
+ * Finds out how stale the first reading of storage may be. The last disruption is the rollout's last
+ * change, or the last change of a Node's readiness. A removal and a restore leave neither behind, so
+ * outside a rollout the last disruption counts as having happened just now.
+ */
+async function readFreshness(
+  context: ReadContext,
+  { change }: StorageRequest,
+  first: StorageReport,
+): Promise<Freshness> {
+  const api = await anyApiServer(context);
+  const [kubeNodes, baseline] = await Promise.all([listNodes(api), change && readBaseline(api)]);
+  const now = context.clock.now();
+  const transitions = kubeNodes.map(({ status }) => {
+    const ready = status.conditions?.find(({ type }) => type === "Ready");
+    return Date.parse(ready?.lastTransitionTime ?? "") / 1000 || now;
+  });
+  const disruptedAt = change ? Math.max(baseline?.updatedAt ?? 0, ...transitions) : now;
+  const lagSeconds = Math.min(first.lagSeconds, context.cluster.storageTimeoutSeconds / 60);
+  // During a rollout, the comparison with the baseline relies on a refresh after the last change.
+  const isOutdated = ([, time]: [string, string]) =>
+    baseline ||
+    !(Date.parse(time) / 1000 > Math.max(disruptedAt + lagSeconds, now - refreshSeconds));
+  return {
+    // A kubelet can claim any time, including one in the future.
+    currentAt: Math.min(disruptedAt, now) + lagSeconds,
+    outdated: Object.fromEntries(Object.entries(first.refreshedAt).filter(isOutdated)),
+  };
+}
+
+/** Reads storage once, and returns whether it lets the node go down. False if a request fails. */
 export async function isStorageHealthy(
   context: ReadContext,
-  node: NodeRef,
-  change: RolloutChange | undefined,
+  request: StorageRequest,
 ): Promise<boolean> {
-  const reading = await orUnknown(readProblems(context, node, change));
-  return reading?.problems.length === 0;
+  const reading = await orUnknown(readVerdict(context, request));
+  return reading?.problems.length === 0 && reading.refusals.length === 0;
+}
+
+/** Reads both the problems and the disruption budgets that keep a node from going down. */
+async function readVerdict(context: ReadContext, { node, change, drains }: StorageRequest) {
+  const api = await anyApiServer(context);
+  const [nodes, budgets] = drains
+    ? await Promise.all([listNodes(api), listBudgets(api)])
+    : [[], []];
+  const refusals = await readRefusalsBeforeCordon(
+    api,
+    node,
+    { nodes, budgets },
+    context.clock.now(),
+  );
+  return { ...(await readProblems(context, node, change)), refusals };
 }
 
 /** Reads storage, and selects the problems that keep this node from going down. */
@@ -157,8 +198,8 @@ async function readProblems(
   return { report, problems: (await pMap(problems, mayNeedNode, { concurrency: 4 })).flat() };
 }
 
-const findStale = (earlier: StorageReport, later: StorageReport): Problems =>
-  findUnrefreshed(earlier.refreshedAt, later.refreshedAt).map((stale) => ({
+const findStale = (outdated: Freshness["outdated"], report: StorageReport): Problems =>
+  findUnrefreshed(outdated, report.refreshedAt).map((stale) => ({
     ...stale,
     waitPolicy: "until-stalled",
     delaySeconds: refreshSeconds,
@@ -172,8 +213,9 @@ function trackProgress(context: ReadContext, node: NodeRef) {
   const trendsOf = trendTracker();
   const noticeFor = noticeWriter(context);
   let logged = { summary: "", at: start };
+  let healthySince = start;
 
-  return async (problems: Problems): Promise<void> => {
+  return async (problems: Problems, refusals: readonly Refusal[] = []): Promise<void> => {
     const now = clock.now();
     const trends = trendsOf(
       problems.map((problem) => asAwaited(problem, limit)),
@@ -181,40 +223,44 @@ function trackProgress(context: ReadContext, node: NodeRef) {
     );
     const stalled = problems.filter((problem) => trends.get(conditionId(problem)) === "stalled");
 
-    const summary = abbreviate(messagesOf(problems), "; ");
+    const facts = [...messagesOf(problems), ...refusals.map(({ fact }) => fact)];
+    const summary = abbreviate(facts, "; ");
     const reason = truncate(summary, 400) || "healthy, checking once more";
     const wait = { condition: "healthy storage", reason, topic: "storage", endsAt: start + limit };
-    const notice =
-      problems.length > 0 ? noticeFor(reason, () => ({ code: "storage-degraded" })) : undefined;
+    const expectedStop = () => withRefusals({ code: "storage-degraded" }, refusals);
+    const notice = facts.length > 0 ? noticeFor(reason, expectedStop) : undefined;
     report({ type: "waiting", wait: { ...wait, notice } });
-    if (problems.length === 0) return;
+    if (facts.length === 0) return;
 
+    if (problems.length > 0) healthySince = now;
+    else if (now >= Math.min(start + limit, healthySince + refusalSecondsOf(refusals, limit)))
+      throw new StopError(storageRefuses(node, refusals));
     if (stalled.length > 0 || now - start >= limit)
-      throw await degradedError(context, node, problems, stalled);
+      throw new StopError(
+        withRefusals(await degradedStop(context, node, problems, stalled), refusals),
+      );
     if (summary === logged.summary && now - logged.at < 60) return;
     log(`waiting for healthy storage: ${summary}`);
     logged = { summary, at: now };
   };
 }
 
-/** Builds the error for unhealthy storage. It offers an override only for stalled problems. */
-async function degradedError(
+/** Builds the stop for unhealthy storage. It offers an override only for stalled problems. */
+async function degradedStop(
   context: ReadContext,
   node: NodeRef,
   problems: Problems,
   stalled: Problems,
-): Promise<StopError> {
+): Promise<Stop> {
   const situation = { nodes: [node], facts: messagesOf(problems) };
-  if (stalled.length === 0) return new StopError({ code: "storage-recovering", ...situation });
+  if (stalled.length === 0) return { code: "storage-recovering", ...situation };
 
   const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
   const remedies = [
     ...uncordonRemedies(kubeNodes),
     ...allowFaults(stalled, context.overrides.allow),
   ];
-  return new StopError(
-    await withFailedCopies(context, { code: "storage-degraded", ...situation, remedies }),
-  );
+  return withFailedCopies(context, { code: "storage-degraded", ...situation, remedies });
 }
 
 /**

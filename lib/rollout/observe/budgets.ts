@@ -20,11 +20,8 @@ export interface Budget {
     readonly desiredHealthy: number;
     readonly expectedPods?: number;
   };
-  /**
-   * True if the budget belongs to a storage system, which relaxes the budget once the node is
-   * cordoned. This is not a Kubernetes field.
-   */
-  readonly isOfStorage?: boolean;
+  /** The storage system whose data the budget protects. This is not a Kubernetes field. */
+  readonly storageSystem?: StorageSystem;
 }
 
 /**
@@ -36,20 +33,18 @@ export interface Budget {
  */
 export async function listBudgets(api: KubernetesClient): Promise<Budget[]> {
   const budgets = await listItems<Budget>(api, "/apis/policy/v1/poddisruptionbudgets");
-  const isCandidate = (system: StorageSystem) =>
-    budgets.some((each) => hasSelectorOf(system, each));
+  const isCandidate = (system: StorageSystem) => budgets.some(system.budgets.matches);
   if (!storageSystems.some(isCandidate)) return budgets;
 
   const budgetsOf = async (system: StorageSystem) => {
     const namespaces = await listNamespacesOf(api, system);
-    return budgets.filter(
-      (each) => hasSelectorOf(system, each) && namespaces.includes(each.metadata.namespace),
-    );
+    return budgets
+      .filter(
+        (each) => system.budgets.matches(each) && namespaces.includes(each.metadata.namespace),
+      )
+      .map((budget) => [budget, system] as const);
   };
   const systems = (await findStorageSystems(api)).filter(isCandidate);
-  const ofStorage = (await Promise.all(systems.map(budgetsOf))).flat();
-  return budgets.map((budget) => ({ ...budget, isOfStorage: ofStorage.includes(budget) }));
+  const owners = new Map((await Promise.all(systems.map(budgetsOf))).flat());
+  return budgets.map((budget) => ({ ...budget, storageSystem: owners.get(budget) }));
 }
-
-const hasSelectorOf = ({ pdbSelectorSubstring }: StorageSystem, { spec }: Budget) =>
-  JSON.stringify(spec.selector ?? {}).includes(pdbSelectorSubstring);

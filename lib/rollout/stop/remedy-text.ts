@@ -183,7 +183,7 @@ const risks: readonly (readonly [RegExp, string])[] = [
   [/^skip\/storage\//, "can lose data"],
   [/^skip\/snapshot\//, "can lose etcd's data"],
   [/^skip\/etcd\//, "can stop the cluster"],
-  [/^skip\/drain\//, "reboots the node with its pods still running"],
+  [/^skip\/drain\//, "reboots the node with its pods still running and can lose data"],
   [/^skip\/lease\//, "lets two runs take nodes down at once"],
   [/^skip\/checks\//, "interrupts whatever your health checks protect"],
   [/^skip\/peers\//, "takes a second node down"],

@@ -1,11 +1,12 @@
 /**
  * Why a rollout or an operation has stopped, as plain data. stop-text.ts puts a stop into words.
  *
- * `remediesOf` enforces three rules for the remedies, which are the advice to the user:
+ * `remediesOf` enforces four rules for the remedies, which are the advice to the user:
  *
  * 1. Remedies are ordered by their risk, so a remedy that bypasses a check is last.
  * 2. A bypass is never the only remedy. Its text states its risk.
  * 3. If the cause is making progress or can end by itself, the first remedy is to run again.
+ * 4. No bypass is offered against a storage system's refusal.
  */
 
 import { abbreviate } from "../../util/strings.ts";
@@ -41,6 +42,8 @@ export interface Stop {
   readonly remedies?: readonly Remedy[];
   /** Whether the cause was making progress, or can end by itself. */
   readonly mayClear?: boolean;
+  /** Whether a storage system holds a node back (gates/storage-budgets.ts). */
+  readonly isRefusedByStorage?: boolean;
   /** What the rollout has changed, also in earlier runs. */
   readonly changed?: readonly NodeChanged[];
 }
@@ -63,7 +66,7 @@ export function remediesOf(stop: Stop): Remedy[] {
   if (stop.mayClear) remedies.unshift({ action: "wait" });
   if (remedies.every(isBypass))
     remedies.push({ action: "repair", instruction: "Fix the problem shown above." });
-  return orderRemedies(remedies);
+  return orderRemedies(remedies).filter((each) => !(stop.isRefusedByStorage && isBypass(each)));
 }
 
 /** Returns a copy of a stop with these remedies added. */

@@ -35,7 +35,6 @@ export function addQuirk({ cluster }: Simulation, quirk: Quirk, seed: number): v
     barePod: () => workloads.add("Pod", "debug", { on, stopSeconds: 30 }),
     database: () => all.length > 1 && storage.addDatabase("pg", all.slice(0, 3)),
     lackingReplicas() {
-      if (storage.kind === "ceph") storage.undersized = { objects: 12, degradedPgs: 4, pgs: 32 };
       if (storage.kind === "longhorn") storage.unschedulable.set("library", 1);
     },
   };

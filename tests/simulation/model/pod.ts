@@ -67,6 +67,8 @@ export interface App {
   budget?: Budget;
   /** One replica has these labels. An operator hands them on when that one's node is cordoned. */
   leader?: { index: number; readonly labels: Labels };
+  /** Whether its replica on a machine is Ready, but does not follow the leader. */
+  isStaleOn?: (machine: Machine) => boolean;
   /** If set, a refused eviction makes an operator move the running pod within these seconds. */
   migrationSeconds?: number;
 }

@@ -38,7 +38,16 @@ export class Storage {
   readonly unschedulable = new Map<string, number>();
   /** Longhorn's setting `node-drain-policy`. Its default is `block-if-contains-last-replica`. */
   drainPolicy = "allow-if-replica-is-stopped";
+  /** How long Longhorn takes to move a last replica off a cordoned node, if its policy says so. */
+  evictionSeconds = 60;
+  /** Rook's `managePodBudgets`. */
+  managesBudgets = true;
+  /** How long Ceph's placement groups stay unclean after a recovery. No health check shows that. */
+  backfillSeconds = 0;
 
+  /** The host whose OSD Rook lets stay down, and when the placement groups will be clean. */
+  #draining: { machine: Machine; cleanAt: number } | undefined;
+  readonly #cordonedAt = new Map<Machine, number>();
   readonly #cluster: Cluster;
   /** `syncedAt` has the time at which each degraded replica catches up, which may be `Infinity`. */
   #state = { syncedAt: [] as number[], hasError: false };
@@ -66,7 +75,7 @@ export class Storage {
    * `enablePDB: false`.
    */
   addDatabase(name: string, on: readonly string[]): App {
-    const labels = { "cnpg.io/cluster": name };
+    const labels = { "cnpg.io/cluster": name, "cnpg.io/instanceRole": "replica" };
     const primary = { ...labels, "cnpg.io/instanceRole": "primary" };
     return this.#cluster.workloads.add("Cluster", name, {
       replicas: on.length,
@@ -79,11 +88,87 @@ export class Storage {
     });
   }
 
-  /** Whether Longhorn keeps the budget of a node's instance manager closed. */
+  /** Whether a budget of Longhorn or Rook refuses the eviction of its pod on a machine. */
   blocksDrainOf(machine: Machine): boolean {
-    const isLast = ({ volume }: { volume: string }) =>
-      this.detached.every((other) => other.volume !== volume || other.machine === machine);
-    return this.drainPolicy === "block-if-contains-last-replica" && this.detached.some(isLast);
+    if (!this.#holders.includes(machine) || machine.isDrained) return false;
+    if (this.kind === "ceph") return this.#isRookDraining && this.#draining?.machine !== machine;
+    // Longhorn deletes an instance manager's budget only while the node is cordoned.
+    if (!this.#cordonedAt.has(machine)) return true;
+    return this.drainPolicy.startsWith("block-") && this.#lastReplicasOn(machine).length > 0;
+  }
+
+  get #isRookDraining(): boolean {
+    return this.managesBudgets && this.#cluster.scheduler.now < (this.#draining?.cleanAt ?? 0);
+  }
+
+  #lastReplicasOn(machine: Machine) {
+    return this.detached.filter(({ volume }) =>
+      this.detached.every((other) => other.volume !== volume || other.machine === machine),
+    );
+  }
+
+  /**
+   * The PodDisruptionBudgets, as in Rook's `reconcilePDBsForOSDs` and Longhorn's
+   * `syncInstanceManagerPDB`.
+   */
+  budgets(): Json[] {
+    if (this.kind === "ceph" && this.managesBudgets && !this.#isRookDraining) {
+      const matchExpressions = [{ key: "app", operator: "In", values: ["rook-ceph-osd"] }];
+      const { length } = this.#holders;
+      const status = { disruptionsAllowed: 1, currentHealthy: length, desiredHealthy: length - 1 };
+      return [resource("rook-ceph-osd", { spec: { selector: { matchExpressions } }, status })];
+    }
+    return this.#holders
+      .filter((machine) => this.blocksDrainOf(machine))
+      .map((machine) => {
+        const prefix = this.kind === "ceph" ? "rook-ceph-osd-host" : "instance-manager";
+        const currentHealthy = Number(this.#serves(machine));
+        return resource(`${prefix}-${machine.hostname}`, {
+          spec: { selector: { matchLabels: this.#labelsOn(machine) } },
+          status: { disruptionsAllowed: 0, currentHealthy, desiredHealthy: 1 },
+        });
+      });
+  }
+
+  #labelsOn({ hostname }: Machine): Json {
+    return this.kind === "ceph"
+      ? { "topology-location-host": hostname }
+      : { "longhorn.io/component": "instance-manager", "longhorn.io/node": hostname };
+  }
+
+  /** Once an OSD is down, Rook protects all other hosts until every placement group is clean. */
+  #reconcileRook(): void {
+    const { now } = this.#cluster.scheduler;
+    const current = this.#isRookDraining ? this.#draining : undefined;
+    const down = this.#holders.filter((machine) => !this.#serves(machine));
+    const machine = down.find((each) => each === current?.machine) ?? down[0] ?? current?.machine;
+    const isDegraded = this.degraded.length > 0 || this.undersized.pgs > 0;
+    const cleanAt = isDegraded
+      ? Infinity
+      : Math.min(current?.cleanAt ?? now, now + this.backfillSeconds);
+    this.#draining = machine && { machine, cleanAt };
+  }
+
+  /** Follows the cordons, and moves last replicas away if the drain policy says so. */
+  #reconcileLonghorn(machine: Machine): void {
+    const { scheduler, nodes, reconcile } = this.#cluster;
+    if (!nodes.get(machine.hostname).spec.unschedulable) {
+      this.#cordonedAt.delete(machine);
+      return;
+    }
+    const evicts = this.drainPolicy === "block-for-eviction-if-contains-last-replica";
+    const since = this.#cordonedAt.get(machine);
+    if (since === undefined) {
+      this.#cordonedAt.set(machine, scheduler.now);
+      if (evicts) scheduler.after(this.evictionSeconds, reconcile);
+    } else if (evicts && scheduler.now >= since + this.evictionSeconds) {
+      const target = this.#holders.find((other) => !this.#cordonedAt.has(other)) ?? machine;
+      for (const last of this.#lastReplicasOn(machine)) {
+        this.detached.splice(this.detached.indexOf(last), 1);
+        machine.volumePaths.splice(machine.volumePaths.indexOf(last.path), 1);
+        this.addDetached(last.volume, [target]);
+      }
+    }
   }
 
   /** How old a reported status can be. Rook asks Ceph once a minute. */
@@ -150,6 +235,8 @@ export class Storage {
     this.#holders = machines.filter(holds);
     const syncedAt = this.degraded.map(({ replicaSynced }) => replicaSynced.changesAt);
     this.#state = { syncedAt, hasError: faults.has("storageError") };
+    if (this.kind === "ceph") this.#reconcileRook();
+    else for (const machine of this.#holders) this.#reconcileLonghorn(machine);
   }
 
   /** Whether a machine's replica runs, although it may be behind. */
@@ -159,15 +246,26 @@ export class Storage {
     return isIntact && machine.stage === "running" && !machine.isDrained;
   }
 
-  /** The pods of Ceph's OSDs. */
-  get osdPods(): Json[] {
-    return (this.kind === "ceph" ? this.#holders : []).map((machine) => ({
+  /** The pods of Ceph's OSDs, or of Longhorn's instance managers. */
+  get pods(): Json[] {
+    const [name, app, kind] =
+      this.kind === "ceph"
+        ? ["osd", "rook-ceph-osd", "ReplicaSet"]
+        : ["instance-manager", "longhorn", "InstanceManager"];
+    return this.#holders.map((machine) => ({
       metadata: {
-        name: `osd-${machine.hostname}`,
+        name: `${name}-${machine.hostname}`,
         namespace: "storage",
-        labels: { app: "rook-ceph-osd" },
+        labels: { app, ...this.#labelsOn(machine) },
+        ownerReferences: [{ kind, name, controller: true }],
       },
-      spec: { nodeName: machine.hostname },
+      spec: {
+        nodeName: machine.hostname,
+        ...(this.kind === "ceph" && {
+          nodeSelector: { "kubernetes.io/hostname": machine.hostname },
+        }),
+        containers: [],
+      },
       status: { conditions: [{ type: "Ready", status: this.#serves(machine) ? "True" : "False" }] },
     }));
   }

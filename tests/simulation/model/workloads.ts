@@ -157,12 +157,25 @@ export class Workloads {
       const { name = app.name, selector = { app: app.name }, owner, ...limit } = app.budget;
       const spec = { selector: { matchLabels: selector }, ...limit };
       const ownerReferences = owner && [{ kind: owner, name: app.name, controller: true }];
-      return {
-        metadata: { name, namespace: "apps", ownerReferences },
-        spec,
-        status: this.#budgetStatusOf(app),
-      };
+      const metadata = { name, namespace: "apps", ownerReferences };
+      return [
+        { metadata, spec, status: this.#budgetStatusOf(app) },
+        this.#replicaBudgetOf(app) ?? [],
+      ].flat();
     });
+  }
+
+  /** From three instances up, CloudNativePG has a second budget, which lets one replica be down. */
+  #replicaBudgetOf(app: App) {
+    if (app.kind !== "Cluster" || !app.budget || app.replicas < 3) return undefined;
+    const replicas = this.podsOf(app).filter(({ index }) => index !== app.leader?.index);
+    const [currentHealthy, desiredHealthy] = [replicas.filter(isHealthy).length, app.replicas - 2];
+    const disruptionsAllowed = Math.max(0, currentHealthy - desiredHealthy);
+    return {
+      metadata: { name: app.name, namespace: "apps" },
+      spec: { selector: { matchLabels: app.labels } },
+      status: { disruptionsAllowed, currentHealthy, desiredHealthy },
+    };
   }
 
   /** The name of the budget that selects a pod, if any. */
@@ -191,9 +204,11 @@ export class Workloads {
    */
   evict(pod: Pod): boolean {
     const { app } = pod;
-    const { currentHealthy, desiredHealthy } = this.#budgetStatusOf(app);
-    const isProtected = this.budgetOf(pod) && !pod.isTerminating && pod.startedAt !== Infinity;
-    if (isProtected && currentHealthy - Number(pod.isReady) < desiredHealthy) {
+    const status = this.budgetOf(pod)
+      ? this.#budgetStatusOf(app)
+      : this.#replicaBudgetOf(app)?.status;
+    const isProtected = status && !pod.isTerminating && pod.startedAt !== Infinity;
+    if (isProtected && status.currentHealthy - Number(pod.isReady) < status.desiredHealthy) {
       if (app.migrationSeconds)
         this.#cluster.scheduler.after(app.migrationSeconds, () => this.#migrate(pod));
       return false;
@@ -333,7 +348,14 @@ export class Workloads {
   #handOver(app: App, leader: NonNullable<App["leader"]>): void {
     const canLead = (pod: Pod) =>
       isHealthy(pod) && !this.#cluster.nodes.get(pod.machine?.hostname ?? "")?.spec.unschedulable;
-    const candidates = this.podsOf(app).filter(canLead);
+    const pods = this.podsOf(app);
+    // As in CloudNativePG's `setPrimaryOnSchedulableNode`, a switchover waits for instances that run
+    // but are not Ready, and needs a replica that streams. A failover takes any replica.
+    const isSwitchover = pods.some((pod) => pod.index === leader.index && isHealthy(pod));
+    if (isSwitchover && pods.some(({ machine }) => machine && app.isUnreadyOn?.(machine))) return;
+    const candidates = pods
+      .filter(canLead)
+      .filter(({ machine }) => !(isSwitchover && machine && app.isStaleOn?.(machine)));
     if (!candidates.some(({ index }) => index === leader.index))
       leader.index = candidates[0]?.index ?? leader.index;
   }

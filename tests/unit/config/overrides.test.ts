@@ -46,7 +46,7 @@ test.each([
   "ceph/rook-ceph/rook-ceph/PG_AVAILABILITY=1",
   "ceph/rook-ceph/rook-ceph/MON_DOWN",
   "longhorn/VolumesAvailable=1",
-  "ceph/rook-ceph/rook-ceph/OSD_DOWN=32",
+  "ceph/rook-ceph/rook-ceph/PG_DEGRADED=32",
   "ceph/PG_DEGRADED/rook-ceph/MON_DOWN",
   "node/w1/boot",
   "node/w1/cri",
@@ -79,12 +79,6 @@ test("the stack file's schema refuses an override that is accepted only in PHOEB
   const parse = (override: string) => () => parseCluster({ ...defaultSettings, allow: [override] });
   expect(parse("node/c1/nvidia.com/gpu")).not.toThrow();
   expect(parse("node/c1/etcd")).toThrow("PHOEBE_ALLOW=node/c1/etcd");
-});
-
-test("a mistyped Ceph check is not taken for one that is only for one run", () => {
-  expect(findOverrideProblem("ceph/rook-ceph/rook-ceph/PG_DEGRADE=32", "stack file")).toContain(
-    "did you mean PG_DEGRADED?",
-  );
 });
 
 test.each([

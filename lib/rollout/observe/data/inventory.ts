@@ -198,7 +198,8 @@ async function listWipeLosses(
     if (volume && (await hasCopy(inventory, volume))) return [];
     const notes = [
       path === etcdDirectory ? "etcd's data" : volume?.description,
-      volume?.replication && "too few healthy copies remain",
+      volume?.replication &&
+        ((await noteOnUnconfirmed(inventory, volume)) ?? "too few healthy copies remain"),
       fateOf(wipe, path) === "locked" && lockedNote,
     ];
     return [{ hostname, name: path, description: notes.filter(Boolean).join("; ") }];
@@ -209,7 +210,9 @@ async function listWipeLosses(
     if (await hasCopy(inventory, volume)) return [];
     const isEmpty =
       path && !path.includes("*") && !(await hasContent(inventory.context.talos, address, path));
-    const description = `${volume.description}; too few healthy copies stay in the cluster`;
+    const note =
+      (await noteOnUnconfirmed(inventory, volume)) ?? "too few healthy copies stay in the cluster";
+    const description = `${volume.description}; ${note}`;
     return isEmpty ? [] : [{ hostname, name, description }];
   };
 
@@ -229,6 +232,13 @@ async function hasCopy(inventory: Inventory, { replication }: Volume): Promise<b
     if ((await survives(inventory, copy)) && ++found === replication.needed) return true;
   }
   return false;
+}
+
+/** Returns the storage system's note, if a copy remains that may be out of date. */
+async function noteOnUnconfirmed(inventory: Inventory, { replication }: Volume) {
+  const { copies = [], note } = replication?.unconfirmed ?? {};
+  for (const copy of copies) if (await survives(inventory, copy)) return note;
+  return undefined;
 }
 
 /** Whether a replica is on a Ready node, is still on its disk, and is left alone by the command. */

@@ -12,6 +12,7 @@ import type { ListResources } from "../../../storage/objects.ts";
 import type {
   DataCopy,
   DrainBlocker,
+  DrainedPods,
   StorageProblem,
   StorageSystem,
 } from "../../../storage/system.ts";
@@ -20,7 +21,7 @@ import { describePod, nodeNameIn } from "../../health/workloads.ts";
 import { type Condition, condition, conditionId, unmet } from "../../model/conditions.ts";
 import type { ReadContext } from "../../model/context.ts";
 import { isMirrorPod, isPodReady, readinessChangedAt } from "../../model/pods.ts";
-import { type Awaited, hasProgressed } from "../../model/stall.ts";
+import type { Awaited } from "../../model/stall.ts";
 import { listItems } from "../kubernetes.ts";
 
 /** A condition of a storage system, with how to wait for it. */
@@ -32,6 +33,8 @@ export interface StorageReport {
   readonly conditions: readonly StorageCondition[];
   /** When each periodically updated status, such as a Ceph cluster's, was last refreshed. */
   readonly refreshedAt: Readonly<Record<string, string>>;
+  /** The longest `statusLagSeconds` of the installed systems. */
+  readonly lagSeconds: number;
   /** The volumes and clusters whose problems may be missing from this report. */
   readonly unknown: readonly string[];
 }
@@ -50,7 +53,7 @@ export const listerFor =
 
 /** Lists the namespaces in which a storage system may have disruption budgets. */
 export async function listNamespacesOf(api: KubernetesClient, system: StorageSystem) {
-  const objects = await listerFor(api, system)(system.pdbNamespacesFrom);
+  const objects = await listerFor(api, system)(system.budgets.namespacesFrom);
   return objects.map(({ metadata }) => metadata.namespace);
 }
 
@@ -67,11 +70,12 @@ export async function readStorage(
     (await findStorageSystems(api)).map(async (system) => {
       const health = await system.readHealth(listerFor(api, system), clock.now());
       const conditions = health.problems.map((problem) => storageCondition(system, problem));
-      return { ...health, conditions };
+      return { ...health, conditions, lagSeconds: system.statusLagSeconds };
     }),
   );
   return {
     conditions: reports.flatMap(({ conditions }) => conditions),
+    lagSeconds: Math.max(0, ...reports.map(({ lagSeconds }) => lagSeconds)),
     unknown: reports.flatMap(({ unknown = [] }) => unknown),
     refreshedAt: Object.assign({}, ...reports.map(({ refreshedAt }) => refreshedAt)),
   };
@@ -96,36 +100,19 @@ export const awaitedIn = ({ conditions }: StorageReport) =>
   unmet(conditions).filter(({ waitPolicy }) => waitPolicy !== "no-wait");
 
 /**
- * Converts a storage problem into the input of the stall detection (model/stall.ts). The problem
- * may go without progress for its `delaySeconds` plus five minutes, or for less if the storage
- * timeout is under an hour.
+ * Returns how long a problem or a refusal may go without progress: its `delaySeconds` plus five
+ * minutes, or less if the storage timeout is under an hour.
  */
+export const stallSecondsOf = (
+  { delaySeconds = 0 }: Pick<StorageProblem, "delaySeconds">,
+  timeoutSeconds: number,
+) => Math.min(timeoutSeconds, Math.min(300, timeoutSeconds / 12) + delaySeconds);
+
+/** Converts a storage problem into the input of the stall detection (model/stall.ts). */
 export function asAwaited(problem: StorageCondition, timeoutSeconds: number): Awaited {
-  const { count, remaining, total, delaySeconds = 0 } = problem;
-  const waitSeconds = Math.min(timeoutSeconds, Math.min(300, timeoutSeconds / 12) + delaySeconds);
+  const { count, remaining, total } = problem;
+  const waitSeconds = stallSecondsOf(problem, timeoutSeconds);
   return { id: conditionId(problem), count, remaining, total, waitSeconds };
-}
-
-/**
- * Lists the problems that have improved between two reports. A problem that the user allows may
- * still be recovering: a pool that is always undersized can be rebuilding after a reboot, and stay
- * within the allowed count.
- */
-export const findRecovering = (earlier: StorageReport, later: StorageReport) =>
-  awaitedIn(later).filter((now) =>
-    earlier.conditions.some(
-      (before) => conditionId(before) === conditionId(now) && hasProgressed(before, now),
-    ),
-  );
-
-/**
- * Returns how many seconds apart two reports must be for `findRecovering` to rule out a recovery. A
- * recovery can pause, so this is the time after which degraded objects would count as stalled.
- * Returns 0 if no objects are degraded.
- */
-export function secondsToRuleOutRecovery(report: StorageReport, timeoutSeconds: number): number {
-  const degraded = awaitedIn(report).filter(({ total }) => total !== undefined);
-  return Math.max(0, ...degraded.map((each) => asAwaited(each, timeoutSeconds).waitSeconds));
 }
 
 /** One copy of the data that a storage problem is about. */
@@ -174,7 +161,7 @@ function locate(copy: DataCopy): LocatedCopy[] {
 export async function findDrainBlockers(
   api: KubernetesClient,
   nodeName: string,
-  pods: readonly Pod[],
+  pods: DrainedPods,
 ): Promise<DrainBlocker[]> {
   const answers = (await findStorageSystems(api)).map(async (system) => {
     const blockers = await system.findDrainBlockers?.(listerFor(api, system), nodeName, pods);

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import type { Pod } from "../../../../lib/clients/kubernetes/types.ts";
 import { findEvictionObstacles } from "../../../../lib/rollout/gates/evictions.ts";
 import type { Budget } from "../../../../lib/rollout/observe/budgets.ts";
+import { ceph } from "../../../../lib/storage/ceph.ts";
 
 const ownedBy = (kind: string) => ({ ownerReferences: [{ kind, name: "web", controller: true }] });
 const pod = (metadata: object = {}, status: object = {}): Pod => ({
@@ -63,7 +64,7 @@ test.each<[string, Pod, Budget[]]>([
     unready,
     [budget({ unhealthyPodEvictionPolicy: "AlwaysAllow" }, { currentHealthy: 0 })],
   ],
-  ["a storage system's budget", pod(), [{ ...budget(), isOfStorage: true }]],
+  ["a storage system's budget", pod(), [{ ...budget(), storageSystem: ceph }]],
 ])("%s is no obstacle", (_, evicted, budgets) => {
   expect(findEvictionObstacles([evicted], budgets)).toEqual([]);
 });

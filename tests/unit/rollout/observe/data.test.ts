@@ -66,7 +66,7 @@ const wipeOf = (hostname: string, { config = "", partitions = [] }: Setup = {}) 
 });
 
 /** The names of the losses if w1 is removed. w2 and w3 are Ready, and w4 is not. */
-async function lossesOf(setup: Setup): Promise<string[]> {
+async function lossesOf(setup: Setup, field: "name" | "description" = "name"): Promise<string[]> {
   const { files = [], objects = {}, listed = [] } = setup;
   const nodes = ["w1", "w2", "w3", "w4"].map((name) =>
     named(name, {
@@ -109,7 +109,7 @@ async function lossesOf(setup: Setup): Promise<string[]> {
     remainingNodes: ["w2", "w3", "w4"].map(ref),
     ...setup.command,
   });
-  return losses.map(({ name }) => name);
+  return losses.map((loss) => loss[field]);
 }
 
 const persistentVolume = (name: string, source: object, node = "w1") => {
@@ -475,7 +475,8 @@ describe("Ceph", () => {
 });
 
 describe("a CloudNativePG instance", () => {
-  const labels = { "cnpg.io/cluster": "db" };
+  const labels = { "cnpg.io/cluster": "db", "cnpg.io/instanceRole": "primary" };
+  const replica = { ...labels, "cnpg.io/instanceRole": "replica" };
   const claimRef = { namespace: "ns", name: "db-1" };
   const setupOf = (pods: object[], source: object = { local: { path: "/var/db/1" } }): Setup => ({
     files: "local" in source ? ["/var/db/1/pgdata/PG_VERSION"] : [],
@@ -489,18 +490,30 @@ describe("a CloudNativePG instance", () => {
     },
   });
 
-  test.each(statuses)("has a copy in a peer with Ready %s: %s", async (status, hasCopy) => {
-    const losses = await lossesOf(setupOf([pod(labels, "w1"), pod(labels, "w2", status)]));
+  test.each(statuses)("has a copy in a primary with Ready %s: %s", async (status, hasCopy) => {
+    const losses = await lossesOf(setupOf([pod(replica, "w1"), pod(labels, "w2", status)]));
     expect(losses).toEqual(hasCopy ? [] : ["/var/db/1"]);
   });
 
   test.each([
-    ["only another cluster is ready", [pod({ "cnpg.io/cluster": "other" }, "w2")]],
+    ["only another cluster is ready", [pod({ ...labels, "cnpg.io/cluster": "other" }, "w2")]],
     ["its peer is a mirror pod", [pod(labels, "w1"), mirrorPod(labels, "w2")]],
     ["the cluster hibernates", []],
   ])("is lost if %s", async (_, pods) => {
     expect(await lossesOf(setupOf(pods))).toEqual(["/var/db/1"]);
   });
+
+  test.each([{ local: { path: "/var/db/1" } }, { csi: {} }])(
+    "on %j needs consent if only a Ready replica remains, which may be stale",
+    async (source) => {
+      const describeWith = (status: string) =>
+        lossesOf(setupOf([pod(labels, "w1"), pod(replica, "w2", status)], source), "description");
+      expect(await describeWith("True")).toEqual([
+        expect.stringMatching(/cannot tell .* kubectl cnpg status -n ns db/),
+      ]);
+      expect(await describeWith("False")).toEqual([expect.stringContaining("too few healthy")]);
+    },
+  );
 
   test("does not vouch for a volume that its claim names, and is not bound to", async () => {
     const setup = setupOf([pod(labels, "w2")]);

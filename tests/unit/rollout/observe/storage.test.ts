@@ -6,8 +6,10 @@ import type { ReadContext } from "../../../../lib/rollout/model/context.ts";
 import {
   awaitedIn,
   findDrainBlockers,
+  listerFor,
   readStorage,
 } from "../../../../lib/rollout/observe/storage/checks.ts";
+import { longhorn } from "../../../../lib/storage/longhorn.ts";
 import { storageSystems } from "../../../../lib/storage/systems.ts";
 
 /** Kubernetes objects by resource name, such as `volumes`. */
@@ -50,6 +52,8 @@ const ceph = (status: object) => ({
   cephclusters: [named("ceph", { spec: {}, status: { ceph: { lastChecked: now, ...status } } })],
 });
 const cephCheck = (name: string) => ceph({ details: { [name]: { message: name } } });
+const mutedCephError = (name: string) =>
+  ceph({ health: "HEALTH_OK", details: { [name]: { message: name, severity: "HEALTH_ERR" } } });
 const postgres = (instances: number, readyInstances: number, spec = {}, annotations = {}) => ({
   clusters: [
     named("pg", { spec: { instances, ...spec }, status: { readyInstances } }, { annotations }),
@@ -99,6 +103,7 @@ describe("a reboot", () => {
     ["Ceph: PG_AVAILABILITY", cephCheck("PG_AVAILABILITY")],
     ["Ceph: error", cephCheck("error")],
     ["Ceph: MON_DOWN", cephCheck("MON_DOWN")],
+    ["Ceph: PG_DAMAGED", mutedCephError("PG_DAMAGED")],
     ["Ceph: its health is HEALTH_ERR", ceph({ health: "HEALTH_ERR" })],
     [
       "Ceph: Rook has not checked it since it was created",
@@ -112,6 +117,7 @@ describe("a reboot", () => {
   test.each<[string, Objects]>([
     ["detached or faulted volumes", { volumes: [volume("a", "unknown"), volume("b", "faulted")] }],
     ["Ceph's clock skew", cephCheck("MON_CLOCK_SKEW")],
+    ["a muted error about key types", mutedCephError("AUTH_INSECURE_SERVICE_KEY_TYPE")],
     ["an external Ceph", { cephclusters: [named("a", { spec: { external: { enable: true } } })] }],
     ["a database whose instances are all ready", postgres(3, 3)],
     ["a hibernated database", postgres(3, 0, {}, { "cnpg.io/hibernation": "on" })],
@@ -121,7 +127,8 @@ describe("a reboot", () => {
 });
 
 test("a database with one instance blocks a drain, unless its PDB is disabled", async () => {
-  const blockers = (objects: Objects) => findDrainBlockers(apiWith(objects), "w1", [pod("w1")]);
+  const blockers = (objects: Objects) =>
+    findDrainBlockers(apiWith(objects), "w1", { evicted: [pod("w1")], staying: [] });
   expect((await blockers(postgres(1, 1)))[0]?.remedy).toContain(
     "Set instances: 2, or set enablePDB: false",
   );
@@ -132,7 +139,9 @@ test("a database with one instance blocks a drain, unless its PDB is disabled", 
 test("the pooler of a database with one instance blocks no drain", async () => {
   const labels = { "cnpg.io/cluster": "pg", "cnpg.io/poolerName": "pg-rw" };
   const pooler = { ...pod("w1"), metadata: { name: "pg-rw-1", namespace: "ns", labels } };
-  expect(await findDrainBlockers(apiWith(postgres(1, 1)), "w1", [pooler])).toEqual([]);
+  expect(
+    await findDrainBlockers(apiWith(postgres(1, 1)), "w1", { evicted: [pooler], staying: [] }),
+  ).toEqual([]);
 });
 
 describe("the node with a Longhorn volume's last replica", () => {
@@ -143,7 +152,7 @@ describe("the node with a Longhorn volume's last replica", () => {
       volumes: [volume("a", robustness, status)],
       replicas: [{ spec: { volumeName: "a", nodeID: "w1", healthyAt: now } }],
     };
-    return findDrainBlockers(apiWith(objects), "w1", []);
+    return findDrainBlockers(apiWith(objects), "w1", { evicted: [], staying: [] });
   };
   const unschedulable = { conditions: [{ type: "Scheduled", status: "False" }] };
 
@@ -223,4 +232,19 @@ describe("whether storage holds up a reboot", () => {
       await expect(problemsIn({ get } as KubernetesClient)).rejects.toThrow("no answer");
     },
   );
+});
+
+test.each([
+  ["block-for-eviction", "", "w1 still holds a replica of a", Infinity],
+  ["block-for-eviction-if-contains-last-replica", "w1", "w1 still has a attached", 0],
+  ["always-allow", "w2", "w1 still has a protected instance manager", 0],
+])("Longhorn explains its budget under %s", async (value, currentNodeID, fact, delaySeconds) => {
+  const api = apiWith({
+    settings: [named("node-drain-policy", { value })],
+    volumes: [volume("a", "healthy", { currentNodeID })],
+    replicas: ["w1", "w2"].map((nodeID) => ({ spec: { volumeName: "a", nodeID, healthyAt: now } })),
+  });
+  const budget = { ...named("instance-manager", {}), spec: {} };
+  const refusal = await longhorn.budgets.explain(listerFor(api, longhorn), budget, "w1");
+  expect(refusal).toMatchObject({ fact, delaySeconds });
 });

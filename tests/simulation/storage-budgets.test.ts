@@ -1,0 +1,201 @@
+/** A storage system's disruption budget is waited for, explained, and never overruled. */
+import { describe, expect, test } from "vitest";
+import { ApiError } from "../../lib/util/errors.ts";
+import {
+  declareUpgrade,
+  expectOneRun,
+  expectStopAtOnce,
+  ordinaryCluster,
+  trackMaximum,
+} from "./everyday.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectFailed,
+  expectStopped,
+  previewText,
+  rewriteApi,
+  throwing,
+} from "./helpers.ts";
+import { actionsOf } from "./stops.ts";
+
+describe("CloudNativePG", () => {
+  const command = { instruction: "kubectl cnpg status -n apps pg" };
+
+  /** The primary is on w1. The replica on w2 is Ready, but does not stream. */
+  async function withStaleReplica() {
+    const { sim, storage } = await ordinaryCluster({ controlPlane: 1, workers: 2 });
+    const database = storage.addDatabase("pg", ["w1", "w2"]);
+    database.isStaleOn = () => true;
+    return { sim, database };
+  }
+
+  test("keeps its primary running until a stale replica has been repaired", async () => {
+    const { sim, database } = await withStaleReplica();
+    declareUpgrade(sim);
+    const run = await sim.up();
+    expectFailed(run, ["drain-blocked", { fact: "CloudNativePG: apps/pg has not", ...command }]);
+    expect(actionsOf(run)).toEqual(["repair"]);
+    expect(disruptionsOf(run)).toEqual(["drain c1", "upgrade c1", "drain w1"]);
+    expect(sim.isCordoned("w1")).toBe(false);
+    database.isStaleOn = undefined;
+    await converge(sim);
+  });
+
+  test("stops phoebe reboot in the same way", async () => {
+    const run = await (await withStaleReplica()).sim.reboot("w1");
+    expectFailed(run, ["drain-blocked", command]);
+    expect(actionsOf(run)).toEqual(["repair"]);
+  });
+
+  test("keeps its primary running on a node that the user has cordoned", async () => {
+    const { sim } = await withStaleReplica();
+    sim.cordonByHand("w1");
+    await expectStopAtOnce(sim, "apps/pg has not switched over");
+  });
+
+  test("keeps its primary running if the user overrides another budget of that pod", async () => {
+    const { sim } = await withStaleReplica();
+    const metadata = { name: "own", namespace: "apps" };
+    const spec = { selector: { matchLabels: { "cnpg.io/cluster": "pg" } } };
+    rewriteApi(/budgets/, ({ items }) => ({ items: [...items, { ...items[0], metadata, spec }] }));
+    sim.stack.allow = ["pdb/apps/own", "pdb/apps/pg-primary"];
+    const run = await sim.reboot("w1");
+    expectFailed(run, ["drain-blocked", command]);
+    expect(run.changes).not.toContain("delete pg");
+  });
+
+  test("is drained if it switches over just as an attempt gives up", async () => {
+    const { sim, database } = await withStaleReplica();
+    sim.before("drained w1", () => Object.assign(database, { isStaleOn: undefined }));
+    expect(disruptionsOf(await sim.reboot("w1"))).toEqual(["drain w1", "drain w1", "reboot w1"]);
+  });
+
+  test("is given more time while a switchover is under way", async () => {
+    const { sim, database } = await withStaleReplica();
+    rewriteApi(/cnpg.*clusters/, (answer) => {
+      Object.assign(answer.items[0].status, { currentPrimary: "pg-0", targetPrimary: "pg-1" });
+      return answer;
+    });
+    sim.later(900, () => Object.assign(database, { isStaleOn: undefined }));
+    expect(disruptionsOf(await sim.reboot("w1"))).toContain("reboot w1");
+  });
+
+  test.each([[["c2", "c1", "c3"]], [["c1", "c3"]]])(
+    "on %j offers no override for a broken instance",
+    async (on) => {
+      const { sim, storage } = await ordinaryCluster();
+      const database = storage.addDatabase("pg", on);
+      database.isUnreadyOn = ({ hostname }) => hostname === "c3";
+      const run = await expectStopAtOnce(sim, "cannot spare another instance", command.instruction);
+      expect(actionsOf(run)).not.toContain("allow");
+      sim.stack.allow = ["cloudnativepg/apps/pg=1"];
+      expectStopped(await sim.up(), ["drain-blocked", command]);
+    },
+  );
+
+  test("does not hold back the only node that can run its broken instances", async () => {
+    const { sim, storage } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+    storage.addDatabase("pg", ["w1", "w1"]).failsOn = () => true;
+    sim.cordonByHand("c1");
+    sim.stack.allow = ["cloudnativepg/apps/pg=2"];
+    expect(disruptionsOf(await sim.reboot("w1"))).toContain("reboot w1");
+  });
+
+  test("has its switchovers listed in the preview, only for nodes that reboot", async () => {
+    const { sim, storage } = await ordinaryCluster();
+    storage.addDatabase("orders", ["c1", "c2"]);
+    storage.addDatabase("users", ["c2", "c1"]);
+    sim.stack.patch("needsReboot", "c1");
+    expect((await previewText(sim)).match(/c\d: .*switch over.*/g)).toEqual([
+      expect.stringMatching(/^c1: .*pauses their writes: apps\/orders\.?$/),
+    ]);
+  });
+});
+
+describe("Rook", () => {
+  const withCeph = () => ordinaryCluster({ storage: "ceph" });
+  const command = "kubectl rook-ceph -n storage ceph status";
+
+  test("is waited for before the cordon while placement groups are not clean", async () => {
+    const { sim, storage } = await withCeph();
+    storage.backfillSeconds = 1200;
+    const cordonedEarly = trackMaximum(sim, () =>
+      Number(sim.isCordoned("c2") && storage.blocksDrainOf(sim.machine("c2"))),
+    );
+    expect((await expectOneRun(sim)).log.join()).toContain("storage/rook-ceph-osd-host-c2");
+    expect(cordonedEarly()).toBe(0);
+  });
+
+  test("with a dead OSD stops the run at once, and no override is offered", async () => {
+    const { sim } = await withCeph();
+    const repair = sim.inject("replicaFailed", "c3");
+    const run = await expectStopAtOnce(sim, "rook-ceph-osd-host-c1", command);
+    expect(actionsOf(run)).not.toContain("allow");
+    repair();
+    await converge(sim);
+  });
+
+  test("with a dead OSD is not overruled by overrides for its health and its budget", async () => {
+    const { sim } = await withCeph();
+    sim.inject("replicaFailed", "c3");
+    declareUpgrade(sim);
+    const allow = ["ceph/storage/rook-ceph/PG_DEGRADED=66", "pdb/storage/rook-ceph-osd-host-c1"];
+    const run = await sim.up({ allow });
+    expectStopped(run, ["drain-blocked", { instruction: command }]);
+    expect(actionsOf(run)).toEqual(["wait", "repair"]);
+  });
+
+  test("holds a removal back, unless the user skips the drain", async () => {
+    const { sim, storage } = await ordinaryCluster({ workers: 1, storage: "ceph" });
+    storage.backfillSeconds = Infinity;
+    await sim.reboot("c1");
+    const run = await sim.removeNode("w1", "reset");
+    expectStopped(run, ["drain-blocked", { instruction: command }]);
+    expect(actionsOf(run)).toEqual(["wait", "repair"]);
+    sim.user.exported = { allow: ["skip/drain/w1"] };
+    expect((await sim.removeNode("w1", "reset")).error).toBe("");
+  });
+
+  test("holds a node back while its budgets cannot be read", async () => {
+    const { sim } = await withCeph();
+    rewriteApi(/budgets/, throwing(new ApiError(500, "no budgets")));
+    expectStopped(await sim.reboot("c1"), ["storage-degraded", "no budgets"]);
+  });
+});
+
+describe("Longhorn", () => {
+  async function movingLastReplica(evictionSeconds: number) {
+    const cluster = await ordinaryCluster({ storage: "longhorn" });
+    const { sim, storage } = cluster;
+    storage.drainPolicy = "block-for-eviction-if-contains-last-replica";
+    storage.evictionSeconds = evictionSeconds;
+    storage.addDetached("cache", [sim.machine("c2")]);
+    return cluster;
+  }
+
+  test("may take longer than the drain timeout to move a last replica", async () => {
+    const { sim } = await movingLastReplica(720);
+    expect((await expectOneRun(sim)).log.join()).toContain("holds the last replica of cache");
+  });
+
+  test("has its volume shown at the storage timeout, which the user can raise", async () => {
+    const { sim } = await movingLastReplica(5000);
+    const run = await sim.reboot("c2");
+    expectFailed(run, [
+      "drain-blocked",
+      { fact: /Longhorn: .* cache/, instruction: "-n storage logs" },
+    ]);
+    expect(actionsOf(run)).toEqual(["wait", "repair"]);
+    expect(run.error).toContain("raise phoebe:storageTimeout");
+  });
+
+  test("does not hide another budget that blocks the drain", async () => {
+    const { sim, workloads } = await movingLastReplica(720);
+    workloads.add("StatefulSet", "logs", {
+      on: ["c2"],
+      budget: { owner: "Logs", minAvailable: 1 },
+    });
+    expectFailed(await sim.reboot("c2"), ["drain-blocked", { permanentOverride: "pdb/apps/logs" }]);
+  });
+});
