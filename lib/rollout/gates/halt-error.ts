@@ -311,7 +311,8 @@ async function explainStop(
     return { explained: given, damaged: [] };
   if (given.code === "storage-degraded" && !isRepair) {
     const halt = await orUnknown(findStorageHalt(context, peers, baseline, given));
-    if (halt) return { explained: halt.stop, damaged: [] };
+    const { isRefusedByStorage } = given;
+    if (halt) return { explained: { ...halt.stop, isRefusedByStorage }, damaged: [] };
   }
   const { changed, goBack } = await readRolloutSoFar(context, peers, baseline);
   const damage = isRepair ? [] : ((await orUnknown(reportDamage(context, peers, baseline))) ?? []);

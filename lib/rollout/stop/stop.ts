@@ -1,13 +1,14 @@
 /**
  * Why a rollout or an operation has stopped, as plain data. stop-text.ts puts a stop into words.
  *
- * `remediesOf` enforces four rules for the remedies, which are the advice to the user:
+ * `remediesOf` enforces these rules for the remedies, which are the advice to the user:
  *
  * 1. Remedies are ordered by their risk, so a remedy that bypasses a check is last.
  * 2. A bypass is never the only remedy. Its text states its risk.
  * 3. If the cause is making progress or can end by itself, the first remedy is to run again.
  * 4. No remedy pauses or removes a running node that the rollout may have broken. Without that node,
  *    nothing would keep the change from the next node.
+ * 5. No bypass is offered against a storage system's refusal.
  */
 
 import { abbreviate } from "../../util/strings.ts";
@@ -43,6 +44,8 @@ export interface Stop {
   readonly remedies?: readonly Remedy[];
   /** Whether the cause was making progress, or can end by itself. */
   readonly mayClear?: boolean;
+  /** Whether a storage system holds a node back (gates/storage-budgets.ts). */
+  readonly isRefusedByStorage?: boolean;
   /** What the rollout has changed, also in earlier runs. */
   readonly changed?: readonly NodeChanged[];
   /** The hostnames of the nodes whose fault or absence the rollout may have caused. */
@@ -69,7 +72,7 @@ export function remediesOf(stop: Stop): Remedy[] {
   if (stop.mayClear) remedies.unshift({ action: "wait" });
   if (remedies.every(isBypass))
     remedies.push({ action: "repair", instruction: "Fix the problem shown above." });
-  return orderRemedies(remedies);
+  return orderRemedies(remedies).filter((each) => !(stop.isRefusedByStorage && isBypass(each)));
 }
 
 /** Replaces or drops a remedy that would do harm after what the rollout has changed. */
