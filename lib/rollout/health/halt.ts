@@ -126,7 +126,7 @@ function toleratedBy(
  * release may be the cause, every node may get a config. A new version of Kubernetes or etcd is never
  * a fix.
  */
-export function mayBeFix(
+function mayBeFix(
   baseline: Baseline,
   change: Pick<ProposedChange, "kind" | "hostnames" | "bringsVersion">,
 ): boolean {

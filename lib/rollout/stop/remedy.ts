@@ -25,7 +25,7 @@ export interface Revert {
 }
 
 /** What a halt lets the user change on the nodes (health/halt.ts). Any release may change too. */
-export interface FixScope {
+interface FixScope {
   /** The nodes that may get a config. Empty for all nodes. */
   readonly hostnames: readonly string[];
   /** Whether those nodes may also get another Talos version or schematic. */
