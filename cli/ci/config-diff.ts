@@ -1,5 +1,6 @@
 /** Condenses the differences of the machine configs, most of which repeat for each node. */
 import { pluralize } from "../../lib/util/strings.ts";
+import { minorOf } from "../../lib/util/versions.ts";
 import type { ConfigEdit, NodeDiff } from "../config-edits.ts";
 
 /** An edit, and the nodes that get the edit. */
@@ -74,6 +75,22 @@ function describeUpgrade({ removed, added }: ConfigEdit): string | undefined {
   return `${product} ${before[2]} → ${after[2]}`;
 }
 
+/** Warns of the changes of a minor version that `pulumi up` refuses. */
+function warnOfVersions(edits: readonly ConfigEdit[]): string[] {
+  return products.flatMap(([product, image]) => {
+    const minorsIn = (lines: readonly string[]) =>
+      lines.flatMap((line) => {
+        const [, name = "", version = ""] = imageLine.exec(line) ?? [];
+        return image.test(name) ? minorOf(version) : [];
+      });
+    const steps = edits.flatMap(({ removed, added }) =>
+      minorsIn(removed).flatMap((from) => minorsIn(added).map((to) => to - from)),
+    );
+    if (steps.some((step) => step > 1)) return `⚠️ ${product} skips a minor version`;
+    return steps.some((step) => step < 0) ? `⚠️ ${product} goes back a minor version` : [];
+  });
+}
+
 /**
  * Summarizes the differences in phrases such as "Talos 1.14.7 → 1.14.8 on 4 nodes". The phrases
  * quote only version numbers, so they are safe as Markdown.
@@ -95,5 +112,5 @@ export function summarizeDiff(nodes: readonly NodeDiff[]): string[] {
     .filter(([, list]) => list.length > 0)
     .map(([verb, list]) => `${pluralize(list.length, "node")} ${verb}`);
   const shown = phrases.length > 4 ? [`${pluralize(changed.length, "node")} change`] : phrases;
-  return [...shown, ...membership];
+  return [...shown, ...membership, ...warnOfVersions(distinctEdits(changed))];
 }

@@ -38,3 +38,16 @@ test.each([
 ])("the summary of a change from %j to %j", (before, after, summary) => {
   expect(summarizeDiff([diffOf("c1", before, after)])).toEqual([summary]);
 });
+
+test.each([
+  ["r/kubelet:v1.35.9", "r/kubelet:v1.37.0", ["⚠️ Kubernetes skips a minor version"]],
+  ["r/installer:v1.13.2", "r/installer:v1.15.0-rc.1", ["⚠️ Talos skips a minor version"]],
+  ["r/installer:v1.13.2", "other/installer:v1.15.0\nwipe: true", ["⚠️ Talos skips a minor version"]],
+  ["r/installer:v1.14.2", "r/installer:v1.13.2", ["⚠️ Talos goes back a minor version"]],
+  ["r/installer:v1.13.2", "r/installer:v1.14.9", []],
+  ["r/installer:v1.14.2", "r/installer:v1.14.0", []],
+  ["r/coredns:v1.11.0", "r/coredns:v1.14.0", []],
+])("a change from the image %j to %j has the warnings %j", (before, after, warnings) => {
+  const nodes = ["c1", "w1"].map((name) => diffOf(name, `image: ${before}`, `image: ${after}`));
+  expect(summarizeDiff(nodes).slice(1)).toEqual(warnings);
+});
