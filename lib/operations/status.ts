@@ -296,7 +296,7 @@ async function checkApiServers(
     const crashLoops = (await context.talos.controlPlaneContainers(node.address))
       .filter((container) => isContainerCrashLooping(container, now))
       .map(({ name }) => crashLoopCondition(node, name));
-    return [...(await checkControlPlane(api, node, now)), ...crashLoops];
+    return [...(await checkControlPlane(context, api, node)), ...crashLoops];
   };
   const answers = members.map(async (node) => {
     const answer = await attempt(ask(node));

@@ -5,7 +5,7 @@
 import { expect, test } from "vitest";
 import { type ClusterStatus, readStatus } from "../../lib/operations/status.ts";
 import { ClientError } from "../../lib/util/errors.ts";
-import { rewriteApi, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
+import { converge, rewriteApi, rewriteTalos, smallCluster, throwing } from "./helpers.ts";
 import { referencedSecret, secretMarker } from "./model/machine-config.ts";
 import { timestamp } from "./model/storage.ts";
 import { planRun } from "./plan-run.ts";
@@ -246,4 +246,17 @@ test("the verdict is unknown if the diagnostics cannot be read", async () => {
   const sim = await smallCluster();
   rewriteTalos("diagnostics", throwing(new ClientError("unavailable", "connection reset")));
   expect((await statusOf(sim)).verdict).toBe("unknown");
+});
+
+test.each([
+  ["scheduler", "false", "kube-scheduler", "as declared"],
+  ["controllerManager", "False", "kube-controller-manager", "as declared"],
+  ["scheduler", "true", "kube-scheduler", "different"],
+  ["scheduler", "false", "kube-controller-manager", "different"],
+])("%s with leader-elect=%s, and no Lease of %s, is %s", async (key, flag, lease, verdict) => {
+  const sim = await smallCluster();
+  sim.stack.patch({ cluster: { [key]: { extraArgs: { "leader-elect": flag } } } }, "c1");
+  await converge(sim);
+  rewriteApi(new RegExp(`leases/${lease}`), () => ({ spec: {} }));
+  expect((await statusOf(sim)).verdict).toBe(verdict);
 });

@@ -43,7 +43,7 @@
  *
  * | The control plane  | True if (observe/control-plane.ts and observe/etcd.ts)               |
  * |--------------------|----------------------------------------------------------------------|
- * | LeaderElected      | the scheduler, or controller manager, has a leader                   |
+ * | LeaderElected      | the scheduler, or controller manager, has a leader or elects none    |
  * | CertificateValid   | an API server's certificate has its Service address                  |
  * | TokensAccepted     | an API server accepts the tokens that it issues                      |
  * | EtcdMemberHealthy  | it votes, has the common leader and no alarm, and passes its check   |

@@ -126,7 +126,7 @@ async function checkEtcd(context: ReadContext, controlPlane: readonly NodeRef[])
 }
 
 async function checkApiServer(context: ReadContext, node: NodeRef) {
-  return checkControlPlane(await readyApiServer(context, node.address), node, context.clock.now());
+  return checkControlPlane(context, await readyApiServer(context, node.address), node);
 }
 
 const unreachable = (subject: Subject, { message }: Error) =>

@@ -2,7 +2,11 @@
  * Checks for control plane failures that per-node checks miss, because they affect only new pods.
  */
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { readSetting } from "../../machine-config/read.ts";
+import { valueAt } from "../../util/values.ts";
 import { type Condition, condition, type Subject } from "../model/conditions.ts";
+import type { ReadContext } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { listItems } from "./kubernetes.ts";
 
@@ -21,29 +25,52 @@ interface TokenReview {
 /**
  * Reads `LeaderElected`, `CertificateValid` and `TokensAccepted` from a node's API server.
  *
- * @param now - Seconds since the Unix epoch.
  * @throws {ClientError} If a request fails.
  */
 export async function checkControlPlane(
+  context: ReadContext,
   api: KubernetesClient,
   node: NodeRef,
-  now: number,
 ): Promise<Condition[]> {
   const [leaders, certificate, review] = await Promise.all([
-    checkLeaders(api, now),
+    checkLeaders(context, api, node),
     checkCertificate(api, node),
     reviewToken(api),
   ]);
   return [...leaders, certificate, tokensCondition(node, review)];
 }
 
-async function checkLeaders(api: KubernetesClient, now: number): Promise<Condition[]> {
+/** The components that elect a leader, and the settings that hold their flags. */
+const electingComponents = [
+  ["kube-controller-manager", "controllerManagerFlags"],
+  ["kube-scheduler", "schedulerFlags"],
+] as const;
+
+/** The spellings that Go's `strconv.ParseBool` reads as false. */
+const falseFlag = /^(0|f|F|false|False|FALSE)$/;
+
+/**
+ * Checks the leaders' Leases. A component that this node runs with `--leader-elect=false` works
+ * without a Lease. Talos always passes that flag, so the scheduler's config file has no say.
+ */
+async function checkLeaders(
+  { talos, clock }: ReadContext,
+  api: KubernetesClient,
+  node: NodeRef,
+): Promise<Condition[]> {
+  const now = clock.now();
   const namespaces = "/apis/coordination.k8s.io/v1/namespaces";
   const heartbeats = await listItems<Lease>(api, `${namespaces}/kube-node-lease/leases`);
   return Promise.all(
-    ["kube-controller-manager", "kube-scheduler"].map(async (name) => {
+    electingComponents.map(async ([name, flags]) => {
       const lease = await api.find<Lease>(`${namespaces}/kube-system/leases/${name}`);
-      return leaderCondition(name, lease, heartbeats, now);
+      const elected = leaderCondition(name, lease, heartbeats, now);
+      if (elected.status === "True") return elected;
+
+      const { active } = await talos.configs(node.address);
+      const flag = valueAt(readSetting(documentsIn(active), flags), "leader-elect");
+      const needsLease = !falseFlag.test(String(flag));
+      return needsLease ? elected : condition(elected.subject, "LeaderElected", false);
     }),
   );
 }

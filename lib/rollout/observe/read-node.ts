@@ -225,7 +225,7 @@ async function readInDepth(
     conditions.push(...hardwareConditions(node, before.hardware, hardware));
   }
   if (known.conditions.some(({ type, status }) => type === "ApiServerReady" && status === "True")) {
-    conditions.push(...(await checkControlPlane(context.kubernetes(address), node, clock.now())));
+    conditions.push(...(await checkControlPlane(context, context.kubernetes(address), node)));
     if (before?.etcdLinks) {
       const links = etcdLinkConditions(node, await readEtcdLinks(context, node), before.etcdLinks);
       conditions.push(...(isResumed ? failing(links) : links));
