@@ -1,6 +1,6 @@
 /**
- * Finds every node of a running cluster, and detects the CNI's Helm release, Argo CD and the tuppr
- * upgrade controller.
+ * Finds every node of a running cluster, and detects the Helm releases of the CNI and CoreDNS, Argo
+ * CD and the tuppr upgrade controller.
  */
 
 import { isIP } from "node:net";
@@ -12,7 +12,7 @@ import { virtualIpsIn } from "../../lib/machine-config/network.ts";
 import { roleIn } from "../../lib/machine-config/parse.ts";
 import { mayBeCni } from "../../lib/releases/rebuild/workloads.ts";
 import { parseRendered } from "../../lib/releases/rendered.ts";
-import { decodeRevision } from "../../lib/releases/revisions.ts";
+import { decodeRevision, type RevisionContent } from "../../lib/releases/revisions.ts";
 import { cniName } from "../../lib/setup/discover-flux.ts";
 import type { RunningRelease } from "../../lib/setup/import/apps.ts";
 import type { Note } from "../../lib/setup/import/notes.ts";
@@ -60,6 +60,8 @@ export interface Findings {
   readonly notes: readonly Note[];
   /** The CNI's Helm release, if there is one that Flux does not manage. */
   readonly cni?: RunningRelease;
+  /** The Helm release of the cluster's DNS, if there is one that Flux does not manage. */
+  readonly coreDns?: RunningRelease;
   readonly runsArgoCd?: boolean;
 }
 
@@ -101,12 +103,12 @@ export async function readCluster(
     throw new UserError(`Cannot list the cluster's nodes: ${error.message}\n${onlyHint}`);
   });
   const nodes = await readMembers(reader, members, listedNodes.filter(hasStableAddress));
-  const [notes, cni, runsArgoCd] = await Promise.all([
+  const [notes, releases, runsArgoCd] = await Promise.all([
     findTuppr(kubernetes),
-    findCni(kubernetes),
+    findReleases(kubernetes),
     findArgoCd(kubernetes),
   ]);
-  return { ...toFindings(nodes, notes), cni, runsArgoCd };
+  return { ...toFindings(nodes, notes), ...releases, runsArgoCd };
 }
 
 function toFindings(nodes: readonly ReportedNode[], notes: readonly Problem[]): Findings {
@@ -254,8 +256,14 @@ async function listPrivilegedReleases(kubernetes: KubernetesReader): Promise<Sec
   return (await Promise.all(lists)).flatMap(({ items }) => items);
 }
 
-/** Returns the release of a well-known CNI, or else the only one that installs a CNI plugin. */
-async function findCni(kubernetes: KubernetesReader): Promise<RunningRelease | undefined> {
+/** A deployed revision, with the metadata of its Secret. */
+interface StoredRelease {
+  readonly metadata: Metadata;
+  readonly content: RevisionContent;
+  readonly hasPlugin: boolean;
+}
+
+async function findReleases(kubernetes: KubernetesReader) {
   const releases = (await listPrivilegedReleases(kubernetes)).flatMap(({ metadata, data }) => {
     try {
       const content = decodeRevision({ metadata, encoded: data?.release ?? "" });
@@ -266,9 +274,29 @@ async function findCni(kubernetes: KubernetesReader): Promise<RunningRelease | u
       return [];
     }
   });
+  return { cni: toRunning(findCni(releases)), coreDns: toRunning(findCoreDns(releases)) };
+}
+
+/** Returns the release of a well-known CNI, or else the only one that installs a CNI plugin. */
+function findCni(releases: readonly StoredRelease[]): StoredRelease | undefined {
   const [plugin, second] = releases.filter(({ hasPlugin }) => hasPlugin);
   const wellKnown = releases.find(({ content }) => cniName.test(content.chart.metadata.name));
-  const release = wellKnown ?? (second ? undefined : plugin);
+  return wellKnown ?? (second ? undefined : plugin);
+}
+
+/** Returns the only release that is the cluster's DNS. CoreDNS's chart also serves other uses. */
+function findCoreDns(releases: readonly StoredRelease[]): StoredRelease | undefined {
+  const [release, second] = releases.filter(
+    ({ metadata, content }) =>
+      metadata.namespace === "kube-system" &&
+      content.chart.metadata.name === "coredns" &&
+      content.config?.isClusterService !== false,
+  );
+  return second ? undefined : release;
+}
+
+/** Returns what a stack would declare. Undefined if Flux manages the release. */
+function toRunning(release: StoredRelease | undefined): RunningRelease | undefined {
   if (!release) return undefined;
 
   const { metadata, content } = release;

@@ -183,6 +183,7 @@ async function proposeAdditions(
   const apps = importApps(projectRoot, name, {
     config: source.primary.documents,
     cni: findings.cni,
+    coreDns: findings.coreDns,
     fluxPath,
     secrets: [...secrets, ...privateValuesOf(source.bundle)],
   });

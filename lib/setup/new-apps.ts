@@ -20,6 +20,8 @@ export interface NewApps {
   readonly notes: readonly string[];
   /** Whether Flux's files declare the CNI. */
   readonly hasCni: boolean;
+  /** Whether Flux's files declare CoreDNS. */
+  readonly hasCoreDns: boolean;
 }
 
 /**
@@ -45,7 +47,7 @@ export function appsForNewCluster(root: string, clusterName: string): NewApps {
     const note =
       `None of Flux's folders (${proposal.folders.join(", ")}) is named ${clusterName}, so the ` +
       `stack gets phoebe's default apps. See ${docLink("guides/use-your-flux-repository.md")}`;
-    return { files: starterApps(root), notes: [note], hasCni: false };
+    return { files: starterApps(root), notes: [note], hasCni: false, hasCoreDns: false };
   }
   if (proposal instanceof UserError) throw proposal;
   const apps = formatProposal(root, proposal);
@@ -80,7 +82,7 @@ const namesIn = ({ found, fluxManifests }: FluxProposal) => [
 ];
 
 function formatProposal(root: string, proposal: FluxProposal | undefined): NewApps {
-  if (!proposal) return { files: [], notes: [], hasCni: false };
+  if (!proposal) return { files: [], notes: [], hasCni: false, hasCoreDns: false };
   const { releases, flux, fluxManifests, namespaces, found, omissions } = proposal;
   const format = (path: string, schema: "release" | "flux", content: object): [string, string] => [
     path,
@@ -110,5 +112,6 @@ function formatProposal(root: string, proposal: FluxProposal | undefined): NewAp
     files,
     notes: [...(files.length > 0 ? [summary] : []), ...omissions],
     hasCni: found.some((name) => cniName.test(name)),
+    hasCoreDns: found.some((name) => name.endsWith("coredns")),
   };
 }

@@ -5,7 +5,7 @@ import { releaseKeyOf } from "../../config/apps/types.ts";
 import { isReference } from "../../config/secrets/references.ts";
 import { deploysCni, deploysCoreDns } from "../../machine-config/addons.ts";
 import type { Documents } from "../../machine-config/read.ts";
-import { isMapping } from "../../util/values.ts";
+import { isMapping, stringsIn } from "../../util/values.ts";
 import { withoutAnchors } from "../../util/yaml.ts";
 import type { FluxProposal } from "../discover-flux.ts";
 import { fluxApps } from "../new-apps.ts";
@@ -36,13 +36,15 @@ interface Cluster {
   readonly config: Documents;
   /** The CNI's release, if Helm installed one. */
   readonly cni?: RunningRelease;
+  /** CoreDNS's release, if Helm installed one. */
+  readonly coreDns?: RunningRelease;
   /** The folder that Flux syncs, from `--flux-path`. */
   readonly fluxPath?: string;
   /** Values that are secret wherever they appear. */
   readonly secrets: readonly string[];
 }
 
-/** Declares the repository's bootstrap releases, and the running CNI if they lack one. */
+/** Declares the repository's bootstrap releases, and the running CNI and CoreDNS if they lack them. */
 export function importApps(root: string, name: string, cluster: Cluster): ImportedApps {
   const path = `stacks/${name}/apps`;
   const redundant: string[] = [];
@@ -58,11 +60,16 @@ export function importApps(root: string, name: string, cluster: Cluster): Import
     })),
     ...apps.notes.map((detail) => ({ path, detail })),
   ];
-  if (!cluster.cni || apps.hasCni || deploysCni(cluster.config))
-    return { files: apps.files, notes: [], rebuildNotes };
-
-  const cni = declareRunningCni(root, name, cluster.cni, cluster.secrets);
-  return { files: [...apps.files, ...cni.files], notes: cni.notes, rebuildNotes };
+  const { config, cni, coreDns, secrets } = cluster;
+  const running = [
+    ...(cni && !apps.hasCni && !deploysCni(config) ? [{ ...cni, cni: true }] : []),
+    ...(coreDns && !apps.hasCoreDns && !deploysCoreDns(config) ? [coreDns] : []),
+  ].map((release) => declareRunning(root, name, release, secrets));
+  return {
+    files: [apps, ...running].flatMap(({ files }) => files),
+    notes: running.flatMap(({ notes }) => notes),
+    rebuildNotes,
+  };
 }
 
 /** Returns the keys of the proposed releases that would repeat one of Talos's add-ons. */
@@ -87,16 +94,20 @@ function withoutReleases(proposal: FluxProposal, keys: readonly string[]): FluxP
 }
 
 /** Helm does not record where a chart came from. */
-const repositories = new Map([["cilium", "https://helm.cilium.io"]]);
+const repositories = new Map([
+  ["cilium", "https://helm.cilium.io"],
+  // The OCI registry lacks the versions from before 2025.
+  ["coredns", "https://coredns.github.io/helm"],
+]);
 
 /** Declares a release with `lifecycle: bootstrap`, which never changes the running one. */
-function declareRunningCni(
+function declareRunning(
   root: string,
   stack: string,
-  release: RunningRelease,
+  release: RunningRelease & { readonly cni?: boolean },
   secrets: readonly string[],
 ): Omit<ImportedApps, "rebuildNotes"> {
-  const { chart, version } = release;
+  const { chart, version, cni } = release;
   const folder = `apps/${releaseKeyOf(release)}`;
   const repository = repositories.get(chart);
   const { values, secretPaths } = withoutSecrets(release.values, secrets);
@@ -109,7 +120,7 @@ function declareRunningCni(
       : []),
   ];
   const todo = steps.join(" ") || undefined;
-  const declared = { chart, version, repository, lifecycle: "bootstrap", cni: true, todo };
+  const declared = { chart, version, repository, lifecycle: "bootstrap", cni, todo };
   const header = schemaComment(root, join("stacks", stack, folder, "release.yaml"), "release");
   const detail =
     `has the values that ${chart} ${version} runs with. Check them for secrets before you ` +
@@ -127,9 +138,13 @@ function declareRunningCni(
   };
 }
 
-/** Removes the values that look secret by the same rules as in patches, and lists their paths. */
+/** A line of a Corefile with a credential, as in the plugins azure, etcd, route53 and tsig. */
+const corefileSecret = /^[ \t]*\w*(secret|credentials|access_key|password|token)[ \t]+\S/m;
+
+/** Removes the values that would look secret in a patch or a Corefile, and lists their paths. */
 function withoutSecrets(values: Record<string, unknown>, known: readonly string[]) {
-  const extractor = new SecretExtractor("helm", known, new Map());
+  const blocks = stringsIn(values).filter((text) => corefileSecret.test(text));
+  const extractor = new SecretExtractor("helm", [...known, ...blocks], new Map());
   const marked = extractor.extract(new Map([["values", values]]), new Map()).get("values");
   const secretPaths: string[] = [];
   const prune = (value: unknown, path: readonly string[]): unknown => {
