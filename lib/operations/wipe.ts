@@ -73,6 +73,7 @@ export const namesOn = ({ hostname }: NodeRef, eraseData: readonly string[]) =>
 /** A machine whose CA and hostname prove that it is the expected node. It is not shutting down. */
 export interface IdentifiedMachine {
   readonly bootId: string;
+  readonly talosVersion: string;
   /** The active config, with secrets. */
   readonly config: string;
   readonly partitions: readonly Partition[];
@@ -106,7 +107,8 @@ export async function readIdentifiedMachine(
     talos.partitions(node.address),
   ]);
   if (!isUp(status?.stage)) throw new RetryableError(`it is ${status?.stage}`);
-  if (hostname === node.hostname) return { bootId, config: observedNode.active, partitions };
+  const { talosVersion, active: config } = observedNode;
+  if (hostname === node.hostname) return { bootId, talosVersion, config, partitions };
   throw new StopError(otherNodeStop(node, hostname));
 }
 

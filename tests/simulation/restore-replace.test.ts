@@ -185,3 +185,51 @@ test("a restore that has waited more than an hour can still be finished", async 
   heal();
   expect((await expectSuccess(sim, sim.restore())).changes).toEqual(["reboot w2"]);
 });
+
+describe("a restore with an older version declared", () => {
+  async function revertedAfter(key: "talosVersion" | "kubernetesVersion", version: string) {
+    const sim = await Simulation.running({ workers: 1, stack: { talosVersion: "v1.13.4" } });
+    const older = sim.stack[key];
+    sim.stack[key] = version;
+    await converge(sim);
+    sim.stack[key] = older;
+    return sim;
+  }
+
+  test.each([
+    ["talosVersion", "v1.14.2", "restore-keeps-talos"],
+    ["kubernetesVersion", "v1.36.2", "restore-keeps-kubernetes"],
+  ] as const)("stops before the wipe until %s is %s again", async (key, version, code) => {
+    const sim = await revertedAfter(key, version);
+    const run = await sim.restore(replace);
+    expectStopped(run, [code, { advice: { action: "set-version", key, version } }]);
+    expect(run.changes).toEqual([]);
+
+    sim.stack[key] = version;
+    await expectSuccess(sim, sim.restore(replace));
+    await converge(sim);
+  });
+
+  test("succeeds once Talos has been rolled back by hand", async () => {
+    const sim = await revertedAfter("talosVersion", "v1.14.2");
+    for (const hostname of ["w1", "c1", "c2", "c3"]) {
+      expectStopped(await sim.restore(replace), ["restore-keeps-talos"]);
+      sim.upgradeByHand(hostname, "v1.13.4");
+      sim.wait(300);
+    }
+    // The older etcd cannot read the newer one's data.
+    for (const hostname of ["c1", "c2", "c3"])
+      sim.injectUntil(`reset ${hostname}`, "etcdDown", hostname);
+    sim.wait(300);
+    await expectSuccess(sim, sim.restore(replace));
+    await converge(sim);
+  });
+
+  test.each([
+    ["talosVersion", "v1.13.5"],
+    ["kubernetesVersion", "v1.35.2"],
+  ] as const)("succeeds if only the patch version of %s is older", async (key, version) => {
+    const sim = await revertedAfter(key, version);
+    await expectSuccess(sim, sim.restore(replace));
+  });
+});

@@ -30,7 +30,7 @@ import { combineStops, StalePlanError, StopError } from "../../rollout/stop/erro
 import type { Remedy } from "../../rollout/stop/remedy.ts";
 import { checkBlankMachine } from "../../rollout/validation/refusals.ts";
 import { RetryableError, UserError } from "../../util/errors.ts";
-import { minorOf } from "../../util/versions.ts";
+import { minorOf, sortVersions } from "../../util/versions.ts";
 import {
   type AskConsent,
   assertLossesNamed,
@@ -212,6 +212,7 @@ async function planMembers(context: Context, restore: Restore): Promise<PlannedM
     }
   }
   await assertAllDeclared(context, restore, members);
+  assertNoMinorDowngrade(members);
   assertVersionsFit(members);
   assertSettingsFit(members);
   return members;
@@ -227,6 +228,32 @@ async function assertMachineFits(context: Context, node: NodeSpec): Promise<void
   const allowed = { allow: allowedIn(context), allowedForRun: context.overrides.allow };
   const findings = applyOverrides(checkBlankMachine(node, machine), allowed, node.hostname);
   if (findings.some(prevents)) throw new StopError(refusedStopOf(node, findings.filter(prevents)));
+}
+
+/**
+ * Checks that no member runs a newer minor version than is declared. A member keeps its Talos and
+ * its config, so the restore would not take it back, and neither would `pulumi up` afterwards.
+ */
+function assertNoMinorDowngrade(members: readonly Member[]): void {
+  const kubernetesIn = (config: string) => controlPlaneVersionsIn([config]).at(-1);
+  // Kubernetes comes first, because the older Talos has to support the version that stays.
+  for (const key of ["kubernetesVersion", "talosVersion"] as const) {
+    const ahead = members.flatMap(({ node, machine }) => {
+      const [running, declared] =
+        key === "talosVersion"
+          ? [machine?.talosVersion, node.talosVersion]
+          : [machine && kubernetesIn(machine.config), kubernetesIn(node.machineConfig)];
+      return running && declared && minorOf(running) > minorOf(declared) ? { node, running } : [];
+    });
+    const version = sortVersions(ahead.map(({ running }) => running)).at(-1);
+    if (!version) continue;
+    throw new StopError({
+      code: key === "talosVersion" ? "restore-keeps-talos" : "restore-keeps-kubernetes",
+      nodes: ahead.map(({ node }) => node),
+      about: version,
+      remedies: [{ action: "set-version", key, version }],
+    });
+  }
 }
 
 /**

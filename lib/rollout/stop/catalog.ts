@@ -516,6 +516,25 @@ const operations = {
       edit("Use a snapshot of this cluster, or the secrets that the snapshot was taken with."),
     ],
   }),
+  "restore-keeps-talos": ({ node, about: running }) => ({
+    headline:
+      `The restore would leave Talos ${running} on ${node}, but an older minor version is ` +
+      "declared. Nothing was changed",
+    remedies: [
+      command(
+        "To go back, you need a snapshot from before the upgrade, and the older Talos as each " +
+          "node's previous installation. Read the guide, run talosctl rollback on these nodes, " +
+          "and restore again. The rollback can take etcd down until the restore.",
+      ),
+    ],
+    topic: "goBack",
+  }),
+  "restore-keeps-kubernetes": ({ node, about: running }) => ({
+    headline:
+      `The restore would leave Kubernetes ${running} on ${node}, and phoebe cannot go back to ` +
+      "the older minor version that is declared. Nothing was changed",
+    remedies: [],
+  }),
   "versions-apart": ({ about: declared }) => ({
     headline:
       `The restore would install Kubernetes ${declared}, more than one minor version from what ` +
