@@ -15,6 +15,7 @@ import {
   throwing,
 } from "./helpers.ts";
 import { backupCheck } from "./model/addons.ts";
+import { recordUp } from "./record-up.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 
 const withCheck = (setup?: Setup) =>
@@ -102,6 +103,47 @@ describe("a health check", () => {
     const run = await converge(sim);
     expect(disruptionsOf(run)).toEqual(oneAtATime);
     expect(run.log.join("\n")).not.toContain("waiting for the lease");
+  });
+});
+
+describe("the summary", () => {
+  const warning = /but not after it: healthChecks\[\d\] \(Backup\): false for\s+media.photos/;
+
+  test.each([
+    ["talosVersion", "v1.14.2", "upgrade w1"],
+    ["kubernetesVersion", "v1.35.2", "upgradeKubernetes"],
+  ] as const)("shows a check that fails after a new %s", async (key, version, call) => {
+    const sim = await withCheck();
+    sim.stack[key] = version;
+    sim.after(call, () => sim.inject("backupRunning"));
+    const { state, summary } = await recordUp(sim);
+    expect([state, summary]).toEqual(["finished", expect.stringMatching(warning)]);
+  });
+
+  test("shows a check that fails after a release's change", async () => {
+    const sim = await withCheck();
+    const edit = () => void sim.inject("backupRunning");
+    sim.stack.releases = [{ name: "apps/gateway", isManaged: true, isCni: false, edit }];
+    expect((await recordUp(sim)).summary).toMatch(warning);
+  });
+
+  test("shows a check that passed before a killed run, and not one that was added since", async () => {
+    const sim = await withCheck();
+    sim.stack.kubernetesVersion = "v1.35.2";
+    sim.after("upgradeKubernetes", () => sim.kill());
+    await sim.up();
+    sim.inject("backupRunning");
+    sim.stack.healthChecks = [{ ...backupCheck, kind: "Other" }, backupCheck];
+    const { summary } = await recordUp(sim);
+    expect(summary).toMatch(warning);
+    expect(summary).not.toContain("Other");
+  });
+
+  test.each(["passes", "fails"])("omits a check that %s throughout", async (result) => {
+    const sim = await withCheck();
+    if (result === "fails") sim.inject("backupRunning");
+    sim.stack.patch("kubelet");
+    expect((await recordUp(sim)).summary).not.toContain("healthChecks");
   });
 });
 

@@ -1,6 +1,6 @@
 /**
  * Evaluates `phoebe:healthChecks`. A drain waits until these checks pass, but a failing check is
- * never blamed on the rollout as a regression.
+ * never blamed on the rollout as a regression. The summary only mentions it.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
@@ -9,6 +9,7 @@ import { CelError, type Predicate } from "../../util/cel.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { oneLine } from "../../util/lines.ts";
 import { abbreviate } from "../../util/strings.ts";
+import { digestOf } from "../health/workloads.ts";
 import { type Condition, condition, type Fault, requestFailed } from "../model/conditions.ts";
 import { attempt } from "../model/wait.ts";
 
@@ -41,6 +42,35 @@ export function readHealthChecks(
     );
   };
   return Promise.all(checks.map(read));
+}
+
+/** Identifies a check by what it tests, because the list may be edited during a rollout. */
+const idOf = ({ apiVersion, kind, namespace, name, labelSelector, expr }: HealthCheck) =>
+  digestOf([apiVersion, kind, namespace, name, labelSelector, expr]);
+
+/** Returns the digests of the checks that pass. Undefined if the user has no checks. */
+export async function listPassingChecks(
+  api: KubernetesClient,
+  checks: readonly HealthCheck[] = [],
+): Promise<string[] | undefined> {
+  if (checks.length === 0) return undefined;
+  const conditions = await readHealthChecks(api, checks);
+  return checks.filter((_, index) => conditions[index]?.status === "True").map(idOf);
+}
+
+/**
+ * Returns the conditions of the checks that no longer pass.
+ *
+ * @param passed - An earlier result of `listPassingChecks`.
+ */
+export async function findNewlyFailingChecks(
+  api: KubernetesClient,
+  checks: readonly HealthCheck[] = [],
+  passed: readonly string[] = [],
+): Promise<Condition[]> {
+  const hasPassed = checks.map((check) => passed.includes(idOf(check)));
+  const conditions = await readHealthChecks(api, checks);
+  return conditions.filter(({ status }, index) => hasPassed[index] && status !== "True");
 }
 
 /**
