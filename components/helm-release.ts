@@ -3,7 +3,7 @@ import * as pulumi from "@pulumi/pulumi";
 import { type ChartSettings, chartPath, resolveChart } from "../lib/config/apps/charts.ts";
 import { type Release as DeclaredRelease, releaseKeyOf } from "../lib/config/apps/types.ts";
 import { connectApps } from "../lib/releases/connect.ts";
-import type { ObservedRelease } from "../lib/releases/observe.ts";
+import { describeUndeclared, type ObservedRelease } from "../lib/releases/observe.ts";
 import { assertUpgradePasses } from "../lib/releases/plan.ts";
 import { prepareManagedRelease } from "../lib/releases/releases.ts";
 import type { Corrections } from "../lib/releases/task.ts";
@@ -86,7 +86,7 @@ export class HelmRelease extends pulumi.ComponentResource {
     const { release, charts, observed } = args;
     // An imported release has the timeout 0, which stands for Helm's default.
     const { namespace, name, version, values, timeout = 0 } = release;
-    const { importable, replaces, hasStaleValues } =
+    const { importable, undeclared, replaces, hasStaleValues } =
       observed?.lifecycle === "managed" ? observed : {};
     const inputs = {
       // Otherwise Helm reuses the previous values when none are declared.
@@ -119,7 +119,11 @@ export class HelmRelease extends pulumi.ComponentResource {
         ignoreChanges,
         import: importable ? releaseKeyOf(release) : undefined,
         hooks: {
-          beforeCreate: [noteChange, preparationHook(resourceName, args, "create")],
+          beforeCreate: [
+            noteChange,
+            ...(undeclared ? [adoptionWarningHook(resourceName, undeclared)] : []),
+            preparationHook(resourceName, args, "create"),
+          ],
           beforeUpdate: [noteChange, preparationHook(resourceName, args, "update")],
           onError: [explanationHook(resourceName, args)],
         },
@@ -156,6 +160,19 @@ export class HelmRelease extends pulumi.ComponentResource {
       { parent: this },
     );
   }
+}
+
+/**
+ * Returns a hook that says why a running release is not adopted. Pulumi only creates a release that
+ * its state lacks, so a release that is already adopted gets no warning.
+ */
+function adoptionWarningHook(resourceName: string, undeclared: readonly string[]) {
+  const warning =
+    `${resourceName} cannot be adopted, because previews would show its values. It ` +
+    describeUndeclared(undeclared);
+  return new pulumi.ResourceHook(`${resourceName}-not-adopted`, () => log("warn", warning), {
+    onDryRun: true,
+  });
 }
 
 /**

@@ -43,6 +43,13 @@ export type ObservedRelease =
       readonly replaces?: number;
       /** Set if the files differ from the newest revision, whether or not that revision has failed. */
       readonly isEdited?: true;
+      /** The paths of the running values that are not declared, and may be secret. */
+      readonly undeclared?: readonly string[];
+      /**
+       * Whether the files seem to have been edited since Pulumi adopted the release. Only Pulumi's
+       * state can confirm that, so the change is planned, but the run does not force it.
+       */
+      readonly isFirstEdit?: boolean;
       /** Set if Helm has no record of the release. */
       readonly isAbsent?: true;
       /** Set if the running values were once in the user's files, and so may be shown. */
@@ -273,11 +280,14 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
   );
 
   const refusals = refuseBreakingChanges(key, changes);
-  const importable = secrets.length === 0 ? { name, version } : undefined;
+  const adoption =
+    secrets.length === 0
+      ? { importable: { name, version } }
+      : { undeclared: secrets, isFirstEdit: difference?.isFirstEdit };
   const replaces = isReplaced ? newest.number : state.replaces;
   return {
     key,
-    observed: { ...state, importable, hasStaleValues, replaces, wasDeclared },
+    observed: { ...state, ...adoption, hasStaleValues, replaces, wasDeclared },
     warnings,
     refusals,
   };
@@ -307,14 +317,23 @@ function judgeDifference(
   const isOfFlux = authorOf(deployed) === "helm-controller";
   const isReplaced = isEdited || (secrets.length === 0 && !isOfFlux);
 
-  const warnings = secrets.length > 0 ? [secretsWarning(secrets)] : [];
-  if (lastOwn && !own.includes(deployed) && !isOfFlux) {
+  // An adoption writes no revision, so look for the revision that Pulumi may have adopted.
+  const wasApplied = (each: Revision) =>
+    lastOwn
+      ? own.includes(each)
+      : each.status === "superseded" && isAsDeclared(decodeRevision(each), release);
+  const earlier = revisions.filter(({ number }) => number < deployed.number);
+  const isChangedOutside = isOfFlux || (!own.includes(deployed) && earlier.some(wasApplied));
+  const isFirstEdit = !lastOwn && !isChangedOutside;
+
+  const warnings = isChangedOutside && secrets.length > 0 ? [describeUndeclared(secrets)] : [];
+  if (lastOwn && isChangedOutside && !isOfFlux) {
     const effect = isReplaced
       ? "pulumi up replaces that revision. To keep it, put its version and values into your files."
       : `pulumi up leaves it alone. To undo it, run: helm rollback -n ${release.namespace} ${release.name} ${lastOwn.number}`;
     warnings.push(`was changed outside of phoebe, in revision ${deployed.number}. ${effect}`);
   }
-  return { secrets, wasDeclared, isReplaced, warnings };
+  return { secrets, wasDeclared, isReplaced, isFirstEdit, warnings };
 }
 
 function statusWarnings([newest]: readonly Revision[]): string[] {
@@ -329,8 +348,7 @@ const fluxWarning = ({ folder, version }: Release, running: string) =>
   `Flux deployed version ${running}, and pulumi up can overwrite it with ${version} and the ` +
   `declared values. To leave it to Flux, set lifecycle: bootstrap in ${folder}/release.yaml.`;
 
-const secretsWarning = (paths: readonly string[]) =>
-  `runs with undeclared values, which may be secret: ${paths.join(", ")}. If Pulumi does not ` +
-  "manage it yet, it cannot be adopted, because previews would show them. Declare those that are " +
-  "not secret. " +
-  `See ${docLink("guides/import-a-cluster.md#secrets-in-helm-values")}`;
+/** Lists the paths of a release's undeclared values, and says what to do about them. */
+export const describeUndeclared = (paths: readonly string[]) =>
+  `runs with undeclared values, which may be secret: ${paths.join(", ")}. Declare those that are ` +
+  `not secret. See ${docLink("guides/import-a-cluster.md#secrets-in-helm-values")}`;

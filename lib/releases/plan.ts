@@ -104,7 +104,7 @@ export async function planReleases(
         });
       continue;
     }
-    if (!observed.isAbsent && !observed.replaces) continue;
+    if (!observed.isAbsent && !observed.replaces && !observed.isFirstEdit) continue;
 
     const chart = resolve(projectRoot, chartPath(stack, release));
     const planned = await attempt(

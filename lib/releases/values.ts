@@ -3,13 +3,11 @@
 import { isDeepStrictEqual } from "node:util";
 import { fieldAt } from "../config/apps/documents.ts";
 import { aboutRelease, refusal } from "../rollout/model/finding.ts";
+import { maxHarmlessNumber } from "../rollout/model/show-changes.ts";
 import { type Difference, diffTrees } from "../util/diff.ts";
 import { docLink } from "../util/paths.ts";
 import { sortKeys } from "../util/values.ts";
 import type { RevisionContent } from "./revisions.ts";
-
-/** A port is the largest number that values commonly hold. A larger one may be a password. */
-const maxHarmlessNumber = 65_535;
 
 /**
  * Returns the paths of the running values that are not declared and may be secret. That is all but

@@ -71,6 +71,9 @@ export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
   });
 }
 
+/** A port is the largest number that values commonly hold. A larger one may be a password. */
+export const maxHarmlessNumber = 65_535;
+
 /**
  * Like `showChanges`, for the values of a Helm release.
  *
@@ -86,9 +89,9 @@ export function showValueChanges(
     secrets.some((secret) => secret === text || (text.length >= 6 && secret.includes(text)));
   const isSafe = (text: string, path: string) =>
     !secretPath.test(path) && !secretText.test(text) && !containsSecret(text) && !isInSecret(text);
-  const show = (value: unknown, path: string, canShow: typeof isSafe) =>
+  const show = (value: unknown, path: string, canShow: typeof isSafe, maxNumber = Infinity) =>
     JSON.stringify(mask(value, path, canShow), (_, item) =>
-      typeof item === "number" && isInSecret(String(item)) ? redacted : item,
+      typeof item === "number" && (item > maxNumber || isInSecret(String(item))) ? redacted : item,
     );
   return changes.map(({ path: keys, before, after }) => {
     const path = oneLine(keys.join("."));
@@ -96,7 +99,7 @@ export function showValueChanges(
       isSafe(text, at) && (showsOldValues || stringsIn(after).includes(text));
     return {
       path,
-      before: show(before, path, canShowOld),
+      before: show(before, path, canShowOld, showsOldValues ? Infinity : maxHarmlessNumber),
       after: show(after, path, isSafe),
       effect: "now",
     };

@@ -261,6 +261,14 @@ test("the hooks that prepare a Helm release do not run in a preview", () => {
     expect(hooks.get(`web/site-before-${operation}`)).toEqual({ onDryRun: false });
 });
 
+test("the hook that says why a release cannot be adopted also runs in a preview", async () => {
+  onTestFinished(() => register());
+  expect(hooks.has("web/site-not-adopted")).toBe(false);
+  const site = { lifecycle: "managed", undeclared: ["password"] } as const;
+  await register(undefined, { ...absentApps(stack), releases: new Map([["web/site", site]]) });
+  expect(hooks.get("web/site-not-adopted")).toEqual({ onDryRun: true });
+});
+
 test("every component has a type in phoebe's package", () => {
   for (const [name, { type, custom }] of registrations)
     if (!custom) expect(type, name).toMatch(/^phoebe:index:\w+$/);

@@ -99,9 +99,10 @@ test("a release with undeclared secrets is not imported, and they are not shown"
   expect(releases.get("system/app")).toEqual({
     lifecycle: "managed",
     isEdited: true,
+    isFirstEdit: true,
     hasStaleValues: true,
+    undeclared: ["password"],
   });
-  expect(warnings.join()).toContain("password");
   expect(warnings.join()).not.toContain("hunter2");
 });
 
@@ -117,6 +118,8 @@ test("values that Helm may have reused in Pulumi's revision are not imported", a
   const { releases } = await observe([deployed], { values: {} });
   expect(releases.get("system/app")).toEqual({
     lifecycle: "managed",
+    undeclared: ["url"],
+    isFirstEdit: false,
     replaces: 2,
     isEdited: true,
     hasStaleValues: true,

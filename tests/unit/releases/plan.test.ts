@@ -462,3 +462,32 @@ test("YAML that only Helm accepts needs the override", async () => {
     assertUpgradePasses(clients, declaredRelease(), [override]),
   ).resolves.toBeUndefined();
 });
+
+describe("a release that was adopted from Helm", () => {
+  const [before, after] = [[configMap({ a: "1" })], [configMap({ a: "2" })]];
+  const values = { zone: "west" };
+  const deployed = (number: number) =>
+    revision(number, "deployed", {
+      config: { zone: "canary", pin: 987654321 },
+      manifest: yamlOf(before),
+    });
+
+  test.each([
+    ["its first edit", []],
+    ["the retry of its first edit", [revision(2, "failed", { ...byProvider, config: values })]],
+  ])("gets a plan and a dry run for %s, without its old values", async (_, later) => {
+    const clients = upgrading(before, after, {}, [deployed(1), ...later]);
+    const { lines, warnings } = await planFor(clients, { values });
+    expect(lines.join()).toMatch(/zone.*west/);
+    expect(lines.join()).not.toMatch(/canary|987654321/);
+    expect(clients.helm.dryRun).toHaveBeenCalled();
+    expect(warnings).not.toMatch(/undeclared|outside/);
+  });
+
+  test("is left alone, with a warning, if someone has added values with Helm since", async () => {
+    const history = [revision(1, "superseded", { config: values }), deployed(2)];
+    const { lines, warnings } = await planFor(upgrading(before, after, {}, history), { values });
+    expect(lines).toEqual([]);
+    expect(warnings).toContain("may be secret: zone, pin.");
+  });
+});
