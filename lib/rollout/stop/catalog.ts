@@ -150,8 +150,9 @@ const waits = {
   }),
   "etcd-unavailable": () => ({ remedies: [checkEtcd, fix, restore], topic: "etcd" }),
   "etcd-not-starting": () => ({ remedies: [checkEtcd, fix], topic: "etcd" }),
+  // If no member is named, etcd could not even list its members.
   "etcd-member-unhealthy": ({ hostnames }) => ({
-    remedies: repairMember(hostnames),
+    remedies: hostnames.length > 0 ? repairMember(hostnames) : [...repairMember([]), restore],
     topic: "etcd",
   }),
   "snapshot-failed": () => ({

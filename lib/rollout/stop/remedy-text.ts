@@ -66,7 +66,8 @@ export function describeRemedy(remedy: Remedy, command?: string): RemedyText {
       return [`To continue without ${nodes}, set paused: true for it in the stack file.`];
     case "reset-at-console":
       return [
-        `If a config has made ${nodes} unreachable, reset it at its console. This erases the node.`,
+        `If a config has made ${nodes} unreachable, reset it at its console. This erases the ` +
+          "node. If etcd needs it for its quorum, you then have to restore a snapshot.",
       ];
     case "reinstall":
       return [

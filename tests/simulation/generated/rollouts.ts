@@ -125,7 +125,7 @@ export async function playRollout(sim: Simulation, rollout: Rollout): Promise<st
   if (rollout.wrongFix && run.outcome !== "succeeded") applyHarmless(sim, rollout.wrongFix);
   const again = run.outcome === "succeeded" ? run : await sim.up();
   // The user accepts broken pods, but no broken node.
-  if (rollout.wayOut === "accept" && hasOnlyBrokenPods(again))
+  if (rollout.wayOut === "accept" && hasOnlyBrokenPods(sim, again))
     return finish(sim, await acceptRegression(sim, again), "regression accepted");
 
   revert();
@@ -155,7 +155,13 @@ export function applyEdits(sim: Simulation, rollout: Rollout): (() => void) | un
 const releaseEditsOf = ({ releaseEdits = [], isBringUp }: Rollout) =>
   isBringUp ? [] : releaseEdits;
 
-function hasOnlyBrokenPods(run: RunResult): boolean {
+function hasOnlyBrokenPods({ cluster }: Simulation, run: RunResult): boolean {
+  if (
+    cluster.machines.some(
+      ({ harm, isBrokenByConfig }) => isBrokenByConfig || harm?.breaks === "kubelet",
+    )
+  )
+    return false;
   const names = oneRunNamesOf(run);
   return names[0]?.startsWith("daemonset/") === true;
 }

@@ -30,7 +30,7 @@ const nodeCalls: Record<string, NodeChange> = {
 
 /** Lease and ConfigMaps are phoebe's own records. The oracle checks writes to Nodes and pods. */
 const exemptCall =
-  /\/leases\b|\/configmaps(\/phoebe-.*)?$|^PATCH \/api\/v1\/nodes\/|\/apps\/pods\//;
+  /\/leases\b|\/configmaps(\/phoebe-.*)?$|^PATCH \/api\/v1\/nodes\/|\/(apps|storage)\/pods\//;
 
 /** Returns the violations of a mutating call, such as `reboot c1`. An unknown call is one. */
 export function findUnshownCall(run: Run, call: string): string[] {

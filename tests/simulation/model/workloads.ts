@@ -289,7 +289,9 @@ export class Workloads {
   #roll(app: App, pods: readonly Pod[]): void {
     const { scheduler, reconcile } = this.#cluster;
     const outdated = pods.filter((pod) => pod.version !== app.version && !pod.isTerminating);
-    const next = pods.every(isHealthy) ? outdated[0] : outdated.find((pod) => !pod.isReady);
+    // A Deployment has already replaced a terminating pod, which may never end on a dead node.
+    const counted = pods.filter((pod) => app.kind !== "Deployment" || !pod.isTerminating);
+    const next = counted.every(isHealthy) ? outdated[0] : outdated.find((pod) => !pod.isReady);
     if (!next) return;
     next.deletedAt = scheduler.now;
     scheduler.after(app.stopSeconds, reconcile);
