@@ -5,8 +5,11 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { Lab, nodes, root, step } from "./lab.ts";
 
-const folder = "apps/kube-system/coredns";
-const starter = (file: string) => readFileSync(join(root, folder, file), "utf8");
+const dns = "apps/kube-system/coredns";
+/** A second release of that chart. No probe needs it, so its failure rolls no config back. */
+const folder = "apps/kube-system/resolver";
+const values = (toleration: string) => `fullnameOverride: resolver\ntolerations: [${toleration}]\n`;
+const starter = (file: string) => readFileSync(join(root, dns, file), "utf8");
 
 test("a fix ends a halt without an override", async () => {
   const settings = {
@@ -15,18 +18,20 @@ test("a fix ends a halt without an override", async () => {
   };
   const files = {
     [`${folder}/release.yaml`]: starter("release.yaml"),
-    [`${folder}/values.yaml`]: starter("values.yaml"),
+    [`${folder}/values.yaml`]: values("{ operator: Exists, effect: NoSchedule }"),
+    [`${dns}/release.yaml`]: starter("release.yaml"),
+    [`${dns}/values.yaml`]: starter("values.yaml").replace("CriticalAddonsOnly", "dedicated"),
   };
   const lab = await Lab.start("fixes", settings, { files });
   await step("brings up the cluster", () => lab.upWithoutCheck());
-  const tolerant = starter("values.yaml").replace("key: CriticalAddonsOnly", "key: dedicated");
+  const tolerant = values("{ operator: Exists }");
 
   await step("a release's edit ends a node's halt", async () => {
     lab.write(
       "patches/global/taint.yaml",
       "machine: { nodeTaints: { dedicated: 'yes:NoExecute' } }\n",
     );
-    expect(await lab.expectUpFails()).toMatch(/rollout is halted.*kube-system\/coredns/s);
+    expect(await lab.expectUpFails()).toMatch(/rollout is halted.*kube-system\/resolver/s);
     lab.write(`${folder}/values.yaml`, tolerant);
     expect((await lab.up()).text).toContain("1 of 1 release done");
   });
@@ -34,7 +39,7 @@ test("a fix ends a halt without an override", async () => {
   await step("a patch ends a release's halt", async () => {
     lab.write(`${folder}/release.yaml`, `${starter("release.yaml")}timeout: 30\n`);
     lab.write(`${folder}/values.yaml`, `${tolerant}nodeSelector: { pool: dns }\n`);
-    expect(await lab.expectUpFails()).toContain("kube-system/coredns has not become ready");
+    expect(await lab.expectUpFails()).toContain("kube-system/resolver has not become ready");
     lab.write("patches/global/label.yaml", "machine: { nodeLabels: { pool: dns } }\n");
     expect((await lab.up()).text).toContain("1 of 1 node and 1 of 1 release done");
   });

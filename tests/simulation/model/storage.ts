@@ -48,6 +48,8 @@ export class Storage {
   /** The host whose OSD Rook lets stay down, and when the placement groups will be clean. */
   #draining: { machine: Machine; cleanAt: number } | undefined;
   readonly #cordonedAt = new Map<Machine, number>();
+  /** The boot in which each machine's pod was evicted. The pod returns with the next boot. */
+  readonly evictedInBoot = new Map<Machine, number>();
   readonly #cluster: Cluster;
   /** `syncedAt` has the time at which each degraded replica catches up, which may be `Infinity`. */
   #state = { syncedAt: [] as number[], hasError: false };
@@ -252,7 +254,8 @@ export class Storage {
       this.kind === "ceph"
         ? ["osd", "rook-ceph-osd", "ReplicaSet"]
         : ["instance-manager", "longhorn", "InstanceManager"];
-    return this.#holders.map((machine) => ({
+    const running = this.#holders.filter((each) => this.evictedInBoot.get(each) !== each.boots);
+    return running.map((machine) => ({
       metadata: {
         name: `${name}-${machine.hostname}`,
         namespace: "storage",
