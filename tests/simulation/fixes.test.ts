@@ -131,6 +131,20 @@ describe("an upgrade's halt ends without an override", () => {
     await expectSuccess(sim);
   });
 
+  test("with the revert of both the upgrade and a patch that did not revive the kubelet", async () => {
+    const { sim } = await createCluster();
+    const w1 = sim.machine("w1");
+    const harm = { breaks: "kubelet", seconds: 0 };
+    Object.defineProperty(w1, "harm", { get: () => (isUpgraded(w1) ? harm : undefined) });
+    sim.stack.talosVersion = "v1.14.2";
+    await expectStop(sim, "verification-failed");
+    sim.stack.patch("kubelet", "w1");
+    await expectStop(sim, "not-rolled-back");
+    sim.stack.talosVersion = "v1.14.1";
+    sim.stack.revert("kubelet");
+    await expectSuccess(sim, "downgrade/v1.14.2");
+  });
+
   test("with the revert of both the upgrade and an edit of the CNI that did not help", async () => {
     const { sim, agents } = await createCluster();
     agents.failsOn = isUpgraded;
@@ -168,6 +182,11 @@ describe("a release's halt", () => {
     await expectStop(sim, "release-not-ready");
     sim.stack.patch("kubelet");
     await expectSuccess(sim);
+  });
+
+  test("holds back a node's removal", async () => {
+    const sim = await withDeadNetwork();
+    expect(codesOf(await sim.removeNode("w2", "reset"))).toEqual(["halted"]);
   });
 
   test("ends with a patch that only helps once all nodes have it", async () => {

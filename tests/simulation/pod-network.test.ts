@@ -38,6 +38,13 @@ test("a control plane node is tested by the other API servers, and not by its ow
 });
 
 describe("the only control plane node", () => {
+  test("is still tested with a worker while a second one is declared, but not installed", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("closedTunnelPort");
+    sim.addNode("c2");
+    expectFailed(await sim.up(), ["rolled-back", "cannot reach a new pod on w1"]);
+  });
+
   test("has to reach a pod on a worker", async () => {
     const sim = await smallCluster();
     sim.stack.patch("closedTunnelPort");

@@ -237,7 +237,11 @@ async function probePodNetwork(
     if (others.length > 0) {
       const message = "a new pod on it cannot be reached from another node";
       const inbound = { ...target, servers: addressesOf(others) };
-      return connectToTestPod(context, api, inbound, timeoutSeconds, message);
+      const result = await connectToTestPod(context, api, inbound, timeoutSeconds, message);
+      if (typeof result === "string" || result.reason !== "RequestFailed") return result;
+      // The other control plane nodes may be new, and only be installed later in the run.
+      const joined = await listNodes(api);
+      if (others.some((other) => findNode(joined, other))) return result;
     }
     const kubeNodes = await listNodes(api);
     const worker = workers.flatMap((peer) => findNode(kubeNodes, peer) ?? []).find(isNodeReady)
