@@ -25,12 +25,12 @@ export interface Revert {
 }
 
 /** What a halt lets the user change on the nodes (health/halt.ts). Any release may change too. */
-interface FixScope {
+type FixScope = {
   /** The nodes that may get a config. Empty for all nodes. */
   readonly hostnames: readonly string[];
   /** Whether those nodes may also get another Talos version or schematic. */
   readonly includesImage: boolean;
-}
+};
 
 /** Why going back may not help, or is not possible. */
 export type FixReason = "other cause" | "minor version" | "already undone";
