@@ -75,7 +75,7 @@ function describeUpgrade({ removed, added }: ConfigEdit): string | undefined {
   return `${product} ${before[2]} → ${after[2]}`;
 }
 
-/** Warns of the changes of a minor version that `pulumi up` refuses. */
+/** Warns of the changes of a minor version that `pulumi up` may refuse. */
 function warnOfVersions(edits: readonly ConfigEdit[]): string[] {
   return products.flatMap(([product, image]) => {
     const minorsIn = (lines: readonly string[]) =>

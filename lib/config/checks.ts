@@ -221,20 +221,23 @@ const settings = {
 
 const versions = {
   "talos-upgrade-path": {
-    against: "Skipping a minor version of Talos, or going back to an earlier one",
+    against: "Skipping a minor version of Talos, on the way up or down",
   },
   "kubernetes-upgrade-path": {
     against: "Skipping a minor version of Kubernetes, or going back to an earlier one",
   },
   "newer-version": {
-    against:
-      "Downgrading a node by mistake. To go back a patch version, use `downgrade/<running " +
-      "version>`",
+    against: "Downgrading a node by mistake. To go back, use `downgrade/<running version>`",
+  },
+  "etcd-downgrade": {
+    against: "Taking a control plane node back to a Talos whose etcd cannot read the data",
   },
   "kubernetes-support": {
-    against: "Upgrading to a Talos that does not support the running Kubernetes",
+    against: "Changing to a Talos that does not support the running Kubernetes",
   },
-  "rejected-config": { against: "Upgrading to a Talos that rejects the node's current config" },
+  "rejected-config": {
+    against: "Starting a rollout with a config that a node's Talos, or its next Talos, rejects",
+  },
   "talos-skew": {
     against:
       "Running versions of etcd that are too far apart, on paused or new control plane nodes",

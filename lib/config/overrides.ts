@@ -99,6 +99,13 @@ export const overrideKinds: readonly OverrideKind[] = [
     allows: "Lets the run continue while this APIService is unavailable",
     mayBePermanent: true,
   },
+  {
+    form: "service/<namespace>/<name>",
+    example: "service/network/gateway",
+    pattern: matching(`${word}/${word}`),
+    allows: "Lets the run continue without testing this LoadBalancer Service",
+    mayBePermanent: true,
+  },
   ...storageSystems.map(({ override }) => override),
   {
     form: "node/<node>/<part>",
@@ -133,8 +140,8 @@ export const overrideKinds: readonly OverrideKind[] = [
     example: "downgrade/v1.14.8",
     pattern: versionPattern,
     allows:
-      "Lets phoebe downgrade Talos or Kubernetes within the same minor version. Specify the " +
-      "version that is running now, not the version that you want",
+      "Lets phoebe [go back](../guides/upgrade.md#go-back) to an earlier version of Talos or " +
+      "Kubernetes. Specify the version that is running now, not the version that you want",
     ends: "When no node runs that version any more",
     mayBePermanent: true,
   },

@@ -1,13 +1,22 @@
 /** Reads the cluster for the plan of a run, for both Pulumi and the CLI. It changes nothing. */
 
-import { RetryableError } from "../util/errors.ts";
+import pMap from "p-map";
+import { failedAs, RetryableError } from "../util/errors.ts";
+import { oneLine } from "../util/lines.ts";
 import { describeFinding } from "./format/plan.ts";
 import { runPreflightChecks } from "./gates/preflight-checks.ts";
 import { hasRecentSnapshot } from "./gates/snapshot.ts";
 import { mayHaveBroken } from "./health/halt.ts";
 import type { ReadContext } from "./model/context.ts";
-import { type Declared, isControlPlane, type NodeRef, nameOf } from "./model/declared.ts";
+import {
+  type Declared,
+  isControlPlane,
+  type NodeRef,
+  type NodeSpec,
+  nameOf,
+} from "./model/declared.ts";
 import { isUnverified } from "./model/node-state.ts";
+import { hideQuotedValues } from "./model/show-changes.ts";
 import { attempt, orUnknown, retryIfAny, waitUpTo } from "./model/wait.ts";
 import { readClusterHealth } from "./observe/cluster-health.ts";
 import { isCniHealthy } from "./observe/cni.ts";
@@ -25,6 +34,7 @@ import { findStorageSystems } from "./observe/storage/checks.ts";
 import { listDrivers } from "./observe/storage/drivers.ts";
 import { dependsOnDrivers } from "./plan/batch-size.ts";
 import { type Changes, planChanges } from "./plan/changes.ts";
+import { type RejectedConfig, selectForDryRun } from "./plan/dry-run.ts";
 import { findEtcdMembers, findQuorumWarnings } from "./plan/etcd.ts";
 import type { Limits } from "./plan/limits.ts";
 import { preflightScopeOf } from "./plan/preflight.ts";
@@ -73,8 +83,11 @@ async function readWorkFacts(
 ): Promise<WorkFacts | undefined> {
   if (changes.actions.length === 0 && !changes.needsComparison) return undefined;
   const { declared, observed } = sources;
-  const etcdMembers = await readEtcdMembers(context, observed);
-  if (observed.api.state !== "ready") return { etcdMembers };
+  const [etcdMembers, rejectedConfigs] = await Promise.all([
+    readEtcdMembers(context, observed),
+    findRejectedConfigs(context, selectForDryRun(changes.unpaused, observed)),
+  ]);
+  if (observed.api.state !== "ready") return { etcdMembers, rejectedConfigs };
 
   const api = context.kubernetes(observed.api.address);
   const looksAhead = sources.mode === "preview" && changes.needsComparison;
@@ -89,13 +102,14 @@ async function readWorkFacts(
       needsDrivers && hasBatches ? orUnknown(findStorageSystems(api)) : undefined,
       readRemovedApiUses(api, apisRemovedBy(changes.kubernetesUpgrade)),
       looksAhead || baselineIn(observed)?.haltedOn
-        ? orUnknown(readClusterHealth(context, api, peers))
+        ? orUnknown(readClusterHealth(context, api, peers, baselineIn(observed)))
         : undefined,
       scope && orUnknown(runPreflightChecks(context, api, scope)),
       orUnknown(isCniHealthy(api, observed.api.nodes)),
     ]);
   return {
     etcdMembers,
+    rejectedConfigs,
     drivers: drivers instanceof RetryableError ? { error: drivers.message } : drivers,
     hasReplicatedStorage: systems && systems.length > 0,
     isCniHealthy: hasHealthyCni,
@@ -103,6 +117,17 @@ async function readWorkFacts(
     health,
     preflightResult,
   };
+}
+
+/** Offers each node its config in a dry run. A node that does not answer is asked again in its turn. */
+async function findRejectedConfigs({ talos }: ReadContext, nodes: readonly NodeSpec[]) {
+  const ask = async ({ hostname, address, machineConfig }: NodeSpec): Promise<RejectedConfig[]> => {
+    const answer = await attempt(talos.validateConfig(address, machineConfig));
+    return answer && failedAs(answer, "rejected")
+      ? [{ hostname, reason: oneLine(hideQuotedValues(answer.message, [machineConfig])) }]
+      : [];
+  };
+  return (await pMap(nodes, ask, { concurrency: 8 })).flat();
 }
 
 /** Reads etcd's members. Asks only the nodes that have answered, to avoid waiting for timeouts. */

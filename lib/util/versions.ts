@@ -20,6 +20,17 @@ export const minorPattern = /^v(0|[1-9]\d*)\.(0|[1-9]\d*)$/;
  */
 export const supportedTalos = { oldest: "v1.13", tested: "v1.14", newest: "v1.15" };
 
+/**
+ * The minor version of etcd that each minor version of Talos runs by default.
+ *
+ * @see `DefaultEtcdVersion` in https://github.com/siderolabs/talos/blob/v1.14.1/pkg/machinery/constants/constants.go
+ */
+const defaultEtcd = { "v1.11": "3.6", "v1.12": "3.6", "v1.13": "3.6", "v1.14": "3.7" };
+
+/** Returns the minor version of a Talos version's etcd, such as `3.7`. Undefined if it is unknown. */
+export const defaultEtcdOf = (talosVersion: string) =>
+  Object.entries(defaultEtcd).find(([minor]) => minor === truncateToMinor(talosVersion))?.[1];
+
 /** Talos 1.n supports six Kubernetes minor versions, the newest of which is 1.(n + 23). */
 const supportedMinors = 6;
 const kubernetesMinorOffset = 23;
@@ -48,6 +59,10 @@ export function isOlder(a: string, b: string): boolean {
 /** Whether `declared` is an earlier release of the same minor version as `running`. */
 export const isPatchDowngrade = (running: string, declared: string) =>
   isOlder(declared, running) && minorOf(declared) === minorOf(running);
+
+/** Whether `declared` belongs to the minor version right before that of `running`. */
+export const isMinorDowngrade = (running: string, declared: string) =>
+  minorOf(running) - minorOf(declared) === 1;
 
 /** Returns the distinct versions in a list, oldest first. */
 export const sortVersions = (versions: readonly string[]) =>
@@ -95,7 +110,8 @@ export function findIncompatibility(
 
 /**
  * Returns why a version cannot be changed directly to another, or undefined if it can. Within a
- * minor version, `talosctl upgrade` and `upgrade-k8s` accept either direction.
+ * minor version, `talosctl upgrade` and `upgrade-k8s` accept either direction. Talos's installer
+ * also accepts a host that runs the next minor version.
  *
  * @see https://github.com/siderolabs/go-kubernetes/blob/main/kubernetes/upgrade/path.go
  */
@@ -105,10 +121,12 @@ export function findVersionPathProblem(
   declared: string,
 ): string | undefined {
   const [from, to] = [minorOf(running), minorOf(declared)];
+  if (product === "Talos" && isMinorDowngrade(running, declared)) return undefined;
   if (to < from) {
+    const distance = product === "Talos" ? "more than one minor version" : "a minor version";
     return (
       `${product} ${declared} is older than ${running}, which runs, and phoebe does not go back ` +
-      `a minor version. Declare ${running}, or see ${docLink("guides/upgrade.md#go-back")}`
+      `${distance}. Declare ${running}, or see ${docLink("guides/upgrade.md#go-back")}`
     );
   }
   if (to - from <= 1) return undefined;

@@ -25,7 +25,12 @@ describe("a config that Talos rejects", () => {
     async (patch) => {
       const sim = await smallCluster();
       sim.stack.patch(patch);
-      expectStopped(await sim.up(), ["config-rejected"]);
+      expectStopped(await sim.up(), { check: "rejected-config" });
+      // A node that did not answer the plan's dry run is asked again in its turn.
+      const spy = vi.spyOn(FakeTalos.prototype, "validateConfig");
+      onTestFinished(() => spy.mockRestore());
+      spy.mockRejectedValue(new ClientError("unavailable", "no answer"));
+      expectStopped(await sim.up(), ["config-rejected", '"(redacted)": remove it']);
       expect(sim.isCordoned("c1")).toBe(false);
     },
   );
@@ -58,10 +63,7 @@ describe("a config that Talos rejects", () => {
   test("is explained with Talos's whole reason, without secrets", async () => {
     const sim = await smallCluster();
     sim.stack.patch("rejected");
-    expectFailed(await sim.up(), [
-      "config-rejected",
-      'the key "invalid" is not allowed near "(redacted)": remove it',
-    ]);
+    expectFailed(await sim.up(), 'the key "invalid" is not allowed near "(redacted)": remove it');
   });
 });
 

@@ -96,15 +96,12 @@ describe("a reverted patch upgrade", () => {
   });
 });
 
-test.each([{ talosVersion: "v1.15.0" }, { kubernetesVersion: "v1.36.0" }])(
-  "PHOEBE_ALLOW does not take %j back a minor version",
-  async (versions) => {
-    const sim = await reverted(versions);
-    expectStopped(await sim.up({ allow: downgradesFrom(Object.values(versions)) }), {
-      check: versions.talosVersion ? "talos-upgrade-path" : "kubernetes-upgrade-path",
-    });
-  },
-);
+test("PHOEBE_ALLOW does not take Kubernetes back a minor version", async () => {
+  const sim = await reverted({ kubernetesVersion: "v1.36.0" });
+  expectStopped(await sim.up({ allow: ["downgrade/v1.36.0"] }), {
+    check: "kubernetes-upgrade-path",
+  });
+});
 
 describe("a rollout that has halted is reverted", () => {
   test.each([

@@ -52,7 +52,7 @@ describe("preview and up refuse alike, before any upgrade", () => {
       sim.stack.patch(patch, hostname);
 
   test.each<[string, (sim: Simulation) => unknown, CheckName]>([
-    ["an older minor Talos", set({ talosVersion: "v1.13.9" }), "talos-upgrade-path"],
+    ["a much older Talos", set({ talosVersion: "v1.12.9" }), "talos-upgrade-path"],
     ["a skipped Talos version", set({ talosVersion: "v1.16.0" }), "talos-upgrade-path"],
     ["an older minor Kubernetes", set({ kubernetesVersion: "v1.32.0" }), "kubernetes-upgrade-path"],
     ["a pinned API server image", edit(controlPlaneImages("v1.32.0")), "pinned-version"],
@@ -488,7 +488,7 @@ describe("a preview without access to the cluster", () => {
 
   test("refuses a downgrade, a new service account key and a new hostname", async () => {
     const sim = await offlineCluster();
-    sim.stack.talosVersion = "v1.13.9";
+    sim.stack.talosVersion = "v1.12.9";
     expect(formatRefusals((await sim.preview()).prevented.refusals)).toContain(
       "older than v1.14.1",
     );

@@ -8,6 +8,7 @@ import { noAnswer } from "./model/process.ts";
 import { recordUp } from "./record-up.ts";
 import { Simulation } from "./simulation.ts";
 import { defaultTimeouts } from "./stack.ts";
+import { oneRunNamesOf } from "./stops.ts";
 
 const configsOf = (sim: Simulation) => sim.cluster.machines.map(({ active }) => active);
 
@@ -26,7 +27,8 @@ test.each([
   expect(sim.cluster.probePods.names).toEqual([]);
 
   expectFailed(run, ["rolled-back", { override: `node/w1/${probe}` }]);
-  await converge(sim, { allow: [`node/w1/${probe}`, `node/w2/${probe}`] });
+  const allow = oneRunNamesOf(run).flatMap((name) => [name, name.replace("w1", "w2")]);
+  await converge(sim, { allow });
 });
 
 test("a control plane node is tested by the other API servers, and not by its own", async () => {

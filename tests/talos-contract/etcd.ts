@@ -51,7 +51,10 @@ export const etcd: Clauses = {
       );
       const leaderId = statuses[0]?.leaderId;
       expect(leaderId).toMatch(/^[0-9a-f]{16}$/);
-      expect(statuses).toEqual(members.map(({ id }) => ({ memberId: id, leaderId, errors: "" })));
+      const storageVersion = expect.stringMatching(/^3\.\d+\.0$/);
+      expect(statuses).toEqual(
+        members.map(({ id }) => ({ memberId: id, leaderId, errors: "", storageVersion })),
+      );
     });
     await eventually(() => talos.disarmEtcdAlarms(c1.address));
   },

@@ -31,6 +31,7 @@ export function authenticatedRequests(
     bootId: () => talos.bootId(address),
     services: () => talos.services(address),
     serviceStarts: () => talos.serviceStarts(address),
+    validateConfig: () => talos.validateConfig(address, machineConfig),
     timeServerError: () => talos.timeServerError(address),
     platform: () => talos.platform(address),
     usesSecureBoot: () => talos.usesSecureBoot(address),

@@ -116,6 +116,8 @@ export interface EtcdStatus {
   readonly leaderId: string | undefined;
   /** Alarms and errors; empty if there are none. */
   readonly errors: string;
+  /** The format of the member's data, such as `3.6.0`. etcd reports none before 3.6. */
+  readonly storageVersion?: string;
 }
 
 /** The spec of a block device, from `talosctl get disks`. Talos omits empty fields. */
@@ -248,6 +250,13 @@ export interface TalosQueries {
   serviceStarts(address: string): Promise<Record<string, string>>;
   /** Makes the node query its time servers. Returns the error if none answers. It may quote one. */
   timeServerError(address: string): Promise<string | undefined>;
+  /**
+   * Lets the node validate a config, in a dry run. Up to Talos 1.13, that cancels the automatic
+   * revert of a config in try mode.
+   *
+   * @throws {ClientError} Of the kind `rejected` for an invalid config. The message may quote secrets.
+   */
+  validateConfig(address: string, config: string): Promise<void>;
   /** The running Talos platform, such as `metal` or `nocloud`. */
   platform(address: string): Promise<string>;
   usesSecureBoot(address: string): Promise<boolean>;

@@ -206,7 +206,10 @@ export function readEtcdStatuses(output: string): { node: string; status: EtcdSt
       throw new ClientError("unavailable", "talosctl reports etcd's status in an unknown format");
     // An ID of all zeros means that there is no leader.
     const leaderId = /^0+$/.test(leader) ? undefined : leader;
-    return { node, status: { memberId, leaderId, errors } };
+    return {
+      node,
+      status: { memberId, leaderId, errors, storageVersion: row.STORAGE || undefined },
+    };
   });
 }
 

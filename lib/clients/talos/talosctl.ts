@@ -503,6 +503,10 @@ export class Talosctl implements TalosClient {
     await this.call(address, argv`${args} ${flag} --mode=${options.mode}`, call);
   }
 
+  validateConfig(address: string, config: string) {
+    return this.applyConfig(address, config, { mode: "staged", dryRun: true });
+  }
+
   async pullImage(address: string, { reference, namespace }: Image) {
     await this.call(address, argv`image pull --namespace ${namespace} ${reference}`, {
       timeout: hourInSeconds,

@@ -1,16 +1,18 @@
 /** The requests of a Talos upgrade. change.ts has the sequence that they are a part of. */
 
+import { canReadEtcdData } from "../../machine-config/etcd-version.ts";
+import { isMinorDowngrade } from "../../util/versions.ts";
 import { assertMembersDeclared } from "../gates/etcd.ts";
 import type { RecheckSafety } from "../gates/recheck.ts";
 import type { NotApplied } from "../model/change.ts";
 import type { Context } from "../model/context.ts";
-import type { NodeSpec } from "../model/declared.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
 import { waitFor } from "../model/wait.ts";
-import { readMembership } from "../observe/etcd.ts";
+import { readMembership, readStorageVersion } from "../observe/etcd.ts";
 import { runsOtherImage } from "../observe/observe.ts";
 import { StalePlanError, StopError } from "../stop/error.ts";
+import { edit } from "../stop/remedy.ts";
 import type { Stop } from "../stop/stop.ts";
 import { readSystemState, waitForReboot } from "./await-reboot.ts";
 import type { ChangeTarget } from "./change-target.ts";
@@ -43,17 +45,50 @@ export async function installUpgrade(
   recheckSafety: RecheckSafety,
 ): Promise<Installation | NotApplied> {
   const { node, observedNode } = target;
-  const installation = await installAndReboot(context, target, recheckSafety);
-  if (installation.outcome === "refused") return { stop: notInstalled(node, installation.cause) };
+  const installation = await installAndReboot(context, target, async () => {
+    await recheckSafety();
+    await assertEtcdDataReadable(context, target);
+  });
+  if (installation.outcome === "refused") return { stop: notInstalled(target, installation.cause) };
   await waitForReboot(context, node, observedNode.details?.bootId, "new image");
   return installation;
 }
 
-const notInstalled = (node: NodeSpec, cause: string): Stop => ({
+/**
+ * Checks again that a node which goes back a minor version can read etcd's data. The last member may
+ * have started its new etcd since the plan.
+ *
+ * @throws {StopError} If it cannot, or if etcd does not answer.
+ */
+async function assertEtcdDataReadable(context: Context, { node, observedNode }: ChangeTarget) {
+  if (!observedNode.details?.etcdData) return;
+  const storageVersion = await readStorageVersion(context);
+  if (canReadEtcdData(node.talosVersion, [observedNode.active], storageVersion)) return;
+  const reason = storageVersion ? "etcd has converted its data" : "etcd does not answer";
+  const { hostname } = node;
+  const version = observedNode.talosVersion;
+  throw new StopError({
+    code: "blocked",
+    facts: [`${hostname} cannot go back to Talos ${node.talosVersion}, because ${reason}`],
+    mayClear: !storageVersion,
+    remedies: [{ action: "pin-version", version, hostnames: [hostname] }],
+  });
+}
+
+/** The installer validates the node's active config, which may be too new for an older Talos. */
+const undoNewerSettings = edit(
+  "If the installer rejects the config, remove the settings that the older Talos lacks. Apply " +
+    "that with the newer version declared, and then go back.",
+);
+
+const notInstalled = ({ node, observedNode }: ChangeTarget, cause: string): Stop => ({
   code: "not-installed",
   nodes: [node],
   about: node.talosVersion,
   facts: [cause],
+  remedies: isMinorDowngrade(observedNode.talosVersion, node.talosVersion)
+    ? [undoNewerSettings]
+    : [],
 });
 
 /**
@@ -63,9 +98,10 @@ const notInstalled = (node: NodeSpec, cause: string): Stop => ({
  */
 export async function assertUpgraded(
   context: Context,
-  { node, situation }: ChangeTarget,
+  target: ChangeTarget,
   installation: Installation,
 ): Promise<void> {
+  const { node, situation } = target;
   const system = await readSystemState(context, node);
   if (!runsOtherImage(node, system)) {
     if (situation !== "not-joined") await tryTransition(context, node, recordImage(node));
@@ -74,7 +110,7 @@ export async function assertUpgraded(
   if (installation.outcome === "installed-earlier")
     throw new StalePlanError(`An earlier run did not finish installing on ${nameOf(node)}`);
   if (installation.outcome === "unanswered")
-    throw new StopError({ ...notInstalled(node, installation.cause), mayClear: true });
+    throw new StopError({ ...notInstalled(target, installation.cause), mayClear: true });
   throw new StopError({
     code: "previous-system",
     nodes: [node],

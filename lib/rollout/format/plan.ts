@@ -2,6 +2,7 @@
 
 import { imageSettings } from "../../machine-config/kubernetes-images.ts";
 import { pathsOf } from "../../machine-config/lookup.ts";
+import { truncateToMinor } from "../../util/versions.ts";
 import { type Finding, labeled } from "../model/finding.ts";
 import {
   type Action,
@@ -155,7 +156,7 @@ function formatPlannedWork(plan: Plan): string[] {
   const shown = withOwnLine(actions);
   const linesOf = (some: readonly Action[]) =>
     formatActions(some, plan, row).map((lines, index) => ({
-      lines,
+      lines: [...lines, ...formatNoWayBack(some[index] as Action, plan)],
       changesVersion: changesVersion(some[index] as Action),
     }));
   const work = [
@@ -193,6 +194,23 @@ function formatPlannedWork(plan: Plan): string[] {
     ...plan.shown.unmanaged.map((name) => row(name, "no longer managed; it keeps running")),
   ];
 }
+
+/** Returns the note below the Talos upgrade that cannot be undone. Empty for any other action. */
+function formatNoWayBack(action: Action, { shown: { noWayBack } }: Plan): string[] {
+  if (action.type !== "upgrade" || action.hostname !== noWayBack?.hostname) return [];
+  const { canary } = noWayBack;
+  return [
+    `  From this step on, there is no way back to Talos ${minorIn(action.from)} for the control plane.`,
+    ...(canary
+      ? [
+          `  A worker can go back. To try one first, set talosVersion only in the entry of ${canary}.`,
+        ]
+      : []),
+  ];
+}
+
+/** Returns `1.14` for `v1.14.1`. */
+const minorIn = (version: string) => truncateToMinor(version).slice(1);
 
 /** Whether an action brings a new version of Talos, the kubelet or etcd. */
 function changesVersion(action: Action): boolean {
@@ -342,9 +360,12 @@ export function describeKubernetesUpgrade(upgrade: PlannedKubernetesUpgrade): st
 }
 
 function formatKubernetesUpgrade(upgrade: PlannedKubernetesUpgrade): string[] {
-  const { manifests } = upgrade;
+  const { manifests, from, to, onlyKubeProxy } = upgrade;
   return [
     describeKubernetesUpgrade(upgrade),
+    ...(minorIn(from) !== minorIn(to) && !onlyKubeProxy
+      ? [`  From this step on, there is no way back to Kubernetes ${minorIn(from)}.`]
+      : []),
     ...(manifests.length > 0
       ? [`  re-applies manifests, overwriting changes made by others: ${manifests.join(", ")}`]
       : []),

@@ -44,7 +44,10 @@ export function nameOfFault({ subject: { kind, name, part }, type, count }: Know
     node: ["node", name, part ?? type],
     "etcd member": ["control-plane", "etcd", name],
     "control plane": ["control-plane", name, part],
-    workload: [isKnownKind(name) ? name.toLowerCase() : "controller", part],
+    workload: [
+      isKnownKind(name) || type === "LoadBalancerAnswers" ? name.toLowerCase() : "controller",
+      part,
+    ],
     storage: [name.toLowerCase(), part ?? type],
     "health check": [name],
   }[kind];

@@ -3,8 +3,16 @@
  */
 
 import type { SystemState } from "../../clients/talos/api.ts";
+import { canReadEtcdData } from "../../machine-config/etcd-version.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
-import { isOlder, isPatchDowngrade } from "../../util/versions.ts";
+import { roleIn } from "../../machine-config/parse.ts";
+import {
+  findIncompatibility,
+  isMinorDowngrade,
+  isOlder,
+  isPatchDowngrade,
+  sortVersions,
+} from "../../util/versions.ts";
 import type { RecordedChange } from "../model/baseline.ts";
 import type { Remedy } from "../stop/remedy.ts";
 import type { NodeChanged, Stop } from "../stop/stop.ts";
@@ -63,49 +71,93 @@ export const remediesAgainst = (
 /** The key of the stack file that each kind of upgrade follows. */
 const versionKeys = { upgrade: "talosVersion", kubernetes: "kubernetesVersion" } as const;
 
+/** A version that the rollout has raised on one node. */
+interface Upgrade {
+  readonly hostname: string;
+  readonly kind: keyof typeof versionKeys;
+  readonly from: string;
+  readonly to: string;
+  /** The node's active config. */
+  readonly active: string;
+}
+
+/** Lists the versions that the nodes run now, and that are newer than before the rollout. */
+function listUpgrades(changes: readonly RecordedChange[], systems: RunningSystems): Upgrade[] {
+  return [...systems].flatMap(([hostname, { talosVersion, active }]) =>
+    (["upgrade", "kubernetes"] as const).flatMap((kind) => {
+      // Use the node's first change: a later one may have replaced a version that was already broken.
+      const change = changes.find((each) => each.kind === kind && each.hostname === hostname);
+      const running = kind === "upgrade" ? [talosVersion] : controlPlaneVersionsIn([active]);
+      // A replaced image is `<schematic>:<version>`.
+      const replaced = change?.replaced.map((id) => id.slice(id.lastIndexOf(":") + 1)) ?? [];
+      return running.flatMap((to) =>
+        replaced
+          .filter((from) => isOlder(from, to))
+          .map((from) => ({ hostname, kind, from, to, active })),
+      );
+    }),
+  );
+}
+
+const isMinorOfTalos = ({ kind, from, to }: Upgrade) =>
+  kind === "upgrade" && isMinorDowngrade(to, from);
+
+const mayUpgradeEtcd = (upgrade: Upgrade) =>
+  isMinorOfTalos(upgrade) && roleIn(upgrade.active) === "controlplane";
+
+/** Whether the way back depends on the format of etcd's data. */
+export const needsStorageVersion = (changes: readonly RecordedChange[], systems: RunningSystems) =>
+  listUpgrades(changes, systems).some(mayUpgradeEtcd);
+
 /**
  * Returns the advice on how to undo a rollout. Empty if the rollout has only rebooted nodes,
  * because a reboot cannot be undone.
  *
  * @param allow.forRun - The names in `PHOEBE_ALLOW`.
  * @param allow.all - The names in `PHOEBE_ALLOW` and in the stack file.
+ * @param storageVersion - The format of etcd's data, if `needsStorageVersion` and etcd has answered.
  */
 export function goBackRemediesOf(
   changes: readonly RecordedChange[],
   systems: RunningSystems,
   allow: Record<"forRun" | "all", readonly string[]>,
+  storageVersion?: string,
 ): Remedy[] {
   if (changes.every(({ kind }) => kind === "reboot")) return [];
-  const upgradesOf = (hostname: string, system: SystemState, kind: "upgrade" | "kubernetes") => {
-    // Use the node's first change: a later one may have replaced a version that was already broken.
-    const change = changes.find((each) => each.kind === kind && each.hostname === hostname);
-    const running =
-      kind === "upgrade" ? [system.talosVersion] : controlPlaneVersionsIn([system.active]);
-    // A replaced image is `<schematic>:<version>`.
-    const replaced = change?.replaced.map((id) => id.slice(id.lastIndexOf(":") + 1)) ?? [];
-    return running.flatMap((to) =>
-      replaced.filter((from) => isOlder(from, to)).map((from) => ({ kind, from, to })),
+  const upgrades = listUpgrades(changes, systems);
+  const heldByEtcd = upgrades
+    .filter(mayUpgradeEtcd)
+    .filter(({ from, active }) => !canReadEtcdData(from, [active], storageVersion));
+  const supportsKubernetes = (talosVersion: string) =>
+    upgrades.every(
+      ({ kind, to }) => kind !== "kubernetes" || !findIncompatibility(talosVersion, to),
     );
-  };
-  const upgrades = [...systems].flatMap(([hostname, system]) => [
-    ...upgradesOf(hostname, system, "upgrade"),
-    ...upgradesOf(hostname, system, "kubernetes"),
-  ]);
-  const patches = upgrades.filter(({ from, to }) => isPatchDowngrade(to, from));
-  const running = [...new Set(patches.map(({ to }) => to))];
-  const needed = running.map((version) => `downgrade/${version}`);
+  const revertible = upgrades.filter((each) =>
+    isMinorOfTalos(each)
+      ? !heldByEtcd.includes(each) && supportsKubernetes(each.from)
+      : isPatchDowngrade(each.to, each.from),
+  );
+
+  const previous = Object.fromEntries(
+    revertible.map(({ kind, from }) => [versionKeys[kind], from]),
+  );
+  const pinned = previous.talosVersion ? heldByEtcd : [];
+  const version = sortVersions(pinned.map(({ to }) => to)).at(-1);
+  const running = [...new Set(revertible.map(({ to }) => to))];
+  const needed = running.map((each) => `downgrade/${each}`);
   const goBack: Remedy = {
     action: "go-back",
     running,
-    previous: Object.fromEntries(patches.map(({ kind, from }) => [versionKeys[kind], from])),
+    previous,
+    ...(version && { kept: { version, hostnames: pinned.map(({ hostname }) => hostname) } }),
     allow: [...allow.forRun, ...needed.filter((name) => !allow.all.includes(name))],
-    isPartial: patches.length < upgrades.length,
+    isPartial: revertible.length + pinned.length < upgrades.length,
   };
   if (!goBack.isPartial) return [goBack];
 
   const schematicOf = ([id = ""]: readonly string[]) => id.slice(0, id.lastIndexOf(":"));
   const hasOtherEdit =
-    patches.length > 0 ||
+    revertible.length > 0 ||
     changes.some(
       ({ kind, replaced, set }) =>
         kind === "config" || (kind === "upgrade" && schematicOf(replaced) !== schematicOf(set)),

@@ -43,6 +43,7 @@
 import {
   type Baseline,
   failingIn,
+  hasUpgraded,
   isReverted,
   type KnownWorkload,
   releasesIn,
@@ -176,7 +177,10 @@ function findNewFaults(
   };
   const isUnchangedDown = faults.some((fault) => isOnUnchanged(fault) && isEssential(fault));
   return faults.map((fault) => {
-    const hasOtherCause = hostnameIn(fault.subject) ? isOnUnchanged(fault) : isUnchangedDown;
+    // Going back would not return a Service's pod to the node that announces its address.
+    const hasOtherCause = hostnameIn(fault.subject)
+      ? isOnUnchanged(fault)
+      : isUnchangedDown || fault.reason === "LocalPolicy";
     return { ...fault, firstAdvice: hasOtherCause ? "find the cause" : "go back" };
   });
 }
@@ -352,9 +356,7 @@ export function comparedWorkloads(baseline: Baseline, health: ClusterHealth): Wo
   const scope = { compared, changed: changedNodes(baseline), now: health.readAt };
   // Look for vanished and flapping pods only after upgrades. A new config may remove a node's label
   // on purpose, and a kubelet that restarts resets the readiness of its pods.
-  const upgraded = compared.filter((node) =>
-    baseline.changes.some(({ hostname, kind }) => hostname === node && kind === "upgrade"),
-  );
+  const upgraded = compared.filter((node) => hasUpgraded(baseline, node));
   const workloads = workloadsIn(health.workloads, scope);
   return withFlappingPods(workloads, upgraded, baseline.unsteady).map((workload) => {
     if (workload.kind !== "DaemonSet") return workload;

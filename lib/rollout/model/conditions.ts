@@ -38,6 +38,7 @@
  * | KubeletAnswers     | an API server reaches the kubelet, for that pod's log                |
  * | PodReachable       | packets pass between a new pod and another node                      |
  * | NamesResolve       | a new pod resolves a name through the cluster's DNS                  |
+ * | EgressWorks        | a new pod connects to a host outside the cluster                     |
  * | TimeServerAnswers  | it reaches a time server, as its next boot has to                    |
  * | EndpointAnswers    | the cluster's endpoint accepts connections. `status` reads it too    |
  *
@@ -57,6 +58,7 @@
  * | StatusCurrent      | Rook has refreshed Ceph's status                                     |
  * | InstancesReady     | all instances of a CloudNativePG cluster are ready                   |
  *
+ * A Service of the type LoadBalancer has `LoadBalancerAnswers` (observe/load-balancers.ts).
  * A workload has `ReplicasAvailable`, and each of `phoebe:healthChecks` has `CheckPassed`. The
  * gates and installations also ask whether a machine is `Configured` and `Installed`, and
  * `phoebe status` adds `Schedulable`, `EtcdMemberListed` and `Declared`. Where the parts (such as
@@ -117,6 +119,7 @@ export type ConditionType =
   | "KubeletAnswers"
   | "PodReachable"
   | "NamesResolve"
+  | "EgressWorks"
   | "TimeServerAnswers"
   | "EndpointAnswers"
   | "Schedulable"
@@ -127,6 +130,7 @@ export type ConditionType =
   | "EtcdMemberListed"
   | "EtcdMemberHealthy"
   | "ReplicasAvailable"
+  | "LoadBalancerAnswers"
   | StorageConditionType
   | "CheckPassed";
 

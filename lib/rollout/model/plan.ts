@@ -247,6 +247,7 @@ interface Shown {
   /** The newest etcd snapshot is recent enough for an upgrade, which then takes none. */
   readonly hasRecentSnapshot: boolean;
   readonly apiInterruption?: ApiInterruption;
+  readonly noWayBack?: NoWayBack;
   readonly releases: readonly ReleaseChange[];
   readonly paused: readonly PausedNode[];
   readonly unread: readonly UnreadNode[];
@@ -257,6 +258,13 @@ interface Shown {
   readonly warnings: readonly Finding[];
   /** What is unhealthy now, and what would stop the run, as text. Only for a preview with work. */
   readonly expectedStops: readonly string[];
+}
+
+/** The Talos upgrade after which the control plane cannot return to its previous minor version. */
+export interface NoWayBack {
+  readonly hostname: string;
+  /** A worker on which to try the new version first. Undefined if a node already runs that version. */
+  readonly canary?: string;
 }
 
 /** A difference between a Helm release and its files (releases/plan.ts). */

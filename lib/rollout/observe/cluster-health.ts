@@ -6,6 +6,8 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../util/errors.ts";
 import type { ClusterHealth } from "../health/regressions.ts";
+import { hasBegun } from "../health/take-baseline.ts";
+import type { Baseline } from "../model/baseline.ts";
 import {
   type Condition,
   condition,
@@ -23,6 +25,7 @@ import { attempt, orUnknown } from "../model/wait.ts";
 import { checkControlPlane } from "./control-plane.ts";
 import { checkMembers, isMemberOf, readMembership } from "./etcd.ts";
 import { hasRegistered, listNodes, readyApiServer } from "./kubernetes.ts";
+import { checkLoadBalancers } from "./load-balancers.ts";
 import { bootTimeOf } from "./node-conditions.ts";
 import { readConfirmedHealth } from "./read-node.ts";
 import { readStorage } from "./storage/checks.ts";
@@ -33,13 +36,15 @@ import { listWorkloads } from "./workloads.ts";
  * number of requests to Kubernetes does not depend on the number of workers or workloads.
  *
  * @param nodes - The declared nodes that are not paused.
- * @throws {ClientError} If the Nodes or the workloads cannot be listed. Any other failed request
- *   becomes a condition that is Unknown.
+ * @param baseline - If its rollout has begun, its LoadBalancer Services are tested too.
+ * @throws {ClientError} If the Nodes, the workloads or the Services cannot be read. Any other failed
+ *   request becomes a condition that is Unknown.
  */
 export async function readClusterHealth(
   context: ReadContext,
   api: KubernetesClient,
   nodes: readonly NodeRef[],
+  baseline?: Baseline,
 ): Promise<ClusterHealth> {
   const kubeNodes = await listNodes(api);
   const joined = nodes.filter((node) => hasRegistered(findNode(kubeNodes, node)));
@@ -52,6 +57,7 @@ export async function readClusterHealth(
   const [workloads, storage, ...conditions] = await Promise.all([
     listWorkloads(api),
     attempt(readStorage(context, api)),
+    baseline && hasBegun(baseline) ? checkLoadBalancers(context, api, baseline) : [],
     ...joined.map(readNode),
     orUnreachable({ kind: "control plane", name: "etcd" }, checkEtcd(context, controlPlane)),
     ...controlPlane.map((node) =>

@@ -2,10 +2,11 @@
 
 import type { EtcdMember, EtcdStatus, MachineStatus } from "../../clients/talos/api.ts";
 import { RetryableError } from "../../util/errors.ts";
+import { sortVersions } from "../../util/versions.ts";
 import { type Condition, condition, type Fault, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
-import { askEach, attempt } from "../model/wait.ts";
+import { askEach, attempt, orUnknown } from "../model/wait.ts";
 import { etcdSatisfies, etcdServiceIn } from "./etcd-rules.ts";
 
 /** Formats a member for messages: `c1 (10.60.0.10)`. */
@@ -60,6 +61,17 @@ export async function holdsEtcdData(
   if (await talos.hasEtcdData(address)) return true;
   if (etcdSatisfies(etcd, "empty means no data")) return false;
   throw new RetryableError(`its etcd is ${etcd.state} and has no data`);
+}
+
+/**
+ * Reads the newest format that the data of any etcd member has, such as `3.6.0`. The members convert
+ * their data together, so they also speak for a member that is down. Undefined if none answers.
+ */
+export async function readStorageVersion({ talos, cluster }: ReadContext) {
+  const statuses = await Promise.all(
+    cluster.controlPlane.map(({ address }) => orUnknown(talos.etcdStatuses([address], address))),
+  );
+  return sortVersions(statuses.flat().flatMap((status) => status?.storageVersion ?? [])).at(-1);
 }
 
 /** Reads `EtcdMemberHealthy` for each member, in their order. */

@@ -9,6 +9,7 @@ import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts
 import { changesBetween, endpointIn, isParsable, roleIn } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
+import { isMinorDowngrade } from "../../util/versions.ts";
 import type { Baseline } from "../model/baseline.ts";
 import { type Condition, isBroken } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
@@ -18,7 +19,7 @@ import { healthBeforeChangeOf, isUnverified, pendingInstallationOf } from "../mo
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { readBaseline } from "./baseline.ts";
-import { holdsEtcdData, isUp } from "./etcd.ts";
+import { holdsEtcdData, isUp, readStorageVersion } from "./etcd.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
 import {
@@ -50,6 +51,8 @@ interface NodeDetails {
   readonly secureBoot?: boolean;
   /** Set only if the node needs another image. */
   readonly platform?: string;
+  /** Set only if `mayDowngradeEtcd`. The version is undefined if etcd did not answer. */
+  readonly etcdData?: { readonly storageVersion: string | undefined };
   /** Whether the declared Kubernetes API endpoint accepts connections. Set only if it changes. */
   readonly newEndpointAnswers?: boolean;
   /** Set only if the declared config changes a link, a virtual IP or a subnet filter. */
@@ -417,6 +420,10 @@ export const runsOtherImage = (node: NodeToObserve, observedNode: SystemState) =
   (node.talosVersion !== observedNode.talosVersion ||
     node.schematicId !== observedNode.schematicId);
 
+/** Whether a control plane node is to go back a minor version of Talos, which may have an older etcd. */
+export const mayDowngradeEtcd = (node: NodeToObserve, { talosVersion }: SystemState) =>
+  isControlPlane(node) && isMinorDowngrade(talosVersion, node.talosVersion ?? talosVersion);
+
 /**
  * Whether a node may need work: the node or its API server is not ready, its last change has not
  * passed the health checks, or it differs from its declaration.
@@ -471,6 +478,10 @@ async function readDetails(
     conditions,
     installation,
     ...variant,
+    ...(joined !== false &&
+      mayDowngradeEtcd(node, observedNode) && {
+        etcdData: { storageVersion: await readStorageVersion(context) },
+      }),
     newEndpointAnswers,
     network: await readEditedNetwork(context, address, observedNode.active, node.machineConfig),
   };

@@ -13,6 +13,7 @@ import {
   replacedValuesOf,
 } from "../health/halt.ts";
 import type { Baseline } from "../model/baseline.ts";
+import { isControlPlane } from "../model/declared.ts";
 import { aboutNodes, type Finding, warning } from "../model/finding.ts";
 import { imageIdOf, isUnverified } from "../model/node-state.ts";
 import {
@@ -60,7 +61,7 @@ export function findHeldBack(
     );
   const upgradesKubernetes = kubernetesUpgrade && !kubernetesUpgrade.isDowngrade;
   const ofKubernetes = unpaused
-    .filter(({ node }) => upgradesKubernetes && node.role === "controlplane")
+    .filter(({ node }) => upgradesKubernetes && isControlPlane(node))
     .map(({ node }) => ({ hostname: node.hostname, kind: "kubernetes" }) as const);
   return [...ofNodes, ...ofKubernetes];
 }

@@ -56,7 +56,7 @@ export function planKubernetesUpgrade(
     return {
       warnings: [warning(`kube-proxy stays at ${version} while a control plane node is paused`)],
     };
-  if (isOlder(to, version) && !mayDowngrade(version, to, allow)) {
+  if (isOlder(to, version) && !mayDowngrade("Kubernetes", version, to, allow)) {
     const message = `kube-proxy stays at ${version}, which is newer than ${to}`;
     const remedies = isPatchDowngrade(version, to) ? allowDowngrade([version], []) : [];
     return { warnings: [warning(message, ...remedies)] };

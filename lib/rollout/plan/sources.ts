@@ -9,6 +9,7 @@ import type { StepInput, StepRecord } from "../model/step.ts";
 import type { Observed } from "../observe/observe.ts";
 import type { RemovedApiUse } from "../observe/removed-apis.ts";
 import type { DriverUse } from "../observe/storage/drivers.ts";
+import type { RejectedConfig } from "./dry-run.ts";
 import type { Limits } from "./limits.ts";
 
 /** The input of `plan`. It holds machine configs with their secrets: never print or store it. */
@@ -45,6 +46,7 @@ export interface PlanSources {
 /** The facts that are costly to read. A field is absent if it was not needed, or got no answer. */
 export interface WorkFacts {
   readonly etcdMembers?: readonly EtcdMember[];
+  readonly rejectedConfigs?: readonly RejectedConfig[];
   /** The drivers of the PersistentVolumes, or why the volumes could not be listed. */
   readonly drivers?: readonly DriverUse[] | { readonly error: string };
   /** Whether the cluster has a storage system that the `storage` gate waits for. */

@@ -32,6 +32,7 @@ import {
 } from "../observe/kubernetes.ts";
 import {
   allProbes,
+  isOptional,
   isOverdue,
   networkProbes,
   type ProbedNode,
@@ -90,7 +91,7 @@ export async function findWorkingProbes(
     return {
       hostname,
       passed: [...(known[hostname] ?? []), ...passed],
-      slow: typesOf(results.filter(isOverdue)),
+      slow: typesOf(results.filter(isOverdue)).filter((type) => !isOptional(type)),
     };
   };
   const tested = await pMap(await findTestable(context, peers, peers), test, inParallel);
@@ -122,7 +123,8 @@ export function clusterProber(context: Context, peers: readonly NodeRef[], types
       return withoutAllowed([unansweredBy(node, probed.message)], allowedIn(context));
 
     const seconds = last?.some(isOverdue) ? podSeconds.slow : podSeconds.usual;
-    const all = unmet(await runProbes(context, probed, last ? typesOf(last) : types, seconds));
+    const due = types.filter((type) => !isOptional(type) || required.includes(type));
+    const all = unmet(await runProbes(context, probed, last ? typesOf(last) : due, seconds));
     const lost = all.filter(({ type }) => required.includes(type));
     const faults = withoutAllowed(lost, allowedIn(context));
     warnOfSkipped(
@@ -171,10 +173,11 @@ export async function probeNewNodes(
     if (!testable.some((probed) => probed.node === node))
       warn(context, { about: node.hostname, text });
 
+  const types = networkProbes.filter((type) => !isOptional(type));
   const test = async (probed: ProbedNode) => {
     let faults: Condition[] | undefined;
     await waitUpTo(context, recoverySecondsOf(context), "the pod network and DNS", async () => {
-      faults = unmet(await runProbes(context, probed, faults ? typesOf(faults) : networkProbes));
+      faults = unmet(await runProbes(context, probed, faults ? typesOf(faults) : types));
       // Do not wait for the endpoint, to which this computer may have no route.
       const awaited = faults.filter(
         ({ type, reason }) => type !== "EndpointAnswers" && reason !== "Refused",

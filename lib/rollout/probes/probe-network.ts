@@ -7,11 +7,13 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
+import { firstHopTo } from "../../machine-config/registry-host.ts";
+import { hostOf, hostPort, isLoopback } from "../../util/address.ts";
 import { ApiError, RetryableError } from "../../util/errors.ts";
 import { type Fault, requestFailed } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
-import { attempt } from "../model/wait.ts";
+import { attempt, orUnknown } from "../model/wait.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
 import {
   askAnyServer,
@@ -102,7 +104,7 @@ export function judgeConnectError(
  * The BusyBox of Kubernetes's own tests, which has 2 MB. It comes from the same registry as `pause`.
  * Where that registry's mirror does not have it, the probe fails before the change, and is skipped.
  */
-const lookupImage = "registry.k8s.io/e2e-test-images/busybox:1.37.0-1";
+const busyBoxImage = "registry.k8s.io/e2e-test-images/busybox:1.37.0-1";
 
 /**
  * Starts a pod that looks up the Kubernetes API's Service in the cluster's DNS.
@@ -118,7 +120,7 @@ export function resolveInTestPod(
 ): Promise<NetworkOutcome> {
   const domain = readSetting(documentsIn(config), "dnsDomain") ?? "cluster.local";
   const container = {
-    image: lookupImage,
+    image: busyBoxImage,
     // BusyBox does not use the search domains for a name with dots.
     command: ["nslookup", "-type=a", `kubernetes.default.svc.${domain}`],
     terminationMessagePolicy: "FallbackToLogsOnError",
@@ -129,18 +131,69 @@ export function resolveInTestPod(
 }
 
 /** Reads the outcome from the status of the pod that looks up a name. Undefined until it has one. */
-export function judgeLookup(
-  status: Pod["status"],
-  events: readonly PodEvent[],
-  isOverdue: boolean,
-): NetworkOutcome | undefined {
-  const { terminated } = status.containerStatuses?.[0]?.state ?? {};
-  if (status.phase === "Succeeded" || terminated?.exitCode === 0) return "passed";
-  if (terminated?.exitCode === 1) {
-    const message = "a new pod on it cannot resolve names through the cluster's DNS";
-    return { reason: "LookupFailed", message, error: quoteError(terminated.message?.trim() ?? "") };
-  }
-  return findStartFault(status, events, isOverdue);
+export const judgeLookup = judgeCommand({
+  reason: "LookupFailed",
+  message: "a new pod on it cannot resolve names through the cluster's DNS",
+});
+
+/** Returns a judge of a pod whose command exits with 1 if it finds this fault. */
+function judgeCommand(fault: Fault) {
+  return (
+    status: Pod["status"],
+    events: readonly PodEvent[],
+    isOverdue: boolean,
+  ): NetworkOutcome | undefined => {
+    const { terminated } = status.containerStatuses?.[0]?.state ?? {};
+    if (status.phase === "Succeeded" || terminated?.exitCode === 0) return "passed";
+    if (terminated?.exitCode === 1)
+      return { ...fault, error: quoteError(terminated.message?.trim() ?? "") };
+    return findStartFault(status, events, isOverdue);
+  };
+}
+
+/** Connects to the host `$0` at the port `$1`. In some builds, `-w` does not limit the lookup. */
+const connectScript = `timeout ${2 * connectSeconds} nc -w ${connectSeconds} "$0" "$1" -e true || exit 1`;
+
+/**
+ * Starts a pod that resolves a host outside the cluster, and connects to it. The node pulls the test
+ * pods' images from that host, so nobody new is contacted.
+ *
+ * If the pod fails, a second pod tries from the node's own network. If that pod fails too, the host
+ * may be down, so the fault is Unknown.
+ *
+ * @param config - The node's machine config, which has its proxy and its mirrors.
+ * @throws {ClientError} If the first pod cannot be created or read.
+ */
+export async function connectFromTestPod(
+  context: Context,
+  api: KubernetesClient,
+  { nodeName, config }: { readonly nodeName: string; readonly config: string },
+  timeoutSeconds: number,
+): Promise<NetworkOutcome> {
+  const url = firstHopTo("registry.k8s.io", config);
+  if (!url || isLoopback(hostOf(url)) || !mayProbe(context, hostOf(url))) return "not-applicable";
+  const [host, port] = [hostOf(url), url.port || (url.protocol === "https:" ? "443" : "80")];
+  const container = {
+    image: busyBoxImage,
+    command: ["sh", "-c", connectScript, host, port],
+    terminationMessagePolicy: "FallbackToLogsOnError",
+  };
+  const message = `a new pod on it cannot reach ${hostPort(host, port)}`;
+  const connect = (hostNetwork: boolean) =>
+    withTestPod(context, api, { nodeName, container, hostNetwork, timeoutSeconds }, (pod) =>
+      pod.watch(judgeCommand({ reason: "Unreachable", message })),
+    );
+
+  const outcome = await connect(false);
+  if (typeof outcome === "string" || outcome.status === "Unknown") return outcome;
+  return (await orUnknown(connect(true))) === "passed"
+    ? { ...outcome, message: `${message}, although the node can` }
+    : {
+        ...outcome,
+        status: "Unknown",
+        reason: "HostDown",
+        message: `${message}, which may be down`,
+      };
 }
 
 /**

@@ -37,6 +37,8 @@ interface TestPodOptions {
   readonly nodeName: string;
   /** The fields of a core/v1 Container, except its name and security context. */
   readonly container: { readonly image: string; readonly [field: string]: unknown };
+  /** Whether the pod uses its node's network and resolvers. */
+  readonly hostNetwork?: boolean;
   /** How long the pod may take to give its result. */
   readonly timeoutSeconds: number;
 }
@@ -148,10 +150,14 @@ export function faultOfError(error: Error): Fault {
     : requestFailed(`no test pod could be run: ${error.message}`);
 }
 
-/** A pod that the `restricted` Pod Security Standard admits, and that runs on a cordoned node. */
-function podSpecFor({ nodeName, container, timeoutSeconds }: TestPodOptions) {
+/**
+ * A pod that runs on a cordoned node. Unless it uses the host's network, the `restricted` Pod
+ * Security Standard admits it.
+ */
+function podSpecFor({ nodeName, container, hostNetwork, timeoutSeconds }: TestPodOptions) {
   return {
     nodeName,
+    hostNetwork,
     tolerations: [{ operator: "Exists" }],
     restartPolicy: "Never",
     // A pod without a controller blocks a drain until it has ended.

@@ -29,7 +29,12 @@ import { attempt, sleep } from "../model/wait.ts";
 import { canNodesBeReady } from "../observe/cni.ts";
 import { findEndpointOutage, readEndpoint } from "../observe/endpoint.ts";
 import { anyApiServer, getNode, isNodeReady, listNodes } from "../observe/kubernetes.ts";
-import { connectToTestPod, type NetworkOutcome, resolveInTestPod } from "./probe-network.ts";
+import {
+  connectFromTestPod,
+  connectToTestPod,
+  type NetworkOutcome,
+  resolveInTestPod,
+} from "./probe-network.ts";
 import { faultOfError, type ProbeTarget, runProbePod } from "./probe-pod.ts";
 
 /** A node to be tested. */
@@ -54,6 +59,7 @@ const podProbes: readonly ConditionType[] = ["PodStarts", "ImagePulls", "Kubelet
 export const networkProbes: readonly ConditionType[] = [
   "PodReachable",
   "NamesResolve",
+  "EgressWorks",
   "EndpointAnswers",
 ];
 
@@ -63,6 +69,12 @@ export const allProbes: readonly ConditionType[] = [
   ...networkProbes,
   "TimeServerAnswers",
 ];
+
+/**
+ * Whether a probe fails by design in some clusters, such as air-gapped ones. If such a probe has not
+ * passed before the rollout, it does not run again, and causes no warning.
+ */
+export const isOptional = (type: ConditionType) => type === "EgressWorks";
 
 /** Whether a probe has no result, because its test pod was too slow. */
 export const isOverdue = ({ reason }: Condition) => reason === "Overdue";
@@ -81,7 +93,9 @@ export async function tryProbes(
   probed: ProbedNode,
   { known = [], isReady }: { readonly known?: readonly ConditionType[]; readonly isReady: boolean },
 ): Promise<Condition[]> {
-  const types = allProbes.filter((type) => !known.includes(type));
+  const types = allProbes.filter(
+    (type) => known.length === 0 || !(known.includes(type) || isOptional(type)),
+  );
   let results = await runProbes(context, probed, types);
   let earlier: readonly Condition[] = [];
   const isUnanswered = ({ reason }: Condition) => reason === "RequestFailed";
@@ -103,6 +117,9 @@ export async function tryProbes(
     earlier = results;
     results = [...results.filter((each) => !unclear.includes(each)), ...retried];
   }
+  for (const { type, subject, message } of unmet(results))
+    if (isOptional(type))
+      context.log(`${subject.name}: skipped the check ${subject.part}: ${message}`);
   return results;
 }
 
@@ -121,7 +138,7 @@ export async function findRequiredProbes(
   options: Parameters<typeof tryProbes>[2],
 ): Promise<ConditionType[]> {
   const results = await tryProbes(context, probed, options);
-  const skipped = unmet(results).filter((each) => !isOverdue(each));
+  const skipped = unmet(results).filter((each) => !isOverdue(each) || isOptional(each.type));
   warnOfSkipped(context, probed, skipped);
   return [...(options.known ?? []), ...typesOf(results.filter((each) => !skipped.includes(each)))];
 }
@@ -132,7 +149,8 @@ export function warnOfSkipped(
   { node, config }: ProbedNode,
   faults: readonly Condition[],
 ): void {
-  for (const [message, alike] of Map.groupBy(faults, (fault) => fault.message)) {
+  const expected = faults.filter(({ type }) => !isOptional(type));
+  for (const [message, alike] of Map.groupBy(expected, (fault) => fault.message)) {
     const names = alike.map(({ subject }) => subject.part).sort();
     const checks = `${names.length > 1 ? "checks" : "check"} ${names.join(", ")}`;
     const lead = `skipped the ${checks}, which did not pass before the change`;
@@ -164,6 +182,7 @@ export async function runProbes(
       : [],
     types.includes("PodReachable") ? probePodNetwork(context, probed, podTimeoutSeconds) : [],
     types.includes("NamesResolve") ? probeDns(context, probed, podTimeoutSeconds) : [],
+    types.includes("EgressWorks") ? probeEgress(context, probed, podTimeoutSeconds) : [],
     types.includes("TimeServerAnswers") ? probeTimeServer(context, node) : [],
     types.includes("EndpointAnswers") && isControlPlane(node)
       ? probeEndpoint(context, node, config)
@@ -260,6 +279,14 @@ function probeDns(context: Context, { node, config }: ProbedNode, timeoutSeconds
     resolveInTestPod(context, api, { nodeName, config }, timeoutSeconds),
   );
   return asConditions(nodeSubject(node, "cluster-dns"), "NamesResolve", outcome);
+}
+
+/** Tests that a new pod on this node reaches a host outside the cluster. */
+function probeEgress(context: Context, { node, config }: ProbedNode, timeoutSeconds: number) {
+  const outcome = testOn(context, node, (api, { nodeName }) =>
+    connectFromTestPod(context, api, { nodeName, config }, timeoutSeconds),
+  );
+  return asConditions(nodeSubject(node, "egress"), "EgressWorks", outcome);
 }
 
 async function asConditions(

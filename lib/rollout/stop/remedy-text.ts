@@ -41,6 +41,8 @@ export function describeRemedy(remedy: Remedy, command?: string): RemedyText {
       ];
     case "fix":
       return [describeFix(remedy)];
+    case "pin-version":
+      return [`To keep the running version there, ${describePin(remedy)}.`];
     case "set-version": {
       const orEntry = remedy.key === "talosVersion" ? ", or talosVersion in a node's entry," : "";
       return [
@@ -101,6 +103,9 @@ export function describeRemedy(remedy: Remedy, command?: string): RemedyText {
 const quoted = (word: string) =>
   /^[\w./:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 
+const describePin = ({ version, hostnames }: NonNullable<Revert["kept"]>) =>
+  `set talosVersion: ${version} for ${hostnames.join(", ")} in phoebe:nodes`;
+
 function describeRemoval(hostnames: readonly string[], because: RemovalReason): string {
   const [nodes, [first = "<hostname>"]] = [hostnames.join(" or "), hostnames];
   const remove = `phoebe remove-node ${hostnames.length > 1 ? "<hostname>" : first}`;
@@ -127,7 +132,7 @@ function describeRemoval(hostnames: readonly string[], because: RemovalReason): 
 
 const fixReasons: Record<FixReason, string> = {
   "other cause": "The rollout may not be the cause, so look for another one.",
-  "minor version": "phoebe does not go back a minor version.",
+  "minor version": "The control plane has to keep its new minor version.",
   "already undone": "Every change of this rollout has been undone, and the problem remains.",
 };
 
@@ -150,6 +155,7 @@ function describeUndo({
   running,
   previous,
   isPartial,
+  kept,
   releases = [],
   isOnlyReleases,
 }: Revert): string {
@@ -160,10 +166,14 @@ function describeUndo({
   const from = running.length > 0 ? ` from ${running.join(" and ")}` : "";
   const ofReleases = `To go back, undo your edit of ${releases.join(" and ")}`;
   if (isOnlyReleases) return `${ofReleases},`;
-  if (isPartial) return `To undo any edit but the new minor version${were}, revert that edit`;
-  return releases.length > 0
-    ? `${ofReleases}. If that does not help, also undo your edit of the nodes${were},`
-    : `To go back${from}, undo your edit${were},`;
+  const pin = kept ? ` ${describePin(kept)},` : "";
+  if (isPartial) {
+    const minor = previous.talosVersion ? "minor version of Kubernetes" : "minor version";
+    return `To undo any edit but the new ${minor}${were}, revert that edit,${pin}`;
+  }
+  if (releases.length > 0)
+    return `${ofReleases}. If that does not help, also undo your edit of the nodes${were},${pin}`;
+  return `To ${kept ? "take the workers" : "go"} back${from}, undo your edit${were},${pin}`;
 }
 
 function describeGoingBack(revert: Revert): RemedyText {

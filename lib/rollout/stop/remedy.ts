@@ -12,13 +12,15 @@ export interface Revert {
   readonly releases?: readonly string[];
   /** Set if no edit of the nodes has to be undone. */
   readonly isOnlyReleases?: boolean;
-  /** The patch versions that the rollout has upgraded to. */
+  /** The versions that the rollout has upgraded to, and that can be taken back. */
   readonly running: readonly string[];
   /** The versions from before those upgrades. */
   readonly previous: Readonly<Partial<Record<VersionKey, string>>>;
   /** All names that `PHOEBE_ALLOW` needs for the revert. */
   readonly allow: readonly string[];
-  /** Whether the rollout includes a new minor version, which cannot be undone. */
+  /** The control plane nodes that have to keep the new Talos while the workers go back. */
+  readonly kept?: { readonly hostnames: readonly string[]; readonly version: string };
+  /** Whether the rollout includes a new minor version that cannot be undone on any node. */
   readonly isPartial: boolean;
   /** Whether the revert is a commit that a CI job applies. `allow` then goes into the stack file. */
   readonly isCommit?: boolean;
@@ -70,6 +72,8 @@ export type Remedy =
   | { readonly action: "fix"; readonly duringHalt?: FixScope; readonly because?: FixReason }
   | { readonly action: "edit"; readonly instruction: string }
   | { readonly action: "set-version"; readonly key: VersionKey; readonly version: string }
+  /** Put a Talos version into the entries of these nodes. */
+  | ({ readonly action: "pin-version"; readonly version: string } & OfNodes)
   | { readonly action: "earlier-patch"; readonly version: string }
   | ({ readonly action: "unpause" } & OfNodes)
   | ({ readonly action: "redeclare"; readonly to: "move-endpoint" | "repair-api" } & OfNodes)
@@ -127,6 +131,7 @@ const actionsByRisk = [
   "repair",
   // Edit the files. Going back leads to a state that is known to work.
   "go-back",
+  "pin-version",
   "set-version",
   "earlier-patch",
   "fix",

@@ -1,8 +1,16 @@
+import { canReadEtcdData } from "../../machine-config/etcd-version.ts";
 import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
-import { isOlder, isPatchDowngrade, minorOf, sortVersions } from "../../util/versions.ts";
+import { roleIn } from "../../machine-config/parse.ts";
+import {
+  isMinorDowngrade,
+  isOlder,
+  isPatchDowngrade,
+  minorOf,
+  sortVersions,
+} from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { blocker, type Finding, warning } from "../model/finding.ts";
-import { type ConfiguredNode, mayHaveJoined } from "../observe/observe.ts";
+import { type ConfiguredNode, mayDowngradeEtcd, mayHaveJoined } from "../observe/observe.ts";
 import { runbook } from "../stop/catalog.ts";
 import { allowForRun } from "../stop/override-remedies.ts";
 import type { Remedy } from "../stop/remedy.ts";
@@ -31,9 +39,18 @@ function listNewerVersions(node: NodeSpec, machine: ConfiguredNode): NewerVersio
   return versions.filter(({ running, declared }) => isOlder(declared, running));
 }
 
-/** Whether this is a patch downgrade that an entry in `allow` permits. */
-export const mayDowngrade = (running: string, declared: string, allow: readonly string[]) =>
-  isPatchDowngrade(running, declared) && allow.includes(`downgrade/${running}`);
+/** Whether a `downgrade/` entry can allow this downgrade. Only Talos goes back a minor version. */
+const isRevertible = ({ product, running, declared }: NewerVersion) =>
+  isPatchDowngrade(running, declared) ||
+  (product === "Talos" && isMinorDowngrade(running, declared));
+
+/** Whether this is a downgrade that an entry in `allow` permits. */
+export const mayDowngrade = (
+  product: NewerVersion["product"],
+  running: string,
+  declared: string,
+  allow: readonly string[],
+) => isRevertible({ product, running, declared }) && allow.includes(`downgrade/${running}`);
 
 /**
  * Returns the advice that tells the user how to allow a downgrade from all of these versions.
@@ -59,7 +76,7 @@ export function findNewerVersions(
 ): Finding[] {
   const own = listRevertible(node, machine);
   return listNewerVersions(node, machine)
-    .filter(({ running, declared }) => !mayDowngrade(running, declared, allow))
+    .filter(({ product, running, declared }) => !mayDowngrade(product, running, declared, allow))
     .map(({ product, running, declared }) => {
       const fact = `it runs ${product} ${running}, which is newer than the declared ${declared}`;
       // The node is ahead of the control plane. Declaring its version would not help, because the
@@ -74,7 +91,7 @@ export function findNewerVersions(
       }
       const key = product === "Talos" ? "talosVersion" : "kubernetesVersion";
       const keep: Remedy = { action: "set-version", key, version: running };
-      if (isPatchDowngrade(running, declared))
+      if (isRevertible({ product, running, declared }))
         return blocker(
           "newer-version",
           fact,
@@ -83,16 +100,57 @@ export function findNewerVersions(
         );
       return blocker(
         "newer-version",
-        `${fact}. phoebe does not go back a minor version: see ${runbook.goBack}`,
+        `${fact}. phoebe cannot go back that far: see ${runbook.goBack}`,
         keep,
       );
     });
 }
 
+/**
+ * Blocks a control plane node that would go back to a Talos whose etcd may not read the data. No
+ * override lifts this, and the workers can still go back.
+ */
+export function checkEtcdDowngrade(
+  node: NodeSpec,
+  machine: ConfiguredNode,
+  { observed }: PlanInputs,
+): Finding[] {
+  if (!mayDowngradeEtcd(node, machine) || !mayHaveJoined(machine)) return [];
+  const { etcdData } = machine.details ?? {};
+  // A preview that is made from Pulumi's state has not asked etcd.
+  if (!etcdData)
+    return [
+      warning("it can go back only if etcd has not converted its data. pulumi up checks that"),
+    ];
+  const { storageVersion } = etcdData;
+  if (canReadEtcdData(node.talosVersion, [machine.active, node.machineConfig], storageVersion))
+    return [];
+
+  const version = machine.talosVersion;
+  const hostnames = [...observed.nodes].flatMap(([hostname, other]) =>
+    other.state === "configured" &&
+    other.talosVersion === version &&
+    roleIn(other.active) === "controlplane"
+      ? hostname
+      : [],
+  );
+  const lead = `it cannot go back from Talos ${version} to ${node.talosVersion}`;
+  const message = storageVersion
+    ? `${lead}. etcd has converted its data to the format ${storageVersion}, which an older etcd cannot read`
+    : `${lead} while etcd does not answer, because an older etcd may not be able to read its data`;
+  return [
+    blocker("etcd-downgrade", `${message}. See ${runbook.goBack}`, {
+      action: "pin-version",
+      version,
+      hostnames,
+    }),
+  ];
+}
+
 /** Lists the node's running versions from which a `downgrade/` entry can allow a downgrade. */
 export const listRevertible = (node: NodeSpec, machine: ConfiguredNode) =>
   listNewerVersions(node, machine)
-    .filter(({ running, declared }) => isPatchDowngrade(running, declared))
+    .filter(isRevertible)
     .map(({ running }) => running);
 
 /** Says from which versions an unblocked node is downgraded. */

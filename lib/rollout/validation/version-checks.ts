@@ -34,7 +34,7 @@ import {
   runningKubernetesVersions,
   runningTalosVersion,
 } from "../observe/running.ts";
-import { edit } from "../stop/remedy.ts";
+import { edit, type Remedy } from "../stop/remedy.ts";
 import { mayDowngrade } from "./downgrade.ts";
 
 /** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
@@ -47,26 +47,14 @@ export function findUpgradeRefusals(
   allow: readonly string[],
 ): Finding[] {
   const [from, to] = [observedNode.talosVersion, node.talosVersion];
-  const isBlocked = isOlder(to, from) && !mayDowngrade(from, to, allow);
+  const isBlocked = isOlder(to, from) && !mayDowngrade("Talos", from, to, allow);
   if (!runsOtherImage(node, observedNode) || isBlocked) return [];
   // A machine that has not joined a cluster has no data to migrate, and may skip a version.
   const pathProblem = mayHaveJoined(observedNode) && findVersionPathProblem("Talos", from, to);
   const refusals = pathProblem ? [refusal("talos-upgrade-path", pathProblem)] : [];
   for (const rejected of findRejectedByUpgrade(observedNode.active, from, to))
     refusals.push(refusal("rejected-config", rejected));
-
-  // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
-  const kubelet = versionIn(observedNode.active, "kubelet");
-  const incompatibility =
-    kubelet && minorOf(from) !== minorOf(to) && findIncompatibility(to, kubelet);
-  if (incompatibility)
-    refusals.push(
-      refusal(
-        "kubernetes-support",
-        `${incompatibility}, and ${kubelet} runs`,
-        edit("Upgrade Kubernetes first."),
-      ),
-    );
+  refusals.push(...findUnsupportedKubelet(observedNode, to));
 
   // Skip the platform check in an offline preview. Pulumi's state has only the previously declared
   // platform, so comparing with that value would refuse a correction.
@@ -93,16 +81,28 @@ export function findUpgradeRefusals(
   return refusals;
 }
 
+/** Refuses a Talos that does not support the node's Kubernetes, which only changes after Talos. */
+function findUnsupportedKubelet({ active, talosVersion: from }: ConfiguredNode, to: string) {
+  const kubelet = versionIn(active, "kubelet");
+  const incompatibility =
+    kubelet && minorOf(from) !== minorOf(to) && findIncompatibility(to, kubelet);
+  if (!incompatibility) return [];
+  const remedy: Remedy = isOlder(to, from)
+    ? { action: "set-version", key: "talosVersion", version: from }
+    : edit("Upgrade Kubernetes first.");
+  return [refusal("kubernetes-support", `${incompatibility}, and ${kubelet} runs`, remedy)];
+}
+
 /**
- * Refuses an older minor version of Talos for all nodes. If only some nodes are newer, they are
- * blocked, and the others can still be repaired.
+ * Refuses a Talos that is several minor versions behind all nodes. If only some nodes are newer,
+ * they are blocked, and the others can still be repaired.
  */
 export function findTalosDowngrade(running: readonly RunningNode[]): Finding[] {
-  const isMinorAhead = ({ node, observedNode }: RunningNode) =>
-    minorOf(node.talosVersion) < minorOf(observedNode.talosVersion);
+  const isFarAhead = ({ node, observedNode }: RunningNode) =>
+    minorOf(observedNode.talosVersion) - minorOf(node.talosVersion) > 1;
   const unpaused = running.filter(({ node }) => !node.paused);
   const [first] = unpaused;
-  if (!first || !unpaused.every(isMinorAhead)) return [];
+  if (!first || !unpaused.every(isFarAhead)) return [];
   const { node, observedNode } = first;
   const problem = findVersionPathProblem("Talos", observedNode.talosVersion, node.talosVersion);
   return problem ? [refusal("talos-upgrade-path", problem)] : [];

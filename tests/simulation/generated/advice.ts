@@ -76,6 +76,8 @@ function wayToTake(sim: Simulation, remedy: Remedy, run: RunResult): Take | fals
       // A user who has reverted a version on purpose does not keep it, if there is a way back.
       if (remedies.some(allowsDowngrade) && !wasUpgradedByHand(sim, remedy.version)) return false;
       return () => Object.assign(stack, { [remedy.key]: remedy.version });
+    case "pin-version":
+      return () => pinTalos(sim, remedy);
     case "earlier-patch":
       return () => Object.assign(stack, { kubernetesVersion: `v1.${minorOf(remedy.version)}.0` });
     case "unpause":
@@ -187,7 +189,7 @@ const newPatchesOf = ({ stack }: Simulation): PatchName[] =>
     ),
   );
 
-/** Whether anything is left to undo. A new minor version, for example, has to stay. */
+/** Whether anything is left to undo. A new minor version of Kubernetes, for example, has to stay. */
 const canGoBack = (sim: Simulation, { previous, allow, isOnlyReleases, releases }: GoBack) =>
   isOnlyReleases
     ? sim.stack.releases.some((each) => releases?.includes(each.name) && isHarmful(each))
@@ -198,13 +200,21 @@ const canGoBack = (sim: Simulation, { previous, allow, isOnlyReleases, releases 
         ([key, version]) => sim.stack[key as "talosVersion"] !== version,
       );
 
-function goBack(sim: Simulation, { previous, allow, releases, isOnlyReleases }: GoBack): void {
+function pinTalos({ stack }: Simulation, pin: NonNullable<GoBack["kept"]>) {
+  for (const hostname of pin.hostnames) stack.node(hostname).talosVersion = pin.version;
+}
+
+function goBack(
+  sim: Simulation,
+  { previous, kept, allow, releases, isOnlyReleases }: GoBack,
+): void {
   const { stack, user } = sim;
   undoCharts(sim, ({ name }) => releases?.includes(name));
   if (isOnlyReleases) return;
   revertBadEdits(sim);
   for (const patch of newPatchesOf(sim)) stack.revert(patch);
   Object.assign(stack, previous);
+  if (kept) pinTalos(sim, kept);
   user.exported = { ...user.exported, allow };
 }
 

@@ -211,12 +211,12 @@ function isKnownFault({ cluster }: Simulation, hostname: string): boolean {
   return cluster.history.some(({ text }) => report.test(text));
 }
 
-/** Whether the stack declares an older or a skipped minor version, or an immutable change. */
+/** Whether the stack skips a minor version in either direction, or has an immutable change. */
 function isForbidden(sim: Simulation): boolean {
   const { nodes, kubernetesVersion } = sim.stack.declare();
   const isDowngrade = nodes.every(
     ({ hostname, talosVersion }) =>
-      minorOf(talosVersion) < minorOf(sim.machine(hostname).image.talosVersion),
+      minorOf(sim.machine(hostname).image.talosVersion) - minorOf(talosVersion) > 1,
   );
   return (
     isDowngrade ||

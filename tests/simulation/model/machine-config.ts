@@ -36,6 +36,8 @@ export const patches = {
   // These need a reboot.
   needsReboot: { machine: { env: { GRPC_GO_LOG_SEVERITY_LEVEL: "info" } } },
   etcd: { cluster: { etcd: { extraArgs: { "election-timeout": "5000" } } } },
+  // Only Talos 1.14 and later know this document.
+  etcFile: { apiVersion: "v1alpha1", kind: "EtcFileConfig", name: "motd", contents: "hello" },
   // Talos rejects these.
   rejected: { machine: { kubelet: { extraArgs: { invalid: "true" } } } },
   rejectedReboot: { machine: { env: { invalid: "true" } } },

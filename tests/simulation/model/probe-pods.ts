@@ -24,6 +24,10 @@ export class ProbePods {
   failedLookupPulls = 0;
   /** Whether the cluster's DNS answers. */
   hasDns = () => true;
+  /** Whether a machine's pods reach the outside, as long as the machine itself does. */
+  hasEgress = (_machine: Machine) => true;
+  /** Whether the outside host answers. Images may still come from a cache. */
+  isOutsideUp = true;
   /** Until this time, no pod gets a status from its kubelet. */
   slowUntil = 0;
   /** The images that these pods have pulled, each after its node's name. */
@@ -49,7 +53,7 @@ export class ProbePods {
     const object = { ...body, metadata: { ...body.metadata, name, uid: name } };
     const isOverdue = path.endsWith("/pods") && this.overduePods > 0;
     if (isOverdue) this.overduePods--;
-    const isLookup = body.spec.containers?.[0].command !== undefined;
+    const isLookup = body.spec.containers?.[0].command?.[0] === "nslookup";
     const failsToPull = isLookup && this.failedLookupPulls > 0;
     if (failsToPull) this.failedLookupPulls--;
     const isLost = isLookup && this.lostLookups > 0;
@@ -108,12 +112,8 @@ export class ProbePods {
   }
 
   /** As on Talos 1.14, a sandbox's failure shows only in an event. */
-  #start({
-    nodeName,
-    isLost,
-    failsToPull,
-    containers: [{ image, imagePullPolicy, args, command }],
-  }: Json) {
+  #start({ nodeName, failsToPull, ...spec }: Json) {
+    const [{ image, imagePullPolicy, args, command }] = spec.containers;
     const machine = this.#cluster.machines.find(({ hostname }) => hostname === nodeName);
     if (!machine?.kubelet.value) return {};
     if (machine.active?.text.includes("/usr/bin/crun")) {
@@ -127,15 +127,22 @@ export class ProbePods {
     if (message) return { state: { waiting: { reason: "ErrImagePull", message } } };
     this.#pulled.add(`${nodeName} ${image}`);
 
+    const error = this.#runCommand(machine, spec);
+    if (error) return { state: { terminated: { exitCode: 1, reason: "Error", message: error } } };
+    return { state: args || command ? { terminated: { exitCode: 0 } } : { running: {} } };
+  }
+
+  /** Returns what a pod's lookup or connection prints if it fails. */
+  #runCommand(machine: Machine, { isLost, hostNetwork, containers: [{ command }] }: Json) {
+    if (!command) return undefined;
     const lacksDns =
       this.areIsolated ||
       this.isCutOff(machine) ||
       !this.hasDns() ||
       machine.reconciledConfig.value?.machine.kubelet?.clusterDNS;
-    if (command?.[0] === "nslookup" && (lacksDns || isLost)) {
-      const message = ";; connection timed out; no servers could be reached";
-      return { state: { terminated: { exitCode: 1, reason: "Error", message } } };
-    }
-    return { state: args || command ? { terminated: { exitCode: 0 } } : { running: {} } };
+    if (command[0] === "nslookup")
+      return (lacksDns || isLost) && ";; connection timed out; no servers could be reached";
+    const leavesNode = hostNetwork || (!lacksDns && this.hasEgress(machine));
+    return (!leavesNode || !this.isOutsideUp) && "nc: timed out";
   }
 }

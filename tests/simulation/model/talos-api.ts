@@ -270,9 +270,14 @@ class FakeTalosQueries implements TalosQueries {
         memberId: member.id,
         leaderId: cluster.hasQuorum ? leader?.id : undefined,
         errors: errors.filter(Boolean).join(", "),
+        storageVersion: `3.${cluster.etcdDataMinor}.0`,
       };
     };
     return this.#queryAll("etcdStatuses", addresses, read, through);
+  }
+
+  validateConfig(address: string, text: string) {
+    return this.query("validateConfig", address, ({ image }) => validate(parseConfig(text), image));
   }
 
   snapshotEtcd(address: string) {
@@ -389,13 +394,13 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   applyConfig(address: string, text: string, options: ApplyOptions) {
     const config = parseConfig(text);
     if ("dryRun" in options && options.dryRun)
-      return this.query("dryRun", address, () => validate(config));
+      return this.query("dryRun", address, ({ image }) => validate(config, image));
 
     const call = `${this.callName("applyConfig", address)} ${options.mode}`;
     const connect = () =>
       options.mode === "maintenance" ? this.connectInsecurely(address) : this.connect(address);
     return this.#change(call, connect, (machine) => {
-      validate(config);
+      validate(config, machine.image);
       if (options.mode === "maintenance") {
         this.#oracle.onInstall(this.process, machine, config);
         return machine.configure(config);
@@ -447,6 +452,7 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
     } catch (error) {
       throw new ClientError("rejected", `error pulling upgrade image: ${(error as Error).message}`);
     }
+    if (machine.active) validate(machine.active, parseInstaller(installer));
     this.#oracle.onUpgradeInstall(this.process, machine, parseInstaller(installer));
     return machine;
   }
@@ -565,7 +571,12 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
 }
 
 /** Rejects an invalid config. As in Talos, the error quotes the config, including a secret. */
-function validate({ isRejected, machine }: MachineConfig): void {
+function validate(
+  { isRejected, machine, text }: MachineConfig,
+  { talosVersion }: Machine["image"],
+): void {
+  if (text.includes("EtcFileConfig") && isOlder(talosVersion, "v1.14.0"))
+    throw new ClientError("rejected", '"EtcFileConfig" "v1alpha1": not registered');
   if (!isRejected) return;
   const reason = `the key "invalid" is not allowed near "${machine.token}": remove it`;
   throw new ClientError("rejected", `1 error occurred: ${reason}`);

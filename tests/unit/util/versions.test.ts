@@ -13,12 +13,13 @@ test("each Talos version supports six Kubernetes minor versions", () => {
   );
 });
 
-test("a version changes within its minor version, or to the next one", () => {
+test("Talos changes by at most one minor version", () => {
   const from = (running: string) => findVersionPathProblem("Talos", running, "v1.13.3");
   expect(from("v1.12.1")).toBeUndefined();
   expect(from("v1.13.4")).toBeUndefined();
   expect(from("v1.11.1")).toContain("first v1.12.x, then v1.13.3");
-  expect(from("v1.14.0")).toContain("does not go back a minor version");
+  expect(from("v1.14.0")).toBeUndefined();
+  expect(from("v1.15.0")).toContain("does not go back more than one minor version");
 });
 
 test("a pre-release comes before its release", () => {

@@ -54,7 +54,12 @@ describe("etcd members", () => {
 
 describe("etcd status", () => {
   const ledBy = (leaderId: string) =>
-    [id1, id2, id3].map((memberId) => ({ memberId, leaderId, errors: "" }));
+    [id1, id2, id3].map((memberId) => ({
+      memberId,
+      leaderId,
+      errors: "",
+      storageVersion: "3.7.0",
+    }));
 
   test.each([
     ["etcd-status-three", id1],
@@ -66,9 +71,9 @@ describe("etcd status", () => {
   });
 
   test.each([
-    ["a storage version", "3.7.1   3.7.0   "],
-    ["no storage version, as in etcd 3.5", "3.5.21      "],
-  ])("a late member's alarm is read with %s", async (_, versions) => {
+    ["a storage version", "3.7.1   3.7.0   ", "3.7.0"],
+    ["no storage version, as in etcd 3.5", "3.5.21      ", undefined],
+  ])("a late member's alarm is read with %s", async (_, versions, storageVersion) => {
     const errors = "memberID:13018658415233707527  alarm:NOSPACE";
     replay(
       edited(recorded("etcd-status-one-slow"), "3.7.1   3.7.0   \n", `${versions}${errors}\n`),
@@ -77,6 +82,7 @@ describe("etcd status", () => {
       memberId: id3,
       leaderId: id1,
       errors,
+      storageVersion,
     });
   });
 
@@ -88,7 +94,12 @@ describe("etcd status", () => {
   test("a member without quorum has no leader", async () => {
     replay(recorded("etcd-status-no-quorum"));
     expect(await talos.etcdStatuses([c1], c1)).toEqual([
-      { memberId: id1, leaderId: undefined, errors: "etcdserver: no leader" },
+      {
+        memberId: id1,
+        leaderId: undefined,
+        errors: "etcdserver: no leader",
+        storageVersion: "3.7.0",
+      },
     ]);
   });
 

@@ -59,6 +59,7 @@ describe("a plan", () => {
       "c1   Talos 1.14.1 → 1.14.2, new schematic: reboots (etcd keeps 2 of 3)",
       "  changes unknown: could not read the old schematic from the node or Image Factory",
       "Kubernetes 1.35.1 → 1.36.0: API servers one by one",
+      "  From this step on, there is no way back to Kubernetes 1.35.",
       "w1   config: applied live, may restart services, in try mode first",
       "  a.b: (unset) → 1",
       "w2   config: applied live, may restart services, in try mode first; same as w1",

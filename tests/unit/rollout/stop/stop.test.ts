@@ -12,7 +12,7 @@ const kinds: readonly (readonly Remedy["action"][])[] = [
   ["run-again", "wait"],
   ["repair", "check-boot-order", "uncordon"],
   ["go-back"],
-  ["fix", "edit", "set-version", "earlier-patch", "unpause", "redeclare", "up"],
+  ["fix", "edit", "pin-version", "set-version", "earlier-patch", "unpause", "redeclare", "up"],
   ["pause"],
   [
     "edit-on-node",

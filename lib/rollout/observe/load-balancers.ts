@@ -1,0 +1,188 @@
+/**
+ * Tests that traffic gets into the cluster, by connecting from this computer to the Services of the
+ * type LoadBalancer. A Service that answered before a rollout has to answer after each change.
+ *
+ * A computer that has an address in its ARP cache still connects after Cilium has stopped announcing
+ * that address. So a Service whose announcement had a current Lease also has to keep that.
+ *
+ * @see https://docs.cilium.io/en/stable/network/l2-announcements/#leader-election
+ */
+
+import { isIP } from "node:net";
+import pMap from "p-map";
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import { hostPort, subnetContains } from "../../util/address.ts";
+import { abbreviate } from "../../util/strings.ts";
+import { digestOf } from "../health/workloads.ts";
+import type { Baseline, KnownLoadBalancers } from "../model/baseline.ts";
+import { type Condition, condition } from "../model/conditions.ts";
+import { allowedIn, type ReadContext } from "../model/context.ts";
+import { warn } from "../model/events.ts";
+import { mayProbe } from "../model/probe-subnet.ts";
+import { listItems } from "./kubernetes.ts";
+
+/** A core/v1 Service. */
+interface Service {
+  readonly metadata: { readonly namespace: string; readonly name: string };
+  readonly spec: {
+    readonly type: string;
+    readonly ports?: readonly { readonly port: number; readonly protocol: string }[];
+    readonly externalTrafficPolicy?: string;
+  };
+  readonly status?: { readonly loadBalancer?: { readonly ingress?: readonly { ip?: string }[] } };
+}
+
+/** A coordination.k8s.io/v1 Lease. */
+interface Lease {
+  readonly metadata: { readonly name: string };
+  readonly spec: { holderIdentity?: string; renewTime?: string; leaseDurationSeconds?: number };
+}
+
+const inParallel = { concurrency: 32 };
+/** How many pairs of an address and a port are tried for one Service. */
+const maxTargets = 4;
+/** Some load balancers assign any address that a tenant asks for, even one of this computer. */
+const localSubnets = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "::/127", "fe80::/10"];
+
+const nameOf = ({ metadata }: Service) => `${metadata.namespace}/${metadata.name}`;
+const idOf = (service: Service) => digestOf(nameOf(service));
+const leaseNameOf = ({ metadata }: Service) =>
+  `cilium-l2announce-${metadata.namespace}-${metadata.name}`;
+const tcpPortsOf = ({ spec: { ports = [] } }: Service) =>
+  ports.filter(({ protocol }) => protocol === "TCP");
+
+/**
+ * Finds the Services that answer now, for the baseline. Warns of those that have a Ready pod and do
+ * not answer, because they will not be tested.
+ *
+ * @throws {ClientError} If a request to Kubernetes fails.
+ */
+export async function findWorkingLoadBalancers(
+  context: ReadContext,
+  api: KubernetesClient,
+): Promise<KnownLoadBalancers | undefined> {
+  const services = (await listLoadBalancers(context, api)).filter(
+    (service) => targetsOf(context, service).length > 0,
+  );
+  if (services.length === 0) return undefined;
+  const leases = await listCurrentLeases(api);
+  const test = async (service: Service) => {
+    if (!(await answers(context, targetsOf(context, service))))
+      return { service, isSilent: await hasReadyEndpoint(api, service) };
+    const state = leases.includes(leaseNameOf(service)) ? "announced" : "answers";
+    return { service, state } as const;
+  };
+  const results = await pMap(services, test, inParallel);
+
+  const silent = results.filter(({ isSilent }) => isSilent).map(({ service }) => nameOf(service));
+  if (silent.length > 0) {
+    const lead = "skipped the LoadBalancer Services that did not answer this computer before";
+    warn(context, { text: `${lead}: ${abbreviate(silent)}` });
+  }
+  return Object.fromEntries(
+    results.flatMap(({ service, state }) => (state ? [[idOf(service), state]] : [])),
+  );
+}
+
+/**
+ * Lists a fault for each Service that worked in the baseline, and no longer does. A Service without
+ * a Ready pod is left to the comparison of its workload, and a deleted Service is no fault.
+ *
+ * @throws {ClientError} If a request to Kubernetes fails.
+ */
+export async function checkLoadBalancers(
+  context: ReadContext,
+  api: KubernetesClient,
+  { loadBalancers: known = {}, hasDisrupted }: Baseline,
+): Promise<Condition[]> {
+  if (Object.keys(known).length === 0) return [];
+  const [services, leases] = await Promise.all([
+    listLoadBalancers(context, api),
+    listCurrentLeases(api),
+  ]);
+  const findProblem = async (service: Service) => {
+    if (!service.status?.loadBalancer?.ingress?.length) return "has lost its address";
+    const targets = targetsOf(context, service);
+    if (targets.length > 0 && !(await answers(context, targets)))
+      return `no longer answers this computer at ${targets.join(" or ")}`;
+    if (known[idOf(service)] === "announced" && !leases.includes(leaseNameOf(service)))
+      return "has lost Cilium's L2 announcement, which new clients need to find its address";
+    return undefined;
+  };
+  const check = async (service: Service) => {
+    const problem = known[idOf(service)] && (await findProblem(service));
+    if (!problem || !(await hasReadyEndpoint(api, service))) return [];
+    const mayHaveMoved = hasDisrupted && service.spec.externalTrafficPolicy === "Local";
+    const hint = mayHaveMoved
+      ? ". With externalTrafficPolicy: Local, it needs a pod on the node that announces the address"
+      : "";
+    const name = nameOf(service);
+    return condition({ kind: "workload", name: "Service", part: name }, "LoadBalancerAnswers", {
+      reason: mayHaveMoved ? "LocalPolicy" : hasDisrupted ? "AfterRestart" : "NoAnswer",
+      message: `Service ${name} ${problem}${hint}`,
+    });
+  };
+  return (await pMap(services, check, inParallel)).flat();
+}
+
+/**
+ * Whether a Service has failed although no node was disrupted. After a drain it deserves more time,
+ * because a pod that has moved may be Ready long before it listens.
+ */
+export const isClearOutage = ({ type, reason }: Condition) =>
+  type === "LoadBalancerAnswers" && reason === "NoAnswer";
+
+/** Lists the LoadBalancer Services that have a TCP port, and that no override leaves out. */
+async function listLoadBalancers(context: ReadContext, api: KubernetesClient): Promise<Service[]> {
+  return (await listItems<Service>(api, "/api/v1/services")).filter(
+    (service) =>
+      service.spec.type === "LoadBalancer" &&
+      tcpPortsOf(service).length > 0 &&
+      !allowedIn(context).includes(`service/${nameOf(service)}`),
+  );
+}
+
+/** Lists where to connect, as `address:port`. Unlike the spec, the status is not a tenant's to write. */
+function targetsOf(context: ReadContext, service: Service): string[] {
+  const addresses = (service.status?.loadBalancer?.ingress ?? [])
+    .map(({ ip = "" }) => ip)
+    .filter((ip) => isIP(ip) && !localSubnets.some((subnet) => subnetContains(subnet, ip)))
+    .filter((ip) => mayProbe(context, ip));
+  return tcpPortsOf(service)
+    .flatMap(({ port }) => addresses.map((ip) => hostPort(ip, port)))
+    .slice(0, maxTargets);
+}
+
+/** Whether any of these targets accepts a connection. */
+async function answers({ canConnect }: ReadContext, targets: readonly string[]): Promise<boolean> {
+  const results = await Promise.all(targets.map((target) => canConnect(`https://${target}`)));
+  return results.includes(true);
+}
+
+async function hasReadyEndpoint(api: KubernetesClient, { metadata }: Service): Promise<boolean> {
+  const slices = await listItems<{ endpoints?: { conditions?: { ready?: boolean } }[] | null }>(
+    api,
+    `/apis/discovery.k8s.io/v1/namespaces/${metadata.namespace}/endpointslices` +
+      `?labelSelector=kubernetes.io/service-name%3D${metadata.name}`,
+  );
+  return slices.some(({ endpoints }) =>
+    endpoints?.some((each) => each.conditions?.ready !== false),
+  );
+}
+
+/**
+ * Names the Leases in `kube-system` that are held and have not expired. This computer's clock may be
+ * wrong, so the time comes from the Leases that the API servers renew every ten seconds.
+ */
+async function listCurrentLeases(api: KubernetesClient): Promise<string[]> {
+  const path = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+  const leases = await listItems<Lease>(api, path);
+  const renewedAt = ({ spec }: Lease) => Date.parse(spec.renewTime ?? "") / 1000;
+  const now = Math.max(
+    ...leases.filter(({ metadata }) => metadata.name.startsWith("apiserver-")).map(renewedAt),
+  );
+  return leases
+    .filter(({ spec }) => spec.holderIdentity)
+    .filter((lease) => renewedAt(lease) + (lease.spec.leaseDurationSeconds ?? 0) >= now)
+    .map(({ metadata }) => metadata.name);
+}

@@ -1,0 +1,48 @@
+/** The Services of the type LoadBalancer, their endpoints, and Cilium's Leases for them. */
+
+import type { Json } from "./machine-config.ts";
+
+/** A Service in the namespace `apps`, with the port 80. */
+export interface LoadBalancer {
+  name: string;
+  ip: string | undefined;
+  isLocal?: boolean;
+  /** Whether a connection from the operator's computer succeeds. */
+  answers(): boolean;
+  hasReadyPod(): boolean;
+  /** Whether Cilium renews the Lease. Absent if there is no Lease. */
+  isAnnounced?(): boolean;
+}
+
+/** Answers a request for one of these objects. Undefined for any other path. */
+export function readLoadBalancers(all: readonly LoadBalancer[], path: string, now: number): Json {
+  if (path === "/api/v1/services") return { items: all.map(asService) };
+  if (path.includes("/endpointslices?")) {
+    const ready = all.find(({ name }) => path.endsWith(`%3D${name}`))?.hasReadyPod();
+    return { items: [{ endpoints: [{ conditions: { ready } }] }] };
+  }
+  if (!path.endsWith("/kube-system/leases")) return undefined;
+  const announcements = all.flatMap(({ name, isAnnounced }) =>
+    isAnnounced ? lease(`cilium-l2announce-apps-${name}`, isAnnounced() ? now : now - 30) : [],
+  );
+  return { items: [lease("apiserver-c1", now - 5), ...announcements] };
+}
+
+const asService = ({ name, ip, isLocal }: LoadBalancer) => ({
+  metadata: { namespace: "apps", name },
+  spec: {
+    type: "LoadBalancer",
+    ports: [{ port: 80, protocol: "TCP" }],
+    externalTrafficPolicy: isLocal ? "Local" : "Cluster",
+  },
+  status: { loadBalancer: ip ? { ingress: [{ ip }] } : {} },
+});
+
+const lease = (name: string, renewedAt: number) => ({
+  metadata: { name },
+  spec: {
+    holderIdentity: "c1",
+    leaseDurationSeconds: 15,
+    renewTime: new Date(renewedAt * 1000).toISOString(),
+  },
+});
