@@ -19,6 +19,6 @@ export async function status({ stack: name, json = false, watch }: StatusOptions
 
   const result = await readStackStatus(stack);
   if (json) printJson(result, 2);
-  else console.log(formatStatus(result, name).join("\n"));
+  else console.log(formatStatus(result, name, process.stdout.isTTY).join("\n"));
   return exitCodes[result.verdict === "as declared" ? "success" : result.verdict];
 }

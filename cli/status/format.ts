@@ -4,6 +4,10 @@ import { formatReadiness } from "../../lib/releases/flux/readiness.ts";
 import { formatFinding, formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { LeaseHolder } from "../../lib/rollout/gates/lease.ts";
 import { alignColumns } from "../../lib/rollout/progress/format.ts";
+import { wrapRows } from "../../lib/rollout/progress/wrap.ts";
+import { orderRemedies } from "../../lib/rollout/stop/remedy.ts";
+import { describeRemedy } from "../../lib/rollout/stop/remedy-text.ts";
+import { filterText } from "../../lib/util/redact.ts";
 import type { StackStatus } from "./read.ts";
 
 type Node = StackStatus["nodes"][number];
@@ -12,14 +16,12 @@ type Node = StackStatus["nodes"][number];
  * The tables of nodes and releases, followed by the lease, problems, the plan and the last snapshot.
  *
  * @param stackOption - The value of `--stack`, which a suggested command has to repeat.
+ * @param wraps - Whether to break long lines. Piped output keeps them, so that it can be searched.
  */
-export function formatStatus(status: StackStatus, stackOption?: string): string[] {
+export function formatStatus(status: StackStatus, stackOption?: string, wraps = false): string[] {
   const backup = `phoebe backup${stackOption ? ` --stack ${stackOption}` : ""}`;
   const { nodes, releases, problems, plan, snapshot, lease } = status;
-  return [
-    ...formatTable(nodes),
-    "",
-    ...(releases.length > 0 ? [...formatReleaseTable(releases), ""] : []),
+  const details = [
     ...(lease ? [formatLease(lease)] : []),
     ...nodes.flatMap((node) => node.problems.map((problem) => `${node.hostname}: ${problem}`)),
     ...releases.flatMap((each) => each.problems.map((problem) => `${each.name}: ${problem}`)),
@@ -30,13 +32,26 @@ export function formatStatus(status: StackStatus, stackOption?: string): string[
       ? `Last etcd snapshot: ${formatAge(snapshot.ageSeconds)} (${snapshot.path})`
       : `There is no etcd snapshot. To take one: ${backup}`,
   ];
+  return [
+    ...formatTable(nodes),
+    "",
+    ...(releases.length > 0 ? [...formatReleaseTable(releases), ""] : []),
+    // Filter the text first, because a wrapped secret would not be recognized.
+    ...details.map((line) => (wraps ? wrapRows(filterText(line)) : line)),
+  ];
 }
 
 function formatPending(plan: StackStatus["plan"]): string[] {
   if (!plan) return ["The plan is not shown, because it depends on data that phoebe cannot read."];
   const { refusals } = plan.prevented;
   if (refusals.length === 0) return formatPlan(plan);
-  return refusals.map((refusal) => `Refused: ${formatFinding(refusal)}`);
+  return refusals.flatMap((refusal) => [
+    `Refused: ${formatFinding({ ...refusal, remedies: [] })}`,
+    ...orderRemedies(refusal.remedies).flatMap((remedy) => {
+      const [text, ...toCopy] = describeRemedy(remedy, "pulumi up");
+      return [`  ${text}`, ...toCopy.map((lines) => lines.replace(/^/gm, "      "))];
+    }),
+  ]);
 }
 
 function formatLease({ holder, isOverdue }: LeaseHolder): string {

@@ -24,7 +24,7 @@ export async function watchStack(
       signal.throwIfAborted();
       if (status instanceof RetryableError) console.error(`No status: ${status.message}`);
       else if (json) printJson(status);
-      else printScreen(formatStatus(status, stackOption));
+      else printScreen(formatStatus(status, stackOption, process.stdout.isTTY));
       await systemClock.sleep(pauseSeconds, signal);
     }
   } catch (error) {

@@ -3,7 +3,7 @@ import { writeFileSync, writeSync } from "node:fs";
 import { inspect } from "node:util";
 import * as pulumi from "@pulumi/pulumi";
 import { isPulumiInTerminal } from "../../lib/clients/pulumi-process.ts";
-import { wrapMessage } from "../../lib/rollout/progress/wrap.ts";
+import { wrapMessage, wrapRows } from "../../lib/rollout/progress/wrap.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { filterText } from "../../lib/util/redact.ts";
 
@@ -20,14 +20,28 @@ const wrapInTerminal: typeof wrapMessage = (label, text) =>
 /** Adds a message to the diagnostics that Pulumi prints at the end. A warning is added once. */
 export function log(severity: "info" | "warn", text: string): void {
   const shown = filterText(text);
-  if (severity === "warn" && warned.has(shown)) return;
-  if (severity === "warn") warned.add(shown);
-  void pulumi.log[severity](severity === "warn" ? wrapInTerminal("warning: ", shown) : shown);
+  if (severity === "info") {
+    void pulumi.log.info(isPulumiInTerminal() ? wrapRows(shown) : shown);
+  } else if (!warned.has(shown)) {
+    warned.add(shown);
+    void pulumi.log.warn(wrapInTerminal("warning: ", shown));
+  }
 }
 
 /** Shows a message in a resource's row, or else the stack's. Pulumi does not repeat it later. */
 export function showStatus(text: string, row?: pulumi.Resource): void {
   void pulumi.log.info(filterText(text), row, undefined, true);
+}
+
+/**
+ * Adds a row to Pulumi's tree that says how to follow a log. Long types and names push every status
+ * off a narrow screen, so the advice is the row's own type and name. Pulumi draws a row for the URN
+ * of any message. No resource is registered, and the state does not change.
+ */
+export function showLogRow(path: string): void {
+  if (!isPulumiInTerminal()) return;
+  const row = { urn: pulumi.createUrn(path, "For progress, tail -F") };
+  showStatus("in another terminal", row as pulumi.Resource);
 }
 
 /**

@@ -20,6 +20,7 @@ import {
 } from "../../lib/rollout/progress/format.ts";
 import {
   createJournal,
+  linkAsLatest,
   openSharedJournal,
   removeSharedJournal,
   shareJournal,
@@ -33,8 +34,9 @@ import {
   partsOf,
   type RunProgress,
 } from "../../lib/rollout/progress/state.ts";
+import { memoize } from "../../lib/util/memoize.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
-import { isJob, log, printNow, saveEnding, showStatus } from "./log.ts";
+import { isJob, log, printNow, saveEnding, showLogRow, showStatus } from "./log.ts";
 
 const refreshIntervalMs = 500;
 
@@ -70,7 +72,7 @@ export function followRun(planned: PlannedStack, rows: ProgressRows): void {
     return;
   }
 
-  const display = createDisplay(rows);
+  const display = createDisplay(rows, linkAsLatest(projectRoot, journal));
   setInterval(() => display(journal.read()), refreshIntervalMs).unref();
   onExit(() => {
     const ending = (isJob() ? formatJobEnding : formatEnding)(journal.read(), systemClock.now());
@@ -97,8 +99,12 @@ function describeRun() {
   return { command: "pulumi up", operator: currentProcess().name, startedAt: systemClock.now() };
 }
 
-/** Returns a function that brings Pulumi's rows up to date with a run's progress. */
-export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
+/**
+ * Returns a function that brings Pulumi's rows up to date with a run's progress.
+ *
+ * @param logPath - Gets a row of its own, as soon as the run has work.
+ */
+export function createDisplay(rows: ProgressRows, logPath?: string): (run: RunProgress) => void {
   const rowOf = ({ hostname, release }: WorkSubject) =>
     release ? rows.releases?.get(release) : rows.nodes.find((row) => row.hostname === hostname);
   const shown = new Map<pulumi.Resource | undefined, string>();
@@ -134,6 +140,7 @@ export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     show(rowOf(subject) ?? (notice ? stackRow : rows.cluster), line);
   };
 
+  const showLogRowOnce = memoize((path?: string) => path && showLogRow(path));
   let linesShown = 0;
   return (run) => {
     showNotice(findNotice(run));
@@ -146,6 +153,8 @@ export function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     for (const node of run.nodes)
       showProgress(node, formatNodeStatus(run, node, systemClock.now()));
     for (const each of run.releases ?? []) showProgress(each, statusOf(each));
+    // This row comes last, because Pulumi shows the bottom of a tree that is too long.
+    showLogRowOnce(logPath);
   };
 }
 

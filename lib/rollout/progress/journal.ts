@@ -5,8 +5,8 @@
  */
 
 import { createHash, randomUUID } from "node:crypto";
-import { readFileSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { readFileSync, rmSync, symlinkSync } from "node:fs";
+import { join, relative } from "node:path";
 import { appendToFile, makeFolder, writeAtomically } from "../../util/files.ts";
 import { assertNoCommittedLink } from "../../util/git.ts";
 import { filterText, redactValues } from "../../util/redact.ts";
@@ -68,6 +68,22 @@ export function createJournal(
     },
     read: () => run,
   };
+}
+
+/**
+ * Points a symbolic link at a run's log, whose own path is too long for Pulumi's display.
+ *
+ * @returns The link's path, relative to the project. Undefined if it could not be created.
+ */
+export function linkAsLatest(root: string, { logFile }: Journal): string | undefined {
+  if (!logFile) return undefined;
+  const link = join(logFolder, "latest");
+  return ignoreErrors(() => {
+    assertNoCommittedLink(join(root, link));
+    rmSync(join(root, link), { force: true });
+    symlinkSync(relative(join(root, logFolder), join(root, logFile)), join(root, link));
+    return link;
+  });
 }
 
 /** Writes the file through which the steps open this journal. */

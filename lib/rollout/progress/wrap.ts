@@ -1,4 +1,4 @@
-/** Wraps the text that Pulumi prints under "Diagnostics", for a terminal of 100 columns. */
+/** Wraps `phoebe status` and Pulumi's "Diagnostics" for a terminal of 100 columns. */
 
 /** Pulumi indents the text by four columns. */
 export const maxColumns = 96;
@@ -18,15 +18,28 @@ const toCopy = new RegExp(
  * Breaks a line between words.
  *
  * @param commands - Matches what has to stay on one line, so that it can be copied.
+ * @param indent - What each further line begins with.
  */
-export function wrap(line: string, commands = upOrOverride): string[] {
-  const unbreakable = line.replace(commands, ({ length }) => "_".repeat(length));
-  const end = unbreakable.lastIndexOf(" ", maxColumns);
-  const indent = /^\d\. |^ {3}/.test(line) ? "   " : "  ";
+export function wrap(
+  line: string,
+  commands = upOrOverride,
+  indent = /^\d\. |^ {3}/.test(line) ? "   " : "  ",
+): string[] {
   const isToCopy = line.startsWith("     ");
-  if (line.length <= maxColumns || end <= indent.length || isToCopy) return [line];
-  return [line.slice(0, end), ...wrap(`${indent}${line.slice(end + 1)}`, commands)];
+  if (line.length <= maxColumns || isToCopy) return [line];
+  const unbreakable = line.replace(commands, ({ length }) => "_".repeat(length));
+  const lastFitting = unbreakable.lastIndexOf(" ", maxColumns);
+  const end = lastFitting > indent.length ? lastFitting : unbreakable.indexOf(" ", maxColumns);
+  if (end < 0) return [line];
+  return [line.slice(0, end), ...wrap(indent + line.slice(end).trimStart(), commands, indent)];
 }
+
+/** Wraps a plan or a status. The rest of a row is indented further than the details below a row. */
+export const wrapRows = (text: string) =>
+  text
+    .split("\n")
+    .flatMap((line) => wrap(line, toCopy, "    "))
+    .join("\n");
 
 /** Wraps a message, and leaves room for the label that Pulumi puts before it. */
 export function wrapMessage(label: "warning: " | "error: ", text: string): string {

@@ -4,7 +4,13 @@ import * as pulumi from "@pulumi/pulumi";
 import { serializeProperties } from "@pulumi/pulumi/runtime/rpc.js";
 import { execa } from "execa";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { log, saveEnding, showStatus, throwForPulumi } from "../../../../components/program/log.ts";
+import {
+  log,
+  saveEnding,
+  showLogRow,
+  showStatus,
+  throwForPulumi,
+} from "../../../../components/program/log.ts";
 import { reportPlan } from "../../../../components/program/report.ts";
 import { isPulumiInTerminal } from "../../../../lib/clients/pulumi-process.ts";
 import { refusal } from "../../../../lib/rollout/model/finding.ts";
@@ -108,4 +114,23 @@ test("a secret at the end of a wrapped line is redacted", () => {
 
 test("an error in piped output is not wrapped", () => {
   expect(() => throwForPulumi(new UserError(words(40)))).toThrow(words(40));
+});
+
+test.each([
+  ["between words", words(21), `${words(19)}\n    ${words(2)}`],
+  ["after a word that is too long", `${"x".repeat(99)} word`, `${"x".repeat(99)}\n    word`],
+])("a plan's row in a terminal is wrapped %s", (_, row, wrapped) => {
+  vi.mocked(isPulumiInTerminal).mockReturnValueOnce(true);
+  const print = vi.spyOn(console, "log").mockReturnValue();
+  onTestFinished(() => print.mockRestore());
+  log("info", row);
+  expect(print.mock.calls.join()).toContain(wrapped);
+});
+
+test.each([true, false])("only a terminal gets the row of the log: %s", (isTerminal) => {
+  vi.mocked(isPulumiInTerminal).mockReturnValueOnce(isTerminal);
+  const print = vi.spyOn(console, "log").mockReturnValue();
+  onTestFinished(() => print.mockRestore());
+  showLogRow("latest");
+  expect(print).toHaveBeenCalledTimes(isTerminal ? 1 : 0);
 });

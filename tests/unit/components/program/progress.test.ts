@@ -1,7 +1,7 @@
 /** What Pulumi's display shows of a long wait. */
 import type * as pulumi from "@pulumi/pulumi";
 import { describe, expect, test, vi } from "vitest";
-import { showStatus } from "../../../../components/program/log.ts";
+import { showLogRow, showStatus } from "../../../../components/program/log.ts";
 import { createDisplay } from "../../../../components/program/progress.ts";
 import type { ProgressEvent } from "../../../../lib/rollout/model/events.ts";
 import { waitFor } from "../../../../lib/rollout/model/wait.ts";
@@ -114,4 +114,17 @@ test("an awaited workload is on the row of the node where it fails, until the wa
   expect(nodes.map((row) => rows.get(row))).toEqual(["driver not ready", "awaits cluster"]);
   display(run);
   expect(nodes.map((row) => rows.get(row))).toEqual(["done", "checking"]);
+});
+
+test("the log gets one row, also if a run's only work is a release that starts later", () => {
+  const display = createDisplay({ cluster: {} as pulumi.Resource, nodes: [] }, "latest");
+  const start = { id: "1", command: "pulumi up", operator: "ada", startedAt: 0, nodes: [] };
+  const idle = { ...start, cluster: initialProgress("unchanged") };
+  display(idle);
+  expect(showLogRow).not.toHaveBeenCalled();
+
+  const busy = { ...idle, releases: [{ release: "a/b", ...initialProgress("pending") }] };
+  display(busy);
+  display(busy);
+  expect(showLogRow).toHaveBeenCalledExactlyOnceWith("latest");
 });
