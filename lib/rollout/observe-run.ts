@@ -29,7 +29,6 @@ import {
   type Observed,
   observe,
 } from "./observe/observe.ts";
-import { readRemovedApiUses } from "./observe/removed-apis.ts";
 import { findStorageSystems } from "./observe/storage/checks.ts";
 import { listDrivers } from "./observe/storage/drivers.ts";
 import { dependsOnDrivers } from "./plan/batch-size.ts";
@@ -38,7 +37,6 @@ import { type RejectedConfig, selectForDryRun } from "./plan/dry-run.ts";
 import { findEtcdMembers, findQuorumWarnings } from "./plan/etcd.ts";
 import type { Limits } from "./plan/limits.ts";
 import { preflightScopeOf } from "./plan/preflight.ts";
-import { apisRemovedBy } from "./plan/removed-apis.ts";
 import type { PlanSources, WorkFacts } from "./plan/sources.ts";
 
 /**
@@ -72,9 +70,9 @@ function snapshotStateOf(context: ReadContext): PlanSources["snapshot"] {
 }
 
 /**
- * Reads etcd's members, the storage drivers, the CNI, the clients of removed APIs and, for a preview,
- * the cluster's health and what would stop the run. Skipped if there is no work. If a request fails,
- * the plan makes the more cautious assumption, or omits a warning.
+ * Reads etcd's members, the storage drivers, the CNI and, for a preview, the cluster's health and what
+ * would stop the run. Skipped if there is no work. If a request fails, the plan makes the more
+ * cautious assumption, or omits a warning.
  */
 async function readWorkFacts(
   context: ReadContext,
@@ -96,24 +94,21 @@ async function readWorkFacts(
   const scope = looksAhead ? preflightScopeOf(sources, changes, members, "preview") : undefined;
   const needsDrivers = dependsOnDrivers(sources, changes.actions);
   const hasBatches = declared.maxUnavailableWorkers > 1;
-  const [drivers, systems, removedApiUses, health, preflightResult, hasHealthyCni] =
-    await Promise.all([
-      needsDrivers ? attempt(listDrivers(api)) : undefined,
-      needsDrivers && hasBatches ? orUnknown(findStorageSystems(api)) : undefined,
-      readRemovedApiUses(api, apisRemovedBy(changes.kubernetesUpgrade)),
-      looksAhead || baselineIn(observed)?.haltedOn
-        ? orUnknown(readClusterHealth(context, api, peers, baselineIn(observed)))
-        : undefined,
-      scope && orUnknown(runPreflightChecks(context, api, scope)),
-      orUnknown(isCniHealthy(api, observed.api.nodes)),
-    ]);
+  const [drivers, systems, health, preflightResult, hasHealthyCni] = await Promise.all([
+    needsDrivers ? attempt(listDrivers(api)) : undefined,
+    needsDrivers && hasBatches ? orUnknown(findStorageSystems(api)) : undefined,
+    looksAhead || baselineIn(observed)?.haltedOn
+      ? orUnknown(readClusterHealth(context, api, peers, baselineIn(observed)))
+      : undefined,
+    scope && orUnknown(runPreflightChecks(context, api, scope)),
+    orUnknown(isCniHealthy(api, observed.api.nodes)),
+  ]);
   return {
     etcdMembers,
     rejectedConfigs,
     drivers: drivers instanceof RetryableError ? { error: drivers.message } : drivers,
     hasReplicatedStorage: systems && systems.length > 0,
     isCniHealthy: hasHealthyCni,
-    removedApiUses,
     health,
     preflightResult,
   };

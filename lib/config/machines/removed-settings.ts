@@ -27,28 +27,6 @@ const removedIn = (name: string, kubernetesVersion: string) =>
       name in (removedByMinor[minor] ?? {}) && minorOf(minor) <= minorOf(kubernetesVersion),
   );
 
-/** One version of one kind, which Kubernetes stops serving. */
-export interface RemovedApi {
-  readonly apiVersion: string;
-  readonly kind: string;
-  /** The first minor version without it, such as `1.37`. */
-  readonly minor: string;
-  /** The apiVersion to use instead, if there is one. */
-  readonly successor: string | null;
-}
-
-/** Returns the APIs that an upgrade between two Kubernetes versions removes. */
-export function removedApisBetween(from: string, to: string): RemovedApi[] {
-  return Object.entries(removedByMinor)
-    .filter(([minor]) => minorOf(minor) > minorOf(from) && minorOf(minor) <= minorOf(to))
-    .flatMap(([minor, names]) =>
-      Object.entries(names).flatMap(([name, successor]) => {
-        const [, apiVersion, kind] = /^(\S+) ([A-Z]\w+)$/.exec(name) ?? [];
-        return apiVersion && kind ? [{ apiVersion, kind, minor, successor }] : [];
-      }),
-    );
-}
-
 /** Returns the bare name of a flag or feature gate, as it appears in a patch. */
 const bareNameOf = (setting: string) => setting.replace(/^.* --|=.*$/g, "");
 const removedKeys = [

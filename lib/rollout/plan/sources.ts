@@ -7,7 +7,6 @@ import type { Finding } from "../model/finding.ts";
 import type { PreflightResult, ReleaseChange } from "../model/plan.ts";
 import type { StepInput, StepRecord } from "../model/step.ts";
 import type { Observed } from "../observe/observe.ts";
-import type { RemovedApiUse } from "../observe/removed-apis.ts";
 import type { DriverUse } from "../observe/storage/drivers.ts";
 import type { RejectedConfig } from "./dry-run.ts";
 import type { Limits } from "./limits.ts";
@@ -53,8 +52,6 @@ export interface WorkFacts {
   readonly hasReplicatedStorage?: boolean;
   /** Whether a CNI is installed, and works on every node that is switched on. */
   readonly isCniHealthy?: boolean;
-  /** Who uses each API that the run's Kubernetes upgrade removes. */
-  readonly removedApiUses?: readonly RemovedApiUse[];
   /** Only read for a preview, and after a halt. */
   readonly health?: ClusterHealth;
   /** Only read for a preview. */
