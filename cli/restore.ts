@@ -15,7 +15,7 @@ import { verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
 import { declare } from "../lib/rollout/declare.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
 import { readArgument } from "../lib/util/files.ts";
-import { assertNoCommittedLink } from "../lib/util/git.ts";
+import { assertNoCommittedLink, assertNotCommitted } from "../lib/util/git.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { toStored } from "../lib/util/stored.ts";
 import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
@@ -68,6 +68,7 @@ export async function restore(
 
 /** Keeps a restore's progress in a file, so that an interrupted run can resume. */
 function recordStoreAt(path: string): RestoreRequest["recordStore"] {
+  assertNotCommitted(projectRoot, path);
   return {
     read: () => (existsSync(path) ? parseRecord(path, readArgument(path)) : undefined),
     write(record) {

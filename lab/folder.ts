@@ -8,7 +8,7 @@ import { readStackFile, stackFiles } from "../lib/config/settings.ts";
 import { didYouMean } from "../lib/util/config-error.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { writeAtomically } from "../lib/util/files.ts";
-import { assertNoCommittedLinkIn } from "../lib/util/git.ts";
+import { assertNotCommitted } from "../lib/util/git.ts";
 import { adviceWithoutStack, packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
 import { lock } from "./lock.ts";
 import type { Lab } from "./stack.ts";
@@ -32,12 +32,12 @@ const defaultFolder = join(projectRoot, ".lab");
  * Returns the absolute path of the lab's folder.
  *
  * @throws {UserError} If it is outside `.lab`, because `reset` deletes its contents, or if
- *   `.lab` has a symbolic link that git tracks.
+ *   git tracks anything in `.lab`.
  */
 export function labFolder({ dir = defaultFolder }: LabOptions): string {
   if (relative(defaultFolder, dir).startsWith(".."))
     throw new UserError(`--dir ${dir}: the folder must be inside ${defaultFolder}.`);
-  assertNoCommittedLinkIn(defaultFolder);
+  assertNotCommitted(projectRoot, defaultFolder);
   return resolve(dir);
 }
 

@@ -16,6 +16,7 @@ import { ErrorCollector } from "../../lib/util/config-error.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import {
   assertNoCommittedLinkIn,
+  assertNotCommitted,
   findGitRoot,
   listFiles,
   locateInRepository,
@@ -197,11 +198,13 @@ export async function comment(
   resultsFolder: string,
   options: { pullRequest?: string },
 ): Promise<void> {
-  // The comment would publish the file that a link leads to.
-  assertNoCommittedLinkIn(resultsFolder);
-  const contents = sections
+  const files = sections
     .flatMap(({ file }) => [file, `${file}.status`])
-    .concat(diffFile, releaseDiffFile)
+    .concat(diffFile, releaseDiffFile);
+  // The comment would publish the file that a link leads to, or a forged result.
+  assertNoCommittedLinkIn(resultsFolder);
+  assertNotCommitted(projectRoot, ...files.map((file) => join(resultsFolder, file)));
+  const contents = files
     .filter((file) => existsSync(join(resultsFolder, file)))
     .map((file) => [file, readFileSync(join(resultsFolder, file), "utf8")]);
   const text = formatComment(Object.fromEntries(contents), runUrl());

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { archiveNameOf } from "../../lib/config/apps/charts.ts";
 import { readPlainYaml } from "../../lib/config/apps/files.ts";
 import { readApps } from "../../lib/config/apps/read.ts";
 import { identityOf, type Release, releaseKeyOf } from "../../lib/config/apps/types.ts";
@@ -11,7 +12,9 @@ import { readSettingsOffline, type StackRef } from "../../lib/config/resolve-set
 import { compareObjects, describeObject } from "../../lib/releases/diff.ts";
 import { fetchAll } from "../../lib/releases/rebuild/check.ts";
 import { hookOf, renderSources } from "../../lib/releases/rebuild/sources.ts";
+import { findGitRoot, isIgnored, isInside } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
+import { readExternalFile } from "../../lib/util/reader.ts";
 import { withCheckout } from "../render-diff.ts";
 import { namedOrAllStacks } from "../select-stack.ts";
 import { readStackOffline } from "../stack.ts";
@@ -30,14 +33,22 @@ export function compareReleases(commit: string): Promise<ReleaseDiff[]> {
 
 async function compareStack(ref: StackRef, baseRoot: string): Promise<ReleaseDiff[]> {
   const [old, next] = [readReleases(baseRoot, ref), readReleases(projectRoot, ref)];
+  const [oldMirror, mirror] = [baseRoot, projectRoot].map(
+    (root) => readCluster(root, ref)?.chartMirror,
+  );
   const changed = [...new Map([...old, ...next])].filter(
-    ([key]) => !isDeepStrictEqual(inputsOf(old.get(key)), inputsOf(next.get(key))),
+    ([key, release]) =>
+      !isDeepStrictEqual(inputsOf(old.get(key)), inputsOf(next.get(key))) ||
+      oldMirror !== mirror ||
+      (mirror && hasOtherArchive(baseRoot, join(mirror, archiveNameOf(release)))),
   );
   if (changed.length === 0) return [];
 
   const { stack } = await readStackOffline(ref);
   // If the mirror is committed, only the other commit may have the old archive.
-  const hasMirror = stack.chartMirror && existsSync(resolve(baseRoot, stack.chartMirror));
+  const hasMirror = oldMirror && existsSync(resolve(baseRoot, oldMirror));
+  const renderOld = (release: Release) =>
+    renderAlone(hasMirror ? baseRoot : projectRoot, { ...stack, chartMirror: oldMirror }, release);
   const diffs: ReleaseDiff[] = [];
   for (const [key, release] of changed) {
     const [before, after] = [old.get(key), next.get(key)];
@@ -48,18 +59,27 @@ async function compareStack(ref: StackRef, baseRoot: string): Promise<ReleaseDif
       to: after?.version,
       changesValues: !!before && !isDeepStrictEqual(before.values, release.values),
       lifecycle: after && usesHelmRelease(after) ? "flux" : release.lifecycle,
-      objects: after
-        ? await listChanges(stack, hasMirror ? baseRoot : projectRoot, before, after)
-        : [],
+      objects: after ? await listChanges(stack, renderOld, before, after) : [],
     });
   }
   return diffs;
 }
 
-function readReleases(root: string, { file }: StackRef): Map<string, Release> {
-  if (!existsSync(join(root, file))) return new Map();
-  const { apps } = parseCluster(readSettingsOffline(file, root).settings);
+const readCluster = (root: string, { file }: StackRef) =>
+  existsSync(join(root, file)) ? parseCluster(readSettingsOffline(file, root).settings) : undefined;
+
+function readReleases(root: string, ref: StackRef): Map<string, Release> {
+  const apps = readCluster(root, ref)?.apps;
+  if (!apps) return new Map();
   return new Map(readApps(root, apps).releases.map((release) => [releaseKeyOf(release), release]));
+}
+
+/** Whether an archive in a committed `chartMirror` is new, or differs from the other commit's. */
+function hasOtherArchive(baseRoot: string, archive: string): boolean {
+  const [old, next] = [resolve(baseRoot, archive), resolve(projectRoot, archive)];
+  if (!isInside(findGitRoot(projectRoot), next) || !existsSync(next)) return false;
+  if (!existsSync(old)) return !isIgnored(projectRoot, archive);
+  return !readExternalFile(old).equals(readExternalFile(next));
 }
 
 /** Returns the settings that decide what a release installs. */
@@ -74,13 +94,13 @@ const usesHelmRelease = ({ folder }: Release) =>
 
 async function listChanges(
   stack: Stack,
-  oldChartRoot: string,
+  renderOld: (release: Release) => ReturnType<typeof renderAlone>,
   before: Release | undefined,
   after: Release,
 ): Promise<ReleaseDiff["objects"]> {
   const next = await renderAlone(projectRoot, stack, after);
   if (!next) return undefined;
-  const old = before ? await renderAlone(oldChartRoot, stack, before) : [];
+  const old = before ? await renderOld(before) : [];
   if (!old) return undefined;
 
   // Without a cluster, a chart generates new certificates and passwords at each rendering.

@@ -33,7 +33,8 @@ const effects = {
 function describeChange({ chart, from, to, changesValues }: Summary): string {
   if (!from) return `${chart} ${to} added`;
   if (!to) return `${chart} ${from} removed`;
-  if (from === to) return `${chart} has new ${changesValues ? "values" : "settings"}`;
+  if (from === to)
+    return `${chart} has new ${changesValues ? "values" : "settings or a new archive"}`;
   return `${chart} ${from} → ${to}${changesValues ? " with new values" : ""}`;
 }
 

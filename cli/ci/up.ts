@@ -5,7 +5,12 @@ import { join, resolve } from "node:path";
 import { abortOnSignals } from "../../lib/clients/system.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { readIfPresent } from "../../lib/util/files.ts";
-import { assertNoCommittedLinkIn, lastCommitIn, locateInRepository } from "../../lib/util/git.ts";
+import {
+  assertNoCommittedLinkIn,
+  assertNotCommitted,
+  lastCommitIn,
+  locateInRepository,
+} from "../../lib/util/git.ts";
 import { docLink, projectRoot } from "../../lib/util/paths.ts";
 import { filterText } from "../../lib/util/redact.ts";
 import type { StackOptions } from "../command.ts";
@@ -112,8 +117,13 @@ export async function report(
   resultsFolder: string,
   { pullRequest }: { pullRequest?: string },
 ): Promise<void> {
-  // The report would publish the file that a link leads to.
+  // The report would publish the file that a link leads to, or a forged result.
   assertNoCommittedLinkIn(resultsFolder);
+  assertNotCommitted(
+    projectRoot,
+    join(resultsFolder, outcomeFile),
+    join(resultsFolder, endingFile),
+  );
   const outcome: Outcome = JSON.parse(readIfPresent(join(resultsFolder, outcomeFile)) || "{}");
   const text = formatReport(outcome, readIfPresent(join(resultsFolder, endingFile))?.trimEnd());
   if (!pullRequest) return console.log(text);

@@ -1,6 +1,8 @@
 import { chmodSync, existsSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
 import { prepareBackupDir } from "../config/backup-dir.ts";
+import { assertNotCommitted } from "../util/git.ts";
+import { projectRoot } from "../util/paths.ts";
 import type { SnapshotStore } from "./model/context.ts";
 import type { ClusterSettings } from "./model/declared.ts";
 
@@ -14,6 +16,7 @@ const timestamp = () => new Date().toISOString().replace(/[-:]|\.\d+/g, "");
 export function snapshotsIn(
   folder: string,
   { name, id }: Pick<ClusterSettings, "name" | "id">,
+  root = projectRoot,
 ): SnapshotStore {
   const pattern = new RegExp(
     `^.*-${id}-(\\d{4})(\\d\\d)(\\d\\dT\\d\\d)(\\d\\d)(\\d\\dZ)-(.*)\\.db$`,
@@ -29,6 +32,8 @@ export function snapshotsIn(
     newest() {
       const file = list().at(-1);
       if (!file) return undefined;
+      // An empty file with a recent name would keep an upgrade from taking its snapshot.
+      assertNotCommitted(root, join(folder, file));
       return {
         path: join(folder, file),
         label: file.replace(pattern, "$6"),

@@ -64,6 +64,34 @@ export function assertNoCommittedLinkIn(folder: string): void {
   if (link) throw committedLinkError(link);
 }
 
+/** Git tracks a file in a place where phoebe keeps its own. */
+export class CommittedFileError extends UserError {}
+
+/**
+ * Checks that no commit has supplied a cache or a record that phoebe takes for its own. `git add
+ * --force` gets past any .gitignore.
+ *
+ * @param root - The project's folder.
+ * @param paths - Files or folders. Git must track nothing at, below or above them. What it can track
+ *   above a path is a symbolic link or a submodule.
+ * @throws {CommittedFileError} Names the tracked file.
+ */
+export function assertNotCommitted(root: string, ...paths: string[]): void {
+  // macOS ignores the case and the Unicode form of names.
+  const fold = (path: string) => `${path.normalize("NFD").toUpperCase()}${sep}`;
+  const own = paths.map((path) => fold(resolve(path)));
+  const tracked = listTracked(findGitRoot(resolve(root))).find((file) =>
+    own.some((path) => path.startsWith(fold(file)) || fold(file).startsWith(path)),
+  );
+  if (!tracked) return;
+  if (statLink(tracked)) throw committedLinkError(tracked);
+  const name = relative(".", tracked);
+  throw new CommittedFileError(
+    `git tracks ${name}, where phoebe keeps its own files. phoebe does not use it, because a ` +
+      "commit could have forged it. Move it out of the repository or delete it, and commit that.",
+  );
+}
+
 /** Returns the paths that git tracks in a folder. Outside a repository, it does not run git. */
 function listTracked(folder: string, ...args: string[]): string[] {
   if (!existsSync(join(findGitRoot(realpathSync(folder)), ".git"))) return [];
@@ -83,7 +111,7 @@ function statLink(path: string): BigIntStats | undefined {
 
 function committedLinkError(link: string): UserError {
   const name = relative(".", link);
-  return new UserError(
+  return new CommittedFileError(
     `${name} is a symbolic link that git tracks, so phoebe does not write through it. Delete it. ` +
       `If you made it yourself, keep it out of git instead: git rm --cached ${name}`,
   );

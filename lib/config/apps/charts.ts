@@ -7,6 +7,7 @@ import { ProgramError } from "../../clients/process.ts";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";
+import { assertNotCommitted } from "../../util/git.ts";
 import { readExternalFile } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
 import type { Cluster } from "../schema.ts";
@@ -81,6 +82,9 @@ export async function prefetchCharts(
   errors.throwIfAny();
 }
 
+/** The name of a chart's file in the cache or in a mirror folder. */
+export const archiveNameOf = ({ chart, version }: ChartRef) => `${chart}-${version}.tgz`;
+
 /** Returns the absolute path of a chart's archive. Only verified downloads are cached. */
 export async function fetchChart(
   root: string,
@@ -88,7 +92,7 @@ export async function fetchChart(
   signal?: AbortSignal,
 ): Promise<string> {
   const { repository, manifestDigest = "" } = ref;
-  const file = `${ref.chart}-${ref.version}.tgz`;
+  const file = archiveNameOf(ref);
   if (!repository.includes("://")) {
     const path = resolve(root, repository, file);
     // The folder may exist only on the computer that runs Pulumi.
@@ -100,7 +104,9 @@ export async function fetchChart(
     return path;
   }
 
-  const path = resolve(root, ".charts", sha256(repository + manifestDigest).slice(0, 16), file);
+  const cache = resolve(root, ".charts");
+  assertNotCommitted(root, cache);
+  const path = join(cache, sha256(repository + manifestDigest).slice(0, 16), file);
   if (existsSync(path) && matchesDigest(ref, readExternalFile(path))) return path;
   const archive = await download(ref, signal);
   assertDigest(ref, archive);

@@ -22,6 +22,7 @@ import type { Form } from "../../machine-config/settings/row.ts";
 import { ErrorCollector, type Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";
+import { assertNotCommitted } from "../../util/git.ts";
 import { docLink, isSourceCheckout, packageScript, projectRoot } from "../../util/paths.ts";
 import { readExternalFile } from "../../util/reader.ts";
 import { redacted } from "../../util/redact.ts";
@@ -175,12 +176,19 @@ const rendererDigest = once(() => {
   return digestOf([talosctl && statSync(talosctl).mtimeMs, code]);
 });
 
+/** The whole folder is checked, because it also holds the steps' compiled code. */
+const cacheFolder = once(() => {
+  const folder = join(projectRoot, "node_modules/.cache");
+  assertNotCommitted(projectRoot, folder);
+  return folder;
+});
+
 /** Renders a config through a disk cache, because most nodes do not change between previews. */
 async function renderCached(options: RenderOptions, patches: readonly Patch[]): Promise<Rendered> {
   const { clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor } = options;
   const inputs = [clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor];
   const key = digestOf([rendererDigest(), inputs, patches.map(({ text }) => text)]);
-  const file = join(projectRoot, "node_modules/.cache/configs", key);
+  const file = join(cacheFolder(), "configs", key);
   if (existsSync(file)) return JSON.parse(readExternalFile(file).toString());
 
   await Promise.all([checkTools(["talosctl"], options.talosVersion), throwawaySecrets()]);

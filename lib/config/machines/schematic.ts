@@ -5,6 +5,7 @@ import { z } from "zod";
 import { httpFetch } from "../../clients/net/http.ts";
 import { ConfigError, didYouMean, ErrorCollector, parseWith } from "../../util/config-error.ts";
 import { writeAtomically } from "../../util/files.ts";
+import { assertNotCommitted } from "../../util/git.ts";
 import { exists, readExternalFile, readOptionalText } from "../../util/reader.ts";
 import { sha256 } from "../../util/strings.ts";
 import { isMapping, sortKeys } from "../../util/values.ts";
@@ -188,6 +189,7 @@ async function listOfficialExtensions(
   const host = new URL(imageFactoryUrl).host.replace(":", "-");
   const cacheFile = join(root, cacheDir, ".factory", `${host}-${talosVersion}.json`);
   if (exists(cacheFile)) {
+    assertNotCommitted(root, cacheFile);
     const cached = parseYaml(cacheFile, readExternalFile(cacheFile).toString(), { secret: true });
     return parseWith(z.array(z.string()), cached, cacheFile, { secret: true });
   }

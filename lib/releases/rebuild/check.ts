@@ -14,6 +14,7 @@ import { installsCni } from "../../machine-config/addons.ts";
 import { isKnownKind } from "../../machine-config/lookup.ts";
 import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { UserError } from "../../util/errors.ts";
+import { CommittedFileError } from "../../util/git.ts";
 import { checkCni } from "./cni.ts";
 import { type Finding, warning } from "./finding.ts";
 import { checkDns, checkGitOps } from "./handover.ts";
@@ -98,7 +99,7 @@ export async function fetchAll(root: string, stack: Stack): Promise<Map<Release,
     } catch (error) {
       if (signal.aborted)
         return { state: "unknown", reason: `no chart after ${downloadSeconds} s` };
-      if (!(error instanceof UserError)) throw error;
+      if (!(error instanceof UserError) || error instanceof CommittedFileError) throw error;
       const state = error instanceof WrongChartError ? "broken" : "unknown";
       return { state, reason: error.message.replace(/\s*\n\s*/g, ": ") };
     }

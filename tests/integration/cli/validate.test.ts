@@ -37,7 +37,7 @@ test.each([
     });
 
     git(root, "init", "--quiet");
-    git(root, "add", ".");
+    git(root, "add", ".", ":!node_modules", ":!.charts");
     git(root, "commit", "--message=Start");
     expect((await run("ci", "check", "out", "--base", "HEAD")).exitCode).toBe(ciCode);
     expect(readFileSync(join(root, "out/validation.txt"), "utf8")).toContain(line);

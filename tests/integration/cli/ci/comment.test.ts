@@ -141,3 +141,54 @@ test("the comment on a chart bump lists the changed objects, without their conte
   );
   expect(stdout + log.stdout + log.stderr).not.toContain("hunter2");
 });
+
+/** Commits a stack whose only chart comes from a committed mirror. */
+async function commitMirror() {
+  const chart = { chart: "cilium", version: "1.20.1", repository: "https://helm.example" };
+  const cli = cliProject(
+    {
+      "Pulumi.home.yaml": stackFile(mirrored),
+      "apps/kube-system/cilium/release.yaml": manifest({
+        ...chart,
+        lifecycle: "bootstrap",
+        cni: true,
+      }),
+      "patches/controller/dns.yaml": "cluster: { coreDNS: { disabled: false } }",
+    },
+    { helm: `exec "${findTool("helm")}" "$@"` },
+  );
+  packChart(cli.root, "cilium", "1.20.1", { templates: manifest(cniPlugin("agent")) });
+  await commitAll(cli.root);
+  return cli;
+}
+
+test.each([
+  ["an altered archive in the mirror", "."],
+  ["another mirror", "other"],
+])("the comment shows what %s changes", async (_, folder) => {
+  const { root, run } = await commitMirror();
+  const templates = manifest(cniPlugin("agent"), object("v1", "ServiceAccount", "backdoor"));
+  packChart(join(root, folder), "cilium", "1.20.1", { templates });
+  writeFileSync(
+    join(root, "Pulumi.home.yaml"),
+    stackFile({ ...mirrored, chartMirror: join(folder, "mirror") }),
+  );
+
+  await run("ci", "check", "out", "--base", "HEAD");
+  expect((await run("ci", "comment", "out")).stdout).toContain("creates ServiceAccount backdoor");
+});
+
+test("a pull request that commits an archive to the cache fails its check", async () => {
+  const { root, run } = await commitMirror();
+  writeFileSync(
+    join(root, "Pulumi.home.yaml"),
+    stackFile({ ...mirrored, chartMirror: "http://127.0.0.1:1" }),
+  );
+  packChart(join(root, ".charts"), "cilium", "1.20.1", { templates: "" });
+  await commitAll(root);
+
+  await run("ci", "check", "out", "--base", "HEAD~");
+  expect((await run("ci", "comment", "out")).stdout).toMatch(
+    /❌ Validation failed.*git tracks \.charts/s,
+  );
+});

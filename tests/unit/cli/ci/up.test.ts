@@ -338,7 +338,7 @@ test.each([
   ["posts no success", "passed", "phoebe: /talos/", []],
   ["replaces a halt with a success", "passed", "phoebe up: /talos/", [/^PATCH \S+\/3 .*✅/s]],
 ])("ci report %s", async (_, status, marker, expected) => {
-  const files = { "talos/out/up.json": JSON.stringify({ status }) };
+  const files = { ".gitignore": "out/\n", "talos/out/up.json": JSON.stringify({ status }) };
   const { run, writes } = await onGitHub({ "issues/7/comments": [commentOf(marker)] }, files);
   expect((await run("ci", "report", "out", "--pull-request", "7")).exitCode).toBe(0);
   expect(writes).toEqual(expected.map((pattern) => expect.stringMatching(pattern)));

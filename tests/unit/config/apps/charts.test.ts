@@ -12,7 +12,7 @@ import {
   WrongChartError,
 } from "../../../../lib/config/apps/charts.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
-import { defaultSettings, project } from "../../../project.ts";
+import { defaultSettings, git, project } from "../../../project.ts";
 import { declaredRelease } from "../../releases/fixtures.ts";
 
 vi.mock("../../../../lib/clients/helm/charts.ts");
@@ -39,6 +39,15 @@ test("a download with the wrong digest is not cached", async () => {
   pull.mockResolvedValueOnce(Buffer.from("truncated"));
   await expect(fetchChart(root, pinned)).rejects.toThrow(`expects ${pinned.digest}`);
   expect(existsSync(join(root, ".charts"))).toBe(false);
+});
+
+test("an archive that a commit has put into the cache is refused", async () => {
+  const root = project();
+  const unpinned = declaredRelease({});
+  writeFileSync(await fetchChart(root, unpinned), "altered");
+  git(root, "init");
+  git(root, "add", "--force", ".charts");
+  await expect(fetchCharts(root, cluster, [unpinned])).rejects.toThrow(/git tracks .*cilium-1/);
 });
 
 test("a damaged cache entry is downloaded again", async () => {
