@@ -131,6 +131,15 @@ export function truncate(text: string, maxLength: number): string {
   return filtered.length > maxLength ? `${filtered.slice(0, maxLength - 1)}…` : filtered;
 }
 
+/**
+ * Returns what an app has printed, unless this run's output is saved for others to read, as for a pull
+ * request's comment. Such a text may hold the app's secrets, which the filter does not know.
+ */
+export function quoteAppOutput(text: string): string {
+  const isPublished = process.env.PHOEBE_SAVE_ENDING || process.env.PHOEBE_SAVE_PLAN;
+  return isPublished ? "see kubectl describe pod" : text;
+}
+
 /** Replaces values that are not registered, because they are only suspected to be secret. */
 export function redactSuspects(text: string, suspects: readonly string[]): string {
   const ranges = suspects.flatMap(quotationsOf).flatMap((quoted) => occurrencesOf(quoted, text));

@@ -3,7 +3,7 @@
 import { hash } from "node:crypto";
 import type { ContainerExit, Pod } from "../../clients/kubernetes/types.ts";
 import { storageSystems } from "../../storage/systems.ts";
-import { truncate } from "../../util/redact.ts";
+import { quoteAppOutput, truncate } from "../../util/redact.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
 import {
@@ -360,5 +360,5 @@ export function describePod(pod: Pod): string {
 /** Describes a container's exit. `message` is the runtime's error or the termination message. */
 function describeExit({ reason, exitCode, message }: ContainerExit): string {
   const cause = message?.trim();
-  return `${reason}, exit code ${exitCode}${cause ? `: ${truncate(cause, 300)}` : ""}`;
+  return `${reason}, exit code ${exitCode}${cause ? `: ${quoteAppOutput(truncate(cause, 300))}` : ""}`;
 }

@@ -7,7 +7,7 @@
 import pMap from "p-map";
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Metadata, Pod } from "../../clients/kubernetes/types.ts";
-import { truncate } from "../../util/redact.ts";
+import { quoteAppOutput, truncate } from "../../util/redact.ts";
 import { describePod, ownerOf } from "../health/workloads.ts";
 import { containersOf, isPodReady } from "../model/pods.ts";
 import { orUnknown } from "../model/wait.ts";
@@ -155,7 +155,11 @@ async function readLastEvent(api: Reader, metadata: WorkloadRef["metadata"], fie
     message?: string;
     lastTimestamp?: string | null;
   }>(api, `/api/v1/namespaces/${metadata.namespace}/events?fieldSelector=${selector}`);
-  return events
+  const last = events
     .toSorted((a, b) => (a.lastTimestamp ?? "").localeCompare(b.lastTimestamp ?? ""))
     .at(-1);
+  return last && { ...last, message: last.message?.replace(probeOutput, quoteAppOutput) };
 }
+
+/** The kubelet ends an event about a probe with what the probe's command has printed. */
+const probeOutput = /(?<=^\w+ probe [\w ]+: ).+/s;
