@@ -2,6 +2,7 @@
 
 import { existsSync } from "node:fs";
 import { basename, dirname, relative, resolve, sep } from "node:path";
+import { cniName } from "../config/apps/cni.ts";
 import { fieldAt, kindOf, objectNameOf, type SourceDocument } from "../config/apps/documents.ts";
 import { findRoots } from "../config/apps/flux/clusters.ts";
 import {
@@ -46,9 +47,6 @@ export interface FluxProposal {
   /** What is left out or needs a review, and why. */
   readonly omissions: readonly string[];
 }
-
-/** Matches the release names of CNIs. Flux may prefix a name with its namespace. */
-export const cniName = /(^|-)(cilium|calico|tigera-operator|flannel|kube-ovn)$/;
 
 /** The releases that Flux needs, in install order. They are proposed even if no helmfile has them. */
 const essentialNames = [cniName, /(^|-)coredns$/, /(^|-)flux(2|-operator)?$/, /flux-instance$/];

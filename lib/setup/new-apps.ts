@@ -2,15 +2,11 @@
 
 import { basename, join } from "node:path";
 import { stringify } from "yaml";
+import { cniName } from "../config/apps/cni.ts";
 import { attempt, UserError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
 import { withoutAnchors } from "../util/yaml.ts";
-import {
-  AmbiguousClusterError,
-  cniName,
-  discoverFlux,
-  type FluxProposal,
-} from "./discover-flux.ts";
+import { AmbiguousClusterError, discoverFlux, type FluxProposal } from "./discover-flux.ts";
 import { schemaComment, starterApps } from "./project.ts";
 
 /** The files of a new apps folder, and what to tell the user about them. */

@@ -2,6 +2,8 @@
  * Checks that a new cluster gets exactly one CNI. A plugin that provides the pod network looks like
  * one that only extends it, so a candidate is certain only if it is declared or well known.
  */
+
+import { cniImage } from "../../config/apps/cni.ts";
 import { fieldAt } from "../../config/apps/documents.ts";
 import { identityOf } from "../../config/apps/types.ts";
 import { deploysCni } from "../../machine-config/addons.ts";
@@ -18,8 +20,6 @@ interface Candidate {
   readonly daemonSets: readonly string[];
   readonly isCertain: boolean;
 }
-
-const wellKnownImages = /cilium|calico|flannel|kube-ovn|ovn-kube|antrea|kube-router|weave/;
 
 const path = "CNI";
 const nameOf = ({ source }: Candidate) => source?.name ?? "the machine config's CNI";
@@ -60,8 +60,7 @@ function findCandidates(config: Documents, sources: readonly Source[]): Candidat
     // A release can take over the DaemonSet that Talos created from an inline manifest.
     const seen = candidates.flatMap((each) => each.daemonSets);
     const isNew = daemonSets.some((id) => !seen.includes(id));
-    const isCertain =
-      isDeclaredCni(source) || wellKnownImages.test(objects.flatMap(imagesOf).join());
+    const isCertain = isDeclaredCni(source) || cniImage.test(objects.flatMap(imagesOf).join());
     if (isNew || isDeclaredCni(source)) candidates.push({ source, daemonSets, isCertain });
   }
   return candidates;

@@ -1,4 +1,6 @@
 /** Reads the pods that an object runs. */
+
+import { isCniConfigPath } from "../../config/apps/cni.ts";
 import { fieldAt, listAt, stringAt } from "../../config/apps/documents.ts";
 import type { KubernetesObject } from "../../config/apps/types.ts";
 
@@ -16,16 +18,10 @@ export const imagesOf = (object: KubernetesObject): string[] =>
     .flatMap((key) => listAt(podSpecOf(object), key))
     .flatMap((container) => stringAt(container, "image") ?? []);
 
-/**
- * Whether an object installs a CNI plugin: a DaemonSet that mounts the folder in which the
- * container runtime looks for network configs.
- *
- * @see https://kubernetes.io/docs/concepts/extend-kubernetes/compute-storage-net/network-plugins/
- */
 const installsCniPlugin = (object: KubernetesObject) =>
   object.kind === "DaemonSet" &&
   listAt(podSpecOf(object), "volumes").some((volume) =>
-    /^\/etc\/cni(\/net\.d)?\/?$/.test(stringAt(volume, "hostPath.path") ?? ""),
+    isCniConfigPath(stringAt(volume, "hostPath.path")),
   );
 
 /** Plugins that are known to need another one. They are recognized by their name or image. */

@@ -22,7 +22,7 @@ import { isPodReady, mayBeCrashLooping, startingSince } from "../model/pods.ts";
 import { workloadIdOf } from "./regressions.ts";
 import {
   type Controller,
-  daemonCountOf,
+  desiredCountOf,
   digestOf,
   isTerminating,
   nodeNameIn,
@@ -96,7 +96,7 @@ const startSeconds = 300;
 /** Applies the rules at the top of this file. */
 export function judgeWorkload(workload: ReleaseWorkload, scope: Scope): WorkloadProgress {
   const { kind, object, pods, outdated } = workload;
-  const desired = kind === "DaemonSet" ? daemonCountOf(object, pods) : (object.spec.replicas ?? 1);
+  const desired = desiredCountOf(kind, object, pods);
   const name = nameOf(object);
   const isWorking = (pod: Pod) => works(pod, scope.now);
   const { awaited, done, toReplace, excused, withoutRoom } = sortPods(workload, scope);

@@ -180,7 +180,7 @@ export function workloadsIn(
     const own = (podsByOwner.get(`${kind}/${name}`) ?? []).filter(
       (pod) => !(kind === "Deployment" && isTerminating(pod) && isOutside(hostnameOf(pod), scope)),
     );
-    const desired = kind === "DaemonSet" ? daemonCountOf(object, own) : (object.spec.replicas ?? 0);
+    const desired = desiredCountOf(kind, object, own);
     return withPods(
       { kind, name, revision: revisionOf(object), release: releaseOf(object), desired },
       own,
@@ -323,12 +323,17 @@ export function nodeNameIn({
 }
 
 /**
- * Returns how many pods a DaemonSet should have. Misscheduled pods are included, because Kubernetes
- * counts a pod as misscheduled once its node has a taint such as `not-ready`. The nodes with a pod
- * are counted too, because the status may not include a joining node yet, whose pod would then hide
- * a broken pod.
+ * Returns how many pods a workload should have. A DaemonSet's misscheduled pods are included, because
+ * Kubernetes counts a pod as misscheduled once its node has a taint such as `not-ready`. The nodes
+ * with a pod are counted too, because the status may not include a joining node yet, whose pod would
+ * then hide a broken pod.
  */
-export function daemonCountOf({ status }: Controller, pods: readonly Pod[]): number {
+export function desiredCountOf(
+  kind: string,
+  { spec, status }: Controller,
+  pods: readonly Pod[],
+): number {
+  if (kind !== "DaemonSet") return spec.replicas ?? 1;
   const reported = (status?.desiredNumberScheduled ?? 0) + (status?.numberMisscheduled ?? 0);
   const nodes = new Set(pods.filter((pod) => !isTerminating(pod)).map(nodeNameIn));
   return Math.max(reported, nodes.size);

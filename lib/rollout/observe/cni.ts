@@ -1,19 +1,20 @@
 /** Reads the state of the pod network, from the DaemonSets that install a CNI plugin. */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode, Metadata, Pod } from "../../clients/kubernetes/types.ts";
-import { ownerOf } from "../health/workloads.ts";
+import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import { isCniConfigPath } from "../../config/apps/cni.ts";
+import { type Controller, ownerOf, workloadsIn } from "../health/workloads.ts";
+import { hostnameOfNode } from "../model/node-names.ts";
 import { isNodeReady, listItems } from "./kubernetes.ts";
 import { explainWorkloads } from "./pod-errors.ts";
 
-interface DaemonSet {
-  readonly metadata: Metadata;
-  readonly spec: { readonly template: Pick<Pod, "spec"> };
-  readonly status?: { readonly desiredNumberScheduled: number; readonly numberReady: number };
-}
+type DaemonSet = Controller & { readonly spec: { readonly template: Pick<Pod, "spec"> } };
+
+const listPods = (api: KubernetesClient, namespace: string) =>
+  listItems<Pod>(api, `/api/v1/namespaces/${namespace}/pods`);
 
 const mountsCniConfig = ({ spec }: Pick<Pod, "spec">) =>
-  spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni"));
+  spec.volumes?.some(({ hostPath }) => isCniConfigPath(hostPath?.path));
 
 /**
  * Lists the DaemonSets that mount the CNI's config directory. Outside kube-system, a DaemonSet only
@@ -25,7 +26,7 @@ async function listCniDaemonSets(api: KubernetesClient): Promise<DaemonSet[]> {
   const candidates = daemonSets.filter(({ spec }) => mountsCniConfig(spec.template));
   const isAdmitted = async ({ metadata: { namespace, name } }: DaemonSet) => {
     if (namespace === "kube-system") return true;
-    const pods = await listItems<Pod>(api, `/api/v1/namespaces/${namespace}/pods`);
+    const pods = await listPods(api, namespace);
     return pods.some(
       (pod) => ownerOf(pod) === `DaemonSet/${namespace}/${name}` && mountsCniConfig(pod),
     );
@@ -40,19 +41,27 @@ export const hasCni = async (api: KubernetesClient) => (await listCniDaemonSets(
 /**
  * Whether a CNI plugin is installed, and ready wherever a kubelet runs. A node that is switched off
  * says nothing about the plugin.
+ *
+ * @param now - Seconds since the Unix epoch.
  */
 export async function isCniHealthy(
   api: KubernetesClient,
   nodes: readonly KubernetesNode[],
+  now: number,
 ): Promise<boolean> {
   const reporting = nodes.filter(({ status }) =>
     status.conditions?.some((each) => each.type === "Ready" && each.status !== "Unknown"),
   );
-  const isReady = ({ status }: DaemonSet) =>
-    status !== undefined &&
-    status.numberReady >= Math.min(status.desiredNumberScheduled, reporting.length);
   const daemonSets = await listCniDaemonSets(api);
-  return daemonSets.length > 0 && daemonSets.every(isReady);
+  const namespaces = [...new Set(daemonSets.map(({ metadata }) => metadata.namespace))];
+  const pods = (await Promise.all(namespaces.map((namespace) => listPods(api, namespace)))).flat();
+  const controllers = daemonSets.map((object) => ({ kind: "DaemonSet" as const, object }));
+  const compared = reporting.map(({ metadata }) => hostnameOfNode([], metadata.name));
+  const workloads = workloadsIn(
+    { controllers, pods, apiServices: [], nodes: [] },
+    { compared, changed: [], now },
+  ).filter(({ kind }) => kind === "DaemonSet");
+  return workloads.length > 0 && workloads.every(({ unavailable }) => unavailable === 0);
 }
 
 /**
@@ -63,11 +72,9 @@ export const canNodesBeReady = async (api: KubernetesClient, nodes: readonly Kub
 
 /** Quotes the CNI's pods that are not ready, which keep their Nodes from being Ready. */
 export async function explainCni(api: KubernetesClient): Promise<string[]> {
-  const unready = (await listCniDaemonSets(api)).filter(
-    ({ status }) => status && status.numberReady < status.desiredNumberScheduled,
-  );
+  const daemonSets = await listCniDaemonSets(api);
   return explainWorkloads(
     api,
-    unready.map(({ metadata }) => ({ kind: "DaemonSet", metadata })),
+    daemonSets.map(({ metadata }) => ({ kind: "DaemonSet", metadata })),
   );
 }

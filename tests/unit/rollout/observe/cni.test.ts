@@ -2,26 +2,45 @@ import { expect, test } from "vitest";
 import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
 import { explainCni, hasCni, isCniHealthy } from "../../../../lib/rollout/observe/cni.ts";
+import { down, exited, onW2, type PodState, podOf, up } from "../health/apps.ts";
+import { now } from "../health/conditions.ts";
 
-const daemonSet = (path: string, numberReady: number) => ({
-  metadata: { name: "cni", namespace: "kube-system" },
+const daemonSet = (name: string, path: string) => ({
+  metadata: { name, namespace: "kube-system" },
   spec: { template: { spec: { volumes: [{ hostPath: { path } }] } } },
-  status: { desiredNumberScheduled: 2, numberReady },
+  status: { desiredNumberScheduled: 2 },
 });
-const cni = (numberReady: number) => daemonSet("/etc/cni/net.d", numberReady);
+const cni = daemonSet("cni", "/etc/cni/net.d");
+const logger = daemonSet("logger", "/var/log");
+
+/** The CNI's pods on w1, where it works, and on w2. */
+const agents = (second: PodState) =>
+  [up, { ...second, ...onW2 }]
+    .map((state, index) => podOf("DaemonSet", "cni", index, state))
+    .map((pod) => ({ ...pod, metadata: { ...pod.metadata, namespace: "kube-system" } }));
+
+const nodesWith = (second: string) =>
+  Object.entries({ w1: "True", w2: second }).map(
+    ([name, status]) =>
+      ({
+        metadata: { name: `${name}.lan` },
+        status: { conditions: [{ type: "Ready", status }] },
+      }) as KubernetesNode,
+  );
 
 test.each([
-  ["ready on all nodes", true, [cni(2), daemonSet("/var/log", 0)], "True"],
-  ["missing only on a node that is switched off", true, [cni(1)], "Unknown"],
-  ["not ready on a node that reports NotReady", false, [cni(1)], "False"],
-  ["not ready on a Ready node", false, [cni(1)], "True"],
-  ["not installed", false, [daemonSet("/var/log", 2)], "True"],
-])("a CNI that is %s is healthy: %s", async (_, expected, items, secondNode) => {
-  const api = { get: async () => ({ items }) } as unknown as KubernetesClient;
-  const nodes = ["True", secondNode].map(
-    (status) => ({ status: { conditions: [{ type: "Ready", status }] } }) as KubernetesNode,
-  );
-  expect(await isCniHealthy(api, nodes)).toBe(expected);
+  ["ready on all nodes", true, [cni, logger], up, "True"],
+  ["missing only on a node that is switched off", true, [cni], down, "Unknown"],
+  ["not ready on a node that reports NotReady", false, [cni], down, "False"],
+  ["not ready on a Ready node", false, [cni], down, "True"],
+  ["ready only between its crashes", false, [cni], exited("Error", 15, 10), "True"],
+  ["not installed", false, [logger], up, "True"],
+])("a CNI that is %s is healthy: %s", async (_, expected, items, secondPod, secondNode) => {
+  const get = async (path: string) => ({
+    items: path.endsWith("/pods") ? agents(secondPod) : items,
+  });
+  const api = { get } as unknown as KubernetesClient;
+  expect(await isCniHealthy(api, nodesWith(secondNode), now)).toBe(expected);
 });
 
 test.each([
@@ -31,14 +50,14 @@ test.each([
   const metadata = { name: "lookalike", namespace: "tenant" };
   const ownerReferences = [{ kind: "DaemonSet", name: "lookalike", controller: true }];
   const pods = specs.map((spec) => ({ metadata: { ...metadata, ownerReferences }, spec }));
+  const podsAt = (path: string) => (path.includes("/tenant/") ? pods : agents(up));
   const apiWith = (...others: object[]) => {
-    const items = [{ ...cni(0), metadata }, ...others];
-    const get = async (path: string) => ({ items: path.endsWith("/pods") ? pods : items });
+    const items = [{ ...cni, metadata }, ...others];
+    const get = async (path: string) => ({ items: path.endsWith("/pods") ? podsAt(path) : items });
     return { get } as unknown as KubernetesClient;
   };
-  const nodes = [{ status: { conditions: [{ type: "Ready", status: "True" }] } } as KubernetesNode];
   expect(await hasCni(apiWith())).toBe(false);
-  expect(await isCniHealthy(apiWith(cni(2)), nodes)).toBe(true);
+  expect(await isCniHealthy(apiWith(cni), nodesWith("True"), now)).toBe(true);
 });
 
 test("one failing pod of the CNI is quoted", async () => {
@@ -49,11 +68,11 @@ test("one failing pod of the CNI is quoted", async () => {
       ...metadata,
       ownerReferences: [{ ...metadata, kind: "DaemonSet", controller: true }],
     },
-    spec: { nodeName, ...cni(0).spec.template.spec },
+    spec: { nodeName, ...cni.spec.template.spec },
     status: { containerStatuses: [{ state: { waiting } }] },
   });
   const get = async (path: string) => ({
-    items: path.endsWith("/net/pods") ? [podOn("c1"), podOn("w1")] : [{ ...cni(0), metadata }],
+    items: path.endsWith("/net/pods") ? [podOn("c1"), podOn("w1")] : [{ ...cni, metadata }],
   });
   expect(await explainCni({ get } as unknown as KubernetesClient)).toEqual([
     "pod net/cilium on c1: ErrImagePull (no such tag)",
