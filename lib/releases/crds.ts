@@ -7,14 +7,14 @@ import type { HelmTemplate } from "../clients/helm/charts.ts";
 import type { KubernetesObject } from "../config/apps/types.ts";
 import { withCheckName } from "../config/checks.ts";
 import { warn } from "../rollout/model/events.ts";
-import { orUnknown, retryIfAny } from "../rollout/model/wait.ts";
+import { retryIfAny } from "../rollout/model/wait.ts";
 import { UserError } from "../util/errors.ts";
 import type { AppsContext, BootstrapRelease } from "./api.ts";
 import { type ApiContext, type ApiReader, waitForApi } from "./api.ts";
 import { type Crd, findPrunedFields } from "./crd-pruning.ts";
 import { readHistory, type StoredRelease } from "./history.ts";
-import { createIfAbsent, isCrd, type ResourceList } from "./objects.ts";
-import { parseRendered } from "./rendered.ts";
+import { createIfAbsent } from "./objects.ts";
+import { readCapabilities, renderObjects } from "./render.ts";
 import type { ReleaseRef } from "./revisions.ts";
 
 type Renderable = Omit<HelmTemplate, "kubernetesVersion" | "apiVersions">;
@@ -55,7 +55,7 @@ export async function createCrds(context: AppsContext, release: BootstrapRelease
   const rendered = await renderCrds(context, { ...release, chart });
   if (rendered.length === 0)
     warn(context, { text: `with these values, the chart ${release.chart.chart} has no CRDs` });
-  const crds = rendered.map(({ crd, isTemplate }) =>
+  const crds = rendered.map(({ object: crd, isTemplate }) =>
     isTemplate ? withHelmOwnership(release, crd) : crd,
   );
   const created = await createIfAbsent(context, crds, "helm-controller");
@@ -96,7 +96,7 @@ export async function planCrdUpgrade(context: AppsContext, release: Renderable, 
   const rendered = await renderCrds(context, release, read);
   const crds: KubernetesObject[] = [];
   const losses: string[] = [];
-  for (const { crd } of rendered.filter(({ isTemplate }) => !isTemplate)) {
+  for (const { object: crd } of rendered.filter(({ isTemplate }) => !isTemplate)) {
     await read(context, `the objects of ${crd.metadata.name}`, async () => {
       const running = await context.api.find<Crd>(crdPath(crd.metadata.name));
       if (running && hasOtherOwner(running, release)) return;
@@ -128,27 +128,7 @@ const describeLosses = ({ namespace, name }: ReleaseRef, losses: readonly string
 
 async function renderCrds(context: AppsContext, release: Renderable, read = waitForApi) {
   const cluster = await read(context, "API discovery", () => readCapabilities(context.api));
-  const output = await context.helm.renderChart({ ...release, ...cluster });
-  return parseRendered(output, "CustomResourceDefinition")
-    .filter(({ object }) => isCrd(object))
-    .map(({ object, isTemplate }) => ({ crd: object, isTemplate }));
-}
-
-/** Reads what a chart sees as `.Capabilities`. */
-export async function readCapabilities(api: ApiReader) {
-  const [{ gitVersion }, { groups }] = await Promise.all([
-    api.get<{ gitVersion: string }>("/version"),
-    api.get<{ groups: { versions: { groupVersion: string }[] }[] }>("/apis"),
-  ]);
-  const lists = groups
-    .flatMap(({ versions }) => versions)
-    .map(async ({ groupVersion }) => {
-      // Like Helm, tolerate an aggregated API whose server is down.
-      const list = await orUnknown(api.get<ResourceList>(`/apis/${groupVersion}`));
-      const kinds = (list?.resources ?? []).map(({ kind }) => `${groupVersion}/${kind}`);
-      return [groupVersion, ...new Set(kinds)];
-    });
-  return { kubernetesVersion: gitVersion, apiVersions: (await Promise.all(lists)).flat() };
+  return renderObjects(context.helm, { ...release, ...cluster }, "crds");
 }
 
 /** Adds Helm's ownership metadata, without which Helm refuses to install over the CRD. */

@@ -37,14 +37,15 @@ import { redactSuspects, truncate } from "../util/redact.ts";
 import { abbreviate } from "../util/strings.ts";
 import { stringsIn } from "../util/values.ts";
 import { type AppsContext, waitForApi } from "./api.ts";
-import { planCrdUpgrade, readCapabilities } from "./crds.ts";
+import { planCrdUpgrade } from "./crds.ts";
 import { compareObjects, describeObject, findSkippedMinor, type ObjectChange } from "./diff.ts";
 import { judgeChange, judgeWithOwnership, type Verdict } from "./dry-run.ts";
 import { isBuiltIn, isCrd } from "./objects.ts";
 import type { ObservedApps } from "./observe.ts";
 import { describeRecreation, findObjections } from "./recreate.ts";
 import { findRollback } from "./releases.ts";
-import { parseRendered } from "./rendered.ts";
+import { readCapabilities, renderObjects } from "./render.ts";
+import { parseRendered, type RenderedObject } from "./rendered.ts";
 import {
   decodeRevision,
   isDeployed,
@@ -323,17 +324,18 @@ async function render(
   { mayReadCluster }: PlanOptions,
 ) {
   const exact = mayReadCluster ? await attempt(helm.dryRun(release)) : undefined;
-  if (typeof exact === "string") return { objects: templatesIn(exact) };
-  const offline = await attempt(helm.renderChart({ ...release, ...(await readCapabilities(api)) }));
-  if (typeof offline === "string") return { objects: templatesIn(offline), error: exact };
-  return { error: exact ?? offline };
+  if (typeof exact === "string") return { objects: templatesIn(parseRendered(exact)) };
+  const capabilities = await readCapabilities(api);
+  const offline = await attempt(renderObjects(helm, { ...release, ...capabilities }, "all"));
+  if (offline instanceof RetryableError) return { error: exact ?? offline };
+  return { objects: templatesIn(offline), error: exact };
 }
 
-const templatesIn = (manifest: string) =>
-  parseRendered(manifest).flatMap(({ object, isTemplate }) => (isTemplate ? [object] : []));
+const templatesIn = (rendered: readonly RenderedObject[]) =>
+  rendered.flatMap(({ object, isTemplate }) => (isTemplate ? [object] : []));
 
 const objectsOf = (revision: Revision | undefined) =>
-  templatesIn((revision && decodeRevision(revision).manifest) ?? "");
+  templatesIn(parseRendered((revision && decodeRevision(revision).manifest) ?? ""));
 
 /** Adds what the rollback of a failed upgrade does first. It may delete what the upgrade creates again. */
 function withRollback(release: Release, revisions: readonly Revision[], changes: ObjectChange[]) {

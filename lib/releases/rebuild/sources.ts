@@ -9,7 +9,8 @@ import { documentsIn } from "../../machine-config/parse.ts";
 import { type Documents, readAll } from "../../machine-config/read.ts";
 import { isCrd } from "../objects.ts";
 import { objectsAfterRelease, prerequisitesOf } from "../observe.ts";
-import { parseRendered } from "../rendered.ts";
+import { renderObjects } from "../render.ts";
+import { parseRendered, type RenderedObject } from "../rendered.ts";
 import { builtInKinds, kindsDefinedBy } from "./kinds.ts";
 
 /** A release's chart: the path of its archive, or why there is none. */
@@ -129,7 +130,9 @@ async function renderRelease(
   const apiVersions = [...new Set(kinds.flatMap((kind) => [kind.replace(/\/\w+$/, ""), kind]))];
   try {
     const template = { ...release, chart: chart.path, kubernetesVersion, apiVersions };
-    return contentOf(release, await renderChart({ ...template, withHooks: true }));
+    const select = release.lifecycle === "crds" ? "crds" : "all";
+    const rendered = await renderObjects({ renderChart }, { ...template, withHooks: true }, select);
+    return contentOf(release, rendered);
   } catch (error) {
     if (!(error instanceof ProgramError || error instanceof YAMLError)) throw error;
     const cause = error.message.replace(/ ?Use --debug flag.*/, "");
@@ -142,12 +145,13 @@ async function renderRelease(
   }
 }
 
-function contentOf({ lifecycle, options, namespace }: Release, output: string): Content {
-  if (lifecycle === "crds") {
-    const objects = parseRendered(output, "CustomResourceDefinition").map(({ object }) => object);
-    return known(objects.filter((object) => isCrd(object) && !hookOf(object)));
-  }
-  const installed = parseRendered(output).filter(({ object, isTemplate }) => {
+function contentOf(
+  { lifecycle, options, namespace }: Release,
+  rendered: readonly RenderedObject[],
+): Content {
+  if (lifecycle === "crds")
+    return known(rendered.map(({ object }) => object).filter((crd) => !hookOf(crd)));
+  const installed = rendered.filter(({ object, isTemplate }) => {
     if (!isTemplate) return !options?.skipCrds;
     const hook = hookOf(object);
     return !hook || (hook.includes("install") && !options?.skipHooks);
