@@ -1,5 +1,9 @@
-/** Decides whether a run starts a new, empty cluster. */
-import { mayHaveJoined, type Observed, type ObservedNode } from "../observe/observe.ts";
+/**
+ * Decides whether a run starts a new, empty cluster. A second bootstrap would start a second etcd
+ * cluster, so any trace of a first one rules it out. The plan only gives permission: right before it
+ * acts, actions/bootstrap.ts asks the control plane nodes again.
+ */
+import type { Observed, ObservedNode } from "../observe/observe.ts";
 import { runbook } from "../stop/catalog.ts";
 import type { PlanSources } from "./sources.ts";
 
@@ -10,57 +14,66 @@ interface BootstrapPlan {
   readonly warnings: readonly string[];
 }
 
-const isKnownToHaveJoined = (machine: ObservedNode | undefined) =>
-  machine?.state === "configured" && machine.details?.joined === true;
-
-/** Whether an API server or a node shows that the cluster has been bootstrapped. */
-const showsCluster = ({ api, nodes }: Observed) =>
-  api.state === "ready" || [...nodes.values()].some(isKnownToHaveJoined);
-
 /**
  * Plans the bootstrap, unless something shows that the cluster exists or has existed. A cluster
  * that has lost its etcd data only causes a warning, so that the run still configures the nodes.
  *
- * @param answered - The cluster's real answers. They differ from `observed` if no node answered,
- *   because `observed` is then built from Pulumi's state.
+ * @param sources - `observed` holds the cluster's real answers.
+ * @param assumed - What the rest of the plan goes by. That is `observed` too, except in a preview
+ *   that reaches no node, where it is built from Pulumi's state.
  */
-export function planBootstrap(
-  { declared, observed, snapshot, record, confirmed }: PlanSources,
-  answered: Observed,
-): BootstrapPlan {
-  const { cluster, nodes } = declared;
-  const existedBefore =
-    snapshot !== "none" || Boolean(record?.some(({ input }) => input.kind === "bootstrap"));
-  // Bootstrap only if every confirmed preview showed it. Unlike an update, a preview can read
-  // Pulumi's state, and so may know that the cluster has existed.
-  const isConfirmed = confirmed.every(({ bootstraps }) => bootstraps);
-  const bootstrapsOn = isConfirmed ? cluster.controlPlane[0]?.hostname : undefined;
-  const joined = nodes.filter(({ hostname }) => isKnownToHaveJoined(observed.nodes.get(hostname)));
-  const controlPlane = cluster.controlPlane.map(({ hostname }) => observed.nodes.get(hostname));
-  const isEmpty = controlPlane.every((machine) =>
-    machine?.state === "configured" ? !mayHaveJoined(machine) : machine?.state === "maintenance",
-  );
-  if (!existedBefore && joined.length === 0) {
-    // A node that cannot yet say whether it has etcd data, as when its boot has halted, may turn
-    // out to have none.
-    const mayBeEmpty =
-      observed.api.state !== "ready" &&
-      controlPlane.some((machine) => machine?.state !== "unreachable");
-    if (isEmpty || mayBeEmpty) return { bootstrapsOn, warnings: [] };
+export function planBootstrap(sources: PlanSources, assumed: Observed): BootstrapPlan {
+  if (!hasStoredTrace(sources) && looksNew(sources)) {
+    // An update cannot read Pulumi's state, so its preview may have found a trace that it misses.
+    const isConfirmed = sources.confirmed.every(({ bootstraps }) => bootstraps);
+    const [first] = sources.declared.cluster.controlPlane;
+    return { bootstrapsOn: isConfirmed ? first?.hostname : undefined, warnings: [] };
   }
-  // Without a recorded bootstrap, nodes that do not answer may be new.
-  if (record && !existedBefore && !showsCluster(answered)) return { bootstrapsOn, warnings: [] };
-  if (!isEmpty) return { warnings: [] };
-
-  const evidence =
-    joined.length > 0
-      ? describeJoinedWorkers(joined.map(({ hostname }) => hostname))
-      : "this cluster existed before";
-  const warning =
-    `${evidence}, and no control plane node has its data. It is not bootstrapped again, so ` +
-    `pulumi up will fail. See ${runbook.lostCluster}`;
-  return { warnings: [warning] };
+  return { warnings: warnOfLostData({ ...sources, observed: assumed }) };
 }
+
+/** Whether an etcd snapshot or Pulumi's state shows that the cluster has been bootstrapped. */
+const hasStoredTrace = ({ snapshot, record = [] }: PlanSources) =>
+  snapshot !== "none" || record.some(({ input }) => input.kind === "bootstrap");
+
+/** Whether the machines' answers fit a cluster that has never been bootstrapped. */
+function looksNew(sources: PlanSources): boolean {
+  if (listJoined(sources).length > 0) return false;
+  const controlPlane = controlPlaneOf(sources);
+  if (controlPlane.every(hasNoEtcdData)) return true;
+  if (sources.observed.api.state === "ready") return false;
+  // A node that cannot say yet whether it has data, as when its boot has halted, may have none.
+  if (controlPlane.some((machine) => machine?.state !== "unreachable")) return true;
+  // No control plane node answers. Only Pulumi's state can show that none was ever bootstrapped.
+  return sources.record !== undefined;
+}
+
+/** Warns if no control plane node of a cluster that has existed still has its etcd data. */
+function warnOfLostData(sources: PlanSources): string[] {
+  if (!controlPlaneOf(sources).every(hasNoEtcdData)) return [];
+  const joined = listJoined(sources);
+  if (joined.length === 0 && !hasStoredTrace(sources)) return [];
+  const evidence =
+    joined.length > 0 ? describeJoinedWorkers(joined) : "this cluster existed before";
+  return [
+    `${evidence}, and no control plane node has its data. It is not bootstrapped again, so ` +
+      `pulumi up will fail. See ${runbook.lostCluster}`,
+  ];
+}
+
+const controlPlaneOf = ({ declared, observed }: PlanSources) =>
+  declared.cluster.controlPlane.map(({ hostname }) => observed.nodes.get(hostname));
+
+/** True only if the machine itself says so. */
+const hasNoEtcdData = (machine: ObservedNode | undefined) =>
+  machine?.state === "maintenance" ||
+  (machine?.state === "configured" && machine.details?.joined === false);
+
+/** Lists the hostnames of the nodes that say that they have joined a cluster. */
+const listJoined = ({ observed }: PlanSources) =>
+  [...observed.nodes]
+    .filter(([, machine]) => machine.state === "configured" && machine.details?.joined)
+    .map(([hostname]) => hostname);
 
 /**
  * Says that these nodes have joined the cluster. That proves that the cluster has existed, because

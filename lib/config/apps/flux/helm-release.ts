@@ -1,5 +1,7 @@
 /**
- * Reads a Flux HelmRelease as helm-controller would install it.
+ * Reads a Flux HelmRelease as helm-controller would install it. A `release.yaml` points at the
+ * HelmRelease's file, but Flux may patch that file and substitute variables in it. So the HelmRelease
+ * is taken from what the cluster's Kustomizations build (`flux.tree`), and not from the file itself.
  *
  * @see https://fluxcd.io/flux/components/helm/helmreleases/
  */
@@ -17,7 +19,7 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
-import type { Release } from "../types.ts";
+import { type Release, releaseKeyOf } from "../types.ts";
 import { readChart } from "./chart.ts";
 import { type Applied, namespaceOf } from "./sync.ts";
 import { chooseOne, type FluxContext } from "./tree.ts";
@@ -50,24 +52,18 @@ export const releaseNamespaceOf = (document: SourceDocument) =>
  * @throws {UserError} With the file and line of everything that cannot be evaluated.
  */
 export function readHelmRelease(flux: FluxContext, path: string, declared: Declared) {
-  const { tree } = flux;
   const object = findHelmRelease(flux, path, declared);
-  const document = tree.resolve(object, flux);
-  const read = (field: string) => {
-    const value = fieldAt(document.content, field);
-    tree.substitution.assertKnown(flux.file, value);
-    return value;
-  };
-  if (read("spec.kubeConfig"))
+  const document = flux.tree.resolve(object, flux);
+  if (readField(flux, document, "spec.kubeConfig"))
     throw fieldError(document, "spec.kubeConfig", `targets another cluster. Remove ${flux.file}`);
-  for (const key of identityFields) read(`spec.${key}`);
+  for (const key of identityFields) assertResolved(flux, fieldAt(document.content, `spec.${key}`));
 
   const namespace = namespaceOf(document) ?? declared.namespace;
   const context = { ...flux, object, document, namespace, crdsOnly: declared.lifecycle === "crds" };
   const errors = new ErrorCollector();
   const chart = errors.collect(() => readChart(context));
   const values = errors.collect(() => readValues(context));
-  const install = errors.collect(() => readInstallOptions(read));
+  const install = errors.collect(() => readInstallOptions(flux, document));
   errors.throwIfAny();
   if (!chart || !values) throw new Error("an unreadable HelmRelease was not reported");
 
@@ -78,6 +74,17 @@ export function readHelmRelease(flux: FluxContext, path: string, declared: Decla
   return { ...chart, values, storageNamespace, ...install };
 }
 
+/** @throws {UserError} If a value depends on a Flux variable that phoebe cannot read. */
+const assertResolved = ({ tree, file }: FluxContext, value: unknown) =>
+  tree.substitution.assertKnown(file, value);
+
+/** Returns a field that phoebe needs. Other fields may keep their unknown variables. */
+function readField(flux: FluxContext, document: SourceDocument, field: string): unknown {
+  const value = fieldAt(document.content, field);
+  assertResolved(flux, value);
+  return value;
+}
+
 /**
  * Finds the HelmRelease that matches the `<namespace>/<name>` folder of its `release.yaml`. With any
  * other name, Flux would install a second release instead of adopting phoebe's.
@@ -86,35 +93,41 @@ function findHelmRelease(flux: FluxContext, path: string, declared: Declared): A
   const { tree, file } = flux;
   // This reports the file's syntax errors with their lines, unlike kustomize.
   const written = readDocuments(tree.repository.projectRoot, path);
-  const others: SourceDocument[] = [];
-  const search = tree.builtFrom([path], "HelmRelease", (object) => {
+  const wanted = releaseKeyOf(declared);
+  const keyOf = (object: Applied) => {
     const document = tree.resolve(object, { ...flux, warn: () => {} });
-    const namespace = releaseNamespaceOf(document) ?? declared.namespace;
-    if (releaseNameOf(document) === declared.name && namespace === declared.namespace) return true;
-    if (document.path === path) others.push(document);
-    return false;
-  });
-  const [other, ...more] = others;
-  if (search.found.length === 0 && other && more.length === 0) {
-    const key = `${releaseNamespaceOf(other) ?? declared.namespace}/${releaseNameOf(other)}`;
-    tree.substitution.assertKnown(file, key);
+    return `${releaseNamespaceOf(document) ?? declared.namespace}/${releaseNameOf(document)}`;
+  };
+
+  const matching = tree.builtFrom([path], "HelmRelease", (object) => keyOf(object) === wanted);
+  const others = matching.found.length > 0 ? [] : listBuiltFrom(flux, path);
+  // If the file has a single HelmRelease under another name, the user has misnamed the folder.
+  if (others[0] && others.length === 1) {
+    const key = keyOf(others[0]);
+    assertResolved(flux, key);
     const detail = `Flux calls this release ${key}. Move ${file} to ${key}/release.yaml`;
-    throw fieldError(other, "metadata.name", detail);
+    throw fieldError(others[0].document, "metadata.name", detail);
   }
-  const found = chooseOne(`HelmRelease of ${file}`, search);
+  const found = chooseOne(`HelmRelease of ${file}`, matching);
   if (found) return found;
 
-  const isUnused = !other && written.some((each) => kindOf(each) === "HelmRelease");
+  const isUnused = others.length === 0 && written.some((each) => kindOf(each) === "HelmRelease");
   const detail = isUnused
     ? `no Flux Kustomization of this cluster applies that file. List it in one, ${declareChartHint}`
-    : `that file has no HelmRelease for the release ${declared.namespace}/${declared.name}`;
+    : `that file has no HelmRelease for the release ${wanted}`;
   throw new ConfigError(file, [{ path: "helmRelease", detail }]);
 }
 
+/** Lists the HelmReleases that Flux builds from a file, whatever their names. */
+const listBuiltFrom = ({ tree }: FluxContext, path: string) =>
+  tree.builtFrom([path], "HelmRelease", ({ document }) => document.path === path).found;
+
 /** The timeout is in seconds. */
 function readInstallOptions(
-  read: (field: string) => unknown,
+  flux: FluxContext,
+  document: SourceDocument,
 ): Pick<Release, "timeout" | "options"> {
+  const read = (field: string) => readField(flux, document, field);
   const install = (key: string) => read(`spec.install.${key}`);
   const options = {
     skipCrds: install("crds") === "Skip" || install("skipCRDs") === true,
