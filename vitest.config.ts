@@ -50,11 +50,11 @@ const labTests = {
 };
 
 /** These run only with the official Kubernetes plugin, because they are too slow for every run. */
-const officialPluginTests = "tests/e2e/{acceptance,rehearse}.test.ts";
+const officialPluginTests = "tests/e2e/acceptance.test.ts";
 
 /** These test the lab itself, or repeat in a lab what the simulation or another lab shows. */
 const extendedTests =
-  "tests/e2e/{encryption-key,install,lab,lost-node,proxy,rehearsal-charts,storage,talos-contract}.test.ts";
+  "tests/e2e/{encryption-key,install,lab,lost-node,proxy,storage,talos-contract}.test.ts";
 
 /** The end-to-end files that take longest, in descending order. */
 const longestFiles = [
@@ -62,7 +62,6 @@ const longestFiles = [
   "package",
   "upgrade",
   "apps",
-  "rehearse",
   "flux",
   "preview",
   "phoebe",

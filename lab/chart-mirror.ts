@@ -28,10 +28,10 @@ export const sharedMirror = ".lab/charts";
 const standInFolder = (chart: string) => join(packageRoot, "lab/charts", chart);
 
 /** Whether the lab has a stand-in for the chart with this name. */
-export const hasStandIn = (chart: string) => existsSync(standInFolder(chart));
+const hasStandIn = (chart: string) => existsSync(standInFolder(chart));
 
 /** The path of a release's chart archive in a mirror folder. */
-export const mirrorPath = (mirror: string, { chart, version }: Release) =>
+const mirrorPath = (mirror: string, { chart, version }: Release) =>
   join(mirror, `${chart}-${version}.tgz`);
 
 /** Fills the shared mirror, if the stack uses it. Charts without a stand-in are downloaded. */

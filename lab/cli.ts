@@ -1,12 +1,6 @@
-/**
- * The lab's commands, with their options and help. Implementations are imported only when they run,
- * because importing them fixes the project's folder, which `rehearse` has to choose first.
- */
-import { existsSync } from "node:fs";
-import { join, resolve } from "node:path";
+/** The lab's commands, with their options and help. Implementations load only when they run. */
+
 import { collectPairs, PhoebeCommand } from "../cli/command.ts";
-import { UserError } from "../lib/util/errors.ts";
-import type { RehearseOptions } from "./rehearsal/command.ts";
 
 const load = () => import("./commands.ts");
 
@@ -49,7 +43,6 @@ export function createLabProgram(): PhoebeCommand {
     .example("npm run lab -- --stack home --set kubernetesVersion=v1.36.3");
   defineLifecycle(lab);
   defineUtilities(lab);
-  defineRehearse(lab);
   return lab;
 }
 
@@ -102,30 +95,4 @@ function defineUtilities(lab: PhoebeCommand): void {
     .description("update a running lab after its stack was edited")
     .example("npm run lab -- sync")
     .runs(async () => (await load()).sync);
-}
-
-function defineRehearse(lab: PhoebeCommand): void {
-  lab
-    .command("rehearse")
-    .summary("try a project's change on a simulated copy of its cluster")
-    .description(
-      "Applies a project's declared change to a simulated copy of its cluster, then removes the " +
-        "copy. The real cluster does not change. It starts from a new etcd snapshot of that " +
-        "cluster, unless --snapshot or --no-data is given.",
-    )
-    .argument("<project>", "the folder that has Pulumi.yaml")
-    .option("--from <commit>", "the commit, branch or tag that the cluster runs now", "HEAD")
-    .option("--no-data", "start from an empty cluster, which needs no credentials")
-    .example("npm run lab -- rehearse ../home-ops/talos --stack home")
-    .example("npm run lab -- rehearse ../home-ops/talos --from main --no-data")
-    .runs(async () => rehearseIn);
-}
-
-async function rehearseIn(project: string, options: RehearseOptions): Promise<number> {
-  const snapshot = options.snapshot && resolve(options.snapshot);
-  if (!existsSync(join(project, "Pulumi.yaml")))
-    throw new UserError(`${resolve(project)} has no Pulumi.yaml. Name the folder of your project.`);
-  process.chdir(project);
-  const { rehearse } = await import("./rehearsal/command.ts");
-  return rehearse({ ...options, snapshot });
 }

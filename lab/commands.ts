@@ -1,4 +1,4 @@
-/** The lab's commands, apart from the rehearsal. */
+/** The lab's commands. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { exitCodes } from "../cli/exit-codes.ts";

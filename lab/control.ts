@@ -23,10 +23,6 @@ export interface MachineStatus {
   readonly talosVersion?: string;
   /** Present while etcd or a static pod keeps exiting without becoming healthy. */
   readonly crashLoop?: { readonly program: string; readonly reason: string };
-  /** With a Talos newer than the simulator's: the parts of its config that have no effect. */
-  readonly ignored?: readonly string[];
-  /** With a Talos newer than the simulator's: why it refused a request that this Talos may accept. */
-  readonly unsupported?: string;
 }
 
 /**
@@ -107,11 +103,10 @@ export async function machinesOf(folder: string): Promise<MachineStatus[]> {
  */
 export async function failOnCrashLoop<T>(
   folder: string,
-  callerSignal: AbortSignal | undefined,
   action: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const crash = new AbortController();
-  const signal = callerSignal ? AbortSignal.any([callerSignal, crash.signal]) : crash.signal;
+  const { signal } = crash;
   const check = async () => {
     const machine = (await machinesOf(folder)).find(({ crashLoop }) => crashLoop);
     if (!machine?.crashLoop) return;

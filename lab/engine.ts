@@ -4,24 +4,20 @@ import { once } from "node:events";
 import { closeSync, mkdirSync, openSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { StringDecoder } from "node:string_decoder";
-import type { EngineEvent, OpType } from "@pulumi/pulumi/automation/index.js";
+import type { EngineEvent } from "@pulumi/pulumi/automation/index.js";
 import { projectRoot } from "../lib/util/paths.ts";
 import { processEnvironment } from "./pulumi.ts";
 import { simulatorPath } from "./simulator.ts";
 import { programOf, pulumi } from "./tools.ts";
 
-/** Where and how to run Pulumi. */
+/** How to follow and interrupt Pulumi. */
 export interface EngineOptions {
-  /** The Pulumi project's folder. Defaults to the user's project. */
-  readonly cwd?: string;
-  /** Added to the lab's environment. */
-  readonly env?: NodeJS.ProcessEnv;
   /** Interrupts Pulumi as Ctrl-C would. The run still resolves, once Pulumi has exited. */
   readonly signal?: AbortSignal;
   readonly onEvent?: (event: EngineEvent) => void;
 }
 
-/** The outcome of one `pulumi up` or `pulumi preview`. */
+/** The outcome of one `pulumi up`. */
 export interface EngineResult {
   readonly succeeded: boolean;
   /** Why it failed. Each entry may have several lines. */
@@ -29,14 +25,12 @@ export interface EngineResult {
   readonly warnings: string[];
   /** What the program printed. It has the run's summary, to which a failed step's error refers. */
   readonly printed: string[];
-  /** The resources that changed, or that would change in a preview. */
-  readonly changes: { op: OpType; type: string; name: string }[];
   /** The path of Pulumi's complete output. */
   readonly logFile: string;
 }
 
 /**
- * Runs `pulumi up` or `pulumi preview` without printing anything.
+ * Runs `pulumi up` without printing anything.
  *
  * It reads the same event log as Pulumi's Automation API. That API would leave Pulumi running if
  * this process were killed, so Pulumi is started through the simulator's `run` subcommand, which
@@ -45,26 +39,31 @@ export interface EngineResult {
 export async function runEngine(
   folder: string,
   stack: string,
-  operation: "up" | "preview",
   options: EngineOptions = {},
 ): Promise<EngineResult> {
   options.signal?.throwIfAborted();
   mkdirSync(join(folder, "logs"), { recursive: true, mode: 0o700 });
-  const logFile = join(folder, `logs/pulumi-${operation}.log`);
-  const eventFile = join(folder, `logs/pulumi-${operation}.events`);
+  const logFile = join(folder, "logs/pulumi-up.log");
+  const eventFile = join(folder, "logs/pulumi-up.events");
   const events: EngineEvent[] = [];
   const stopFollowing = followEvents(eventFile, (event) => {
     events.push(event);
     options.onEvent?.(event);
   });
 
-  const args = [operation, "--non-interactive", "--color=never", "--event-log", eventFile];
-  if (operation === "up") args.push("--yes", "--skip-preview");
+  const args = [
+    "up",
+    "--yes",
+    "--skip-preview",
+    "--non-interactive",
+    "--color=never",
+    "--event-log",
+    eventFile,
+  ];
   // PULUMI_DEBUG_COMMANDS enables --event-log.
   const env = {
     ...processEnvironment(folder, stack),
     PULUMI_DEBUG_COMMANDS: "true",
-    ...options.env,
   };
   const succeeded = await spawnPulumi(args, logFile, { ...options, env }).finally(stopFollowing);
 
@@ -78,12 +77,12 @@ export async function runEngine(
 async function spawnPulumi(
   args: readonly string[],
   logFile: string,
-  { cwd = projectRoot, env, signal }: EngineOptions,
+  { env, signal }: EngineOptions & { readonly env: NodeJS.ProcessEnv },
 ): Promise<boolean> {
   const log = openSync(logFile, "w", 0o600);
   // Detached from the terminal: Pulumi would otherwise get Ctrl-C twice, and exit without cleanup.
   const child = spawn(simulatorPath, ["run", programOf(pulumi()), ...args], {
-    cwd,
+    cwd: projectRoot,
     env,
     detached: true,
     stdio: ["ignore", log, log],
@@ -120,10 +119,10 @@ function followEvents(path: string, onEvent: (event: EngineEvent) => void): () =
 /** The name of a resource, which is the last part of its URN. */
 export const resourceNameOf = (urn: string) => urn.split("::").slice(3).join("::");
 
-/** Extracts the messages and the changed resources from a run's events. */
+/** Extracts the messages from a run's events. */
 export function summarizeEvents(
   events: readonly EngineEvent[],
-): Pick<EngineResult, "errors" | "warnings" | "printed" | "changes"> {
+): Pick<EngineResult, "errors" | "warnings" | "printed"> {
   const diagnostics = events.flatMap(({ diagnosticEvent }) => diagnosticEvent ?? []);
   const messagesOf = (severity: string) => {
     const matching = diagnostics.filter((event) => event.severity === severity && !event.ephemeral);
@@ -135,9 +134,5 @@ export function summarizeEvents(
     printed: diagnostics
       .filter(({ severity, ephemeral, urn }) => severity === "info" && !ephemeral && !urn)
       .map(({ message }) => message.trimEnd()),
-    changes: events
-      .flatMap(({ resOutputsEvent }) => resOutputsEvent?.metadata ?? [])
-      .filter(({ op }) => op !== "same" && op !== "read")
-      .map(({ op, type, urn }) => ({ op, type, name: resourceNameOf(urn) })),
   };
 }

@@ -12,7 +12,7 @@ import { log } from "./log.ts";
  *
  * @returns A function that releases the lock, or undefined if it is already held.
  */
-export async function tryLock(name: string): Promise<(() => void) | undefined> {
+async function tryLock(name: string): Promise<(() => void) | undefined> {
   const id = `lab-${sha256(name).slice(0, 40)}`;
   if (process.platform === "darwin") return tryFileLock(join(tmpdir(), id));
   const server = createServer().unref();

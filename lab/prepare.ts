@@ -30,22 +30,19 @@ import {
  * Downloads or builds the missing tools, links them into `<folder>/commands`, and adds that folder
  * to this process's PATH.
  *
- * @param next - What the cluster will be changed to. One talosctl serves both.
  * @returns The names of the Pulumi plugins for which the lab's own substitutes are used.
  */
 export async function prepareTools(
   folder: string,
   lab: Pick<Lab, "standIns">,
   cluster: Cluster,
-  next = cluster,
 ): Promise<string[]> {
   if (process.platform !== "linux")
     throw new UserError("The lab needs Linux. Run it in a Linux container or virtual machine.");
 
   const { kubernetesVersion } = cluster;
-  const talosctl = talosctlFor([cluster, next].flatMap(declaredTalosVersions));
-  const controlPlanes = [...new Set([kubernetesVersion, next.kubernetesVersion])].map(kubernetes);
-  const tools = [pulumi(), talosctl, etcd(), helmCli(), ...controlPlanes];
+  const talosctl = talosctlFor(declaredTalosVersions(cluster));
+  const tools = [pulumi(), talosctl, etcd(), helmCli(), kubernetes(kubernetesVersion)];
   const pulumiHome = pulumiHomeOf(lab);
   const plugins = missingPlugins(pulumiHome).map(({ name }) => name);
   const wanted = lab.standIns ? [] : plugins;

@@ -29,7 +29,7 @@ export interface SecretsRequest {
   /** The absolute path of an etcd snapshot whose Secrets the lab has to decrypt. */
   readonly snapshot?: string;
   /** The real cluster's settings. They locate the secrets bundle that decrypts the snapshot. */
-  readonly snapshotStackSettings: Settings;
+  readonly declaredSettings: Settings;
 }
 
 /**
@@ -66,7 +66,7 @@ async function readEncryptionKeys(request: SecretsRequest, snapshot: string) {
   const stackFile = `Pulumi.${request.stack}.yaml`;
   const origin = dirname(dirname(snapshot));
   const isFromLab = ["lab.json", stackFile].every((name) => existsSync(join(origin, name)));
-  const settings = isFromLab ? readStackFile(origin, stackFile) : request.snapshotStackSettings;
+  const settings = isFromLab ? readStackFile(origin, stackFile) : request.declaredSettings;
 
   // During a key rotation, a patch holds the second key.
   const kindLine = new RegExp(`^kind: ${pathOf("secretEncryption", "document")}$`, "m");

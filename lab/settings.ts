@@ -25,12 +25,8 @@ interface SavedSettings extends ResolvedSettings {
 /** The stack whose settings to read. */
 export interface SettingsSource {
   readonly stack: string;
-  /** The name in the user's backend, such as `org/project/home`. Defaults to `stack`. */
-  readonly qualifiedName?: string;
   /** The folder of the stack file. Defaults to the user's project. */
   readonly project?: string;
-  /** True for a command that needs no credentials, and so must not run Pulumi with the user's. */
-  readonly isOffline?: boolean;
 }
 
 /**
@@ -40,7 +36,7 @@ export interface SettingsSource {
  */
 export async function readDeclaredSettings(
   folder: string,
-  { stack, qualifiedName = stack, project = projectRoot, isOffline }: SettingsSource,
+  { stack, project = projectRoot }: SettingsSource,
 ): Promise<ResolvedSettings> {
   const file = `Pulumi.${stack}.yaml`;
   const config = readStackConfig(project, file);
@@ -48,8 +44,8 @@ export async function readDeclaredSettings(
   if (!needsPulumi(config)) return { settings: written, secrets: [] };
 
   const savedFile = join(folder, `decrypted.${stack}.json`);
-  if (!isOffline && !isLabShell()) {
-    const resolved = await resolveSettings({ name: qualifiedName, file }, project).catch(warn);
+  if (!isLabShell()) {
+    const resolved = await resolveSettings({ name: stack, file }, project).catch(warn);
     if (resolved) {
       // The values also reach the lab's stack file, state and machines, all in this folder.
       ensurePrivateFolder(folder);

@@ -1,9 +1,7 @@
 /** Starts, stops and resets a lab. Callers hold its lock (`withLabLock`). */
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
-import type { ResolvedSettings } from "../lib/config/resolve-settings.ts";
 import type { Cluster } from "../lib/config/schema.ts";
-import type { Settings } from "../lib/config/settings.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { ensurePrivateFolder, writeAtomically } from "../lib/util/files.ts";
 import { projectRoot } from "../lib/util/paths.ts";
@@ -40,25 +38,12 @@ export interface StartedLab extends LabStack {
   readonly replacedEndpoint?: string;
 }
 
-interface StartOptions extends LabOptions {
-  /** The folder of the stack's files. Defaults to the user's project. */
-  readonly project?: string;
-  /** The stack's settings, if the caller has already read them. */
-  readonly declared?: ResolvedSettings;
-  /** The settings of the stack that has the snapshot's encryption key. Defaults to this stack. */
-  readonly snapshotStackSettings?: Settings;
-  /** What the cluster will be changed to, if the caller knows. The lab gets its tools too. */
-  readonly next?: Cluster;
-  /** Interrupts restoring a snapshot. */
-  readonly signal?: AbortSignal;
-}
-
 /** Gets any missing tools and starts the lab, or updates a running lab to match its stack. */
-export async function startLab(folder: string, options: StartOptions): Promise<StartedLab> {
-  const { project = projectRoot, signal } = options;
+export async function startLab(folder: string, options: LabOptions): Promise<StartedLab> {
+  const project = projectRoot;
   const lab = await selectLab(folder, options);
   const { stack } = lab;
-  const declared = options.declared ?? (await readDeclaredSettings(folder, { stack, project }));
+  const declared = await readDeclaredSettings(folder, { stack, project });
   const { cluster: wanted } = deriveStack(folder, lab, declared.settings);
   assignMachines(lab, wanted, validateHardwareOption(wanted, options));
   // The stack depends on the models of its machines, which may be new.
@@ -68,10 +53,15 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
 
   // The folder holds decrypted settings. A user's project does not ignore `.lab` by itself.
   for (const path of [labFolder({}), folder]) ensurePrivateFolder(path);
-  const standInPlugins = await prepareTools(folder, lab, cluster, options.next);
+  const standInPlugins = await prepareTools(folder, lab, cluster);
   await packCharts(cluster, declared.settings);
-  const { snapshotStackSettings = declared.settings } = options;
-  await ensureSecrets(folder, { project, stack, cluster, snapshot, snapshotStackSettings });
+  await ensureSecrets(folder, {
+    project,
+    stack,
+    cluster,
+    snapshot,
+    declaredSettings: declared.settings,
+  });
 
   const previousStack = readLab(folder)?.stack ?? stack;
   if (previousStack !== stack) log(`Switching from the stack ${previousStack} to ${stack}`);
@@ -85,7 +75,7 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   await initStack(folder, stack);
 
   const started = { folder, project, stack, cluster, standInPlugins, replacedEndpoint };
-  return snapshot ? { ...started, restored: await restore(started, snapshot, signal) } : started;
+  return snapshot ? { ...started, restored: await restore(started, snapshot) } : started;
 }
 
 function validateHardwareOption({ nodes }: Cluster, { hardware = new Map() }: LabOptions) {
@@ -115,16 +105,16 @@ async function prepareForSnapshot(folder: string, stack: string, snapshot: strin
   }
 }
 
-async function restore(lab: LabStack, snapshot: string, signal?: AbortSignal): Promise<Restored> {
+async function restore(lab: LabStack, snapshot: string): Promise<Restored> {
   // Rarely needed, and slow to load.
   const { restoreSnapshot } = await import("./restore.ts");
   return withStatus("Restoring the snapshot", "Restored the snapshot", () =>
-    restoreSnapshot(lab, snapshot, signal),
+    restoreSnapshot(lab, snapshot),
   );
 }
 
 /** Stops the simulator and everything that it runs. Returns whether it was running. */
-export async function stopMachines(folder: string): Promise<boolean> {
+async function stopMachines(folder: string): Promise<boolean> {
   if (!(await isRunning(folder))) return false;
   // The simulator answers by exiting, which fails the request.
   await withStatus("Stopping the machines", "Stopped the machines", () =>
@@ -142,15 +132,7 @@ export async function stopLab(folder: string): Promise<boolean> {
 }
 
 /** Folders in `.lab` that a reset keeps, because they do not belong to the default lab. */
-const sharedFolders = [
-  ".gitignore",
-  "bin",
-  "tools",
-  "tests",
-  "charts",
-  "rehearsal",
-  "rehearsal-from",
-];
+const sharedFolders = [".gitignore", "bin", "tools", "tests", "charts"];
 
 /** Stops the lab and deletes its files, except for tools and other labs inside its folder. */
 export async function resetLab(folder: string): Promise<void> {

@@ -39,7 +39,7 @@ async function runPulumiUp(
   signal.addEventListener("abort", () => log("Stopping Pulumi. The machines keep running."));
 
   const stopStatus = showStatus(progress);
-  const result = await runEngine(folder, stack, "up", {
+  const result = await runEngine(folder, stack, {
     signal,
     onEvent(event) {
       const line = progress.record(event);
@@ -68,7 +68,7 @@ function showStatus(progress: BringUpProgress): () => void {
 }
 
 /** Follows the failure of a lab that has downloaded the Talos plugin. */
-export const officialTalosPluginNote =
+const officialTalosPluginNote =
   "This lab uses Pulumi's official Talos plugin, with which phoebe has not been tested.";
 
 /** Says why `pulumi up` has failed in a lab, and what to do. */

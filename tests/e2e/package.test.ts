@@ -411,19 +411,4 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
   });
 
   await importAndUpgrade(lab, join(folder, "clone/talos"));
-
-  // Like the other tests of the rehearsal, this step runs only in `npm run test:plugins`.
-  if (process.env.LAB_KUBERNETES_PLUGIN !== "official") return;
-  await step(
-    "a rehearsal builds HEAD with the HelmRelease's new version, without index.ts",
-    async () => {
-      await shell.lab("stop");
-      write("index.ts", 'throw new Error("creates real machines");\n');
-      const maintainer = new Shell(root);
-      Object.assign(maintainer.env, withoutInternet);
-      expect(await maintainer.lab("rehearse", shell.cwd, "--no-data")).toMatch(
-        /cilium 1\.20\.72.*^Rehearsed: 1 node went from Talos v1\.14\.2 to v1\.14\.3/ms,
-      );
-    },
-  );
 });

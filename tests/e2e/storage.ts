@@ -41,7 +41,7 @@ export function postgresCrd({ fails }: { fails: boolean }): ReturnType<typeof cr
 }
 
 /** The Longhorn CRDs that phoebe reads. */
-export const longhornCrds = ["Volume", "Engine", "Replica", "Setting", "Node"].map((kind) =>
+const longhornCrds = ["Volume", "Engine", "Replica", "Setting", "Node"].map((kind) =>
   crd("longhorn.io", "v1beta2", kind),
 );
 
@@ -53,7 +53,7 @@ const customResource = (apiVersion: string, kind: string, name: string, fields: 
 });
 
 /** Returns a Longhorn custom resource. */
-export const longhornObject = (kind: string, name: string, fields: object) =>
+const longhornObject = (kind: string, name: string, fields: object) =>
   customResource("longhorn.io/v1beta2", kind, name, fields);
 
 /** Returns a healthy CloudNativePG cluster. */

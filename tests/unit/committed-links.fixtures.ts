@@ -15,7 +15,7 @@ export function commitLink(root: string, link: string, target: string) {
   const outside = project({
     file: "mine\n",
     empty: "",
-    "folder/rehearsal/file": "",
+    "folder/machines/file": "",
     [`folder/${oldPreview}`]: "",
   });
   mkdirSync(dirname(join(root, link)), { recursive: true });

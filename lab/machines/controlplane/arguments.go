@@ -41,7 +41,7 @@ func isConfined(value string) bool {
 // merge adds the machine config's extraArgs. The programs run directly on the user's computer, so
 // every address becomes the node's loopback address, and only confined values are passed on. Flags
 // are not selected by name, because the programs should reject those that they do not know.
-// A rehearsal then finds a misspelled flag, and no list needs updating for each Kubernetes version.
+// The lab then finds a misspelled flag, and no list needs updating for each Kubernetes version.
 func (a arguments) merge(extra map[string][]string, node netip.Addr) {
 	for name, given := range extra {
 		// A program splits "--name=value" at the first "=", which may be part of the name.

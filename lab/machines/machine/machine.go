@@ -44,7 +44,6 @@ type Machine struct {
 	wasAvailable    bool
 	outages         []Outage
 	member          *member // its record in the discovery service, if any
-	unsupported     string  // see Snapshot.Unsupported
 }
 
 // Outage is a period in which a node was unavailable to its cluster.
@@ -260,8 +259,6 @@ type Snapshot struct {
 	CrashLoop *controlplane.CrashLoop `json:"crashLoop,omitempty"`
 	// Ignored names the parts of its config that are too new for the simulator.
 	Ignored []string `json:"ignored,omitempty"`
-	// Unsupported is why it last refused a request that its newer Talos may have accepted.
-	Unsupported string `json:"unsupported,omitempty"`
 }
 
 // Snapshot returns the machine's current state.
@@ -275,8 +272,6 @@ func (m *Machine) Snapshot() Snapshot {
 		Boots:    m.boots,
 		Upgrades: m.upgrades,
 		Outages:  append([]Outage{}, m.outages...),
-
-		Unsupported: m.unsupported,
 	}
 	m.mutex.Unlock()
 

@@ -2,8 +2,7 @@ package machine
 
 // A Talos that is newer than the simulator's Talos library behaves like the library's version. It
 // keeps the parts of a config that the library does not know, and reports them as ignored. When it
-// has to refuse a request that the real Talos may accept, it records that, so that a rehearsal does
-// not blame the change.
+// has to refuse a request that the real Talos may accept, its error says so.
 
 import (
 	"bytes"
@@ -231,15 +230,8 @@ func (t *runningTalos) refuseUnknownCall(_ any, stream grpc.ServerStream) error 
 	return status.Error(codes.Unimplemented, t.unsupportedError("it has no call "+method).Error())
 }
 
-// unsupportedError records and returns why the simulator refuses a request, in one line.
+// unsupportedError says why the simulator refuses a request, in one line.
 func (t *runningTalos) unsupportedError(detail string) error {
-	reason := fmt.Sprintf("the lab simulates Talos %s with %s, and %s", t.build.Version,
+	return fmt.Errorf("the lab simulates Talos %s with %s, and %s", t.build.Version,
 		semver.MajorMinor(gendata.VersionTag), strings.Join(strings.Fields(detail), " "))
-
-	t.Machine.mutex.Lock()
-	defer t.Machine.mutex.Unlock()
-
-	t.unsupported = reason
-
-	return errors.New(reason)
 }

@@ -66,7 +66,6 @@ func TestANewerTalosKeepsWhatTheSimulatorDoesNotKnow(t *testing.T) {
 	}
 
 	require.ErrorContains(t, apply(legacy+futureSettings), "inventedField")
-	require.Empty(t, m.Snapshot().Unsupported, "a Talos that the simulator knows is strict")
 
 	boots := m.Snapshot().Boots
 	_, err := admin.Upgrade(t.Context(), installer+futureTalos, false, true)
@@ -82,7 +81,6 @@ func TestANewerTalosKeepsWhatTheSimulatorDoesNotKnow(t *testing.T) {
 		"a field of the v1alpha1 document",
 	}, m.Snapshot().Ignored)
 	require.Equal(t, future("election-timeout"), activeConfig(t, admin))
-	require.Empty(t, m.Snapshot().Unsupported)
 
 	t.Run("the fields of EtcdMemberConfig reach etcd", func(t *testing.T) {
 		require.NoError(t, apply(future("no-such-flag")))
@@ -93,12 +91,12 @@ func TestANewerTalosKeepsWhatTheSimulatorDoesNotKnow(t *testing.T) {
 		require.Contains(t, m.Snapshot().CrashLoop.Reason, "no-such-flag")
 	})
 
-	t.Run("it records what it has to refuse", func(t *testing.T) {
-		require.Error(t, apply(string(l.config(machinetype.TypeControlPlane,
+	t.Run("it explains what it has to refuse", func(t *testing.T) {
+		refusal := apply(string(l.config(machinetype.TypeControlPlane,
 			func(cfg *v1alpha1.Config) { cfg.MachineConfig.MachineCA = nil },
-		))))
-		require.Regexp(t, `^the lab simulates Talos v1.99.0 with .* rejects the machine config: .*CA`,
-			m.Snapshot().Unsupported)
+		)))
+		require.Regexp(t, `the lab simulates Talos v1.99.0 with .* rejects the machine config: .*CA`,
+			refusal)
 
 		require.ErrorContains(t, apply(string(l.config(machinetype.TypeControlPlane,
 			func(cfg *v1alpha1.Config) { cfg.ClusterConfig.EtcdConfig = nil },
@@ -108,7 +106,7 @@ func TestANewerTalosKeepsWhatTheSimulatorDoesNotKnow(t *testing.T) {
 			t.Context(), "/machine.MachineService/Invented", &emptypb.Empty{}, &emptypb.Empty{},
 		)
 		require.Equal(t, codes.Unimplemented, client.StatusCode(err))
-		require.Contains(t, m.Snapshot().Unsupported, "no call /machine.MachineService/Invented")
+		require.ErrorContains(t, err, "no call /machine.MachineService/Invented")
 	})
 }
 

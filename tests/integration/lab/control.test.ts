@@ -26,7 +26,7 @@ test("finds the simulator of a deeply nested project", async () => {
 test("failOnCrashLoop aborts its action, and reports why the program crashes", async () => {
   const crashLoop = { program: "etcd", reason: 'version "3.8.0" is not supported' };
   const folder = await startFakeSimulator([{ name: "c1" }, { name: "c2", crashLoop }]);
-  const wait = failOnCrashLoop(folder, undefined, (signal) => delay(600_000, "", { signal }));
+  const wait = failOnCrashLoop(folder, (signal) => delay(600_000, "", { signal }));
   await expect(wait).rejects.toThrow(
     'etcd on c2 is crash-looping: version "3.8.0" is not supported',
   );

@@ -20,7 +20,7 @@ async function createLab(snapshot?: string): Promise<{ folder: string; bundle: B
     stack: "home",
     cluster,
     snapshot,
-    snapshotStackSettings: defaultSettings,
+    declaredSettings: defaultSettings,
   });
   return { folder, bundle: parse(readFileSync(secrets, "utf8")) };
 }

@@ -15,7 +15,7 @@ test("lab reset refuses a folder outside .lab", async () => {
 
 test.each([
   ["reset --dir .lab/nested", ".lab/nested"],
-  ["rehearse . --no-data", ".lab"],
+  ["reset", ".lab"],
 ])("%s changes nothing through the committed link %s", async (command, link) => {
   const root = project({
     "Pulumi.yaml": "name: infra\n",

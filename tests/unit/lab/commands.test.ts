@@ -58,14 +58,12 @@ test("progress counts each node and release once, and no component", () => {
   expect(progress.status()).toBe("[2/5] ready: waiting");
 });
 
-test("a run's summary has its errors and changes, without Pulumi's boilerplate", () => {
+test("a run's summary has its errors, without Pulumi's boilerplate", () => {
   const summary = summarizeEvents([
-    finished("command:local:Command", "c1", { op: "same" }),
-    finished("command:local:Command", "c2", { op: "update" }),
     diagnostic({ severity: "error", message: "c3 is unreachable\n" }),
     diagnostic({ severity: "error", message: "update failed\n" }),
   ]);
-  expect(summary).toMatchObject({ errors: ["c3 is unreachable"], changes: [{ name: "c2" }] });
+  expect(summary).toMatchObject({ errors: ["c3 is unreachable"] });
 });
 
 test("a run's result has what the program printed, but not the steps' output", () => {

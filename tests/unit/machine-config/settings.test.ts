@@ -77,7 +77,7 @@ describe("Talos paths outside the table", () => {
   });
 
   test("no other code spells one out", () => {
-    const files = globSync(["index.ts", "{lib,cli,components}/**/*.ts", "lab/{,rehearsal/}*.ts"], {
+    const files = globSync(["index.ts", "{lib,cli,components}/**/*.ts", "lab/*.ts"], {
       cwd: root,
     }).filter((file) => !/^lib\/machine-config\/settings[./]/.test(file));
     const found = files
