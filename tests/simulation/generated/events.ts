@@ -86,7 +86,7 @@ export function applyIncident(sim: Simulation, incident: Incident): void {
       break;
     case "concurrentUp":
       if (incident.edit) applyEdit(sim, incident.edit);
-      sim.startConcurrentUp();
+      void sim.startConcurrentUp();
       break;
     default:
       if (sim.machine(hostname).isHealthy && sim.nodeObject(hostname))

@@ -109,7 +109,7 @@ export class Process {
     return new Promise((resolve, reject) => {
       const fail = (error: unknown) => {
         if (mutates) this.trace(`  failed: ${(error as Error).message}`);
-        if (error === noAnswer) this.sleep(2).then(() => reject(error));
+        if (error === noAnswer) void this.sleep(2).then(() => reject(error));
         else if (!this.exitedAt) reject(error);
       };
       scheduler.after(requestSeconds ?? scheduler.randomBetween(0.01, 0.2), () => {

@@ -61,13 +61,13 @@ export class Scheduler {
         try {
           if (this.#timers.length === 0 || this.now > deadline) return resolve(false);
           this.#fireNext();
-          resolved.then(queueTick);
+          void resolved.then(queueTick);
         } catch (error) {
           reject(error);
         }
       };
       promise.finally(() => (isSettled = true)).then(() => resolve(true), reject);
-      resolved.then(queueTick);
+      void resolved.then(queueTick);
     });
   }
 

@@ -73,7 +73,7 @@ export function replay(...answers: Answer[]): void {
 function fakeProcess({ stdout, stderr = "", exitCode = 0 }: Answer): ChildProcess {
   const streams = { stdout: Readable.from([stdout]), stderr: Readable.from([stderr]) };
   const child = Object.assign(new EventEmitter(), streams);
-  Promise.all([finished(streams.stdout), finished(streams.stderr)]).then(() =>
+  void Promise.all([finished(streams.stdout), finished(streams.stderr)]).then(() =>
     child.emit("close", exitCode),
   );
   return child as ChildProcess;
