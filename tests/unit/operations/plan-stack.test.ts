@@ -1,0 +1,37 @@
+import { afterEach, expect, test, vi } from "vitest";
+import { planStack } from "../../../lib/operations/plan-stack.ts";
+import { planReleases } from "../../../lib/releases/plan.ts";
+import { observeRun } from "../../../lib/rollout/observe-run.ts";
+
+vi.mock("../../../lib/clients/credentials.ts");
+vi.mock("../../../lib/config/secrets/certificates.ts");
+vi.mock("../../../lib/operations/running-schematics.ts");
+vi.mock("../../../lib/releases/connect.ts");
+vi.mock("../../../lib/releases/plan.ts");
+vi.mock("../../../lib/rollout/declare.ts");
+vi.mock("../../../lib/rollout/observe-run.ts");
+vi.mock("../../../lib/rollout/observe/running.ts");
+vi.mock("../../../lib/rollout/plan/plan.ts");
+
+afterEach(() => void vi.unstubAllEnvs());
+
+// With Helm's `lookup`, a stranger's chart could print any Secret into the pull request's comment.
+test.each([
+  ["the preview of a pull request", false, "preview", "[]"],
+  ["the owner's preview", true, "preview", undefined],
+  ["the update after a merge", true, "up", "[]"],
+] as const)(
+  "in %s, a chart may read the cluster: %s",
+  async (_, mayReadCluster, mode, allowedCommand) => {
+    vi.stubEnv("PHOEBE_ALLOWED_SECRETS_COMMAND", allowedCommand);
+    const observed = { nodes: new Map(), api: { state: "ready", address: "127.0.0.1" } };
+    vi.mocked(observeRun).mockImplementation(
+      async (_context, _declared, mode) =>
+        ({ mode, observed, declared: {}, allowedForRun: [] }) as never,
+    );
+    const stack = { releases: [], manifests: [], namespaces: [], allow: [] };
+
+    await planStack({ kubernetes: () => undefined } as never, stack as never, mode);
+    expect(vi.mocked(planReleases).mock.lastCall?.[3]).toMatchObject({ mayReadCluster });
+  },
+);
