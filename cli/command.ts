@@ -41,9 +41,7 @@ export class PhoebeCommand extends Command {
   }
 
   /** Adds `--stack`. */
-  stackOption(
-    description = "the stack (default: the stack that is selected in Pulumi, or the only stack)",
-  ): this {
+  stackOption(description = "the stack (default: Pulumi's selected stack, or the only one)"): this {
     return this.option("-s, --stack <name>", description, parseStack);
   }
 

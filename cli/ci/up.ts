@@ -152,7 +152,7 @@ function formatReport({ status, hadPlan }: Outcome, ending: string | undefined):
       ? ["This run was limited to a saved plan. To run without it, start the job by hand."]
       : []),
     ...(hadPlan === false ? [withoutPlan] : []),
-    `See ${docLink("guides/ci.md#get-out-of-a-halt")}.`,
+    `See ${docLink("guides/troubleshoot.md#get-out-of-a-halt-in-ci")}.`,
   ];
   const title = status === "failed" ? "pulumi up has stopped" : "The job did not finish";
   return [`### ❌ ${title}`, ...quoted, advice.join(" ")].join("\n\n");

@@ -44,5 +44,5 @@ export const fromState = <T>(format: StoredFormat<T>, stored: unknown): T =>
     ifDamaged:
       "Import an earlier copy of the state with pulumi stack import --file <copy>.\n" +
       "Without a copy, remove the stack and create it again, which adopts the running cluster:\n" +
-      `  ${docLink("guides/troubleshoot.md#the-state-is-damaged")}`,
+      `  ${docLink("guides/troubleshoot.md#the-state-is-lost-or-damaged")}`,
   });

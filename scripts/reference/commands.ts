@@ -20,7 +20,8 @@ export function documentCommand(command: PhoebeCommand): string[] {
     `${command.parent?.parent ? "###" : "##"} ${fullName(command)}`,
     sentence(command.description()),
     ["```text", help.commandUsage(command), "```"].join("\n"),
-    table(["Command", "Description"], overview),
+    // Below the top level, a summary would only repeat the section that follows.
+    table(["Command", "Description"], command.parent ? [] : overview),
     table(["Argument or option", "Description"], parameterRows(command)),
     ["```sh", ...command.examples, "```"].join("\n"),
     ...subcommands.flatMap(documentCommand),

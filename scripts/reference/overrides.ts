@@ -10,26 +10,16 @@ export function documentOverrides(): string[] {
 
 const introduction = `# Overrides
 
-When phoebe finds a problem during a run of \`pulumi up\`, it stops the run. Sometimes you know that
-the problem is harmless, or you decide to accept the risk. An *override* tells phoebe to continue
-despite one specific problem.
+An *override* tells phoebe to continue despite one specific problem. If an error can be overridden,
+its message shows the override to use.
 
 For example, suppose that Plex does not start again after a node is upgraded, and that you want to
 fix Plex later. The override \`deployment/media/plex=1\` lets the upgrade continue while one pod of
 the Deployment \`plex\` in the namespace \`media\` is down. Any other problem still stops the run.
 
-You do not have to work out an override yourself. If an error can be overridden, the error message
-shows the override to use.
-
 ## Use an override for one run
 
-Set the environment variable \`PHOEBE_ALLOW\` when you run the command:
-
-\`\`\`sh
-PHOEBE_ALLOW=deployment/media/plex=1 pulumi up
-\`\`\`
-
-To use several overrides, separate them with commas:
+Set the environment variable \`PHOEBE_ALLOW\`. Separate several overrides with commas:
 
 \`\`\`sh
 PHOEBE_ALLOW=check/image-drift/w2,deployment/media/plex=1 pulumi up
@@ -39,8 +29,7 @@ PHOEBE_ALLOW=check/image-drift/w2,deployment/media/plex=1 pulumi up
 
 Some problems come up in every upgrade. For example, an app with a single pod may have a
 PodDisruptionBudget that blocks every drain. To accept such a problem in every run, add the override
-to the list \`phoebe:allow\` in your *stack file*. That is the file with your cluster's nodes and
-versions, such as \`Pulumi.home.yaml\`. Put the list under \`config\`, beside the other settings:
+to the list \`phoebe:allow\` in your stack file, under \`config\`:
 
 \`\`\`yaml
 phoebe:allow:
@@ -60,8 +49,7 @@ is one pod.`;
 
 const expiry = `## When an override expires
 
-Most overrides stay in effect until you remove them. If you have exported \`PHOEBE_ALLOW\` in your
-shell, the overrides apply to every run in that shell until you unset the variable.
+Most overrides stay in effect until you remove them.
 
 The following overrides stop applying by themselves. Remove them anyway, because an override applies
 again if the same situation returns. For example, \`downgrade/v1.14.8\` applies again after your next

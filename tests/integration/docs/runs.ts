@@ -6,19 +6,16 @@ import { expect } from "vitest";
 import { formatInitSteps, formatNewStack } from "../../../cli/init/format.ts";
 import { askQuestions } from "../../../cli/init/questions.ts";
 import { formatStatus } from "../../../cli/status/format.ts";
-import { findTool } from "../../../lib/clients/tools.ts";
 import { readStatus } from "../../../lib/operations/status.ts";
 import { changedValues } from "../../../lib/releases/values.ts";
 import { formatReleases } from "../../../lib/rollout/format/releases.ts";
 import { showValueChanges } from "../../../lib/rollout/model/show-changes.ts";
 import type { Machine } from "../../../lib/setup/new-stack.ts";
-import { stackFile } from "../../project.ts";
 import { previewText } from "../../simulation/helpers.ts";
 import { planRun } from "../../simulation/plan-run.ts";
 import { Simulation } from "../../simulation/simulation.ts";
 import { defaultTimeouts } from "../../simulation/stack.ts";
 import { cliProject } from "../../unit/cli/phoebe.ts";
-import { manifest, mirrored, packChart, workload } from "../../unit/releases/rebuild/fixtures.ts";
 import { talhelperConfigs } from "../setup/import/talhelper.ts";
 import { backup, healthCheck, newToken, restore, staticAddress } from "./cluster-runs.ts";
 import { projectRuns } from "./project-runs.ts";
@@ -117,18 +114,6 @@ async function validateTypo(): Promise<string> {
   return (await cliProject({ "patches/global/swappiness.yaml": patch }).run("validate")).stdout;
 }
 
-async function rebuildWithoutCni(): Promise<string> {
-  const files = {
-    "Pulumi.home.yaml": stackFile(mirrored),
-    "apps/kube-system/cilium/release.yaml": undefined,
-    "apps/web/site/release.yaml":
-      "{ chart: site, version: 1.0.0, repository: https://helm.example, lifecycle: bootstrap }",
-  };
-  const { root, run } = cliProject(files, { helm: `exec ${findTool("helm")} "$@"` });
-  packChart(root, "site", "1.0.0", { templates: manifest(workload("Deployment", "site")) });
-  return (await run("validate", "--rebuild")).stdout;
-}
-
 async function changedReleases(): Promise<string> {
   return formatReleases([
     {
@@ -164,7 +149,6 @@ export const runs: Record<string, () => Promise<string>> = {
   "imported files": async () => (await importOnce()).files,
   "changed releases": changedReleases,
   "invalid patch": validateTypo,
-  "rebuild without a CNI": rebuildWithoutCni,
   "new cluster": () => previewText(new Simulation({ ...setup, workers: 0 })),
   adoption: () => previewText(Simulation.unmanaged(setup)),
   "new node": after((sim) => sim.addNode("w2"), previewText),

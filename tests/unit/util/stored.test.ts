@@ -84,10 +84,12 @@ test("a value that could not be read back is not written", () => {
 });
 
 test("the advice for a damaged state removes the stack before it creates the stack again", () => {
-  expect(() => fromState(formats.result, "{")).toThrow("troubleshoot.md#the-state-is-damaged");
+  expect(() => fromState(formats.result, "{")).toThrow(
+    "troubleshoot.md#the-state-is-lost-or-damaged",
+  );
   const guide = readFileSync(
     new URL("../../../docs/guides/troubleshoot.md", import.meta.url),
     "utf8",
   );
-  expect(guide).toMatch(/## The state is damaged[^#]*\npulumi stack rm .*\npulumi stack init /);
+  expect(guide).toMatch(/## The state is lost or damaged[^#]*stack rm [^#]*stack init /);
 });
