@@ -10,9 +10,14 @@ import { defaultEtcdOf, minorOf } from "../util/versions.ts";
 import { documentsIn } from "./parse.ts";
 import { readSetting } from "./read.ts";
 
-/** Whether a config has its own image of etcd, which then does not change with Talos. */
-export const pinsEtcd = (config: string) =>
-  readSetting(documentsIn(config), "etcdImage") !== undefined;
+/**
+ * Returns the minor version of the etcd that a node runs, such as `3.7`: that of the image in its
+ * config, or else Talos's default. Undefined if it is unknown.
+ */
+export function etcdVersionOf(talosVersion: string, config: string): string | undefined {
+  const image = readSetting(documentsIn(config), "etcdImage");
+  return image ? /:v?(\d+\.\d+)\./.exec(String(image))?.[1] : defaultEtcdOf(talosVersion);
+}
 
 /**
  * Whether a node's etcd is known to start with this version of Talos.
@@ -26,6 +31,7 @@ export function canReadEtcdData(
   storageVersion: string | undefined,
 ): boolean {
   if (!storageVersion) return false;
-  const etcd = defaultEtcdOf(talosVersion);
-  return configs.every(pinsEtcd) || (!!etcd && minorOf(etcd) >= minorOf(storageVersion));
+  return configs
+    .map((config) => etcdVersionOf(talosVersion, config))
+    .every((etcd) => etcd !== undefined && minorOf(etcd) >= minorOf(storageVersion));
 }

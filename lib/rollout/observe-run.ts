@@ -118,9 +118,10 @@ async function readWorkFacts(
 async function findRejectedConfigs({ talos }: ReadContext, nodes: readonly NodeSpec[]) {
   const ask = async ({ hostname, address, machineConfig }: NodeSpec): Promise<RejectedConfig[]> => {
     const answer = await attempt(talos.validateConfig(address, machineConfig));
-    return answer && failedAs(answer, "rejected")
-      ? [{ hostname, reason: oneLine(hideQuotedValues(answer.message, [machineConfig])) }]
-      : [];
+    if (!answer || !failedAs(answer, "rejected")) return [];
+    // Without the address, the same error of several nodes is shown once.
+    const error = answer.message.replace(`${address}: `, "");
+    return [{ hostname, reason: oneLine(hideQuotedValues(error, [machineConfig])) }];
   };
   return (await pMap(nodes, ask, { concurrency: 8 })).flat();
 }

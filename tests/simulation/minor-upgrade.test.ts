@@ -70,11 +70,27 @@ describe("a control plane node", () => {
     expectStopped(await sim.up(back), ["blocked", "[etcd-downgrade] c1"]);
   });
 
+  test("is told to run again if its old config alone does not repair it", async () => {
+    const sim = await createCluster();
+    sim.stack.node("c1").talosVersion = newer;
+    sim.stack.patch("etcFile", "c1");
+    await converge(sim);
+    const heal = sim.inject("kubeletDown", "c1");
+    sim.wait(600);
+    sim.stack.node("c1").talosVersion = undefined;
+    sim.stack.revert("etcFile");
+    expectFailed(await sim.up(back), "To downgrade it, run this again");
+    sim.after("upgrade c1", heal);
+    await converge(sim, back);
+  });
+
   test("stays while etcd does not answer", async () => {
     const { sim } = await haltAt("c1");
     for (const hostname of ["c1", "c2", "c3"]) sim.inject("etcdDown", hostname);
     sim.wait(60);
-    expect(await previewText(sim)).toMatch(/etcd does not answer.* for c1 in phoebe:nodes/);
+    expect(await previewText(sim)).toMatch(
+      /etcd does not answer.* for c1 in phoebe:nodes.*second talosctl rollback/,
+    );
     expect((await sim.up(back)).changes).toEqual([]);
   });
 
@@ -155,7 +171,24 @@ describe("the plan", () => {
     sim.stack.node("w2").talosVersion = newer;
     expect((await converge(sim)).plan?.shown.noWayBack).toBeUndefined();
     sim.stack.talosVersion = newer;
-    expect((await sim.preview()).shown.noWayBack).toEqual({ hostname: "c3" });
+    expect((await sim.preview()).shown.noWayBack).toMatchObject({
+      hostname: "c3",
+      canary: undefined,
+    });
+  });
+
+  test("says that a Kubernetes which needs the new Talos binds the workers too", async () => {
+    const sim = await createCluster({ stack: { kubernetesVersion: "v1.36.0" } });
+    Object.assign(sim.stack, { talosVersion: newer, kubernetesVersion: "v1.37.0" });
+    expect(await previewText(sim)).toContain("no worker can go back either");
+  });
+
+  test("marks nothing while a member is paused and off", async () => {
+    const sim = await createCluster();
+    sim.inject("unreachable", "c3");
+    sim.stack.node("c3").paused = true;
+    sim.stack.talosVersion = newer;
+    expect((await sim.preview()).shown.noWayBack).toBeUndefined();
   });
 
   test("marks nothing for a patch, or while a member stays behind", async () => {

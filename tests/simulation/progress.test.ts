@@ -242,7 +242,7 @@ test("a halt at a new minor version offers no revert, and its way out works", as
   sim.wait(60);
   sim.stack.talosVersion = "v1.15.0";
   const { summary } = await recordUp(sim);
-  expect(summary).toMatch(/1\. The control plane has to keep its new minor version.*by\s+hand/s);
+  expect(summary).toMatch(/1\. phoebe cannot take this minor upgrade back.*by\s+hand/s);
   expect(summary).not.toContain("To go back");
 
   gpu.failsOn = () => false;

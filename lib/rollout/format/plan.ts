@@ -198,14 +198,14 @@ function formatPlannedWork(plan: Plan): string[] {
 /** Returns the note below the Talos upgrade that cannot be undone. Empty for any other action. */
 function formatNoWayBack(action: Action, { shown: { noWayBack } }: Plan): string[] {
   if (action.type !== "upgrade" || action.hostname !== noWayBack?.hostname) return [];
-  const { canary } = noWayBack;
+  const { canary, bindsWorkers } = noWayBack;
+  const advice = bindsWorkers
+    ? "With the new Kubernetes, no worker can go back either. To avoid that, upgrade Talos first."
+    : canary &&
+      `A worker can go back. To try one first, set talosVersion only in the entry of ${canary}.`;
   return [
     `  From this step on, there is no way back to Talos ${minorIn(action.from)} for the control plane.`,
-    ...(canary
-      ? [
-          `  A worker can go back. To try one first, set talosVersion only in the entry of ${canary}.`,
-        ]
-      : []),
+    ...(advice ? [`  ${advice}`] : []),
   ];
 }
 

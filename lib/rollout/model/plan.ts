@@ -265,6 +265,8 @@ export interface NoWayBack {
   readonly hostname: string;
   /** A worker on which to try the new version first. Undefined if a node already runs that version. */
   readonly canary?: string;
+  /** Whether the run's new Kubernetes needs the new Talos, so that no worker can go back either. */
+  readonly bindsWorkers?: boolean;
 }
 
 /** A difference between a Helm release and its files (releases/plan.ts). */

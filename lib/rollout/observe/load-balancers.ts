@@ -112,13 +112,14 @@ export async function checkLoadBalancers(
   const check = async (service: Service) => {
     const problem = known[idOf(service)] && (await findProblem(service));
     if (!problem || !(await hasReadyEndpoint(api, service))) return [];
-    const mayHaveMoved = hasDisrupted && service.spec.externalTrafficPolicy === "Local";
-    const hint = mayHaveMoved
+    const isLocal = service.spec.externalTrafficPolicy === "Local";
+    const hint = isLocal
       ? ". With externalTrafficPolicy: Local, it needs a pod on the node that announces the address"
       : "";
+    const afterDisruption = isLocal ? "LocalPolicy" : "AfterRestart";
     const name = nameOf(service);
     return condition({ kind: "workload", name: "Service", part: name }, "LoadBalancerAnswers", {
-      reason: mayHaveMoved ? "LocalPolicy" : hasDisrupted ? "AfterRestart" : "NoAnswer",
+      reason: hasDisrupted ? afterDisruption : "NoAnswer",
       message: `Service ${name} ${problem}${hint}`,
     });
   };

@@ -1,10 +1,11 @@
 /** Finds the step after which the control plane has to keep a new minor version of Talos. */
 
-import { pinsEtcd } from "../../machine-config/etcd-version.ts";
-import { defaultEtcdOf, minorOf } from "../../util/versions.ts";
-import { isControlPlane } from "../model/declared.ts";
+import { etcdVersionOf } from "../../machine-config/etcd-version.ts";
+import { findIncompatibility, minorOf } from "../../util/versions.ts";
+import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
 import type { Action, NoWayBack } from "../model/plan.ts";
-import type { RunningNode } from "../observe/running.ts";
+import type { Observed } from "../observe/observe.ts";
+import { runningNodes, runningTalosVersion } from "../observe/running.ts";
 
 /**
  * Finds the upgrade that gives the last member a new minor version of etcd, upon which etcd converts
@@ -12,24 +13,30 @@ import type { RunningNode } from "../observe/running.ts";
  */
 export function findNoWayBack(
   actions: readonly Action[],
-  running: readonly RunningNode[],
+  declared: Declared,
+  observed: Observed,
 ): NoWayBack | undefined {
-  const members = running.filter(({ node }) => isControlPlane(node));
+  const members = declared.nodes.filter(isControlPlane);
   const upgrades = actions
     .filter((action) => action.type === "upgrade")
     .filter(({ from, to }) => minorOf(from) < minorOf(to))
-    .filter(({ hostname }) => members.some(({ node }) => node.hostname === hostname));
+    .filter(({ hostname }) => members.some((node) => node.hostname === hostname));
   const last = upgrades.at(-1);
-  if (!last) return undefined;
+  const running = runningNodes(declared, observed);
+  const member = running.find(({ node }) => node.hostname === last?.hostname);
+  if (!last || !member) return undefined;
 
-  const isBehind = ({ observedNode }: RunningNode) =>
-    minorOf(observedNode.talosVersion) < minorOf(last.to);
-  const etcd = defaultEtcdOf(last.to);
-  const keepsEtcd =
-    (etcd && etcd === defaultEtcdOf(last.from)) ||
-    members.every(({ node }) => pinsEtcd(node.machineConfig));
+  const isBehind = (node: NodeSpec) =>
+    minorOf(runningTalosVersion(node, observed) ?? last.to) < minorOf(last.to);
+  const etcd = etcdVersionOf(last.to, member.node.machineConfig);
+  const keepsEtcd = etcd && etcd === etcdVersionOf(last.from, member.observedNode.active);
   if (keepsEtcd || members.filter(isBehind).length > upgrades.length) return undefined;
 
-  const canary = running.find(({ node }) => !isControlPlane(node) && !node.paused)?.node.hostname;
-  return { hostname: last.hostname, canary: running.every(isBehind) ? canary : undefined };
+  const worker = running.find(({ node }) => !isControlPlane(node) && !node.paused)?.node;
+  return {
+    hostname: last.hostname,
+    canary: running.every(({ node }) => isBehind(node)) ? worker?.hostname : undefined,
+    bindsWorkers:
+      worker && findIncompatibility(last.from, declared.kubernetesVersion) !== undefined,
+  };
 }

@@ -110,8 +110,8 @@ export async function tryProbes(
     const unclear = results.filter(
       (each) => isOverdue(each) || isUnanswered(each) || mayBeChance(each),
     );
-    if (isFailing(unclear, "NamesResolve") || (isReady && unclear.some(isUnanswered)))
-      await sleep(context, restartSeconds);
+    const mayLackDns = isFailing(unclear, "NamesResolve") || isFailing(unclear, "EgressWorks");
+    if (mayLackDns || (isReady && unclear.some(isUnanswered))) await sleep(context, restartSeconds);
     const timeout = unclear.some(isOverdue) ? seconds : podSeconds.usual;
     const retried = await runProbes(context, probed, typesOf(unclear), timeout);
     earlier = results;

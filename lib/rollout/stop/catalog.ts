@@ -76,7 +76,8 @@ export const bootPreviousEntry = (hostname: string) =>
   repair(
     `Check the console of ${hostname}, and power-cycle it if it hangs. If the new Talos does not start ` +
       "or has no network, choose the previous entry in the boot menu. Then undo your edit, or the " +
-      "next run upgrades the node again.",
+      "next run upgrades the node again. After a minor upgrade of the whole control plane, etcd " +
+      "may start only with the newer entry.",
   );
 
 const checkApi = repair(

@@ -132,7 +132,7 @@ function describeRemoval(hostnames: readonly string[], because: RemovalReason): 
 
 const fixReasons: Record<FixReason, string> = {
   "other cause": "The rollout may not be the cause, so look for another one.",
-  "minor version": "The control plane has to keep its new minor version.",
+  "minor version": "phoebe cannot take this minor upgrade back.",
   "already undone": "Every change of this rollout has been undone, and the problem remains.",
 };
 

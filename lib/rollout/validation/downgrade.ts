@@ -14,6 +14,7 @@ import { type ConfiguredNode, mayDowngradeEtcd, mayHaveJoined } from "../observe
 import { runbook } from "../stop/catalog.ts";
 import { allowForRun } from "../stop/override-remedies.ts";
 import type { Remedy } from "../stop/remedy.ts";
+import { command } from "../stop/remedy.ts";
 import type { PlanInputs } from "./inputs.ts";
 
 /** A running version that is newer than the declared one. */
@@ -138,14 +139,17 @@ export function checkEtcdDowngrade(
   const message = storageVersion
     ? `${lead}. etcd has converted its data to the format ${storageVersion}, which an older etcd cannot read`
     : `${lead} while etcd does not answer, because an older etcd may not be able to read its data`;
-  return [
-    blocker("etcd-downgrade", `${message}. See ${runbook.goBack}`, {
-      action: "pin-version",
-      version,
-      hostnames,
-    }),
+  const remedies: Remedy[] = [
+    { action: "pin-version", version, hostnames },
+    ...(storageVersion ? [] : [rollBackByHand]),
   ];
+  return [blocker("etcd-downgrade", `${message}. See ${runbook.goBack}`, ...remedies)];
 }
+
+const rollBackByHand = command(
+  "If etcd does not start with the new Talos, run talosctl rollback on that node. If its data is " +
+    "already converted, etcd stays down, and a second talosctl rollback returns to the new Talos.",
+);
 
 /** Lists the node's running versions from which a `downgrade/` entry can allow a downgrade. */
 export const listRevertible = (node: NodeSpec, machine: ConfiguredNode) =>
