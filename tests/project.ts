@@ -30,6 +30,9 @@ export function stackFile(settings: object = {}, topLevel: object = {}): string 
   return stringify({ ...topLevel, config: toPulumiConfig({ ...defaultSettings, ...settings }) });
 }
 
+/** The `package.json` of a project in which `phoebe init` and `phoebe import` install nothing. */
+export const manifestWithPhoebe = '{ "dependencies": { "phoebe": "file:phoebe.tgz" } }';
+
 const keyPair = (name: string) => `  ${name}:
     crt: op://vault/item/${name}.crt
     key: op://vault/item/${name}.key`;

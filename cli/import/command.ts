@@ -42,9 +42,11 @@ import { UserError } from "../../lib/util/errors.ts";
 import { explainFailure, readArgument, writeAtomically } from "../../lib/util/files.ts";
 import { listFiles } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
+import { exists } from "../../lib/util/reader.ts";
 import { redact } from "../../lib/util/redact.ts";
 import { dnsLabel } from "../../lib/util/strings.ts";
 import { exitCodes } from "../exit-codes.ts";
+import { installIfMissing } from "../install.ts";
 import { createStack, formatNextSteps } from "../next-steps.ts";
 import { type Findings, readCluster } from "./cluster.ts";
 import { connectReader } from "./connect.ts";
@@ -108,6 +110,7 @@ export async function importCluster(sources: string[], options: Options): Promis
     talconfig: readTalconfig(oldFiles, repositoryFiles),
     download,
   });
+  const preparation = await installIfMissing(projectRoot);
   const added = isNew
     ? await proposeAdditions(
         repository,
@@ -154,7 +157,7 @@ export async function importCluster(sources: string[], options: Options): Promis
     ),
   };
   console.log(formatReport(name, imported, ending));
-  console.log(`\n${formatNextSteps(createStack(projectRoot, name))}`);
+  console.log(`\n${formatNextSteps([...preparation, ...createStack(projectRoot, name)])}`);
   if (imported.missingSchematics.length > 0) return exitCodes.error;
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }
@@ -168,7 +171,7 @@ async function findPrivateFiles(
 ) {
   if (encrypted === false) return [];
   const earlier = join(projectRoot, "stacks", name, encryptedPatchSecretsFile);
-  const further = [encrypted ? resolve(encrypted) : [], existsSync(earlier) ? earlier : []];
+  const further = [encrypted ? resolve(encrypted) : [], exists(earlier) ? earlier : []];
   return readPrivateFiles(projectRoot, files, oldFiles, further.flat());
 }
 

@@ -10,6 +10,7 @@ import { assertProjectFits } from "../../lib/setup/project.ts";
 import { defaultVersions } from "../../lib/setup/tool-releases.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { isOlder, truncateToMinor } from "../../lib/util/versions.ts";
+import { installIfMissing } from "../install.ts";
 import { createStack } from "../next-steps.ts";
 import { discoverMachines } from "./discover.ts";
 import { formatInitSteps, formatMachine, formatNewStack } from "./format.ts";
@@ -38,13 +39,14 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
   console.log(`\n${machines.map(formatMachine).join("\n\n")}\n`);
 
   const stack = { ...(await askQuestions(machines, options)), versions, secrets };
+  const preparation = await installIfMissing(projectRoot);
   await writeNewStack(stack);
 
   const file = `Pulumi.${stack.name}.yaml`;
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));
   for (const warning of warnings) console.error(`Warning: ${warning}`);
   console.log(`\n${formatNewStack(stack)}`);
-  console.log(`\n${formatInitSteps(createStack(projectRoot, stack.name))}`);
+  console.log(`\n${formatInitSteps([...preparation, ...createStack(projectRoot, stack.name)])}`);
 }
 
 /**

@@ -4,7 +4,7 @@ import { existsSync, globSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { UserError } from "../util/errors.ts";
 import { addIgnorePatterns, writeAtomically } from "../util/files.ts";
-import { packageRoot } from "../util/paths.ts";
+import { findInstalledPackage, packageRoot } from "../util/paths.ts";
 import { readExternalFile, readOptionalText } from "../util/reader.ts";
 import { valueAt } from "../util/values.ts";
 import { parseYaml } from "../util/yaml.ts";
@@ -25,7 +25,7 @@ runtime:
 `;
 
 /** In the project, this saves every clone a `pulumi login`. */
-const localBackend = `# The state is in ~/.pulumi. To use another backend, delete this key and run pulumi login.
+const localBackend = `# The state is in ~/.pulumi. To move it, see phoebe's installation guide.
 backend:
   url: ${localBackendUrl}
 `;
@@ -47,7 +47,18 @@ const ignorePatterns = [
   "/talosconfig",
 ];
 
-function readManifest(root: string): { type?: string } {
+/** The parts of a `package.json` that phoebe uses. */
+export type Manifest = Partial<
+  Record<"name" | "version" | "type", string> &
+    Record<"bin" | "scripts" | "dependencies" | "devDependencies", Partial<Record<string, string>>>
+> & { private?: boolean };
+
+/** Replaces a folder's `package.json`. */
+export const writeManifest = (root: string, manifest: Manifest) =>
+  writeAtomically(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
+
+/** Reads a folder's `package.json`. A missing file counts as empty. */
+export function readManifest(root: string): Manifest {
   const text = readOptionalText(root, "package.json") ?? "{}";
   try {
     return { ...JSON.parse(text) };
@@ -94,8 +105,7 @@ export function writeProject(root: string): void {
   addIgnorePatterns(root, ignorePatterns);
   if (existsSync(join(root, "Pulumi.yaml"))) return;
 
-  const manifest = { private: true, ...readManifest(root), type: "module" };
-  writeAtomically(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
+  writeManifest(root, { private: true, ...readManifest(root), type: "module" });
   writeAtomically(join(root, "index.ts"), programSource);
   // Written last, so that an interrupted run is completed by the next one.
   const backend = hasOwnBackend() ? "" : localBackend;
@@ -116,9 +126,9 @@ export function schemaComment(
   file: string,
   schema: "phoebe" | "release" | "flux",
 ): string {
-  // Some package managers link the package from a path that includes its version.
-  const linked = join(root, "node_modules/phoebe/dist");
-  const path = join(existsSync(linked) ? linked : packageRoot, `schemas/${schema}.schema.json`);
+  const installed = findInstalledPackage(root);
+  const assets = installed ? join(installed, "dist") : packageRoot;
+  const path = join(assets, `schemas/${schema}.schema.json`);
   return `# yaml-language-server: $schema=${relative(dirname(join(root, file)), path)}\n`;
 }
 

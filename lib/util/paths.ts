@@ -34,6 +34,17 @@ export function findProjectRoot(start: string): string {
 /** The folder of the user's `Pulumi.yaml`. Paths in a stack file are relative to it. */
 export const projectRoot = findProjectRoot(process.cwd());
 
+/**
+ * Returns a project's `node_modules/phoebe`, which in an npm workspace is above the project. Use it
+ * for paths that are written down. The running code may be in npm's cache, or in a folder whose name
+ * includes the version.
+ */
+export function findInstalledPackage(root: string): string | undefined {
+  const path = join(root, "node_modules/phoebe");
+  if (existsSync(path)) return path;
+  return root === dirname(root) ? undefined : findInstalledPackage(dirname(root));
+}
+
 /** Says what to do in a folder without stacks. Outside a project, the folder is probably wrong. */
 export function adviceWithoutStack(root: string): string {
   const create = "with phoebe init or phoebe import.";
@@ -59,6 +70,7 @@ export function userCacheDir(): string {
  *   the documentation's tests can check it.
  */
 export function docLink(page: string): string {
-  const docs = isSourceCheckout ? "docs" : relative(projectRoot, join(packageRoot, "../docs"));
-  return `${docs}/${page}`;
+  const running = isSourceCheckout ? projectRoot : dirname(packageRoot);
+  const docs = join(findInstalledPackage(projectRoot) ?? running, "docs");
+  return `${relative(projectRoot, docs)}/${page}`;
 }

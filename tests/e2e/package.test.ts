@@ -107,28 +107,21 @@ class Shell {
   }
 }
 
-/** Runs the README's command that installs or updates phoebe. Returns the new tarball's path. */
-async function setUp(project: string): Promise<string> {
-  await execa("npm", ["run", "setup", "--", project], { cwd: root });
+/** Returns the path of a project's only tarball. */
+function tarballIn(project: string): string {
   const tarballs = globSync(join(project, "*.tgz"));
   expect(tarballs).toHaveLength(1);
   return tarballs[0] as string;
 }
 
-/**
- * A project whose tarball is outside the repository. It has Pulumi's packages in the versions that
- * this repository tests, whatever has been published since.
- */
+/** Pins Pulumi's packages to the versions that this repository tests. */
 const projectManifest = JSON.stringify({
-  dependencies: {
-    phoebe: `file:../../phoebe-${lockFile.version}.tgz`,
-    ...Object.fromEntries(
-      (["@pulumi/pulumi", "@pulumi/kubernetes", "@pulumi/command"] as const).map((name) => [
-        name,
-        lockFile.packages[`node_modules/${name}`].version,
-      ]),
-    ),
-  },
+  dependencies: Object.fromEntries(
+    (["@pulumi/pulumi", "@pulumi/kubernetes", "@pulumi/command"] as const).map((name) => [
+      name,
+      lockFile.packages[`node_modules/${name}`].version,
+    ]),
+  ),
 });
 
 /** Replaces a tarball by the same package under another version number, and returns its path. */
@@ -235,16 +228,16 @@ async function upgradeOnMerge(lab: Shell, folder: string): Promise<void> {
 const withoutInternet = { HTTPS_PROXY: "http://127.0.0.1:1", NO_PROXY: "127.0.0.0/8" };
 
 /**
- * Imports the lab's cluster into a folder that has only the package, and upgrades the cluster to
+ * Imports the lab's cluster into a folder that lacks phoebe, and upgrades the cluster to
  * v1.14.3. The shell has its own Pulumi backend, and gets only programs and charts from the lab.
  */
 async function importAndUpgrade(lab: Shell, cwd: string): Promise<void> {
   for (const name of readdirSync(cwd))
     if (!/^(node_modules|package)/.test(name)) rmSync(join(cwd, name), { recursive: true });
   const user = new Shell(cwd);
+  await user.npm("uninstall", "phoebe");
   const { PATH = "", PULUMI_HOME = "", TALOSCONFIG = "" } = lab.env;
   user.env = {
-    ...withoutInternet,
     PATH,
     PULUMI_HOME,
     TALOSCONFIG,
@@ -255,10 +248,12 @@ async function importAndUpgrade(lab: Shell, cwd: string): Promise<void> {
   const machines = () => machinesOf(join(lab.cwd, ".lab"));
   const [{ boots } = expect.unreachable()] = await machines();
 
-  await step("another project imports the cluster", async () => {
-    expect(await user.phoebe("import", "127.185.0.11", "--stack", "copy")).toContain(
-      "1 node, 0 differences",
-    );
+  await step("an import in another folder installs phoebe there", async () => {
+    const phoebe = join(lab.cwd, "node_modules/.bin/phoebe");
+    const output = await user.run(phoebe, "import", "127.185.0.11", "--stack", "copy");
+    expect(output).toMatch(/1 node, 0 differences.*Next: export PATH=/s);
+    expect(readFileSync(join(cwd, "Pulumi.copy.yaml"), "utf8")).toContain("=node_modules/phoebe/");
+    Object.assign(user.env, withoutInternet);
     cpSync(join(lab.cwd, ".lab/charts"), join(cwd, "charts"), { recursive: true });
   });
 
@@ -297,7 +292,17 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     endpoint: "https://10.185.0.11:6443",
     nodes: nodes("home", "10.185.0", { controlPlane: 1 }),
   });
-  const tarball = await step("one command installs it", () => setUp(shell.cwd));
+  const tarball = await step("the clone's init installs it", async () => {
+    await shell.run(
+      "node",
+      join(root, "cli/phoebe.mjs"),
+      "init",
+      "127.185.0.11",
+      "--stack",
+      "home",
+    );
+    return tarballIn(shell.cwd);
+  });
 
   await step("the package has nothing of the lab, and shares Pulumi's packages", async () => {
     const files = (await shell.run("tar", "-tzf", tarball)).split("\n");
@@ -306,6 +311,8 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
   });
 
   await step("init writes a small project that repeats nothing from Flux's files", async () => {
+    // The package has to find its own templates, so it writes the stack again.
+    for (const path of [stackFile, join(shell.cwd, "stacks")]) rmSync(path, { recursive: true });
     await shell.phoebe("init", "127.185.0.11", "--stack", "home");
     await shell.phoebe("integrate", "github");
     await hardware.stop();
@@ -392,11 +399,13 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     await clone.npm("ci");
     await clone.expectUnchanged();
 
-    await clone.npm("install", await repack(join(clone.cwd, basename(tarball)), "99.0.0"));
+    const newer = await repack(join(clone.cwd, basename(tarball)), "99.0.0");
+    await clone.npm("install", `phoebe@file:${newer}`);
     expect(await clone.phoebe("--version")).toBe("99.0.0");
     await clone.expectUnchanged();
 
-    await setUp(clone.cwd);
+    await execa("npm", ["run", "setup", "--", clone.cwd], { cwd: root });
+    expect(tarballIn(clone.cwd)).not.toBe(newer);
     expect(await clone.phoebe("--version")).toBe(lockFile.version);
   });
 

@@ -1,4 +1,4 @@
-/** What `npm run setup` refuses. `tests/e2e/package.test.ts` installs and updates with it. */
+/** What `npm run setup` refuses. `tests/e2e/package.test.ts` updates a project with it. */
 import { readdirSync } from "node:fs";
 import { execa } from "execa";
 import { expect, test } from "vitest";

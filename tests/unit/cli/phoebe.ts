@@ -5,7 +5,7 @@ import { execa } from "execa";
 import { writeScript } from "../../../lab/shell.ts";
 import { findTool, type ToolName } from "../../../lib/clients/tools.ts";
 import { packageRoot } from "../../../lib/util/paths.ts";
-import { project, stackFile } from "../../project.ts";
+import { manifestWithPhoebe, project, stackFile } from "../../project.ts";
 
 /** Without this cache, each command spends most of its time on stripping types. */
 const compileCache = join(packageRoot, "node_modules/.cache/node");
@@ -25,6 +25,7 @@ export function cliProject(
   const root = project({
     "Pulumi.yaml": "name: infra\nruntime: nodejs\n",
     "Pulumi.home.yaml": stackFile(),
+    "package.json": manifestWithPhoebe,
     "bin/.gitignore": "*\n",
     ...files,
   });
