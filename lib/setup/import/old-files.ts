@@ -1,5 +1,5 @@
 /** Finds the files from which another tool has generated an imported cluster's machine configs. */
-import { existsSync, globSync, lstatSync, statSync } from "node:fs";
+import { globSync, lstatSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
 import { listTree } from "../../config/machines/patches.ts";
@@ -10,7 +10,7 @@ import {
 } from "../../config/previous-tools.ts";
 import { attempt, UserError } from "../../util/errors.ts";
 import { isIgnored, isInside } from "../../util/git.ts";
-import { readOptionalText, resolveInRepository } from "../../util/reader.ts";
+import { exists, readOptionalText, resolveInRepository } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
 import { isGeneratedComment } from "./patch-files.ts";
 import { withoutExpressions } from "./talconfig.ts";
@@ -52,7 +52,7 @@ function patchesNamedBy(path: string): string[] {
     : [...text.matchAll(/["']@(?:\.\/)?(\.\.\/[^"'\s]+|\.?\w[\w.-]*)/g)].map(
         ([, name = ""]) => name,
       );
-  return names.map((name) => join(folder, name)).filter((patch) => existsSync(patch));
+  return names.map((name) => join(folder, name)).filter(exists);
 }
 
 /**

@@ -1,6 +1,6 @@
 /** Reads the values that a repository keeps private, so that an import can hide them. */
 import { existsSync, globSync, lstatSync } from "node:fs";
-import { basename, relative, resolve } from "node:path";
+import { basename, dirname, join, relative, resolve } from "node:path";
 import { parseEnv } from "node:util";
 import { argv } from "../../clients/arguments.ts";
 import { runProgram } from "../../clients/process.ts";
@@ -11,7 +11,7 @@ import { readReferences } from "../../config/secrets/onepassword.ts";
 import { withoutSopsMetadata } from "../../config/secrets/references.ts";
 import { attempt, UserError } from "../../util/errors.ts";
 import { listFiles } from "../../util/git.ts";
-import { readExternalFile } from "../../util/reader.ts";
+import { exists, readExternalFile } from "../../util/reader.ts";
 import { stringsIn } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 import { isAmong } from "./old-files.ts";
@@ -89,7 +89,9 @@ export async function readPrivateFiles(
   ]);
 
   const read: PrivateFile[] = [];
-  const failures: string[] = [];
+  const failures = findBrokenLinks(root, patterns).map(
+    (path) => `  ${relative(".", path)}: is a broken link. Restore its target.`,
+  );
   for (const [path, reader] of readers) {
     try {
       read.push(await reader(path));
@@ -108,6 +110,15 @@ export async function readPrivateFiles(
       "without these files, add --no-encrypted, and read the patches before you commit them.",
     ].join("\n"),
   );
+}
+
+/** Finds the broken links among the old files, and among the templates of `talenv` beside them. */
+function findBrokenLinks(root: string, patterns: readonly string[]): string[] {
+  const old = globSync(patterns, { cwd: root });
+  const variables = [".", ...old.map(dirname)].map((folder) => join(folder, "talenv.*"));
+  return [...new Set([...old, ...globSync(variables, { cwd: root })])]
+    .map((path) => resolve(root, path))
+    .filter((path) => exists(path) && !existsSync(path));
 }
 
 /** Returns the file that a template generates, such as `a.yaml` for `a.yaml.optpl`. */

@@ -1,6 +1,6 @@
 /** What was not readable in git is not readable after an import, and a clone still works. */
-import { existsSync, readFileSync, symlinkSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { writeScript } from "../../../../lab/shell.ts";
@@ -160,6 +160,34 @@ describe(`with ${sopsName}`, () => {
     expect(refused.stderr).toMatch(/talenv.sops.yaml: Failed to get.*--no-encrypted/s);
     expect(await runImport("--no-encrypted")).toMatchObject({ exitCode: 0, isWritten: true });
   });
+
+  test("a file that cannot be decrypted stops the import, even if another can be", async () => {
+    const refused = await repositoryWith({
+      "patches/global/vpn.yaml": encrypt(vpn, [owner]),
+      "talenv.sops.yaml": encrypt(variables, [robot]),
+    }).runImport();
+    expect(refused).toMatchObject({ exitCode: 1, isWritten: false });
+    expect(refused.stderr).toContain("talenv.sops.yaml: Failed to get");
+    expect(refused.stderr).not.toContain("vpn.yaml");
+  });
+});
+
+test.each([
+  "talenv.sops.yaml",
+  "talenv.yaml",
+  "talenv.yaml.optpl",
+  "vpn.yaml",
+  "patches",
+  "patches/global",
+  "patches/global/vpn.yaml",
+])("a broken link at %s stops the import", async (path) => {
+  const { root, runImport } = repositoryWith({ "talconfig.yaml": 'patches: ["@./vpn.yaml"]' });
+  mkdirSync(dirname(join(root, path)), { recursive: true });
+  symlinkSync("missing", join(root, path));
+  const refused = await runImport();
+  expect(refused).toMatchObject({ exitCode: 1, isWritten: false });
+  expect(refused.stderr).toContain(`  ${path}: is a broken link`);
+  expect(await runImport("--no-encrypted")).toMatchObject({ exitCode: 0, isWritten: true });
 });
 
 test("an ignored patch stays out of git, even behind a link", async () => {
