@@ -10,7 +10,12 @@ import { readSetting } from "../machine-config/read.ts";
 import { findOutdatedSettings } from "../machine-config/talos-changes.ts";
 import { ConfigError, ErrorCollector, type Problem } from "../util/config-error.ts";
 import { isIgnored } from "../util/git.ts";
-import { containsSecret, quotesAny, registerPublicValues } from "../util/redact.ts";
+import {
+  containsSecret,
+  quotesAny,
+  registerPublicValues,
+  registerSecrets,
+} from "../util/redact.ts";
 import { fetchCharts } from "./apps/charts.ts";
 import { fillManifests } from "./apps/manifests.ts";
 import { readApps } from "./apps/read.ts";
@@ -52,7 +57,7 @@ import {
   readSecretsFile,
 } from "./secrets/bundle.ts";
 import { referencesInPatch, type SecretsByReference } from "./secrets/references.ts";
-import { plainSecretsIn, schematicSecretWarnings } from "./secrets/warnings.ts";
+import { plainSecretsIn, privateSecretsIn, schematicSecretWarnings } from "./secrets/warnings.ts";
 
 /** A node's entry, with its schematic and patches loaded. */
 export interface DeclaredNode extends Omit<Node, "schematic"> {
@@ -155,6 +160,7 @@ async function readReferencedFiles(
     ]),
   );
   const patches = errors.collect(() => readPatches(root, cluster, images));
+  if (patches) registerSecrets(findPrivateSecrets(root, patches));
   const apps = errors.collect(() => readApps(root, cluster.apps));
   const secretsWarnings = errors.collect(() => checkSecretsFile(root, cluster, values)) ?? [];
   errors.collect(() => assertSecretsUnshared(root, basename(stackFile), cluster.secrets));
@@ -256,11 +262,12 @@ export async function openStack(
   assertBundleNotInApps(stack, bundle);
 
   const referenced = inPatches.flatMap(({ reference }) => values.get(reference) ?? []);
+  const secrets = [...privateValuesOf(bundle), ...referenced, ...findPrivateSecrets(root, patches)];
   return {
     ...stack,
     bundle,
     secretConfigs: await fillConfigs(stack, bundle, values),
-    secretValues: [...new Set([...privateValuesOf(bundle), ...referenced])].filter(containsSecret),
+    secretValues: [...new Set(secrets)].filter(containsSecret),
     manifests: fillManifests(stack.manifests, values),
     warnings: [...stack.warnings, ...extensions],
   };
@@ -310,6 +317,9 @@ async function checkExtensions(root: string, stack: Stack): Promise<string[]> {
   });
   return (await Promise.all(warnings)).flat();
 }
+
+const findPrivateSecrets = (root: string, patches: ReadonlyMap<string, readonly Patch[]>) =>
+  searchPatches(patches, (file, text) => privateSecretsIn(resolve(root, file), text));
 
 /** Runs a search once per patch file, however many nodes use the file. */
 function searchPatches<T>(

@@ -20,11 +20,24 @@ const harmlessValue = /^(|\/[^+=]*|true|false|\d{1,5}[smh]?|.*\s.*)$/s;
 /** Returns a warning for each value in a patch that looks like a plaintext secret. */
 export function plainSecretsIn(file: string, text: string): Problem[] {
   const detail =
-    "looks like a secret, and is visible in previews, stack outputs and the state. " +
+    "looks like a secret. Unless git ignores the patch, it is visible in previews. " +
     `Replace it with a reference: see ${docLink("guides/secrets.md")}`;
   return scalarsIn(text)
     .filter(looksSecret)
     .map((scalar) => ({ path: locationOf(file, scalar), detail }));
+}
+
+/**
+ * Returns the values that look like secrets in a patch that git does not have. Those of any other
+ * patch are not hidden, or a pull request could use them to hide its edits from the preview.
+ */
+export function privateSecretsIn(path: string, text: string): string[] {
+  const values = scalarsIn(text)
+    .filter(looksSecret)
+    .map(({ value }) => value);
+  if (values.length === 0) return [];
+  const risk = findCommitRisk(path);
+  return !risk || risk.type === "unknown" ? values : [];
 }
 
 function looksSecret({ value, path, isKey }: Scalar): boolean {

@@ -3,7 +3,7 @@
  * (shell scripts). The only real tools on its PATH are talosctl and git.
  */
 
-import { existsSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
@@ -117,4 +117,40 @@ test("render --diff prints colors on a terminal, and none as text", async () => 
   const { stdout } = await run`node --import ${terminal} ${main} render --diff HEAD`;
   expect(stdout).toContain("\x1b[32m+");
   expect(stdout).not.toContain("\\u001b");
+});
+
+describe("an encryption key that a patch has in plain text", () => {
+  const secret = btoa("thirty-two bytes of a secret key");
+  const providers = [{ secretbox: { keys: [{ name: "key2", secret }] } }];
+  const config = { resources: [{ resources: ["secrets"], providers }] };
+  const patch = { apiVersion: "v1alpha1", kind: "KubeEtcdEncryptionConfig", config };
+
+  function projectIgnoring(pattern: string) {
+    const project = cliProject({
+      ".gitignore": pattern,
+      "patches/controller/encryption.yaml": JSON.stringify(patch),
+    });
+    git(project.root, "init");
+    git(project.root, "add", ".");
+    git(project.root, "commit", "--message=first");
+    return project;
+  }
+
+  test("is hidden by render if git ignores the patch", async () => {
+    const { root, run } = projectIgnoring("encryption.yaml");
+    const printed = await run("render");
+    const compared = await run("render", "--diff", "HEAD", "--save-diff", "diff.json");
+    await run("render", "--out", "out");
+    const written = ["diff.json", "out/home/c1.yaml"].map((file) =>
+      readFileSync(join(root, file), "utf8"),
+    );
+    for (const text of [printed.stdout, compared.stdout, ...written]) {
+      expect(text).not.toContain(secret);
+      expect(text).toContain("(redacted)");
+    }
+  });
+
+  test("is shown by render if it is committed, so that a commit cannot hide its edits", async () => {
+    expect((await projectIgnoring("").run("render")).stdout).toContain(secret);
+  });
 });
