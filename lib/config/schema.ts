@@ -432,6 +432,14 @@ export function decodeSetting(key: string, value: string): unknown {
   }
 }
 
+/** Lets a boolean or an integer be a string. Pulumi adds the quotes when it rewrites a stack file. */
+function allowQuoted(schema: z.core.JSONSchema._JSONSchema): unknown {
+  if (typeof schema !== "object" || (schema.type !== "boolean" && schema.type !== "integer"))
+    return schema;
+  const pattern = schema.type === "boolean" ? "^(true|false)$" : "^(0|[1-9][0-9]*)$";
+  return { ...schema, type: [schema.type, "string"], pattern };
+}
+
 /** Returns the JSON Schema of `Pulumi.<stack>.yaml`, for completion and validation in editors. */
 export function stackFileSchema(project: string): object {
   const { properties = {}, required = [] } = z.toJSONSchema(clusterSchema, {
@@ -449,7 +457,7 @@ export function stackFileSchema(project: string): object {
         properties: Object.fromEntries(
           Object.entries(properties)
             .filter(([key]) => !(key in testClusterSettings))
-            .map(([key, schema]) => [prefixed(key), schema]),
+            .map(([key, schema]) => [prefixed(key), allowQuoted(schema)]),
         ),
         required: required.map(prefixed),
         // Keys in other namespaces, such as a provider's, are not validated.

@@ -3,7 +3,7 @@ import { code, sentence, table } from "./markdown.ts";
 
 /** The JSON Schema keywords that the reference shows. */
 export interface JsonSchema {
-  readonly type?: string;
+  readonly type?: string | readonly string[];
   readonly description?: string;
   readonly default?: unknown;
   readonly enum?: readonly string[];
@@ -49,5 +49,7 @@ function formatType(schema: JsonSchema): string {
   if (schema.enum) return schema.enum.map(code).join(", ");
   if (schema.anyOf) return schema.anyOf.map(formatType).join(" or ");
   if (schema.items) return `list (${formatType(schema.items)})`;
-  return schema.type === "object" ? "mapping" : (schema.type ?? "any");
+  // A second type only allows the same value in quotes.
+  const [type = "any"] = [schema.type].flat();
+  return type === "object" ? "mapping" : type;
 }

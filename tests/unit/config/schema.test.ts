@@ -128,3 +128,17 @@ test.each([
   const cluster = parseCluster({ ...defaultSettings, nodes, allowSchedulingOnControlPlanes });
   expect(cluster.allowSchedulingOnControlPlanes).toBe(expected);
 });
+
+test.each([
+  ["allowSchedulingOnControlPlanes", true, true],
+  ["allowSchedulingOnControlPlanes", "true", true],
+  ["secureBoot", "false", true],
+  ["secureBoot", "yes", false],
+  ["nodeTimeout", "60", true],
+  ["nodeTimeout", "1m", false],
+  ["nodeTimeout", 0, false],
+])("the editor's schema takes %s: %j as valid: %s", (key, value, isValid) => {
+  const { config } = JSON.parse(readFileSync("schemas/phoebe.schema.json", "utf8")).properties;
+  const schema = z.fromJSONSchema(config.properties[`phoebe:${key}`]);
+  expect(schema.safeParse(value).success).toBe(isValid);
+});
