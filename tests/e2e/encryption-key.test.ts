@@ -3,13 +3,17 @@ import { test } from "vitest";
 import { Lab, nodes, step } from "./lab.ts";
 import { rotateEncryptionKey } from "./scenarios/rotation.ts";
 
-test("Secrets stay readable when their encryption key is rotated", async () => {
-  const lab = await Lab.start("encryption-key", {
-    endpoint: "https://10.124.0.11:6443",
-    nodes: nodes("key", "10.124.0", { controlPlane: 1, workers: 1 }),
-    talosContract: "v1.14",
-  });
-  await step("brings up the cluster", () => lab.upWithoutCheck());
-  await lab.writeCredentials();
-  await rotateEncryptionKey(lab);
-});
+// With the older contract, the patch also moves the first key into a document, and back at the end.
+test.each(["v1.13", "v1.14"])(
+  "a key rotation keeps Secrets, with contract %s",
+  async (contract) => {
+    const lab = await Lab.start("encryption-key", {
+      endpoint: "https://10.124.0.11:6443",
+      nodes: nodes("key", "10.124.0", { controlPlane: 1, workers: 1 }),
+      talosContract: contract,
+    });
+    await step("brings up the cluster", () => lab.upWithoutCheck());
+    await lab.writeCredentials();
+    await rotateEncryptionKey(lab);
+  },
+);

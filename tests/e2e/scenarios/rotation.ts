@@ -62,7 +62,7 @@ export async function rotateCas(lab: Lab): Promise<void> {
   });
 }
 
-/** Rotates the key that encrypts Secrets in etcd. Needs `talosContract` v1.14. */
+/** Rotates the key that encrypts Secrets in etcd. Needs Talos 1.14. */
 export async function rotateEncryptionKey(lab: Lab): Promise<void> {
   await lab.kubectl(
     "create",
