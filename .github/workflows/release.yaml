@@ -18,6 +18,7 @@ jobs:
     timeout-minutes: 30
     permissions:
       contents: write
+      id-token: write # for npm's trusted publishing
     steps:
       - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
         with:
@@ -38,8 +39,17 @@ jobs:
           npm ci --ignore-scripts
           mkdir "$RUNNER_TEMP/release"
           npm pack --pack-destination "$RUNNER_TEMP/release"
-          cd "$RUNNER_TEMP/release" && sha256sum phoebe-*.tgz > SHA256SUMS
-      - name: Publish
+          cd "$RUNNER_TEMP/release" && sha256sum -- *.tgz > SHA256SUMS
+      # CONTRIBUTING.md says how to turn this on. It comes first, so that a rerun repeats it if it fails.
+      - name: Publish to npm
+        if: env.TAG && vars.PUBLISH_TO_NPM == 'true'
+        run: |
+          package=$(jq --raw-output '.name + "@" + .version' package.json)
+          if [ -n "$(npm view "$package" version 2> /dev/null)" ]; then exit 0; fi
+          npm pkg delete private
+          npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+          npm publish --access public
+      - name: Publish on GitHub
         if: env.TAG
         env:
           GITHUB_TOKEN: ${{ github.token }}

@@ -147,6 +147,22 @@ test("Renovate proposes each minor version of Cilium separately", () => {
   );
 });
 
+test("Renovate parses release.yaml, and adds no digest to a chart's version", () => {
+  const { customManagers, packageRules } = JSON.parse(readFileSync("cli/renovate.json", "utf8"));
+  const { fileFormat, depTypeTemplate } = customManagers.at(-1);
+  expect(fileFormat).toBe("yaml");
+  expect(packageRules).toContainEqual(
+    expect.objectContaining({ matchDepTypes: [depTypeTemplate], pinDigests: false }),
+  );
+});
+
 test("the starter apps have no digest, which Renovate would leave behind", () => {
   expect(starterApps(".").filter(([, text]) => /^digest:/m.test(text))).toEqual([]);
+});
+
+test("only a package that goes to the registry stops being private", () => {
+  expect(JSON.parse(readFileSync("package.json", "utf8")).private).toBe(true);
+  expect(steps.filter(({ run }) => /npm (publish|pkg delete private)/.test(run ?? ""))).toEqual([
+    expect.objectContaining({ if: "env.TAG && vars.PUBLISH_TO_NPM == 'true'" }),
+  ]);
 });
