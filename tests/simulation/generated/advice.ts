@@ -242,11 +242,13 @@ function wayToRemove(
 }
 
 /**
- * Corrects what a refusal has found in the user's files: a skipped minor version, or a changed pod
- * subnet. Such a refusal has no remedies, or only written instructions.
+ * Corrects what a refusal has found in the user's files: a skipped minor version, a changed pod
+ * subnet, or an invalid patch. Such a refusal has no remedies, or only written instructions.
  */
-function correctFiles(sim: Simulation, { hostnames }: Finding): void {
+function correctFiles(sim: Simulation, { check, hostnames }: Finding): void {
   const { stack } = sim;
+  if (check === "rejected-config")
+    for (const patch of ["rejected", "rejectedReboot"] as const) stack.revert(patch);
   const members = sim.cluster.machines.filter(({ active, etcdData }) => active && etcdData);
   const limit = (declared: string, running: string) =>
     minorOf(declared) - minorOf(running) > 1 ? `v1.${minorOf(running) + 1}.0` : declared;
