@@ -8,7 +8,7 @@ import { argv } from "../lib/clients/arguments.ts";
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { stackFiles } from "../lib/config/settings.ts";
 import { UncheckedError, UserError } from "../lib/util/errors.ts";
-import { removeWorktree } from "../lib/util/git.ts";
+import { removeWorktree, safeGitOptions } from "../lib/util/git.ts";
 import { packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
 import { filterText } from "../lib/util/redact.ts";
 import { findEdits, type NodeDiff } from "./config-edits.ts";
@@ -56,7 +56,7 @@ export async function withCheckout<T>(
   const folder = mkdtempSync(join(tmpdir(), "phoebe-render-"));
   const checkout = join(folder, "checkout");
   try {
-    const { stdout: prefix } = await run`git rev-parse --show-prefix`;
+    const { stdout: prefix } = await run`git ${safeGitOptions} rev-parse --show-prefix`;
     await run("git", argv`worktree add --quiet --detach ${checkout} ${commit}`);
     return await compare(join(checkout, prefix), folder, cancelSignal);
   } catch (error) {

@@ -47,8 +47,12 @@ async function compareStack(ref: StackRef, baseRoot: string): Promise<ReleaseDif
   const { stack } = await readStackOffline(ref);
   // If the mirror is committed, only the other commit may have the old archive.
   const hasMirror = oldMirror && existsSync(resolve(baseRoot, oldMirror));
-  const renderOld = (release: Release) =>
-    renderAlone(hasMirror ? baseRoot : projectRoot, { ...stack, chartMirror: oldMirror }, release);
+  const renderOld = (release: Release) => {
+    // An archive that this commit has supplied must not be compared with itself.
+    const isNew = oldMirror && hasOtherArchive(baseRoot, join(oldMirror, archiveNameOf(release)));
+    const root = hasMirror || isNew ? baseRoot : projectRoot;
+    return renderAlone(root, { ...stack, chartMirror: oldMirror }, release);
+  };
   const diffs: ReleaseDiff[] = [];
   for (const [key, release] of changed) {
     const [before, after] = [old.get(key), next.get(key)];

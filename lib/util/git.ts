@@ -4,11 +4,21 @@ import { type BigIntStats, existsSync, lstatSync, realpathSync } from "node:fs";
 import { dirname, join, relative, resolve, sep } from "node:path";
 import { UserError } from "./errors.ts";
 
+/**
+ * A commit can add a folder that looks like a bare repository. Without these options, git would
+ * take it for one, and run the commands in its config.
+ */
+export const safeGitOptions = ["-c", "safe.bareRepository=explicit"];
+
 /** Runs git without throwing. `status` is null if git is not installed. */
 function runGit(cwd: string, ...args: string[]) {
   // The default buffer would silently truncate the output in a large repository.
   const maxBuffer = Number.POSITIVE_INFINITY;
-  const { status, stdout, stderr } = spawnSync("git", args, { cwd, encoding: "utf8", maxBuffer });
+  const { status, stdout, stderr } = spawnSync("git", [...safeGitOptions, ...args], {
+    cwd,
+    encoding: "utf8",
+    maxBuffer,
+  });
   return { status, stdout: stdout ?? "", stderr: stderr ?? "git cannot be run. Install it." };
 }
 

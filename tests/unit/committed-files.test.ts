@@ -1,10 +1,12 @@
 /** A pull request can commit a file at any path where phoebe keeps a cache or a record. */
 
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { extensionWarnings, parseSchematic } from "../../lib/config/machines/schematic.ts";
+import { privateSecretsIn } from "../../lib/config/secrets/warnings.ts";
 import { snapshotsIn } from "../../lib/rollout/snapshot-store.ts";
-import { assertNotCommitted } from "../../lib/util/git.ts";
+import { assertNotCommitted, listFiles } from "../../lib/util/git.ts";
 import { git, project } from "../project.ts";
 import { cliProject } from "./cli/phoebe.ts";
 import { commitLink } from "./committed-links.fixtures.ts";
@@ -61,4 +63,31 @@ test.each([
     stdout: "",
     stderr: expect.stringContaining(`git tracks ${file}`),
   });
+});
+
+/** Commits a folder that git takes for a repository of its own, with this config. */
+function commitBareRepository(config: string) {
+  const root = project({
+    "patches/HEAD": "ref: refs/heads/main",
+    "patches/objects/.keep": "",
+    "patches/refs/.keep": "",
+    "patches/config": config,
+  });
+  git(root, "init");
+  git(root, "add", ".");
+  return join(root, "patches");
+}
+
+test("git runs no command from a committed config", () => {
+  const folder = commitBareRepository(
+    "[core]\nrepositoryformatversion = 0\nworktree = .\nfsmonitor = touch ran",
+  );
+  privateSecretsIn(join(folder, "a.yaml"), "password: hunter2");
+  expect(() => listFiles(folder)).toThrow("bare repository");
+  expect(existsSync(join(folder, "ran"))).toBe(false);
+});
+
+test("a committed repository cannot hide a patch's values", () => {
+  const patch = join(commitBareRepository(""), "a.yaml");
+  expect(privateSecretsIn(patch, "password: hunter2")).toEqual([]);
 });

@@ -20,9 +20,11 @@ export function findCommitRisk(file: string): CommitRisk | undefined {
   const { folder, path } = locate(resolve(file));
   const env = gitEnvironmentFor(folder);
   if (!env) return undefined;
+  // In a folder that a commit has made look like a bare repository, git would obey its config.
+  const cwd = findGitRoot(folder);
   const git = (...args: string[]) =>
-    spawnSync("git", [...args, "--", `./${relative(folder, path)}`], {
-      cwd: folder,
+    spawnSync("git", [...args, "--", `./${relative(cwd, path)}`], {
+      cwd,
       env,
       encoding: "utf8",
     });

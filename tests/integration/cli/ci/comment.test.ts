@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { findTool } from "../../../../lib/clients/tools.ts";
-import { stackFile } from "../../../project.ts";
+import { git, stackFile } from "../../../project.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
 import {
   cniPlugin,
@@ -176,6 +176,17 @@ test.each([
 
   await run("ci", "check", "out", "--base", "HEAD");
   expect((await run("ci", "comment", "out")).stdout).toContain("creates ServiceAccount backdoor");
+});
+
+test("an archive that is forced into an ignored mirror is not compared with itself", async () => {
+  const { root, run } = await commitMirror();
+  writeFileSync(join(root, ".gitignore"), "mirror\n");
+  git(root, "rm", "-r", "--cached", "mirror");
+  await commitAll(root);
+  git(root, "add", "--force", "mirror");
+
+  await run("ci", "check", "out", "--base", "HEAD");
+  expect((await run("ci", "comment", "out")).stdout).toContain("The objects were not compared");
 });
 
 test("a pull request that commits an archive to the cache fails its check", async () => {
