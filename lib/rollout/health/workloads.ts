@@ -351,7 +351,9 @@ export function describePod(pod: Pod): string {
         return restartCount ? `CrashLoopBackOff (${exit})` : exit;
       }
       if (!reason || reason === "PodInitializing") return [];
-      const detail = lastState?.terminated ? describeExit(lastState.terminated) : message;
+      const detail = lastState?.terminated
+        ? describeExit(lastState.terminated)
+        : quoteWaiting(reason, message);
       return detail ? `${reason} (${detail})` : reason;
     }),
     ...(status.conditions ?? []).flatMap(({ status, message }) =>
@@ -367,3 +369,7 @@ function describeExit({ reason, exitCode, message }: ContainerExit): string {
   const cause = message?.trim();
   return `${reason}, exit code ${exitCode}${cause ? `: ${quoteAppOutput(truncate(cause, 300))}` : ""}`;
 }
+
+/** The error of a hook may include what its command has printed. */
+const quoteWaiting = (reason: string, message?: string) =>
+  message && reason === "PostStartHookError" ? quoteAppOutput(message) : message;

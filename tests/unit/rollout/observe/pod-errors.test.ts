@@ -12,6 +12,10 @@ describe.each([
     "an earlier termination message",
     { state: { waiting: { reason: "CrashLoopBackOff" } }, lastState: { terminated } },
   ],
+  [
+    "the output of a hook",
+    { state: { waiting: { reason: "PostStartHookError", message: output } } },
+  ],
   ["the output of a probe", { state: { running: {} } }],
 ])("%s", (_, container) => {
   async function explain() {
