@@ -4,7 +4,7 @@
  * Whatever the package's name is, the project's dependency is called `phoebe`. The user's program
  * and each step's command import that name, so they stay the same if the package is renamed.
  */
-import { cpSync, globSync, mkdtempSync, rmSync } from "node:fs";
+import { cpSync, existsSync, globSync, mkdtempSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
 import { UserError } from "../util/errors.ts";
@@ -39,6 +39,11 @@ export function hasPhoebe(root: string): boolean {
  */
 export async function installPhoebe(root: string): Promise<string | undefined> {
   assertProjectFits(root);
+  if (existsSync(join(root, "node_modules/.pnpm")))
+    throw new UserError(
+      `phoebe is installed with npm, which cannot read what pnpm has put into ${root}/node_modules. ` +
+        "Delete that folder, and run the command again. Then run pnpm import to update pnpm's lockfile.",
+    );
   const own = readManifest(ownFolder);
   addIgnorePatterns(root, ["node_modules"]);
   addPulumiSdk(root, own);

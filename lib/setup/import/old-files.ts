@@ -1,5 +1,5 @@
 /** Finds the files from which another tool has generated an imported cluster's machine configs. */
-import { globSync, lstatSync, statSync } from "node:fs";
+import { existsSync, globSync, lstatSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
 import { listTree } from "../../config/machines/patches.ts";
@@ -32,7 +32,7 @@ export function findOldFiles(root: string, clusterName: string, used: readonly s
   const beside = [root, ...mainFiles.map(dirname)].flatMap((cwd) =>
     globSync(companions, { cwd }).map((name) => join(cwd, name)),
   );
-  const isDirectory = (path: string) => statSync(path, { throwIfNoEntry: false })?.isDirectory();
+  const isDirectory = (path: string) => existsSync(path) && statSync(path).isDirectory();
   const isUsed = (path: string) => used.some((other) => isInside(path, resolve(root, other)));
   return [...new Set([...mainFiles, ...beside.sort(), ...mainFiles.flatMap(patchesNamedBy)])]
     .filter((path) => !isUsed(path))

@@ -71,3 +71,9 @@ test("if npm fails, its reason is shown, and the earlier tarball stays", async (
   await expect(install(root)).rejects.toThrow(/no network.*run the command again/s);
   expect(globSync("*.tgz", { cwd: root })).toEqual([oldTarball]);
 });
+
+test("npm is not run on the packages that pnpm has installed", async () => {
+  const { installPhoebe } = await import("../../../lib/setup/install.ts");
+  const root = project({ "node_modules/.pnpm/lock.yaml": "" });
+  await expect(installPhoebe(root)).rejects.toThrow("pnpm import");
+});

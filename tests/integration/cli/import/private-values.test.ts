@@ -190,6 +190,12 @@ test.each([
   expect(await runImport("--no-encrypted")).toMatchObject({ exitCode: 0, isWritten: true });
 });
 
+test("a link to itself counts as broken", async () => {
+  const { root, runImport } = repositoryWith({ "talconfig.yaml": "patches: []" });
+  symlinkSync("talenv.sops.yaml", join(root, "talenv.sops.yaml"));
+  expect((await runImport()).stderr).toContain("talenv.sops.yaml: is a broken link");
+});
+
 test("an ignored patch stays out of git, even behind a link", async () => {
   const { root, runImport } = repositoryWith({
     "private/site.yaml":
