@@ -11,7 +11,7 @@ import { recordUp } from "./record-up.ts";
 import { addReleases, declareChart } from "./releases.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
-import { actionsOf, codesOf } from "./stops.ts";
+import { actionsOf, codesOf, oneRunNamesOf } from "./stops.ts";
 
 type Predicate = (machine: Machine) => unknown;
 
@@ -187,6 +187,25 @@ describe("a release's halt", () => {
   test("holds back a node's removal", async () => {
     const sim = await withDeadNetwork();
     expect(codesOf(await sim.removeNode("w2", "reset"))).toEqual(["halted"]);
+  });
+
+  test("holds back a removal while only the release's old pods work", async () => {
+    const { sim } = await createCluster();
+    declareChart(sim, "dns", "crashing");
+    await expectStop(sim, "release-not-ready");
+    const run = await sim.removeNode("w2", "reset");
+    expect(codesOf(run)).toEqual(["halted"]);
+    sim.user.exported = { allow: oneRunNamesOf(run) };
+    expect((await sim.removeNode("w2", "reset")).outcome).toBe("succeeded");
+  });
+
+  test("is not missed if the API was unreachable during the first probes", async () => {
+    const { sim } = await createCluster();
+    declareChart(sim, "dns", "silent");
+    sim.before("POST /apis/batch/v1/namespaces/kube-system/jobs", () =>
+      sim.later(100, sim.inject("apiUnreachable")),
+    );
+    await expectStop(sim);
   });
 
   test("ends with a patch that only helps once all nodes have it", async () => {

@@ -34,6 +34,7 @@ import {
   allProbes,
   isOptional,
   isOverdue,
+  isUnanswered,
   networkProbes,
   type ProbedNode,
   podSeconds,
@@ -87,6 +88,10 @@ export async function findWorkingProbes(
   const test = async (probed: ProbedNode) => {
     const { hostname } = probed.node;
     const results = await tryProbes(context, probed, { known: known[hostname], isReady: true });
+    const unanswered = typesOf(results.filter(isUnanswered));
+    // An outage of the Kubernetes API must not turn the probes off for the whole rollout.
+    if (unanswered.length > 0)
+      results.push(...(await withApi(context, () => runProbes(context, probed, unanswered))));
     const passed = typesOf(results.filter(({ status }) => status === "True"));
     return {
       hostname,

@@ -79,6 +79,9 @@ export const isOptional = (type: ConditionType) => type === "EgressWorks";
 /** Whether a probe has no result, because its test pod was too slow. */
 export const isOverdue = ({ reason }: Condition) => reason === "Overdue";
 
+/** Whether a probe has no result, because a request has failed. */
+export const isUnanswered = ({ reason }: Condition) => reason === "RequestFailed";
+
 /**
  * Finds out which probes work on a node before a change. A probe without a clear result gets up to
  * three attempts, so that a lost request or a slow pod does not turn the probe off.
@@ -98,7 +101,6 @@ export async function tryProbes(
   );
   let results = await runProbes(context, probed, types);
   let earlier: readonly Condition[] = [];
-  const isUnanswered = ({ reason }: Condition) => reason === "RequestFailed";
 
   for (const seconds of [podSeconds.usual, podSeconds.slow]) {
     const canPull = results.some(({ type, status }) => type === "ImagePulls" && status === "True");
