@@ -90,9 +90,10 @@ export function assertNotCommitted(root: string, ...paths: string[]): void {
   // macOS ignores the case and the Unicode form of names.
   const fold = (path: string) => `${path.normalize("NFD").toUpperCase()}${sep}`;
   const own = paths.map((path) => fold(resolve(path)));
-  const tracked = listTracked(findGitRoot(resolve(root))).find((file) =>
-    own.some((path) => path.startsWith(fold(file)) || fold(file).startsWith(path)),
-  );
+  const tracked = listTracked(findGitRoot(resolve(root))).find((file) => {
+    const folded = fold(file);
+    return own.some((path) => path.startsWith(folded) || folded.startsWith(path));
+  });
   if (!tracked) return;
   if (statLink(tracked)) throw committedLinkError(tracked);
   const name = relative(".", tracked);

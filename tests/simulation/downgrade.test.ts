@@ -4,24 +4,20 @@ import { describe, expect, test } from "vitest";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import {
   converge,
-  disruptionsOf,
   expectFailed,
   expectStopped,
   previewText,
   smallCluster,
+  upgradedBy,
 } from "./helpers.ts";
 import { brokenReleases } from "./model/machine-config.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { downgradesFrom } from "./stack.ts";
 import { oneRunNamesOf } from "./stops.ts";
-import type { RunResult } from "./user.ts";
 
 const initial = { talosVersion: "v1.14.1", kubernetesVersion: "v1.35.1" };
 const newer = { talosVersion: "v1.14.2", kubernetesVersion: "v1.35.2" };
 const both = { allow: downgradesFrom(Object.values(newer)) };
-
-const upgradedBy = (run: RunResult) =>
-  disruptionsOf(run).flatMap((call) => /^upgrade (.*)/.exec(call)?.[1] ?? []);
 
 /** A cluster that was upgraded two hours ago, and whose stack file has been reverted. */
 async function reverted(versions: Partial<typeof newer>, setup?: Setup) {

@@ -3,15 +3,14 @@
 import { describe, expect, test } from "vitest";
 import {
   converge,
-  disruptionsOf,
   expectFailed,
   expectStopped,
   previewText,
   recordCalls,
+  upgradedBy,
 } from "./helpers.ts";
 import { type Setup, Simulation } from "./simulation.ts";
 import { actionsOf } from "./stops.ts";
-import type { RunResult } from "./user.ts";
 
 const [older, newer] = ["v1.13.9", "v1.14.1"];
 const back = { allow: [`downgrade/${newer}`] };
@@ -23,8 +22,6 @@ const createCluster = (setup?: Setup) =>
     ...setup,
     stack: { talosVersion: older, ...setup?.stack },
   });
-const upgradedBy = (run: RunResult) =>
-  disruptionsOf(run).flatMap((call) => /^upgrade (.*)/.exec(call)?.[1] ?? []);
 
 /** Runs an upgrade that breaks a driver on one node, and undoes the edit. */
 async function haltAt(hostname: string, setup?: Setup, kubernetesVersion?: string) {
@@ -70,7 +67,7 @@ describe("a control plane node", () => {
     expectStopped(await sim.up(back), ["blocked", "[etcd-downgrade] c1"]);
   });
 
-  test("is told to run again if its old config alone does not repair it", async () => {
+  test("is downgraded in a second run if the previous config does not repair the node", async () => {
     const sim = await createCluster();
     sim.stack.node("c1").talosVersion = newer;
     sim.stack.patch("etcFile", "c1");
