@@ -180,6 +180,16 @@ describe("the plan", () => {
     expect(await previewText(sim)).toContain("no worker can go back either");
   });
 
+  test("says that such a Kubernetes binds all nodes, even if etcd keeps its version", async () => {
+    const sim = await createCluster({
+      stack: { talosVersion: "v1.12.6", kubernetesVersion: "v1.35.1" },
+    });
+    sim.stack.talosVersion = older;
+    expect((await sim.preview()).shown.noWayBack).toBeUndefined();
+    sim.stack.kubernetesVersion = "v1.36.0";
+    expect(await previewText(sim)).toContain("no node can go back to Talos 1.12");
+  });
+
   test("marks nothing while a member is paused and off", async () => {
     const sim = await createCluster();
     sim.inject("unreachable", "c3");

@@ -198,6 +198,12 @@ function formatPlannedWork(plan: Plan): string[] {
 /** Returns the note below the Talos upgrade that cannot be undone. Empty for any other action. */
 function formatNoWayBack(action: Action, { shown: { noWayBack } }: Plan): string[] {
   if (action.type !== "upgrade" || action.hostname !== noWayBack?.hostname) return [];
+  if (noWayBack.cause === "kubernetes")
+    return [
+      `  With the new Kubernetes, no node can go back to Talos ${minorIn(action.from)}. ` +
+        "To avoid that, upgrade Talos first.",
+    ];
+
   const { canary, bindsWorkers } = noWayBack;
   const advice = bindsWorkers
     ? "With the new Kubernetes, no worker can go back either. To avoid that, upgrade Talos first."

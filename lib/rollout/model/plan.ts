@@ -260,14 +260,21 @@ interface Shown {
   readonly expectedStops: readonly string[];
 }
 
-/** The Talos upgrade after which the control plane cannot return to its previous minor version. */
-export interface NoWayBack {
-  readonly hostname: string;
-  /** A worker on which to try the new version first. Undefined if a node already runs that version. */
-  readonly canary?: string;
-  /** Whether the run's new Kubernetes needs the new Talos, so that no worker can go back either. */
-  readonly bindsWorkers?: boolean;
-}
+/**
+ * Why the control plane cannot return to its previous minor version of Talos after this run: etcd
+ * converts its data, or else the new Kubernetes needs the new Talos. `hostname` is the last control
+ * plane node to be upgraded.
+ */
+export type NoWayBack =
+  | { readonly cause: "kubernetes"; readonly hostname: string }
+  | {
+      readonly cause: "etcd";
+      readonly hostname: string;
+      /** A worker on which to try the new version first. Undefined if a node already runs it. */
+      readonly canary?: string;
+      /** Whether the run's new Kubernetes needs the new Talos, so that no worker can go back. */
+      readonly bindsWorkers?: boolean;
+    };
 
 /** A difference between a Helm release and its files (releases/plan.ts). */
 export interface ReleaseChange {

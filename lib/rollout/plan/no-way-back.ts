@@ -8,8 +8,8 @@ import type { Observed } from "../observe/observe.ts";
 import { runningNodes, runningTalosVersion } from "../observe/running.ts";
 
 /**
- * Finds the upgrade that gives the last member a new minor version of etcd, upon which etcd converts
- * its data. Undefined if a member stays behind, or if etcd is known to keep its minor version.
+ * Finds the upgrade that gives the last member a new minor version of Talos. Undefined if a member
+ * stays behind, or if both etcd and the declared Kubernetes are known to work with the old version.
  */
 export function findNoWayBack(
   actions: readonly Action[],
@@ -28,15 +28,19 @@ export function findNoWayBack(
 
   const isBehind = (node: NodeSpec) =>
     minorOf(runningTalosVersion(node, observed) ?? last.to) < minorOf(last.to);
+  if (members.filter(isBehind).length > upgrades.length) return undefined;
+
+  const { hostname } = last;
+  const needsNewTalos = findIncompatibility(last.from, declared.kubernetesVersion) !== undefined;
   const etcd = etcdVersionOf(last.to, member.node.machineConfig);
   const keepsEtcd = etcd && etcd === etcdVersionOf(last.from, member.observedNode.active);
-  if (keepsEtcd || members.filter(isBehind).length > upgrades.length) return undefined;
+  if (keepsEtcd) return needsNewTalos ? { cause: "kubernetes", hostname } : undefined;
 
   const worker = running.find(({ node }) => !isControlPlane(node) && !node.paused)?.node;
   return {
-    hostname: last.hostname,
+    cause: "etcd",
+    hostname,
     canary: running.every(({ node }) => isBehind(node)) ? worker?.hostname : undefined,
-    bindsWorkers:
-      worker && findIncompatibility(last.from, declared.kubernetesVersion) !== undefined,
+    bindsWorkers: worker && needsNewTalos,
   };
 }
