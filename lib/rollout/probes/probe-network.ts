@@ -5,6 +5,7 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { Pod } from "../../clients/kubernetes/types.ts";
+import { portOf } from "../../clients/net/proxy.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { readSetting } from "../../machine-config/read.ts";
 import { firstHopTo } from "../../machine-config/registry-host.ts";
@@ -172,7 +173,7 @@ export async function connectFromTestPod(
 ): Promise<NetworkOutcome> {
   const url = firstHopTo("registry.k8s.io", config);
   if (!url || isLoopback(hostOf(url)) || !mayProbe(context, hostOf(url))) return "not-applicable";
-  const [host, port] = [hostOf(url), url.port || (url.protocol === "https:" ? "443" : "80")];
+  const [host, port] = [hostOf(url), String(portOf(url))];
   const container = {
     image: busyBoxImage,
     command: ["sh", "-c", connectScript, host, port],

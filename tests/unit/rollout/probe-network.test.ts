@@ -4,6 +4,7 @@ import type { ContainerStatus } from "../../../lib/clients/kubernetes/types.ts";
 import type { Fault } from "../../../lib/rollout/model/conditions.ts";
 import type { Context } from "../../../lib/rollout/model/context.ts";
 import {
+  connectFromTestPod,
   judgeConnectError,
   judgeLookup,
   resolveInTestPod,
@@ -80,4 +81,19 @@ test("a test pod tolerates every taint, and has neither a token nor privileges",
       { securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ["ALL"] } } },
     ],
   });
+});
+
+test.each([
+  ["http://proxy", "80"],
+  ["socks5://proxy", "1080"],
+  ["http://proxy:3128", "3128"],
+])("a pod on a node behind %s connects to port %s", async (proxy, port) => {
+  const request = vi.fn().mockRejectedValue(new ApiError(403, "forbidden"));
+  const api = { request } as unknown as KubernetesClient;
+  const config = `machine: { env: { https_proxy: "${proxy}" } }`;
+  const context = { overrides: {} } as Context;
+  const probe = connectFromTestPod(context, api, { nodeName: "w1", config }, 30);
+  await expect(probe).rejects.toThrow("forbidden");
+  const job = request.mock.lastCall?.[1].body;
+  expect(job.spec.template.spec.containers[0].command.slice(-2)).toEqual(["proxy", port]);
 });
