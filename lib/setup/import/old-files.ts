@@ -1,5 +1,5 @@
 /** Finds the files from which another tool has generated an imported cluster's machine configs. */
-import { existsSync, globSync, lstatSync, statSync } from "node:fs";
+import { existsSync, globSync, lstatSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Repository } from "../../config/apps/flux/repository.ts";
 import { listTree } from "../../config/machines/patches.ts";
@@ -9,6 +9,7 @@ import {
   mainFiles as mainFileNames,
 } from "../../config/previous-tools.ts";
 import { attempt, UserError } from "../../util/errors.ts";
+import { explainFailure } from "../../util/files.ts";
 import { isIgnored, isInside } from "../../util/git.ts";
 import { exists, readOptionalText, resolveInRepository } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
@@ -21,6 +22,8 @@ const companions = ["patches", "talenv{,.sops}.{yaml,yml}", "schematic*.{yaml,ym
 /** The folders of TOPF's patches, for all nodes, for each role and for single nodes. */
 const topfFolders = ["all", "control-plane", "worker", "node"];
 
+const isDirectory = (path: string) => existsSync(path) && statSync(path).isDirectory();
+
 /**
  * Returns the files and folders that phoebe does not read, so that an edit there has no effect. The
  * paths are relative to the project, and those of folders end in "/".
@@ -32,7 +35,6 @@ export function findOldFiles(root: string, clusterName: string, used: readonly s
   const beside = [root, ...mainFiles.map(dirname)].flatMap((cwd) =>
     globSync(companions, { cwd }).map((name) => join(cwd, name)),
   );
-  const isDirectory = (path: string) => existsSync(path) && statSync(path).isDirectory();
   const isUsed = (path: string) => used.some((other) => isInside(path, resolve(root, other)));
   return [...new Set([...mainFiles, ...beside.sort(), ...mainFiles.flatMap(patchesNamedBy)])]
     .filter((path) => !isUsed(path))
@@ -53,6 +55,36 @@ function patchesNamedBy(path: string): string[] {
         ([, name = ""]) => name,
       );
   return names.map((name) => join(folder, name)).filter(exists);
+}
+
+/**
+ * Lists the single files that the old tool may have read: those in the old folders, even behind a
+ * link, and the patches that a `talconfig.yaml` refers to, even if they are missing.
+ *
+ * @param oldFiles - The result of {@link findOldFiles}. The returned paths have the same base.
+ */
+export function listOldInputs(root: string, oldFiles: readonly string[]): string[] {
+  // The depth is limited, because a link can lead back to its own folder.
+  const expand = (path: string, depth: number): string[] => {
+    const absolute = resolve(root, path);
+    if (!isDirectory(absolute)) return exists(absolute) ? [path] : [];
+    if (depth === 0) return [];
+    return explainFailure(path, () => readdirSync(absolute))
+      .filter((name) => !name.startsWith("."))
+      .flatMap((name) => expand(join(path, name), depth - 1));
+  };
+  const named = oldFiles
+    .filter((path) => basename(path).startsWith("talconfig."))
+    .flatMap((path) => patchFilesIn(resolve(root, path)))
+    .map((path) => relative(root, path));
+  return [...new Set([...oldFiles.flatMap((path) => expand(path, 3)), ...named])];
+}
+
+/** Returns the patch files that a `talconfig.yaml` refers to, outside comments and without variables. */
+function patchFilesIn(path: string): string[] {
+  const text = readOptionalText(dirname(path), basename(path)) ?? "";
+  const names = text.replace(/(^|\s)#.*/g, "").match(/(?<=["']@)[\w./-]+\.(ya?ml|json)(?=["'])/g);
+  return (names ?? []).map((name) => resolve(dirname(path), name));
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Reads the values that a repository keeps private, so that an import can hide them. */
-import { existsSync, globSync, lstatSync } from "node:fs";
+import { existsSync, globSync, realpathSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { parseEnv } from "node:util";
 import { argv } from "../../clients/arguments.ts";
@@ -14,7 +14,7 @@ import { listFiles } from "../../util/git.ts";
 import { exists, readExternalFile } from "../../util/reader.ts";
 import { stringsIn } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
-import { isAmong } from "./old-files.ts";
+import { isAmong, listOldInputs } from "./old-files.ts";
 import { resemblesPatch } from "./old-patches.ts";
 import { withoutExpressions } from "./talconfig.ts";
 
@@ -30,6 +30,10 @@ export interface PrivateFile {
 
 /** Whether a file in YAML or JSON is encrypted with SOPS. */
 const isSopsFile = (text: string) => isSopsEncrypted(text) || /^\s*\{.*"sops": *\{/s.test(text);
+
+/** talhelper's encrypted variables count even if they are damaged, or were left decrypted. */
+const needsSops = (path: string, text: string) =>
+  isSopsFile(text) || (/(^|\/)talenv\.sops\.ya?ml$/.test(path) && /^[^#\n]*:/m.test(text));
 
 /** Whether a SOPS file may be a patch. Unlike a Kubernetes object, a patch has no metadata. */
 const mayBePatch = (text: string) =>
@@ -51,21 +55,22 @@ export async function readPrivateFiles(
   further: readonly string[],
 ): Promise<PrivateFile[]> {
   const isOld = (path: string) => isAmong(oldFiles, path);
-  const patterns = oldFiles.map((path) => path.replace(/\/$/, "/{*,*/*,*/*/*}"));
-  const unlisted = globSync(patterns, { cwd: root })
+  const inputs = listOldInputs(root, oldFiles);
+  const unlisted = inputs
     .filter((path) => /\.(ya?ml|json)$/.test(path) && !files.has(path))
     .filter((path) => !mainFiles.includes(basename(path)))
     .map((path) => resolve(root, path))
     .filter((path) => existsSync(path));
-  // `files` also lacks what git has as JSON, or in a folder whose name starts with a dot.
-  const tracked = listFiles(root, "--cached", "--", ":/").map((path) => resolve(root, path));
-  const inGit = unlisted.filter((path) => tracked.includes(path) && lstatSync(path).isFile());
+  // `files` also lacks what git has as JSON, behind a link, or in a folder that starts with a dot.
+  const realRoot = realpathSync(root);
+  const tracked = listFiles(root, "--cached", "--", ":/").map((path) => resolve(realRoot, path));
+  const inGit = unlisted.filter((path) => tracked.includes(realpathSync(path)));
   const ignored = unlisted.filter((path) => !inGit.includes(path));
   const encrypted = [
     ...[...files].filter(([path, text]) => isOld(path) || mayBePatch(text)),
     ...inGit.map((path) => [path, readExternalFile(path).toString()] as const),
   ]
-    .filter(([, text]) => isSopsFile(text) && !holdsClusterSecrets(text))
+    .filter(([path, text]) => needsSops(path, text) && !holdsClusterSecrets(text))
     .map(([path]) => resolve(root, path));
   // An ignored file may be generated from a template, whose own values are no secret.
   const readIgnored = (path: string) => {
@@ -89,9 +94,7 @@ export async function readPrivateFiles(
   ]);
 
   const read: PrivateFile[] = [];
-  const failures = findBrokenLinks(root, patterns).map(
-    (path) => `  ${relative(".", path)}: is a broken link. Restore its target.`,
-  );
+  const failures = describeMissingInputs(root, inputs, files);
   for (const [path, reader] of readers) {
     try {
       read.push(await reader(path));
@@ -112,13 +115,25 @@ export async function readPrivateFiles(
   );
 }
 
-/** Finds the broken links among the old files, and among the templates of `talenv` beside them. */
-function findBrokenLinks(root: string, patterns: readonly string[]): string[] {
-  const old = globSync(patterns, { cwd: root });
-  const variables = [".", ...old.map(dirname)].map((folder) => join(folder, "talenv.*"));
-  return [...new Set([...old, ...globSync(variables, { cwd: root })])]
-    .map((path) => resolve(root, path))
-    .filter((path) => exists(path) && !existsSync(path));
+/**
+ * Describes each missing patch or broken link among the old tool's inputs, and among the templates
+ * of `talenv` beside them. A patch that a template generates is not missing.
+ */
+function describeMissingInputs(
+  root: string,
+  inputs: readonly string[],
+  files: ReadonlyMap<string, string>,
+): string[] {
+  const variables = [".", ...inputs.map(dirname)].map((folder) => join(folder, "talenv.*"));
+  const generated = [...files.keys()].map(outputOf);
+  return [...new Set([...inputs, ...globSync(variables, { cwd: root })])].flatMap((input) => {
+    const path = resolve(root, input);
+    const name = relative(".", path);
+    if (existsSync(path)) return [];
+    if (exists(path)) return `  ${name}: is a broken link. Restore its target.`;
+    if (generated.includes(input)) return [];
+    return `  ${name}: is missing. Restore it, or remove it from your talconfig.`;
+  });
 }
 
 /** Returns the file that a template generates, such as `a.yaml` for `a.yaml.optpl`. */

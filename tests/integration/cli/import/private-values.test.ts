@@ -196,6 +196,45 @@ test("a link to itself counts as broken", async () => {
   expect((await runImport()).stderr).toContain("talenv.sops.yaml: is a broken link");
 });
 
+test.each(["patches/global/vpn.yaml", "../elsewhere/vpn.sops.yaml"])(
+  "the import stops if talconfig.yaml names the missing patch %s",
+  async (path) => {
+    const refused = await repositoryWith({ "talconfig.yaml": `patches: ["@${path}"]` }).runImport();
+    expect(refused).toMatchObject({ exitCode: 1, isWritten: false });
+    expect(refused.stderr).toContain(`  ${path}: is missing`);
+  },
+);
+
+test("a patch is not missing if it is commented out, generated, or named with a variable", async () => {
+  const { stderr, exitCode } = await repositoryWith({
+    "talconfig.yaml": 'patches: ["@./a.yaml", "@./$SITE.yaml"] # "@./old.yaml"',
+    "a.yaml.j2": "machine: {}",
+    "talenv.sops.yaml": "# No variables yet.\n",
+  }).runImport();
+  expect(exitCode, stderr).toBe(0);
+});
+
+test("a talenv.sops.yaml that has lost its metadata stops the import", async () => {
+  const refused = await repositoryWith({
+    "talenv.sops.yaml": "DOMAIN: hidden.example",
+  }).runImport();
+  expect(refused).toMatchObject({ exitCode: 1, isWritten: false });
+  expect(refused.stderr).toContain("  talenv.sops.yaml: ");
+});
+
+test.each([
+  ["private", true],
+  ["shared", false],
+])("the values behind a link to the folder %s are hidden: %s", async (folder, isHidden) => {
+  const { root, runImport } = repositoryWith({ [`${folder}/vpn.yaml`]: JSON.stringify(vpn) });
+  mkdirSync(join(root, "patches"), { recursive: true });
+  symlinkSync(`../${folder}`, join(root, "patches/site"));
+  git(root, "add", "--all");
+  const { stderr, exitCode, committed } = await runImport();
+  expect(exitCode, stderr).toBe(0);
+  expect(committed.includes("vpn.hidden")).toBe(!isHidden);
+});
+
 test("an ignored patch stays out of git, even behind a link", async () => {
   const { root, runImport } = repositoryWith({
     "private/site.yaml":
