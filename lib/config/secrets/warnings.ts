@@ -36,8 +36,7 @@ export function privateSecretsIn(path: string, text: string): string[] {
     .filter(looksSecret)
     .map(({ value }) => value);
   if (values.length === 0) return [];
-  const risk = findCommitRisk(path);
-  return !risk || risk.type === "unknown" ? values : [];
+  return findCommitRisk(path)?.type === "tracked" ? [] : values;
 }
 
 function looksSecret({ value, path, isKey }: Scalar): boolean {
