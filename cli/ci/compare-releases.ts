@@ -12,7 +12,7 @@ import { readSettingsOffline, type StackRef } from "../../lib/config/resolve-set
 import { compareObjects, describeObject } from "../../lib/releases/diff.ts";
 import { fetchAll } from "../../lib/releases/rebuild/check.ts";
 import { hookOf, renderSources } from "../../lib/releases/rebuild/sources.ts";
-import { findGitRoot, isIgnored, isInside } from "../../lib/util/git.ts";
+import { findGitRoot, isInside, isUnchangedSince } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { readExternalFile } from "../../lib/util/reader.ts";
 import { withCheckout } from "../render-diff.ts";
@@ -25,13 +25,17 @@ export function compareReleases(commit: string): Promise<ReleaseDiff[]> {
   return withCheckout(commit, async (baseRoot, _folder, signal) => {
     const diffs: ReleaseDiff[] = [];
     for (const ref of namedOrAllStacks(undefined))
-      diffs.push(...(await compareStack(ref, baseRoot)));
+      diffs.push(...(await compareStack(ref, commit, baseRoot)));
     signal.throwIfAborted();
     return diffs;
   });
 }
 
-async function compareStack(ref: StackRef, baseRoot: string): Promise<ReleaseDiff[]> {
+async function compareStack(
+  ref: StackRef,
+  commit: string,
+  baseRoot: string,
+): Promise<ReleaseDiff[]> {
   const [old, next] = [readReleases(baseRoot, ref), readReleases(projectRoot, ref)];
   const [oldMirror, mirror] = [baseRoot, projectRoot].map(
     (root) => readCluster(root, ref)?.chartMirror,
@@ -40,17 +44,19 @@ async function compareStack(ref: StackRef, baseRoot: string): Promise<ReleaseDif
     ([key, release]) =>
       !isDeepStrictEqual(inputsOf(old.get(key)), inputsOf(next.get(key))) ||
       oldMirror !== mirror ||
-      (mirror && hasOtherArchive(baseRoot, join(mirror, archiveNameOf(release)))),
+      (mirror && hasOtherArchive(commit, baseRoot, join(mirror, archiveNameOf(release)))),
   );
   if (changed.length === 0) return [];
 
   const { stack } = await readStackOffline(ref);
-  // If the mirror is committed, only the other commit may have the old archive.
-  const hasMirror = oldMirror && existsSync(resolve(baseRoot, oldMirror));
   const renderOld = (release: Release) => {
-    // An archive that this commit has supplied must not be compared with itself.
-    const isNew = oldMirror && hasOtherArchive(baseRoot, join(oldMirror, archiveNameOf(release)));
-    const root = hasMirror || isNew ? baseRoot : projectRoot;
+    // If the mirror is committed, only the other commit may have the old archive. An archive that
+    // this commit has supplied must not be compared with itself.
+    const archive = oldMirror && join(oldMirror, archiveNameOf(release));
+    const usesBase =
+      archive &&
+      (existsSync(resolve(baseRoot, archive)) || hasOtherArchive(commit, baseRoot, archive));
+    const root = usesBase ? baseRoot : projectRoot;
     return renderAlone(root, { ...stack, chartMirror: oldMirror }, release);
   };
   const diffs: ReleaseDiff[] = [];
@@ -79,10 +85,11 @@ function readReleases(root: string, ref: StackRef): Map<string, Release> {
 }
 
 /** Whether an archive in a committed `chartMirror` is new, or differs from the other commit's. */
-function hasOtherArchive(baseRoot: string, archive: string): boolean {
+function hasOtherArchive(commit: string, baseRoot: string, archive: string): boolean {
   const [old, next] = [resolve(baseRoot, archive), resolve(projectRoot, archive)];
   if (!isInside(findGitRoot(projectRoot), next) || !existsSync(next)) return false;
-  if (!existsSync(old)) return !isIgnored(projectRoot, archive);
+  // The other commit's checkout also lacks submodules and ignored files.
+  if (!existsSync(old)) return !isUnchangedSince(projectRoot, commit, next);
   return !readExternalFile(old).equals(readExternalFile(next));
 }
 

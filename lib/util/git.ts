@@ -34,6 +34,24 @@ export function matchesIndex(folder: string, paths: readonly string[]): boolean 
 }
 
 /**
+ * Whether git confirms that nothing at or above an existing path has changed since a commit. That
+ * covers a submodule, and both a symbolic link and its target.
+ */
+export function isUnchangedSince(folder: string, commit: string, path: string): boolean {
+  const root = findGitRoot(folder);
+  const options = ["--name-only", "-z", "--no-renames", "--ignore-submodules=dirty"];
+  const { status, stdout } = runGit(root, "diff", ...options, "--end-of-options", commit, "--");
+  const changed = stdout
+    .split("\0")
+    .filter(Boolean)
+    .map((name) => join(root, name));
+  const real = realpathSync(path);
+  const leadsToPath = (each: string) =>
+    isInside(each, path) || (existsSync(each) && isInside(realpathSync(each), real));
+  return status === 0 && !changed.some(leadsToPath);
+}
+
+/**
  * Returns the result of `git ls-files`, which is empty outside a repository.
  *
  * @throws {UserError} If git fails in a repository, as it does in one that another user owns.

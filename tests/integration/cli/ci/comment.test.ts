@@ -1,6 +1,6 @@
 /** The verdict and the diff of the pull request comment. A guide quotes `comment.md`. */
 
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
@@ -187,6 +187,38 @@ test("an archive that is forced into an ignored mirror is not compared with itse
 
   await run("ci", "check", "out", "--base", "HEAD");
   expect((await run("ci", "comment", "out")).stdout).toContain("The objects were not compared");
+});
+
+/** Commits the removal of the mirror, which stays on disk. Returns the project and its check. */
+async function untrackMirror() {
+  const { root, run } = await commitMirror();
+  git(root, "rm", "-r", "--cached", "mirror");
+  git(root, "commit", "--message=untrack");
+  const comment = async () => {
+    await run("ci", "check", "out", "--base", "HEAD");
+    return (await run("ci", "comment", "out")).stdout;
+  };
+  return { root, comment };
+}
+
+test("a mirror in a submodule counts as changed only once the submodule has", async () => {
+  const { root, comment } = await untrackMirror();
+  await commitAll(join(root, "mirror"));
+  await commitAll(root);
+  expect(await comment()).toContain("### ✅");
+
+  git(join(root, "mirror"), "commit", "--allow-empty", "--message=next");
+  expect(await comment()).toContain("a new archive");
+});
+
+test("a mirror behind a link counts as changed only once a commit supplies its archive", async () => {
+  const { root, comment } = await untrackMirror();
+  renameSync(join(root, "mirror"), join(root, "elsewhere"));
+  symlinkSync("elsewhere", join(root, "mirror"));
+  expect(await comment()).toContain("### ✅");
+
+  git(root, "add", "elsewhere");
+  expect(await comment()).toContain("a new archive");
 });
 
 test("a pull request that commits an archive to the cache fails its check", async () => {
