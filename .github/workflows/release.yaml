@@ -56,5 +56,6 @@ jobs:
           COMMIT: ${{ github.event.workflow_run.head_sha }}
         run: |
           awk -v heading="## ${TAG#v}" '/^## / { on = ($0 == heading); next } on' CHANGELOG.md |
+            sed "s#](docs/#]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$TAG/docs/#g" |
             gh release create "$TAG" "$RUNNER_TEMP"/release/* \
               --target "$COMMIT" --title "$TAG" --notes-file -
