@@ -53,9 +53,11 @@ export type Manifest = Partial<
     Record<"bin" | "scripts" | "dependencies" | "devDependencies", Partial<Record<string, string>>>
 > & { private?: boolean };
 
-/** Replaces a folder's `package.json`. */
-export const writeManifest = (root: string, manifest: Manifest) =>
-  writeAtomically(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
+/** Replaces a folder's `package.json`, and keeps its indentation. */
+export function writeManifest(root: string, manifest: Manifest): void {
+  const indent = readOptionalText(root, "package.json")?.match(/^[ \t]+(?=")/m)?.[0] ?? 2;
+  writeAtomically(join(root, "package.json"), `${JSON.stringify(manifest, undefined, indent)}\n`);
+}
 
 /** Reads a folder's `package.json`. A missing file counts as empty. */
 export function readManifest(root: string): Manifest {

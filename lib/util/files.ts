@@ -125,6 +125,7 @@ export function explainFailure<T>(name: string, action: () => T): T {
       ENOENT: "does not exist",
       ENOTDIR: "cannot be read: its path has a file where a folder is expected",
       EISDIR: "is a folder, not a file",
+      EEXIST: "is a file, not a folder",
     };
     throw new UnreadableError(name, reasons[String(code)] ?? `cannot be read: ${description}`);
   }

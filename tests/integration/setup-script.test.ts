@@ -23,3 +23,9 @@ test("a folder with another program is left as it is", async () => {
   expect((await setUp(folder)).stderr).toContain("Install phoebe in a folder of its own");
   expect(readdirSync(folder)).toEqual(before);
 });
+
+test("a file is not taken for a folder", async () => {
+  expect((await setUp(`${project({ talos: "" })}/talos`)).stderr).toContain(
+    "is a file, not a folder",
+  );
+});

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { writeProject } from "../../../lib/setup/project.ts";
+import { writeManifest, writeProject } from "../../../lib/setup/project.ts";
 import { findProjectRoot } from "../../../lib/util/paths.ts";
 import { project } from "../../project.ts";
 
@@ -57,4 +57,10 @@ describe("writeProject", () => {
     expect(() => writeProject(root)).toThrow("a folder of its own");
     expect(existsSync(join(root, "Pulumi.yaml"))).toBe(false);
   });
+});
+
+test("package.json keeps its indentation", () => {
+  const root = project({ "package.json": '{\n\t"name": "old"\n}\n' });
+  writeManifest(root, { name: "new" });
+  expect(readFileSync(join(root, "package.json"), "utf8")).toBe('{\n\t"name": "new"\n}\n');
 });
