@@ -132,7 +132,7 @@ function describeMissingInputs(
     if (existsSync(path)) return [];
     if (exists(path)) return `  ${name}: is a broken link. Restore its target.`;
     if (generated.includes(input)) return [];
-    return `  ${name}: is missing. Restore it, or remove it from your talconfig.`;
+    return `  ${name}: is missing. Restore it. If no node has it, remove it from talconfig.`;
   });
 }
 
