@@ -28,15 +28,17 @@ export function plainSecretsIn(file: string, text: string): Problem[] {
 }
 
 /**
- * Returns the values that look like secrets in a patch that git does not have. Those of any other
- * patch are not hidden, or a pull request could use them to hide its edits from the preview.
+ * Returns the values that look like secrets in a patch that git ignores. Those of a tracked patch
+ * are not hidden, or a pull request could use them to hide its edits from the preview. A new patch
+ * counts as tracked, or `git add` would change the inputs of Pulumi's resources.
  */
 export function privateSecretsIn(path: string, text: string): string[] {
   const values = scalarsIn(text)
     .filter(looksSecret)
     .map(({ value }) => value);
   if (values.length === 0) return [];
-  return findCommitRisk(path)?.type === "tracked" ? [] : values;
+  const risk = findCommitRisk(path);
+  return !risk || risk.type === "unknown" ? values : [];
 }
 
 function looksSecret({ value, path, isKey }: Scalar): boolean {

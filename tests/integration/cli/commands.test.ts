@@ -150,14 +150,6 @@ describe("an encryption key that a patch has in plain text", () => {
     }
   });
 
-  test("stays hidden if a commit stops git from ignoring the patch", async () => {
-    const { root, run } = projectIgnoring("encryption.yaml");
-    writeFileSync(join(root, ".gitignore"), "");
-    const { stdout } = await run("render");
-    expect(stdout).toContain("key2");
-    expect(stdout).not.toContain(secret);
-  });
-
   test("is shown by render if it is committed, so that a commit cannot hide its edits", async () => {
     expect((await projectIgnoring("").run("render")).stdout).toContain(secret);
   });
