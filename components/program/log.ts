@@ -33,14 +33,25 @@ export function showStatus(text: string, row?: pulumi.Resource): void {
   void pulumi.log.info(filterText(text), row, undefined, true);
 }
 
-/**
- * Adds a row to Pulumi's tree that says how to follow a log. Long types and names push every status
- * off a narrow screen, so the advice is the row's own type and name. Pulumi draws a row for the URN
- * of any message. No resource is registered, and the state does not change.
- */
+/** Adds a row to Pulumi's tree that says how to follow a log. */
 export function showLogRow(path: string): void {
+  showAdviceRow("For progress, tail -F", path);
+}
+
+/** Shows what the plan waits for, and where to find out more. The run has no log yet. */
+export function showPlanningStatus(text: string): void {
+  showStatus(text);
+  showAdviceRow("To see why it waits, run", "phoebe status");
+}
+
+/**
+ * Adds a row to Pulumi's tree that says where to look. Long types and names push every status off a
+ * narrow screen, so the advice is the row's own type and name. Pulumi draws a row for the URN of any
+ * message. No resource is registered, and the state does not change.
+ */
+function showAdviceRow(type: string, name: string): void {
   if (!isPulumiInTerminal()) return;
-  const row = { urn: pulumi.createUrn(path, "For progress, tail -F") };
+  const row = { urn: pulumi.createUrn(name, type) };
   showStatus("in another terminal", row as pulumi.Resource);
 }
 

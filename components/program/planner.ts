@@ -18,7 +18,7 @@ import { type Limits, limitsOf } from "../../lib/rollout/plan/limits.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { bindUpdate, type ConfirmedPreview, limitsFrom } from "./binding.ts";
-import { log, showStatus } from "./log.ts";
+import { log, showPlanningStatus } from "./log.ts";
 import { logRefusedRun } from "./progress.ts";
 import { reportPlan } from "./report.ts";
 
@@ -69,7 +69,7 @@ async function checkProgramTools(cluster: Cluster): Promise<void> {
 
 async function planAndReport(stack: OpenedStack, limits: readonly Limits[]): Promise<PlannedStack> {
   const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
-  const context = connectToObserve(stack, { log: showStatus });
+  const context = connectToObserve(stack, { log: showPlanningStatus });
   const planned = await planStack(context, stack, mode, limits);
   if (planned.plan.work.isNewCluster && planned.plan.prevented.refusals.length === 0)
     await checkNewCluster(planned);

@@ -8,6 +8,7 @@ import {
   log,
   saveEnding,
   showLogRow,
+  showPlanningStatus,
   showStatus,
   throwForPulumi,
 } from "../../../../components/program/log.ts";
@@ -133,4 +134,12 @@ test.each([true, false])("only a terminal gets the row of the log: %s", (isTermi
   onTestFinished(() => print.mockRestore());
   showLogRow("latest");
   expect(print).toHaveBeenCalledTimes(isTerminal ? 1 : 0);
+});
+
+test("a wait of the plan also gets a row that says where to look", () => {
+  vi.mocked(isPulumiInTerminal).mockReturnValueOnce(true);
+  const print = vi.spyOn(console, "log").mockReturnValue();
+  onTestFinished(() => print.mockRestore());
+  showPlanningStatus("waiting for w1");
+  expect(print.mock.calls.join()).toMatch(/waiting for w1.*in another terminal/);
 });
