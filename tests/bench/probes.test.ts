@@ -20,14 +20,14 @@ test("the probes of a control plane node", async () => {
   // A single node has no test of the pod network.
   const probed = { node, config: active, peers: [] };
   const probe = async () =>
-    expect(await findRequiredProbes(context, probed, { isReady: true })).toHaveLength(6);
+    expect(await findRequiredProbes(context, probed, { isReady: true })).toHaveLength(7);
   const samples: number[] = [];
   for (let round = 0; round < 9; round++) samples.push(await measureSeconds(probe));
 
   // They run twice. The second run is inside minReadySeconds, unless that is shorter. The lab runs
   // no container, so a real node adds the start of a sandbox and one request to a registry.
   const seconds = median(samples);
-  report("all six probes of one node, in the lab", `${seconds.toFixed(2)} s`);
+  report("all seven probes of one node, in the lab", `${seconds.toFixed(2)} s`);
   report("  added to a change, at most (minReadySeconds: 0)", `${(2 * seconds).toFixed(2)} s`);
   report(
     "  share of minReadySeconds' default (target: 0.10)",

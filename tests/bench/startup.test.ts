@@ -13,7 +13,7 @@ const node = (args: readonly string[], input?: string) =>
 async function startStep(): Promise<void> {
   const request = JSON.stringify({ kind: "rollout", secrets: [] });
   const { stderr } = await node(["--eval", 'import("phoebe/step")'], request);
-  expect(stderr).toContain("runRolloutStep");
+  expect(stderr).toContain("it has no format version");
 }
 
 const phoebe = async (...args: string[]) =>
