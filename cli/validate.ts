@@ -3,6 +3,7 @@ import { checkTools } from "../lib/config/check-tools.ts";
 import type { Stack } from "../lib/config/load.ts";
 import { previousToolWarnings } from "../lib/config/previous-tools.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
+import { readStackConfig } from "../lib/config/settings.ts";
 import {
   checkRebuild,
   checkRebuildOffline,
@@ -85,6 +86,7 @@ async function validateStack(ref: StackRef, options: ValidateOptions): Promise<V
       releases: stack.releases.length,
       warnings: [
         warning ?? [],
+        readStackConfig(projectRoot, ref.file).warnings,
         stack.warnings,
         previousToolWarnings(projectRoot, ref.file, stack),
       ].flat(),

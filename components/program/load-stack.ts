@@ -4,12 +4,13 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import * as pulumi from "@pulumi/pulumi";
 import { parseCluster } from "../../lib/config/cluster.ts";
-import { type Cluster, isSettingKey } from "../../lib/config/schema.ts";
+import type { Cluster } from "../../lib/config/schema.ts";
 import {
   readStackConfig,
   type Settings,
   secureValuesIn,
   settingsFrom,
+  warnOfMissingPrefix,
 } from "../../lib/config/settings.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
@@ -20,9 +21,6 @@ import { log, throwForPulumi } from "./log.ts";
 import { isMocked, readMockedSettings } from "./mocks.ts";
 import { oncePerRun } from "./once-per-run.ts";
 import { createPlanner } from "./planner.ts";
-
-/** The stack's keys have this prefix, whatever the project is called. */
-const prefix = "phoebe:";
 
 /** The selected stack, validated. Its properties hold no secrets. */
 export interface LoadedStack {
@@ -95,11 +93,7 @@ function describeCluster({ clusterName, endpoint, imageFactoryUrl }: Cluster) {
 
 function readSettings(): Settings {
   const config = pulumi.runtime.allConfig();
-  const projectPrefix = `${pulumi.getProject()}:`;
-  for (const key of projectPrefix === prefix ? [] : Object.keys(config)) {
-    if (!key.startsWith(projectPrefix) || !isSettingKey(key.slice(projectPrefix.length))) continue;
-    log("warn", `${key} is ignored. Cluster settings start with "${prefix}" in every project.`);
-  }
+  for (const warning of warnOfMissingPrefix(config, pulumi.getProject())) log("warn", warning);
   return settingsFrom(config);
 }
 

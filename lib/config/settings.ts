@@ -25,6 +25,8 @@ export interface StackConfig {
   readonly settings: Settings;
   /** Whether the stack imports a Pulumi ESC environment, which can add settings. */
   readonly hasEnvironment: boolean;
+  /** Warnings about settings that have no effect, because they lack the prefix. */
+  readonly warnings: readonly string[];
 }
 
 /**
@@ -49,6 +51,19 @@ export function settingsFrom(config: Readonly<Record<string, unknown>>): Setting
     settings[key] = typeof value === "string" ? decodeSetting(key, value) : value;
   }
   return settings;
+}
+
+/**
+ * Returns a warning for each setting that has the project's name as its prefix, which
+ * `pulumi config set` adds to a bare key. It is no error, because the user's program may read it.
+ */
+export function warnOfMissingPrefix(config: object, projectName: string): string[] {
+  return Object.keys(config).flatMap((qualified) => {
+    const [namespace, key = ""] = qualified.split(":");
+    const isIgnored =
+      namespace === projectName && !qualified.startsWith(prefix) && isSettingKey(key);
+    return isIgnored ? `${qualified} is ignored. Write ${prefix}${key} instead.` : [];
+  });
 }
 
 /**
@@ -89,8 +104,10 @@ export function readStackConfig(root: string, file: string): StackConfig {
       ([key, entry]) => [key, isMapping(entry) ? (entry.default ?? entry.value) : entry] as const,
     )
     .filter(([, value]) => value !== undefined);
+  const config = Object.fromEntries([...defaults, ...qualify(stack.config)]);
   return {
-    settings: settingsFrom(Object.fromEntries([...defaults, ...qualify(stack.config)])),
+    settings: settingsFrom(config),
+    warnings: warnOfMissingPrefix(config, String(project.name)),
     hasEnvironment: Object.keys(stack.environment ?? {}).length > 0,
   };
 }

@@ -1,7 +1,7 @@
 import { chmodSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { stringify } from "yaml";
+import { parse, stringify } from "yaml";
 import { findTool } from "../../../lib/clients/tools.ts";
 import { generateSecrets } from "../../../lib/config/machines/generate.ts";
 import { privateValuesOf } from "../../../lib/config/secrets/bundle.ts";
@@ -98,4 +98,19 @@ test("a newer version in a leftover talconfig.yaml gets a warning", async () => 
   const files = { "Pulumi.home.yaml": stackFile(), "talconfig.yaml": "talosVersion: v1.99.0\n" };
   const { stdout } = await cliProject(files).run("validate");
   expect(stdout).toContain("talconfig.yaml: has talosVersion v1.99.0");
+});
+
+test("a setting that pulumi config set has prefixed with the project's name gets a warning", async () => {
+  const { config } = parse(stackFile());
+  const { run } = cliProject({
+    "Pulumi.yaml": "{ name: ops, runtime: nodejs }",
+    "Pulumi.home.yaml": stringify({
+      config: { ...config, "ops:nodeTimeout": 90, "ops:zone": "a", "aws:endpoint": "b" },
+    }),
+  });
+  const { exitCode, stdout } = await run("validate");
+  expect(stdout.match(/\S+ is ignored.*/g)).toEqual([
+    "ops:nodeTimeout is ignored. Write phoebe:nodeTimeout instead.",
+  ]);
+  expect(exitCode).toBe(0);
 });
