@@ -62,6 +62,8 @@ export type ObservedRelease =
       readonly needsInstall: boolean;
       /** The version that runs, if the release's own files declare another version or other values. */
       readonly differsFrom?: string;
+      /** Set if the release differs, and Flux has not taken it over. */
+      readonly isUnmanaged?: true;
       /** Names the objects that are applied after this release, and do not exist yet. */
       readonly missingObjects: readonly string[];
     };
@@ -244,7 +246,17 @@ async function observeInstall(api: ApiReader, release: Release) {
   const content = deployed && decodeRevision(deployed);
   const differsFrom =
     content && !isAsDeclared(content, release) ? content.chart.metadata.version : undefined;
-  return { lifecycle: "bootstrap", needsInstall: isAbsent, differsFrom, warnings } as const;
+  const isUnmanaged =
+    differsFrom && revisions.every((each) => authorOf(each) !== "helm-controller")
+      ? true
+      : undefined;
+  return {
+    lifecycle: "bootstrap",
+    needsInstall: isAbsent,
+    differsFrom,
+    isUnmanaged,
+    warnings,
+  } as const;
 }
 
 async function observeManaged(api: ApiReader, release: Release): Promise<Observation> {

@@ -102,6 +102,7 @@ export async function planReleases(
           ...versionsOf(release, observed.differsFrom),
           values: [],
           effect: "next-install",
+          isUnmanaged: observed.isUnmanaged,
         });
       continue;
     }

@@ -2,6 +2,7 @@
 
 import { imageSettings } from "../../machine-config/kubernetes-images.ts";
 import { pathsOf } from "../../machine-config/lookup.ts";
+import { pluralize } from "../../util/strings.ts";
 import { truncateToMinor } from "../../util/versions.ts";
 import { type Finding, labeled } from "../model/finding.ts";
 import {
@@ -35,6 +36,18 @@ export function formatPlan(plan: Plan): string[] {
 
 /** Formats what a run does: a summary, and then its steps. Empty if the cluster needs nothing. */
 export function formatWork(plan: Plan): string[] {
+  const { halt } = plan.shown;
+  if (!halt) return formatSteps(plan);
+  if (halt.heldBack.length === 0) return ["The rollout is halted.", ...formatSteps(plan)];
+  const nodes = pluralize(halt.heldBack.length, "node");
+  // The user also confirms the work that is held back, because the halt may end during the run.
+  return [
+    `The rollout is halted. Until the halt has ended, it holds back ${nodes} of this plan.`,
+    ...formatSteps(plan),
+  ];
+}
+
+function formatSteps(plan: Plan): string[] {
   if (plan.shown.comparedWith === "nothing") {
     return [
       ...formatNoAnswer(plan),
@@ -231,11 +244,13 @@ function changesVersion(action: Action): boolean {
 
 /**
  * Selects the actions that get their own line. A config change that only updates the installer
- * image is covered by the line of the node's upgrade.
+ * image is covered by the line of the node's upgrade, and a health check by any line of its node.
  */
 function withOwnLine(actions: readonly Action[]): Action[] {
-  const ofNode = ({ hostname }: Action) => actions.filter((other) => other.hostname === hostname);
-  return actions.filter((action) => !onlyFollowsUpgrade(action, ofNode(action)));
+  return actions.filter((action) => {
+    const ofNode = actions.filter(({ hostname }) => hostname === action.hostname);
+    return action.type === "verify" ? ofNode.length === 1 : !onlyFollowsUpgrade(action, ofNode);
+  });
 }
 
 function formatUnread(plan: Plan, row: (subject: string, text: string) => string): string[] {
@@ -266,12 +281,27 @@ export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): bool
   );
 }
 
-/** Whether a change only updates an image for an upgrade that the plan already lists. */
+/** Whether an action only writes the Talos version and schematic that a node gets into its config. */
+export const onlyRecordsUpgrade = (action: Action, plan: Plan) =>
+  action.type === "config" &&
+  action.mode === "live" &&
+  action.changes.length > 0 &&
+  action.changes.every((change) => recordsUpgrade(change, plan));
+
+/** Whether an installer image only follows the node's Talos, and still has the same source. */
+function recordsUpgrade({ effect, before = "", after = "" }: ShownChange, plan: Plan): boolean {
+  const sourceOf = (image: string) => image.slice(0, image.lastIndexOf("/") + 1);
+  const hasSameSource = sourceOf(before) !== "" && sourceOf(before) === sourceOf(after);
+  return effect === "version" && hasSameSource && !plan.prevented.postponed.talos;
+}
+
+/** Whether a change only updates an image for an upgrade that is listed, or already done. */
 function isImpliedByUpgrade(change: ShownChange, hostname: string, plan: Plan): boolean {
   const { path, before, after, effect } = change;
   if (effect === "version")
-    return plan.work.actions.some(
-      (action) => action.type === "upgrade" && action.hostname === hostname,
+    return (
+      recordsUpgrade(change, plan) ||
+      plan.work.actions.some((action) => action.type === "upgrade" && action.hostname === hostname)
     );
   const upgrade = plan.work.kubernetesUpgrade;
   const isUpgradedImage = Object.values(imageSettings).some(
@@ -289,7 +319,10 @@ function formatActions(
 ): string[][] {
   const firstWithChanges = new Map<string, string>();
   return actions.map((action) => {
-    const summary = describeAction(action) + quorumNote(action, plan);
+    const notes = quorumNote(action, plan) + healthCheckNote(action, plan);
+    if (onlyRecordsUpgrade(action, plan))
+      return [row(action.hostname, `already upgraded; config: records that${notes}`)];
+    const summary = describeAction(action) + notes;
     const changes = formatChanges(action, plan).map((line) => `  ${line}`);
     const hasList = action.type === "config" || changes.length > 0;
     if (!hasList) return [row(action.hostname, summary)];
@@ -353,7 +386,7 @@ export function describeAction(action: Action): string {
     }
     case "verify":
       // An earlier run changed the node, and ended before its health checks passed.
-      return "left unverified by an earlier run: verified";
+      return "changed by an earlier run: its health is checked";
   }
 }
 
@@ -376,6 +409,13 @@ function formatKubernetesUpgrade(upgrade: PlannedKubernetesUpgrade): string[] {
       ? [`  re-applies manifests, overwriting changes made by others: ${manifests.join(", ")}`]
       : []),
   ];
+}
+
+/** Mentions on a node's first line the health check that an earlier run has left undone. */
+function healthCheckNote(action: Action, { work }: Plan): string {
+  const ofNode = work.actions.filter(({ hostname }) => hostname === action.hostname);
+  const isFirst = ofNode.find(({ type }) => type !== "verify") === action;
+  return isFirst && ofNode.some(({ type }) => type === "verify") ? "; health check first" : "";
 }
 
 function quorumNote(action: Action, { shown }: Plan): string {

@@ -21,9 +21,14 @@ export function formatReleases(releases: readonly ReleaseChange[]): string[] {
   });
 }
 
-function describeEffect({ from, to, values, effect }: ReleaseChange): string[] {
+function describeEffect({ from, to, values, effect, isUnmanaged }: ReleaseChange): string[] {
   const cause = from === to ? "values" : `${from ?? "not deployed"} → ${to}`;
   if (effect === "unknown") return [`${cause}: the effect is not known`];
+  if (isUnmanaged)
+    return [
+      `${cause}: only applies to a rebuild`,
+      "Flux does not manage it. To apply edits, set lifecycle: managed in its release.yaml.",
+    ];
   if (effect === "next-install")
     return [`${cause}: only applies to a rebuild, because the release is left to Flux`];
   if (!from) return [`new: installs ${to}`];

@@ -248,6 +248,8 @@ interface Shown {
   readonly hasRecentSnapshot: boolean;
   readonly apiInterruption?: ApiInterruption;
   readonly noWayBack?: NoWayBack;
+  /** Present if the rollout is halted. `heldBack` lists the nodes that have to wait for its end. */
+  readonly halt?: { readonly heldBack: readonly string[] };
   readonly releases: readonly ReleaseChange[];
   readonly paused: readonly PausedNode[];
   readonly unread: readonly UnreadNode[];
@@ -295,6 +297,8 @@ export interface ReleaseChange {
       }[]
     | "unknown"
     | "next-install";
+  /** Whether the release is left to Flux, although Flux has not taken it over. */
+  readonly isUnmanaged?: boolean;
 }
 
 /** A paused node, and its pending actions. */

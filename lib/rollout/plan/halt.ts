@@ -12,10 +12,13 @@ import {
   type ProposedChange,
   replacedValuesOf,
 } from "../health/halt.ts";
-import type { Baseline } from "../model/baseline.ts";
+import { type ClusterHealth, findRegressions, mayClear } from "../health/regressions.ts";
+import { baselineFor } from "../health/take-baseline.ts";
+import { type Baseline, releasesIn } from "../model/baseline.ts";
 import { isControlPlane } from "../model/declared.ts";
 import { aboutNodes, type Finding, warning } from "../model/finding.ts";
 import { imageIdOf, isUnverified } from "../model/node-state.ts";
+import type { Plan } from "../model/plan.ts";
 import {
   baselineIn,
   isObservedBroken,
@@ -44,6 +47,27 @@ export function haltedBaselineOf(sources: PlanSources): Baseline | undefined {
   return baseline && isStillHalted(baseline, sources.workFacts?.health, allowedNamesOf(sources))
     ? baseline
     : undefined;
+}
+
+/**
+ * Describes the halt for a plan's first line. Undefined if there is none. A run that was interrupted
+ * while it waited has stored no halt, so a regression that will not clear by itself counts too.
+ */
+export function findHalt(sources: PlanSources, changes: Changes): Plan["shown"]["halt"] {
+  const { declared, observed, workFacts } = sources;
+  const baseline = baselineIn(observed);
+  if (!baseline) return undefined;
+  // A halt that names neither a node nor a release may have cleared long ago.
+  const isStored =
+    haltedBaselineOf(sources) && [...(baseline.haltedOn ?? []), ...releasesIn(baseline)].length > 0;
+  const hasLastingRegression = (health: ClusterHealth) => {
+    const compared = baselineFor(baseline, health);
+    const regressions = findRegressions(compared, health, { allow: allowedNamesOf(sources) });
+    return !mayClear(compared, health, regressions, declared.cluster.nodeTimeoutSeconds);
+  };
+  if (!isStored && !(workFacts?.health && hasLastingRegression(workFacts.health))) return undefined;
+  const heldBack = findHeldBack(baseline, changes, observed).map(({ hostname }) => hostname);
+  return { heldBack: [...new Set(heldBack)] };
 }
 
 /** Lists the changes of nodes that have to wait until a halt has ended. */

@@ -140,6 +140,18 @@ test.each(["../api/v1/secrets#", "../api/v1", "apps/v1/.."])(
   },
 );
 
+test.each([
+  ["phoebe", revision(1, "deployed", byInstallStep), true],
+  ["Flux", revision(2, "deployed", byFlux), false],
+])(
+  "lifecycle: managed is offered only without Flux: a revision by %s",
+  async (_, deployed, offers) => {
+    const clients = fakeClients([deployed]);
+    const { lines } = await planFor(clients, { lifecycle: "bootstrap", version: "2.1.0" });
+    expect(lines.join().includes("set lifecycle: managed")).toBe(offers);
+  },
+);
+
 test("an edit of a bootstrap release only applies to a rebuild", async () => {
   const clients = fakeClients([revision(1, "deployed", byInstallStep)]);
   const { lines } = await planFor(clients, { lifecycle: "bootstrap", version: "2.1.0" });
