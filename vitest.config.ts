@@ -63,6 +63,7 @@ const longestFiles = [
   "upgrade",
   "apps",
   "flux",
+  "up-command",
   "preview",
   "phoebe",
   "storage",

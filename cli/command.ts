@@ -45,7 +45,7 @@ export class PhoebeCommand extends Command {
     return this.option("-s, --stack <name>", description, parseStack);
   }
 
-  /** Adds `--yes`, for commands that ask before they erase data. */
+  /** Adds `--yes`, for commands that ask before they act. */
   yesOption(): this {
     return this.option("-y, --yes", "do not ask for confirmation; required without a terminal");
   }

@@ -12,10 +12,8 @@ import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
 const toApply = "To apply the stack file, run pulumi up. It shows the plan and asks first.";
 const toPreview = "To see what would change, run pulumi preview. To apply it, run pulumi up.";
 const pulumiCommands = {
-  up: toApply,
   apply: toApply,
   plan: toPreview,
-  preview: toPreview,
   upgrade: "Change talosVersion or kubernetesVersion in the stack file, then run pulumi up.",
 };
 
@@ -45,9 +43,11 @@ export function createProgram(): PhoebeCommand {
   program.commandsGroup("Check a change:");
   defineValidate(program);
   defineRender(program);
+  definePreview(program);
   defineCi(program);
 
   program.commandsGroup("Operate a cluster:");
+  defineUp(program);
   defineStatus(program);
   defineCredentials(program);
   defineBackup(program);
@@ -206,6 +206,35 @@ function defineRender(program: PhoebeCommand): void {
     .runs(async () => (await import("./render.ts")).render);
 }
 
+const refreshHelp = "first read the current state of Pulumi's resources";
+
+function definePreview(program: PhoebeCommand): void {
+  program
+    .command("preview")
+    .summary("run pulumi preview, and show only the plan")
+    .description("Runs pulumi preview, and shows the plan without Pulumi's tree of resources.")
+    .stackOption()
+    .option("--refresh", refreshHelp)
+    .example("phoebe preview --stack home")
+    .runs(async () => (await import("./up/command.ts")).preview);
+}
+
+function defineUp(program: PhoebeCommand): void {
+  program
+    .command("up")
+    .summary("run pulumi up, with a clearer screen")
+    .description(
+      "Runs pulumi up, and shows the plan, one question, a live row for each node and release, " +
+        "and the summary. Either command resumes the other's run. If the plan is empty, the " +
+        "update runs only with --yes.",
+    )
+    .stackOption()
+    .option("--refresh", refreshHelp)
+    .yesOption()
+    .example("phoebe up --stack home")
+    .runs(async () => (await import("./up/command.ts")).up);
+}
+
 function defineStatus(program: PhoebeCommand): void {
   program
     .command("status")
@@ -258,10 +287,11 @@ function defineReboot(program: PhoebeCommand): void {
     .summary("reboot nodes one at a time")
     .description(
       "Drains, reboots and verifies nodes one at a time, with the same safety checks as pulumi " +
-        "up. It does not apply any changes from the stack file.",
+        "up. It does not apply any changes from the stack file. Without hostnames, it asks first.",
     )
     .argument("[hostnames...]", "the nodes to reboot (default: all nodes that are not paused)")
     .stackOption()
+    .yesOption()
     .example("phoebe reboot")
     .example("phoebe reboot worker-1 worker-2")
     .runs(async () => (await import("./reboot.ts")).reboot);

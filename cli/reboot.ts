@@ -3,21 +3,30 @@ import { abortOnSignals } from "../lib/clients/system.ts";
 import { connectStack } from "../lib/operations/plan-stack.ts";
 import { rebootNodes, selectNodes } from "../lib/operations/reboot.ts";
 import { declare } from "../lib/rollout/declare.ts";
+import { isControlPlane, type NodeSpec } from "../lib/rollout/model/declared.ts";
+import { alignColumns } from "../lib/rollout/progress/format.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
+import { askToProceed } from "./prompt.ts";
+import { createRows } from "./rows.ts";
 import { openSelectedStack } from "./stack.ts";
 
 /**
  * Reboots nodes one at a time, and shows the progress.
  *
- * @param requestedHostnames - If empty, all nodes that are not paused are rebooted.
+ * @param requestedHostnames - If empty, all nodes that are not paused are rebooted, once the user
+ *   has confirmed that.
  */
 export async function reboot(
   requestedHostnames: string[],
-  options: { stack?: string },
+  options: { readonly stack?: string; readonly yes?: boolean },
 ): Promise<undefined> {
   const stack = await openSelectedStack(options.stack, ["kubectl"]);
   const { nodes } = declare(stack);
   const selected = selectNodes(nodes, requestedHostnames);
+  if (requestedHostnames.length === 0 && selected.length > 0) {
+    console.log(formatRebootPlan(nodes, selected).join("\n"));
+    if (!options.yes) await askToProceed(`Reboot the cluster ${stack.clusterName}?`);
+  }
 
   const commandFor = (hostnames: string[]) => ["phoebe reboot", ...hostnames].join(" ");
   await withProgress(
@@ -27,8 +36,26 @@ export async function reboot(
       resume: commandFor,
       stack: options.stack,
       cacheDir: stack.cacheDir,
+      display: createRows().display,
       hostnames: selected.map(({ hostname }) => hostname),
     },
     (context) => rebootNodes(context, nodes, selected),
   );
+}
+
+function formatRebootPlan(nodes: readonly NodeSpec[], selected: readonly NodeSpec[]): string[] {
+  const losesQuorum = nodes.filter(isControlPlane).length <= 2;
+  const describe = (node: NodeSpec) =>
+    isControlPlane(node) && losesQuorum
+      ? "reboots (the Kubernetes API is down meanwhile)"
+      : "reboots";
+  return [
+    selected.length === 1
+      ? "1 node reboots."
+      : `${selected.length} nodes reboot, one at a time. An unhealthy node goes first.`,
+    ...alignColumns([
+      ...selected.map((node) => [node.hostname, describe(node)]),
+      ...nodes.filter(({ paused }) => paused).map(({ hostname }) => [hostname, "paused: left out"]),
+    ]),
+  ];
 }

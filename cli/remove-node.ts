@@ -9,6 +9,7 @@ import { trackNode } from "../lib/rollout/model/events.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
+import { createRows } from "./rows.ts";
 import { openSelectedStack } from "./stack.ts";
 
 interface Options extends WipeOptions {
@@ -44,13 +45,16 @@ export async function removeNodeCommand(hostname: string, options: Options): Pro
   }
 
   const how = options.reset ? "reset" : "lost";
+  const rows = createRows();
   const removal = {
     hostname,
     how,
     address: options.address,
     peers: nodes.filter(({ paused }) => !paused).map(refOf),
     eraseData: options.eraseData ?? [],
-    askConsent: promptForConsent(stack.clusterName, [consequences[how]], options),
+    askConsent: rows.hiddenDuring(
+      promptForConsent(stack.clusterName, [consequences[how]], options),
+    ),
   } as const;
   if (options.dryRun)
     return printWipePlan(stack.clusterName, (await planRemoval(connectStack(stack), removal)).plan);
@@ -62,6 +66,7 @@ export async function removeNodeCommand(hostname: string, options: Options): Pro
       command: `phoebe remove-node ${hostname} --${how}${addressOption}`,
       stack: options.stack,
       cacheDir: stack.cacheDir,
+      display: rows.display,
       hostnames: [hostname],
     },
     (context) => trackNode(context, hostname, (tracked) => removeNode(tracked, removal)),

@@ -12,6 +12,7 @@ import { UserError } from "../lib/util/errors.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { findClusterInState } from "./cluster-state.ts";
 import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
+import { createRows } from "./rows.ts";
 import { selectedStack } from "./select-stack.ts";
 import { openSelectedStack } from "./stack.ts";
 
@@ -31,7 +32,8 @@ export async function reset(options: WipeOptions): Promise<undefined> {
     "It is removed from Pulumi's state, so the next pulumi up creates an empty one.",
     ...clusterInState.dependents.map((name) => `${name} depends on it, and also leaves the state.`),
   ];
-  const askConsent = promptForConsent(stack.clusterName, consequences, options);
+  const rows = createRows();
+  const askConsent = rows.hiddenDuring(promptForConsent(stack.clusterName, consequences, options));
 
   await withProgress(
     connectStack(stack, { signal: abortOnSignals() }),
@@ -39,6 +41,7 @@ export async function reset(options: WipeOptions): Promise<undefined> {
       command: "phoebe reset",
       stack: options.stack,
       cacheDir: stack.cacheDir,
+      display: rows.display,
       hostnames: nodes.map(({ hostname }) => hostname),
     },
     (context) =>

@@ -19,6 +19,7 @@ import { assertNoCommittedLink, assertNotCommitted } from "../lib/util/git.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { toStored } from "../lib/util/stored.ts";
 import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
+import { createRows } from "./rows.ts";
 import { openSelectedStack } from "./stack.ts";
 
 /**
@@ -34,12 +35,13 @@ export async function restore(
   const stack = await openSelectedStack(options.stack);
   const { nodes, cluster } = declare(stack);
   const consequences = [`Kubernetes goes back to ${basename(file)}, and the workers reboot.`];
+  const rows = createRows();
   const request = {
     nodes,
     snapshot,
     replace: options.replace,
     eraseData: options.eraseData ?? [],
-    askConsent: promptForConsent(stack.clusterName, consequences, options),
+    askConsent: rows.hiddenDuring(promptForConsent(stack.clusterName, consequences, options)),
     recordStore: recordStoreAt(
       resolve(projectRoot, cluster.backupDir, `${cluster.name}-${cluster.id}.db.restoring`),
     ),
@@ -54,6 +56,7 @@ export async function restore(
       command: `phoebe restore ${file}`,
       stack: options.stack,
       cacheDir: stack.cacheDir,
+      display: rows.display,
       hostnames,
     },
     (context) => restoreCluster(context, request),

@@ -5,7 +5,7 @@ import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
 import type { RunSettings } from "../lib/rollout/model/declared.ts";
 import type { Approval } from "../lib/rollout/model/step.ts";
-import type { StepRequest } from "../lib/steps/protocol.ts";
+import { type StepRequest, stepCommand } from "../lib/steps/protocol.ts";
 import { requestFormat, settingsFormat } from "../lib/steps/stored.ts";
 import { isSourceCheckout } from "../lib/util/paths.ts";
 import { toStored } from "../lib/util/stored.ts";
@@ -90,7 +90,7 @@ export class Step extends Command {
         // The command plugin appends `create` to the interpreter's arguments, also for an update,
         // and quotes `create` in the error of a failed step. The shell takes it as its own name.
         interpreter: ["/bin/sh", "-c", script],
-        create: "phoebe step",
+        create: stepCommand,
         stdin,
         environment: {
           // An approval quotes settings, whose values may come from secret references.

@@ -4,7 +4,7 @@
  */
 
 import * as pulumi from "@pulumi/pulumi";
-import { findPulumiProcess } from "../../lib/clients/pulumi-process.ts";
+import { findFrontEnd, findUserCommand } from "../../lib/clients/pulumi-process.ts";
 import type { OpenedStack } from "../../lib/config/load.ts";
 import {
   assertSameInputs,
@@ -20,6 +20,7 @@ import {
   writePreviewFile,
 } from "../../lib/operations/preview-file.ts";
 import type { Limits } from "../../lib/rollout/plan/limits.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { log, warned } from "./log.ts";
 
@@ -42,8 +43,13 @@ export interface ConfirmedPreview {
  */
 export function readConfirmedPreviews(): ConfirmedPreview[] {
   removeAbandonedPreviews(projectRoot);
-  const cli = pulumi.runtime.isDryRun() ? undefined : findPulumiProcess();
+  const cli = pulumi.runtime.isDryRun() ? undefined : findUserCommand();
   const own = cli && takePreviewFile(projectRoot, cli);
+  // Unlike `pulumi up`, `phoebe up` cannot skip its preview.
+  if (cli && !own && findFrontEnd())
+    throw new UserError(
+      `The confirmed plan is no longer in ${previewFolder}. Run pulumi up again.`,
+    );
   for (const text of own?.warned ?? []) warned.add(text);
 
   const file = process.env.PHOEBE_PLAN;
@@ -72,7 +78,7 @@ export function bindUpdate(stack: OpenedStack, limits: Limits): Binding {
   const warn = (cause: string) =>
     log("warn", `The update cannot be limited to this preview, because ${cause}. Use PHOEBE_PLAN.`);
 
-  const cli = findPulumiProcess();
+  const cli = findUserCommand();
   if (!cli) warn("no process named pulumi runs the program");
   // No update follows `pulumi preview`.
   if (!cli || cli.subcommand === "preview") return binding;

@@ -4,9 +4,11 @@
  */
 
 import * as pulumi from "@pulumi/pulumi";
+import { findFrontEnd } from "../../lib/clients/pulumi-process.ts";
 import { currentProcess, systemClock } from "../../lib/clients/system.ts";
 import type { Stack } from "../../lib/config/load.ts";
 import { allowSetting, readAllowVariable } from "../../lib/config/overrides.ts";
+import { journalFileOf } from "../../lib/operations/front-end.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { formatPlan } from "../../lib/rollout/format/plan.ts";
 import type { Wait } from "../../lib/rollout/model/events.ts";
@@ -21,6 +23,7 @@ import {
 import {
   createJournal,
   linkAsLatest,
+  linkSharedJournal,
   openSharedJournal,
   removeSharedJournal,
   shareJournal,
@@ -73,13 +76,17 @@ export function followRun(planned: PlannedStack, rows: ProgressRows): void {
   }
 
   const display = createDisplay(rows, linkAsLatest(projectRoot, journal));
-  setInterval(() => display(journal.read()), refreshIntervalMs).unref();
+  // A front end reads the journal itself, for both its rows and its summary.
+  const frontEnd = findFrontEnd();
+  const isFollowed =
+    frontEnd && linkSharedJournal(projectRoot, cluster, journalFileOf(projectRoot, frontEnd));
+  if (!isFollowed) setInterval(() => display(journal.read()), refreshIntervalMs).unref();
   onExit(() => {
     const ending = (isJob() ? formatJobEnding : formatEnding)(journal.read(), systemClock.now());
     const summary = endLog(journal, ending);
     saveEnding(hasWork(journal.read()) ? ending.join("\n") : "The plan had no work for any node.");
     removeSharedJournal(projectRoot, cluster);
-    if (hasWork(journal.read())) printNow(summary);
+    if (hasWork(journal.read()) && !isFollowed) printNow(summary);
   });
 }
 

@@ -1,7 +1,8 @@
 import { writeFileSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
-import { findPulumiProcess } from "../../lib/clients/pulumi-process.ts";
+import { findFrontEnd, findUserCommand } from "../../lib/clients/pulumi-process.ts";
 import { signPlan } from "../../lib/operations/binding.ts";
+import { writeShownPlan } from "../../lib/operations/front-end.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import {
   formatNoAnswer,
@@ -18,7 +19,8 @@ import { generationsIn } from "../../lib/rollout/plan/recorded.ts";
 import { adviseForJob } from "../../lib/rollout/stop/override-remedies.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { assertNoCommittedLink } from "../../lib/util/git.ts";
-import { redactValues } from "../../lib/util/redact.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
+import { filterText, redactValues } from "../../lib/util/redact.ts";
 import type { RolloutStep } from "../rollout-step.ts";
 import { bindUpdate } from "./binding.ts";
 import { parseLastRun } from "./last-run.ts";
@@ -36,12 +38,24 @@ export function reportPlan(plan: Plan, steps: readonly StepInput[] = []): void {
   if (refusals.length > 0)
     throw new UserError(formatRefusals(isJob() ? refusals.map(adviseForJob) : refusals));
   // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
-  const work = pulumi.runtime.isDryRun()
-    ? [...formatWork(plan), ...formatUnchangedNodes(plan, steps)]
-    : [];
-  if (work.length > 0) log("info", work.join("\n"));
+  if (pulumi.runtime.isDryRun()) showWork(plan, steps);
   // No "Warning:" prefix is needed, because Pulumi labels each message as a warning.
   for (const { text } of warningsAndStopsOf(plan)) log("warn", text);
+}
+
+/** Hands a plan's work to the front end, or else adds it to Pulumi's diagnostics. */
+function showWork(plan: Plan, steps: readonly StepInput[]): void {
+  const frontEnd = findFrontEnd();
+  if (frontEnd) {
+    writeShownPlan(projectRoot, frontEnd, {
+      text: filterText(formatWork(plan).join("\n")),
+      releases: plan.shown.releases.map(({ name }) => name),
+      hasReadCluster: plan.shown.comparedWith === "cluster",
+    });
+    return;
+  }
+  const work = [...formatWork(plan), ...formatUnchangedNodes(plan, steps)];
+  if (work.length > 0) log("info", work.join("\n"));
 }
 
 function savePlan(content: object): void {
@@ -85,8 +99,7 @@ export function reportPreview(
  * succeeds, because a pull request's job usually cannot reach the nodes.
  */
 function assertConfirmable(plan: Plan): void {
-  if (plan.shown.comparedWith !== "nothing" || findPulumiProcess()?.subcommand === "preview")
-    return;
+  if (plan.shown.comparedWith !== "nothing" || findUserCommand()?.subcommand === "preview") return;
   throw new UserError(
     [
       ...formatNoAnswer(plan),

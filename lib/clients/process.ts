@@ -126,7 +126,7 @@ function reasonIn(stderr: string): string {
  * Returns the descriptor of a file that is unlinked before it is written, so that other users
  * cannot open it and a crash leaves nothing. Node's pipes cannot be opened as /dev/stdin.
  */
-function openUnlinkedFile(text: string): number {
+export function openUnlinkedFile(text: string): number {
   const path = join(tmpdir(), randomUUID());
   const descriptor = openSync(path, "wx+", 0o600);
   rmSync(path);

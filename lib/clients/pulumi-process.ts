@@ -29,6 +29,24 @@ export function findPulumiProcess(): ProcessInfo | undefined {
   return ancestor;
 }
 
+/** Makes this process the front end of each Pulumi that it starts, and describes it. */
+export function becomeFrontEnd(subcommand: "up" | "preview"): ProcessInfo {
+  const { pid, ppid: parent } = process;
+  const startTime = describeProcess(pid)?.startTime ?? "unknown";
+  const self = { pid, parent, name: "phoebe", startTime, subcommand };
+  process.env.PHOEBE_FRONT_END = JSON.stringify(self);
+  return self;
+}
+
+/** Returns the `phoebe up` or `phoebe preview` that has started Pulumi, even if it has exited. */
+export function findFrontEnd(): ProcessInfo | undefined {
+  const json = process.env.PHOEBE_FRONT_END;
+  return json ? JSON.parse(json) : undefined;
+}
+
+/** Returns the command that the user has started, which links a preview to its update. */
+export const findUserCommand = () => findFrontEnd() ?? findPulumiProcess();
+
 /**
  * Whether Pulumi's CLI prints to a terminal. False if that is unknown. The program's own output is
  * always a pipe.

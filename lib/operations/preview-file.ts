@@ -1,7 +1,7 @@
 /**
  * The private file through which the preview of a `pulumi up` passes its limits to the update. The
  * preview and the update are separate processes, linked only by the `pulumi` process that starts
- * both.
+ * both. With `phoebe up`, that command takes the place of the `pulumi` process.
  */
 
 import { createHash } from "node:crypto";
@@ -28,14 +28,20 @@ const pidScope = () =>
     .digest("hex")
     .slice(0, 12);
 
-const pathOf = (root: string, { pid, startTime }: ProcessInfo) =>
+/** Returns the path of a command's file. Files whose names extend it are cleaned up with it. */
+export const previewFileOf = (root: string, { pid, startTime }: ProcessInfo) =>
   join(root, previewFolder, `${pidScope()}-${pid}-${startTime}.json`);
+
+/** Creates the private folder for these files. */
+export function makePreviewFolder(root: string): void {
+  makeFolder(join(root, previewFolder), 0o700);
+  writeAtomically(join(root, previewFolder, ".gitignore"), "*\n");
+}
 
 /** Writes the file of a `pulumi` process, or replaces it. */
 export function writePreviewFile(root: string, pulumi: ProcessInfo, content: Preview): void {
-  makeFolder(join(root, previewFolder), 0o700);
-  writeAtomically(join(root, previewFolder, ".gitignore"), "*\n");
-  writeAtomically(pathOf(root, pulumi), JSON.stringify(content), 0o600);
+  makePreviewFolder(root);
+  writeAtomically(previewFileOf(root, pulumi), JSON.stringify(content), 0o600);
 }
 
 /**
@@ -44,7 +50,7 @@ export function writePreviewFile(root: string, pulumi: ProcessInfo, content: Pre
  * @throws {UserError} If the file is damaged.
  */
 export function takePreviewFile(root: string, pulumi: ProcessInfo): Preview | undefined {
-  const path = pathOf(root, pulumi);
+  const path = previewFileOf(root, pulumi);
   if (!existsSync(path)) return undefined;
   try {
     const { binding, warned } = readSavedPlan(path);

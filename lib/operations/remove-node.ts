@@ -11,6 +11,7 @@ import { Gates, withGates } from "../rollout/gates/gates.ts";
 import { hostnamesIn, messagesOf, unmet } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.ts";
+import { note } from "../rollout/model/events.ts";
 import { findNode } from "../rollout/model/node-names.ts";
 import { uncordon } from "../rollout/model/node-state.ts";
 import { repairScopeOf } from "../rollout/model/skips.ts";
@@ -277,7 +278,8 @@ async function assertUnreachable(context: Context, node: NodeRef): Promise<void>
 
 async function assertAddressReleased(context: Context, node: NodeRef): Promise<void> {
   await assertUnreachable(context, node);
-  context.log(
+  note(
+    context,
     `${node.hostname} accepted the reset and released its static address. ` +
       "Check on its console that it is in maintenance mode.",
   );

@@ -5,7 +5,7 @@ import { assertMembersDeclared } from "../rollout/gates/etcd.ts";
 import { withLeaseIfAvailable } from "../rollout/gates/lease.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf, refOf } from "../rollout/model/declared.ts";
-import { trackNode } from "../rollout/model/events.ts";
+import { note, trackNode } from "../rollout/model/events.ts";
 import { findUndeclaredNodes } from "../rollout/model/node-names.ts";
 import { orUnknown, waitFor } from "../rollout/model/wait.ts";
 import type { PartitionWipe } from "../rollout/observe/data/inventory.ts";
@@ -73,7 +73,7 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
 
   await request.forgetCluster();
   const folder = context.snapshots.archive();
-  if (folder) context.log(`moved the cluster's etcd snapshots to ${folder}`);
+  if (folder) note(context, `moved the cluster's etcd snapshots to ${folder}`);
 }
 
 /** Finds the configured nodes, and what a reset would erase. It changes nothing. */

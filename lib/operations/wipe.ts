@@ -6,7 +6,7 @@ import { assertPinnedMachine } from "../rollout/gates/pin.ts";
 import { retryUnlessMet, unansweredBy } from "../rollout/model/conditions.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
-import { warn } from "../rollout/model/events.ts";
+import { note, warn } from "../rollout/model/events.ts";
 import { refusedStopOf } from "../rollout/model/finding.ts";
 import { repairScopeOf, skippedGates, skipRemedies } from "../rollout/model/skips.ts";
 import { attempt, waitFor } from "../rollout/model/wait.ts";
@@ -242,6 +242,6 @@ export async function saveEtcdData(context: Context, node: NodeRef, label: strin
       remedies: () => skipRemedies(overrides.allow, scope, ["snapshot"]),
     },
   );
-  context.log(`saved the etcd data of ${node.hostname} as ${path}`);
+  note(context, `saved the etcd data of ${node.hostname} as ${path}`);
   return path;
 }

@@ -36,6 +36,7 @@ export async function installIfAbsent(
   const { api, helm } = context;
   const revisions = await waitForApi(context, waitDescription, () => readHistory(api, release));
   if (!needsInstall(revisions)) return false;
+  context.report({ type: "phase", phase: "installing" });
   const chart = await context.fetchChart(release.chart);
 
   // Delete only Helm's record of the unfinished install, because `helm uninstall` would also delete

@@ -64,3 +64,9 @@ export interface StepHost {
   /** The result of the step's last successful run, as JSON. */
   readonly lastResult: string | undefined;
 }
+
+/** The `create` input of every step's `Command`, which Pulumi quotes in the error of a step. */
+export const stepCommand = "phoebe step";
+
+/** The error of a step that has left the details of its stop in the run's journal. */
+export const stoppedMessage = "Stopped. The run's summary says why, and what to do next.";

@@ -6,7 +6,7 @@ import { StopError } from "../rollout/stop/error.ts";
 import { UserError } from "../util/errors.ts";
 import { registerSecrets } from "../util/redact.ts";
 import { toStored } from "../util/stored.ts";
-import type { RolloutRequest, StepHost } from "./protocol.ts";
+import { type RolloutRequest, type StepHost, stoppedMessage } from "./protocol.ts";
 import { fromState, requestFormat, resultFormat, settingsFormat } from "./stored.ts";
 
 /** Runs one step of the rollout against the real cluster. */
@@ -33,6 +33,6 @@ export async function runRolloutStep(
   } catch (error) {
     // The program prints the stop from the journal, at the end of the run.
     if (!journal || !(error instanceof StopError)) throw error;
-    throw new UserError("Stopped. The run's summary says why, and what to do next.");
+    throw new UserError(stoppedMessage);
   }
 }

@@ -3,7 +3,7 @@ import { writeSync } from "node:fs";
 import { escapeControls, filterText, redact, redactValues, registerCredentials } from "./redact.ts";
 
 let writeUnfiltered: ((text: string) => void) | undefined;
-let isPrompting = false;
+let mayMoveCursor = false;
 
 /**
  * Passes everything that this process prints through the filter for secrets. Each entry point calls
@@ -27,7 +27,7 @@ export function filterOutput(): void {
 /** Bytes without a secret are left as they are, because they may end within a character. */
 function redactChunk(chunk: string | Uint8Array): string | Uint8Array {
   const text = typeof chunk === "string" ? chunk : Buffer.from(chunk).toString();
-  const filtered = isPrompting ? redact(text) : filterText(text);
+  const filtered = mayMoveCursor ? redact(text) : filterText(text);
   return filtered === text ? chunk : filtered;
 }
 
@@ -40,11 +40,21 @@ export function printJson(data: unknown, indent?: number): void {
 
 /** Lets a prompt move the cursor. Apply `escapeControls` to any input that it shows. */
 export async function whilePrompting<T>(prompt: () => Promise<T>): Promise<T> {
-  isPrompting = true;
+  mayMoveCursor = true;
   try {
     return await prompt();
   } finally {
-    isPrompting = false;
+    mayMoveCursor = false;
+  }
+}
+
+/** Lets `draw` move the cursor. Apply `filterText` to the text that it shows. */
+export function whileDrawing(draw: () => void): void {
+  mayMoveCursor = true;
+  try {
+    draw();
+  } finally {
+    mayMoveCursor = false;
   }
 }
 

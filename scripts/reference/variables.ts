@@ -65,6 +65,7 @@ export const variables: Record<string, Record<string, string>> = {
     HTTP_PROXY: "The proxy for `http://` URLs",
     NO_PROXY: "Addresses, subnets and domains to connect to directly",
     PATH: "Where phoebe looks for talosctl, Pulumi, kubectl, Helm and SOPS",
+    TERM: "With `dumb`, phoebe prints the log's lines instead of live rows",
     XDG_CACHE_HOME: "Where phoebe caches what Kustomize has built. Defaults to `~/.cache`",
   },
   "GitHub Actions": {
@@ -85,6 +86,7 @@ export const variables: Record<string, Record<string, string>> = {
     PULUMI_COMMAND_STDOUT: "The output of a step's previous run",
     PULUMI_CONFIG_SECRET_KEYS: "The settings that Pulumi has decrypted for the program",
     PULUMI_NODEJS_TYPESCRIPT: "Whether Pulumi compiles the program, which then needs source maps",
+    PHOEBE_FRONT_END: "The `phoebe up` or `phoebe preview` that has started Pulumi",
     PHOEBE_SAVE_ENDING: "The file to which a run writes its outcome, for `phoebe ci up` to read",
     PHOEBE_BACKUP_DIR: "Replaces `phoebe:backupDir` during `phoebe ci up`",
     PHOEBE_EXEC_CREDENTIAL: "Passes Kubernetes credentials to Helm",

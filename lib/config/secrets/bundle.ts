@@ -17,7 +17,7 @@ import { replaceScalars, scalarsIn } from "../../util/yaml-scalars.ts";
 import { decodeSetting, type SecretsSource, secretsSourceOf } from "../schema.ts";
 import { stackFiles } from "../settings.ts";
 import { findBundleProblems } from "./bundle-checks.ts";
-import { runSecretsCommand } from "./command.ts";
+import { runSecretsCommand, withPromptAdvice } from "./command.ts";
 import type { ReferenceResults } from "./onepassword.ts";
 import { assertKeptOutOfGit, fileModeWarnings } from "./plaintext-files.ts";
 import {
@@ -386,7 +386,7 @@ async function resolveReferences(
 function runSops(root: string, file: string): Promise<string> {
   return runProgram("sops", argv`--decrypt ${resolve(root, file)}`).catch(({ message }: Error) => {
     const [, reason = message] = /: FAILED *- \|(.*) Recovery failed/.exec(message) ?? [];
-    throw new UserError(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`);
+    throw new UserError(withPromptAdvice(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`));
   });
 }
 

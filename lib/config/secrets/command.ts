@@ -1,10 +1,21 @@
 import { execFileSync } from "node:child_process";
 import { isDeepStrictEqual } from "node:util";
+import { findFrontEnd } from "../../clients/pulumi-process.ts";
 import { ConfigError } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
 import { parseYaml } from "../../util/yaml.ts";
 
 const allowedVariable = "PHOEBE_ALLOWED_SECRETS_COMMAND";
+
+/** Long enough to confirm a login in another window. A prompt that nobody sees then fails. */
+const timeoutMinutes = 5;
+
+/** Adds to the error of a secrets tool that it had no terminal, as is the case in `phoebe up`. */
+export const withPromptAdvice = (message: string) =>
+  findFrontEnd()
+    ? `${message}\nIt cannot prompt during a run. If it needs a password or a login, unlock its ` +
+      "key or sign in first."
+    : message;
 
 /** Whether the stack's files may be a stranger's. `phoebe ci preview` always sets the variable. */
 export const areFilesUntrusted = () => process.env[allowedVariable] !== undefined;
@@ -32,12 +43,19 @@ export function runSecretsCommand(root: string, command: readonly string[]): str
       cwd: root,
       encoding: "utf8",
       stdio: ["inherit", "pipe", "pipe"],
+      timeout: timeoutMinutes * 60_000,
+      // A process that was stopped for reading the terminal does not react to SIGTERM.
+      killSignal: "SIGKILL",
     });
   } catch (error) {
     const { code, stderr, status } = error as { code?: string; stderr?: string; status?: number };
     if (code === "ENOENT")
       throw failure("was not found. Install it, and write each argument as a separate list item");
     const reason = stderr?.trim().split("\n").at(-1) || "no error message";
-    throw failure(`exited with ${status ?? code ?? "a signal"}: ${reason}`);
+    const ending =
+      code === "ETIMEDOUT"
+        ? `did not finish in ${timeoutMinutes} minutes`
+        : `exited with ${status ?? code ?? "a signal"}`;
+    throw failure(withPromptAdvice(`${ending}: ${reason}`));
   }
 }

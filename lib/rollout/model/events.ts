@@ -27,6 +27,8 @@ export interface Wait {
   readonly condition: string;
   /** Why the condition does not hold, for example `Longhorn: 1 volume is rebuilding`. */
   readonly reason: string;
+  /** The reason without the errors of requests, for as long as those are to be expected. */
+  readonly plainReason?: string;
   /** The troubleshooting topic, such as `storage` or `etcd`. */
   readonly topic?: string;
   /** When the run gives up unless something changes, in seconds since the Unix epoch. */
@@ -81,6 +83,10 @@ export type ProgressEvent = WorkSubject &
     /** A line that a step's process has logged, for the Pulumi program to display. */
     | { readonly type: "logged"; readonly line: string }
     | ({ readonly type: "warning" } & Warning)
+    /** A logged line that has to stay on the screen. */
+    | { readonly type: "note"; readonly text: string }
+    /** Pulumi has recorded a running node for the first time. */
+    | { readonly type: "adopted" }
     | { readonly type: "skipped" }
     /**
      * `step` is the kind of step that ended, such as `upgrade` or `apply`. The node may have work left
@@ -107,6 +113,15 @@ export function warn(
 ): void {
   context.log(`warning: ${about ? `${about}: ` : ""}${logged}`);
   context.report({ type: "warning", text, about });
+}
+
+/** Logs a line that the user needs later, such as a file's path. Live rows do not replace it. */
+export function note(
+  context: Pick<Reporting, "report"> & { log(line: string): void },
+  text: string,
+): void {
+  context.log(text);
+  context.report({ type: "note", text });
 }
 
 /**

@@ -1,13 +1,14 @@
 /** Helpers that retry a check until it passes or times out. */
 
-import { RetryableError } from "../../util/errors.ts";
+import { ApiError, failedAs, RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
+import { abbreviate } from "../../util/strings.ts";
 import { runbook, type StopCode } from "../stop/catalog.ts";
 import { TimeoutError } from "../stop/error.ts";
 import type { Remedy } from "../stop/remedy.ts";
 import { kindOf, type Stop, type StopNode } from "../stop/stop.ts";
 import { describeRemediesInline } from "../stop/stop-text.ts";
-import { type Condition, hostnamesIn, UnmetError } from "./conditions.ts";
+import { type Condition, hostnameIn, hostnamesIn, UnmetError } from "./conditions.ts";
 import type { Clock, ReadContext } from "./context.ts";
 import type { Wait } from "./events.ts";
 
@@ -85,9 +86,11 @@ export async function waitFor<T>(
     const endsAt = endOfWait(options, start + timeoutSeconds);
     const notice = noticeFor(reason, () => timeoutError(stop, result, options).stop);
     const workloads = options.workloads?.();
+    const plainReason = plainReasonOf(result, elapsed);
+    const { topic } = kindOf({ code });
     context.report({
       type: "waiting",
-      wait: { condition: what, reason, topic: kindOf({ code }).topic, endsAt, workloads, notice },
+      wait: { condition: what, reason, plainReason, topic, endsAt, workloads, notice },
     });
     // Long waits log less often.
     if (
@@ -103,6 +106,32 @@ export async function waitFor<T>(
 
 /** After this time, a wait is unusual enough that the user may want to step in. */
 const longWaitSeconds = 300;
+
+/** For this long, the errors of a node's components may only mean that they are starting. */
+const startSeconds = 120;
+
+/**
+ * Says why a check fails, without the errors that every reboot causes. Undefined if the wait has
+ * lasted so long that those errors may explain it.
+ */
+function plainReasonOf(error: RetryableError, elapsed: number): string | undefined {
+  if (failedAs(error, "unavailable") && !(error instanceof ApiError))
+    return elapsed < longWaitSeconds ? "no answer yet" : undefined;
+  if (!(error instanceof UnmetError) || elapsed >= startSeconds) return undefined;
+  const simplify = (problem: string) => {
+    const cause = error.conditions.find(({ message }) => problem.includes(message));
+    return (cause && describeBriefly(cause)) ?? problem;
+  };
+  return truncate(abbreviate([...new Set(error.problems.map(simplify))], "; "), 400);
+}
+
+/** Returns a short form for the conditions whose messages quote an error. */
+function describeBriefly({ subject, type, reason }: Condition): string | undefined {
+  const name = hostnameIn(subject) ?? subject.name;
+  if (type === "ApiServerReady") return `the API server of ${name} is not ready`;
+  if (type === "NodeReady") return `the Node of ${name} is not Ready`;
+  return reason === "RequestFailed" ? `${name} cannot be checked yet` : undefined;
+}
 
 /**
  * Returns a function to call at each attempt of a wait. Once the wait is long, that function returns

@@ -26,9 +26,17 @@ const tightestLimits: FactLimits = { maxFacts: 1, maxFactLength: 180 };
 
 type FactLimits = Pick<StopFormat, "maxFacts" | "maxFactLength">;
 
-/** Formats the closing summary of a `pulumi up` that has finished, failed or been interrupted. */
-export function formatEnding(run: RunProgress, now: number): string[] {
-  const withFacts = (limits: FactLimits) => formatBlock(run, now, limits);
+/**
+ * Formats the closing summary of a `pulumi up` that has finished, failed or been interrupted.
+ *
+ * @param adapt - Rewrites each line of advice, before the line is wrapped.
+ */
+export function formatEnding(
+  run: RunProgress,
+  now: number,
+  adapt?: (line: string) => string,
+): string[] {
+  const withFacts = (limits: FactLimits) => formatBlock(run, now, limits, adapt);
   return generousLimits.map(withFacts).find(fitsTerminal) ?? withFacts(tightestLimits);
 }
 
@@ -52,16 +60,21 @@ export function formatJobEnding(run: RunProgress, now: number): string[] {
   );
 }
 
-const formatBlock = (run: RunProgress, now: number, limits: FactLimits) => [
+const formatBlock = (
+  run: RunProgress,
+  now: number,
+  limits: FactLimits,
+  adapt = (line: string) => line,
+) => [
   ...formatTable(run, now),
   ...[...formatWarnings(run), ...formatBlocked(run), ...formatFailures(run, limits)].flatMap(
-    (line) => wrap(line),
+    (line) => wrap(adapt(line)),
   ),
 ];
 
 /** Whether the lines fit the terminal, counting the extra rows of lines that the terminal wraps. */
 const fitsTerminal = (lines: readonly string[]) =>
-  lines.reduce((sum, { length }) => sum + Math.ceil(length / maxColumns), 0) <= maxLines;
+  lines.reduce((sum, { length }) => sum + Math.ceil(length / maxColumns()), 0) <= maxLines;
 
 /**
  * Lists the blocked nodes of a failed run. They come before the failure, because a blocked node is

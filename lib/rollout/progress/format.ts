@@ -1,5 +1,6 @@
 /** Turns progress into text. */
 import { oneLine } from "../../util/lines.ts";
+import { pluralize } from "../../util/strings.ts";
 import type { CompletedChange, Failure, ProgressEvent } from "../model/events.ts";
 import { describeCordoned, formatStop, type StopFormat } from "../stop/stop-text.ts";
 import {
@@ -14,7 +15,7 @@ import {
 } from "./state.ts";
 
 /** Formats seconds as `45s`, `3m05s` or `1h20m`. */
-function formatDuration(seconds: number): string {
+export function formatDuration(seconds: number): string {
   const whole = Math.max(0, Math.floor(seconds));
   const minutes = Math.floor(whole / 60);
   const remainder = (value: number) => String(value % 60).padStart(2, "0");
@@ -170,7 +171,11 @@ export const cordonedIn = ({ nodes }: RunProgress) =>
 /** What happened to each node, and to each changed release, in a run that has ended. */
 export function formatTable(run: RunProgress, now: number): string[] {
   const { nodes, releases = [], cluster } = run;
-  const rowOf = (name: string, progress: Progress, isTimed = progress.outcome !== "unchanged") => {
+  const rowOf = (
+    name: string,
+    progress: Progress,
+    isTimed = !["unchanged", "adopted"].includes(progress.outcome),
+  ) => {
     const seconds = isTimed ? secondsSpent(progress, now) : 0;
     const duration = seconds > 0 ? formatDuration(seconds) : "";
     return [`  ${name}`, formatOutcome(progress), duration, formatDetails(progress)];
@@ -185,9 +190,17 @@ export function formatTable(run: RunProgress, now: number): string[] {
   if (formatDetails(cluster) && !isUntouched(cluster)) rows.push(rowOf("cluster", cluster));
 
   return [
-    `Summary: ${formatCount(run)} in ${formatDuration(now - run.startedAt)}`,
+    `Summary: ${formatHeadline(run, formatDuration(now - run.startedAt))}`,
     ...alignColumns(rows),
   ];
+}
+
+function formatHeadline(run: RunProgress, duration: string): string {
+  const adopted = run.nodes.filter(({ outcome }) => outcome === "adopted");
+  const changesMachines = countNodes([...run.nodes, run.cluster]).total > 0;
+  return adopted.length > 0 && !changesMachines
+    ? `${pluralize(adopted.length, "node")} adopted in ${duration}. No machine was changed.`
+    : `${formatCount(run)} in ${duration}`;
 }
 
 /** With more rows, the table would push the error out of a small terminal. */
@@ -220,12 +233,17 @@ export function formatOutcome(progress: Progress): string {
   return seconds > 0 ? "unfinished" : "not started";
 }
 
-function formatDetails({ changes, activity, failedIn, outcome }: Progress): string {
-  const made = changes.map((change) =>
-    change.type === "install" && outcome === "done" ? "installed" : formatChange(change),
-  );
+function formatDetails(progress: Progress): string {
+  const { changes, activity, failedIn, outcome, isDamaged, wasUpgraded } = progress;
+  // "Verified" would contradict "unhealthy", although the node has passed its own checks.
+  const made = changes
+    .filter(({ type }) => type !== "verify" || !isDamaged)
+    .map((change) =>
+      change.type === "install" && outcome === "done" ? "installed" : formatChange(change),
+    );
   const phase = activity?.phase ?? failedIn;
   return [
+    wasUpgraded && "upgraded earlier",
     ...new Set(made),
     phase && `stopped while ${phase}`,
     phase === "checking" && activity?.waitingFor && `waiting for ${activity.waitingFor.condition}`,

@@ -5,7 +5,7 @@
  */
 
 import { createHash, randomUUID } from "node:crypto";
-import { readFileSync, rmSync, symlinkSync } from "node:fs";
+import { linkSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { join, relative } from "node:path";
 import { appendToFile, makeFolder, writeAtomically } from "../../util/files.ts";
 import { assertNoCommittedLink } from "../../util/git.ts";
@@ -102,7 +102,29 @@ export function removeSharedJournal(root: string, cluster: ClusterRef): void {
 /** Opens the journal of the current `pulumi up`. Undefined if there is none. */
 export function openSharedJournal(root: string, cluster: ClusterRef): Journal | undefined {
   const path = ignoreErrors(() => sharedPath(root, cluster));
-  if (!path) return undefined;
+  return path ? openJournalAt(root, path) : undefined;
+}
+
+/** Gives the shared events a second name, which outlasts the program. False if that fails. */
+export function linkSharedJournal(root: string, cluster: ClusterRef, link: string): boolean {
+  try {
+    linkSync(sharedPath(root, cluster), link);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Opens a file of shared events. Undefined if there is none.
+ *
+ * @param onEvent - Called once for each event, when `read` comes across it.
+ */
+export function openJournalAt(
+  root: string,
+  path: string,
+  onEvent?: (event: TimedEvent) => void,
+): Journal | undefined {
   // What follows the last line break is still being written.
   const readLines = () => readFileSync(path, "utf8").split("\n").slice(0, -1);
   const header = ignoreErrors<Header>(() => JSON.parse(readLines()[0] ?? ""));
@@ -117,7 +139,11 @@ export function openSharedJournal(root: string, cluster: ClusterRef): Journal | 
       ignoreErrors(() => appendToFile(path, `${JSON.stringify(redactValues(event))}\n`, 0o600)),
     read() {
       for (const line of ignoreErrors(readLines)?.slice(linesRead) ?? []) {
-        run = ignoreErrors(() => applyEvent(run, JSON.parse(line))) ?? run;
+        ignoreErrors(() => {
+          const event = JSON.parse(line);
+          run = applyEvent(run, event);
+          onEvent?.(event);
+        });
         linesRead++;
       }
       return run;

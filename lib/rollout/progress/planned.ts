@@ -3,10 +3,10 @@
  * whose end marks a node, or the cluster, as done.
  */
 
-import { onlyFollowsUpgrade } from "../format/plan.ts";
+import { onlyFollowsUpgrade, onlyRecordsUpgrade } from "../format/plan.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
 import { hasOurCordon } from "../model/node-state.ts";
-import type { Plan } from "../model/plan.ts";
+import { createsCluster, type Plan } from "../model/plan.ts";
 import { nodeObjectOf, runsOtherImage } from "../observe/observe.ts";
 import type { PlannedRun } from "../plan/plan.ts";
 import { initialProgress, type Progress, type RunProgress } from "./state.ts";
@@ -36,6 +36,7 @@ export function plannedProgress(
     releases: declared.releases.map(({ name, isManaged }) => ({
       release: name,
       isEdited: isManaged && editedReleases.includes(name),
+      isExpected: createsCluster(plan.work) || (isManaged && editedReleases.includes(name)),
       ...initialProgress(isManaged && unverified.includes(name) ? "pending" : "unchanged"),
       lastStep: isManaged ? "finish" : undefined,
     })),
@@ -48,10 +49,13 @@ export function plannedProgress(
 function plannedNodeProgress({ hostname, paused }: NodeSpec, plan: Plan): Progress {
   if (paused) return initialProgress("paused");
 
-  const actions = plan.work.actions.filter(
-    (action) => action.hostname === hostname && !onlyFollowsUpgrade(action, plan.work.actions),
-  );
+  const own = plan.work.actions.filter((action) => action.hostname === hostname);
+  const wasUpgraded =
+    own.some((action) => onlyRecordsUpgrade(action, plan)) &&
+    !own.some(({ type }) => type === "upgrade");
+  const actions = own.filter((action) => !onlyFollowsUpgrade(action, plan.work.actions));
   const last = actions.at(-1);
+  if (!last && wasUpgraded) return { ...initialProgress("done"), wasUpgraded };
   if (!last) {
     const isBlocked = plan.prevented.blocked.some(({ hostnames }) => hostnames.includes(hostname));
     return initialProgress(isBlocked ? "skipped" : "unchanged");
@@ -59,5 +63,9 @@ function plannedNodeProgress({ hostname, paused }: NodeSpec, plan: Plan): Progre
   // Installing a node does not wait for it to join. The final `ready` step does.
   const joinsLater =
     plan.work.needsReadinessCheck && actions.some(({ type }) => type === "install");
-  return { ...initialProgress("pending"), lastStep: joinsLater ? "ready" : last.phase };
+  return {
+    ...initialProgress("pending"),
+    wasUpgraded,
+    lastStep: joinsLater ? "ready" : last.phase,
+  };
 }

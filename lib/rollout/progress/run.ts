@@ -5,7 +5,16 @@ import { failureOf, type ProgressEvent } from "../model/events.ts";
 import type { WorkSubject } from "../model/step.ts";
 import { formatEvent, formatSummary } from "./format.ts";
 import { createJournal, type Journal } from "./journal.ts";
-import { initialProgress, stateOf } from "./state.ts";
+import { initialProgress, type RunProgress, stateOf } from "./state.ts";
+
+/** Shows a run's progress in a terminal, in place of the log's lines. */
+export interface Display {
+  start(read: () => RunProgress): void;
+  /** Prints text that stays on the screen. */
+  print(text: string): void;
+  /** Removes the progress from the screen. */
+  stop(): void;
+}
 
 /** Describes a command for its log and its summary. */
 export interface CommandRun {
@@ -21,12 +30,13 @@ export interface CommandRun {
   readonly cacheDir?: string;
   /** The project's folder. The default is the current project. */
   readonly root?: string;
+  readonly display?: Display;
 }
 
 /** Runs a command that changes nodes: logs it, and prints its summary. */
 export async function withProgress<C extends Context, T>(
   context: C,
-  { command, hostnames, resume, stack, cacheDir, root = projectRoot }: CommandRun,
+  { command, hostnames, resume, stack, cacheDir, root = projectRoot, display }: CommandRun,
   work: (context: C) => Promise<T>,
 ): Promise<T> {
   const start = {
@@ -46,15 +56,29 @@ export async function withProgress<C extends Context, T>(
       throw error;
     });
 
+  display?.start(journal.read);
   try {
-    return await run(withJournal(context, journal));
+    return await run(
+      display ? withDisplay(context, journal, display) : withJournal(context, journal),
+    );
   } finally {
+    display?.stop();
     const { isTentative, nodes } = journal.read();
     const remaining = nodes.flatMap((node) => (node.outcome === "done" ? [] : node.hostname));
     const resumeCommand = `${resume?.(remaining) ?? command}${stack ? ` --stack ${stack}` : ""}`;
     const summary = formatSummary(journal.read(), context.clock.now(), resumeCommand);
-    if (!isTentative) context.log(endLog(journal, summary));
+    if (!isTentative) (display?.print ?? context.log)(endLog(journal, summary));
   }
+}
+
+/** Returns a context that prints only its notes, and leaves the rest to a display. */
+function withDisplay<C extends Context>(context: C, journal: Journal, display: Display): C {
+  const silent = withoutOutput(context, journal);
+  const report = (event: ProgressEvent) => {
+    silent.report(event);
+    if (event.type === "note") display.print(event.text);
+  };
+  return { ...silent, report };
 }
 
 /** Returns a context that also writes to the journal. */
@@ -82,7 +106,11 @@ function withJournal<C extends Context>(context: C, journal: Journal): C {
  *
  * @param subject - The node or release on whose row the lines appear.
  */
-export function withoutOutput(context: Context, journal: Journal, subject?: WorkSubject): Context {
+export function withoutOutput<C extends Context>(
+  context: C,
+  journal: Journal,
+  subject?: WorkSubject,
+): C {
   const log = (line: string) =>
     journal.record({ type: "logged", ...subject, line, at: context.clock.now() });
   return withJournal({ ...context, log }, journal);

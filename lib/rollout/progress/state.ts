@@ -22,8 +22,16 @@ export interface Activity {
 /** The progress of one node, or of the work on the whole cluster. */
 export interface Progress {
   /** A node is `pending` until all of its planned work is done, and `unchanged` if it has none. */
-  readonly outcome: "pending" | "done" | "failed" | "skipped" | "paused" | "unchanged";
+  readonly outcome: "pending" | "done" | "failed" | "skipped" | "paused" | "unchanged" | "adopted";
   readonly activity?: Activity;
+  /** A wait outside any phase, such as that of a command before it turns to its first node. */
+  readonly idleWait?: Wait;
+  /** When the latest wait began. */
+  readonly waitingSince?: number;
+  /** Whether a release is likely to change, and so has a live row before its change begins. */
+  readonly isExpected?: boolean;
+  /** Whether the node got the declared Talos before this run, which only completes the upgrade. */
+  readonly wasUpgraded?: boolean;
   /** The time spent in phases that have ended. */
   readonly seconds: number;
   /** When the work on a new node began. It installs and joins between steps, outside any phase. */
@@ -70,6 +78,8 @@ export interface RunProgress {
   readonly isTentative?: boolean;
   /** The lines that steps have logged, oldest first. */
   readonly logged?: readonly (WorkSubject & { readonly line: string })[];
+  /** The last logged line, until something else happens. The lines of a wait are left out. */
+  readonly latestLine?: string;
   /** What the plan leaves out until the user has decided. */
   readonly blocked?: readonly Finding[];
   readonly warnings?: readonly Warning[];
@@ -88,8 +98,13 @@ export function initialProgress(outcome: Progress["outcome"]): Progress {
 
 /** Returns the progress after an event. Events about nodes outside the run are ignored. */
 export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
-  if (event.type === "logged") return { ...run, logged: [...(run.logged ?? []), event] };
-  if (event.type === "warning") return { ...run, warnings: [...(run.warnings ?? []), event] };
+  if (event.type === "logged") {
+    const latestLine = partsOf(run).some(waitOf) ? undefined : event.line;
+    return { ...run, latestLine, logged: [...(run.logged ?? []), event] };
+  }
+  if (event.type === "note") return { ...run, latestLine: undefined };
+  if (event.type === "warning")
+    return { ...run, latestLine: undefined, warnings: [...(run.warnings ?? []), event] };
   // The end of a cluster-wide step also completes the new nodes or releases that it has verified.
   const isAffected = ({ lastStep, ...subject }: Progress & WorkSubject) =>
     nameIn(event) === undefined
@@ -99,6 +114,7 @@ export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
     isAffected(each) ? applyToProgress(each, event) : each;
   return {
     ...run,
+    latestLine: undefined,
     isTentative: run.isTentative && !startsWork(event),
     cluster: nameIn(event) === undefined ? applyToProgress(run.cluster, event) : run.cluster,
     nodes: run.nodes.map(update),
@@ -116,18 +132,20 @@ function startsWork(event: TimedEvent): boolean {
 
 function applyToProgress<T extends Progress>(
   progress: T,
-  event: Exclude<TimedEvent, { type: "logged" | "warning" }>,
+  event: Exclude<TimedEvent, { type: "logged" | "note" | "warning" }>,
 ): T {
   const { activity, outcome, lastStep } = progress;
   const seconds = secondsSpent(progress, event.at);
-  const idle = { ...progress, seconds, activity: undefined };
+  const idle = { ...progress, seconds, activity: undefined, idleWait: undefined };
 
   switch (event.type) {
     case "phase":
       if (activity?.phase === event.phase) return progress;
       return { ...idle, activity: { phase: event.phase, since: event.at } };
     case "waiting":
-      return { ...progress, activity: activity && { ...activity, waitingFor: event.wait } };
+      return withWait(progress, event.wait, event.at);
+    case "adopted":
+      return outcome === "unchanged" ? { ...progress, outcome: "adopted" } : progress;
     case "changed":
       return {
         ...progress,
@@ -156,6 +174,18 @@ function applyToProgress<T extends Progress>(
         failure: event.failure,
       };
   }
+}
+
+/** Returns what a node, a release or the cluster waits for. */
+export const waitOf = ({ activity, idleWait }: Progress) => activity?.waitingFor ?? idleWait;
+
+function withWait<T extends Progress>(progress: T, wait: Wait | undefined, now: number): T {
+  const { activity } = progress;
+  const waitingSince =
+    waitOf(progress)?.condition === wait?.condition ? progress.waitingSince : now;
+  return activity
+    ? { ...progress, waitingSince, activity: { ...activity, waitingFor: wait } }
+    : { ...progress, waitingSince, idleWait: wait };
 }
 
 /** The time spent in all phases, including the current one, and on an installation. */
@@ -189,7 +219,11 @@ export function stateOf(run: RunProgress): "running" | "finished" | "failed" {
   return all.some(({ outcome }) => outcome === "pending") ? "running" : "finished";
 }
 
-/** Whether the run has anything to report: planned work, a failure or a warning. */
+/** Whether the run has anything to report: planned work, a failure, a warning or an adoption. */
 export function hasWork(run: RunProgress): boolean {
-  return countNodes(partsOf(run)).total > 0 || run.warnings !== undefined;
+  return (
+    countNodes(partsOf(run)).total > 0 ||
+    run.warnings !== undefined ||
+    run.nodes.some(({ outcome }) => outcome === "adopted")
+  );
 }

@@ -1,13 +1,13 @@
-/** Wraps `phoebe status` and Pulumi's "Diagnostics" for a terminal of 100 columns. */
+/** Wraps the output of `phoebe` and Pulumi's "Diagnostics" for a terminal of 100 columns. */
 
-/** Pulumi indents the text by four columns. */
-export const maxColumns = 96;
+/** Returns the width of a line, which is less in a narrow terminal. Pulumi indents by four columns. */
+export const maxColumns = () => Math.min(96, process.stdout.columns || Infinity);
 
-const upOrOverride = /(PHOEBE_ALLOW=\S+ )?pulumi up|phoebe:allow: \[.*?\]/g;
+const upOrOverride = /(PHOEBE_ALLOW=\S+ )?(pulumi|phoebe) up( --stack \S+)?|phoebe:allow: \[.*?\]/g;
 
 /** A command within a sentence, which is taken to reach to the end of its clause. */
 const inlineCommand =
-  /(?<=^ +|[Rr]un |with |: |\()(phoebe|pulumi(?! up)|kubectl|talosctl|helm|sops|git|npm) .*?(?=[.,;)] |$)/;
+  /(?<=^ +|[Rr]un |with |: |\()((phoebe|pulumi)(?! up)|kubectl|talosctl|helm|sops|git|npm) .*?(?=[.,;)] |$)/;
 const inlinePatch = /\{.*\}/;
 const toCopy = new RegExp(
   `${upOrOverride.source}|${inlineCommand.source}|${inlinePatch.source}`,
@@ -26,10 +26,10 @@ export function wrap(
   indent = /^\d\. |^ {3}/.test(line) ? "   " : "  ",
 ): string[] {
   const isToCopy = line.startsWith("     ");
-  if (line.length <= maxColumns || isToCopy) return [line];
+  if (line.length <= maxColumns() || isToCopy) return [line];
   const unbreakable = line.replace(commands, ({ length }) => "_".repeat(length));
-  const lastFitting = unbreakable.lastIndexOf(" ", maxColumns);
-  const end = lastFitting > indent.length ? lastFitting : unbreakable.indexOf(" ", maxColumns);
+  const lastFitting = unbreakable.lastIndexOf(" ", maxColumns());
+  const end = lastFitting > indent.length ? lastFitting : unbreakable.indexOf(" ", maxColumns());
   if (end < 0) return [line];
   return [line.slice(0, end), ...wrap(indent + line.slice(end).trimStart(), commands, indent)];
 }

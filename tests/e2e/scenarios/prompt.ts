@@ -1,19 +1,15 @@
 /** Changes the files and the cluster while `pulumi up` waits at its prompt. */
-import { stripVTControlCharacters } from "node:util";
 import { expect } from "vitest";
 import { type Lab, type LabNode, step } from "../lab.ts";
-import { waitForOutput } from "../processes.ts";
+import { openTerminal } from "../terminal.ts";
 
 /** Runs `pulumi up` in a terminal with 100 columns, and answers "yes" after `atPrompt`. */
 async function upAtPrompt(lab: Lab, atPrompt: () => unknown) {
-  const command = "stty cols 100 rows 50; exec pulumi up";
-  const env = { TERM: "xterm", PULUMI_DISABLE_CI_DETECTION: "1" };
-  const run = lab.spawn("script", ["-qefc", command, "/dev/null"], { env, stdin: "pipe" });
-  await waitForOutput(run, /Do you want to perform this update/);
+  const terminal = openTerminal(lab, "pulumi up");
+  await terminal.shows(/Do you want to perform this update/);
   await atPrompt();
-  run.stdin?.write("yes\r");
-  const { all } = await run;
-  const [preview = "", ...rest] = stripVTControlCharacters(all).split("Do you want to perform");
+  terminal.type("yes\r");
+  const [preview = "", ...rest] = (await terminal.ended()).text.split("Do you want to perform");
   return { preview, update: rest.join() };
 }
 

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Context } from "../../../../lib/rollout/model/context.ts";
-import { trackNode } from "../../../../lib/rollout/model/events.ts";
+import { note, trackNode } from "../../../../lib/rollout/model/events.ts";
 import { formatActivity } from "../../../../lib/rollout/progress/format.ts";
 import {
   createJournal,
@@ -62,6 +62,24 @@ test("a command cancelled at its prompt prints no summary, and offers no resume"
     },
   );
   await expect(declined).rejects.toThrow("Cancelled.");
+  expect(printed).toEqual([]);
+});
+
+test("a display replaces the log's lines, but prints notes and the summary", async () => {
+  const shown: string[] = [];
+  const display = {
+    start: () => shown.push("start"),
+    print: (text: string) => shown.push(text),
+    stop: () => shown.push("stop"),
+  };
+  const run = { command: "phoebe reset", hostnames: ["w1"], root, display };
+  await withProgress(createContext(), run, (context) =>
+    trackNode(context, "w1", async (tracked) => {
+      tracked.log("wiping w1");
+      note(tracked, "saved as a.db");
+    }),
+  );
+  expect(shown).toEqual(["start", "saved as a.db", "stop", expect.stringMatching(/^Summary/)]);
   expect(printed).toEqual([]);
 });
 

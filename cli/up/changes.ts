@@ -1,0 +1,128 @@
+/** Lists the changes of Pulumi's resources that phoebe's own plan and summary do not cover. */
+import { isDeepStrictEqual } from "node:util";
+import type { StepEventMetadata } from "@pulumi/pulumi/automation/index.js";
+import { alignColumns } from "../../lib/rollout/progress/format.ts";
+import { stepCommand } from "../../lib/steps/protocol.ts";
+import { abbreviate } from "../../lib/util/strings.ts";
+import { valueAt } from "../../lib/util/values.ts";
+
+/** An operation of Pulumi's engine on a resource. */
+export interface Change {
+  readonly step: StepEventMetadata;
+  /** Whether `--refresh` has found this change, which was made outside Pulumi. */
+  readonly isRefresh: boolean;
+  readonly state: "started" | "done" | "failed";
+}
+
+/** The type of the resource that stands for the whole stack. */
+export const stackType = "pulumi:pulumi:Stack";
+
+/** Returns a resource's name, which is the last part of its URN. */
+export const resourceNameOf = (urn: string) => urn.split("::").slice(3).join("::");
+
+/** Whether a resource is one of phoebe's steps (components/step.ts). */
+export const isPhoebeStep = (step: StepEventMetadata) =>
+  (step.new ?? step.old)?.inputs?.create === stepCommand;
+
+const isApp = ({ urn }: StepEventMetadata) => urn.includes("phoebe:index:ClusterApps$");
+
+/** Whether a step installs a release or objects for Flux. Only the rollout's steps have settings. */
+const isAppStep = (step: StepEventMetadata) =>
+  isPhoebeStep(step) && isApp(step) && !valueAt(step.new?.inputs, "environment", "RUN_SETTINGS");
+
+/** Matches the URNs of the providers and the Talos resources that phoebe creates. */
+const helperUrns = [
+  /::pulumi:providers:(talos|command)::phoebe$/,
+  /phoebe:index:TalosCluster\$pulumi:providers:kubernetes::(kubernetes|provider)$/,
+  /phoebe:index:(Schematic|Kubeconfig)\$talos:/,
+];
+
+/** Whether a resource is a part of phoebe's machinery, whose deletion does not touch the cluster. */
+const isInternal = (step: StepEventMetadata) =>
+  isPhoebeStep(step) ||
+  step.type.startsWith("phoebe:index:") ||
+  helperUrns.some((pattern) => pattern.test(step.urn));
+
+/** Lists what Pulumi records although it calls the resource unchanged. */
+function findRecordedChanges({ step, state }: Change): string[] {
+  const differing = (keys: string[], ...path: string[]) =>
+    keys.filter(
+      (key) => !isDeepStrictEqual(valueAt(step.old, ...path, key), valueAt(step.new, ...path, key)),
+    );
+  if (step.type !== stackType) return differing(["protect", "retainOnDelete"]);
+  // The outputs are only known once the program has ended.
+  if (state !== "done") return [];
+  const outputs = Object.keys({ ...step.old?.outputs, ...step.new?.outputs });
+  return differing(outputs, "outputs").map((name) => `output ${name}`);
+}
+
+/** Whether an operation changes a resource, or what Pulumi's state says about it. */
+export function hasEffect(change: Change): boolean {
+  const { op } = change.step;
+  if (op === "read" || op === "refresh") return false;
+  return op !== "same" || (!change.isRefresh && findRecordedChanges(change).length > 0);
+}
+
+/**
+ * Whether a change has to be listed. Only the creation and the update of a known resource are left
+ * out, so a replacement, a deletion or an operation that Pulumi adds later is always listed.
+ *
+ * @param releases - The releases that the plan or the summary lists, as `<namespace>/<release>`.
+ */
+export function isListed(change: Change, releases: readonly string[]): boolean {
+  const { step } = change;
+  if (!hasEffect(change)) return false;
+  if (step.op !== "create" && step.op !== "update") return true;
+  if (step.type === stackType) return false;
+  const isInstaller = isAppStep(step) || (isApp(step) && step.type.endsWith("helm.sh/v3:Release"));
+  return isInstaller ? !releases.includes(resourceNameOf(step.urn)) : !isInternal(step);
+}
+
+/** Returns the word for a change. The operations that make up a replacement share one word. */
+export function verbOf({ step: { op }, isRefresh }: Change): string {
+  if (isRefresh) return "refresh";
+  if (op.startsWith("delete")) return "DELETE";
+  if (op.includes("replace")) return "REPLACE";
+  return op === "same" ? "update" : op;
+}
+
+function notesOf(change: Change): readonly string[] {
+  const { step } = change;
+  if (change.isRefresh) return [step.op === "delete" ? "is gone" : "has changed outside Pulumi"];
+  if (step.op === "same") return findRecordedChanges(change);
+  if (step.op.startsWith("delete")) {
+    const isKept = isInternal(step) || valueAt(step.old, "retainOnDelete");
+    return [
+      ...(step.op === "delete-replaced" ? ["the replaced one"] : []),
+      ...(isKept ? ["only from Pulumi's state"] : []),
+    ];
+  }
+  if (isAppStep(step)) return [step.op === "create" ? "unless it exists" : "what it lacks"];
+  return step.detailedDiff ? Object.keys(step.detailedDiff) : (step.diffs ?? []);
+}
+
+/**
+ * Formats one row for each change, with the names of the properties that differ.
+ *
+ * @param states - The word for each state. Without it, the rows have no state.
+ */
+export function formatChanges(
+  changes: readonly Change[],
+  states?: Readonly<Record<Change["state"], string>>,
+): string[] {
+  return alignColumns(
+    changes.map((change) => {
+      const { step, state } = change;
+      const notes = notesOf(change);
+      const type = isAppStep(step) ? "app" : step.type;
+      return [
+        `  ${verbOf(change)}`,
+        [
+          `${type} ${resourceNameOf(step.urn)}`,
+          notes.length > 0 ? ` (${abbreviate(notes)})` : "",
+          states ? `: ${states[state]}` : "",
+        ].join(""),
+      ];
+    }),
+  );
+}

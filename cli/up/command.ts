@@ -1,0 +1,75 @@
+/**
+ * `phoebe up` and `phoebe preview`: Pulumi's commands, with a screen that is made for a rollout.
+ *
+ * They decide nothing about the cluster. `up` runs `pulumi preview`, asks, and then runs
+ * `pulumi up --skip-preview`. The program keeps that update to the preview, as it does within one
+ * `pulumi up` (components/program/binding.ts).
+ */
+import { argv } from "../../lib/clients/arguments.ts";
+import { becomeFrontEnd } from "../../lib/clients/pulumi-process.ts";
+import { runPulumi } from "../../lib/config/resolve-settings.ts";
+import { removeFilesOf } from "../../lib/operations/front-end.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
+import type { StackOptions } from "../command.ts";
+import { exitCodes } from "../exit-codes.ts";
+import { askToProceed } from "../prompt.ts";
+import { Screen } from "../screen.ts";
+import { locateStack, requirePulumi, selectedStack } from "../select-stack.ts";
+import { adaptAdvice } from "./advice.ts";
+import type { FrontEnd } from "./front-end.ts";
+import { showPreview } from "./preview.ts";
+import { showUpdate } from "./update.ts";
+
+interface Options extends StackOptions {
+  readonly refresh?: boolean;
+  readonly yes?: boolean;
+}
+
+/** Shows the plan, and returns the exit code. */
+export async function preview(options: Options): Promise<number> {
+  return (await showPreview(await start("preview", options))).exitCode;
+}
+
+/**
+ * Shows the plan, asks, and runs the update. Returns the exit code.
+ *
+ * @throws {UserError} If the user declines, or another run has updated the stack meanwhile.
+ */
+export async function up(options: Options): Promise<number> {
+  const frontEnd = await start("up", options);
+  const { stack, adapt } = frontEnd;
+  // Pulumi holds no lock between the preview and the update. The update would delete, unseen, any
+  // resource that a colleague has added in between. The export keeps secrets encrypted.
+  const readState = () => runPulumi(projectRoot, argv`stack export --stack ${stack}`);
+  const previewedState = await readState();
+
+  const { exitCode, isEmpty } = await showPreview(frontEnd);
+  if (exitCode !== exitCodes.success) return exitCode;
+  if (!options.yes) {
+    if (isEmpty) return exitCodes.success;
+    await askToProceed(`Apply this to the stack ${stack}?`);
+  }
+
+  if ((await readState()) !== previewedState) {
+    throw new UserError(
+      "Nothing was changed, because another run has updated the stack since this plan.\n" +
+        adapt("Get that run's edits, and then run pulumi up again."),
+    );
+  }
+  return showUpdate(frontEnd);
+}
+
+async function start(command: "up" | "preview", options: Options): Promise<FrontEnd> {
+  await requirePulumi([]);
+  const { name: stack } = locateStack(options.stack ?? (await selectedStack()));
+  const self = becomeFrontEnd(command);
+  process.once("exit", () => removeFilesOf(projectRoot, self));
+  return {
+    stack,
+    self,
+    screen: new Screen(),
+    options: argv`--stack ${stack} ${options.refresh ? argv`--refresh` : undefined}`,
+    adapt: (text) => adaptAdvice(text, options.stack),
+  };
+}

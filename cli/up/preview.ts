@@ -1,0 +1,81 @@
+/** Runs `pulumi preview`, and prints the plan. */
+import { password } from "@clack/prompts";
+import { argv } from "../../lib/clients/arguments.ts";
+import { withPassphraseAdvice } from "../../lib/config/resolve-settings.ts";
+import { readShownPlan } from "../../lib/operations/front-end.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
+import { registerCredentials } from "../../lib/util/redact.ts";
+import { answerTo, canPrompt } from "../prompt.ts";
+import { formatChanges, hasEffect, isListed } from "./changes.ts";
+import type { FrontEnd } from "./front-end.ts";
+import { followPulumi, type RunResult } from "./run.ts";
+
+/**
+ * Prints the plan, the changes of other resources, and then the warnings and errors.
+ *
+ * @returns `isEmpty` is true if an update is known to have nothing to do.
+ * @throws {UserError} If the program has a cluster, but has handed over no plan.
+ */
+export async function showPreview(
+  frontEnd: FrontEnd,
+): Promise<{ readonly exitCode: number; readonly isEmpty?: boolean }> {
+  const { screen, self, adapt } = frontEnd;
+  const { outcome, exitCode, report } = await previewWithPassphrase(frontEnd);
+  const messages = report.messages({ interruption: outcome === "interrupted" });
+  if (outcome !== "succeeded") {
+    const ending = outcome === "failed" ? "The preview has failed." : "Interrupted.";
+    const lines = [...messages.map(withPassphraseAdvice), `${ending} Nothing was changed.`];
+    screen.print(lines.map(adapt));
+    return { exitCode };
+  }
+
+  const { changes } = report;
+  const plan = readShownPlan(projectRoot, self);
+  if (!plan && changes.some(({ step }) => step.new && step.type === "phoebe:index:TalosCluster")) {
+    throw new UserError(
+      "The program has handed over no plan, so it may use another version of phoebe.\n" +
+        "Use the phoebe in this project's node_modules/.bin, or run pulumi up.",
+    );
+  }
+  const others = changes.filter((change) => isListed(change, plan?.releases ?? []));
+  const isEmpty = !changes.some(hasEffect) && plan?.hasReadCluster !== false;
+  const lines = [
+    plan?.text || describeIdlePlan(isEmpty, others.length),
+    ...(others.length > 0 ? ["Other resources:", ...formatChanges(others)] : []),
+    ...messages,
+  ];
+  screen.print(lines.map(adapt));
+  return { exitCode, isEmpty };
+}
+
+function describeIdlePlan(isEmpty: boolean, otherChanges: number): string {
+  if (isEmpty) return "No changes.";
+  return otherChanges > 0
+    ? "phoebe changes no node."
+    : "No node or release changes. The run only checks the cluster, and updates Pulumi's state.";
+}
+
+/**
+ * Runs the preview. Only Pulumi knows whether the stack has a passphrase, so the user is asked after
+ * Pulumi has missed it. The answer stays in this process's environment, for the update.
+ */
+async function previewWithPassphrase({ stack, screen, options }: FrontEnd): Promise<RunResult> {
+  for (let hasAsked = false; ; hasAsked = true) {
+    const result = await followPulumi(screen, argv`preview ${options}`, ({ status }) => [
+      `Planning: ${status ?? "reading your files, your secrets and the cluster"}`,
+    ]);
+    const { outcome, report } = result;
+    const error = hasAsked ? "incorrect passphrase" : "passphrase must be set";
+    const needsPassphrase =
+      outcome === "failed" &&
+      report.stage === "starting" &&
+      report.messages().some((text) => text.includes(error));
+    if (!needsPassphrase || !canPrompt()) return result;
+
+    const message = `${hasAsked ? "That was incorrect. " : ""}Passphrase of the stack ${stack}`;
+    const answer = await answerTo(() => password({ message, output: process.stderr }));
+    process.env.PULUMI_CONFIG_PASSPHRASE = String(answer ?? "");
+    registerCredentials(process.env);
+  }
+}

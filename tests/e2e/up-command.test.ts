@@ -1,0 +1,207 @@
+/** `phoebe up` and `phoebe preview`, with the real Pulumi whose events and errors they read. */
+import { existsSync, globSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { Lab, nodes, root, step } from "./lab.ts";
+import { findLabProcesses } from "./processes.ts";
+import { openTerminal } from "./terminal.ts";
+
+const question = /Apply this to the stack lab\?/;
+
+const startLab = (name: string, network: string) =>
+  Lab.start(name, {
+    endpoint: `https://${network}.11:6443`,
+    allowSchedulingOnControlPlanes: true,
+    nodes: nodes("up", network, { controlPlane: 1 }),
+  });
+
+/** Runs `phoebe up` in a terminal, and answers yes after `atQuestion`. */
+async function confirmAfter(lab: Lab, atQuestion: () => unknown) {
+  const terminal = openTerminal(lab, "phoebe up");
+  await terminal.shows(question);
+  await atQuestion();
+  terminal.type("y");
+  return terminal.ended();
+}
+
+async function expectNoLockAndNoProcess(lab: Lab): Promise<void> {
+  const findLeftovers = () =>
+    findLabProcesses(lab).filter(({ command }) =>
+      /pulumi|plugin|phoebe\.mjs|lib\/steps|^sleep /.test(command.replace(/ --.*/, "")),
+    );
+  await expect.poll(findLeftovers, { timeout: 60_000 }).toEqual([]);
+  expect(globSync("locks/**/*.json", { cwd: join(lab.folder, "state/.pulumi") })).toEqual([]);
+}
+
+test("phoebe up hides nothing about the user's own resources, and ends Pulumi cleanly", async () => {
+  const lab = await startLab("up-resources", "10.197.0");
+  vi.stubEnv("LAB_PROGRAM", lab.path("index.ts"));
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const declare = (resources: Record<string, object>, rest = "") =>
+    lab.write(
+      "index.ts",
+      `import { local } from "@pulumi/command";
+      for (const [name, args] of Object.entries(${JSON.stringify(resources)}))
+        new local.Command(name, { create: "true", ...args });
+      ${rest}`,
+    );
+  const state = () => lab.run("pulumi", "stack", "export");
+
+  await step("without a terminal, nothing is confirmed", async () => {
+    declare({ dns: {}, vm: { triggers: [1] }, old: {} });
+    const { exitCode, all } = await lab.spawn("phoebe", ["up"]);
+    expect(all).toMatch(/create +command:local:Command dns.*add --yes/s);
+    expect(exitCode).toBe(1);
+    expect(await state()).not.toContain("::dns");
+  });
+
+  await step("one correct passphrase serves the preview and the update", async () => {
+    const terminal = openTerminal(lab, "phoebe up --yes", { PULUMI_CONFIG_PASSPHRASE_FILE: "" });
+    await terminal.shows(/Passphrase of the stack lab/);
+    terminal.type("wrong\r");
+    await terminal.shows(/That was incorrect/);
+    terminal.type(`${lab.read("passphrase").trim()}\r`);
+    const { exitCode, text } = await terminal.ended();
+    expect(exitCode, text).toBe(0);
+    expect(text).toMatch(/Command dns: done/);
+    expect(text).not.toContain(lab.read("passphrase").trim());
+  });
+
+  await step("an empty plan asks nothing, also after a refresh", async () => {
+    expect(await lab.run("phoebe", "up", "--refresh", "--stack", "lab")).toBe("No changes.");
+  });
+
+  await step("an update, a replacement, a deletion and an output are listed", async () => {
+    declare({ dns: { dir: "/" }, vm: { triggers: [2] } }, "export const zone = 'a';");
+    const plan = await lab.run("phoebe", "preview");
+    expect(plan).toMatch(/update +command:local:Command dns \(dir\)/);
+    expect(plan).toMatch(/REPLACE +command:local:Command vm \(triggers/);
+    expect(plan).toMatch(/DELETE +command:local:Command old$/m);
+    expect(plan).toContain("(output zone)");
+    expect(await lab.run("phoebe", "up", "--yes")).toMatch(/DELETE +\S+ old: done/);
+  });
+
+  await step("what a colleague adds during the question is not deleted", async () => {
+    declare({});
+    const { exitCode, text } = await confirmAfter(lab, async () => {
+      declare({ colleague: {} });
+      await lab.upWithoutCheck();
+      declare({});
+    });
+    expect(text).toContain("another run has updated the stack");
+    expect(exitCode).toBe(1);
+    expect(await state()).toContain("::colleague");
+  });
+
+  await step("the errors of a provider and of the program are shown", async () => {
+    declare({ broken: { create: "echo out of quota >&2; exit 3" } });
+    const update = await lab.spawn("phoebe", ["up", "--yes"]);
+    expect(update.all).toMatch(/broken: failed\n.*error: .*out of quota.*The update has failed/s);
+    expect(update.all).not.toContain("error: update failed");
+    declare({}, "throw new Error('no such zone');");
+    const preview = await lab.spawn("phoebe", ["preview"]);
+    expect(preview.all).toMatch(/no such zone.*The preview has failed/s);
+    expect([update.exitCode, preview.exitCode]).toEqual([1, 1]);
+  });
+
+  const marker = join(lab.folder, "started");
+  declare({ slow: { create: `touch ${marker}; exec sleep 600` } });
+  const untilStarted = async () => {
+    await expect.poll(() => existsSync(marker), { timeout: 120_000 }).toBe(true);
+    rmSync(marker);
+  };
+
+  await step("a closed terminal leaves no lock and no process", async () => {
+    const terminal = openTerminal(lab, "phoebe up --yes");
+    await untilStarted();
+    terminal.close();
+    await expectNoLockAndNoProcess(lab);
+  });
+
+  await step("a second run is told of the lock, which even SIGKILL releases", async () => {
+    const run = lab.spawn("phoebe", ["up", "--yes"]);
+    await untilStarted();
+    expect((await lab.spawn("phoebe", ["up", "--yes"])).all).toContain("is currently locked");
+    run.kill("SIGKILL");
+    await expectNoLockAndNoProcess(lab);
+  });
+});
+
+test("phoebe up keeps to its plan, and shares a rollout with pulumi up", async () => {
+  const lab = await startLab("up-cluster", "10.198.0");
+  const patch = "patches/global/edit.yaml";
+
+  await step("a pipe gets the plan, the log's lines and the summary", async () => {
+    const text = await lab.run("phoebe", "up", "--yes");
+    expect(text).toMatch(/^No node reboots\. Erases \/dev\/sda on up-c1\./);
+    expect(text).toMatch(/^installing Talos on up-c1.*^Summary: 1 of 1 node and 1 of 1 release/ms);
+    expect(text).not.toMatch(/command:local|phoebe:index|pulumi up/);
+    await lab.expectEmptyPreview();
+    await lab.writeCredentials();
+    expect(await lab.run("phoebe", "up")).toMatch(/^No changes\./);
+  });
+
+  await step("a file that changes during the question stops the update", async () => {
+    lab.write(patch, "machine: { nodeLabels: { zone: a } }\n");
+    const { exitCode, text } = await confirmAfter(lab, () =>
+      lab.write(patch, "machine: { nodeLabels: { zone: b } }\n"),
+    );
+    expect(text).toMatch(/It affects node up-c1\..*run phoebe up again/s);
+    expect(exitCode).toBe(1);
+  });
+
+  await step("no update runs without the preview's limits", async () => {
+    const { text } = await confirmAfter(lab, () => {
+      const [{ pid } = expect.unreachable()] = findLabProcesses(lab, "phoebe.mjs up");
+      for (const file of globSync(`${root}/.phoebe/previews/*-${pid}-*.json`)) rmSync(file);
+    });
+    expect(text).toContain("The confirmed plan is no longer in");
+  });
+
+  await step("a node that drifts during the question gets no more than was shown", async () => {
+    const byHand = "machine: { kubelet: { extraArgs: { v: '3' } } }";
+    const { text } = await confirmAfter(lab, () =>
+      lab.talosctl("10.198.0.11", "patch", "machineconfig", "--mode=no-reboot", "--patch", byHand),
+    );
+    expect(text).toContain("up-c1: it needs more than the preview showed");
+    expect(await lab.machineConfig("10.198.0.11")).not.toContain("zone: ");
+  });
+
+  const check = { apiVersion: "v1", kind: "Namespace", name: "default", expr: "false" };
+  await step("a stop is told once, with advice for the command that was used", async () => {
+    await lab.configure({ talosVersion: "v1.14.2", healthChecks: [{ ...check, timeout: "10s" }] });
+    const { exitCode, all } = await lab.spawn("phoebe", ["up", "--yes", "--stack", "lab"]);
+    expect(all).toMatch(/^Summary: .*healthChecks\[0\].*phoebe up --stack lab/ms);
+    expect(all).not.toMatch(/error:|pulumi up/);
+    expect(exitCode).toBe(1);
+  });
+
+  await step("Ctrl-C during a reboot shows no error, and pulumi up resumes", async () => {
+    await lab.configure({ healthChecks: [] });
+    const terminal = openTerminal(lab, "phoebe up --yes");
+    await terminal.shows(/up-c1 +rebooting/);
+    terminal.type("\x03");
+    const { exitCode, text } = await terminal.ended();
+    expect(text).toMatch(/up-c1 +interrupted.*To resume, run phoebe up again\./s);
+    expect(text).not.toMatch(/error:|connection refused/);
+    expect(exitCode).toBe(130);
+    await expectNoLockAndNoProcess(lab);
+    await lab.up();
+    expect(await lab.machine("up-c1")).toMatchObject({ talosVersion: "v1.14.2" });
+  });
+
+  await step("an adoption says that no machine was changed", async () => {
+    await lab.deleteState();
+    const { text } = await lab.upWithoutCheck();
+    expect(text).toMatch(/Summary: 1 node adopted in \w+\. No machine was changed\./);
+  });
+
+  await step("phoebe reboot without hostnames asks first", async () => {
+    const { boots } = await lab.machine("up-c1");
+    const terminal = openTerminal(lab, "phoebe reboot");
+    await terminal.shows(/up-c1 +reboots \(the Kubernetes API is down.*Reboot the cluster/s);
+    terminal.type("\r");
+    expect(await terminal.ended()).toMatchObject({ exitCode: 1 });
+    expect(await lab.machine("up-c1")).toMatchObject({ boots });
+  });
+});

@@ -1,0 +1,70 @@
+/** What `phoebe up` shows of Pulumi's events. tests/e2e/up-command.test.ts runs the real Pulumi. */
+import type { EngineEvent } from "@pulumi/pulumi/automation/index.js";
+import { expect, test } from "vitest";
+import { adaptAdvice } from "../../../cli/up/advice.ts";
+import { formatChanges, isListed } from "../../../cli/up/changes.ts";
+import { EngineReport } from "../../../cli/up/report.ts";
+import { stepCommand, stoppedMessage } from "../../../lib/steps/protocol.ts";
+
+function resource(types: string[], name: string, inputs = {}) {
+  const urn = `urn:pulumi:home::ops::${types.join("$")}::${name}`;
+  return { urn, type: types.at(-1), old: { inputs }, new: { inputs } };
+}
+
+const [cluster, apps] = ["phoebe:index:TalosCluster", "phoebe:index:ClusterApps"];
+const command = "command:local:Command";
+const step = resource([cluster, command], "c1-apply", { create: stepCommand });
+const release = (name: string) => resource([cluster, apps, "kubernetes:helm.sh/v3:Release"], name);
+
+function reportOf(...events: object[]): EngineReport {
+  const report = new EngineReport();
+  for (const event of events) report.record(event as EngineEvent);
+  return report;
+}
+const begin = (op: string, of: object) => ({ resourcePreEvent: { metadata: { op, ...of } } });
+const rowsOf = ({ changes }: EngineReport) =>
+  formatChanges(changes.filter((change) => isListed(change, ["dns/planned"]))).join("\n");
+
+test.each([
+  ["update", "a step", step, /^$/],
+  ["delete", "a step", step, /DELETE .* c1-apply \(only from Pulumi's state\)/],
+  ["replace", "a step", step, /REPLACE .* c1-apply/],
+  ["an unknown operation", "a step", step, /c1-apply/],
+  ["update", "a release that the plan lists", release("dns/planned"), /^$/],
+  ["replace", "a release that the plan lists", release("dns/planned"), /REPLACE/],
+  ["update", "a release that the plan omits", release("dns/other"), /update .* dns\/other/],
+  ["create", "the user's command below the cluster", resource([cluster, command], "vm"), /vm$/],
+  ["delete", "the user's Talos resource", resource([cluster, "talos:a:B"], "own"), /own$/],
+  ["same", "a resource that loses its protection", { ...step, old: { protect: true } }, /protect/],
+])("%s of %s", (op, _, subject, row) => {
+  expect(rowsOf(reportOf(begin(op, subject)))).toMatch(row);
+});
+
+test("a resource that a refresh misses is not listed as a deletion", () => {
+  const vm = resource(["cloud:index:Vm"], "vm");
+  const missed = { resOutputsEvent: { metadata: { op: "delete", ...vm } } };
+  expect(rowsOf(reportOf(begin("refresh", vm), missed, begin("create", vm)))).toBe(
+    "  refresh  cloud:index:Vm vm (is gone)\n  create   cloud:index:Vm vm",
+  );
+});
+
+test.each([
+  ['signal: killed: running "phoebe step":', { interruption: true }, 0],
+  ['signal: killed: running "phoebe step":', { stop: true }, 1],
+  [`exit status 1: ${stoppedMessage}`, { stop: true }, 0],
+  [`exit status 1: ${stoppedMessage}`, {}, 1],
+  ["exit status 1: TypeError", { stop: true, interruption: true }, 1],
+])("a step's error %s, with %j on the screen, is shown %i times", (message, shown, count) => {
+  const error = { diagnosticEvent: { urn: step.urn, prefix: "error: ", message } };
+  expect(reportOf(begin("update", step), error).messages(shown)).toHaveLength(count);
+});
+
+test.each([
+  ["Then run pulumi up again.", "Then run phoebe up --stack home again."],
+  ["  PHOEBE_ALLOW=a=1 pulumi up", "  PHOEBE_ALLOW=a=1 phoebe up --stack home"],
+  ["Run pulumi up --refresh.", "Run phoebe up --stack home --refresh."],
+  ["pulumi up continues it.", "phoebe up continues it."],
+  ["Run pulumi up --replace a.", "Run pulumi up --replace a."],
+])("advice names the command that was used: %s", (text, adapted) => {
+  expect(adaptAdvice(text, "home")).toBe(adapted);
+});
