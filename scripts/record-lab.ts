@@ -1,11 +1,12 @@
 /**
  * Records a halt and its revert as the README's animation: `node scripts/record-lab.ts`. It needs
- * tmux, and a shell that points at a new lab. It prints each whole screen. The animation has only
- * the plan and the ending of each run, unedited.
+ * tmux, and a shell that points at a new lab. The animation has the terminal's whole screens,
+ * unedited, and plays faster than they were recorded.
  */
 import { readFileSync, writeFileSync } from "node:fs";
-import { execa } from "execa";
-import { renderTerminal } from "./terminal-svg.ts";
+import { setTimeout } from "node:timers/promises";
+import { execa, execaSync } from "execa";
+import { type Frame, renderTerminal, terminalSize } from "./terminal-svg.ts";
 
 const stackFile = "Pulumi.lab.yaml";
 const driver = `apiVersion: apps/v1
@@ -18,24 +19,38 @@ spec:
     spec: { containers: [{ name: driver, image: driver }], tolerations: [{ operator: Exists }] }
 `;
 
-const tmux = (...args: string[]) => execa("tmux", ["-L", "phoebe-recording", ...args]);
+const tmuxSocket = ["-L", "phoebe-recording"];
+const tmux = (...args: string[]) => execa("tmux", [...tmuxSocket, ...args]);
 const setFault = (kind: string) => execa("node", ["lab/main.ts", "fault", "lab-k-ctrl-01", kind]);
 
-/** Runs a command in a 100-column terminal. Returns it, and the output that the patterns match. */
-async function record(command: string, ...excerpts: RegExp[]): Promise<string[]> {
-  const script = `${command}; tmux wait-for -S done; read line`;
-  await tmux("new-session", "-d", "-x", "100", "-y", "60", script);
-  await tmux("wait-for", "done");
-  const { stdout } = await tmux("capture-pane", "-p", "-J", "-S", "-");
-  await tmux("kill-session");
-  const screen = stdout.replace(/ +$/gm, "").trimEnd();
-  console.log(`$ ${command}\n${screen}`);
-  const shown = excerpts.flatMap((pattern) => {
-    const [text] = pattern.exec(screen) ?? [];
-    if (!text) throw new Error(`The output of ${command} does not match ${pattern}`);
-    return [...text.replace(/^ {4}/gm, "").split("\n"), ""];
-  });
-  return [`$ ${command}`, ...shown];
+const frames: Frame[] = [];
+
+/** Records each new screen until one matches `end`. The animation shows that one for `seconds`. */
+async function recordUntil(end: RegExp, seconds: number): Promise<void> {
+  const withoutTimes = (lines: readonly string[] = []) => lines.join().replace(/\d+[ms]/g, "");
+  for (;;) {
+    await setTimeout(1000);
+    const screen = (await tmux("capture-pane", "-p")).stdout.trimEnd();
+    const lines = screen.split("\n");
+    if (end.test(screen)) {
+      console.log(screen);
+      frames.push({ lines, seconds });
+      return;
+    }
+    if (withoutTimes(lines) !== withoutTimes(frames.at(-1)?.lines))
+      frames.push({ lines, seconds: 0.7 });
+  }
+}
+
+/** Sets the Talos version, runs a command, and confirms its plan. */
+async function recordRun(version: string, command: string): Promise<void> {
+  const prompt = /\n\$$/;
+  await tmux("send-keys", "C-l", `pulumi config set phoebe:talosVersion ${version}`, "Enter");
+  await recordUntil(prompt, 1.5);
+  await tmux("send-keys", command, "Enter");
+  await recordUntil(/Apply this to the stack/, 5);
+  await tmux("send-keys", "y");
+  await recordUntil(prompt, 10);
 }
 
 if (!process.env.KUBECONFIG?.includes(".lab"))
@@ -51,19 +66,18 @@ await execa("kubectl", ["rollout", "status", "daemonset/driver"]);
 await execa("pulumi", ["config", "set", "phoebe:nodeTimeout", "60"]);
 await setFault("driver-fails");
 
-const plan = /^ +\d+ nodes? reboots?\..*(\n {4}(?!warning).+)+/m;
-const ending = /^ +Summary: .*?(?=\n +Log: )/ms;
-const halt = [
-  ...(await record("pulumi config set phoebe:talosVersion v1.14.8")),
-  ...(await record("pulumi up --yes", plan, ending)),
-];
+const size = ["-x", String(terminalSize.columns), "-y", String(terminalSize.rows)];
+await tmux("new-session", "-d", ...size, "env PS1='$ ' bash --norc");
+process.on("exit", () => execaSync("tmux", [...tmuxSocket, "kill-server"]));
+await setTimeout(1000);
+
+await recordRun("v1.14.8", "phoebe up");
+const halt = frames.length - 1;
 // A fault does not depend on the version.
 await setFault("clear");
-const revert = [
-  ...(await record("pulumi config set phoebe:talosVersion v1.14.7")),
-  ...(await record("PHOEBE_ALLOW=downgrade/v1.14.8 pulumi up --yes", ending)),
-];
+await recordRun("v1.14.7", "PHOEBE_ALLOW=downgrade/v1.14.8 phoebe up");
 
 const title = "A Talos upgrade breaks a workload, halts after one node, and is reverted";
-const lines = [...halt, ...revert].map((text, index) => ({ text, seconds: index * 0.06 }));
-writeFileSync("docs/lab.svg", renderTerminal(title, lines));
+// The loop begins at the halt, because most readers see only the first frame.
+const loop = [...frames.slice(halt), ...frames.slice(0, halt)];
+writeFileSync("docs/lab.svg", renderTerminal(title, loop));

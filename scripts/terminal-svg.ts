@@ -1,86 +1,68 @@
-/** Draws terminal output as an SVG that is animated with CSS, which GitHub plays in a README. */
+/** Draws a terminal's screens as an SVG that is animated with CSS, which GitHub plays in a README. */
 
-/** A line of output. Lines that start with `$ ` are commands. */
-export interface RecordedLine {
-  readonly text: string;
-  /** When the line appeared. */
+/** What a terminal has shown. Lines that start with `$ ` are commands. */
+export interface Frame {
+  readonly lines: readonly string[];
+  /** How long the animation shows the frame. */
   readonly seconds: number;
 }
 
-const columns = 100;
-const visibleRows = 28;
-const pixels = { row: 19, column: 8.2, margin: 16 };
-const pauseSeconds = { minimum: 0.03, maximum: 0.6, beforeCommand: 1, atStart: 15, atEnd: 8 };
+/** The size of the recorded terminal. */
+export const terminalSize = { columns: 100, rows: 30 };
 
-const isCommand = (text: string) => text.startsWith("$ ");
+const pixels = { row: 19, column: 8.2, margin: 16 };
+const frameHeight = terminalSize.rows * pixels.row;
+
 const escapeXml = (text: string) => text.replaceAll("&", "&amp;").replaceAll("<", "&lt;");
 
-/**
- * Wraps long lines as a terminal does, and replaces the recorded times with playback times. The
- * first frame is a full screen, because most readers see only that one.
- */
-function toRows(lines: readonly RecordedLine[]): RecordedLine[] {
-  let seconds = 0;
-  const rows = lines.flatMap((line, index) => {
-    const waited = line.seconds - (lines[index - 1] ?? line).seconds;
-    const pause = Math.min(Math.max(waited, pauseSeconds.minimum), pauseSeconds.maximum);
-    if (index > 0) seconds += isCommand(line.text) ? pauseSeconds.beforeCommand : pause;
-    const parts = line.text.match(new RegExp(`.{1,${columns}}`, "g")) ?? [""];
-    return parts.map((text) => ({ text, seconds }));
+/** Returns CSS that moves the strip of frames up by one frame at a time. */
+function animate(frames: readonly Frame[]): string {
+  const startOf = (index: number) =>
+    frames.slice(0, index).reduce((sum, { seconds }) => sum + seconds, 0);
+  const duration = startOf(frames.length);
+  const keyframes = frames.map((_, index) => {
+    const percent = ((startOf(index) / duration) * 100).toFixed(2);
+    return `${percent}%{transform:translateY(${-index * frameHeight}px)}`;
   });
-  const skipped = (rows[visibleRows]?.seconds ?? 0) - pauseSeconds.atStart;
-  return rows.map(({ text, seconds }, index) => ({
-    text,
-    seconds: index < visibleRows ? 0 : seconds - skipped,
-  }));
+  return `#strip{animation:play ${duration.toFixed(1)}s step-end infinite}
+@keyframes play{${keyframes.join("")}}`;
 }
 
-/**
- * Returns CSS that moves an element whenever a row appears. Without animation, the element is at
- * its first position.
- *
- * @param offset - The element's vertical position, in rows, once `count` rows have appeared.
- */
-function animate(id: string, rows: readonly RecordedLine[], offset: (count: number) => number) {
-  const duration = Math.ceil((rows.at(-1)?.seconds ?? 0) + pauseSeconds.atEnd);
-  const position = (count: number) => `transform:translateY(${offset(count) * pixels.row}px)`;
-  // The rows of a wrapped line appear together, and so share one keyframe.
-  const frames = rows.flatMap(({ seconds }, index) =>
-    rows[index + 1]?.seconds === seconds
-      ? []
-      : `${((seconds / duration) * 100).toFixed(2)}%{${position(index + 1)}}`,
-  );
-  return `#${id}{${position(visibleRows)};animation:${id} ${duration}s step-end infinite}
-@keyframes ${id}{${frames.join("")}}`;
-}
-
-/** Returns the SVG. All rows are drawn at once, and a moving cover hides those yet to appear. */
-export function renderTerminal(title: string, lines: readonly RecordedLine[]): string {
-  const rows = toRows(lines);
+/** Returns the SVG. Without animation, it shows the first frame. Each distinct line is stored once. */
+export function renderTerminal(title: string, frames: readonly Frame[]): string {
   const { row, column, margin } = pixels;
-  const width = Math.ceil(columns * column) + 2 * margin;
-  const height = visibleRows * row + 2 * margin;
-  const texts = rows.map(({ text }, index) => {
-    const fill = isCommand(text) ? "#7ee787" : "#e6edf3";
-    return `<text y="${(index + 0.75) * row}" fill="${fill}">${escapeXml(text)}</text>`;
+  const width = Math.ceil(terminalSize.columns * column) + 2 * margin;
+  const height = frameHeight + 2 * margin;
+  const distinct = [...new Set(frames.flatMap(({ lines }) => lines))].filter(Boolean);
+  const texts = distinct.map((text, id) => {
+    const fill = text.startsWith("$ ") ? "#7ee787" : "#e6edf3";
+    return `<text id="l${id}" fill="${fill}">${escapeXml(text)}</text>`;
   });
+  const strip = frames.map(({ lines }, frame) =>
+    lines
+      .map((text, index) => {
+        const y = Math.round(frame * frameHeight + (index + 0.75) * row);
+        return text && `<use href="#l${distinct.indexOf(text)}" y="${y}"/>`;
+      })
+      .join(""),
+  );
 
   return `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}"
   viewBox="0 0 ${width} ${height}" xml:space="preserve">
 <title>${escapeXml(title)}</title>
 <style>
 text{font-family:ui-monospace,Menlo,Consolas,monospace;font-size:13.5px;white-space:pre}
-rect{fill:#0d1117}
-${animate("scroll", rows, (count) => Math.min(0, visibleRows - count))}
-${animate("cover", rows, (count) => count)}
-@media (prefers-reduced-motion){#scroll,#cover{animation:none}}
+${animate(frames)}
+@media (prefers-reduced-motion){#strip{animation:none}}
 </style>
-<rect width="100%" height="100%" rx="8"/>
-<svg aria-hidden="true"
-  x="${margin}" y="${margin}" width="${width - margin}" height="${visibleRows * row}">
-<g id="scroll">
+<defs>
 ${texts.join("\n")}
-<rect id="cover" width="100%" height="100%"/>
+</defs>
+<rect width="100%" height="100%" rx="8" fill="#0d1117"/>
+<svg aria-hidden="true"
+  x="${margin}" y="${margin}" width="${width - margin}" height="${frameHeight}">
+<g id="strip">
+${strip.join("\n")}
 </g>
 </svg>
 </svg>

@@ -21,11 +21,11 @@ test("a pipe gets the plan, the halt after one node and the revert, as plain tex
   expect(stdout).toBe(stripVTControlCharacters(stdout));
   const story = [
     /neither Pulumi nor Talos/,
-    /\$ pulumi up\n4 nodes reboot/,
+    /\$ phoebe up --yes\n4 nodes reboot/,
     /c1 +unhealthy.*\n +c2 +not started.*\n +c3 +not started\n +w1 +not started/,
     /halted, because c1 became unhealthy.*\n.*gpu-driver/,
-    /talosVersion was v1\.14\.1.*\n +PHOEBE_ALLOW=downgrade\/v1\.14\.2 pulumi up\n/,
-    /set talosVersion to v1\.14\.1\.\n\$ PHOEBE_ALLOW=downgrade\/v1\.14\.2 pulumi up\n1 node reboots/,
+    /talosVersion was v1\.14\.1.*\n +PHOEBE_ALLOW=downgrade\/v1\.14\.2 phoebe up\n/,
+    /set talosVersion to v1\.14\.1\.\n\$ PHOEBE_ALLOW=downgrade\/v1\.14\.2 phoebe up --yes\nThe rollout is halted\.\n1 node reboots/,
     /c1 +done.*\n +c2 +unchanged/,
     /npm run lab$/,
   ];
@@ -53,9 +53,7 @@ test("a terminal of 100 × 30 shows the progress, and ends with the same text in
   };
   await play(frames, write, async (pause) => (milliseconds += pause));
 
-  expect([...shown]).toEqual(
-    expect.arrayContaining(["c1 draining", "c1 gpu-driver not ready", "c2 awaits cluster ≤2m"]),
-  );
+  expect([...shown].join("\n")).toMatch(/c1 draining.*as healthy as before: .*gpu-driver/s);
   expect(screen.join("\n")).toBe(transcriptOf(frames));
   expect(milliseconds).toBeGreaterThan(40_000);
   expect(milliseconds).toBeLessThan(80_000);

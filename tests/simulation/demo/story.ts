@@ -1,12 +1,7 @@
 /** What `npm run demo` shows: an upgrade that breaks a driver, the halt, and the revert. */
-import {
-  alignColumns,
-  formatActivity,
-  formatCount,
-  formatNodeStatus,
-  formatOutcome,
-} from "../../../lib/rollout/progress/format.ts";
-import type { Progress, RunProgress } from "../../../lib/rollout/progress/state.ts";
+import { adaptAdvice } from "../../../cli/up/advice.ts";
+import { formatRows } from "../../../lib/rollout/progress/rows.ts";
+import { wrapRows } from "../../../lib/rollout/progress/wrap.ts";
 import { recordUp } from "../record-up.ts";
 import { Simulation } from "../simulation.ts";
 
@@ -72,33 +67,28 @@ export async function recordStory(): Promise<Frame[]> {
 
 type Recording = Awaited<ReturnType<typeof recordUp>>;
 
+/** Returns lines as `phoebe up` prints them. */
+const onScreen = (lines: readonly string[]) => wrapRows(adaptAdvice(lines.join("\n"))).split("\n");
+
 /** Returns a run's command, plan, progress and summary. */
 function framesOf(run: Recording, summarySeconds: number): Frame[] {
   return [
-    output(1, `$ ${run.command}`),
-    output(1 + run.planLines.length / 2, ...run.planLines, ""),
+    output(1, `$ ${adaptAdvice(run.command)} --yes`),
+    output(1 + run.planLines.length / 2, ...onScreen(run.planLines)),
     ...progressFrames(run.history),
-    output(summarySeconds, ...run.summary.split("\n")),
+    output(summarySeconds, ...onScreen([run.summary])),
   ];
 }
 
 /** Shows each state in proportion to its virtual time, but long enough to be read. */
 function progressFrames(history: Recording["history"]): Frame[] {
+  const withoutTimes = (lines: readonly string[] = []) =>
+    lines.join().replace(/ *(\d+m)?\d+s/g, "");
   const states = history
-    .map((run) => ({ at: run.at, lines: formatProgress(run, run.at) }))
-    .filter(({ lines }, index, all) => String(lines) !== String(all[index - 1]?.lines));
+    .map((run) => ({ at: run.at, lines: onScreen(formatRows(run, run.at)) }))
+    .filter(({ lines }, index, all) => withoutTimes(lines) !== withoutTimes(all[index - 1]?.lines));
   return states.map(({ at, lines }, index) => {
     const virtualSeconds = (states[index + 1]?.at ?? at) - at;
-    return { kind: "progress", lines, seconds: Math.max(0.6, virtualSeconds / 25) };
+    return { kind: "progress", lines, seconds: Math.max(0.5, virtualSeconds / 25) };
   });
-}
-
-/** Formats the statuses that `pulumi up` shows in the rows of Pulumi's display. */
-function formatProgress(run: RunProgress, now: number): string[] {
-  const { cluster, nodes } = run;
-  const idle = (node: Progress) => (node.outcome === "pending" ? "pending" : formatOutcome(node));
-  return alignColumns([
-    ["cluster", cluster.activity ? formatActivity(cluster.activity, now) : formatCount(run)],
-    ...nodes.map((node) => [`  ${node.hostname}`, formatNodeStatus(run, node, now) ?? idle(node)]),
-  ]);
 }

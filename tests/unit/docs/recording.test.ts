@@ -1,12 +1,16 @@
 import { expect, test } from "vitest";
 import { renderTerminal } from "../../../scripts/terminal-svg.ts";
 
-test("a wrapped line of the README's recording appears in one keyframe", () => {
-  const svg = renderTerminal("title", [{ text: "x".repeat(150), seconds: 0 }]);
-  expect(svg).toContain("@keyframes cover{0.00%{transform:translateY(38px)}}");
+const svg = renderTerminal("title", [
+  { lines: ["$ a <b", "first"], seconds: 3 },
+  { lines: ["$ a <b", "second"], seconds: 1 },
+]);
+
+test("the README's recording shows each frame for its share of the time", () => {
+  expect(svg).toContain("0.00%{transform:translateY(0px)}75.00%{transform:translateY(-570px)}");
 });
 
-test("the recording's first frame is a full screen", () => {
-  const lines = Array.from({ length: 40 }, (_, seconds) => ({ text: "x", seconds }));
-  expect(renderTerminal("title", lines)).toContain("cover{0.00%{transform:translateY(532px)}");
+test("a line that several frames have is stored once, as valid XML", () => {
+  expect(svg.match(/\$ a &lt;b/g)).toHaveLength(1);
+  expect(svg.match(/href="#l0"/g)).toHaveLength(2);
 });
