@@ -27,7 +27,7 @@ async function confirmAfter(lab: Lab, atQuestion: () => unknown) {
 async function expectNoLockAndNoProcess(lab: Lab): Promise<void> {
   const findLeftovers = () =>
     findLabProcesses(lab).filter(({ command }) =>
-      /pulumi|plugin|phoebe\.mjs|lib\/steps|^sleep /.test(command.replace(/ --.*/, "")),
+      /pulumi|plugin|cli\/main|lib\/steps|^sleep /.test(command.replace(/ --.*/, "")),
     );
   await expect.poll(findLeftovers, { timeout: 60_000 }).toEqual([]);
   expect(globSync("locks/**/*.json", { cwd: join(lab.folder, "state/.pulumi") })).toEqual([]);
@@ -42,13 +42,13 @@ test("phoebe up hides nothing about the user's own resources, and ends Pulumi cl
       "index.ts",
       `import { local } from "@pulumi/command";
       for (const [name, args] of Object.entries(${JSON.stringify(resources)}))
-        new local.Command(name, { create: "true", ...args });
+        new local.Command(name, { create: "true", ...args }, { replaceOnChanges: ["stdin"] });
       ${rest}`,
     );
   const state = () => lab.run("pulumi", "stack", "export");
 
   await step("without a terminal, nothing is confirmed", async () => {
-    declare({ dns: {}, vm: { triggers: [1] }, old: {} });
+    declare({ dns: {}, vm: { stdin: "a" }, old: {} });
     const { exitCode, all } = await lab.spawn("phoebe", ["up"]);
     expect(all).toMatch(/create +command:local:Command dns.*add --yes/s);
     expect(exitCode).toBe(1);
@@ -72,10 +72,10 @@ test("phoebe up hides nothing about the user's own resources, and ends Pulumi cl
   });
 
   await step("an update, a replacement, a deletion and an output are listed", async () => {
-    declare({ dns: { dir: "/" }, vm: { triggers: [2] } }, "export const zone = 'a';");
+    declare({ dns: { create: ":" }, vm: { stdin: "b" } }, "export const zone = 'a';");
     const plan = await lab.run("phoebe", "preview");
-    expect(plan).toMatch(/update +command:local:Command dns \(dir\)/);
-    expect(plan).toMatch(/REPLACE +command:local:Command vm \(triggers/);
+    expect(plan).toMatch(/update +command:local:Command dns \(create\)/);
+    expect(plan).toMatch(/REPLACE +command:local:Command vm \(stdin/);
     expect(plan).toMatch(/DELETE +command:local:Command old$/m);
     expect(plan).toContain("(output zone)");
     expect(await lab.run("phoebe", "up", "--yes")).toMatch(/DELETE +\S+ old: done/);
@@ -152,7 +152,7 @@ test("phoebe up keeps to its plan, and shares a rollout with pulumi up", async (
 
   await step("no update runs without the preview's limits", async () => {
     const { text } = await confirmAfter(lab, () => {
-      const [{ pid } = expect.unreachable()] = findLabProcesses(lab, "phoebe.mjs up");
+      const [{ pid } = expect.unreachable()] = findLabProcesses(lab, "cli/main.ts up");
       for (const file of globSync(`${root}/.phoebe/previews/*-${pid}-*.json`)) rmSync(file);
     });
     expect(text).toContain("The confirmed plan is no longer in");
