@@ -76,7 +76,7 @@ export async function planStack(
   const client = api.state === "ready" ? context.kubernetes(api.address) : undefined;
   const [apps, flux, runningSchematics, absentObjects = []] = await Promise.all([
     isNewCluster(observed) ? absentApps(stack) : observeApps(client, stack),
-    client && observeFlux(client, stack, context.clock.now()),
+    client && observeFlux(client, stack, context.clusterClock.now()),
     findRunningSchematics(stack, observed),
     client && findAbsentObjects(client, stack),
   ]);

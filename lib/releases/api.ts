@@ -4,6 +4,7 @@ import type { hasCrdFiles, renderChart } from "../clients/helm/charts.ts";
 import type { Helm, HelmInstall } from "../clients/helm/install.ts";
 import type { KubernetesClient } from "../clients/kubernetes/client.ts";
 import type { ChartRef } from "../config/apps/types.ts";
+import type { ReadContext } from "../rollout/model/context.ts";
 import { type WaitContext, waitFor } from "../rollout/model/wait.ts";
 import { ApiError, failedAs, UserError } from "../util/errors.ts";
 
@@ -38,7 +39,7 @@ export function waitForApi<T>(context: WaitContext, what: string, action: () => 
 }
 
 /** The clients for installing Helm releases and manifests. */
-export interface AppsContext extends ApiContext {
+export interface AppsContext extends ApiContext, Pick<ReadContext, "clusterClock"> {
   readonly helm: {
     install(release: HelmInstall): Promise<void>;
     upgrade(release: HelmInstall): Promise<void>;

@@ -2,6 +2,7 @@ import { readKubeconfig } from "../clients/credentials.ts";
 import { hasCrdFiles, renderChart } from "../clients/helm/charts.ts";
 import { Helm } from "../clients/helm/install.ts";
 import { Kubernetes } from "../clients/kubernetes/client.ts";
+import { ClusterClock } from "../clients/kubernetes/cluster-clock.ts";
 import { systemClock } from "../clients/system.ts";
 import { fetchChart } from "../config/apps/charts.ts";
 import { hostOf } from "../util/address.ts";
@@ -18,8 +19,9 @@ export function connectApps(
   const { signal = new AbortController().signal, log = () => {}, report = () => {} } = options;
   const { server, ...credentials } = readKubeconfig(kubeconfig);
   const helm = new Helm(server, credentials, signal);
+  const clusterClock = new ClusterClock(systemClock);
   return {
-    api: new Kubernetes(hostOf(server), credentials, signal),
+    api: new Kubernetes(hostOf(server), credentials, signal, clusterClock),
     helm: {
       install: (release) => helm.install(release),
       upgrade: (release) => helm.upgrade(release),
@@ -31,6 +33,7 @@ export function connectApps(
     // Pulumi runs the program and its commands in the project's folder.
     fetchChart: (chart) => fetchChart(process.cwd(), chart, signal),
     clock: systemClock,
+    clusterClock,
     // The retry helpers take their default timeout from this field.
     cluster: { nodeTimeoutSeconds: waitSeconds },
     signal,

@@ -3,6 +3,7 @@
 import { relative, resolve } from "node:path";
 import type { Credentials } from "../clients/credentials.ts";
 import { apiServerUrl, Kubernetes } from "../clients/kubernetes/client.ts";
+import { ClusterClock } from "../clients/kubernetes/cluster-clock.ts";
 import { canConnect } from "../clients/net/sockets.ts";
 import { currentProcess, systemClock } from "../clients/system.ts";
 import { Talosctl } from "../clients/talos/talosctl.ts";
@@ -45,6 +46,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
   const controlPlane = cluster.controlPlane.map(({ address }) => address);
   const talos = new Talosctl(connection.talos, signal, controlPlane);
   const issueCredentials = credentialIssuer(talos);
+  const clusterClock = new ClusterClock(systemClock);
   // `phoebe ci up` sets PHOEBE_BACKUP_DIR, because a CI job's checkout is deleted afterwards.
   const backupDir = resolve(projectRoot, env.PHOEBE_BACKUP_DIR || cluster.backupDir);
 
@@ -53,11 +55,17 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     overrides: readOverrides(env),
     talos,
     kubernetes: (address) =>
-      new Kubernetes(address, connection.kubernetes ?? (() => issueCredentials(address)), signal),
+      new Kubernetes(
+        address,
+        connection.kubernetes ?? (() => issueCredentials(address)),
+        signal,
+        clusterClock,
+      ),
     canConnect,
     // Print paths relative to the working directory, which may be a subfolder of the project.
     snapshots: snapshotsIn(relative(".", backupDir) || ".", cluster),
     clock: systemClock,
+    clusterClock,
     thisProcess: currentProcess(),
     log,
     // Progress events are discarded here. Runs that change the cluster record them (`withJournal`).

@@ -143,7 +143,7 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
   // An old status only causes a warning, because its age depends on two computers' clocks. The
   // storage check before a drain separately waits until the status changes.
   if (now - Date.parse(lastChecked) / 1000 > staleAfterSeconds) {
-    const message = `Rook has not checked it since ${lastChecked}, or this computer's clock is ahead`;
+    const message = `Rook has not checked it since ${lastChecked}`;
     problems.push({ ...stale, message, waitPolicy: "no-wait" });
   }
   return problems;

@@ -11,6 +11,7 @@ import { apiServerPort, type Credentials, kubeconfigFor } from "../credentials.t
 import { type HttpRequest, sendRequest } from "../net/http.ts";
 import { inspectTls, tlsOptionsOf } from "../net/sockets.ts";
 import { ProgramError, runProgram } from "../process.ts";
+import type { ClusterClock } from "./cluster-clock.ts";
 
 /** The options of one API request. `body` is sent as JSON. */
 export interface RequestOptions {
@@ -71,15 +72,19 @@ export class Kubernetes implements KubernetesClient {
   readonly #server: string;
   readonly #credentials: () => Promise<Credentials>;
   readonly #signal: AbortSignal | undefined;
+  readonly #clock: ClusterClock | undefined;
 
+  /** @param clock - Is corrected by each answer to `/readyz`. */
   constructor(
     address: string,
     credentials: Credentials | (() => Promise<Credentials>),
     signal?: AbortSignal,
+    clock?: ClusterClock,
   ) {
     this.#server = apiServerUrl(address);
     this.#credentials = typeof credentials === "function" ? credentials : async () => credentials;
     this.#signal = signal;
+    this.#clock = clock;
   }
 
   async request<T>(path: string, options: RequestOptions = {}): Promise<T> {
@@ -95,9 +100,12 @@ export class Kubernetes implements KubernetesClient {
 
     const url = this.#server + path;
     const request = { method, headers, signal, tls, body: body ? JSON.stringify(body) : "" };
-    const { status, content } = await send(url, request).catch((error: Error) => {
+    // Other paths may be proxied to a worker or a tenant's pod, which then writes the headers.
+    const correctClock = path === "/readyz" ? this.#clock?.startReading() : undefined;
+    const { status, content, date } = await send(url, request).catch((error: Error) => {
       throw this.#unavailable(limit.aborted ? "timed out" : error.message);
     });
+    correctClock?.(date);
     if (status < 200 || status >= 300)
       throw new ApiError(
         status,
@@ -164,7 +172,7 @@ async function send(url: string, request: HttpRequest) {
     const { statusCode: status = 0, headers } = response;
     const content = await text(response);
     if (status !== 429 || !headers["retry-after"] || retries === maxThrottledRetries)
-      return { status, content };
+      return { status, content, date: headers.date };
     await delay(1000, undefined, { signal: request.signal });
   }
 }

@@ -6,11 +6,11 @@ import {
   type KubernetesObject,
   releaseKeyOf,
 } from "../../config/apps/types.ts";
-import type { WaitContext } from "../../rollout/model/wait.ts";
+import { orUnknown } from "../../rollout/model/wait.ts";
 import { UserError } from "../../util/errors.ts";
 import { oneLine } from "../../util/lines.ts";
 import { docLink } from "../../util/paths.ts";
-import type { ApiReader } from "../api.ts";
+import type { ApiReader, AppsContext } from "../api.ts";
 import { findObject } from "../objects.ts";
 import { type Readiness, readinessOf } from "./readiness.ts";
 import { readSyncObjects, retryAnnotation, type SyncObject } from "./sync-objects.ts";
@@ -153,16 +153,23 @@ function describeKept({ id, object }: Difference): string {
  * @returns Undefined if they could not be read.
  */
 export async function awaitFlux(
-  { api, clock, signal }: Pick<WaitContext, "clock" | "signal"> & { readonly api: ApiReader },
+  {
+    api,
+    clock,
+    clusterClock,
+    signal,
+  }: Pick<AppsContext, "clock" | "clusterClock" | "signal"> & { readonly api: ApiReader },
   stack: DeclaredApps,
   timeoutSeconds: number,
 ): Promise<Readiness[] | undefined> {
   const deadline = clock.now() + timeoutSeconds;
+  // The answer sets the cluster's clock.
+  await orUnknown(api.find("/readyz"));
   while (true) {
     const objects = await readSyncObjects(api, stack).catch((error) => {
       if (!(error instanceof UserError)) throw error;
     });
-    const readiness = objects?.map((each) => readinessOf(each, clock.now()));
+    const readiness = objects?.map((each) => readinessOf(each, clusterClock.now()));
     // A failure may predate a corrected Secret, until Flux has handled the request to try again.
     const isSettled = readiness?.every(({ state }) => state !== "in progress");
     if ((isSettled && !objects?.some(awaitsRetry)) || clock.now() >= deadline) return readiness;

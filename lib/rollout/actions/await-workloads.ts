@@ -75,18 +75,18 @@ export async function awaitWorkloads(
       .filter(({ object }) => !onlyHostNetwork || object.spec.template.spec?.hostNetwork)
       .map((each) => ({ ...each, ...judgeWorkload(each, { peers, baseline, kubeNodes, now }) }));
     const remaining = judged.reduce((sum, each) => sum + each.remaining, 0);
-    if (remaining < best.remaining) best = { remaining, deadline: now + timeoutSeconds };
+    if (remaining < best.remaining) best = { remaining, deadline: clock.now() + timeoutSeconds };
 
     // A pod is down throughout any rolling update, so an override does not end the wait for one.
     pending = judged.filter((each) => each.remaining > 0 && (each.isUpdating || !isAllowed(each)));
-    if (now < best.deadline) {
+    if (clock.now() < best.deadline) {
       await evictIfStuck(judged.flatMap(({ stuckAt }) => stuckAt ?? []));
       retryUnlessMet(pending.map(({ condition }) => condition));
     }
     const failed = pending.filter((each) => !isAllowed(each) && !awaitsRepair(each));
     if (failed.length === 0) return judged.flatMap(({ warning }) => warning ?? []);
     const silent = findSilentNodes(kubeNodes).map((name) => hostnameOfNode(peers, name));
-    throw await notReadyError(context, release, failed, { baseline, silent });
+    throw await notReadyError(context, release, failed, { baseline, silent, now });
   };
   return waitFor(context, `${release.name} to be rolled out`, check, {
     code: "release-not-ready",
@@ -106,14 +106,19 @@ async function explain(context: Context, workloads: readonly ReleaseWorkload[]) 
  * Builds the error for workloads that have missed the deadline.
  *
  * @param cluster.silent - The hostnames of the nodes whose kubelet does not report.
+ * @param cluster.now - The cluster's time when the workloads were read.
  */
 async function notReadyError(
   context: Context,
   { name }: ReleaseSpec,
   failed: readonly JudgedWorkload[],
-  cluster: { readonly baseline: Baseline; readonly silent: readonly string[] },
+  cluster: {
+    readonly baseline: Baseline;
+    readonly silent: readonly string[];
+    readonly now: number;
+  },
 ): Promise<StopError> {
-  const now = context.clock.now();
+  const { now } = cluster;
   const faults = failed.map(({ condition }) => condition);
   const hostnames = [...new Set(failed.flatMap(({ awaitedOn }) => awaitedOn))];
   const silent = hostnames.filter((hostname) => cluster.silent.includes(hostname));

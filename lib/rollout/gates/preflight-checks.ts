@@ -70,7 +70,7 @@ export async function runPreflightChecks(
 
   const budgets = guardedBy("drain").length > 0 ? await listBudgets(api) : [];
   const readRefusals = (node: NodeRef) =>
-    readRefusalsBeforeCordon(api, node, { nodes, budgets }, context.clock.now());
+    readRefusalsBeforeCordon(api, node, { nodes, budgets }, context.clusterClock.now());
   const refusals = (await pMap(guardedBy("drain"), readRefusals, { concurrency: 8 })).flat();
   const readDrain = (node: NodeRef) =>
     checkDrain(context, api, { node, nodes, budgets, checksStorage: applies("storage") });
@@ -126,7 +126,8 @@ async function findAbsenceStops(
     const ready = findNode(nodes, node)?.status.conditions?.find(({ type }) => type === "Ready");
     const since = ready?.status === "True" ? undefined : ready?.lastTransitionTime;
     const { nodeTimeoutSeconds } = context.cluster;
-    const isOverdue = context.clock.now() - Date.parse(since ?? "") / 1000 >= nodeTimeoutSeconds;
+    const isOverdue =
+      context.clusterClock.now() - Date.parse(since ?? "") / 1000 >= nodeTimeoutSeconds;
     // These changes need every control plane node, so pausing this one would not help.
     const isNeededMember =
       isControlPlane(node) && (upgradesKubernetes || reboots.some(isControlPlane));
@@ -198,7 +199,7 @@ async function checkDrain(
   // On a single-node cluster, it is obvious that all pods go down, so there is no warning.
   if (nodes.length === 1) return { stops: [], warnings: [] };
   const kubeNode = findNode(nodes, node) as KubernetesNode;
-  const now = context.clock.now();
+  const now = context.clusterClock.now();
   const { hasRoom, evicted, staying } = await planDrain(api, kubeNode, nodes, "reboot", now);
   const blockers = drain.checksStorage
     ? await findDrainBlockers(api, kubeNode.metadata.name, { hasRoom, evicted, staying })

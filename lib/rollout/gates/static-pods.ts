@@ -24,10 +24,11 @@ export async function waitForStaticPodRendering(
   config: string,
 ): Promise<void> {
   if (!isControlPlane(node)) return;
-  const { talos, clock, overrides } = context;
+  const { talos, clusterClock, overrides } = context;
   const check = async () => {
+    const now = clusterClock.now();
     const failures = await talos.controllerFailures(node.address);
-    const conditions = controllerConditions(node, failures, clock.now());
+    const conditions = controllerConditions(node, failures, now);
     const faults = withoutAllowed(renderingFaultsIn(conditions), allowedIn(context));
     if (faults.length === 0 || (await talos.apiServerState(node.address)) === "down") return;
     throw new UnmetError(

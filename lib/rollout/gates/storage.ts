@@ -106,7 +106,7 @@ export async function waitForHealthyStorage(
 
 /** What it takes for a reading of storage to show the last disruption. */
 interface Freshness {
-  /** The earliest time of such a reading, in seconds since the Unix epoch. */
+  /** The earliest time of such a reading, by this computer's clock. */
   readonly currentAt: number;
   /** The periodically updated statuses, such as Ceph's, that have to be refreshed first. */
   readonly outdated: StorageReport["refreshedAt"];
@@ -124,7 +124,7 @@ async function readFreshness(
 ): Promise<Freshness> {
   const api = await anyApiServer(context);
   const [kubeNodes, baseline] = await Promise.all([listNodes(api), change && readBaseline(api)]);
-  const now = context.clock.now();
+  const now = context.clusterClock.now();
   const transitions = kubeNodes.map(({ status }) => {
     const ready = status.conditions?.find(({ type }) => type === "Ready");
     return Date.parse(ready?.lastTransitionTime ?? "") / 1000 || now;
@@ -137,7 +137,7 @@ async function readFreshness(
     !(Date.parse(time) / 1000 > Math.max(disruptedAt + lagSeconds, now - refreshSeconds));
   return {
     // A kubelet can claim any time, including one in the future.
-    currentAt: Math.min(disruptedAt, now) + lagSeconds,
+    currentAt: context.clock.now() - Math.max(0, now - disruptedAt) + lagSeconds,
     outdated: Object.fromEntries(Object.entries(first.refreshedAt).filter(isOutdated)),
   };
 }
@@ -161,7 +161,7 @@ async function readVerdict(context: ReadContext, { node, change, drains }: Stora
     api,
     node,
     { nodes, budgets },
-    context.clock.now(),
+    context.clusterClock.now(),
   );
   return { ...(await readProblems(context, node, change)), refusals };
 }
@@ -184,7 +184,7 @@ async function readProblems(
   const { nodeTimeoutSeconds } = context.cluster;
   const haltedAt = Math.min(
     baseline.updatedAt + nodeTimeoutSeconds,
-    context.clock.now() - nodeTimeoutSeconds,
+    context.clusterClock.now() - nodeTimeoutSeconds,
   );
   const mayNeedNode = async (problem: StorageCondition) => {
     const copies = await findCopies(api, problem);

@@ -63,7 +63,7 @@ import { digestOf, hasFailed, isAvailable, workloadsIn } from "./workloads.ts";
 
 /** The cluster's health at one point in time. */
 export interface ClusterHealth {
-  /** Seconds since the Unix epoch. */
+  /** The cluster's time before the first request, in seconds since the Unix epoch. */
   readonly readAt: number;
   /** The hostnames of the nodes that were read. */
   readonly joined: readonly string[];

@@ -4,11 +4,12 @@
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { ClusterClock } from "../../clients/kubernetes/cluster-clock.ts";
 import type { TalosClient, TalosQueries } from "../../clients/talos/api.ts";
 import type { ClusterSettings, NodeRef } from "./declared.ts";
 import type { ProgressEvent } from "./events.ts";
 
-/** The source of time for all waits. */
+/** This computer's clock, which measures all waits. */
 export interface Clock {
   /** Seconds since the Unix epoch. It never goes back. */
   now(): number;
@@ -66,6 +67,11 @@ export interface ReadContext {
   canConnect(url: string): Promise<boolean>;
   readonly snapshots: SnapshotStore;
   readonly clock: Clock;
+  /**
+   * The only clock to compare with a timestamp from the cluster. Read it before the request for
+   * that timestamp, so that a slow answer does not count as the time that a program has run.
+   */
+  readonly clusterClock: Pick<ClusterClock, "now">;
   /** Prints one line of progress. */
   log(line: string): void;
   /** Records progress as data. It neither throws nor waits. */

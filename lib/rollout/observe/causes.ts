@@ -23,19 +23,20 @@ const maxErrorLength = 500;
  * @param quoted - Faults whose errors the caller already shows. Their components are left out.
  */
 export async function explainNode(
-  { talos, clock }: ReadContext,
+  { talos, clusterClock }: ReadContext,
   node: NodeRef,
   otherConfigs: readonly string[] = [],
   quoted: readonly Condition[] = [],
 ): Promise<string[]> {
   const { address, role } = node;
+  const now = clusterClock.now();
   const [components = [], controllers = []] = await Promise.all([
     orUnknown(talos.componentErrors(address, role)),
     orUnknown(talos.controllerFailures(address)),
   ]);
   const errors = [
     ...components,
-    ...controllerConditions(node, controllers, clock.now())
+    ...controllerConditions(node, controllers, now)
       .filter(keepsFailing)
       .map(({ subject, error = "" }) => ({ component: subject.part ?? "", error })),
   ].filter(

@@ -46,6 +46,7 @@ export async function readClusterHealth(
   nodes: readonly NodeRef[],
   baseline?: Baseline,
 ): Promise<ClusterHealth> {
+  const readAt = context.clusterClock.now();
   const kubeNodes = await listNodes(api);
   const joined = nodes.filter((node) => hasRegistered(findNode(kubeNodes, node)));
   const controlPlane = joined.filter(isControlPlane);
@@ -67,7 +68,7 @@ export async function readClusterHealth(
       ),
     ),
   ]);
-  const bootTimes = await readBootTimes(context, joined, workloads.pods);
+  const bootTimes = await readBootTimes(context, joined, workloads.pods, readAt);
   const report =
     storage instanceof RetryableError
       ? {
@@ -90,7 +91,7 @@ export async function readClusterHealth(
     );
   const hostnamesOf = (some: readonly NodeRef[]) => some.map(({ hostname }) => hostname);
   return {
-    readAt: context.clock.now(),
+    readAt,
     joined: hostnamesOf(joined),
     unverified: hostnamesOf(joined.filter((node) => isUnverified(findNode(kubeNodes, node)))),
     // Remove duplicates: every API server reports the same leader election faults.
@@ -108,12 +109,13 @@ export async function readClusterHealth(
  * node is asked only if one of its pods seems to have crashed. A silent node is left out.
  */
 async function readBootTimes(
-  { talos, clock }: ReadContext,
+  { talos }: ReadContext,
   nodes: readonly NodeRef[],
   pods: readonly Pod[],
+  now: number,
 ): Promise<Map<string, number>> {
   const withCrashes = pods
-    .filter((pod) => hasCrashedRecently(pod, clock.now()))
+    .filter((pod) => hasCrashedRecently(pod, now))
     .map(({ spec }) => hostnameOfNode(nodes, spec.nodeName ?? ""));
   const read = async ({ hostname, address }: NodeRef) =>
     [hostname, bootTimeOf((await orUnknown(talos.serviceStarts(address))) ?? {})] as const;

@@ -20,14 +20,14 @@ const permanentCount = 9;
  * Returns a False `ControllerHealthy` condition for each controller that has failed and not
  * recovered yet. The reason is `KeepsFailing` for a crash loop, and otherwise `Failed`.
  *
- * @param localNow - Seconds since the Unix epoch. If the log has a later time, that time is used.
+ * @param readAt - Seconds since the Unix epoch. If the log has a later time, that time is used.
  */
 export function controllerConditions(
   node: NodeRef,
   failures: readonly ControllerFailure[],
-  localNow: number,
+  readAt: number,
 ): Condition[] {
-  const now = Math.max(localNow, ...failures.map(({ failedAt }) => failedAt));
+  const now = Math.max(readAt, ...failures.map(({ failedAt }) => failedAt));
   return failures.flatMap(({ controller, error, count, runSeconds, restartedAt }) => {
     const upSeconds = restartedAt === undefined ? undefined : now - restartedAt;
     const crashes = { runs: count, lastRunSeconds: runSeconds, upSeconds };

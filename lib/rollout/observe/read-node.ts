@@ -107,7 +107,7 @@ export async function readNodeHealth(
   kubernetes: NodeInKubernetes,
   inDepth?: InDepthOptions,
 ): Promise<NodeHealth> {
-  const { talos, clock } = context;
+  const { talos, clusterClock } = context;
   const { address } = node;
   const conditions: Condition[] = [];
   const ask = async <T>(request: Promise<T>): Promise<T | undefined> => {
@@ -118,6 +118,7 @@ export async function readNodeHealth(
     return undefined;
   };
 
+  const now = clusterClock.now();
   const [[machine] = [], services, failures = [], staticPods, apiServer, ofNode = []] =
     await Promise.all([
       ask(talos.machineStatuses([address])),
@@ -127,7 +128,7 @@ export async function readNodeHealth(
       isControlPlane(node) ? readApiServerCondition(context, node, kubernetes) : undefined,
       ask(readKubeNodeConditions(node, kubernetes)),
     ]);
-  const controllers = controllerConditions(node, failures, clock.now());
+  const controllers = controllerConditions(node, failures, now);
   conditions.push(
     ...(machine ? machineConditions(node, machine, services) : []),
     ...(services ? serviceConditions(node, services, machine) : []),
@@ -201,8 +202,9 @@ async function readInDepth(
   known: { conditions: readonly Condition[]; staticPods: readonly StaticPod[] | undefined },
   { before, isResumed }: InDepthOptions,
 ): Promise<Required<Pick<NodeHealth, "conditions" | "inDepth">>> {
-  const { talos, clock } = context;
+  const { talos, clusterClock } = context;
   const { address } = node;
+  const now = clusterClock.now();
   const [bootId, { active }, serviceStarts, pods] = await Promise.all([
     talos.bootId(address),
     talos.configs(address),
@@ -217,7 +219,7 @@ async function readInDepth(
       registrationCondition(node, kubeNode, bootId),
       kubeletVersionCondition(node, kubeNode, active),
       nodeIpCondition(node, kubeNode, before?.nodeIps),
-      ...staticPodConditions(node, kubeNode, known.staticPods ?? [], pods, clock.now()),
+      ...staticPodConditions(node, kubeNode, known.staticPods ?? [], pods, now),
     );
   }
   if (kubeNode && before?.hardware && before.bootId !== bootId) {
@@ -272,14 +274,15 @@ export async function readHardware(
  * to record the faults that exist before a change: after a change, restarts are expected.
  */
 export async function readRestartingServices(
-  { talos, clock }: ReadContext,
+  { talos, clusterClock }: ReadContext,
   node: NodeRef,
 ): Promise<Condition[]> {
+  const now = clusterClock.now();
   const [services, starts] = await Promise.all([
     talos.services(node.address),
     talos.serviceStarts(node.address),
   ]);
-  return restartingServiceConditions(node, services, starts, clock.now());
+  return restartingServiceConditions(node, services, starts, now);
 }
 
 /**

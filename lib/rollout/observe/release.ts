@@ -68,13 +68,14 @@ export async function listReleaseWorkloads(
     });
 }
 
-/** Reads a release's workloads and the Nodes. It waits for the Kubernetes API. */
+/** Reads a release's workloads, the Nodes and the cluster's time. It waits for the Kubernetes API. */
 export function readRelease(context: ReadContext, release: string) {
   return withApi(context, async (api) => {
+    const now = context.clusterClock.now();
     const [workloads, kubeNodes] = await Promise.all([
       listReleaseWorkloads(api, release),
       listNodes(api),
     ]);
-    return { workloads, kubeNodes, now: context.clock.now() };
+    return { workloads, kubeNodes, now };
   });
 }

@@ -116,7 +116,9 @@ export class Process {
         if (this.exitedAt) return;
         try {
           const answer = this.#deliver(call, handle, mutates);
-          if (!this.exitedAt) resolve(answer);
+          const seconds = mutates ? 0 : this.#cluster.answerSecondsOf(call);
+          if (seconds > 0) void this.sleep(seconds).then(() => resolve(answer));
+          else if (!this.exitedAt) resolve(answer);
         } catch (error) {
           fail(error);
         }

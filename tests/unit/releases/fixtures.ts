@@ -118,6 +118,7 @@ export function fakeClients(
     },
     fetchChart: vi.fn(async () => "a.tgz"),
     clock: { now: () => now, sleep },
+    clusterClock: { now: () => now },
     cluster: { nodeTimeoutSeconds: 60 },
     signal: new AbortController().signal,
     log: vi.fn(),

@@ -63,12 +63,12 @@ export async function listNamespacesOf(api: KubernetesClient, system: StorageSys
  * @throws {RetryableError} If any system cannot be queried: an error never counts as healthy.
  */
 export async function readStorage(
-  { clock }: ReadContext,
+  { clusterClock }: ReadContext,
   api: KubernetesClient,
 ): Promise<StorageReport> {
   const reports = await Promise.all(
     (await findStorageSystems(api)).map(async (system) => {
-      const health = await system.readHealth(listerFor(api, system), clock.now());
+      const health = await system.readHealth(listerFor(api, system), clusterClock.now());
       const conditions = health.problems.map((problem) => storageCondition(system, problem));
       return { ...health, conditions, lagSeconds: system.statusLagSeconds };
     }),

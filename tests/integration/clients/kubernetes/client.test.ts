@@ -6,6 +6,7 @@ import { type AddressInfo, createServer } from "node:net";
 import * as x509 from "@peculiar/x509";
 import { expect, onTestFinished, test } from "vitest";
 import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
+import { ClusterClock } from "../../../../lib/clients/kubernetes/cluster-clock.ts";
 
 test("a request to an API server that never answers times out", async () => {
   const server = createServer(() => {}).listen(6443, "127.77.0.1");
@@ -19,7 +20,11 @@ test("a request to an API server that never answers times out", async () => {
 });
 
 /** Starts an API server with a status and a body for each path, and returns a client for it. */
-async function serve(address: string, answers: Record<string, [number, string]>) {
+async function serve(
+  address: string,
+  answers: Record<string, [number, string]>,
+  clock?: ClusterClock,
+) {
   const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const pair = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
   const extensions = [new x509.SubjectAlternativeNameExtension([{ type: "ip", value: address }])];
@@ -38,12 +43,31 @@ async function serve(address: string, answers: Record<string, [number, string]>)
   ).listen(6443, address);
   onTestFinished(() => void server.close());
   await once(server, "listening");
-  return new Kubernetes(address, {
-    ca: Buffer.from(certificate.toString("pem")).toString("base64"),
-    crt: "",
-    key: "",
-  });
+  return new Kubernetes(
+    address,
+    {
+      ca: Buffer.from(certificate.toString("pem")).toString("base64"),
+      crt: "",
+      key: "",
+    },
+    undefined,
+    clock,
+  );
 }
+
+test("only the API server's own answer sets the cluster's clock, and not a proxied one", async () => {
+  const clock = new ClusterClock({ now: () => 0 });
+  const proxied = "/api/v1/namespaces/apps/pods/web/proxy/readyz";
+  const kubernetes = await serve(
+    "127.77.0.14",
+    { "/readyz": [500, ""], [proxied]: [200, "ok"] },
+    clock,
+  );
+  await kubernetes.get(proxied);
+  expect(clock.now()).toBe(0);
+  await expect(kubernetes.get("/readyz")).rejects.toThrow("500");
+  expect(Math.abs(clock.now() - Date.now() / 1000)).toBeLessThan(30);
+});
 
 test("an answer has no line breaks, unless it is read verbatim", async () => {
   const object = { message: "a\nb" };

@@ -163,6 +163,8 @@ test.each([
   ["after", false, 60],
 ])("a restore %s the last change keeps the baseline: %s", async (_, expected, offset) => {
   const sim = await afterChangeOfW1();
+  // This error would reverse the order of the two events.
+  sim.cluster.clockErrors = { ada: -10 * offset };
   await answerOf(sim, (context) => discardBaseline(context, context.clock.now() + offset));
   expect((await storedIn(sim)) !== undefined).toBe(expected);
 });

@@ -65,6 +65,7 @@ function clusterWith(setup: Setup) {
   const context = {
     cluster: { controlPlane: [ref("c1")], nodeTimeoutSeconds: 60, drainTimeoutSeconds: 60, allow },
     overrides: { allow: [] },
+    clusterClock: { now: () => now },
     clock: { now: () => now, sleep: async (seconds: number) => (now += seconds) },
     signal: new AbortController().signal,
     log: () => {},

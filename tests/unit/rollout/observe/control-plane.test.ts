@@ -13,7 +13,7 @@ const renewed = (seconds: number) => ({ spec: { renewTime: ago(seconds) } });
 test.each([
   ["is recent", renewed(119), renewed(0), "True"],
   ["has expired", renewed(120), renewed(0), "False NoLeader"],
-  ["is old only by this computer's clock", renewed(600), renewed(595), "True"],
+  ["is as old as those of all kubelets", renewed(600), renewed(595), "True"],
   ["was never renewed", { spec: {} }, renewed(0), "False NoLeader"],
   ["does not exist", undefined, renewed(0), "False NoLeader"],
 ])("a leader whose Lease %s", (_, lease, heartbeat, expected) => {

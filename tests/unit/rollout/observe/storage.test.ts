@@ -16,7 +16,7 @@ import { storageSystems } from "../../../../lib/storage/systems.ts";
 type Objects = Record<string, object[]>;
 
 const now = "2026-01-01T12:00:00Z";
-const context = { clock: { now: () => Date.parse(now) / 1000 } } as ReadContext;
+const context = { clusterClock: { now: () => Date.parse(now) / 1000 } } as ReadContext;
 
 const pluralsByGroup: Record<string, string> = {
   "longhorn.io": "volumes",
