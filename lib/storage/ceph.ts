@@ -1,10 +1,11 @@
 import { type DataSource, type KnownData, pathOf, type Volume } from "./data.ts";
 import { type ListResources, qualifiedName, type StorageObject } from "./objects.ts";
-import type { StorageProblem, StorageSystem } from "./system.ts";
+import type { DrainBlocker, StorageProblem, StorageSystem } from "./system.ts";
 
 interface CephCluster extends StorageObject {
   readonly spec: {
     readonly dataDirHostPath?: string;
+    readonly disruptionManagement?: { readonly pgHealthyRegex?: string };
     readonly external?: { readonly enable?: boolean };
     readonly mon?: { readonly count?: number };
   };
@@ -136,6 +137,7 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
             : "no-wait",
         // Rook replaces a lost monitor after ten minutes.
         delaySeconds: check === "MON_DOWN" ? 900 : undefined,
+        blocksSecondDrain: message.includes("undersized") ? describeUndersized(cluster) : undefined,
       }),
     );
   if (health === "HEALTH_ERR" && problems.length === 0)
@@ -147,6 +149,21 @@ function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
     problems.push({ ...stale, message, waitPolicy: "no-wait" });
   }
   return problems;
+}
+
+/**
+ * Explains what undersized placement groups mean for drains. Undefined if the user has told Rook
+ * which states count as clean.
+ */
+function describeUndersized({ metadata, spec }: CephCluster): DrainBlocker | undefined {
+  if (spec.disruptionManagement?.pgHealthyRegex) return undefined;
+  return {
+    fact: "after one drain, Rook allows no other while placement groups are undersized",
+    remedy:
+      "Add OSDs on another node, or lower the pool's replicated.size to the number of nodes with " +
+      "OSDs. If Ceph is still backfilling, try again once it has finished. To see which applies, " +
+      `run kubectl rook-ceph -n ${metadata.namespace} ceph health detail.`,
+  };
 }
 
 /**

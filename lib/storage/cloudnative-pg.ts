@@ -1,7 +1,14 @@
 import type { Pod } from "../clients/kubernetes/types.ts";
 import type { Claim, DataSource, KnownData } from "./data.ts";
 import { type ListResources, qualifiedName, type StorageObject } from "./objects.ts";
-import type { Refusal, StorageBudget, StorageProblem, StorageSystem } from "./system.ts";
+import type {
+  DrainBlocker,
+  DrainedPods,
+  Refusal,
+  StorageBudget,
+  StorageProblem,
+  StorageSystem,
+} from "./system.ts";
 
 /** The label whose value is the name of a pod's or a claim's PostgreSQL cluster. */
 const clusterLabel = "cnpg.io/cluster";
@@ -66,7 +73,8 @@ export const cloudNativePg: StorageSystem = {
     }));
   },
 
-  async findDrainBlockers(list, _, { evicted, staying }) {
+  async findDrainBlockers(list, _, pods) {
+    const { evicted, staying } = pods;
     const clusters = (await list<Cluster>("clusters")).filter(
       ({ spec }) => spec.enablePDB !== false,
     );
@@ -88,9 +96,39 @@ export const cloudNativePg: StorageSystem = {
         fact,
         remedy: `${remedy} If a replica is up to date, switch over with kubectl cnpg promote.`,
       }));
-    return [...single, ...notSwitched];
+    return [...single, ...notSwitched, ...(await findPinnedTogether(clusters, pods))];
   },
 };
+
+/**
+ * Finds the healthy clusters that have several instances which cannot leave the drained node. Their
+ * budgets spare one instance at a time, and the first cannot start again while the node is cordoned.
+ * During a maintenance window, the operator drops the replicas' budget or recreates them elsewhere.
+ */
+async function findPinnedTogether(
+  clusters: readonly Cluster[],
+  { evicted, listPinned }: DrainedPods,
+): Promise<DrainBlocker[]> {
+  // The pods of a cluster's jobs have no role.
+  const countIn = (cluster: Cluster, pods: readonly Pod[]) =>
+    podsOf(cluster, pods).filter(({ metadata }) =>
+      ["primary", "replica"].includes(roleIn(metadata.labels) ?? ""),
+    ).length;
+  const candidates = clusters
+    .filter(({ spec }) => !spec.nodeMaintenanceWindow?.inProgress)
+    .filter((cluster) => countIn(cluster, evicted) > 1 && findProblems(cluster).length === 0);
+  const pinned = candidates.length > 0 ? await listPinned() : [];
+  return candidates
+    .filter((cluster) => countIn(cluster, pinned) > 1)
+    .map((cluster) => ({
+      fact:
+        `${qualifiedName(cluster)} has ${countIn(cluster, pinned)} instances that can only run on ` +
+        "this node, and can spare only one at a time",
+      remedy:
+        "Give each instance its own node, if necessary with fewer instances. Or set " +
+        "enablePDB: false to let them stop together, which can lose writes that no replica has yet.",
+    }));
+}
 
 /** Returns `primary` or `replica`. Older versions of the operator use the label `role`. */
 const roleIn = (labels: Record<string, string> = {}) =>

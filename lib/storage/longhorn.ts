@@ -4,7 +4,7 @@ import type { ListResources, StorageObject } from "./objects.ts";
 import type { Refusal, StorageBudget, StorageProblem, StorageSystem } from "./system.ts";
 
 interface Volume extends StorageObject {
-  readonly spec?: { readonly numberOfReplicas?: number };
+  readonly spec?: { readonly numberOfReplicas?: number; readonly dataLocality?: string };
   readonly status?: {
     readonly robustness?: string;
     /** The node that it is attached to, if any. */
@@ -125,13 +125,15 @@ export const longhorn: StorageSystem = {
   async findDrainBlockers(list, nodeName, { hasRoom }) {
     if (!hasRoom) return [];
     const policy = await readDrainPolicy(list);
-    // The other policies permit the drain, or move the data first.
-    if (!["block-if-contains-last-replica", "allow-if-replica-is-stopped"].includes(policy))
-      return [];
+    if (policy === "always-allow") return [];
 
-    const volumes = (await findVolumesOnlyOn(list, nodeName)).filter(
+    const last = (await findVolumesOnlyOn(list, nodeName)).filter(
       (volume) => volume.status?.robustness !== "faulted" && !mayGainReplica(volume),
     );
+    // The policies that evict replicas move the data first, but wait forever for a strict-local
+    // volume: https://github.com/longhorn/longhorn/issues/8753
+    const local = last.filter(({ spec }) => spec?.dataLocality === "strict-local");
+    const volumes = evictsReplicas(policy) ? [] : last.filter((volume) => !local.includes(volume));
     // The drain does not stop a replica that a pod on another node uses.
     const inUse = volumes.filter(
       ({ status }) => status?.currentNodeID && status.currentNodeID !== nodeName,
@@ -144,16 +146,25 @@ export const longhorn: StorageSystem = {
         ? [
             {
               fact: `it holds the last replica of ${abbreviate(some.map(volumeName))}`,
-              remedy: `Add a replica, or ${remedy}.`,
+              remedy,
             },
           ]
         : [];
     return [
-      ...describe(others, allowStopped),
-      ...describe(inUse, `stop the pod that uses it${allowsStopped ? "" : ` and ${allowStopped}`}`),
+      ...describe(
+        allowsStopped ? [] : local,
+        `A strict-local replica cannot move, so ${allowStopped}.`,
+      ),
+      ...describe(others, `Add a replica, or ${allowStopped}.`),
+      ...describe(
+        inUse,
+        `Add a replica, or stop the pod that uses it${allowsStopped ? "" : ` and ${allowStopped}`}.`,
+      ),
     ];
   },
 };
+
+const evictsReplicas = (policy: string) => policy.startsWith("block-for-eviction");
 
 async function readDrainPolicy(list: ListResources): Promise<string> {
   const settings = await list<{ value: string }>("settings");
@@ -187,7 +198,7 @@ async function explainBudget(
     held.length > 0 && `holds ${movesAll ? "a" : "the last"} replica of ${namesOf(held)}`,
     attached.length > 0 && `has ${namesOf(attached)} attached`,
   ].filter(Boolean);
-  const isMoving = policy.startsWith("block-for-eviction") && held.length > 0;
+  const isMoving = evictsReplicas(policy) && held.length > 0;
   return {
     fact: `${nodeName} still ${reasons.join(" and ") || "has a protected instance manager"}`,
     remedy:

@@ -37,6 +37,8 @@ export interface StorageProblem {
   readonly waitPolicy: "until-stalled" | "no-wait";
   /** How long a healthy recovery may show no progress, for example before it starts. */
   readonly delaySeconds?: number;
+  /** Set if the system's budgets close at the first drain, and stay closed while this lasts. */
+  readonly blocksSecondDrain?: DrainBlocker;
 }
 
 /** What would keep a drain from ever finishing. */
@@ -81,6 +83,8 @@ export interface DrainedPods {
   readonly hasRoom: boolean;
   readonly evicted: readonly Pod[];
   readonly staying: readonly Pod[];
+  /** Lists the evicted pods that can start on no other node, such as those with a local volume. */
+  listPinned(): Promise<readonly Pod[]>;
 }
 
 /** A replica, a database instance or a Ceph daemon. */

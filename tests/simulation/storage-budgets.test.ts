@@ -110,6 +110,38 @@ describe("CloudNativePG", () => {
     expect(disruptionsOf(await sim.reboot("w1"))).toContain("reboot w1");
   });
 
+  test.each([[["w2", "w2"]], [["w1", "w2", "w1"]], [["w1", "w2", "w2"]]])(
+    "with local volumes on %j stops the run at once, with the setting that helps",
+    async (on) => {
+      const { sim, storage } = await ordinaryCluster({ controlPlane: 1, workers: 2 });
+      const database = storage.addDatabase("pg", on);
+      const run = await expectStopAtOnce(sim, "apps/pg has 2 instances", "enablePDB: false");
+      expect(actionsOf(run)).toEqual(["repair"]);
+      expect(run.seconds).toBeLessThan(60);
+      database.budget = undefined;
+      await converge(sim);
+    },
+  );
+
+  test("with two instances on one node needs one run if their volumes can move", async () => {
+    const { sim, storage } = await ordinaryCluster({ controlPlane: 1, workers: 2 });
+    storage.addDatabase("pg", ["w1", "w2", "w1"]).pinnedBy = undefined;
+    await expectOneRun(sim);
+  });
+
+  test("needs one run if instances of different databases share their nodes", async () => {
+    const { sim, storage } = await ordinaryCluster();
+    for (const name of ["orders", "users"]) storage.addDatabase(name, ["c1", "c2"]);
+    await expectOneRun(sim);
+  });
+
+  test("with all instances on the only node that has room lets that node reboot", async () => {
+    const { sim, storage } = await ordinaryCluster({ controlPlane: 1, workers: 1 });
+    storage.addDatabase("pg", ["w1", "w1"]);
+    sim.cordonByHand("c1");
+    expect((await sim.reboot("w1")).error).toBe("");
+  });
+
   test("has its switchovers listed in the preview, only for nodes that reboot", async () => {
     const { sim, storage } = await ordinaryCluster();
     storage.addDatabase("orders", ["c1", "c2"]);
@@ -154,6 +186,50 @@ describe("Rook", () => {
     expect(actionsOf(run)).toEqual(["repair"]);
   });
 
+  describe("with a pool that is always undersized", () => {
+    const allow = ["ceph/storage/rook-ceph/PG_DEGRADED=8"];
+    async function withUndersizedPool() {
+      const cluster = await withCeph();
+      cluster.storage.undersized.pgs = 8;
+      cluster.sim.wait(120);
+      return cluster;
+    }
+
+    test("stops before the first node, and neither offers nor takes an override", async () => {
+      const { sim, storage } = await withUndersizedPool();
+      expect(actionsOf(await expectStopAtOnce(sim, "replicated.size"))).not.toContain("allow");
+      expectStopped(await sim.up({ allow }), ["preflight", { instruction: "replicated.size" }]);
+      storage.undersized.pgs = 0;
+      await converge(sim);
+    });
+
+    test("lets one node reboot, and does not wait an hour for the next", async () => {
+      const { sim } = await withUndersizedPool();
+      sim.stack.patch("needsReboot", "c1");
+      await converge(sim, { allow });
+      sim.stack.patch("needsReboot", "c2");
+      const run = await sim.up({ allow });
+      expectStopped(run, ["preflight", { instruction: "replicated.size" }]);
+      expect(run.seconds).toBeLessThan(900);
+    });
+
+    test("offers the override if Rook may count the pool as clean", async () => {
+      const { sim } = await withUndersizedPool();
+      const spec = { disruptionManagement: { pgHealthyRegex: "^active" } };
+      rewriteApi(/cephclusters/, ({ items }) => ({ items: [{ ...items[0], spec }] }));
+      expect(actionsOf(await expectStopAtOnce(sim, "undersized"))).toContain("allow");
+    });
+  });
+
+  test("is waited for while a backfill completes undersized placement groups", async () => {
+    const { sim, storage } = await withCeph();
+    declareUpgrade(sim);
+    for (const pgs of [4, 3, 2, 1, 0])
+      sim.later((4 - pgs) * 200, () => Object.assign(storage.undersized, { pgs }));
+    sim.wait(60);
+    await converge(sim);
+  });
+
   test("holds a removal back, unless the user skips the drain", async () => {
     const { sim, storage } = await ordinaryCluster({ workers: 1, storage: "ceph" });
     storage.backfillSeconds = Infinity;
@@ -185,6 +261,23 @@ describe("Longhorn", () => {
   test("may take longer than the drain timeout to move a last replica", async () => {
     const { sim } = await movingLastReplica(720);
     expect((await expectOneRun(sim)).log.join()).toContain("holds the last replica of cache");
+  });
+
+  test.each([
+    "block-for-eviction",
+    "block-for-eviction-if-contains-last-replica",
+    "block-if-contains-last-replica",
+  ])("with a strict-local volume and %s stops the run at once", async (policy) => {
+    const { sim, storage } = await movingLastReplica(86_400);
+    storage.drainPolicy = policy;
+    rewriteApi(/longhorn.*volumes/, (answer) => {
+      answer.items.at(-1).spec.dataLocality = "strict-local";
+      return answer;
+    });
+    const run = await expectStopAtOnce(sim, "strict-local", "allow-if-replica-is-stopped");
+    expect(actionsOf(run)).toEqual(["repair"]);
+    storage.drainPolicy = "allow-if-replica-is-stopped";
+    await converge(sim);
   });
 
   test("has its volume shown at the storage timeout, which the user can raise", async () => {

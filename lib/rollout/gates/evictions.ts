@@ -6,7 +6,7 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
-import type { DrainBlocker } from "../../storage/system.ts";
+import type { DrainBlocker, DrainedPods } from "../../storage/system.ts";
 import type { ReadContext } from "../model/context.ts";
 import { hasManualCordon } from "../model/node-state.ts";
 import { controllerOf, isMirrorPod, isPodReady } from "../model/pods.ts";
@@ -19,7 +19,7 @@ import type { PersistentVolume } from "./placement.ts";
 import { canAcceptPods, canRunOn, isSwitchedOff, matchesLabels } from "./placement.ts";
 
 /** What a drain does with a node's pods. DaemonSet, mirror and finished pods are left out. */
-export interface DrainPlan {
+export interface DrainPlan extends DrainedPods {
   /**
    * Whether another node has no lasting taint that this node lacks, and so can take all of its
    * pods. Always true for a reset.
@@ -52,18 +52,21 @@ export async function planDrain(
   );
   const pods = (await listPodsOn(api, kubeNode.metadata.name)).filter(isDrained);
   const hasRoom = before === "reset" || others.some((other) => canAcceptPods(other, kubeNode));
+  const listPinned = async () => {
+    const volumes = await listItems<PersistentVolume>(api, "/api/v1/persistentvolumes");
+    return pods.filter((pod) => !others.some((other) => canRunOn(pod, other, volumes)));
+  };
   if (pods.length === 0 || before === "reset" || (hasRoom && !hasManualCordon(kubeNode)))
-    return { hasRoom, evicted: pods, staying: [] };
+    return { hasRoom, evicted: pods, staying: [], listPinned };
 
-  const volumes = await listItems<PersistentVolume>(api, "/api/v1/persistentvolumes");
+  const pinned = await listPinned();
   // If no node can take all pods, evict only the pods of ReplicaSets and StatefulSets. Any other
   // controller may bind its pods to their node, as Longhorn does.
   const mayMove = (pod: Pod) =>
     hasRoom || ["ReplicaSet", "StatefulSet"].includes(controllerOf(pod)?.kind ?? "");
-  const evicted = pods.filter(
-    (pod) => mayMove(pod) && others.some((other) => canRunOn(pod, other, volumes)),
-  );
-  return { hasRoom, evicted, staying: pods.filter((pod) => !evicted.includes(pod)) };
+  const evicted = pods.filter((pod) => mayMove(pod) && !pinned.includes(pod));
+  const staying = pods.filter((pod) => !evicted.includes(pod));
+  return { hasRoom, evicted, staying, listPinned: async () => [] };
 }
 
 const isDrained = (pod: Pod) =>
@@ -201,7 +204,8 @@ function closed(budget: Budget, pod: Pod): EvictionObstacle {
 const isOfOperator = ({ metadata, spec }: Budget) =>
   Boolean(metadata.ownerReferences?.length || spec.selector?.matchLabels?.["spilo-role"]);
 
-const covers = ({ metadata, spec: { selector } }: Budget, pod: Pod) =>
+/** Whether a budget selects a pod. */
+export const covers = ({ metadata, spec: { selector } }: Budget, pod: Pod) =>
   selector &&
   metadata.namespace === pod.metadata.namespace &&
   matchesLabels(selector, pod.metadata.labels);

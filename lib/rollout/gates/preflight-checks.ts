@@ -26,7 +26,13 @@ import { readBaseline } from "../observe/baseline.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
 import { readHealthChecks } from "../observe/health-checks.ts";
 import { isNodeReady, listNodes } from "../observe/kubernetes.ts";
-import { asAwaited, awaitedIn, findDrainBlockers, readStorage } from "../observe/storage/checks.ts";
+import {
+  asAwaited,
+  awaitedIn,
+  findDrainBlockers,
+  readStorage,
+  type StorageCondition,
+} from "../observe/storage/checks.ts";
 import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
 import type { Stop } from "../stop/stop.ts";
 import {
@@ -43,7 +49,12 @@ import {
   storageBlocksDrain,
   withRefusals,
 } from "./evictions.ts";
-import { findClosedBudgets, readRefusalsBeforeCordon } from "./storage-budgets.ts";
+import {
+  findClosedBudgets,
+  foreseeRefusal,
+  type PlannedDrains,
+  readRefusalsBeforeCordon,
+} from "./storage-budgets.ts";
 
 /**
  * Reads what would stop the planned changes, except the problems that the user allows.
@@ -81,7 +92,7 @@ export async function runPreflightChecks(
     // Skip storage while phoebe has a node cordoned. That cordon keeps storage degraded, and the
     // run removes the cordon before it checks storage.
     applies("storage") && nodes.length > 1 && !nodes.some(hasOurCordon)
-      ? findStorageStops(context, api, refusals)
+      ? findStorageStops(context, api, refusals, { drained: guardedBy("drain"), nodes, budgets })
       : [],
     applies("checks") ? findFailingChecks(context, api) : [],
   ]);
@@ -149,27 +160,29 @@ async function findStorageStops(
   context: ReadContext,
   api: KubernetesClient,
   refusals: readonly Refusal[],
+  drains: PlannedDrains,
 ): Promise<ExpectedStop[]> {
   const problems = awaitedIn(await readStorage(context, api));
   const baseline = problems.length > 0 ? await readBaseline(api) : undefined;
   const regressions = baseline?.changes.length
     ? worseThan(severitiesOf(baseline.faults), problems)
     : [];
-  return problems
-    .filter((problem) => !regressions.includes(problem))
-    .map((problem) => {
-      const name = nameOfFault(problem);
-      const remedies = allowPermanentlyOrForRun(name, context.overrides.allow);
-      return {
-        ...asAwaited(problem, context.cluster.storageTimeoutSeconds),
-        stop: withRefusals(
-          { code: "storage-degraded", facts: [problem.message], remedies },
-          refusals,
-        ),
-        name,
-        mayBeRecovering: problem.mayBeRecovering,
-      };
-    });
+  const stopFor = async (problem: StorageCondition): Promise<ExpectedStop> => {
+    const name = nameOfFault(problem);
+    const remedies = allowPermanentlyOrForRun(name, context.overrides.allow);
+    const foreseen = await foreseeRefusal(api, problem, drains, context.clusterClock.now());
+    return {
+      ...asAwaited(problem, context.cluster.storageTimeoutSeconds),
+      stop: withRefusals(
+        { code: "storage-degraded", facts: [problem.message], remedies },
+        foreseen ? [foreseen] : refusals,
+      ),
+      // An override would only postpone the stop until the budgets refuse a drain.
+      name: foreseen ? undefined : name,
+      mayBeRecovering: problem.mayBeRecovering,
+    };
+  };
+  return Promise.all(problems.filter((problem) => !regressions.includes(problem)).map(stopFor));
 }
 
 async function findFailingChecks(
@@ -200,9 +213,10 @@ async function checkDrain(
   if (nodes.length === 1) return { stops: [], warnings: [] };
   const kubeNode = findNode(nodes, node) as KubernetesNode;
   const now = context.clusterClock.now();
-  const { hasRoom, evicted, staying } = await planDrain(api, kubeNode, nodes, "reboot", now);
+  const plan = await planDrain(api, kubeNode, nodes, "reboot", now);
+  const { evicted, staying } = plan;
   const blockers = drain.checksStorage
-    ? await findDrainBlockers(api, kubeNode.metadata.name, { hasRoom, evicted, staying })
+    ? await findDrainBlockers(api, kubeNode.metadata.name, plan)
     : [];
   const obstacles = findEvictionObstacles(evicted, drain.budgets).filter(
     ({ name }) => !isAllowed(allowedIn(context), name),

@@ -6,13 +6,18 @@
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
-import type { Refusal, StorageSystem } from "../../storage/system.ts";
+import type { DrainBlocker, Refusal, StorageSystem } from "../../storage/system.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { findNode } from "../model/node-names.ts";
 import type { Budget } from "../observe/budgets.ts";
-import { listerFor, stallSecondsOf } from "../observe/storage/checks.ts";
+import {
+  findCopies,
+  listerFor,
+  type StorageCondition,
+  stallSecondsOf,
+} from "../observe/storage/checks.ts";
 import { type Stop, type StopNode, withRemedies } from "../stop/stop.ts";
-import { planDrain, protects, storageBlocksDrain } from "./evictions.ts";
+import { covers, type DrainPlan, planDrain, protects, storageBlocksDrain } from "./evictions.ts";
 
 /** A storage system's budget that refuses the eviction of some pods. */
 export interface ClosedBudget {
@@ -68,14 +73,57 @@ export async function readRefusalsBeforeCordon(
     storageSystem && status?.disruptionsAllowed === 0;
   if (!kubeNode || !budgets.some(mayRefuse)) return [];
 
-  const { hasRoom, evicted, staying } = await planDrain(api, kubeNode, nodes, "reboot", now);
+  const plan = await planDrain(api, kubeNode, nodes, "reboot", now);
   const closed: ClosedBudget[] = [];
-  for (const each of findClosedBudgets(hasRoom ? [...evicted, ...staying] : evicted, budgets)) {
+  for (const each of findClosedBudgets(podsUnderBudgets(plan), budgets)) {
     const { system, budget } = each;
     if (!(await system.budgets.needsCordon(listerFor(api, system), budget))) closed.push(each);
   }
   return explainBudgets(api, kubeNode.metadata.name, closed);
 }
+
+/** The nodes that a run is going to drain, and all Nodes and budgets of the cluster. */
+export interface PlannedDrains {
+  readonly drained: readonly NodeRef[];
+  readonly nodes: readonly KubernetesNode[];
+  readonly budgets: readonly Budget[];
+}
+
+/**
+ * Returns why a storage system's budgets would refuse one of the drains, unless this problem clears.
+ * Undefined if they would not, or if a copy of the data is down, which a reboot may bring back.
+ *
+ * @param now - Seconds since the Unix epoch.
+ * @throws {RetryableError} If a request fails.
+ */
+export async function foreseeRefusal(
+  api: KubernetesClient,
+  problem: StorageCondition,
+  { drained, nodes, budgets }: PlannedDrains,
+  now: number,
+): Promise<DrainBlocker | undefined> {
+  const { blocksSecondDrain: blocker, subject } = problem;
+  if (!blocker) return undefined;
+  const copies = await findCopies(api, problem);
+  if (copies.some(({ fault }) => fault)) return undefined;
+
+  const own = budgets.filter(({ storageSystem }) => storageSystem?.name === subject.name);
+  const holders = drained
+    .flatMap((node) => findNode(nodes, node) ?? [])
+    .filter(({ metadata }) => copies.some(({ nodeName }) => nodeName === metadata.name));
+  const plans = await Promise.all(
+    holders.map((each) => planDrain(api, each, nodes, "reboot", now)),
+  );
+  const guarded = plans
+    .map(podsUnderBudgets)
+    .filter((pods) => pods.some((pod) => own.some((budget) => covers(budget, pod))));
+  const isRefused = guarded.length > 1 || findClosedBudgets(guarded.flat(), own).length > 0;
+  return isRefused ? { ...blocker, fact: `${subject.name}: ${blocker.fact}` } : undefined;
+}
+
+/** The pods whose budgets have to allow a node's reboot. */
+const podsUnderBudgets = ({ hasRoom, evicted, staying }: DrainPlan) =>
+  hasRoom ? [...evicted, ...staying] : evicted;
 
 /**
  * Returns how long these refusals are waited for. The longest limit applies, because one system may

@@ -26,7 +26,10 @@ import { listItems } from "../kubernetes.ts";
 
 /** A condition of a storage system, with how to wait for it. */
 export type StorageCondition = Condition &
-  Pick<StorageProblem, "waitPolicy" | "remaining" | "total" | "mayBeRecovering" | "delaySeconds">;
+  Pick<
+    StorageProblem,
+    "waitPolicy" | "remaining" | "total" | "mayBeRecovering" | "delaySeconds" | "blocksSecondDrain"
+  >;
 
 /** The combined health of all installed storage systems. */
 export interface StorageReport {
@@ -92,6 +95,7 @@ function storageCondition(system: StorageSystem, problem: StorageProblem): Stora
     total,
     mayBeRecovering,
     delaySeconds,
+    blocksSecondDrain: problem.blocksSecondDrain,
   };
 }
 

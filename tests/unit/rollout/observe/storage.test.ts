@@ -126,9 +126,16 @@ describe("a reboot", () => {
   });
 });
 
+const listPinned = async () => [];
+
 test("a database with one instance blocks a drain, unless its PDB is disabled", async () => {
   const blockers = (objects: Objects) =>
-    findDrainBlockers(apiWith(objects), "w1", { hasRoom: true, evicted: [pod("w1")], staying: [] });
+    findDrainBlockers(apiWith(objects), "w1", {
+      hasRoom: true,
+      evicted: [pod("w1")],
+      staying: [],
+      listPinned,
+    });
   expect((await blockers(postgres(1, 1)))[0]?.remedy).toContain(
     "Set instances: 2, or set enablePDB: false",
   );
@@ -144,6 +151,7 @@ test("the pooler of a database with one instance blocks no drain", async () => {
       hasRoom: true,
       evicted: [pooler],
       staying: [],
+      listPinned,
     }),
   ).toEqual([]);
 });
@@ -156,7 +164,12 @@ describe("the node with a Longhorn volume's last replica", () => {
       volumes: [volume("a", robustness, status)],
       replicas: [{ spec: { volumeName: "a", nodeID: "w1", healthyAt: now } }],
     };
-    return findDrainBlockers(apiWith(objects), "w1", { hasRoom: true, evicted: [], staying: [] });
+    return findDrainBlockers(apiWith(objects), "w1", {
+      hasRoom: true,
+      evicted: [],
+      staying: [],
+      listPinned,
+    });
   };
   const unschedulable = { conditions: [{ type: "Scheduled", status: "False" }] };
 
