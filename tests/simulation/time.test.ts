@@ -19,18 +19,18 @@ describe.each<[string, Partial<Cluster>]>([
   test("a crash loop halts the rollout, although its pod runs whenever it is listed", async () => {
     const sim = await smallCluster();
     const { scheduler, workloads } = Object.assign(sim.cluster, distortion);
-    workloads.add("DaemonSet", "agent", { on: ["c1"] });
+    workloads.add("DaemonSet", "shipper", { on: ["c1"] });
     rewriteApi(/pods\?.*status.phase/, (answer) => {
       if (sim.machine("c1").image.talosVersion === "v1.14.1") return answer;
       // The fourth run of a container that crashes after two seconds begins after 36 seconds.
       const { status } = crashingContainer({ afterSeconds: 2 }, scheduler.now - 37, scheduler.now);
       for (const pod of answer.items)
-        if (pod.metadata.labels.app === "agent") pod.status.containerStatuses = [status];
+        if (pod.metadata.labels.app === "shipper") pod.status.containerStatuses = [status];
       return answer;
     });
     declareUpgrade(sim);
     const run = await sim.up();
-    expectFailed(run, ["halted", "DaemonSet apps/agent"]);
+    expectFailed(run, ["halted", "DaemonSet apps/shipper"]);
     expect(disruptionsOf(run)).not.toContain("drain w1");
   });
 

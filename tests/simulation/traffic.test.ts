@@ -7,6 +7,7 @@ import {
   expectFailed,
   previewText,
   recordCalls,
+  rewriteApi,
   smallCluster,
 } from "./helpers.ts";
 import type { LoadBalancer } from "./model/load-balancers.ts";
@@ -130,6 +131,72 @@ describe("a LoadBalancer Service", () => {
     const sim = await withUpgrade();
     addGateway(sim, { isLocal: true, answers: () => !isUpgraded(sim, "w1") });
     expect(actionsOf(await sim.up())[0]).toBe("fix");
+  });
+
+  test.each<[string, object, Partial<LoadBalancer>]>([
+    ["no other answers either", { because: "this computer" }, { answers: () => false }],
+    ["another still answers", { action: "go-back" }, {}],
+    [
+      "another is no longer announced",
+      { action: "go-back" },
+      { answers: () => false, isAnnounced: () => false },
+    ],
+  ])("that is silent in a resumed upgrade, while %s, first gets %j", async (_, first, ofOther) => {
+    const sim = await withUpgrade();
+    const gateway = addGateway(sim);
+    const other = addGateway(sim, { name: "mqtt", ip: "192.0.2.201", isAnnounced: () => true });
+    sim.after("upgrade w1", () => sim.kill());
+    await sim.up();
+    gateway.answers = () => false;
+    Object.assign(other, ofOther);
+    const run = await sim.up();
+    expectFailed(run, ["halted", "Service apps/gateway"]);
+    expect(run.remedies[0]).toMatchObject(first);
+    expect(actionsOf(run)).toContain("go-back");
+    for (const each of [gateway, other])
+      Object.assign(each, { answers: () => true, isAnnounced: () => true });
+    await converge(sim);
+  });
+
+  describe("whose app is updated beside a release", () => {
+    async function listeningAfter(seconds: number, { restarts = true } = {}) {
+      const { sim } = await withCiliumEdit();
+      Object.assign(sim.stack, defaultTimeouts);
+      const { scheduler, workloads } = sim.cluster;
+      const app = workloads.add("Deployment", "wiki", { startSeconds: 1 });
+      const service = addGateway(sim, { name: "wiki" });
+      sim.wait(7200);
+      sim.after("helm", () => {
+        const listensAt = scheduler.now + seconds;
+        service.answers = () => scheduler.now > listensAt;
+        if (restarts) app.version++;
+      });
+      return sim;
+    }
+
+    test("is waited for while a pod without probes may be starting", async () => {
+      await converge(await listeningAfter(420));
+    });
+
+    test("that never answers gets the advice to wait only once", async () => {
+      const sim = await listeningAfter(Infinity);
+      expect(actionsOf(await sim.up()).slice(0, 2)).toEqual(["wait", "go-back"]);
+      expect(actionsOf(await sim.up())[0]).toBe("go-back");
+    });
+
+    test("halts early if its pod has not restarted", async () => {
+      const sim = await listeningAfter(420, { restarts: false });
+      expect(actionsOf(await sim.up())[0]).toBe("go-back");
+    });
+
+    test("halts early if its pod has passed a readiness probe", async () => {
+      const sim = await listeningAfter(420);
+      rewriteApi(/apps\/pods$/, (answer) => {
+        for (const { spec } of answer.items) spec.containers = [{ readinessProbe: {} }];
+        return answer;
+      });
+      expect(actionsOf(await sim.up())[0]).toBe("go-back");
+    });
   });
 
   test.each(["is deleted", "has no Ready pod", "is slow to listen"])(

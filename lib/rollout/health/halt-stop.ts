@@ -60,13 +60,14 @@ export function haltSituationOf(
 }
 
 /** Returns the advice to go back or to fix these regressions. The fix is first if going back may not help. */
-export const remediesAgainst = (
+export function remediesAgainst(
   regressions: readonly Regression[],
   goBack: readonly Remedy[],
-): Remedy[] => [
-  ...goBack,
-  { action: "fix", ...(firstAdviceFor(regressions) !== "go back" && { because: "other cause" }) },
-];
+): Remedy[] {
+  if (firstAdviceFor(regressions) === "go back") return [...goBack, { action: "fix" }];
+  const isCutOff = regressions.some(({ reason }) => reason === "NoneAnswers");
+  return [...goBack, { action: "fix", because: isCutOff ? "this computer" : "other cause" }];
+}
 
 /** The key of the stack file that each kind of upgrade follows. */
 const versionKeys = { upgrade: "talosVersion", kubernetes: "kubernetesVersion" } as const;

@@ -41,6 +41,7 @@
  */
 
 import {
+  awaitsConfig,
   type Baseline,
   failingIn,
   hasUpgraded,
@@ -88,7 +89,7 @@ export interface Regression extends Condition {
   readonly hostnames?: readonly string[];
   /** For a workload: how many of its unavailable pods are not Ready. A decrease is progress. */
   readonly remaining?: number;
-  /** For a workload whose unavailable pods are all starting: when the first of them began. */
+  /** For a workload or a Service whose pods may only be starting: when the first of them began. */
   readonly startingSince?: number;
   /** For a workload: whether one of its pods is waiting for a node. */
   readonly hasUnscheduledPod?: boolean;
@@ -154,14 +155,11 @@ function findNewFaults(
   { isLast = false },
 ): Regression[] {
   const compared = comparedNodes(baseline, health);
-  const awaitsConfig = (hostname: string) =>
-    !isLast &&
-    baseline.changes.findLast((each) => each.hostname === hostname && each.kind !== "kubernetes")
-      ?.awaitsConfig;
   const isCompared = (fault: Condition) => {
     const hostname = hostnameIn(fault.subject);
     if (hostname === undefined) return true;
-    return compared.includes(hostname) && !(awaitsConfig(hostname) && mayAwaitConfig(fault));
+    const isExpected = !isLast && awaitsConfig(baseline, hostname) && mayAwaitConfig(fault);
+    return compared.includes(hostname) && !isExpected;
   };
   const lost = health.workloads.nodes.filter(
     ({ hostname }) => baseline.joined.includes(hostname) && !compared.includes(hostname),
@@ -177,10 +175,11 @@ function findNewFaults(
   };
   const isUnchangedDown = faults.some((fault) => isOnUnchanged(fault) && isEssential(fault));
   return faults.map((fault) => {
-    // Going back would not return a Service's pod to the node that announces its address.
+    // Going back would not return a Service's pod to the node that announces its address. If no
+    // Service answers, this computer may have moved to another network.
     const hasOtherCause = hostnameIn(fault.subject)
       ? isOnUnchanged(fault)
-      : isUnchangedDown || fault.reason === "LocalPolicy";
+      : isUnchangedDown || fault.reason === "LocalPolicy" || fault.reason === "NoneAnswers";
     return { ...fault, firstAdvice: hasOtherCause ? "find the cause" : "go back" };
   });
 }

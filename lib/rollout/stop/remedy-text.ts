@@ -132,6 +132,9 @@ function describeRemoval(hostnames: readonly string[], because: RemovalReason): 
 
 const fixReasons: Record<FixReason, string> = {
   "other cause": "The rollout may not be the cause, so look for another one.",
+  "this computer":
+    "No LoadBalancer address answers this computer. If it is now on a VPN or another network, " +
+    "continue from one that reaches them. Otherwise the fault is in the cluster.",
   "minor version": "phoebe cannot take this minor upgrade back.",
   "already undone": "Every change of this rollout has been undone, and the problem remains.",
 };

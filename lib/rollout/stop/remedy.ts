@@ -35,7 +35,7 @@ type FixScope = {
 };
 
 /** Why going back may not help, or is not possible. */
-export type FixReason = "other cause" | "minor version" | "already undone";
+export type FixReason = "other cause" | "this computer" | "minor version" | "already undone";
 
 /** The advice to override a check, by adding names to an allow list (config/overrides.ts). */
 export interface OverrideRemedy {

@@ -2,7 +2,7 @@
 
 import type { Json } from "./machine-config.ts";
 
-/** A Service in the namespace `apps`, with the port 80. */
+/** A Service in the namespace `apps`, for port 80 of the workload with the same name. */
 export interface LoadBalancer {
   name: string;
   ip: string | undefined;
@@ -32,6 +32,7 @@ const asService = ({ name, ip, isLocal }: LoadBalancer) => ({
   metadata: { namespace: "apps", name },
   spec: {
     type: "LoadBalancer",
+    selector: { app: name },
     ports: [{ port: 80, protocol: "TCP" }],
     externalTrafficPolicy: isLocal ? "Local" : "Cluster",
   },
