@@ -160,9 +160,9 @@ function describeUndersized({ metadata, spec }: CephCluster): DrainBlocker | und
   return {
     fact: "after one drain, Rook allows no other while placement groups are undersized",
     remedy:
-      "Add OSDs on another node, or lower the pool's replicated.size to the number of nodes with " +
-      "OSDs. If Ceph is still backfilling, try again once it has finished. To see which applies, " +
-      `run kubectl rook-ceph -n ${metadata.namespace} ceph health detail.`,
+      `Run kubectl rook-ceph -n ${metadata.namespace} ceph status. Replace any lost OSD, and let a ` +
+      "backfill finish. If a pool wants more replicas than there are nodes with OSDs, add such a " +
+      "node, or lower the pool's replicated.size to their number.",
   };
 }
 

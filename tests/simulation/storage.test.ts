@@ -194,11 +194,11 @@ describe("the storage gate", () => {
     await converge(sim);
   });
 
-  test("offers no lasting override for degraded data after a dead OSD is marked out", async () => {
+  test("offers no override for degraded data after a dead OSD is marked out", async () => {
     const details = { PG_DEGRADED: { message: "3 pgs degraded, 8 pgs undersized" } };
     const run = await upgradeWithCeph((status) => ({ ...status, details }));
-    expectStopped(run, ["preflight", { override: "ceph/storage/rook-ceph/PG_DEGRADED=11" }]);
-    expect(run.error).not.toContain("phoebe:allow");
+    expectStopped(run, ["preflight", { instruction: "Replace any lost OSD" }]);
+    expect(run.error).not.toContain("PG_DEGRADED");
   });
 });
 
