@@ -163,12 +163,12 @@ export async function awaitFlux(
   timeoutSeconds: number,
 ): Promise<Readiness[] | undefined> {
   const deadline = clock.now() + timeoutSeconds;
-  // The answer sets the cluster's clock.
-  await orUnknown(api.find("/readyz"));
   while (true) {
     const objects = await readSyncObjects(api, stack).catch((error) => {
       if (!(error instanceof UserError)) throw error;
     });
+    // The answer sets the cluster's clock.
+    if (objects?.length) await orUnknown(api.find("/readyz"));
     const readiness = objects?.map((each) => readinessOf(each, clusterClock.now()));
     // A failure may predate a corrected Secret, until Flux has handled the request to try again.
     const isSettled = readiness?.every(({ state }) => state !== "in progress");
