@@ -5,7 +5,7 @@
  * closed terminal, or when it writes to a pipe that has no reader. So it runs in a session of its
  * own, writes to an unlinked file, and gets one SIGINT however this process ends.
  */
-import { spawn } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, fstatSync, readSync } from "node:fs";
 import type { EngineEvent } from "@pulumi/pulumi/automation/index.js";
@@ -56,6 +56,7 @@ export function startEngine(args: Arguments): Engine {
   return {
     exited: once(child, "exit").then(([code, signal]) => {
       hasExited = true;
+      endPlugins(child.pid as number);
       collect("end");
       closeSync(output);
       return code ?? signal;
@@ -67,6 +68,14 @@ export function startEngine(args: Arguments): Engine {
     cancel: () => child.stdin?.destroy(),
     terminate: () => child.kill("SIGINT"),
   };
+}
+
+/**
+ * Ends the plugins that remain in Pulumi's session. Pulumi leaves them running if it is killed, and
+ * sometimes if it fails early, as it does without a passphrase. A system without pkill keeps them.
+ */
+function endPlugins(session: number): void {
+  spawnSync("pkill", ["-s", String(session), "^pulumi-"], { stdio: "ignore" });
 }
 
 function parseLine(line: string): EngineEvent | string {

@@ -1,6 +1,7 @@
 /** What the program does before it registers the cluster: load, observe and plan. */
 
 import * as pulumi from "@pulumi/pulumi";
+import { findFrontEnd } from "../../lib/clients/pulumi-process.ts";
 import { findTool } from "../../lib/clients/tools.ts";
 import { prefetchCharts } from "../../lib/config/apps/charts.ts";
 import { checkTools, toolsToLoadStack } from "../../lib/config/check-tools.ts";
@@ -91,5 +92,7 @@ async function checkNewCluster({ stack, apps }: PlannedStack): Promise<void> {
   const rebuild = await checkRebuild(projectRoot, stack);
   if (rebuild.verdict === "fails") throw new UserError(formatRebuild(rebuild));
   const hasWarnings = rebuild.findings.some(({ severity }) => severity !== "note");
-  log(hasWarnings ? "warn" : "info", formatRebuild(rebuild, "warning"));
+  // `phoebe up` still has the preview's verdict on its screen.
+  if (hasWarnings || pulumi.runtime.isDryRun() || !findFrontEnd())
+    log(hasWarnings ? "warn" : "info", formatRebuild(rebuild, "warning"));
 }

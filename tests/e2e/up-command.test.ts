@@ -167,17 +167,18 @@ test("phoebe up keeps to its plan, and shares a rollout with pulumi up", async (
     expect(await lab.machineConfig("10.198.0.11")).not.toContain("zone: ");
   });
 
-  const check = { apiVersion: "v1", kind: "Namespace", name: "default", expr: "false" };
   await step("a stop is told once, with advice for the command that was used", async () => {
-    await lab.configure({ talosVersion: "v1.14.2", healthChecks: [{ ...check, timeout: "10s" }] });
+    await lab.configure({ talosVersion: "v1.14.2", nodeTimeout: 20 });
+    await lab.fault("up-c1", "refuse-pull");
     const { exitCode, all } = await lab.spawn("phoebe", ["up", "--yes", "--stack", "lab"]);
-    expect(all).toMatch(/^Summary: .*healthChecks\[0\].*phoebe up --stack lab/ms);
-    expect(all).not.toMatch(/error:|pulumi up/);
+    expect(all).toMatch(/^Summary: .*pull.*phoebe up --stack lab/ms);
+    expect(all).not.toMatch(/phoebe step|update failed|pulumi up/);
     expect(exitCode).toBe(1);
   });
 
   await step("Ctrl-C during a reboot shows no error, and pulumi up resumes", async () => {
-    await lab.configure({ healthChecks: [] });
+    await lab.fault("up-c1", "clear");
+    await lab.configure({ nodeTimeout: 600 });
     const terminal = openTerminal(lab, "phoebe up --yes");
     await terminal.shows(/up-c1 +rebooting/);
     terminal.type("\x03");

@@ -321,7 +321,7 @@ function formatActions(
   return actions.map((action) => {
     const notes = quorumNote(action, plan) + healthCheckNote(action, plan);
     if (onlyRecordsUpgrade(action, plan))
-      return [row(action.hostname, `already upgraded; config: records that${notes}`)];
+      return [row(action.hostname, `already upgraded; config: updates the version${notes}`)];
     const summary = describeAction(action) + notes;
     const changes = formatChanges(action, plan).map((line) => `  ${line}`);
     const hasList = action.type === "config" || changes.length > 0;

@@ -117,7 +117,9 @@ const startSeconds = 120;
 function plainReasonOf(error: RetryableError, elapsed: number): string | undefined {
   if (failedAs(error, "unavailable") && !(error instanceof ApiError))
     return elapsed < longWaitSeconds ? "no answer yet" : undefined;
-  if (!(error instanceof UnmetError) || elapsed >= startSeconds) return undefined;
+  if (elapsed >= startSeconds) return undefined;
+  if (failedAs(error, "unavailable")) return "the API server is not ready yet";
+  if (!(error instanceof UnmetError)) return undefined;
   const simplify = (problem: string) => {
     const cause = error.conditions.find(({ message }) => problem.includes(message));
     return (cause && describeBriefly(cause)) ?? problem;

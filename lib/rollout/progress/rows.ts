@@ -28,11 +28,15 @@ const showLimitAfterSeconds = 60;
  *
  * @param now - Seconds since the Unix epoch.
  */
-export function formatRows(run: RunProgress, now: number): string[] {
-  const isActive = (part: Progress) => Boolean(part.activity ?? waitOf(part));
-  const planned = partsOf(run).filter(
-    (part) => isActive(part) || part.isExpected || part.outcome !== "unchanged",
+export function formatRows(progress: RunProgress, now: number): string[] {
+  const releases = progress.releases?.map((each) =>
+    each.isExpected && each.outcome === "unchanged"
+      ? { ...each, outcome: "pending" as const }
+      : each,
   );
+  const run = { ...progress, releases };
+  const isActive = (part: Progress) => Boolean(part.activity ?? waitOf(part));
+  const planned = partsOf(run).filter((part) => isActive(part) || part.outcome !== "unchanged");
   const shown = planned.length > maxRows ? planned.filter(isActive) : planned;
   const nameWidth = Math.max(...[...planned, run.cluster].map((part) => nameOf(part).length));
   const rows = alignColumns(
@@ -61,7 +65,7 @@ function formatStatus(part: Progress): string {
   const { activity, outcome, changes, installingSince, isDamaged } = part;
   if (activity) return activity.phase;
   if (waitOf(part)) return "checking";
-  if (isDamaged || (outcome !== "pending" && outcome !== "unchanged")) return formatOutcome(part);
+  if (isDamaged || outcome !== "pending") return formatOutcome(part);
   if (installingSince !== undefined) return "joining";
   return changes.length > 0 ? "in progress" : "pending";
 }
