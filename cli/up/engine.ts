@@ -72,7 +72,7 @@ export function startEngine(args: Arguments): Engine {
 
 /**
  * Ends the plugins that remain in Pulumi's session. Pulumi leaves them running if it is killed, and
- * sometimes if it fails early, as it does without a passphrase. A system without pkill keeps them.
+ * occasionally leaves its language host after a short run. A system without pkill keeps them.
  */
 function endPlugins(session: number): void {
   spawnSync("pkill", ["-s", String(session), "^pulumi-"], { stdio: "ignore" });

@@ -48,7 +48,7 @@ describe("the plan", () => {
     const sim = await beforeHalt();
     await sim.up();
     expect((await recordUp(sim)).planLines[0]).toBe(
-      "The rollout is halted. Until the halt has ended, it holds back 3 nodes of this plan.",
+      "The rollout is halted, which holds back 3 nodes of this plan.",
     );
   });
 

@@ -41,10 +41,7 @@ export function formatWork(plan: Plan): string[] {
   if (halt.heldBack.length === 0) return ["The rollout is halted.", ...formatSteps(plan)];
   const nodes = pluralize(halt.heldBack.length, "node");
   // The user also confirms the work that is held back, because the halt may end during the run.
-  return [
-    `The rollout is halted. Until the halt has ended, it holds back ${nodes} of this plan.`,
-    ...formatSteps(plan),
-  ];
+  return [`The rollout is halted, which holds back ${nodes} of this plan.`, ...formatSteps(plan)];
 }
 
 function formatSteps(plan: Plan): string[] {

@@ -3,7 +3,8 @@
 /** Returns the width of a line, which is less in a narrow terminal. Pulumi indents by four columns. */
 export const maxColumns = () => Math.min(96, process.stdout.columns || Infinity);
 
-const upOrOverride = /(PHOEBE_ALLOW=\S+ )?(pulumi|phoebe) up( --stack \S+)?|phoebe:allow: \[.*?\]/g;
+const upOrOverride =
+  /(PHOEBE_ALLOW=\S+ )?(pulumi|phoebe) up( --stack \S+)?|phoebe:allow: \[.*?\]|^See \S+/g;
 
 /** A command within a sentence, which is taken to reach to the end of its clause. */
 const inlineCommand =
