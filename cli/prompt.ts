@@ -1,5 +1,5 @@
 /** What all questions on a terminal have in common. */
-import { confirm, isCancel } from "@clack/prompts";
+import { isCancel, text } from "@clack/prompts";
 import { UserError } from "../lib/util/errors.ts";
 import { whilePrompting } from "../lib/util/output.ts";
 import { CancelledError } from "./run-command.ts";
@@ -19,13 +19,15 @@ export async function answerTo(prompt: () => Promise<unknown>): Promise<unknown>
 }
 
 /**
- * Asks a question whose default answer is no.
+ * Asks the user to type yes. A single key does not confirm, because it may have been typed before
+ * the plan appeared.
  *
- * @throws {UserError} Unless the user answers yes.
+ * @throws {UserError} At any other answer, or without a terminal.
  */
-export async function askToProceed(message: string): Promise<void> {
+export async function askToProceed(question: string): Promise<void> {
   if (!canPrompt())
     throw new UserError("Nothing was changed. To confirm without a terminal, add --yes.");
-  if (!(await answerTo(() => confirm({ message, initialValue: false, output: process.stderr }))))
-    throw new UserError("Nothing was changed.");
+  const message = `${question} Type yes to continue`;
+  const answer = await answerTo(() => text({ message, output: process.stderr }));
+  if (!/^\s*y(es)?\s*$/i.test(String(answer))) throw new UserError("Nothing was changed.");
 }

@@ -49,7 +49,7 @@ async function recordRun(version: string, command: string): Promise<void> {
   await recordUntil(prompt, 1.5);
   await tmux("send-keys", command, "Enter");
   await recordUntil(/Apply this to the stack/, 5);
-  await tmux("send-keys", "y");
+  await tmux("send-keys", "yes", "Enter");
   await recordUntil(prompt, 10);
 }
 

@@ -58,9 +58,9 @@ function findRecordedChanges({ step, state }: Change): string[] {
 
 /** Whether an operation changes a resource, or what Pulumi's state says about it. */
 export function hasEffect(change: Change): boolean {
-  const { op } = change.step;
-  if (op === "read" || op === "refresh") return false;
-  return op !== "same" || (!change.isRefresh && findRecordedChanges(change).length > 0);
+  const { op, old, new: next } = change.step;
+  if (change.isRefresh) return op !== "same" && !isDeepStrictEqual(old?.outputs, next?.outputs);
+  return op === "same" ? findRecordedChanges(change).length > 0 : op !== "read";
 }
 
 /**
@@ -72,6 +72,7 @@ export function hasEffect(change: Change): boolean {
 export function isListed(change: Change, releases: readonly string[]): boolean {
   const { step } = change;
   if (!hasEffect(change)) return false;
+  if (change.isRefresh) return !isInternal(step) || !step.new;
   if (step.op !== "create" && step.op !== "update") return true;
   if (step.type === stackType) return false;
   const isInstaller = isAppStep(step) || (isApp(step) && step.type.endsWith("helm.sh/v3:Release"));
@@ -88,7 +89,7 @@ export function verbOf({ step: { op }, isRefresh }: Change): string {
 
 function notesOf(change: Change): readonly string[] {
   const { step } = change;
-  if (change.isRefresh) return [step.op === "delete" ? "is gone" : "has changed outside Pulumi"];
+  if (change.isRefresh) return [step.new ? "has changed outside Pulumi" : "is gone"];
   if (step.op === "same") return findRecordedChanges(change);
   if (step.op.startsWith("delete")) {
     const isKept = isInternal(step) || valueAt(step.old, "retainOnDelete");

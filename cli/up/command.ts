@@ -11,12 +11,14 @@ import { runPulumi } from "../../lib/config/resolve-settings.ts";
 import { removeFilesOf } from "../../lib/operations/front-end.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
+import { abbreviate } from "../../lib/util/strings.ts";
 import type { StackOptions } from "../command.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { askToProceed } from "../prompt.ts";
 import { Screen } from "../screen.ts";
 import { locateStack, requirePulumi, selectedStack } from "../select-stack.ts";
 import { adaptAdvice } from "./advice.ts";
+import { resourceNameOf } from "./changes.ts";
 import type { FrontEnd } from "./front-end.ts";
 import { showPreview } from "./preview.ts";
 import { showUpdate } from "./update.ts";
@@ -38,7 +40,7 @@ export async function preview(options: Options): Promise<number> {
  */
 export async function up(options: Options): Promise<number> {
   const frontEnd = await start("up", options);
-  const { stack, adapt } = frontEnd;
+  const { stack, screen, adapt } = frontEnd;
   // Pulumi holds no lock between the preview and the update. The update would delete, unseen, any
   // resource that a colleague has added in between. The export keeps secrets encrypted.
   const readState = () => runPulumi(projectRoot, argv`stack export --stack ${stack}`);
@@ -46,6 +48,16 @@ export async function up(options: Options): Promise<number> {
 
   const { exitCode, isEmpty } = await showPreview(frontEnd);
   if (exitCode !== exitCodes.success) return exitCode;
+  // Pulumi itself mentions these only in an update.
+  const pending: { resource: { urn: string } }[] =
+    JSON.parse(previewedState).deployment?.pending_operations ?? [];
+  if (pending.length > 0) {
+    const names = abbreviate(pending.map(({ resource }) => resourceNameOf(resource.urn)));
+    screen.print([
+      `warning: Another run has not finished its work on ${names}. ` +
+        `If that run was killed, pulumi refresh clears this warning.`,
+    ]);
+  }
   if (!options.yes) {
     if (isEmpty) return exitCodes.success;
     await askToProceed(`Apply this to the stack ${stack}?`);

@@ -72,7 +72,7 @@ export function startEngine(args: Arguments): Engine {
 
 /**
  * Ends the plugins that remain in Pulumi's session. Pulumi leaves them running if it is killed, and
- * occasionally leaves its language host after a short run. A system without pkill keeps them.
+ * occasionally leaves its language host after a short run. This needs Linux's pkill.
  */
 function endPlugins(session: number): void {
   spawnSync("pkill", ["-s", String(session), "^pulumi-"], { stdio: "ignore" });

@@ -11,7 +11,7 @@ interface Message {
 }
 
 /** What Pulumi adds to the errors of any run that does not succeed. */
-const closingError = /^error: (update|preview) (failed|canceled)$/;
+const closingError = /^error: (update|preview) (failed|cancell?ed)$/;
 /** What a cancellation makes of a running step, and of the program. */
 const killedStep = /^error: (signal: \w+|context canceled): running "/;
 const killedProgram = /^error: .*Program exited with non-zero exit code: (SIGINT|-1)$/;
@@ -23,7 +23,7 @@ export class EngineReport {
   /** The latest status of the stack itself, which says what the plan waits for. */
   status: string | undefined;
   readonly #changes = new Map<string, Change>();
-  /** The resources whose refresh has begun. Its end is reported as an update or a deletion. */
+  /** The resources whose refresh has begun. In an update, its end looks like another operation. */
   readonly #refreshing = new Set<string>();
   readonly #messages: Message[] = [];
 

@@ -69,6 +69,7 @@ function listenForInterruption(engine: Engine) {
 
   for (const signal of signals) process.on(signal, onSignal);
   // The usual listener exits at once, and the user's next command could find the stack locked.
+  const usualListeners = process.stdout.listeners("error") as ((error: Error) => void)[];
   process.stdout.removeAllListeners("error").on("error", onClosedOutput);
   return {
     get exitCode() {
@@ -76,6 +77,7 @@ function listenForInterruption(engine: Engine) {
     },
     stopListening() {
       for (const signal of signals) process.off(signal, onSignal);
+      for (const listener of usualListeners) process.stdout.on("error", listener);
     },
   };
 }

@@ -78,7 +78,7 @@ export function abortOnSignals(): AbortSignal {
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     const abort = () => {
       process.exitCode = 128 + constants.signals[signal];
-      controller.abort(new UserError(`Interrupted by ${signal}. Run it again to resume.`));
+      controller.abort(new UserError(`Interrupted by ${signal}.`));
       setTimeout(() => process.off(signal, abort), 1000).unref();
     };
     process.on(signal, abort);

@@ -20,7 +20,7 @@ async function confirmAfter(lab: Lab, atQuestion: () => unknown) {
   const terminal = openTerminal(lab, "phoebe up");
   await terminal.shows(question);
   await atQuestion();
-  terminal.type("y");
+  terminal.type("yes\r");
   return terminal.ended();
 }
 
@@ -52,6 +52,15 @@ test("phoebe up hides nothing about the user's own resources, and ends Pulumi cl
     const { exitCode, all } = await lab.spawn("phoebe", ["up"]);
     expect(all).toMatch(/create +command:local:Command dns.*add --yes/s);
     expect(exitCode).toBe(1);
+    expect(await state()).not.toContain("::dns");
+  });
+
+  await step("what is typed while the plan is made confirms nothing", async () => {
+    const terminal = openTerminal(lab, "phoebe up");
+    terminal.type("yq");
+    await terminal.shows(question);
+    terminal.type("\r");
+    expect(await terminal.ended()).toMatchObject({ exitCode: 1 });
     expect(await state()).not.toContain("::dns");
   });
 

@@ -3,9 +3,10 @@ import { describe, expect, test } from "vitest";
 import { formatRows } from "../../lib/rollout/progress/rows.ts";
 import { recordUp } from "./record-up.ts";
 import { Simulation } from "./simulation.ts";
+import { otherSchematic } from "./stack.ts";
 
-async function beforeUpgrade(workers = 1): Promise<Simulation> {
-  const sim = await Simulation.running({ controlPlane: 3, workers });
+async function beforeUpgrade(workers = 1, controlPlane = 3): Promise<Simulation> {
+  const sim = await Simulation.running({ controlPlane, workers });
   sim.stack.talosVersion = "v1.14.2";
   return sim;
 }
@@ -23,9 +24,9 @@ const recordRows = async (sim: Simulation) =>
   (await recordUp(sim)).history.map((run) => formatRows(run, run.at).join("\n"));
 
 describe("the live rows", () => {
-  test("explain an ordinary reboot without the errors of requests", async () => {
-    const screens = (await recordRows(await beforeUpgrade())).join("\n");
-    expect(screens).toMatch(/c2 +rebooting +\w+\n +waiting for c2 .* to come back: no answer yet/);
+  test.each([1, 3])("explain a reboot without raw errors, with %i API servers", async (count) => {
+    const screens = (await recordRows(await beforeUpgrade(1, count))).join("\n");
+    expect(screens).toMatch(/c1 +rebooting +\w+\n +waiting for c1 .* to come back: no answer yet/);
     expect(screens).not.toMatch(/refused|readyz|dial|timed out/);
   });
 
@@ -52,18 +53,22 @@ describe("the plan", () => {
     );
   });
 
-  test("of a resumed upgrade has one entry for each node", async () => {
-    const sim = await beforeUpgrade();
-    sim.after("upgrade c2", () => sim.kill());
-    await sim.up();
-    sim.wait(200);
+  test.each([{ talosVersion: "v1.14.2" }, { schematicId: otherSchematic }])(
+    "of a resumed upgrade has one entry for each node: %j",
+    async (edit) => {
+      const sim = await Simulation.running({ workers: 1 });
+      Object.assign(sim.stack, edit);
+      sim.after("upgrade c2", () => sim.kill());
+      await sim.up();
+      sim.wait(200);
 
-    const { planLines, summary } = await recordUp(sim);
-    const entries = planLines.flatMap((line) => /^(\w\d) {3}/.exec(line)?.[1] ?? []);
-    expect(entries.toSorted()).toEqual(["c1", "c2", "c3", "w1"]);
-    expect(planLines.join("\n")).not.toMatch(/install|unverified|halted/);
-    expect(summary).toMatch(/4 of 4 nodes done.*\n +c1 +done .*upgraded earlier/);
-  });
+      const { planLines, summary } = await recordUp(sim);
+      const entries = planLines.flatMap((line) => /^(\w\d) {3}/.exec(line)?.[1] ?? []);
+      expect(entries.toSorted()).toEqual(["c1", "c2", "c3", "w1"]);
+      expect(planLines.join("\n")).not.toMatch(/install|unverified|halted/);
+      expect(summary).toMatch(/4 of 4 nodes done.*\n +c1 +done .*Talos changed earlier/);
+    },
+  );
 });
 
 describe("the summary of an adoption", () => {

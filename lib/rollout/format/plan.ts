@@ -286,11 +286,8 @@ export const onlyRecordsUpgrade = (action: Action, plan: Plan) =>
   action.changes.every((change) => recordsUpgrade(change, plan));
 
 /** Whether an installer image only follows the node's Talos, and still has the same source. */
-function recordsUpgrade({ effect, before = "", after = "" }: ShownChange, plan: Plan): boolean {
-  const sourceOf = (image: string) => image.slice(0, image.lastIndexOf("/") + 1);
-  const hasSameSource = sourceOf(before) !== "" && sourceOf(before) === sourceOf(after);
-  return effect === "version" && hasSameSource && !plan.prevented.postponed.talos;
-}
+const recordsUpgrade = ({ keepsSource }: ShownChange, plan: Plan) =>
+  keepsSource === true && !plan.prevented.postponed.talos;
 
 /** Whether a change only updates an image for an upgrade that is listed, or already done. */
 function isImpliedByUpgrade(change: ShownChange, hostname: string, plan: Plan): boolean {
@@ -318,7 +315,7 @@ function formatActions(
   return actions.map((action) => {
     const notes = quorumNote(action, plan) + healthCheckNote(action, plan);
     if (onlyRecordsUpgrade(action, plan))
-      return [row(action.hostname, `already upgraded; config: updates the version${notes}`)];
+      return [row(action.hostname, `has the declared Talos; config: notes that${notes}`)];
     const summary = describeAction(action) + notes;
     const changes = formatChanges(action, plan).map((line) => `  ${line}`);
     const hasList = action.type === "config" || changes.length > 0;

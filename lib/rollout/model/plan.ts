@@ -19,6 +19,8 @@ export interface ShownChange {
   readonly after?: string;
   /** When the change takes effect. `version` marks an image reference that follows an upgrade. */
   readonly effect: "now" | "version" | "next-install" | "next-kubernetes-upgrade";
+  /** Set for an installer image of which only the version or the schematic changes. */
+  readonly keepsSource?: true;
 }
 
 /**

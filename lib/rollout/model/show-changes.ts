@@ -67,6 +67,7 @@ export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
       before: JSON.stringify(mask(change.before, path, canShowOldValue)),
       after: JSON.stringify(mask(change.after, path, canShowNewValue, hideNewValue)),
       effect: effectOf(change),
+      ...(keepsInstallerSource(change) && { keepsSource: true as const }),
     };
   });
 }
@@ -154,6 +155,12 @@ function mask(
   }
   if (typeof value === "string") return value === "" || isSafe(value, path) ? value : hide(value);
   return typeof value === "number" && secretPath.test(path) ? redacted : value;
+}
+
+/** Whether an installer image changes only in its last part, which is `<schematic>:<version>`. */
+function keepsInstallerSource(change: SettingChange): boolean {
+  const sourceOf = (image: unknown) => String(image).replace(/[^/]*$/, "");
+  return effectOf(change) === "version" && sourceOf(change.before) === sourceOf(change.after);
 }
 
 /** When a change takes effect. `version` is the installer image, which only follows an upgrade. */

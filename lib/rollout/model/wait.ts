@@ -131,6 +131,7 @@ function plainReasonOf(error: RetryableError, elapsed: number): string | undefin
 function describeBriefly({ subject, type, reason }: Condition): string | undefined {
   const name = hostnameIn(subject) ?? subject.name;
   if (type === "ApiServerReady") return `the API server of ${name} is not ready`;
+  if (type === "ControllerHealthy") return `${subject.part} on ${name} does not work yet`;
   if (type === "NodeReady") return `the Node of ${name} is not Ready`;
   return reason === "RequestFailed" ? `${name} cannot be checked yet` : undefined;
 }

@@ -243,7 +243,7 @@ function formatDetails(progress: Progress): string {
     );
   const phase = activity?.phase ?? failedIn;
   return [
-    wasUpgraded && "upgraded earlier",
+    wasUpgraded && "Talos changed earlier",
     ...new Set(made),
     phase && `stopped while ${phase}`,
     phase === "checking" && activity?.waitingFor && `waiting for ${activity.waitingFor.condition}`,

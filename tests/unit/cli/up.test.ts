@@ -40,12 +40,19 @@ test.each([
   expect(rowsOf(reportOf(begin(op, subject)))).toMatch(row);
 });
 
-test("a resource that a refresh misses is not listed as a deletion", () => {
-  const vm = resource(["cloud:index:Vm"], "vm");
-  const missed = { resOutputsEvent: { metadata: { op: "delete", ...vm } } };
-  expect(rowsOf(reportOf(begin("refresh", vm), missed, begin("create", vm)))).toBe(
-    "  refresh  cloud:index:Vm vm (is gone)\n  create   cloud:index:Vm vm",
-  );
+test.each([
+  ["refresh", undefined, "  refresh  cloud:index:Vm vm (is gone)"],
+  ["delete", undefined, "  refresh  cloud:index:Vm vm (is gone)"],
+  [
+    "refresh",
+    { outputs: { cores: 4 } },
+    "  refresh  cloud:index:Vm vm (has changed outside Pulumi)",
+  ],
+  ["refresh", { outputs: { cores: 2 } }, ""],
+])("a refresh that ends as a %s, and finds %j", (op, found, row) => {
+  const vm = { ...resource(["cloud:index:Vm"], "vm"), old: { outputs: { cores: 2 } } };
+  const end = { resOutputsEvent: { metadata: { ...vm, op, new: found } } };
+  expect(rowsOf(reportOf(begin("refresh", vm), end))).toBe(row);
 });
 
 test.each([
