@@ -7,7 +7,7 @@ import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
 import { abbreviate } from "../../util/strings.ts";
 import { allowFaults, withoutAllowed } from "../health/faults.ts";
-import { mayPassHalt, type RolloutChange } from "../health/halt.ts";
+import { classifyChange, type RolloutChange } from "../health/halt.ts";
 import { condition, conditionId, messagesOf, requestFailed } from "../model/conditions.ts";
 import type { ReadContext } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
@@ -176,7 +176,8 @@ async function readProblems(
   const report = await readStorage(context, api);
   const problems = withoutAllowed(awaitedIn(report), allowedIn(context));
   const baseline = change && problems.length > 0 && (await readBaseline(api));
-  if (!baseline || !mayPassHalt(baseline, change)) return { report, problems };
+  if (!baseline || classifyChange(baseline, change).type === "held back")
+    return { report, problems };
 
   const nodeName = (await getNode(api, node))?.metadata.name;
   // A rollout halts one node timeout after its last change at the earliest. A user who reverts

@@ -5,10 +5,11 @@
 
 import { findNewVersion } from "../../machine-config/kubernetes-versions.ts";
 import {
+  classifyChange,
   isRevert,
   isStillHalted,
   mayHaveBroken,
-  mayPassHalt,
+  type NodeTrouble,
   type ProposedChange,
   replacedValuesOf,
 } from "../health/halt.ts";
@@ -73,21 +74,20 @@ export function findHalt(sources: PlanSources, changes: Changes): Plan["shown"][
 /** Lists the changes of nodes that have to wait until a halt has ended. */
 export function findHeldBack(
   baseline: Baseline,
-  { unpaused, kubernetesUpgrade }: Changes,
+  changes: Changes,
   observed: Observed,
 ): NodeChanged[] {
-  const ofNodes = unpaused
-    .filter((each) => !needsRepair(each, observed))
-    .flatMap((each) =>
-      proposedChangesOf(each, observed)
-        .filter((change) => !mayPassHalt(baseline, change))
-        .map(({ kind }) => ({ hostname: each.node.hostname, kind })),
-    );
-  const upgradesKubernetes = kubernetesUpgrade && !kubernetesUpgrade.isDowngrade;
-  const ofKubernetes = unpaused
-    .filter(({ node }) => upgradesKubernetes && isControlPlane(node))
-    .map(({ node }) => ({ hostname: node.hostname, kind: "kubernetes" }) as const);
-  return [...ofNodes, ...ofKubernetes];
+  const ofNodes = changes.unpaused.flatMap((each) =>
+    proposedChangesOf(each, observed).filter(
+      (change) => classifyChange(baseline, change, troubleOf(each, observed)).type === "held back",
+    ),
+  );
+  const ofKubernetes = proposedUpgradesOf(changes).filter(
+    (change) => classifyChange(baseline, change).type === "held back",
+  );
+  return [...ofNodes, ...ofKubernetes].flatMap(({ hostnames, kind }) =>
+    hostnames.map((hostname) => ({ hostname, kind })),
+  );
 }
 
 /** Warns if the user has paused a node that the rollout may have broken. */
@@ -101,12 +101,18 @@ export function findHiddenDamage({ paused }: Changes, observed: Observed): Findi
   return hostnames.length > 0 ? [aboutNodes(hostnames, warning(message))] : [];
 }
 
-function needsRepair({ node }: PlannedNode, observed: Observed): boolean {
+function troubleOf({ node }: PlannedNode, observed: Observed): NodeTrouble | undefined {
+  if (isUnverified(nodeObjectOf(observed, node))) return "unverified";
   const machine = observed.nodes.get(node.hostname);
-  return (
-    isUnverified(nodeObjectOf(observed, node)) ||
-    (machine?.state === "configured" && isObservedBroken(machine))
-  );
+  return machine?.state === "configured" && isObservedBroken(machine) ? "broken" : undefined;
+}
+
+/** Describes the control plane's change to another Kubernetes version, if one is planned. */
+function proposedUpgradesOf({ unpaused, kubernetesUpgrade }: Changes): ProposedChange[] {
+  if (!kubernetesUpgrade) return [];
+  const { from, to } = kubernetesUpgrade;
+  const hostnames = unpaused.flatMap(({ node }) => (isControlPlane(node) ? node.hostname : []));
+  return [{ kind: "kubernetes", hostnames, replaced: [from], set: [to] }];
 }
 
 /** Describes those of a node's tasks that have to pass the baseline gate. */

@@ -62,7 +62,7 @@ function judge({
 
 const waitsFor = (regressions: Condition[]) => ({ type: "wait", regressions });
 const waits = waitsFor([regression]);
-const passes = waitsFor([]);
+const passes = { type: "go ahead" };
 const repairs = (of: "broken" | "unverified") => ({ type: "repair", of });
 
 describe("a change of c1 during a halt", () => {
