@@ -184,6 +184,14 @@ describe("a release's halt", () => {
     await expectSuccess(sim);
   });
 
+  test("is not blamed on a release that was edited afterwards", async () => {
+    const { sim } = await createCluster();
+    declareChart(sim, "dns", "silent");
+    await expectStop(sim);
+    declareChart(sim, "cilium", "harmless");
+    expect((await expectStop(sim)).stops).toMatchObject([{ about: "apps/dns" }]);
+  });
+
   test("holds back a node's removal", async () => {
     const sim = await withDeadNetwork();
     expect(codesOf(await sim.removeNode("w2", "reset"))).toEqual(["halted"]);

@@ -324,6 +324,7 @@ test("a revert gets past a paused node, although version 0.2 has stored the base
   data["baseline.json"] = JSON.stringify({
     ...JSON.parse(data["baseline.json"]),
     format: 2,
+    halt: undefined,
     releases: [cilium.name],
   });
   cilium.edit = () => agents.version--;

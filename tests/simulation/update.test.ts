@@ -1,13 +1,18 @@
 /**
  * phoebe is updated between two runs. The first run only brings the machines into their state. What
- * it has stored is then replaced with the frozen fixtures of version 0.1 (tests/formats/).
+ * it has stored is then replaced with the frozen fixtures of an earlier version (tests/formats/).
  */
 import { describe, expect, test } from "vitest";
 import { readFixture } from "../formats/formats.ts";
+import halts from "../formats/halts-of-0.3.0.json" with { type: "json" };
 import { converge, disruptionsOf, expectStopped, rewriteNode, smallCluster } from "./helpers.ts";
+import type { Machine } from "./model/machine.ts";
 import type { Json } from "./model/machine-config.ts";
 import type { App } from "./model/pod.ts";
+import { charts } from "./model/releases.ts";
+import { addReleases, declareChart } from "./releases.ts";
 import type { Simulation } from "./simulation.ts";
+import { otherSchematic } from "./stack.ts";
 
 const baselines = readFixture("baseline", 1).samples;
 const records = readFixture("record", 1).samples;
@@ -81,6 +86,70 @@ describe("a rollout that version 0.1 has halted", () => {
     expect(sim.cluster.baseline).toBeUndefined();
   });
 });
+
+const isPatched = ({ active }: Machine) => active?.text.includes("max-pods") === true;
+
+/** Edits that halt a rollout, unless the nodes have the patch `kubelet`. Each returns its revert. */
+const badEdits = {
+  node(sim: Simulation) {
+    sim.cluster.workloads.add("DaemonSet", "driver", {
+      on: ["w1", "w2"],
+      failsOn: (each) => each.image.schematicId === otherSchematic && !isPatched(each),
+    });
+    sim.wait(30);
+    const { schematicId } = sim.stack;
+    sim.stack.schematicId = otherSchematic;
+    return () => Object.assign(sim.stack, { schematicId });
+  },
+  releaseWithoutNetwork(sim: Simulation) {
+    const { versionOn } = addReleases(sim);
+    const { probePods, machines } = sim.cluster;
+    probePods.isCutOff = (each) =>
+      versionOn(each) === charts.harmless && !machines.every(isPatched);
+    declareChart(sim, "cilium", "harmless");
+    return () => declareChart(sim, "cilium", "original");
+  },
+  releaseNotReady(sim: Simulation) {
+    const { agents, versionOn } = addReleases(sim);
+    agents.failsOn = (each) => versionOn(each) === charts.harmless && !isPatched(each);
+    declareChart(sim, "cilium", "harmless");
+    return () => declareChart(sim, "cilium", "original");
+  },
+};
+
+describe.each(Object.keys(badEdits) as (keyof typeof badEdits)[])(
+  "a halt that version 0.3.0 has stored: %s",
+  (name) => {
+    async function halted() {
+      const sim = await smallCluster({ workers: 2 });
+      const revert = badEdits[name](sim);
+      await sim.up();
+      storeBaseline(sim, halts[name]);
+      return { sim, revert };
+    }
+
+    test("still holds", async () => {
+      const { sim } = await halted();
+      sim.stack.node("w2").talosVersion = "v1.14.2";
+      expect((await sim.preview()).shown.halt).toEqual({ heldBack: ["w2"] });
+      expectStopped(await sim.up(), ["halted"]);
+    });
+
+    test("ends with a fix", async () => {
+      const { sim } = await halted();
+      sim.stack.patch("kubelet");
+      await converge(sim);
+      expect(sim.cluster.baseline).toBeUndefined();
+    });
+
+    test("ends with a revert", async () => {
+      const { sim, revert } = await halted();
+      revert();
+      await converge(sim);
+      expect(sim.cluster.baseline).toBeUndefined();
+    });
+  },
+);
 
 describe("a rollout that was killed under version 0.1", () => {
   test("goes on with the nodes that remain", async () => {

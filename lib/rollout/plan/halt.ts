@@ -15,7 +15,7 @@ import {
 } from "../health/halt.ts";
 import { type ClusterHealth, findRegressions, mayClear } from "../health/regressions.ts";
 import { baselineFor } from "../health/take-baseline.ts";
-import { type Baseline, releasesIn } from "../model/baseline.ts";
+import { type Baseline, isHaltStanding } from "../model/baseline.ts";
 import { isControlPlane } from "../model/declared.ts";
 import { aboutNodes, type Finding, warning } from "../model/finding.ts";
 import { imageIdOf, isUnverified } from "../model/node-state.ts";
@@ -58,9 +58,7 @@ export function findHalt(sources: PlanSources, changes: Changes): Plan["shown"][
   const { declared, observed, workFacts } = sources;
   const baseline = baselineIn(observed);
   if (!baseline) return undefined;
-  // A halt that names neither a node nor a release may have cleared long ago.
-  const isStored =
-    haltedBaselineOf(sources) && [...(baseline.haltedOn ?? []), ...releasesIn(baseline)].length > 0;
+  const isStored = isHaltStanding(haltedBaselineOf(sources));
   const hasLastingRegression = (health: ClusterHealth) => {
     const compared = baselineFor(baseline, health);
     const regressions = findRegressions(compared, health, { allow: allowedNamesOf(sources) });

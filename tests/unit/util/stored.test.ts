@@ -67,6 +67,39 @@ test.each([
   expect(() => fromStored(formats.record, { format: "1", ...values }, place)).toThrow("is damaged");
 });
 
+describe("the halt in a baseline of format 3", () => {
+  const calm = {
+    ...readFixture("baseline", 3).samples.fix,
+    haltedOn: [],
+    regressions: {},
+    awaitsProbes: false,
+  };
+  const read = (fields: object) => fromStored(formats.baseline, { ...calm, ...fields }, place).halt;
+  const standing = (...nodes: string[]) => ({ state: "standing", nodes });
+
+  test.each([
+    ["is absent without a list of nodes", { haltedOn: undefined }, undefined],
+    ["stands if it names a node", { haltedOn: ["w2"] }, standing("w2")],
+    ["stands if a regression is recorded", { regressions: { a: 1 } }, standing()],
+    ["stands if a release awaits the probes", { awaitsProbes: true }, standing()],
+    [
+      "stands if one release is not rolled out",
+      { releases: [...calm.releases, { name: "a/b", templates: [] }] },
+      standing(),
+    ],
+    ["has cleared if every release has passed", {}, { state: "cleared" }],
+    [
+      "has cleared if only nodes await the probes",
+      { releases: undefined, awaitsProbes: true },
+      { state: "cleared" },
+    ],
+  ])("%s", (_, fields, expected) => expect(read(fields)).toEqual(expected));
+
+  test.each([null, "", [7]])("is damaged if its list is %j", (haltedOn) => {
+    expect(() => read({ haltedOn })).toThrow("is damaged");
+  });
+});
+
 test("a step gets the default of each setting that an older version did not store", () => {
   expect(
     fromStored(formats.settings, '{"format":1,"nodeTimeoutSeconds":900}', place),
