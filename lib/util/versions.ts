@@ -14,26 +14,40 @@ export const versionPattern = /^v(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A
 /** A minor version, such as v1.14. */
 export const minorPattern = /^v(0|[1-9]\d*)\.(0|[1-9]\d*)$/;
 
+/** What phoebe knows about one minor version of Talos. */
+interface TalosMinor {
+  readonly talos: string;
+  /** The minor version of its default etcd. Undefined until it is known for certain. */
+  readonly etcd: string | undefined;
+  /** The newest Kubernetes that it supports. */
+  readonly kubernetes: string;
+}
+
+/**
+ * One row for each minor version of Talos, newest first.
+ *
+ * @see `DefaultEtcdVersion` in https://github.com/siderolabs/talos/blob/v1.14.1/pkg/machinery/constants/constants.go
+ */
+const talosMinors: readonly [TalosMinor, ...TalosMinor[]] = [
+  { talos: "v1.15", kubernetes: "v1.38", etcd: undefined },
+  { talos: "v1.14", kubernetes: "v1.37", etcd: "3.7" },
+  { talos: "v1.13", kubernetes: "v1.36", etcd: "3.6" },
+  { talos: "v1.12", kubernetes: "v1.35", etcd: "3.6" },
+  { talos: "v1.11", kubernetes: "v1.34", etcd: "3.6" },
+];
+
 /**
  * The minor versions of Talos that phoebe supports. Any other causes a warning, not a refusal, so
  * that an older cluster can be imported and upgraded. `tested` is the one that the tests run.
  */
-export const supportedTalos = { oldest: "v1.13", tested: "v1.14", newest: "v1.15" };
-
-/**
- * The minor version of etcd that each minor version of Talos runs by default.
- *
- * @see `DefaultEtcdVersion` in https://github.com/siderolabs/talos/blob/v1.14.1/pkg/machinery/constants/constants.go
- */
-const defaultEtcd = { "v1.11": "3.6", "v1.12": "3.6", "v1.13": "3.6", "v1.14": "3.7" };
+export const supportedTalos = { oldest: "v1.13", tested: "v1.14", newest: talosMinors[0].talos };
 
 /** Returns the minor version of a Talos version's etcd, such as `3.7`. Undefined if it is unknown. */
 export const defaultEtcdOf = (talosVersion: string) =>
-  Object.entries(defaultEtcd).find(([minor]) => minor === truncateToMinor(talosVersion))?.[1];
+  talosMinors.find(({ talos }) => talos === truncateToMinor(talosVersion))?.etcd;
 
-/** Talos 1.n supports six Kubernetes minor versions, the newest of which is 1.(n + 23). */
+/** How many minor versions of Kubernetes each Talos supports. */
 const supportedMinors = 6;
-const kubernetesMinorOffset = 23;
 
 const minorsPerMajor = 1000;
 
@@ -99,9 +113,11 @@ export function findIncompatibility(
   kubernetesVersion: string,
 ): string | undefined {
   const [talos, kubernetes] = [minorOf(talosVersion), minorOf(kubernetesVersion)];
-  if (talos > minorOf(supportedTalos.newest)) return undefined;
+  const row = talosMinors.findLast((each) => minorOf(each.talos) >= talos);
+  if (!row) return undefined;
 
-  const newest = talos + kubernetesMinorOffset;
+  // Before the oldest row, each minor version of Talos also came with one of Kubernetes.
+  const newest = minorOf(row.kubernetes) - (minorOf(row.talos) - talos);
   const oldest = newest - supportedMinors + 1;
   if (kubernetes >= oldest && kubernetes <= newest) return undefined;
   const range = `${formatMinor(oldest)} to ${formatMinor(newest)}`;

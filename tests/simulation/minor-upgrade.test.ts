@@ -1,12 +1,15 @@
 /** The plan of an upgrade from Talos 1.13 to 1.14, and the ways back from that upgrade. */
 
 import { describe, expect, test } from "vitest";
+import { parseAllDocuments } from "yaml";
 import {
   converge,
   expectFailed,
   expectStopped,
   previewText,
   recordCalls,
+  rewriteEtcdStatus,
+  rewriteTalos,
   upgradedBy,
 } from "./helpers.ts";
 import { type Setup, Simulation } from "./simulation.ts";
@@ -103,6 +106,67 @@ describe("a control plane node", () => {
       expect(upgradedBy(run)).toEqual([]);
     },
   );
+});
+
+describe("a Talos whose etcd phoebe does not know", () => {
+  const [from, to] = ["v1.40.2", "v1.41.0"];
+  const allow = [`downgrade/${to}`];
+  const unknown = "does not know which etcd the node would get";
+
+  async function haltUnknownAt(hostname: string) {
+    const sim = await createCluster({ workers: 0, stack: { talosVersion: from } });
+    sim.cluster.workloads.add("DaemonSet", "driver", {
+      failsOn: (each) => each.hostname === hostname && each.image.talosVersion === to,
+    });
+    sim.wait(60);
+    sim.stack.talosVersion = to;
+    const plan = await previewText(sim);
+    const advice = actionsOf(await sim.up());
+    sim.stack.talosVersion = from;
+    return { sim, plan, advice };
+  }
+
+  test("can be gone back to while a member works on it", async () => {
+    const { sim, advice } = await haltUnknownAt("c2");
+    expect(advice).toContain("go-back");
+    expect(upgradedBy(await converge(sim, { allow }))).toEqual(["c2", "c1"]);
+  });
+
+  test("is refused as unknown once no member runs it, as the plan has said", async () => {
+    const { sim, plan, advice } = await haltUnknownAt("c3");
+    expect(plan).toContain("does not know whether etcd converts its data");
+    expect(advice).not.toContain("go-back");
+    expectStopped(await sim.up({ allow }), ["blocked", unknown]);
+  });
+
+  test.each<[string, (sim: Simulation) => unknown]>([
+    ["is down", (sim) => sim.inject("etcdDown", "c3")],
+    [
+      "has an older format",
+      (sim) => rewriteEtcdStatus(sim.machine("c3"), { storageVersion: "3.6.0" }),
+    ],
+    [
+      "has its own image",
+      () =>
+        rewriteTalos("systemStates", (systems) =>
+          systems.map((each) =>
+            each.talosVersion === from ? { ...each, active: withEtcdImage(each.active) } : each,
+          ),
+        ),
+    ],
+  ])("is not proven by a member whose etcd %s", async (_, arrange) => {
+    const { sim } = await haltUnknownAt("c2");
+    arrange(sim);
+    sim.wait(60);
+    sim.stack.allow = allow;
+    expect(await previewText(sim)).toContain(unknown);
+  });
+
+  function withEtcdImage(config: string): string {
+    const documents = parseAllDocuments(config);
+    documents[0]?.setIn(["cluster", "etcd", "image"], "example/etcd:custom");
+    return documents.join("");
+  }
 });
 
 describe("a worker", () => {

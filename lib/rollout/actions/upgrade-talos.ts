@@ -1,6 +1,6 @@
 /** The requests of a Talos upgrade. change.ts has the sequence that they are a part of. */
 
-import { canReadEtcdData } from "../../machine-config/etcd-version.ts";
+import { wayBackOf } from "../../machine-config/etcd-version.ts";
 import { isMinorDowngrade } from "../../util/versions.ts";
 import { assertMembersDeclared } from "../gates/etcd.ts";
 import type { RecheckSafety } from "../gates/recheck.ts";
@@ -9,11 +9,12 @@ import type { Context } from "../model/context.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
 import { waitFor } from "../model/wait.ts";
-import { readMembership, readStorageVersion } from "../observe/etcd.ts";
+import { readEtcdData, readMembership } from "../observe/etcd.ts";
 import { runsOtherImage } from "../observe/observe.ts";
 import { StalePlanError, StopError } from "../stop/error.ts";
 import { edit } from "../stop/remedy.ts";
 import type { Stop } from "../stop/stop.ts";
+import { explainNoWayBack } from "../validation/downgrade.ts";
 import { readSystemState, waitForReboot } from "./await-reboot.ts";
 import type { ChangeTarget } from "./change-target.ts";
 import { type Installation, installAndReboot } from "./install-upgrade.ts";
@@ -58,19 +59,23 @@ export async function installUpgrade(
  * Checks again that a node which goes back a minor version can read etcd's data. The last member may
  * have started its new etcd since the plan.
  *
- * @throws {StopError} If it cannot, or if etcd does not answer.
+ * @throws {StopError} If it cannot, or if that is unknown.
  */
 async function assertEtcdDataReadable(context: Context, { node, observedNode }: ChangeTarget) {
   if (!observedNode.details?.etcdData) return;
-  const storageVersion = await readStorageVersion(context);
-  if (canReadEtcdData(node.talosVersion, [observedNode.active], storageVersion)) return;
-  const reason = storageVersion ? "etcd has converted its data" : "etcd does not answer";
-  const { hostname } = node;
+  const etcdData = await readEtcdData(context);
   const version = observedNode.talosVersion;
+  const wayBack = wayBackOf(
+    { product: "Talos", running: version, declared: node.talosVersion },
+    { ...etcdData, configs: [observedNode.active] },
+  );
+  if (wayBack === "open") return;
+  const reason = explainNoWayBack(wayBack, etcdData);
+  const { hostname } = node;
   throw new StopError({
     code: "blocked",
     facts: [`${hostname} cannot go back to Talos ${node.talosVersion}, because ${reason}`],
-    mayClear: !storageVersion,
+    mayClear: wayBack !== "etcd converted",
     remedies: [{ action: "pin-version", version, hostnames: [hostname] }],
   });
 }

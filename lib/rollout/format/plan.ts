@@ -219,8 +219,11 @@ function formatNoWayBack(action: Action, { shown: { noWayBack } }: Plan): string
     ? "With the new Kubernetes, no worker can go back either. To avoid that, upgrade Talos first."
     : canary &&
       `A worker can go back. To try one first, set talosVersion only in the entry of ${canary}.`;
+  const wayBack = `way back to Talos ${minorIn(action.from)} for the control plane`;
   return [
-    `  From this step on, there is no way back to Talos ${minorIn(action.from)} for the control plane.`,
+    noWayBack.cause === "etcd"
+      ? `  From this step on, there is no ${wayBack}.`
+      : `  From this step on, expect no ${wayBack}: phoebe does not know whether etcd converts its data.`,
     ...(advice ? [`  ${advice}`] : []),
   ];
 }

@@ -3,14 +3,13 @@
  */
 
 import type { SystemState } from "../../clients/talos/api.ts";
-import { canReadEtcdData } from "../../machine-config/etcd-version.ts";
+import { type EtcdData, wayBackOf } from "../../machine-config/etcd-version.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { roleIn } from "../../machine-config/parse.ts";
 import {
   findIncompatibility,
   isMinorDowngrade,
   isOlder,
-  isPatchDowngrade,
   sortVersions,
 } from "../../util/versions.ts";
 import type { RecordedChange } from "../model/baseline.ts";
@@ -106,8 +105,15 @@ const isMinorOfTalos = ({ kind, from, to }: Upgrade) =>
 const mayUpgradeEtcd = (upgrade: Upgrade) =>
   isMinorOfTalos(upgrade) && roleIn(upgrade.active) === "controlplane";
 
+function canUndo(upgrade: Upgrade, etcdData: EtcdData | undefined): boolean {
+  const { kind, from, to, active } = upgrade;
+  const product = kind === "upgrade" ? "Talos" : "Kubernetes";
+  const member = mayUpgradeEtcd(upgrade) ? { ...etcdData, configs: [active] } : undefined;
+  return wayBackOf({ product, running: to, declared: from }, member) === "open";
+}
+
 /** Whether the way back depends on the format of etcd's data. */
-export const needsStorageVersion = (changes: readonly RecordedChange[], systems: RunningSystems) =>
+export const needsEtcdData = (changes: readonly RecordedChange[], systems: RunningSystems) =>
   listUpgrades(changes, systems).some(mayUpgradeEtcd);
 
 /**
@@ -116,27 +122,23 @@ export const needsStorageVersion = (changes: readonly RecordedChange[], systems:
  *
  * @param allow.forRun - The names in `PHOEBE_ALLOW`.
  * @param allow.all - The names in `PHOEBE_ALLOW` and in the stack file.
- * @param storageVersion - The format of etcd's data, if `needsStorageVersion` and etcd has answered.
+ * @param etcdData - What etcd has answered, if `needsEtcdData`.
  */
 export function goBackRemediesOf(
   changes: readonly RecordedChange[],
   systems: RunningSystems,
   allow: Record<"forRun" | "all", readonly string[]>,
-  storageVersion?: string,
+  etcdData?: EtcdData,
 ): Remedy[] {
   if (changes.every(({ kind }) => kind === "reboot")) return [];
   const upgrades = listUpgrades(changes, systems);
-  const heldByEtcd = upgrades
-    .filter(mayUpgradeEtcd)
-    .filter(({ from, active }) => !canReadEtcdData(from, [active], storageVersion));
+  const heldByEtcd = upgrades.filter((each) => mayUpgradeEtcd(each) && !canUndo(each, etcdData));
   const supportsKubernetes = (talosVersion: string) =>
     upgrades.every(
       ({ kind, to }) => kind !== "kubernetes" || !findIncompatibility(talosVersion, to),
     );
-  const revertible = upgrades.filter((each) =>
-    isMinorOfTalos(each)
-      ? !heldByEtcd.includes(each) && supportsKubernetes(each.from)
-      : isPatchDowngrade(each.to, each.from),
+  const revertible = upgrades.filter(
+    (each) => canUndo(each, etcdData) && (!isMinorOfTalos(each) || supportsKubernetes(each.from)),
   );
 
   const previous = Object.fromEntries(

@@ -272,7 +272,8 @@ interface Shown {
 export type NoWayBack =
   | { readonly cause: "kubernetes"; readonly hostname: string }
   | {
-      readonly cause: "etcd";
+      /** `unknown etcd` means that phoebe does not know the etcd of one of the two versions. */
+      readonly cause: "etcd" | "unknown etcd";
       readonly hostname: string;
       /** A worker on which to try the new version first. Undefined if a node already runs it. */
       readonly canary?: string;

@@ -1,6 +1,7 @@
 /** Reads etcd's members and their health. */
 
 import type { EtcdMember, EtcdStatus, MachineStatus } from "../../clients/talos/api.ts";
+import { type EtcdData, usesDefaultEtcd } from "../../machine-config/etcd-version.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { sortVersions } from "../../util/versions.ts";
 import { type Condition, condition, type Fault, requestFailed } from "../model/conditions.ts";
@@ -64,14 +65,26 @@ export async function holdsEtcdData(
 }
 
 /**
- * Reads the newest format that the data of any etcd member has, such as `3.6.0`. The members convert
- * their data together, so they also speak for a member that is down. Undefined if none answers.
+ * Reads the newest format that the data of any etcd member has, and which versions of Talos work with
+ * it. The members convert their data together, so they also speak for a member that is down.
  */
-export async function readStorageVersion({ talos, cluster }: ReadContext) {
-  const statuses = await Promise.all(
-    cluster.controlPlane.map(({ address }) => orUnknown(talos.etcdStatuses([address], address))),
+export async function readEtcdData({ talos, cluster }: ReadContext): Promise<EtcdData> {
+  const readMember = async ({ address }: Pick<NodeRef, "address">) => {
+    const [statuses, systems] = await Promise.all([
+      orUnknown(talos.etcdStatuses([address], address)),
+      orUnknown(talos.systemStates([address])),
+    ]);
+    const format = statuses?.[0]?.storageVersion;
+    return format ? [{ format, system: systems?.[0] }] : [];
+  };
+  const members = (await Promise.all(cluster.controlPlane.map(readMember))).flat();
+  const storageVersion = sortVersions(members.map(({ format }) => format)).at(-1);
+  const readBy = members.flatMap(({ format, system }) =>
+    format === storageVersion && system && usesDefaultEtcd(system.active)
+      ? system.talosVersion
+      : [],
   );
-  return sortVersions(statuses.flat().flatMap((status) => status?.storageVersion ?? [])).at(-1);
+  return { storageVersion, readBy };
 }
 
 /** Reads `EtcdMemberHealthy` for each member, in their order. */

@@ -6,6 +6,7 @@
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts";
+import type { EtcdData } from "../../machine-config/etcd-version.ts";
 import { changesBetween, endpointIn, isParsable, roleIn } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
@@ -19,7 +20,7 @@ import { healthBeforeChangeOf, isUnverified, pendingInstallationOf } from "../mo
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { readBaseline } from "./baseline.ts";
-import { holdsEtcdData, isUp, readStorageVersion } from "./etcd.ts";
+import { holdsEtcdData, isUp, readEtcdData } from "./etcd.ts";
 import { type InstallDisks, readInstallDisks } from "./install-disk.ts";
 import { hasRegistered, isNodeReady, listNodes, readyApiServer } from "./kubernetes.ts";
 import {
@@ -51,8 +52,8 @@ interface NodeDetails {
   readonly secureBoot?: boolean;
   /** Set only if the node needs another image. */
   readonly platform?: string;
-  /** Set only if `mayDowngradeEtcd`. The version is undefined if etcd did not answer. */
-  readonly etcdData?: { readonly storageVersion: string | undefined };
+  /** Set only if `mayDowngradeEtcd`. */
+  readonly etcdData?: EtcdData;
   /** Whether the declared Kubernetes API endpoint accepts connections. Set only if it changes. */
   readonly newEndpointAnswers?: boolean;
   /** Set only if the declared config changes a link, a virtual IP or a subnet filter. */
@@ -480,7 +481,7 @@ async function readDetails(
     ...variant,
     ...(joined !== false &&
       mayDowngradeEtcd(node, observedNode) && {
-        etcdData: { storageVersion: await readStorageVersion(context) },
+        etcdData: await readEtcdData(context),
       }),
     newEndpointAnswers,
     network: await readEditedNetwork(context, address, observedNode.active, node.machineConfig),

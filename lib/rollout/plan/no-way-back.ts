@@ -1,6 +1,6 @@
 /** Finds the step after which the control plane has to keep a new minor version of Talos. */
 
-import { etcdVersionOf } from "../../machine-config/etcd-version.ts";
+import { etcdVersionOf, wayBackOf } from "../../machine-config/etcd-version.ts";
 import { findIncompatibility, minorOf } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
 import type { Action, NoWayBack } from "../model/plan.ts";
@@ -32,13 +32,17 @@ export function findNoWayBack(
 
   const { hostname } = last;
   const needsNewTalos = findIncompatibility(last.from, declared.kubernetesVersion) !== undefined;
-  const etcd = etcdVersionOf(last.to, member.node.machineConfig);
-  const keepsEtcd = etcd && etcd === etcdVersionOf(last.from, member.observedNode.active);
-  if (keepsEtcd) return needsNewTalos ? { cause: "kubernetes", hostname } : undefined;
+  // After that upgrade, the data has the new etcd's format, and no member runs the old Talos.
+  const storageVersion = etcdVersionOf(last.to, member.node.machineConfig);
+  const wayBack = wayBackOf(
+    { product: "Talos", running: last.to, declared: last.from },
+    { storageVersion, configs: [member.observedNode.active] },
+  );
+  if (wayBack === "open") return needsNewTalos ? { cause: "kubernetes", hostname } : undefined;
 
   const worker = running.find(({ node }) => !isControlPlane(node) && !node.paused)?.node;
   return {
-    cause: "etcd",
+    cause: wayBack === "etcd converted" ? "etcd" : "unknown etcd",
     hostname,
     canary: running.every(({ node }) => isBehind(node)) ? worker?.hostname : undefined,
     bindsWorkers: worker && needsNewTalos,

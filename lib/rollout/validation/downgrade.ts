@@ -1,13 +1,12 @@
-import { canReadEtcdData } from "../../machine-config/etcd-version.ts";
+import {
+  type Downgrade,
+  type EtcdData,
+  type WayBack,
+  wayBackOf,
+} from "../../machine-config/etcd-version.ts";
 import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { roleIn } from "../../machine-config/parse.ts";
-import {
-  isMinorDowngrade,
-  isOlder,
-  isPatchDowngrade,
-  minorOf,
-  sortVersions,
-} from "../../util/versions.ts";
+import { isOlder, minorOf, sortVersions } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { blocker, type Finding, warning } from "../model/finding.ts";
 import { type ConfiguredNode, mayDowngradeEtcd, mayHaveJoined } from "../observe/observe.ts";
@@ -17,16 +16,9 @@ import type { Remedy } from "../stop/remedy.ts";
 import { command } from "../stop/remedy.ts";
 import type { PlanInputs } from "./inputs.ts";
 
-/** A running version that is newer than the declared one. */
-interface NewerVersion {
-  readonly product: "Talos" | "Kubernetes";
-  readonly running: string;
-  readonly declared: string;
-}
-
 /** Lists a node's versions that are newer than the declared ones. */
-function listNewerVersions(node: NodeSpec, machine: ConfiguredNode): NewerVersion[] {
-  const versions: NewerVersion[] = [
+function listNewerVersions(node: NodeSpec, machine: ConfiguredNode): Downgrade[] {
+  const versions: Downgrade[] = [
     { product: "Talos", running: machine.talosVersion, declared: node.talosVersion },
   ];
   if (machine.active !== node.machineConfig && mayHaveJoined(machine)) {
@@ -40,14 +32,12 @@ function listNewerVersions(node: NodeSpec, machine: ConfiguredNode): NewerVersio
   return versions.filter(({ running, declared }) => isOlder(declared, running));
 }
 
-/** Whether a `downgrade/` entry can allow this downgrade. Only Talos goes back a minor version. */
-const isRevertible = ({ product, running, declared }: NewerVersion) =>
-  isPatchDowngrade(running, declared) ||
-  (product === "Talos" && isMinorDowngrade(running, declared));
+/** Whether a `downgrade/` entry can allow this downgrade. `checkEtcdDowngrade` may still block it. */
+const isRevertible = (downgrade: Downgrade) => wayBackOf(downgrade) === "open";
 
 /** Whether this is a downgrade that an entry in `allow` permits. */
 export const mayDowngrade = (
-  product: NewerVersion["product"],
+  product: Downgrade["product"],
   running: string,
   declared: string,
   allow: readonly string[],
@@ -123,11 +113,13 @@ export function checkEtcdDowngrade(
     return [
       warning("it can go back only if etcd has not converted its data. pulumi up checks that"),
     ];
-  const { storageVersion } = etcdData;
-  if (canReadEtcdData(node.talosVersion, [machine.active, node.machineConfig], storageVersion))
-    return [];
-
   const version = machine.talosVersion;
+  const wayBack = wayBackOf(
+    { product: "Talos", running: version, declared: node.talosVersion },
+    { ...etcdData, configs: [machine.active, node.machineConfig] },
+  );
+  if (wayBack === "open") return [];
+
   const hostnames = [...observed.nodes].flatMap(([hostname, other]) =>
     other.state === "configured" &&
     other.talosVersion === version &&
@@ -135,16 +127,24 @@ export function checkEtcdDowngrade(
       ? hostname
       : [],
   );
-  const lead = `it cannot go back from Talos ${version} to ${node.talosVersion}`;
-  const message = storageVersion
-    ? `${lead}. etcd has converted its data to the format ${storageVersion}, which an older etcd cannot read`
-    : `${lead} while etcd does not answer, because an older etcd may not be able to read its data`;
+  const message = `it cannot go back from Talos ${version} to ${node.talosVersion}, because ${explainNoWayBack(wayBack, etcdData)}`;
   const remedies: Remedy[] = [
     { action: "pin-version", version, hostnames },
-    ...(storageVersion ? [] : [rollBackByHand]),
+    ...(wayBack === "format unknown" ? [rollBackByHand] : []),
   ];
   return [blocker("etcd-downgrade", `${message}. See ${runbook.goBack}`, ...remedies)];
 }
+
+/** Says why a node cannot go back, as a clause that follows "because". */
+export const explainNoWayBack = (wayBack: Exclude<WayBack, "open">, { storageVersion }: EtcdData) =>
+  ({
+    "too far": "phoebe does not go back that far",
+    "etcd converted": `etcd has converted its data to the format ${storageVersion}, which an older etcd cannot read`,
+    "format unknown": "etcd does not answer, and an older etcd may not be able to read its data",
+    "etcd unknown":
+      "this version of phoebe does not know which etcd the node would get, and no working member " +
+      `shows that it reads the data's format ${storageVersion}`,
+  })[wayBack];
 
 const rollBackByHand = command(
   "If etcd does not start with the new Talos, run talosctl rollback on that node. If its data is " +
