@@ -1,6 +1,6 @@
 /** The requests of a Talos upgrade. change.ts has the sequence that they are a part of. */
 
-import { wayBackOf } from "../../machine-config/etcd-version.ts";
+import { wayBackOf } from "../../machine-config/way-back.ts";
 import { isMinorDowngrade } from "../../util/versions.ts";
 import { assertMembersDeclared } from "../gates/etcd.ts";
 import type { RecheckSafety } from "../gates/recheck.ts";

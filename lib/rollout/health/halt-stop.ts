@@ -3,9 +3,9 @@
  */
 
 import type { SystemState } from "../../clients/talos/api.ts";
-import { type EtcdData, wayBackOf } from "../../machine-config/etcd-version.ts";
 import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
 import { roleIn } from "../../machine-config/parse.ts";
+import { type EtcdData, wayBackOf } from "../../machine-config/way-back.ts";
 import {
   findIncompatibility,
   isMinorDowngrade,

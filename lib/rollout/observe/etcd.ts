@@ -1,7 +1,7 @@
 /** Reads etcd's members and their health. */
 
 import type { EtcdMember, EtcdStatus, MachineStatus } from "../../clients/talos/api.ts";
-import { type EtcdData, usesDefaultEtcd } from "../../machine-config/etcd-version.ts";
+import { type EtcdData, usesDefaultEtcd } from "../../machine-config/way-back.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { sortVersions } from "../../util/versions.ts";
 import { type Condition, condition, type Fault, requestFailed } from "../model/conditions.ts";

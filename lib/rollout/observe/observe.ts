@@ -6,8 +6,8 @@
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts";
-import type { EtcdData } from "../../machine-config/etcd-version.ts";
 import { changesBetween, endpointIn, isParsable, roleIn } from "../../machine-config/parse.ts";
+import type { EtcdData } from "../../machine-config/way-back.ts";
 import { hostOf } from "../../util/address.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import { isMinorDowngrade } from "../../util/versions.ts";

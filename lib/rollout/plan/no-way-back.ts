@@ -1,6 +1,6 @@
 /** Finds the step after which the control plane has to keep a new minor version of Talos. */
 
-import { etcdVersionOf, wayBackOf } from "../../machine-config/etcd-version.ts";
+import { etcdVersionOf, wayBackOf } from "../../machine-config/way-back.ts";
 import { findIncompatibility, minorOf } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
 import type { Action, NoWayBack } from "../model/plan.ts";

@@ -1,11 +1,11 @@
+import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { roleIn } from "../../machine-config/parse.ts";
 import {
   type Downgrade,
   type EtcdData,
   type WayBack,
   wayBackOf,
-} from "../../machine-config/etcd-version.ts";
-import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
-import { roleIn } from "../../machine-config/parse.ts";
+} from "../../machine-config/way-back.ts";
 import { isOlder, minorOf, sortVersions } from "../../util/versions.ts";
 import type { NodeSpec } from "../model/declared.ts";
 import { blocker, type Finding, warning } from "../model/finding.ts";

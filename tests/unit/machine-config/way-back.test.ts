@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { wayBackOf } from "../../../lib/machine-config/etcd-version.ts";
+import { wayBackOf } from "../../../lib/machine-config/way-back.ts";
 
 test.each([
   ["Talos", "v1.14.2", "v1.14.1", "open"],
