@@ -29,7 +29,7 @@ import { askForEtcdData } from "./install.ts";
 export async function bootstrapCluster(
   context: Context,
   controlPlane: readonly NodeEntry[],
-  approval: Approval | undefined,
+  approval: Approval<"bootstrap"> | undefined,
   existedBefore: boolean,
 ): Promise<void> {
   const member = await findNodeWithEtcdData(context, controlPlane);

@@ -10,7 +10,7 @@ import { allowedIn, type Context } from "../model/context.ts";
 import { type NodeSpec, nameOf } from "../model/declared.ts";
 import { aboutNodes, blockedStopOf, refusedStopOf, withSeverity } from "../model/finding.ts";
 import { exceeds, impactOf, type Phase } from "../model/plan.ts";
-import type { Approval } from "../model/step.ts";
+import type { NodeApproval } from "../model/step.ts";
 import { waitFor } from "../model/wait.ts";
 import { type ConfiguredNode, type Observed, observe } from "../observe/observe.ts";
 import { findOutdatedKubernetes } from "../observe/running.ts";
@@ -22,7 +22,7 @@ export interface NodeStep {
   readonly kind: Phase;
   readonly node: NodeSpec;
   readonly kubernetesVersion?: string;
-  readonly approval: Approval | undefined;
+  readonly approval: NodeApproval | undefined;
   /** The node's generation when this step last succeeded. */
   readonly recordedGeneration?: number;
 }
