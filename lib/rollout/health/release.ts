@@ -11,6 +11,10 @@
  * - A replica that fits on no node, if no fewer replicas work than before, and at least one does.
  *   For example, Cilium's chart wants two operators on different nodes, even on a single node.
  * - An outdated pod that Kubernetes does not replace by itself, as with the strategy `OnDelete`.
+ *
+ * The baseline knows two earlier moments. `beforeRollout` returns a workload's health before the first
+ * change of any node or release. `beforeChange` returns what `describeBeforeChange` saw right before
+ * this release first changed, which may be several node upgrades later.
  */
 
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
@@ -68,6 +72,22 @@ interface Scope {
   readonly now: number;
 }
 
+/** A workload's pods, by what is expected of them. */
+interface PodGroups {
+  /** The pods that are not excused by the state of their node. */
+  readonly awaited: readonly Pod[];
+  /** The awaited pods that work, and will stay. */
+  readonly done: readonly Pod[];
+  /** The awaited pods that are outdated, and that Kubernetes will replace. */
+  readonly toReplace: readonly Pod[];
+  /** The awaited pods that fit on no node, once enough others work to do without them. */
+  readonly withoutRoom: readonly Pod[];
+  /** The pods that are not awaited, and whose place no other pod takes. */
+  readonly excused: readonly Pod[];
+  /** How many pods have to be done: the desired number, less `excused` and `withoutRoom`. */
+  readonly requiredCount: number;
+}
+
 /** Describes a release right before its change, for the baseline. */
 export function describeBeforeChange(
   name: string,
@@ -95,56 +115,74 @@ const startSeconds = 300;
 
 /** Applies the rules at the top of this file. */
 export function judgeWorkload(workload: ReleaseWorkload, scope: Scope): WorkloadProgress {
-  const { kind, object, pods, outdated } = workload;
-  const desired = desiredCountOf(kind, object, pods);
-  const name = nameOf(object);
-  const isWorking = (pod: Pod) => works(pod, scope.now);
-  const { awaited, done, toReplace, excused, withoutRoom } = sortPods(workload, scope);
-  const required = desired - excused.length - withoutRoom.length;
-  // An update can be stuck although no pod is missing, so an override always counts at least one.
-  const count = Math.max(1, required - awaited.filter(isWorking).length);
-  const progressOf = (remaining: number, problem: string) => ({
-    remaining,
-    isUpdating: toReplace.length > 0,
-    condition: condition(
-      { kind: "workload", name: kind, part: name },
-      "ReplicasAvailable",
-      remaining > 0 && { reason: "NotRolledOut", message: `${kind} ${name} ${problem}`, count },
-    ),
-    awaitedOn: awaited
-      .filter((pod) => !isWorking(pod))
+  const { kind, object } = workload;
+  const groups = groupPods(workload, scope);
+  const { problem, ...progress } = judgeUpdate(workload, groups, scope);
+
+  const down = groups.awaited.filter((pod) => !works(pod, scope.now));
+  const workingCount = groups.awaited.length - down.length;
+  const fault = {
+    reason: "NotRolledOut",
+    message: `${kind} ${nameOf(object)} ${problem}`,
+    // An update can be stuck although no pod is missing, so an override always counts at least one.
+    count: Math.max(1, groups.requiredCount - workingCount),
+  };
+  const subject = { kind: "workload", name: kind, part: nameOf(object) } as const;
+  return {
+    ...progress,
+    condition: condition(subject, "ReplicasAvailable", progress.remaining > 0 && fault),
+    awaitedOn: down
       .flatMap((pod) => nodeNameIn(pod) ?? [])
       .map((nodeName) => hostnameOfNode(scope.peers, nodeName)),
-  });
-  // Until then, the newest revision is that of the previous template.
-  if ((object.status?.observedGeneration ?? 0) < (object.metadata.generation ?? 0))
-    return {
-      ...progressOf(Math.max(1, desired), "has not been seen by its controller yet"),
-      isUpdating: true,
-    };
-
-  const lacking = required - done.length;
-  const remaining = Math.max(lacking, toReplace.length);
-  const updated = pods.filter((pod) => isWorking(pod) && !outdated.includes(pod)).length;
-  if (updated >= desired) return progressOf(remaining, "still has old pods");
-
-  const progress = `has ${updated} of ${desired} pods up to date and Ready`;
-  const areOthersWorking = toReplace.every(isWorking) && lacking === toReplace.length;
-  const down = excused.filter((pod) => !isWorking(pod));
-  const isStuck = kind === "DaemonSet" && down.length > 0 && areOthersWorking;
-  const mayEvict = isRevert(workload, scope) || down.every((pod) => wasDown(pod, workload, scope));
-  const cause =
-    isStuck && !mayEvict
-      ? `. Kubernetes holds the update, because the pod on ${down.map(nodeNameIn).join(", ")} is down, and the update may be the cause`
-      : "";
-  return {
-    ...progressOf(remaining, progress + cause),
-    warning: `${kind} ${name} ${progress}${explainRest(object, withoutRoom, remaining)}`,
-    stuckAt:
-      isStuck && mayEvict
-        ? (toReplace.find((pod) => isOnWorker(pod, scope)) ?? toReplace[0])
-        : undefined,
   };
+}
+
+/** Says how far an update has come. `problem` describes the workload while pods remain. */
+function judgeUpdate(
+  workload: ReleaseWorkload,
+  groups: PodGroups,
+  scope: Scope,
+): Omit<WorkloadProgress, "condition" | "awaitedOn"> & { readonly problem: string } {
+  const { kind, object, pods, outdated } = workload;
+  const desired = desiredCountOf(kind, object, pods);
+  // Until the controller has seen the new template, the old pods look up to date.
+  if ((object.status?.observedGeneration ?? 0) < (object.metadata.generation ?? 0)) {
+    const problem = "has not been seen by its controller yet";
+    return { remaining: Math.max(1, desired), isUpdating: true, problem };
+  }
+
+  const { requiredCount, done, toReplace, withoutRoom } = groups;
+  const remaining = Math.max(requiredCount - done.length, toReplace.length);
+  const isUpdating = toReplace.length > 0;
+  const updated = pods.filter((pod) => works(pod, scope.now) && !outdated.includes(pod)).length;
+  if (updated >= desired) return { remaining, isUpdating, problem: "still has old pods" };
+
+  const problem = `has ${updated} of ${desired} pods up to date and Ready`;
+  const warning = `${kind} ${nameOf(object)} ${problem}${explainRest(object, withoutRoom, remaining)}`;
+  const progress = { remaining, isUpdating, problem, warning };
+  const blocking = kind === "DaemonSet" ? findBlockingPods(groups, scope) : [];
+  if (blocking.length === 0) return progress;
+
+  if (isRevert(workload, scope) || blocking.every((pod) => wasDown(pod, workload, scope)))
+    return {
+      ...progress,
+      stuckAt: toReplace.find((pod) => isOnWorker(pod, scope)) ?? toReplace[0],
+    };
+  const nodeNames = blocking.map(nodeNameIn).join(", ");
+  return {
+    ...progress,
+    problem: `${problem}. Kubernetes holds the update, because the pod on ${nodeNames} is down, and the update may be the cause`,
+  };
+}
+
+/**
+ * Lists the pods that may keep a DaemonSet's update from going on: those that are down and not waited
+ * for. Empty while any other pod is down or missing, because Kubernetes may be waiting for that pod.
+ */
+function findBlockingPods({ requiredCount, done, toReplace, excused }: PodGroups, { now }: Scope) {
+  const areOthersWorking =
+    toReplace.every((pod) => works(pod, now)) && done.length + toReplace.length === requiredCount;
+  return areOthersWorking ? excused.filter((pod) => !works(pod, now)) : [];
 }
 
 const kindAndNameOf = ({ kind, object }: ReleaseWorkload) => `${kind}/${object.metadata.name}`;
@@ -153,11 +191,15 @@ const kindAndNameOf = ({ kind, object }: ReleaseWorkload) => `${kind}/${object.m
 const templateOf = ({ object }: ReleaseWorkload) =>
   digestOf([object.metadata.uid, object.spec.template]);
 
-const recordOf = ({ object }: ReleaseWorkload, { baseline }: Scope) =>
+const beforeRollout = ({ kind, object }: ReleaseWorkload, { workloads }: Baseline) =>
+  workloads[workloadIdOf({ kind, name: nameOf(object) })];
+
+const beforeChange = ({ object }: ReleaseWorkload, { baseline }: Scope) =>
   baseline.releases?.find(({ name }) => name === releaseOf(object));
 
+/** Whether a workload has the template again that it had before the release's change. */
 const isRevert = (workload: ReleaseWorkload, scope: Scope) =>
-  recordOf(workload, scope)?.templates.includes(templateOf(workload));
+  beforeChange(workload, scope)?.templates.includes(templateOf(workload));
 
 /** A worker tries a new pod first, because etcd may not be able to spare another member. */
 const isOnWorker = (pod: Pod, { peers }: Scope) =>
@@ -166,6 +208,16 @@ const isOnWorker = (pod: Pod, { peers }: Scope) =>
       role === "worker" && hostname === hostnameOfNode(peers, nodeNameIn(pod) ?? ""),
   );
 
+/**
+ * Whether the workload had no working pod on this pod's node before the rollout. Undefined if the
+ * baseline lacks that node. This stands in for a release's `faults`, which version 0.2 did not store.
+ */
+function wasDownBeforeRollout(pod: Pod, workload: ReleaseWorkload, { peers, baseline }: Scope) {
+  const hostname = hostnameOfNode(peers, nodeNameIn(pod) ?? "");
+  if (!baseline.joined.includes(hostname)) return undefined;
+  return beforeRollout(workload, baseline)?.working.includes(hostname) === false;
+}
+
 /** Whether a pod is down because of a fault that is older than the release's change. */
 function wasDown(pod: Pod, workload: ReleaseWorkload, scope: Scope): boolean {
   const node = scope.kubeNodes.find(({ metadata }) => metadata.name === nodeNameIn(pod));
@@ -173,16 +225,11 @@ function wasDown(pod: Pod, workload: ReleaseWorkload, scope: Scope): boolean {
   // A node that has started a new pod went silent afterwards, perhaps because of that pod.
   const mayBeCutOff =
     ready === "Unknown" && !workload.outdated.includes(pod) && pod.status.containerStatuses;
-  const record = recordOf(workload, scope);
+  const record = beforeChange(workload, scope);
   if (record && !record.faults) {
-    // Version 0.2 has not recorded these faults, so go by the nodes on which the workload worked. A
-    // revert makes a pod look new whose deletion its node has never confirmed.
-    const hostname = hostnameOfNode(scope.peers, nodeNameIn(pod) ?? "");
-    const before =
-      scope.baseline.workloads[workloadIdOf({ ...workload, name: nameOf(workload.object) })];
-    if (scope.baseline.joined.includes(hostname))
-      return before?.working.includes(hostname) === false;
-    return ready !== "True" && (!mayBeCutOff || isTerminating(pod));
+    // A revert makes a pod look new whose deletion its node has never confirmed.
+    const isNodeAtFault = ready !== "True" && (!mayBeCutOff || isTerminating(pod));
+    return wasDownBeforeRollout(pod, workload, scope) ?? isNodeAtFault;
   }
   if (mayBeCutOff) return false;
   return (record?.faults ?? [])
@@ -202,8 +249,8 @@ export const findSilentNodes = (kubeNodes: readonly KubernetesNode[]) =>
     .map(({ metadata }) => metadata.name);
 
 /** Whether a workload had failed before the rollout, and had no working pod. */
-export function hadFailed({ kind, object }: ReleaseWorkload, { workloads }: Baseline): boolean {
-  const before = workloads[workloadIdOf({ kind, name: nameOf(object) })];
+export function hadFailed(workload: ReleaseWorkload, baseline: Baseline): boolean {
+  const before = beforeRollout(workload, baseline);
   return before?.working.length === 0 && before.lacking.some(({ state }) => state === "failed");
 }
 
@@ -213,9 +260,9 @@ const works = (pod: Pod, now: number) =>
   isPodReady(pod) && !isTerminating(pod) && !mayBeCrashLooping(pod, now);
 
 /** Finds the pods that are rolled out, those that have to be replaced, and those not waited for. */
-function sortPods(workload: ReleaseWorkload, scope: Scope) {
+function groupPods(workload: ReleaseWorkload, scope: Scope): PodGroups {
   const { kind, object, pods, outdated } = workload;
-  const before = scope.baseline.workloads[workloadIdOf({ kind, name: nameOf(object) })];
+  const before = beforeRollout(workload, scope.baseline);
   const failed = before?.lacking.filter(({ state }) => state === "failed") ?? [];
   // The ID of a DaemonSet's pod is the hostname of its node.
   const nodes = findAwaitedNodes(scope, before?.working.length ? failed.map(({ id }) => id) : []);
@@ -231,19 +278,16 @@ function sortPods(workload: ReleaseWorkload, scope: Scope) {
 
   const toReplace = awaited.filter((pod) => outdated.includes(pod) && replacesPods(object));
   const done = awaited.filter((pod) => works(pod, scope.now) && !toReplace.includes(pod));
+  // A Deployment starts another pod in place of such a pod, so it still needs the full number.
   const getsSuccessor = (pod: Pod) =>
     kind === "Deployment" && (isTerminating(pod) || outdated.includes(pod));
   const excused = pods.filter((pod) => !awaited.includes(pod) && !getsSuccessor(pod));
 
   const workedBefore = before?.working.filter((node) => nodes.includes(node)).length ?? 0;
   const hasEnough = kind !== "DaemonSet" && done.length >= Math.max(1, workedBefore);
-  return {
-    awaited,
-    done,
-    toReplace,
-    excused,
-    withoutRoom: hasEnough ? awaited.filter(isUnschedulable) : [],
-  };
+  const withoutRoom = hasEnough ? awaited.filter(isUnschedulable) : [];
+  const requiredCount = desiredCountOf(kind, object, pods) - excused.length - withoutRoom.length;
+  return { awaited, done, toReplace, withoutRoom, excused, requiredCount };
 }
 
 /**
@@ -270,8 +314,8 @@ const isUnschedulable = ({ status }: Pod) =>
   status.conditions?.some(({ type, status }) => type === "PodScheduled" && status === "False");
 
 /** Says why a workload passes although some of its pods are not rolled out. */
-function explainRest(object: Controller, withoutRoom: readonly Pod[], awaited: number): string {
-  if (awaited > 0) return ", which an override allows";
+function explainRest(object: Controller, withoutRoom: readonly Pod[], remaining: number): string {
+  if (remaining > 0) return ", which an override allows";
   if (withoutRoom.length > 0) return ". The others fit on no node";
   if (!replacesPods(object)) return ". Its update strategy leaves it to you to replace the others";
   return ". The others are on nodes that are down, or already had a problem";
