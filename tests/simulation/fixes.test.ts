@@ -411,3 +411,15 @@ describe("the advice", () => {
     await expectSuccess(sim);
   });
 });
+
+test("a release's halt does not take a worker's outstanding kubelet upgrade for a fix", async () => {
+  const { sim } = await createCluster();
+  sim.stack.node("w2").paused = true;
+  sim.stack.kubernetesVersion = "v1.35.2";
+  expect((await sim.up()).outcome).toBe("succeeded");
+  declareChart(sim, "dns", "silent");
+  await expectStop(sim);
+  sim.stack.node("w2").paused = false;
+  expect((await sim.preview()).shown.halt).toEqual({ heldBack: ["w2"] });
+  expect((await expectStop(sim)).changes).toEqual([]);
+});

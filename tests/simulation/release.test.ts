@@ -453,3 +453,16 @@ describe("pods that are Ready again after a crash", () => {
     expect((await expectSuccess(sim)).seconds).toBeLessThan(120);
   });
 });
+
+test("phoebe reboot leaves a rollout open whose release is unverified", async () => {
+  const { sim, agents, cilium } = await clusterWithReleases();
+  cilium.edit = () => {
+    agents.version++;
+    sim.later(1, () => sim.kill());
+  };
+  expect((await sim.up()).outcome).toBe("killed");
+  sim.wait(600);
+  expect((await sim.reboot("w1")).outcome).toBe("succeeded");
+  expect((await sim.preview()).work.unverifiedReleases).toEqual([cilium.name]);
+  await expectSuccess(sim);
+});

@@ -167,6 +167,27 @@ describe("Rook", () => {
     expect(cordonedEarly()).toBe(0);
   });
 
+  test("is waited for before the cordon if it closes a budget during a later gate", async () => {
+    const { sim } = await withCeph();
+    let isClosed = false;
+    const closed = {
+      metadata: { name: "rook-ceph-osd-host-c2", namespace: "storage" },
+      spec: { selector: { matchLabels: { "topology-location-host": "c2" } } },
+      status: { disruptionsAllowed: 0, currentHealthy: 1, desiredHealthy: 1 },
+    };
+    rewriteApi(/budgets/, (answer) => (isClosed ? { items: [closed] } : answer));
+    // The baseline is stored after the storage gate has passed.
+    sim.after("POST /api/v1/namespaces/kube-system/configmaps", () => {
+      isClosed = true;
+      sim.later(200, () => {
+        isClosed = false;
+      });
+    });
+    const cordonedEarly = trackMaximum(sim, () => Number(isClosed && sim.isCordoned("c2")));
+    const run = await sim.reboot("c2");
+    expect([run.outcome, cordonedEarly()]).toEqual(["succeeded", 0]);
+  });
+
   test("with a dead OSD stops the run at once, and no override is offered", async () => {
     const { sim } = await withCeph();
     const repair = sim.inject("replicaFailed", "c3");

@@ -1,10 +1,12 @@
 /**
  * A rollout halts at a regression: a fault that is new or worse since the rollout began. During a
- * halt, a change has to wait, unless it repairs its own node or reverts what the rollout has done.
+ * halt, a change has to wait, unless it repairs its own node, reverts what the rollout has done, or
+ * may be the fix.
  */
 import { describe, expect, test } from "vitest";
 import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
+  classifyChange,
   judgeChange,
   type RolloutChange,
   replacedValuesOf,
@@ -12,7 +14,7 @@ import {
 import type { ClusterHealth } from "../../../../lib/rollout/health/regressions.ts";
 import { type Baseline, isReverted } from "../../../../lib/rollout/model/baseline.ts";
 import type { Condition } from "../../../../lib/rollout/model/conditions.ts";
-import { faultsWith, healthOf, nodeFault } from "./conditions.ts";
+import { faultOf, faultsWith, healthOf, nodeFault } from "./conditions.ts";
 
 /** A baseline that knows no node, fault or workload. */
 const emptyBaseline: Baseline = {
@@ -64,6 +66,131 @@ const waitsFor = (regressions: Condition[]) => ({ type: "wait", regressions });
 const waits = waitsFor([regression]);
 const passes = { type: "go ahead" };
 const repairs = (of: "broken" | "unverified") => ({ type: "repair", of });
+
+describe("the rule", () => {
+  const edit = (path: string, from: number, to: number) =>
+    ({
+      kind: "config",
+      paths: [path],
+      replaced: [`${path}=${from}`],
+      set: [`${path}=${to}`],
+    }) as const;
+  const image = (from: string, to: string) =>
+    ({ kind: "upgrade", replaced: [from], set: [to] }) as const;
+  const changes = {
+    "the bad edit": edit("mtu", 1, 2),
+    "another value": edit("mtu", 1, 3),
+    "a correction": edit("mtu", 2, 3),
+    "the old value": edit("mtu", 2, 1),
+    "a patch": edit("dns", 1, 2),
+    "a new kubelet": { ...edit("kubelet", 1, 2), bringsVersion: true },
+    "the bad image": image("v1", "v2"),
+    "a newer image": image("v2", "v3"),
+    "the old image": image("v2", "v1"),
+    Kubernetes: { kind: "kubernetes", replaced: ["k1"], set: ["k2"] },
+    "a reboot": { kind: "reboot", replaced: [], set: [] },
+  } as const;
+
+  const known = severitiesOf([regression]);
+  const on = (hostname: string, name: keyof typeof changes) => ({ hostname, ...changes[name] });
+  const haltedAt = (...nodes: string[]) => ({ halt: { state: "standing", nodes } }) as const;
+  const edited = { changes: [on("w1", "the bad edit")] };
+  const release = { name: "apps/cni", templates: [] };
+  const rollouts = {
+    "edit of w1, no halt": edited,
+    "edit of w1, cleared": { ...edited, halt: { state: "cleared" } },
+    "edit of w1": { ...edited, ...haltedAt("w1") },
+    "edit of w1 hits c1": { ...edited, ...haltedAt("w1", "c1") },
+    "edit, then release": {
+      ...edited,
+      ...haltedAt("w1"),
+      releases: [{ ...release, followsHalt: true }],
+    },
+    "upgrade of w1": { changes: [on("w1", "the bad image")], ...haltedAt("w1") },
+    "upgrade, c1 is well": {
+      changes: [on("c1", "the bad image"), on("w1", "the bad image")],
+      ...haltedAt("w1"),
+    },
+    "release, no halt": { releases: [release] },
+    release: { releases: [release], ...haltedAt() },
+    "release, w1 patched": {
+      releases: [release],
+      ...haltedAt(),
+      changes: [{ ...on("w1", "a patch"), earlierRegressions: known }],
+    },
+  } satisfies Record<string, Partial<Baseline>>;
+  const baselineOf = (name: keyof typeof rollouts): Baseline => ({
+    ...emptyBaseline,
+    ...rollouts[name],
+    atRunStart: [{ runId: "this-run", regressions: known }],
+  });
+
+  // biome-ignore format: a table
+  test.each([
+    // The halted rollout   node  gets             which is
+    ["edit of w1",          "w1", "the old value", "revert"],
+    ["edit of w1",          "w1", "a correction",  "first fix"],
+    ["edit of w1",          "w1", "a patch",       "first fix"],
+    ["edit of w1",          "w1", "a new kubelet", "held back"],
+    ["edit of w1",          "w1", "a newer image", "held back"],
+    ["edit of w1",          "w1", "a reboot",      "held back"],
+    ["edit of w1",          "c1", "the bad edit",  "held back"],
+    ["edit of w1",          "c1", "a patch",       "held back"],
+    ["edit of w1 hits c1",  "c1", "a patch",       "first fix"],
+    ["edit of w1 hits c1",  "c1", "the bad edit",  "held back"],
+    ["edit of w1 hits c1",  "c1", "another value", "held back"],
+    ["edit of w1 hits c1",  "c1", "Kubernetes",    "held back"],
+    ["edit of w1, no halt", "w1", "the old value", "revert"],
+    ["edit of w1, no halt", "w1", "a patch",       "held back"],
+    ["edit of w1, cleared", "w1", "a patch",       "held back"],
+    ["edit, then release",  "c1", "a patch",       "held back"],
+    ["upgrade of w1",       "w1", "the old image", "revert"],
+    ["upgrade of w1",       "w1", "a newer image", "first fix"],
+    ["upgrade of w1",       "w1", "a patch",       "first fix"],
+    ["upgrade of w1",       "w1", "a reboot",      "held back"],
+    ["upgrade of w1",       "c1", "the bad image", "held back"],
+    ["upgrade, c1 is well", "w1", "a newer image", "first fix"],
+    ["upgrade, c1 is well", "w1", "a patch",       "first fix"],
+    ["upgrade, c1 is well", "c1", "a newer image", "held back"],
+    ["upgrade, c1 is well", "c1", "the old image", "revert"],
+    ["release",             "c1", "a patch",       "first fix"],
+    ["release",             "c1", "a new kubelet", "held back"],
+    ["release",             "c1", "a newer image", "held back"],
+    ["release",             "c1", "Kubernetes",    "held back"],
+    ["release, no halt",    "c1", "a patch",       "held back"],
+    ["release, w1 patched", "c1", "a patch",       "repeated fix"],
+  ] as const)("%s: on %s, %s is: %s", (rollout, hostname, name, purpose) => {
+    const baseline = baselineOf(rollout);
+    const change = { ...changes[name], hostnames: [hostname] };
+    expect(classifyChange(baseline, change).type).toBe(purpose);
+    expect(judge({ baseline, change })).toEqual(purpose === "held back" ? waits : passes);
+  });
+
+  test.each(["release", "release, w1 patched"] as const)(
+    "%s: a fix waits for a new regression",
+    (rollout) => {
+      const added = failingService("c2", "ext-ups");
+      const situation = { baseline: baselineOf(rollout), change: changes["a patch"] };
+      expect(judge({ ...situation, regressions: [regression, added] })).toEqual(waitsFor([added]));
+    },
+  );
+
+  const elsewhere = failingService("c2", "ext-ups");
+  test.each([
+    ["only on other nodes", "go ahead", [elsewhere]],
+    ["also on the first node", "wait", [elsewhere, regression]],
+    [
+      "on no certain node",
+      "wait",
+      [faultOf({ kind: "workload", name: "Deployment" }, "ReplicasAvailable")],
+    ],
+  ])("a repeated fix that reboots, with regressions %s: %s", (_, expected, regressions) => {
+    const tried = { ...on("w1", "a patch"), earlierRegressions: severitiesOf(regressions) };
+    const baseline = { ...baselineOf("release"), changes: [tried] };
+    const change = { ...changes["a patch"], reboots: true };
+    expect(judge({ baseline, change, regressions }).type).toBe(expected);
+  });
+});
 
 describe("a change of c1 during a halt", () => {
   describe.each([
