@@ -24,13 +24,16 @@ import { explainStop, type RolloutScope } from "./halt-error.ts";
 import { updateBaseline } from "./write-baseline.ts";
 
 /**
- * Runs a part of a rollout. If `work` throws a `StopError`, adds the nodes that are absent or already
+ * Runs a part of a rollout, and stores a halt if it stops while something that the rollout has
+ * changed is broken.
+ *
+ * It also adds to any `StopError` of `work` the nodes that are absent or that the rollout has already
  * changed, and puts the workloads that have failed on those nodes first among the facts. Such a
  * workload may be the real cause: it can exhaust a disruption budget or fail a health check, and so
  * stop the run before the next comparison with the baseline. The storage gate precedes that
  * comparison too, so storage that has broken during the rollout is reported as a halt.
  */
-export async function explainingFailure<T>(
+export async function haltingOnDamage<T>(
   context: Context,
   scope: RolloutScope,
   work: () => Promise<T>,
