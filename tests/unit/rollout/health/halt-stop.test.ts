@@ -5,6 +5,7 @@ import {
   findChanged,
   goBackRemediesOf,
   haltSituationOf,
+  needsEtcdData,
   remediesAgainst,
 } from "../../../../lib/rollout/health/halt-stop.ts";
 import type { Regression } from "../../../../lib/rollout/health/regressions.ts";
@@ -122,4 +123,48 @@ describe("the way back", () => {
   ])("allows no downgrade for a node that %s", (_, systems) => {
     expect(goBackRemediesOf([talosPatch], systems, nothing)).toMatchObject([{ allow: [] }]);
   });
+});
+
+describe("the way back from a minor version of Talos", () => {
+  const nothing = { forRun: [], all: [] };
+  const worker = { talosVersion: "v1.14.2", active: "machine: { type: worker }" } as SystemState;
+  const systems = running("v1.14.2", "v1.37.2").set("w1", worker);
+  const upgradeOf = (hostname: string) => change("upgrade", "a:v1.13.9", "a:v1.14.2", hostname);
+  const both = [upgradeOf("c1"), upgradeOf("w1")];
+  const advise = (changes: RecordedChange[], storageVersion?: string) =>
+    goBackRemediesOf(changes, systems, nothing, { storageVersion });
+  const goBack = {
+    action: "go-back",
+    running: ["v1.14.2"],
+    previous: { talosVersion: "v1.13.9" },
+    allow: ["downgrade/v1.14.2"],
+    isPartial: false,
+  };
+  const onlyFix = [{ action: "fix", because: "minor version" }];
+
+  test("depends on etcd only if a member was upgraded", () => {
+    expect(needsEtcdData(both, systems)).toBe(true);
+    expect(needsEtcdData([upgradeOf("w1")], systems)).toBe(false);
+  });
+
+  test("is advised for all nodes while etcd's data has the old format", () => {
+    expect(advise(both, "3.6.0")).toEqual([goBack]);
+  });
+
+  test.each(["3.7.0", undefined])("is advised only for workers if the format is %s", (format) => {
+    const kept = { version: "v1.14.2", hostnames: ["c1"] };
+    expect(advise(both, format)).toEqual([{ ...goBack, kept }]);
+    expect(advise([upgradeOf("c1")], format)).toEqual(onlyFix);
+  });
+
+  test("is not advised if the new Kubernetes needs the new Talos", () => {
+    expect(advise([...both, change("kubernetes", "v1.36.5", "v1.37.2")], "3.6.0")).toEqual(onlyFix);
+  });
+});
+
+test.each([
+  ["other cause", [ofWorkload]],
+  ["this computer", [ofWorkload, { ...ofWorkload, reason: "NoneAnswers" }]],
+])("a fix is advised first for the reason: %s", (because, regressions) => {
+  expect(remediesAgainst(regressions, [])).toEqual([{ action: "fix", because }]);
 });

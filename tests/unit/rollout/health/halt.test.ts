@@ -7,7 +7,10 @@ import { describe, expect, test } from "vitest";
 import { severitiesOf } from "../../../../lib/rollout/health/faults.ts";
 import {
   classifyChange,
+  isStillHalted,
   judgeChange,
+  mayHaveBroken,
+  probesRequiredBy,
   type RolloutChange,
   replacedValuesOf,
 } from "../../../../lib/rollout/health/halt.ts";
@@ -81,6 +84,7 @@ describe("the rule", () => {
     "the bad edit": edit("mtu", 1, 2),
     "another value": edit("mtu", 1, 3),
     "a correction": edit("mtu", 2, 3),
+    "a later value": edit("mtu", 3, 4),
     "the old value": edit("mtu", 2, 1),
     "a patch": edit("dns", 1, 2),
     "a new kubelet": { ...edit("kubelet", 1, 2), bringsVersion: true },
@@ -111,6 +115,27 @@ describe("the rule", () => {
       changes: [on("c1", "the bad image"), on("w1", "the bad image")],
       ...haltedAt("w1"),
     },
+    "upgrade of both": {
+      changes: [
+        on("w1", "the bad image"),
+        on("c1", "the bad image"),
+        { ...on("w1", "a newer image"), earlierRegressions: known },
+      ],
+      ...haltedAt("w1", "c1"),
+    },
+    "own values on both": {
+      changes: [on("w1", "the bad edit"), on("c1", "another value")],
+      ...haltedAt("c1"),
+    },
+    "w1 edited after c1": {
+      changes: [on("c1", "another value"), on("w1", "the bad edit")],
+      ...haltedAt("c1"),
+    },
+    "two edits hit c1": {
+      changes: [{ ...on("w1", "the bad edit"), paths: ["ntp", "mtu"], set: ["ntp=2", "mtu=2"] }],
+      ...haltedAt("c1"),
+    },
+    "upgrade hits c1": { changes: [on("w1", "the bad image")], ...haltedAt("c1") },
     "release, no halt": { releases: [release] },
     release: { releases: [release], ...haltedAt() },
     "release, w1 patched": {
@@ -153,6 +178,11 @@ describe("the rule", () => {
     ["upgrade, c1 is well", "w1", "a patch",       "first fix"],
     ["upgrade, c1 is well", "c1", "a newer image", "held back"],
     ["upgrade, c1 is well", "c1", "the old image", "revert"],
+    ["upgrade of both",     "c1", "a newer image", "repeated fix"],
+    ["upgrade hits c1",     "c1", "a patch",       "first fix"],
+    ["own values on both",  "c1", "a later value", "first fix"],
+    ["w1 edited after c1",  "c1", "a later value", "held back"],
+    ["two edits hit c1",    "c1", "the bad edit",  "held back"],
     ["release",             "c1", "a patch",       "first fix"],
     ["release",             "c1", "a new kubelet", "held back"],
     ["release",             "c1", "a newer image", "held back"],
@@ -308,6 +338,65 @@ describe("a revert during a halt", () => {
     const change = { kind: "kubernetes", hostnames: ["c1", "c2"] } as const;
     expect(judge({ change, baseline: afterChangeOf("kubernetes", "c1") })).toEqual(waits);
     expect(judge({ change, baseline: afterChangeOf("kubernetes", "c1", "c2") })).toEqual(passes);
+  });
+});
+
+describe("a stored halt", () => {
+  const halted: Baseline = {
+    ...emptyBaseline,
+    joined: ["w1"],
+    halt: { state: "standing", nodes: ["w1"] },
+  };
+
+  test.each([
+    ["the cluster is healthy", false, halted, healthOf()],
+    ["the regression remains", true, halted, healthOf({ faults: [regression] })],
+    ["the health is unknown", true, halted, undefined],
+    ["a node is unverified", true, halted, healthOf({ unverified: ["w1"] })],
+    ["the probes are due", true, { ...halted, awaitsProbes: true }, healthOf()],
+    ["there is none", false, emptyBaseline, undefined],
+  ])("is expected to hold if %s: %s", (_, expected, baseline, health) => {
+    expect(isStillHalted(baseline, health, [])).toBe(expected);
+  });
+});
+
+describe("a rollout", () => {
+  const edit = { hostname: "w1", kind: "config", replaced: ["old"], set: ["new"] } as const;
+  const revert = { ...edit, replaced: ["new"], set: ["old"] };
+  const releases = [{ name: "apps/cni", templates: [] }];
+
+  test.each<[string, boolean, Partial<Baseline>]>([
+    ["has edited w1", true, { changes: [edit, { ...edit, hostname: "w2" }] }],
+    ["has only edited w2", false, { changes: [{ ...edit, hostname: "w2" }] }],
+    ["has only rebooted w1", false, { changes: [{ ...edit, kind: "reboot" }] }],
+    ["has undone its edit", false, { changes: [edit, revert] }],
+    ["has changed a release", true, { releases }],
+    ["changed a release before w1 joined", false, { releases, joined: ["w2"] }],
+    [
+      "changed a release while w1 was down",
+      false,
+      { releases, faults: [nodeFault("w1", "NodeReady")] },
+    ],
+    [
+      "changed a release beside other faults",
+      true,
+      { releases, faults: [regression, nodeFault("w2", "NodeReady")] },
+    ],
+  ])("that %s may have broken w1: %s", (_, expected, fields) => {
+    expect(mayHaveBroken({ ...emptyBaseline, joined: ["w1", "w2"], ...fields }, "w1")).toBe(
+      expected,
+    );
+  });
+
+  test.each<[string, string[], Partial<Baseline>]>([
+    ["an edit", ["PodStarts"], {}],
+    ["a revert", [], { changes: [edit] }],
+    ["an edit while the probes are due on all nodes", [], { awaitsProbes: true }],
+    ["an edit before any probe has run", [], { probes: undefined }],
+  ])("holds %s to the probes %j", (_, expected, fields) => {
+    const baseline: Baseline = { ...emptyBaseline, probes: { w1: ["PodStarts"] }, ...fields };
+    const change = { ...revert, hostnames: ["w1"], batch: { id: "", runId: "" }, disrupts: true };
+    expect(probesRequiredBy(baseline, change)).toEqual(expected);
   });
 });
 

@@ -50,6 +50,11 @@ test.each([
   expect(events[event]({ ...empty, halt }).halt).toEqual(expected);
 });
 
+test("once all nodes have passed, nothing of their checks is due", () => {
+  const due = { awaitsProbes: true, hasDisrupted: true, regressions: severitiesOf(found) };
+  expect(afterNodesPassed({ ...empty, ...due })).toEqual({ ...empty, awaitsProbes: false });
+});
+
 test("the first comparison of each of the last two runs is kept", () => {
   let baseline = empty;
   for (const runId of ["a", "b", "c"]) baseline = afterComparison(baseline, [], runId);
