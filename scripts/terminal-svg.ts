@@ -8,7 +8,7 @@ export interface Frame {
 }
 
 /** The size of the recorded terminal. */
-export const terminalSize = { columns: 100, rows: 30 };
+export const terminalSize = { columns: 100, rows: 38 };
 
 const pixels = { row: 19, column: 8.2, margin: 16 };
 const frameHeight = terminalSize.rows * pixels.row;

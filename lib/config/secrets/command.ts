@@ -44,7 +44,6 @@ export function runSecretsCommand(root: string, command: readonly string[]): str
       encoding: "utf8",
       stdio: ["inherit", "pipe", "pipe"],
       timeout: timeoutMinutes * 60_000,
-      // A process that was stopped for reading the terminal does not react to SIGTERM.
       killSignal: "SIGKILL",
     });
   } catch (error) {

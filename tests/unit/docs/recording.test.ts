@@ -7,7 +7,7 @@ const svg = renderTerminal("title", [
 ]);
 
 test("the README's recording shows each frame for its share of the time", () => {
-  expect(svg).toContain("0.00%{transform:translateY(0px)}75.00%{transform:translateY(-570px)}");
+  expect(svg).toContain("0.00%{transform:translateY(0px)}75.00%{transform:translateY(-722px)}");
 });
 
 test("a line that several frames have is stored once, as valid XML", () => {
