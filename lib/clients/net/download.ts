@@ -5,11 +5,11 @@ import { basename, join } from "node:path";
 import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
-import { setTimeout as delay } from "node:timers/promises";
 import { UserError } from "../../util/errors.ts";
 import { argv } from "../arguments.ts";
 import { runProgram } from "../process.ts";
 import { httpFetch } from "./http.ts";
+import { isTemporaryStatus, TransferError, withRetries } from "./retry.ts";
 
 /** An executable or a `.tar.gz`, with the URL of a file that lists its SHA-256 in hex. */
 export interface Download {
@@ -23,9 +23,6 @@ export class ChecksumError extends UserError {}
 /** The publisher answered that it has no such file, as for a version that was never released. */
 export class NotPublishedError extends UserError {}
 
-/** The connection or the server failed, so another attempt may succeed. */
-class TransferError extends UserError {}
-
 /**
  * Installs a download in a folder. Strips an archive's top-level directory, or the version and
  * platform from an executable's name.
@@ -37,7 +34,7 @@ class TransferError extends UserError {}
 export async function downloadInto(
   folder: string,
   download: Download,
-  retryDelaysMs: readonly number[] = [1_000, 4_000],
+  retryDelaysMs?: readonly number[],
 ): Promise<void> {
   const name = basename(download.url);
   const file = join(folder, `${name}.partial`);
@@ -48,18 +45,6 @@ export async function downloadInto(
   } finally {
     rmSync(file, { force: true });
   }
-}
-
-async function withRetries(transfer: () => Promise<void>, delaysMs: readonly number[]) {
-  for (const delayMs of delaysMs) {
-    try {
-      return await transfer();
-    } catch (error) {
-      if (!(error instanceof TransferError)) throw error;
-      await delay(delayMs);
-    }
-  }
-  return transfer();
 }
 
 /**
@@ -111,6 +96,5 @@ async function* chunksOf(url: string): AsyncGenerator<Uint8Array> {
 function statusError(url: string, status: number): UserError {
   const message = `Cannot download ${url}: HTTP ${status}`;
   if (status === 404) return new NotPublishedError(message);
-  const isTemporary = status >= 500 || status === 408 || status === 429;
-  return isTemporary ? new TransferError(message) : new UserError(message);
+  return isTemporaryStatus(status) ? new TransferError(message) : new UserError(message);
 }

@@ -11,7 +11,7 @@ import { describeProxy, isSocks, portOf, proxyFor, proxyHeaders } from "./proxy.
  * `request` of `node:http`. An `import` would evaluate all of that module's exports, and so load
  * Node's large WebSocket implementation in every preview and every step.
  */
-export const httpRequest = process.getBuiltinModule("node:http").request;
+const httpRequest = process.getBuiltinModule("node:http").request;
 
 /** Added to timeouts, since a proxy needs further round trips and is often far away. */
 const proxyAllowanceMs = 3000;

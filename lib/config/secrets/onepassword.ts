@@ -72,7 +72,10 @@ function reasonOf(error: ResolveReferenceError | undefined): string {
 /** The SDK has no error codes, and blames a failed connection on the versions of its libraries. */
 function explainSdkError(message: string): string {
   if (message.includes("error sending request"))
-    return "1Password cannot be reached. Check your network, and HTTPS_PROXY if you use a proxy.";
+    return (
+      "1Password cannot be reached. Check your network, HTTPS_PROXY if you use a proxy, and " +
+      "NODE_EXTRA_CA_CERTS if your company has its own CA."
+    );
   if (message.includes("Native library is not available"))
     return "The 1Password desktop app was not found. Install it, or set OP_SERVICE_ACCOUNT_TOKEN.";
   return `The 1Password request failed: ${message.split("\n")[0]}`;

@@ -1,9 +1,10 @@
 import { execFileSync, spawnSync } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { readdirSync, readFileSync } from "node:fs";
 import { createServer, type ServerResponse } from "node:http";
 import { join } from "node:path";
 import { execa } from "execa";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { downloadInto } from "../../../../lib/clients/net/download.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
 import { sha256 } from "../../../../lib/util/strings.ts";
@@ -37,6 +38,19 @@ test.each(Object.entries(failures))("a download that is %s is tried again", asyn
   const folder = project();
   await downloadInto(folder, download, [0, 0]);
   expect(readFileSync(join(folder, "tool"), "utf8")).toBe("content");
+});
+
+test("a download whose connection is refused is tried again", async () => {
+  const server = createServer();
+  const url = `http://127.0.0.1:${await listen(server)}/tool`;
+  server.close();
+  const refused = vi.fn();
+  subscribe("undici:client:connectError", refused);
+  onTestFinished(() => void unsubscribe("undici:client:connectError", refused));
+
+  const download = { url, checksumsUrl: url };
+  await expect(downloadInto(project(), download, [0, 0])).rejects.toThrow("ECONNREFUSED");
+  expect(refused).toHaveBeenCalledTimes(3);
 });
 
 test("a download that keeps failing names its URL and the cause, and leaves no file", async () => {

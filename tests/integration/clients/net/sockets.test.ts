@@ -5,12 +5,14 @@ import { createServer as createHttpsServer } from "node:https";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import * as x509 from "@peculiar/x509";
+import { execa } from "execa";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { writeScript } from "../../../../lab/shell.ts";
 import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
 import { httpFetch } from "../../../../lib/clients/net/http.ts";
 import { canConnect } from "../../../../lib/clients/net/sockets.ts";
 import { Talosctl } from "../../../../lib/clients/talos/talosctl.ts";
+import { packageScript } from "../../../../lib/util/paths.ts";
 import { project } from "../../../project.ts";
 import { listen, startHttpProxy, startSocksProxy } from "../../../proxies.ts";
 import {
@@ -31,7 +33,10 @@ afterEach(() => void vi.unstubAllEnvs());
 async function startNode({ requiresCertificate = false } = {}) {
   const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
-  const names = [ipv4, ipv6, "127.0.0.1"].map((value) => ({ type: "ip" as const, value }));
+  const names = [ipv4, ipv6, loopback, "127.0.0.1"].map((value) => ({
+    type: "ip" as const,
+    value,
+  }));
   const certificate = await x509.X509CertificateGenerator.createSelfSigned(
     { keys, signingAlgorithm, extensions: [new x509.SubjectAlternativeNameExtension(names)] },
     webcrypto as never,
@@ -44,7 +49,7 @@ async function startNode({ requiresCertificate = false } = {}) {
     ca: cert,
     requestCert: true,
     rejectUnauthorized: requiresCertificate,
-    ALPNProtocols: ["h2"],
+    ALPNProtocols: ["h2", "http/1.1"],
   };
   for (const port of [6443, 50000]) {
     const server = createHttpsServer(tls, ({ socket }, response) =>
@@ -130,4 +135,20 @@ test("a download follows a redirect through the proxy, and drops its credentials
   const received = await response.json();
   expect(received).toMatchObject({ host: `cdn.invalid:${port}` });
   expect(received).not.toHaveProperty("authorization");
+});
+
+test.each([
+  ["without a proxy", loopback, async () => ""],
+  ["through a SOCKS proxy", ipv4, startSocksProxy],
+  ["through an HTTP proxy", `[${ipv6}]`, startHttpProxy],
+])("the error for an unknown CA has advice that works %s", async (_, host, startProxy) => {
+  useProxy(await startProxy(route));
+  const { ca } = await startNode();
+  const url = `https://${host}:6443`;
+  await expect(httpFetch(url)).rejects.toThrow("set NODE_EXTRA_CA_CERTS");
+
+  const env = { NODE_EXTRA_CA_CERTS: join(project({ "ca.pem": atob(ca) }), "ca.pem") };
+  const script = `import { httpFetch } from "${packageScript("lib/clients/net/http.ts")}";
+    console.log(await (await httpFetch("${url}")).text());`;
+  expect((await execa(process.execPath, ["--eval", script], { env })).stdout).toBe("anonymous");
 });
