@@ -4,29 +4,83 @@
  * @see https://docs.github.com/en/rest
  */
 
+import { Octokit } from "@octokit/core";
+import { paginateRest } from "@octokit/plugin-paginate-rest";
 import { httpFetch } from "../../lib/clients/net/http.ts";
+import { isTemporaryStatus, TransferError, withRetries } from "../../lib/clients/net/retry.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { readFromZip } from "./zip.ts";
 
-const pageSize = 100;
+const Client = Octokit.plugin(paginateRest);
+const root = "/repos/{owner}/{repo}";
+const largePages = { per_page: 100 };
 
 /** A repository on GitHub. */
 export interface Repository {
-  /** Its API URL, such as `https://api.github.com/repos/owner/name`. */
-  readonly url: string;
-  readonly token: string;
+  readonly api: InstanceType<typeof Client>;
+  readonly name: { readonly owner: string; readonly repo: string };
 }
 
 /**
- * Returns the repository of the current workflow run.
+ * Returns the repository of the current workflow run. A failed request throws a `UserError`.
  *
  * @throws {UserError} Outside of GitHub Actions, or without a token.
  */
 export function currentRepository(): Repository {
-  const { GITHUB_REPOSITORY: name, GITHUB_TOKEN: token } = process.env;
-  const { GITHUB_API_URL: api = "https://api.github.com" } = process.env;
-  if (name && token) return { url: `${api}/repos/${name}`, token };
-  throw new UserError("This needs the variables GITHUB_REPOSITORY and GITHUB_TOKEN.");
+  const { GITHUB_REPOSITORY: name = "", GITHUB_TOKEN: auth } = process.env;
+  const { GITHUB_API_URL: baseUrl = "https://api.github.com" } = process.env;
+  const [owner, repo] = name.split("/");
+  if (!owner || !repo || !auth)
+    throw new UserError("This needs the variables GITHUB_REPOSITORY and GITHUB_TOKEN.");
+
+  const api = new Client({ baseUrl, auth, request: { fetch: fetchWholeResponse } });
+  api.hook.wrap("request", (send, options) => {
+    const sendOnce = async () => {
+      try {
+        return await send(options);
+      } catch (error) {
+        throw explainFailedRequest(error as RequestFailure, api.request.endpoint(options));
+      }
+    };
+    // A POST may take effect although it fails, so only its caller can repeat it.
+    return options.method === "POST" ? sendOnce() : withRetries(sendOnce);
+  });
+  return { api, name: { owner, repo } };
+}
+
+/**
+ * Fetches a response, and fails unless its whole body arrives. Octokit would take a list that is cut
+ * off for an empty one, and the run would then go ahead without its saved plan.
+ */
+async function fetchWholeResponse(url: string, init: RequestInit): Promise<Response> {
+  const response = await httpFetch(url, init);
+  const whole = new Response(response.body && (await response.arrayBuffer()), response);
+  return Object.defineProperty(whole, "url", { value: response.url });
+}
+
+/** Octokit's error. It has no response if the connection has failed. */
+interface RequestFailure extends Error {
+  readonly response?: { readonly status: number; readonly headers: Record<string, string> };
+}
+
+function explainFailedRequest(
+  { message, cause, response }: RequestFailure,
+  { method, url }: { method: string; url: string },
+): UserError {
+  if (cause instanceof UserError) return cause;
+  if (!response) return new TransferError(`${method} ${url} failed: ${message}. Try again later.`);
+
+  const { status, headers } = response;
+  const failure = `${method} ${url} failed with HTTP ${status}.`;
+  // GitHub also reports its rate limits with the status 403.
+  const retryAfterMs = Number(headers["retry-after"]) * 1000 || 0;
+  if (isTemporaryStatus(status) || retryAfterMs > 0 || headers["x-ratelimit-remaining"] === "0")
+    return new TransferError(`${failure} Try again later.`, retryAfterMs);
+  if (![401, 403, 404].includes(status)) return new UserError(`${failure} ${message}`);
+
+  const forPullRequests = `pull-requests: ${url.includes("/issues/") ? "write" : "read"}`;
+  const permission = url.includes("/actions/") ? "actions: read" : forPullRequests;
+  return new UserError(`${failure} Check that GITHUB_TOKEN has the permission ${permission}.`);
 }
 
 /** Returns the page of the current workflow run. Undefined outside of GitHub Actions. */
@@ -44,59 +98,43 @@ interface NewComment {
   readonly onlyReplaces?: boolean;
 }
 
-interface Comment {
-  readonly id: number;
-  readonly body: string;
-  readonly user?: { readonly type?: string };
-}
-
 /** Updates a comment on the pull request with this number, or creates the comment. */
 export async function postComment(
-  repository: Repository,
+  { api, name }: Repository,
   number: string,
   { marker, text, onlyReplaces }: NewComment,
 ): Promise<void> {
   const start = `<!-- ${marker} -->`;
   const body = `${start}\n${text}`;
-  const comments = await list<Comment>(repository, `issues/${number}/comments`);
+  const issue = { ...name, issue_number: Number(number) };
+  const comments = `${root}/issues/{issue_number}/comments` as const;
+  const list = () => api.paginate(`GET ${comments}`, { ...issue, ...largePages });
   // Match only a bot's comment, because a person could also post the marker.
-  const existing = comments.find(
-    (each) => each.body.startsWith(start) && each.user?.type === "Bot",
+  const existing = (await list()).find(
+    (each) => each.body?.startsWith(start) && each.user?.type === "Bot",
   );
-  if (existing) await request(repository, "PATCH", `issues/comments/${existing.id}`, { body });
-  else if (!onlyReplaces) await request(repository, "POST", `issues/${number}/comments`, { body });
+  if (existing)
+    await api.request(`PATCH ${root}/issues/comments/${existing.id}`, { ...name, body });
+  if (existing || onlyReplaces) return;
+
+  let mayExist = false;
+  await withRetries(async () => {
+    if (mayExist && (await list()).some((each) => each.body?.trim() === body.trim())) return;
+    mayExist = true;
+    await api.request(`POST ${comments}`, { ...issue, body });
+  });
 }
 
-interface PullRequest {
-  readonly number: number;
-  readonly merged_at: string | null;
-  readonly head: { readonly sha: string };
-  readonly base: {
-    readonly ref: string;
-    readonly repo: { readonly id: number; readonly default_branch: string };
-  };
-}
+type PullRequest = NonNullable<Awaited<ReturnType<typeof findMergedPullRequest>>>;
 
 /**
  * Finds the pull request whose merge has brought a commit into the default branch. Anyone can open
  * another pull request with that commit, but cannot merge it.
  */
-export async function findMergedPullRequest(
-  repository: Repository,
-  commit: string,
-): Promise<PullRequest | undefined> {
-  const pulls = await list<PullRequest>(repository, `commits/${commit}/pulls`);
+export async function findMergedPullRequest({ api, name }: Repository, commit: string) {
+  const query = { ...name, ...largePages, commit_sha: commit };
+  const pulls = await api.paginate(`GET ${root}/commits/{commit_sha}/pulls`, query);
   return pulls.find(({ merged_at, base }) => merged_at && base.ref === base.repo.default_branch);
-}
-
-interface WorkflowRun {
-  readonly id: number;
-  readonly head_repository: { readonly id: number } | null;
-}
-
-interface Artifact {
-  readonly id: number;
-  readonly expired: boolean;
 }
 
 /**
@@ -108,57 +146,26 @@ interface Artifact {
  * @throws {UserError} If the plan has expired, or cannot be downloaded.
  */
 export async function downloadPlan(
-  repository: Repository,
+  { api, name }: Repository,
   { number, head, base }: PullRequest,
   workflow: string,
 ): Promise<Buffer | undefined> {
-  const runs = `actions/workflows/${encodeURIComponent(workflow)}/runs?event=pull_request&head_sha=${head.sha}`;
-  const newestFirst = await list<WorkflowRun>(repository, runs, "workflow_runs");
+  const query = { ...name, ...largePages };
+  const runs = { ...query, workflow_id: workflow, event: "pull_request", head_sha: head.sha };
+  const newestFirst = await api.paginate(`GET ${root}/actions/workflows/{workflow_id}/runs`, runs);
   for (const run of newestFirst.filter((each) => each.head_repository?.id === base.repo.id)) {
-    const previews = `actions/runs/${run.id}/artifacts?name=preview`;
-    const artifacts = await list<Artifact>(repository, previews, "artifacts");
+    const previews = { ...query, run_id: Number(run.id), name: "preview" };
+    const artifacts = await api.paginate(`GET ${root}/actions/runs/{run_id}/artifacts`, previews);
     for (const artifact of artifacts.toSorted((a, b) => b.id - a.id)) {
       if (artifact.expired) {
         throw new UserError(
           `The plan of pull request ${number} has expired. To run without it, start the workflow by hand.`,
         );
       }
-      const response = await request(repository, "GET", `actions/artifacts/${artifact.id}/zip`);
-      const plan = await readFromZip(Buffer.from(await response.arrayBuffer()), "plan.json");
+      const { data } = await api.request(`GET ${root}/actions/artifacts/${artifact.id}/zip`, name);
+      const plan = await readFromZip(Buffer.from(data), "plan.json");
       if (plan) return plan;
     }
   }
   return undefined;
-}
-
-/**
- * Returns the items of all pages of a list.
- *
- * @param key - The property that holds the items, if a page is an object.
- */
-async function list<T>(repository: Repository, path: string, key?: string): Promise<T[]> {
-  const all: T[] = [];
-  for (let page = 1; ; page++) {
-    const paged = `${path}${path.includes("?") ? "&" : "?"}per_page=${pageSize}&page=${page}`;
-    const content = JSON.parse(await (await request(repository, "GET", paged)).text());
-    const items: T[] = key ? content[key] : content;
-    all.push(...items);
-    if (items.length < pageSize) return all;
-  }
-}
-
-async function request(repository: Repository, method: string, path: string, content?: object) {
-  const url = `${repository.url}/${path}`;
-  const response = await httpFetch(url, {
-    method,
-    headers: { authorization: `Bearer ${repository.token}`, accept: "application/vnd.github+json" },
-    body: content && JSON.stringify(content),
-  });
-  if (response.ok) return response;
-  const forPullRequests = `pull-requests: ${path.startsWith("issues/") ? "write" : "read"}`;
-  const permission = path.startsWith("actions/") ? "actions: read" : forPullRequests;
-  throw new UserError(
-    `${method} ${url} failed with HTTP ${response.status}. ` +
-      `Check that GITHUB_TOKEN has the permission ${permission}.`,
-  );
 }

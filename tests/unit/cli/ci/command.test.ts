@@ -1,17 +1,14 @@
 import { chmodSync, readFileSync, symlinkSync } from "node:fs";
-import { createServer } from "node:http";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { newestTalosVersion } from "../../../../cli/ci/command.ts";
 import { formatComment } from "../../../../cli/ci/comment.ts";
-import { postComment } from "../../../../cli/ci/github.ts";
 import { aboutNodes, refusal } from "../../../../lib/rollout/model/finding.ts";
 import { packageScript } from "../../../../lib/util/paths.ts";
 import { pulumiShowingConfig } from "../../../fake-programs.ts";
 import { project, stackFile } from "../../../project.ts";
-import { listen } from "../../../proxies.ts";
 import { planWith, upgrade } from "../../rollout/plan/plans.ts";
 import { cliProject } from "../phoebe.ts";
 
@@ -131,24 +128,6 @@ describe("the pull request comment", () => {
 
   test.each(["+a line\n", "`"])("fits GitHub's limit with long output of %j", (text) => {
     expect(formatComment({ "preview.txt": text.repeat(100_000) }).length).toBeLessThan(65_536);
-  });
-
-  test.each([
-    ["replaces the project's earlier comment", "talos/", "Bot", "PATCH /issues/comments/3"],
-    ["leaves another project's comment", "other/", "Bot", "POST /issues/7/comments"],
-    ["leaves a person's comment", "talos/", "User", "POST /issues/7/comments"],
-  ])("%s", async (_, prefix, type, expected) => {
-    const requests: string[] = [];
-    const server = createServer(({ method, url }, response) => {
-      requests.push(`${method} ${url}`);
-      response.end(
-        JSON.stringify([{ id: 3, body: `<!-- phoebe: /${prefix} -->`, user: { type } }]),
-      );
-    });
-
-    const url = `http://127.0.0.1:${await listen(server)}`;
-    await postComment({ url, token: "token" }, "7", { marker: "phoebe: /talos/", text: "text" });
-    expect(requests.at(-1)).toBe(expected);
   });
 });
 

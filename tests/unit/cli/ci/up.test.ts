@@ -1,6 +1,6 @@
 /** The commands that apply a merged pull request, with stand-ins for Pulumi, SOPS and GitHub. */
 import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs";
-import { createServer } from "node:http";
+import { createServer, type ServerResponse } from "node:http";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { deflateRawSync } from "node:zlib";
@@ -186,6 +186,14 @@ test.each([
   await expect(readFromZip(zip, "plan.json")).rejects.toThrow("Cannot read plan.json");
 });
 
+/** Sends an archive or a page of a list, with the headers and the count that GitHub adds. */
+function sendAnswer(response: ServerResponse, answer: unknown, nextPage: string | false) {
+  if (Buffer.isBuffer(answer)) return response.setHeader("content-type", "zip").end(answer);
+  if (nextPage) response.setHeader("link", `<${nextPage}>; rel="next"`);
+  const page = Array.isArray(answer) ? answer : { total_count: 1, ...(answer as object) };
+  return response.setHeader("content-type", "application/json").end(JSON.stringify(page));
+}
+
 /**
  * Creates a repository, and serves its API.
  *
@@ -206,7 +214,9 @@ async function onGitHub(answers: Record<string, unknown>, files: Record<string, 
     const page = url.searchParams.get("page") ?? "1";
     const answer = answers[page === "1" ? path : `${path} page ${page}`];
     if (answer === undefined) return response.writeHead(403).end();
-    return response.end(Buffer.isBuffer(answer) ? answer : JSON.stringify(answer));
+    const hasMore = `${path} page ${Number(page) + 1}` in answers;
+    const next = `http://${request.headers.host}${url.pathname}?page=${Number(page) + 1}`;
+    return sendAnswer(response, answer, hasMore && next);
   });
   const env = {
     GITHUB_API_URL: `http://127.0.0.1:${await listen(server)}`,
