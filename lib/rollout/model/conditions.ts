@@ -114,14 +114,7 @@ export type ConditionType =
   | "ComponentsStart"
   | "ApiServerReady"
   | "Stable"
-  | "PodStarts"
-  | "ImagePulls"
-  | "KubeletAnswers"
-  | "PodReachable"
-  | "NamesResolve"
-  | "EgressWorks"
-  | "TimeServerAnswers"
-  | "EndpointAnswers"
+  | ProbeType
   | "Schedulable"
   | "Declared"
   | "LeaderElected"
@@ -133,6 +126,17 @@ export type ConditionType =
   | "LoadBalancerAnswers"
   | StorageConditionType
   | "CheckPassed";
+
+/** The conditions that a probe tests. Each needs a row in the table of probes/probes.ts. */
+export type ProbeType =
+  | "PodStarts"
+  | "ImagePulls"
+  | "KubeletAnswers"
+  | "PodReachable"
+  | "NamesResolve"
+  | "EgressWorks"
+  | "TimeServerAnswers"
+  | "EndpointAnswers";
 
 /**
  * One fact about health, as plain data. Its subject and type identify it.

@@ -11,15 +11,8 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { quoteFault } from "../health/facts.ts";
-import type { Condition, ConditionType, Subject } from "../model/conditions.ts";
-import {
-  condition,
-  failing,
-  isFailing,
-  nodeSubject,
-  requestFailed,
-  unmet,
-} from "../model/conditions.ts";
+import type { Condition, ConditionType, ProbeType, Subject } from "../model/conditions.ts";
+import { condition, failing, nodeSubject, requestFailed, unmet } from "../model/conditions.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
 import { warn } from "../model/events.ts";
@@ -52,29 +45,46 @@ export const podSeconds = { usual: 45, slow: 120 };
 /** How long restarting DNS pods or API servers are given before a probe is tried again. */
 const restartSeconds = 15;
 
-/** The probes that one test pod answers together. */
-const podProbes: readonly ConditionType[] = ["PodStarts", "ImagePulls", "KubeletAnswers"];
+/** What one call of `runProbes` asks for. */
+interface ProbeRequest extends ProbedNode {
+  readonly types: readonly ConditionType[];
+  /** How long a test pod may take. */
+  readonly timeoutSeconds: number;
+}
 
-/** The probes that fail if a packet is lost. */
-export const networkProbes: readonly ConditionType[] = [
-  "PodReachable",
-  "NamesResolve",
-  "EgressWorks",
-  "EndpointAnswers",
-];
+interface Probe {
+  /** Tests the node. Probes that have the same function share one call of it. */
+  readonly run: (context: Context, request: ProbeRequest) => Promise<readonly Condition[]>;
+  /** The probe fails if a packet is lost. */
+  readonly usesNetwork?: true;
+  /** The probe fails while the cluster's DNS pods restart. */
+  readonly needsDns?: true;
+  readonly isOptional?: true;
+}
+
+/** Every probe, by the type of its condition. Results are reported in this order. */
+const probes: Partial<Record<ConditionType, Probe>> = {
+  PodStarts: { run: probePod },
+  ImagePulls: { run: probePod },
+  KubeletAnswers: { run: probePod },
+  PodReachable: { run: probePodNetwork, usesNetwork: true },
+  NamesResolve: { run: probeDns, usesNetwork: true, needsDns: true },
+  EgressWorks: { run: probeEgress, usesNetwork: true, needsDns: true, isOptional: true },
+  TimeServerAnswers: { run: probeTimeServer },
+  EndpointAnswers: { run: probeEndpoint, usesNetwork: true },
+} satisfies Record<ProbeType, Probe>;
 
 /** The type of each probe's condition. */
-export const allProbes: readonly ConditionType[] = [
-  ...podProbes,
-  ...networkProbes,
-  "TimeServerAnswers",
-];
+export const allProbes = Object.keys(probes) as readonly ConditionType[];
+
+/** The probes that fail if a packet is lost. */
+export const networkProbes = allProbes.filter((type) => probes[type]?.usesNetwork);
 
 /**
  * Whether a probe fails by design in some clusters, such as air-gapped ones. If such a probe has not
  * passed before the rollout, it does not run again, and causes no warning.
  */
-export const isOptional = (type: ConditionType) => type === "EgressWorks";
+export const isOptional = (type: ConditionType) => probes[type]?.isOptional === true;
 
 /** Whether a probe has no result, because its test pod was too slow. */
 export const isOverdue = ({ reason }: Condition) => reason === "Overdue";
@@ -112,7 +122,7 @@ export async function tryProbes(
     const unclear = results.filter(
       (each) => isOverdue(each) || isUnanswered(each) || mayBeChance(each),
     );
-    const mayLackDns = isFailing(unclear, "NamesResolve") || isFailing(unclear, "EgressWorks");
+    const mayLackDns = failing(unclear).some(({ type }) => probes[type]?.needsDns);
     if (mayLackDns || (isReady && unclear.some(isUnanswered))) await sleep(context, restartSeconds);
     const timeout = unclear.some(isOverdue) ? seconds : podSeconds.usual;
     const retried = await runProbes(context, probed, typesOf(unclear), timeout);
@@ -175,21 +185,12 @@ export async function runProbes(
   context: Context,
   probed: ProbedNode,
   types: readonly ConditionType[],
-  podTimeoutSeconds = podSeconds.usual,
+  timeoutSeconds = podSeconds.usual,
 ): Promise<Condition[]> {
-  const { node, config } = probed;
-  const conditions = await Promise.all([
-    podProbes.some((type) => types.includes(type))
-      ? probePod(context, node, types, podTimeoutSeconds)
-      : [],
-    types.includes("PodReachable") ? probePodNetwork(context, probed, podTimeoutSeconds) : [],
-    types.includes("NamesResolve") ? probeDns(context, probed, podTimeoutSeconds) : [],
-    types.includes("EgressWorks") ? probeEgress(context, probed, podTimeoutSeconds) : [],
-    types.includes("TimeServerAnswers") ? probeTimeServer(context, node) : [],
-    types.includes("EndpointAnswers") && isControlPlane(node)
-      ? probeEndpoint(context, node, config)
-      : [],
-  ]);
+  const request = { ...probed, types, timeoutSeconds };
+  const selected = allProbes.filter((type) => types.includes(type));
+  const runs = new Set(selected.flatMap((type) => probes[type]?.run ?? []));
+  const conditions = await Promise.all([...runs].map((run) => run(context, request)));
   return conditions.flat().filter(({ type }) => types.includes(type));
 }
 
@@ -216,12 +217,7 @@ async function testOn<T>(
 
 const addressesOf = (nodes: readonly NodeRef[]) => nodes.map(({ address }) => address);
 
-async function probePod(
-  context: Context,
-  node: NodeRef,
-  types: readonly ConditionType[],
-  timeoutSeconds: number,
-) {
+async function probePod(context: Context, { node, types, timeoutSeconds }: ProbeRequest) {
   // A control plane node's change may affect its own API server, so no other server may answer.
   const asked = isControlPlane(node) ? [node] : context.cluster.controlPlane;
   const servers = types.includes("KubeletAnswers") ? addressesOf(asked) : [];
@@ -246,8 +242,7 @@ async function probePod(
  */
 async function probePodNetwork(
   context: Context,
-  { node, peers }: ProbedNode,
-  timeoutSeconds: number,
+  { node, peers, timeoutSeconds }: ProbeRequest,
 ): Promise<Condition[]> {
   const isOther = ({ hostname }: NodeRef) => hostname !== node.hostname;
   const others = context.cluster.controlPlane.filter(isOther);
@@ -276,7 +271,7 @@ async function probePodNetwork(
 }
 
 /** Tests that a new pod on this node resolves a name through the cluster's DNS. */
-function probeDns(context: Context, { node, config }: ProbedNode, timeoutSeconds: number) {
+function probeDns(context: Context, { node, config, timeoutSeconds }: ProbeRequest) {
   const outcome = testOn(context, node, (api, { nodeName }) =>
     resolveInTestPod(context, api, { nodeName, config }, timeoutSeconds),
   );
@@ -284,7 +279,7 @@ function probeDns(context: Context, { node, config }: ProbedNode, timeoutSeconds
 }
 
 /** Tests that a new pod on this node reaches a host outside the cluster. */
-function probeEgress(context: Context, { node, config }: ProbedNode, timeoutSeconds: number) {
+function probeEgress(context: Context, { node, config, timeoutSeconds }: ProbeRequest) {
   const outcome = testOn(context, node, (api, { nodeName }) =>
     connectFromTestPod(context, api, { nodeName, config }, timeoutSeconds),
   );
@@ -306,7 +301,8 @@ async function asConditions(
  * Tests the cluster's endpoint. That says nothing about this node while the endpoint's address is on
  * another node whose API server is down, and which may be waiting for this node's repair.
  */
-async function probeEndpoint(context: Context, node: NodeRef, config: string) {
+async function probeEndpoint(context: Context, { node, config }: ProbedNode) {
+  if (!isControlPlane(node)) return [];
   const conditions = await readEndpoint(context, config, nodeSubject(node, "endpoint"));
   if (failing(conditions).length === 0) return conditions;
   const { holder = node } = (await findEndpointOutage(context, config)) ?? {};
@@ -319,12 +315,12 @@ async function probeEndpoint(context: Context, node: NodeRef, config: string) {
 }
 
 /** Tests the time server. At boot, Talos starts neither etcd nor the kubelet without the time. */
-async function probeTimeServer({ talos }: Context, node: NodeRef): Promise<Condition> {
+async function probeTimeServer({ talos }: Context, { node }: ProbedNode): Promise<Condition[]> {
   const error = await attempt(talos.timeServerError(node.address));
   const message = "it reaches no time server, which it would wait for at its next boot";
   const fault =
     error instanceof RetryableError
       ? requestFailed(`its time server could not be tested: ${error.message}`)
       : error !== undefined && { reason: "NoTime", message, error };
-  return condition(nodeSubject(node, "time-server"), "TimeServerAnswers", fault);
+  return [condition(nodeSubject(node, "time-server"), "TimeServerAnswers", fault)];
 }
