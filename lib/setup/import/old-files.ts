@@ -14,7 +14,7 @@ import { isIgnored, isInside } from "../../util/git.ts";
 import { exists, readOptionalText, resolveInRepository } from "../../util/reader.ts";
 import { resemblesPatch } from "./old-patches.ts";
 import { isGeneratedComment } from "./patch-files.ts";
-import { withoutExpressions } from "./talconfig.ts";
+import { patchPathsIn, withoutComments, withoutExpressions } from "./talconfig.ts";
 
 /** What those tools, and most scripts around talosctl, keep beside the main file. */
 const companions = ["patches", "talenv{,.sops}.{yaml,yml}", "schematic*.{yaml,yml}*"];
@@ -51,11 +51,12 @@ function patchesNamedBy(path: string): string[] {
   const patchesDir = findTopLevelValue(text, "patchesDir") ?? ".";
   const names = basename(path).startsWith("topf")
     ? topfFolders.map((name) => join(patchesDir, name))
-    : [...text.matchAll(/["']@(?:\.\/)?(\.\.\/[^"'\s]+|\.?\w[\w.-]*)/g)].map(
-        ([, name = ""]) => name,
-      );
+    : patchPathsIn(text).flatMap(topOf);
   return names.map((name) => join(folder, name)).filter(exists);
 }
+
+/** Returns the first part of a relative path, or all of a path that starts with `../`. */
+const topOf = (path: string) => /^(?:\.\/)?(\.\.\/\S+|\.?\w[\w.-]*)/.exec(path)?.[1] ?? [];
 
 /**
  * Lists the single files that the old tool may have read: those in the old folders, even behind a
@@ -83,8 +84,9 @@ export function listOldInputs(root: string, oldFiles: readonly string[]): string
 /** Returns the patch files that a `talconfig.yaml` refers to, outside comments and without variables. */
 function patchFilesIn(path: string): string[] {
   const text = readOptionalText(dirname(path), basename(path)) ?? "";
-  const names = text.replace(/(^|\s)#.*/g, "").match(/(?<=["']@)[\w./-]+\.(ya?ml|json)(?=["'])/g);
-  return (names ?? []).map((name) => resolve(dirname(path), name));
+  return patchPathsIn(withoutComments(text))
+    .filter((name) => /^[\w./-]+\.(ya?ml|json)$/.test(name))
+    .map((name) => resolve(dirname(path), name));
 }
 
 /**

@@ -16,7 +16,7 @@ import { stringsIn } from "../../util/values.ts";
 import { parseDocuments } from "../../util/yaml.ts";
 import { isAmong, listOldInputs } from "./old-files.ts";
 import { resemblesPatch } from "./old-patches.ts";
-import { withoutExpressions } from "./talconfig.ts";
+import { withoutComments, withoutExpressions } from "./talconfig.ts";
 
 /** A file whose values cannot be read in git. */
 export interface PrivateFile {
@@ -142,7 +142,7 @@ const outputOf = (path: string) => path.replace(/(?<=\.ya?ml)\.\w+$/, "");
 /** Lists the references that `op inject` replaces, outside comments. The text need not be YAML. */
 function referencesInTemplate(text: string): string[] {
   const pattern = /(?<=["']|\{\{ *)op:\/\/[^"'{}\n]*[^"'{}\s]|op:\/\/[\w./?=-]+/g;
-  return [...new Set(text.replace(/(^|\s)#.*/g, "").match(pattern))];
+  return [...new Set(withoutComments(text).match(pattern))];
 }
 
 async function readTemplate(path: string): Promise<PrivateFile> {

@@ -34,6 +34,16 @@ export const withoutExpressions = (text: string) =>
     .replace(/\{\{.*?\}\}|\$\{\w[^}\n]*\}/g, () => "$_")
     .replaceAll("@$_/", "@./");
 
+/** Removes the comments from YAML, or from a template of it. */
+export const withoutComments = (text: string) => text.replace(/(^|\s)#.*/g, "");
+
+/**
+ * Lists the paths that a `talconfig.yaml` refers to, as in `"@./a/b.yaml"`. The text need not be
+ * valid YAML, and a path may contain variables.
+ */
+export const patchPathsIn = (text: string): string[] =>
+  text.match(/(?<=["']@)[^"'\n]+(?=["'])/g) ?? [];
+
 /**
  * Reads the `talconfig.yaml` among the old files. One that is not valid YAML says nothing.
  *
