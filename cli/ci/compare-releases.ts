@@ -12,7 +12,7 @@ import { readSettingsOffline, type StackRef } from "../../lib/config/resolve-set
 import { compareObjects, describeObject } from "../../lib/releases/diff.ts";
 import { fetchAll } from "../../lib/releases/rebuild/check.ts";
 import { hookOf, renderSources } from "../../lib/releases/rebuild/sources.ts";
-import { findGitRoot, isInside, isUnchangedSince } from "../../lib/util/git.ts";
+import { findGitRoot, isInside, unchangedSince } from "../../lib/util/git.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { readExternalFile } from "../../lib/util/reader.ts";
 import { withCheckout } from "../render-diff.ts";
@@ -20,31 +20,35 @@ import { namedOrAllStacks } from "../select-stack.ts";
 import { readStackOffline } from "../stack.ts";
 import type { ReleaseDiff } from "./release-diff.ts";
 
+/** The commit that the working tree is compared with. */
+interface Base {
+  /** The project's folder in a checkout of that commit. */
+  readonly root: string;
+  /** Whether a path in the working tree is unchanged since that commit. */
+  readonly isUnchanged: (path: string) => boolean;
+}
+
 /** Returns the releases of all stacks that differ from a commit. No other release is rendered. */
 export function compareReleases(commit: string): Promise<ReleaseDiff[]> {
-  return withCheckout(commit, async (baseRoot, _folder, signal) => {
+  return withCheckout(commit, async (root, _folder, signal) => {
+    const base = { root, isUnchanged: unchangedSince(projectRoot, commit) };
     const diffs: ReleaseDiff[] = [];
-    for (const ref of namedOrAllStacks(undefined))
-      diffs.push(...(await compareStack(ref, commit, baseRoot)));
+    for (const ref of namedOrAllStacks(undefined)) diffs.push(...(await compareStack(ref, base)));
     signal.throwIfAborted();
     return diffs;
   });
 }
 
-async function compareStack(
-  ref: StackRef,
-  commit: string,
-  baseRoot: string,
-): Promise<ReleaseDiff[]> {
-  const [old, next] = [readReleases(baseRoot, ref), readReleases(projectRoot, ref)];
-  const [oldMirror, mirror] = [baseRoot, projectRoot].map(
+async function compareStack(ref: StackRef, base: Base): Promise<ReleaseDiff[]> {
+  const [old, next] = [readReleases(base.root, ref), readReleases(projectRoot, ref)];
+  const [oldMirror, mirror] = [base.root, projectRoot].map(
     (root) => readCluster(root, ref)?.chartMirror,
   );
   const changed = [...new Map([...old, ...next])].filter(
     ([key, release]) =>
       !isDeepStrictEqual(inputsOf(old.get(key)), inputsOf(next.get(key))) ||
       oldMirror !== mirror ||
-      (mirror && hasOtherArchive(commit, baseRoot, join(mirror, archiveNameOf(release)))),
+      (mirror && hasOtherArchive(base, join(mirror, archiveNameOf(release)))),
   );
   if (changed.length === 0) return [];
 
@@ -54,9 +58,8 @@ async function compareStack(
     // this commit has supplied must not be compared with itself.
     const archive = oldMirror && join(oldMirror, archiveNameOf(release));
     const usesBase =
-      archive &&
-      (existsSync(resolve(baseRoot, archive)) || hasOtherArchive(commit, baseRoot, archive));
-    const root = usesBase ? baseRoot : projectRoot;
+      archive && (existsSync(resolve(base.root, archive)) || hasOtherArchive(base, archive));
+    const root = usesBase ? base.root : projectRoot;
     return renderAlone(root, { ...stack, chartMirror: oldMirror }, release);
   };
   const diffs: ReleaseDiff[] = [];
@@ -85,11 +88,11 @@ function readReleases(root: string, ref: StackRef): Map<string, Release> {
 }
 
 /** Whether an archive in a committed `chartMirror` is new, or differs from the other commit's. */
-function hasOtherArchive(commit: string, baseRoot: string, archive: string): boolean {
-  const [old, next] = [resolve(baseRoot, archive), resolve(projectRoot, archive)];
+function hasOtherArchive(base: Base, archive: string): boolean {
+  const [old, next] = [resolve(base.root, archive), resolve(projectRoot, archive)];
   if (!isInside(findGitRoot(projectRoot), next) || !existsSync(next)) return false;
   // The other commit's checkout also lacks submodules and ignored files.
-  if (!existsSync(old)) return !isUnchangedSince(projectRoot, commit, next);
+  if (!existsSync(old)) return !base.isUnchanged(next);
   return !readExternalFile(old).equals(readExternalFile(next));
 }
 

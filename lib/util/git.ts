@@ -34,10 +34,10 @@ export function matchesIndex(folder: string, paths: readonly string[]): boolean 
 }
 
 /**
- * Whether git confirms that nothing at or above an existing path has changed since a commit. That
- * covers a submodule, and both a symbolic link and its target.
+ * Returns a test of whether git confirms that nothing at or above an existing path has changed since
+ * a commit. That covers a submodule, and both a symbolic link and its target. git runs only once.
  */
-export function isUnchangedSince(folder: string, commit: string, path: string): boolean {
+export function unchangedSince(folder: string, commit: string): (path: string) => boolean {
   const root = findGitRoot(folder);
   const options = ["--name-only", "-z", "--no-renames", "--ignore-submodules=dirty"];
   const { status, stdout } = runGit(root, "diff", ...options, "--end-of-options", commit, "--");
@@ -45,10 +45,12 @@ export function isUnchangedSince(folder: string, commit: string, path: string): 
     .split("\0")
     .filter(Boolean)
     .map((name) => join(root, name));
-  const real = realpathSync(path);
-  const leadsToPath = (each: string) =>
-    isInside(each, path) || (existsSync(each) && isInside(realpathSync(each), real));
-  return status === 0 && !changed.some(leadsToPath);
+  return (path) => {
+    const real = realpathSync(path);
+    const leadsToPath = (each: string) =>
+      isInside(each, path) || (existsSync(each) && isInside(realpathSync(each), real));
+    return status === 0 && !changed.some(leadsToPath);
+  };
 }
 
 /**
