@@ -52,7 +52,8 @@ jobs:
       - run: npm run test:extended
         env:
           GITHUB_TOKEN: ${{ github.token }}
-      - run: npm run test:plugins
+      # The other files of `npm run test:plugins` have already run with the official plugins.
+      - run: PATH="$PWD/.lab/commands:$PATH" npx --offline vitest run --project plugins acceptance
         env:
           GITHUB_TOKEN: ${{ github.token }}
 
