@@ -1,5 +1,5 @@
-import type { Pod } from "../clients/kubernetes/types.ts";
-import type { Claim, DataSource, KnownData } from "./data.ts";
+import type { Claim, Pod } from "../clients/kubernetes/types.ts";
+import type { DataSource, KnownData } from "./data.ts";
 import { type ListResources, qualifiedName, type StorageObject } from "./objects.ts";
 import type {
   DrainBlocker,

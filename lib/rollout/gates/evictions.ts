@@ -5,7 +5,7 @@
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import type { KubernetesNode, PersistentVolume, Pod } from "../../clients/kubernetes/types.ts";
 import type { DrainBlocker, DrainedPods } from "../../storage/system.ts";
 import type { ReadContext } from "../model/context.ts";
 import { hasManualCordon } from "../model/node-state.ts";
@@ -15,7 +15,6 @@ import { listActivePods, listItems, listPodsOn } from "../observe/kubernetes.ts"
 import { allowPermanentlyOrForRun } from "../stop/override-remedies.ts";
 import { type Remedy, repair } from "../stop/remedy.ts";
 import type { Stop, StopNode } from "../stop/stop.ts";
-import type { PersistentVolume } from "./placement.ts";
 import { canAcceptPods, canRunOn, isSwitchedOff, matchesLabels } from "./placement.ts";
 
 /** What a drain does with a node's pods. DaemonSet, mirror and finished pods are left out. */

@@ -1,25 +1,14 @@
 /** Reads the PodDisruptionBudgets. */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { LabelSelector, Pod } from "../../clients/kubernetes/types.ts";
+import type { DisruptionBudget } from "../../clients/kubernetes/types.ts";
 import type { StorageSystem } from "../../storage/system.ts";
 import { storageSystems } from "../../storage/systems.ts";
 import { listItems } from "./kubernetes.ts";
 import { findStorageSystems, listNamespacesOf } from "./storage/checks.ts";
 
 /** A policy/v1 PodDisruptionBudget. */
-export interface Budget {
-  readonly metadata: Pick<Pod["metadata"], "name" | "namespace" | "ownerReferences">;
-  readonly spec: {
-    readonly selector?: LabelSelector;
-    readonly unhealthyPodEvictionPolicy?: string;
-  };
-  readonly status?: {
-    readonly disruptionsAllowed: number;
-    readonly currentHealthy: number;
-    readonly desiredHealthy: number;
-    readonly expectedPods?: number;
-  };
+export interface Budget extends DisruptionBudget {
   /** The storage system whose data the budget protects. This is not a Kubernetes field. */
   readonly storageSystem?: StorageSystem;
 }
