@@ -21,6 +21,7 @@ import { findNode } from "../model/node-names.ts";
 import { hasOurCordon } from "../model/node-state.ts";
 import type { EtcdMembers, ExpectedStop, PreflightResult, PreflightScope } from "../model/plan.ts";
 import { controllerOf } from "../model/pods.ts";
+import { readyConditionOf } from "../model/ready-condition.ts";
 import { skipsIn } from "../model/skips.ts";
 import { readBaseline } from "../observe/baseline.ts";
 import { type Budget, listBudgets } from "../observe/budgets.ts";
@@ -134,7 +135,7 @@ async function findAbsenceStops(
   const stopFor = (absence: AbsentNode): ExpectedStop => {
     const { node } = absence;
     if (absence.movedTo) return lasting(absenceStopOf([absence]));
-    const ready = findNode(nodes, node)?.status.conditions?.find(({ type }) => type === "Ready");
+    const ready = readyConditionOf(findNode(nodes, node));
     const since = ready?.status === "True" ? undefined : ready?.lastTransitionTime;
     const { nodeTimeoutSeconds } = context.cluster;
     const isOverdue =

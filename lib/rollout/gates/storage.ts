@@ -12,6 +12,7 @@ import { condition, conditionId, messagesOf, requestFailed } from "../model/cond
 import type { ReadContext } from "../model/context.ts";
 import { allowedIn } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
+import { readyConditionOf } from "../model/ready-condition.ts";
 import { trendTracker } from "../model/stall.ts";
 import { attempt, noticeWriter, orUnknown, pauseAfter, sleep } from "../model/wait.ts";
 import { readBaseline } from "../observe/baseline.ts";
@@ -125,8 +126,8 @@ async function readFreshness(
   const api = await anyApiServer(context);
   const [kubeNodes, baseline] = await Promise.all([listNodes(api), change && readBaseline(api)]);
   const now = context.clusterClock.now();
-  const transitions = kubeNodes.map(({ status }) => {
-    const ready = status.conditions?.find(({ type }) => type === "Ready");
+  const transitions = kubeNodes.map((kubeNode) => {
+    const ready = readyConditionOf(kubeNode);
     return Date.parse(ready?.lastTransitionTime ?? "") / 1000 || now;
   });
   const disruptedAt = change ? Math.max(baseline?.updatedAt ?? 0, ...transitions) : now;

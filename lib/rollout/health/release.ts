@@ -23,6 +23,7 @@ import { type Condition, condition, isEssential } from "../model/conditions.ts";
 import type { NodeRef } from "../model/declared.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
 import { isPodReady, mayBeCrashLooping, startingSince } from "../model/pods.ts";
+import { readyConditionOf } from "../model/ready-condition.ts";
 import { workloadIdOf } from "./regressions.ts";
 import {
   type Controller,
@@ -239,8 +240,7 @@ function wasDown(pod: Pod, workload: ReleaseWorkload, scope: Scope): boolean {
     );
 }
 
-const readyStatusOf = ({ status }: KubernetesNode) =>
-  status.conditions?.find(({ type }) => type === "Ready")?.status;
+const readyStatusOf = (node: KubernetesNode) => readyConditionOf(node)?.status;
 
 /** Lists the names of the Nodes whose kubelet does not report, and so replaces no pod. */
 export const findSilentNodes = (kubeNodes: readonly KubernetesNode[]) =>

@@ -9,10 +9,10 @@ import {
   isCrashLoop,
   mayBeCrashLoop,
 } from "../../util/crash-loop.ts";
+import { readyConditionOf } from "./ready-condition.ts";
 
 /** Whether a pod's `Ready` condition is true. */
-export const isPodReady = (pod: Pod) =>
-  pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;
+export const isPodReady = (pod: Pod) => readyConditionOf(pod)?.status === "True";
 
 /**
  * Whether a pod is the mirror of a static pod. A kubelet can create one in any namespace, with any
@@ -22,8 +22,8 @@ export const isMirrorPod = ({ metadata }: Pod) =>
   metadata.annotations?.["kubernetes.io/config.mirror"] !== undefined;
 
 /** When a pod last gained or lost its readiness, in seconds since the Unix epoch. */
-export function readinessChangedAt({ status }: Pod): number | undefined {
-  const time = status.conditions?.find(({ type }) => type === "Ready")?.lastTransitionTime;
+export function readinessChangedAt(pod: Pod): number | undefined {
+  const time = readyConditionOf(pod)?.lastTransitionTime;
   return time ? secondsOf(time) : undefined;
 }
 
@@ -70,7 +70,7 @@ export const controllerOf = ({ metadata }: Pod) =>
  * the pod is on a node, is not Ready, and shows no sign of a failure.
  */
 export function startingSince(pod: Pod, now: number, bootedAt?: number): number | undefined {
-  const ready = pod.status.conditions?.find(({ type }) => type === "Ready");
+  const ready = readyConditionOf(pod);
   const isStuck = ({ state }: ContainerStatus) =>
     !["ContainerCreating", "PodInitializing", undefined].includes(state?.waiting?.reason);
   if (!ready?.lastTransitionTime || ready.status === "True" || pod.metadata.deletionTimestamp)

@@ -5,6 +5,7 @@ import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { isCniConfigPath } from "../../config/apps/cni.ts";
 import { type Controller, ownerOf, workloadsIn } from "../health/workloads.ts";
 import { hostnameOfNode } from "../model/node-names.ts";
+import { readyConditionOf } from "../model/ready-condition.ts";
 import { isNodeReady, listItems } from "./kubernetes.ts";
 import { explainWorkloads } from "./pod-errors.ts";
 
@@ -49,8 +50,8 @@ export async function isCniHealthy(
   nodes: readonly KubernetesNode[],
   now: number,
 ): Promise<boolean> {
-  const reporting = nodes.filter(({ status }) =>
-    status.conditions?.some((each) => each.type === "Ready" && each.status !== "Unknown"),
+  const reporting = nodes.filter(
+    (node) => (readyConditionOf(node)?.status ?? "Unknown") !== "Unknown",
   );
   const daemonSets = await listCniDaemonSets(api);
   const namespaces = [...new Set(daemonSets.map(({ metadata }) => metadata.namespace))];

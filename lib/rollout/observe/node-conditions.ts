@@ -21,6 +21,7 @@ import { isControlPlane } from "../model/declared.ts";
 import type { Hardware } from "../model/health-snapshot.ts";
 import { nodeNameOf } from "../model/node-names.ts";
 import { isCrashLooping, isPodReady } from "../model/pods.ts";
+import { readyConditionOf } from "../model/ready-condition.ts";
 import { internalAddressesOf, isNodeReady } from "./kubernetes.ts";
 
 /**
@@ -206,7 +207,7 @@ export function readyCondition(node: NodeRef, kubeNode: KubernetesNode | undefin
     const message = "its Node could not be read";
     return condition(subject, "NodeReady", { status: "Unknown", reason: "NoNode", message });
   }
-  const ready = kubeNode.status.conditions?.find(({ type }) => type === "Ready");
+  const ready = readyConditionOf(kubeNode);
   return condition(
     subject,
     "NodeReady",
