@@ -4,6 +4,7 @@ import { readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "no
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
+import { writeScript } from "../../../../lab/shell.ts";
 import { findTool } from "../../../../lib/clients/tools.ts";
 import { git, stackFile } from "../../../project.ts";
 import { cliProject } from "../../../unit/cli/phoebe.ts";
@@ -209,6 +210,17 @@ test("a mirror in a submodule counts as changed only once the submodule has", as
 
   git(join(root, "mirror"), "commit", "--allow-empty", "--message=next");
   expect(await comment()).toContain("a new archive");
+});
+
+test("git lists the changed files once, however many archives are compared", async () => {
+  const { root, comment } = await untrackMirror();
+  git(root, "add", "mirror");
+  const [program, log] = [join(root, "bin/git"), join(root, "bin/git.log")];
+  rmSync(program);
+  writeScript(program, [`echo "$*" >> "${log}"`, `exec "${findTool("git")}" "$@"`]);
+
+  expect(await comment()).toContain("a new archive");
+  expect(readFileSync(log, "utf8").match(/diff .*--ignore-submodules=dirty/g)).toHaveLength(1);
 });
 
 test("a mirror behind a link counts as changed only once a commit supplies its archive", async () => {
