@@ -24,3 +24,14 @@ test.each([
 test("an error quotes the part of the expression that failed", async () => {
   expect(await errorOf("true && object.status.ready")).toBe("no such key: status");
 });
+
+// Health checks are stored, so another library would have to agree on these.
+test.each([
+  "has(status.error)",
+  "cel.bind(phase, status.phase, phase != '')",
+  "'type' in status.conditions[0]",
+  "status.phase.lowerAscii().matches('healthy')",
+])("%s is true", async (expression) => {
+  const status = { phase: "Healthy", error: null, conditions: [{ type: "Ready" }] };
+  expect((await compilePredicate(expression, ["status"]))({ status })).toBe(true);
+});
