@@ -32,7 +32,13 @@ export function findLastError(log: string): string | undefined {
  * Undefined if the program has logged anything since.
  */
 export function findExit(log: string): { error: string; count: number } | undefined {
-  const records = linesOf(log).filter((line) => isExit(line) || structuredRecord.test(line));
+  const records = linesOf(log)
+    .filter((line) => isExit(line) || structuredRecord.test(line))
+    // Go repeats the message of zap's panic record, with which etcd reports a damaged database.
+    .filter(
+      (line, index, all) =>
+        !(line.startsWith("panic: ") && all[index - 1]?.includes('"level":"panic"')),
+    );
   if (!isExit(records.at(-1) ?? "")) return undefined;
   const errors = records.filter(isExit).map(errorIn).reverse();
   const [error = ""] = errors;

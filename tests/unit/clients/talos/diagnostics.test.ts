@@ -126,6 +126,18 @@ test.each([
   expect(findExit(log(...lines))?.error).toBe(error);
 });
 
+test("a panic that etcd logs and Go repeats counts as one exit", () => {
+  const run = [
+    '{"level":"info","msg":"starting an etcd server"}',
+    '{"level":"panic","msg":"failed to open database","error":"invalid database"}',
+    "panic: failed to open database",
+  ];
+  expect(findExit(log(...run, ...run, ...run))).toEqual({
+    error: "failed to open database: invalid database",
+    count: 3,
+  });
+});
+
 test.each([
   [
     ['E0101 10:00:00.0 1 a.go:1] "No sync" err="bad key"', "I0101 10:00:01.0 1 a.go:2] ok"],
