@@ -1,6 +1,7 @@
 import { abortOnSignals } from "../lib/clients/system.ts";
+import { backUpEtcd } from "../lib/operations/backup.ts";
 import { connectStack } from "../lib/operations/plan-stack.ts";
-import { takeSnapshot } from "../lib/rollout/gates/snapshot.ts";
+import { verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
 import type { StackOptions } from "./command.ts";
 import { openSelectedStack } from "./stack.ts";
 
@@ -8,6 +9,5 @@ import { openSelectedStack } from "./stack.ts";
 export async function backup(options: StackOptions): Promise<void> {
   const stack = await openSelectedStack(options.stack);
   const context = connectStack(stack, { signal: abortOnSignals() });
-  // The label becomes part of the snapshot's file name.
-  console.log(await takeSnapshot(context, "by-hand"));
+  console.log(await backUpEtcd(context, verifySnapshot));
 }

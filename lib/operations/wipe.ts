@@ -23,6 +23,7 @@ import { StopError } from "../rollout/stop/error.ts";
 import { refuseAmbiguity } from "../rollout/validation/addresses.ts";
 import { otherClusterStop, otherNodeStop } from "../rollout/validation/identity.ts";
 import { RetryableError } from "../util/errors.ts";
+import { downloadEtcdData } from "./backup.ts";
 
 /** What the user is asked to agree to. */
 export interface WipePlan {
@@ -215,7 +216,7 @@ export const savesEtcdData = ({ overrides }: Context, node: NodeRef) =>
  * @returns The file's path, or undefined if `PHOEBE_ALLOW` skips the snapshot for this node.
  */
 export async function saveEtcdData(context: Context, node: NodeRef, label: string) {
-  const { talos, snapshots, overrides } = context;
+  const { snapshots, overrides } = context;
   const scope = repairScopeOf(node);
   if (!savesEtcdData(context, node)) {
     warn(context, {
@@ -224,18 +225,11 @@ export async function saveEtcdData(context: Context, node: NodeRef, label: strin
     });
     return undefined;
   }
-  const write = async (file: string) => {
-    // A snapshot request hangs on a member that has started without quorum.
-    const snapshot = talos
-      .etcdStatuses([node.address], node.address)
-      .then(() => talos.snapshotEtcd(node.address, file));
-    const snapshotError = await attempt(snapshot);
-    if (snapshotError) await talos.copyEtcdDatabase(node.address, file);
-  };
   const path = await waitFor(
     context,
     `a copy of the etcd data on ${nameOf(node)}`,
-    () => snapshots.save(`${label}-${node.hostname}`, write),
+    () =>
+      snapshots.save(`${label}-${node.hostname}`, (file) => downloadEtcdData(context, node, file)),
     {
       code: "snapshot-failed",
       nodes: [node],

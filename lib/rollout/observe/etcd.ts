@@ -87,6 +87,19 @@ export async function readEtcdData({ talos, cluster }: ReadContext): Promise<Etc
   return { storageVersion, readBy };
 }
 
+/** Reads the status of a node's own member, which needs no quorum. Undefined without an answer. */
+export const readEtcdStatus = async ({ talos }: ReadContext, { address }: NodeRef) =>
+  (await orUnknown(talos.etcdStatuses([address], address)))?.[0];
+
+/** An alarm under which etcd rejects writes. */
+export type EtcdAlarm = "CORRUPT" | "NOSPACE";
+
+/** Returns the gravest alarm that these members report. */
+export const alarmIn = (statuses: readonly (EtcdStatus | undefined)[]): EtcdAlarm | undefined =>
+  (["CORRUPT", "NOSPACE"] as const).find((alarm) =>
+    statuses.some((status) => status?.errors.includes(alarm)),
+  );
+
 /** Reads `EtcdMemberHealthy` for each member, in their order. */
 export async function checkMembers(
   context: ReadContext,
